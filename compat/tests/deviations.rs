@@ -13,7 +13,7 @@ use cluster_compat::testing::golden::{Recording, difference};
 const AREAS: [&str; 5] = ["rest", "proxy", "pinsvc", "security", "connector"];
 
 /// Identifies a step by recording name and step number, such as `("rest/redirects", 3)`.
-type Place = (String, usize);
+type StepRef = (String, usize);
 
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
@@ -32,8 +32,8 @@ fn rows() -> Vec<Vec<String>> {
 }
 
 /// Parses the step references in the first cell of a row, such as "`rest/redirects` 3, 5 to 7".
-fn places(cell: &str) -> Vec<Place> {
-    let mut places = Vec::new();
+fn step_refs(cell: &str) -> Vec<StepRef> {
+    let mut step_refs = Vec::new();
     for (i, quoted) in cell.split('`').enumerate() {
         let text = if i % 2 == 1 { quoted } else { continue };
         let mut words = text.split(' ');
@@ -43,9 +43,9 @@ fn places(cell: &str) -> Vec<Place> {
         }
         let after = cell.split('`').nth(i + 1).unwrap_or_default();
         let numbers = if text.contains(' ') { text } else { after };
-        places.extend(steps(numbers).into_iter().map(|no| (name.to_owned(), no)));
+        step_refs.extend(steps(numbers).into_iter().map(|no| (name.to_owned(), no)));
     }
-    places
+    step_refs
 }
 
 /// Parses step numbers such as `3, 5 to 7`, and stops at the first word that is not part of the list.
@@ -86,7 +86,7 @@ fn recordings() -> BTreeMap<String, Recording> {
 }
 
 /// Returns the steps whose expected Rust response differs from the recorded Go response.
-fn differing() -> BTreeMap<Place, String> {
+fn deviating_steps() -> BTreeMap<StepRef, String> {
     let mut found = BTreeMap::new();
     for (name, recording) in recordings() {
         for step in &recording.steps {
@@ -100,7 +100,7 @@ fn differing() -> BTreeMap<Place, String> {
 }
 
 /// Returns the recordings that, according to `fixtures/README.md`, only the conformance runner replays.
-fn left_to_the_runner() -> BTreeSet<String> {
+fn runner_only_recordings() -> BTreeSet<String> {
     let page = fs::read_to_string(root().join("fixtures/README.md")).unwrap();
     let (_, section) = page.split_once("## Left to the conformance runner").expect("the section");
     let names = section.split('`').skip(1).step_by(2);
@@ -109,10 +109,10 @@ fn left_to_the_runner() -> BTreeSet<String> {
 
 #[test]
 fn every_difference_of_a_fixture_has_a_row() {
-    let covered: BTreeSet<Place> = rows().iter().flat_map(|row| places(&row[0])).collect();
-    let missing: Vec<String> = differing()
+    let covered: BTreeSet<StepRef> = rows().iter().flat_map(|row| step_refs(&row[0])).collect();
+    let missing: Vec<String> = deviating_steps()
         .into_iter()
-        .filter(|(place, _)| !covered.contains(place))
+        .filter(|(step_ref, _)| !covered.contains(step_ref))
         .map(|((name, _), text)| format!("{name} {text}"))
         .collect();
     assert!(missing.is_empty(), "no row of DEVIATIONS.md names\n{}", missing.join("\n"));
@@ -120,13 +120,13 @@ fn every_difference_of_a_fixture_has_a_row() {
 
 #[test]
 fn every_step_that_a_row_names_differs() {
-    let (known, differing, elsewhere) = (recordings(), differing(), left_to_the_runner());
+    let (known, deviating_steps, elsewhere) = (recordings(), deviating_steps(), runner_only_recordings());
     let mut stale = Vec::new();
-    for place in rows().iter().flat_map(|row| places(&row[0])) {
-        let (name, no) = &place;
+    for step_ref in rows().iter().flat_map(|row| step_refs(&row[0])) {
+        let (name, no) = &step_ref;
         let has_step =
             known.get(name).is_some_and(|recording| recording.steps.iter().any(|step| step.no == *no));
-        if has_step && !differing.contains_key(&place) {
+        if has_step && !deviating_steps.contains_key(&step_ref) {
             stale.push(format!("{name} {no} does not differ"));
         } else if !has_step && !elsewhere.contains(name) {
             stale.push(format!("{name} {no} is neither in fixtures/ nor left to the conformance runner"));
@@ -136,15 +136,15 @@ fn every_step_that_a_row_names_differs() {
 }
 
 #[test]
-fn every_row_has_a_reason_and_names_a_test_that_is_there() {
+fn every_row_has_a_reason_and_cites_an_existing_test() {
     let mut names = BTreeSet::new();
-    let mut folders: Vec<PathBuf> =
-        ["src", "compat", "repl", "tests"].iter().map(|folder| root().join(folder)).collect();
-    while let Some(folder) = folders.pop() {
-        for entry in fs::read_dir(folder).unwrap() {
+    let mut dirs: Vec<PathBuf> =
+        ["src", "compat", "repl", "tests"].iter().map(|dir| root().join(dir)).collect();
+    while let Some(dir) = dirs.pop() {
+        for entry in fs::read_dir(dir).unwrap() {
             let path = entry.unwrap().path();
             if path.is_dir() {
-                folders.push(path);
+                dirs.push(path);
             } else if path.extension().is_some_and(|extension| extension == "rs") {
                 let source = fs::read_to_string(&path).unwrap();
                 let declared = source.split("fn ").skip(1).filter_map(|rest| rest.split('(').next());
@@ -159,7 +159,7 @@ fn every_row_has_a_reason_and_names_a_test_that_is_there() {
             continue;
         }
         if row.iter().any(|cell| cell.is_empty() || cell.starts_with("as above")) {
-            wrong.push(format!("a cell does not stand for itself: {}", row[0]));
+            wrong.push(format!("a cell is empty or refers to another row: {}", row[0]));
         }
         let test = &row[4];
         let quoted: Vec<&str> = test.split('`').skip(1).step_by(2).collect();
@@ -178,7 +178,7 @@ fn steps_are_read_from_cells() {
     let cell = "`/` for programs (`rest/redirects` 3, 5 to 7; `proxy/pin-ls` 1, and the rest)";
     let expected =
         [("rest/redirects", 3), ("rest/redirects", 5), ("rest/redirects", 6), ("rest/redirects", 7)];
-    let mut expected: Vec<Place> = expected.iter().map(|(name, no)| ((*name).to_owned(), *no)).collect();
+    let mut expected: Vec<StepRef> = expected.iter().map(|(name, no)| ((*name).to_owned(), *no)).collect();
     expected.push(("proxy/pin-ls".into(), 1));
-    assert_eq!(places(cell), expected);
+    assert_eq!(step_refs(cell), expected);
 }

@@ -27,11 +27,11 @@ async fn read(server: &Served, target: &str, headers: &str, until: &str) -> (Str
     };
     let is_late = tokio::time::timeout(LIMIT, read).await.is_err();
     let text = String::from_utf8_lossy(&seen).into_owned();
-    assert!(!is_late, "{until} has not come: {text}");
+    assert!(!is_late, "{until} was not received: {text}");
     (text, stream)
 }
 
-async fn ask(server: &Served, target: &str, headers: &[(&str, &str)]) -> Answer {
+async fn send(server: &Served, target: &str, headers: &[(&str, &str)]) -> Answer {
     let mut step = Step::request("GET", target);
     step.headers.extend(headers.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())));
     server.exchange(&step).await
@@ -43,7 +43,7 @@ fn pinned(id: u64, name: &str) -> Event {
 }
 
 #[tokio::test]
-async fn events_come_as_lines_or_as_server_sent_events_and_names_stay_text() {
+async fn events_stream_as_json_lines_or_sse_with_names_escaped() {
     let server = Served::rest(&HttpApi::rest()).await;
     let log = server.fake.event_log();
     log.add(vec![pinned(5, "before")]);
@@ -78,7 +78,7 @@ async fn events_come_as_lines_or_as_server_sent_events_and_names_stay_text() {
 }
 
 #[tokio::test]
-async fn a_reader_goes_on_where_it_was_and_learns_what_is_gone() {
+async fn subscriber_resumes_after_an_id_and_detects_discarded_events() {
     let server = Served::rest(&HttpApi::rest()).await;
     let log = server.fake.event_log();
     log.add(vec![pinned(5, "a"), pinned(6, "b")]);
@@ -89,7 +89,7 @@ async fn a_reader_goes_on_where_it_was_and_learns_what_is_gone() {
     assert!(!text.contains("\"name\":\"b\""), "{text}");
 
     log.forget();
-    let gone = ask(&server, "/events?after=5", &[]).await;
+    let gone = send(&server, "/events?after=5", &[]).await;
     assert_eq!(gone.status, 410);
     assert!(gone.body.text().contains("events after 5 are not kept any more"), "{}", gone.body.text());
     let sse = "Accept: text/event-stream\r\nLast-Event-ID: 5\r\n";
@@ -105,14 +105,14 @@ async fn a_reader_goes_on_where_it_was_and_learns_what_is_gone() {
     for (query, named) in
         [("after=x", "\"x\""), ("type=moon", "\"moon\""), ("cid=abc", "\"abc\""), ("peer=1", "\"1\"")]
     {
-        let refused = ask(&server, &format!("/events?{query}"), &[]).await;
+        let refused = send(&server, &format!("/events?{query}"), &[]).await;
         let text = refused.body.text().replace('\\', "");
         assert!(refused.status == 400 && text.contains(named), "{query}: {text}");
     }
 }
 
 #[tokio::test]
-async fn a_reader_that_does_not_read_holds_up_no_other() {
+async fn slow_subscriber_does_not_block_others() {
     let server = Served::rest(&HttpApi::rest()).await;
     let log = server.fake.event_log();
     let (_, _idle) = read(&server, "/events", "", "alive").await;
@@ -125,36 +125,36 @@ async fn a_reader_that_does_not_read_holds_up_no_other() {
     }
     let ids =
         tokio::time::timeout(LIMIT, events.take(20_000).map(|event| event.unwrap().id).collect::<Vec<_>>());
-    assert!(ids.await.expect("all events come").into_iter().eq(1..=20_000));
+    assert!(ids.await.expect("all events arrive").into_iter().eq(1..=20_000));
 }
 
 #[tokio::test]
-async fn a_browser_is_sent_to_the_page_and_programs_are_answered_as_ever() {
+async fn only_browsers_are_redirected_to_the_web_ui() {
     let server = Served::rest(&HttpApi::rest()).await;
     let html = [("Accept", "text/html,application/xhtml+xml;q=0.9,*/*;q=0.8")];
-    let sent = ask(&server, "/", &html).await;
+    let sent = send(&server, "/", &html).await;
     assert_eq!(
         (sent.status, sent.headers.iter().any(|(name, value)| name == "Location" && value == "/ui/")),
         (307, true)
     );
-    assert_eq!((ask(&server, "/", &[]).await.status, ask(&server, "/id", &html).await.status), (404, 200));
-    let page = ask(&server, "/ui/", &[]).await;
+    assert_eq!((send(&server, "/", &[]).await.status, send(&server, "/id", &html).await.status), (404, 200));
+    let page = send(&server, "/ui/", &[]).await;
     assert!(page.status == 200 && page.body.text().starts_with("<!doctype html>"));
     let policy = page.headers.iter().find(|(name, _)| name.eq_ignore_ascii_case("content-security-policy"));
     assert!(policy.unwrap().1.contains("default-src 'none'"));
-    assert_eq!(ask(&server, "/ui/secret.js", &[]).await.status, 404);
+    assert_eq!(send(&server, "/ui/secret.js", &[]).await.status, 404);
 
     let off = Served::rest(&HttpApi { ui: false, ..HttpApi::rest() }).await;
     assert_eq!(
-        (ask(&off, "/", &html).await.status, ask(&off, "/ui/style.css", &[]).await.status),
+        (send(&off, "/", &html).await.status, send(&off, "/ui/style.css", &[]).await.status),
         (404, 404)
     );
 
     // The UI's static files are public so that it can show a login form, but all data requires credentials.
     let users = BTreeMap::from([("me".to_owned(), "secret".to_owned())]);
     let closed = Served::rest(&HttpApi { basic_auth_credentials: Some(users), ..HttpApi::rest() }).await;
-    assert_eq!(ask(&closed, "/ui/app.js", &[]).await.status, 200);
+    assert_eq!(send(&closed, "/ui/app.js", &[]).await.status, 200);
     for path in ["/events", "/about", "/ui/secret.js", "/"] {
-        assert_eq!(ask(&closed, path, &[]).await.status, 401, "{path}");
+        assert_eq!(send(&closed, path, &[]).await.status, 401, "{path}");
     }
 }

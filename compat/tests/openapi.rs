@@ -50,17 +50,18 @@ fn routes(table: impl Iterator<Item = (&'static str, &'static str)>) -> BTreeSet
 /// Returns the target of a `$ref`, or the value itself if it is not a reference.
 fn resolved<'a>(document: &'a Value, value: &'a Value) -> &'a Value {
     match value["$ref"].as_str() {
-        Some(path) => document.pointer(&path[1..]).unwrap_or_else(|| panic!("{path} leads nowhere")),
+        Some(path) => document.pointer(&path[1..]).unwrap_or_else(|| panic!("{path} does not resolve")),
         None => value,
     }
 }
 
 /// Returns the names of an operation's parameters in one location, such as `path` or `query`.
-fn parameters(document: &Value, method: &str, path: &str, place: &str) -> BTreeSet<String> {
+fn parameters(document: &Value, method: &str, path: &str, location: &str) -> BTreeSet<String> {
     let item = &document["paths"][path];
     let lists = [&item["parameters"], &item[method]["parameters"]];
     let all = lists.iter().filter_map(|list| list.as_array()).flatten();
-    let all = all.map(|parameter| resolved(document, parameter)).filter(|parameter| parameter["in"] == place);
+    let all =
+        all.map(|parameter| resolved(document, parameter)).filter(|parameter| parameter["in"] == location);
     all.map(|parameter| parameter["name"].as_str().unwrap().to_owned()).collect()
 }
 
@@ -76,7 +77,7 @@ fn check_references(document: &Value, value: &Value) {
 }
 
 /// Returns the string literals that follow each occurrence of `text` in the non-test code of a source file.
-fn names_behind(file: &str, text: &str) -> BTreeSet<String> {
+fn literals_after(file: &str, text: &str) -> BTreeSet<String> {
     let source = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("src").join(file)).unwrap();
     let source = source.split("#[cfg(test)]").next().unwrap();
     let names = source.split(text).skip(1).filter_map(|rest| rest.split('"').next());
@@ -90,7 +91,7 @@ fn every_route_has_an_operation_and_every_operation_a_route() {
 }
 
 #[test]
-fn references_lead_somewhere_and_operations_are_whole() {
+fn references_resolve_and_operations_are_complete() {
     for document in [rest(), pinsvc()] {
         check_references(&document, &document);
         let mut ids = BTreeSet::new();
@@ -120,10 +121,10 @@ fn references_lead_somewhere_and_operations_are_whole() {
 }
 
 #[test]
-fn parameters_that_are_read_are_listed() {
+fn parsed_parameters_are_documented() {
     let document = rest();
-    let mut options: BTreeSet<String> = names_behind("types/options.rs", "query.get(\"");
-    options.extend(names_behind("types/options.rs", "factor(\""));
+    let mut options: BTreeSet<String> = literals_after("types/options.rs", "query.get(\"");
+    options.extend(literals_after("types/options.rs", "factor(\""));
     options.insert("meta".into());
     for (method, path) in [("post", "/pins/{hash}"), ("post", "/pins/{keyType}/{path}")] {
         assert_eq!(parameters(&document, method, path, "query"), options, "{method} {path}");
@@ -135,8 +136,8 @@ fn parameters_that_are_read_are_listed() {
     assert!(written.is_subset(&options), "{written:?}");
 
     let mut uploads = options.clone();
-    uploads.extend(names_behind("types/add.rs", "query.get(\""));
-    uploads.extend(names_behind("types/add.rs", "parse_bool(query, \""));
+    uploads.extend(literals_after("types/add.rs", "query.get(\""));
+    uploads.extend(literals_after("types/add.rs", "parse_bool(query, \""));
     uploads.extend(["chunker".to_owned(), "hash".to_owned()]);
     assert_eq!(parameters(&document, "post", "/add", "query"), uploads);
     let written = AddParams::default().to_query().encode();
@@ -149,14 +150,14 @@ fn parameters_that_are_read_are_listed() {
         elsewhere.extend(parameters(&document, &method.to_lowercase(), &path, "query"));
     }
     let read = ["mod", "status", "allocations", "health", "peers", "moves", "events"];
-    let read = read.iter().flat_map(|file| names_behind(&format!("rest/{file}.rs"), "query.get(\""));
+    let read = read.iter().flat_map(|file| literals_after(&format!("rest/{file}.rs"), "query.get(\""));
     for name in read {
-        assert!(elsewhere.contains(&name), "{name} is read and not listed");
+        assert!(elsewhere.contains(&name), "{name} is parsed but not documented");
     }
 
     let document = pinsvc();
-    let mut read = names_behind("pinsvc/types.rs", "query.get(\"");
-    read.extend(names_behind("pinsvc/types.rs", "time(\""));
+    let mut read = literals_after("pinsvc/types.rs", "query.get(\"");
+    read.extend(literals_after("pinsvc/types.rs", "time(\""));
     assert_eq!(parameters(&document, "get", "/pins", "query"), read);
 }
 
@@ -165,7 +166,7 @@ async fn both_apis_serve_their_document() {
     let rest = Served::rest(&HttpApi::rest()).await;
     let pinsvc = Served::pinsvc(&HttpApi::pinsvc()).await;
     for (server, document) in [(rest, openapi::REST.json()), (pinsvc, openapi::PINSVC.json())] {
-        let answer = server.exchange(&Step::request("GET", "/openapi.json")).await;
-        assert_eq!((answer.status, answer.body.bytes()), (200, document.to_vec()));
+        let response = server.exchange(&Step::request("GET", "/openapi.json")).await;
+        assert_eq!((response.status, response.body.bytes()), (200, document.to_vec()));
     }
 }

@@ -39,16 +39,16 @@ fn fixture(name: &str) -> (Vec<(Step, bool)>, Vec<GlobalPinInfo>) {
 }
 
 /// Sorts the results in a response by request id, so that their order does not affect the comparison.
-fn settled(mut answer: Answer) -> Answer {
-    let body: Option<Value> = serde_json::from_str(text(&answer.body)).ok();
+fn sort_results(mut response: Answer) -> Answer {
+    let body: Option<Value> = serde_json::from_str(text(&response.body)).ok();
     if let Some(results) = body.as_ref().and_then(|body| body["results"].as_array()) {
         let mut results = results.clone();
         results.sort_by_key(|result| result["requestid"].to_string());
         let results: Vec<String> = results.iter().map(Value::to_string).collect();
-        answer.body = Data::Text(format!("{} {}", body.as_ref().unwrap()["count"], results.join("\n")));
-        answer.chunks.clear();
+        response.body = Data::Text(format!("{} {}", body.as_ref().unwrap()["count"], results.join("\n")));
+        response.chunks.clear();
     }
-    answer
+    response
 }
 
 /// Replays the steps of a recording that `wanted` selects, and compares every response.
@@ -60,7 +60,7 @@ async fn replay(server: &Served, name: &str, wanted: impl Fn(&Step) -> bool) {
         let mut actual = server.exchange(&step).await;
         let mut expected = step.ours.as_ref().unwrap_or(&step.answer).clone();
         if is_unordered {
-            (expected, actual) = (settled(expected), settled(actual));
+            (expected, actual) = (sort_results(expected), sort_results(actual));
         }
         let (expected, actual) = (golden::comparable(&expected, false), golden::comparable(&actual, false));
         if expected != actual {
@@ -70,23 +70,23 @@ async fn replay(server: &Served, name: &str, wanted: impl Fn(&Step) -> bool) {
                 .push(format!("{method} {target}\n  expected:\n    {expected}\n  actual:\n    {actual}"));
         }
     }
-    assert!(n_steps > 0, "{name}: no step was wanted");
+    assert!(n_steps > 0, "{name}: no step was selected");
     let n = differences.len();
     assert!(n == 0, "{name}: {n} of {n_steps} differ\n{}", differences.join("\n"));
 }
 
 #[tokio::test]
-async fn the_life_of_a_pin_is_as_recorded() {
+async fn pin_lifecycle_matches_recording() {
     // The fake cluster lacks the pin that the recording created through the REST API.
-    let is_ours = |step: &Step| !step.target.contains("QmSXeay8qJE8RCK7uHgBLaH37uNBxfV2TTET5c3LHyopv7");
+    let is_in_fake = |step: &Step| !step.target.contains("QmSXeay8qJE8RCK7uHgBLaH37uNBxfV2TTET5c3LHyopv7");
     replay(&Served::pinsvc(&HttpApi::pinsvc()).await, "add-get-delete.json", |step| {
-        is_ours(step) && !text(&step.answer.body).contains("by REST")
+        is_in_fake(step) && !text(&step.answer.body).contains("by REST")
     })
     .await;
 }
 
 #[tokio::test]
-async fn bodies_are_refused_and_taken_as_recorded() {
+async fn body_validation_matches_recording() {
     replay(&Served::pinsvc(&HttpApi::pinsvc()).await, "bodies-refused.json", |_| true).await;
 }
 
@@ -138,8 +138,8 @@ async fn failed_and_pending_pins_are_as_recorded() {
             steps[..n_before].iter().map(|(step, _)| step.target.clone()).collect();
         replay(&server, name, |step| {
             let body = text(&step.answer.body);
-            let is_then = body.contains(&id) || step.target.contains("status=queued");
-            step.method == "GET" && targets.contains(&step.target) && is_then
+            let is_relevant = body.contains(&id) || step.target.contains("status=queued");
+            step.method == "GET" && targets.contains(&step.target) && is_relevant
         })
         .await;
     }
@@ -156,54 +156,54 @@ fn request(method: &str, target: &str, body: Option<&str>) -> Step {
 }
 
 /// Sends a request and returns the response's status and body.
-async fn ask(server: &Served, method: &str, target: &str, body: Option<&str>) -> (u16, String) {
-    let answer = server.exchange(&request(method, target, body)).await;
-    (answer.status, text(&answer.body).to_owned())
+async fn send(server: &Served, method: &str, target: &str, body: Option<&str>) -> (u16, String) {
+    let response = server.exchange(&request(method, target, body)).await;
+    (response.status, text(&response.body).to_owned())
 }
 
-fn refusal(reason: &str) -> String {
+fn error_body(reason: &str) -> String {
     format!("{{\"error\":{{\"reason\":{}}}}}\n", serde_json::to_string(reason).unwrap())
 }
 
 #[tokio::test]
-async fn a_body_without_a_cid_is_refused_and_nothing_is_pinned() {
+async fn body_without_cid_is_rejected() {
     let server = Served::pinsvc(&HttpApi::pinsvc()).await;
     for target in ["/pins".to_owned(), format!("/pins/{CID}")] {
         for body in ["null", "{}", r#"{"cid":null}"#, r#"{"name":"n"}"#] {
-            let expected = (400, refusal("error decoding request body: cid is missing"));
-            assert_eq!(ask(&server, "POST", &target, Some(body)).await, expected, "{target} {body}");
+            let expected = (400, error_body("error decoding request body: cid is missing"));
+            assert_eq!(send(&server, "POST", &target, Some(body)).await, expected, "{target} {body}");
         }
     }
     let long = format!("{{\"name\":\"{}\"}}", "n".repeat(1 << 20));
-    let answer = server.exchange(&request("POST", "/pins", Some(&long))).await;
-    assert_eq!(answer.status, 400);
-    assert!(text(&answer.body).starts_with("{\"error\":{\"reason\":\"error decoding request body: "));
+    let response = server.exchange(&request("POST", "/pins", Some(&long))).await;
+    assert_eq!(response.status, 400);
+    assert!(text(&response.body).starts_with("{\"error\":{\"reason\":\"error decoding request body: "));
     assert_eq!(server.fake.calls(), Vec::<String>::new());
 }
 
 #[tokio::test]
-async fn a_bad_request_id_is_refused_and_nothing_is_pinned() {
+async fn invalid_request_id_is_rejected() {
     let server = Served::pinsvc(&HttpApi::pinsvc()).await;
-    let expected = (400, refusal("error decoding requestID: invalid cid: cid too short"));
+    let expected = (400, error_body("error decoding requestID: invalid cid: cid too short"));
     let body = format!("{{\"cid\":\"{CID}\"}}");
     for (method, body) in [("POST", Some(body.as_str())), ("GET", None), ("DELETE", None)] {
-        assert_eq!(ask(&server, method, "/pins/x", body).await, expected, "{method}");
+        assert_eq!(send(&server, method, "/pins/x", body).await, expected, "{method}");
     }
     assert_eq!(server.fake.calls(), Vec::<String>::new());
 }
 
 #[tokio::test]
-async fn a_pin_replaced_by_itself_is_updated_in_place() {
+async fn replacing_a_pin_with_itself_updates_it_in_place() {
     let server = Served::pinsvc(&HttpApi::pinsvc()).await;
     let body = format!(r#"{{"cid":"{CID}","name":"new","meta":{{"a":"b"}}}}"#);
     let target = format!("/pins/{CID}");
     assert_eq!(
-        ask(&server, "POST", &target, Some(&body)).await,
-        (404, refusal("pin is not part of the pinset"))
+        send(&server, "POST", &target, Some(&body)).await,
+        (404, error_body("pin is not part of the pinset"))
     );
     server.fake.insert_pin(pin(parse_cid(CID).unwrap(), "old", Time::from_unix(1, 0)));
-    let (status, answer) = ask(&server, "POST", &target, Some(&body)).await;
-    assert_eq!(status, 202, "{answer}");
+    let (status, response) = send(&server, "POST", &target, Some(&body)).await;
+    assert_eq!(status, 202, "{response}");
     let pins = server.fake.pins();
     assert_eq!((pins.len(), pins[0].options.name.as_str()), (1, "new"));
     assert_eq!(pins[0].options.pin_update, None);
@@ -233,20 +233,20 @@ async fn failures_keep_their_status() {
             ("pin", "POST", format!("/pins/{OTHER}"), Some(body.as_str())),
         ] {
             server.fake.fail(call, error.clone());
-            assert_eq!(ask(&server, method, &target, body).await, expected, "{method} {target}");
+            assert_eq!(send(&server, method, &target, body).await, expected, "{method} {target}");
         }
         let several = format!("/pins?cid={CID},{OTHER}&limit=2");
-        let (_, answer) = ask(&server, "GET", &several, None).await;
-        assert!(answer.contains(&format!("{reason}; {reason}")), "{answer}");
-        let (code, answer) = ask(&server, "GET", &format!("/pins?cid={CID}&limit=0"), None).await;
-        assert_eq!((code, answer.as_str()), (200, "{\"count\":1,\"results\":[]}\n"));
+        let (_, response) = send(&server, "GET", &several, None).await;
+        assert!(response.contains(&format!("{reason}; {reason}")), "{response}");
+        let (code, response) = send(&server, "GET", &format!("/pins?cid={CID}&limit=0"), None).await;
+        assert_eq!((code, response.as_str()), (200, "{\"count\":1,\"results\":[]}\n"));
     }
     server.fake.insert_pin(pin(cid, "", Time::from_unix(1, 0)));
     server.fake.fail_late("status_all", api::Error::internal("late"));
 }
 
 #[tokio::test]
-async fn delegates_are_the_daemons_that_shall_hold_a_pin() {
+async fn delegates_are_the_daemons_of_allocated_peers() {
     let server = Served::pinsvc(&HttpApi::pinsvc()).await;
     let addr = "/ip4/1.2.3.4/tcp/4001/p2p/12D3KooWLktuTSPdVMTXRDYxZKMHY3gAcw5ThNBwDu5yis2yZ8j3";
     for (peer, value) in [
@@ -263,9 +263,9 @@ async fn delegates_are_the_daemons_that_shall_hold_a_pin() {
         });
     }
     let body = format!("{{\"cid\":\"{CID}\"}}");
-    let (status, answer) = ask(&server, "POST", "/pins", Some(&body)).await;
+    let (status, response) = send(&server, "POST", "/pins", Some(&body)).await;
     assert_eq!(status, 202);
-    assert!(answer.contains(&format!("\"delegates\":[\"{addr}\"]")), "{answer}");
+    assert!(response.contains(&format!("\"delegates\":[\"{addr}\"]")), "{response}");
 }
 
 fn cid_of(n: u32) -> Cid {
@@ -275,7 +275,7 @@ fn cid_of(n: u32) -> Cid {
 
 /// Fetches one page of pins and returns `(count, [(requestid, created)])`.
 async fn page(server: &Served, query: &str) -> (u64, Vec<(String, String)>) {
-    let (status, body) = ask(server, "GET", &format!("/pins?{query}"), None).await;
+    let (status, body) = send(server, "GET", &format!("/pins?{query}"), None).await;
     assert_eq!(status, 200, "{query}: {body}");
     let body: Value = serde_json::from_str(&body).unwrap();
     let of = |result: &Value, key: &str| result[key].as_str().unwrap().to_owned();
@@ -304,7 +304,7 @@ async fn page_through(server: &Served, query: &str, cut: impl Fn(&str) -> String
 }
 
 /// Returns a function that truncates a timestamp to `n_digits` fractional digits.
-fn cut_to(n_digits: usize) -> impl Fn(&str) -> String {
+fn truncate_to(n_digits: usize) -> impl Fn(&str) -> String {
     move |created| {
         let (second, rest) = created.split_once('.').unwrap();
         let digits: String = rest.chars().take_while(char::is_ascii_digit).take(n_digits).collect();
@@ -313,7 +313,7 @@ fn cut_to(n_digits: usize) -> impl Fn(&str) -> String {
 }
 
 #[tokio::test]
-async fn pages_show_each_pin_once_even_of_one_second() {
+async fn pagination_lists_each_pin_once_despite_equal_timestamps() {
     let server = Served::pinsvc(&HttpApi::pinsvc()).await;
     for n in 0..1200 {
         // Most pins share the same creation second, as after an import, and some have no timestamp.
@@ -329,18 +329,18 @@ async fn pages_show_each_pin_once_even_of_one_second() {
         [("limit=7", 9), ("limit=100", 9), ("limit=100", 6), ("limit=10", 3), ("limit=999", 3)]
     {
         let n_before = server.fake.calls().iter().filter(|call| *call == "status_all").count();
-        let seen = page_through(&server, query, cut_to(n_digits)).await;
+        let seen = page_through(&server, query, truncate_to(n_digits)).await;
         assert_eq!(seen.len(), 1200, "{query}, {n_digits} digits");
         assert_eq!(seen.into_iter().collect::<BTreeSet<_>>(), all, "{query}");
-        let n_looks = server.fake.calls().iter().filter(|call| *call == "status_all").count() - n_before;
+        let n_scans = server.fake.calls().iter().filter(|call| *call == "status_all").count() - n_before;
         // The server scans all pins for the first page, and again only when that is cheaper than querying each
         // remaining pin.
-        assert!(n_looks <= 9, "{query}: {n_looks} looks at all pins");
+        assert!(n_scans <= 9, "{query}: {n_scans} full scans");
     }
 }
 
 #[tokio::test]
-async fn given_cids_are_filtered_and_paged_like_all_others() {
+async fn cid_lists_are_filtered_and_paginated() {
     let server = Served::pinsvc(&HttpApi::pinsvc()).await;
     let second = Time::from_unix(1_700_000_000, 0);
     for n in 0..25 {
@@ -351,10 +351,10 @@ async fn given_cids_are_filtered_and_paged_like_all_others() {
         format!("cid={}", cids.join(","))
     };
     // Eleven CIDs exceed the default page size by one.
-    let seen = page_through(&server, &list(0..11), cut_to(9)).await;
+    let seen = page_through(&server, &list(0..11), truncate_to(9)).await;
     assert_eq!(seen.len(), 11);
     let seen: BTreeSet<String> =
-        page_through(&server, &format!("{}&limit=4&name=one", list(0..25)), cut_to(3))
+        page_through(&server, &format!("{}&limit=4&name=one", list(0..25)), truncate_to(3))
             .await
             .into_iter()
             .collect();
@@ -377,24 +377,24 @@ async fn given_cids_are_filtered_and_paged_like_all_others() {
 }
 
 #[tokio::test]
-async fn a_pin_was_created_at_the_same_moment_wherever_it_is_shown() {
+async fn creation_time_is_the_same_in_all_responses() {
     let server = Served::pinsvc(&HttpApi::pinsvc()).await;
     let body = format!("{{\"cid\":\"{CID}\"}}");
     let created = |text: &str| {
-        let answer: Value = serde_json::from_str(text).unwrap();
-        let status = answer["results"].get(0).unwrap_or(&answer);
+        let response: Value = serde_json::from_str(text).unwrap();
+        let status = response["results"].get(0).unwrap_or(&response);
         status["created"].as_str().unwrap().to_owned()
     };
-    let submitted = created(&ask(&server, "POST", "/pins", Some(&body)).await.1);
+    let submitted = created(&send(&server, "POST", "/pins", Some(&body)).await.1);
     for target in
         [format!("/pins/{CID}"), "/pins".into(), format!("/pins?cid={CID}"), "/pins?limit=1000000".into()]
     {
-        assert_eq!(created(&ask(&server, "GET", &target, None).await.1), submitted, "{target}");
+        assert_eq!(created(&send(&server, "GET", &target, None).await.1), submitted, "{target}");
     }
 }
 
 #[tokio::test]
-async fn pages_are_the_same_when_nothing_is_remembered() {
+async fn pagination_works_without_a_cached_listing() {
     let server = Served::pinsvc(&HttpApi::pinsvc()).await;
     for n in 0..300 {
         server.fake.insert_pin(pin(cid_of(n), "", Time::from_unix(1_700_000_000, 0)));
@@ -416,7 +416,7 @@ async fn pages_are_the_same_when_nothing_is_remembered() {
 }
 
 #[tokio::test]
-async fn what_left_the_list_since_its_first_page_is_not_shown_on_the_next() {
+async fn later_pages_omit_pins_removed_after_the_first_page() {
     let server = Served::pinsvc(&HttpApi::pinsvc()).await;
     for n in 0..30 {
         server.fake.insert_pin(pin(cid_of(n), "", Time::from_unix(1_700_000_000 + i64::from(n), 0)));
@@ -425,25 +425,25 @@ async fn what_left_the_list_since_its_first_page_is_not_shown_on_the_next() {
     assert_eq!((count, results.len()), (30, 2));
     for n in [27, 25, 3] {
         let target = format!("/pins/{}", cid_of(n));
-        assert_eq!(ask(&server, "DELETE", &target, None).await.0, 202);
+        assert_eq!(send(&server, "DELETE", &target, None).await.0, 202);
     }
-    let n_looks = || server.fake.calls().iter().filter(|call| *call == "status_all").count();
+    let n_scans = || server.fake.calls().iter().filter(|call| *call == "status_all").count();
     let next = |last: &(String, String)| format!("limit=2&before={}", last.1);
     let (count, results) = page(&server, &next(&results[1])).await;
     // Removed pins are noticed only when their page is fetched, so the count still includes pin 3.
-    assert_eq!((count, results.len(), n_looks()), (26, 2, 1));
+    assert_eq!((count, results.len(), n_scans()), (26, 2, 1));
     assert_eq!(results[0].0, cid_of(26).to_string());
     assert_eq!(results[1].0, cid_of(24).to_string());
     let again = next(&results[1]);
     let (count, results) = page(&server, &again).await;
-    assert_eq!((count, results[0].0.clone(), n_looks()), (24, cid_of(23).to_string(), 1));
+    assert_eq!((count, results[0].0.clone(), n_scans()), (24, cid_of(23).to_string(), 1));
     // Requesting the same page again starts a new scan.
     let (count, results) = page(&server, &again).await;
-    assert_eq!((count, results[0].0.clone(), n_looks()), (23, cid_of(23).to_string(), 2));
+    assert_eq!((count, results[0].0.clone(), n_scans()), (23, cid_of(23).to_string(), 2));
 }
 
 #[tokio::test]
-async fn a_list_longer_than_a_page_is_whole_or_cut_off() {
+async fn large_limits_return_all_pins_or_the_newest() {
     let server = Served::pinsvc(&HttpApi::pinsvc()).await;
     for n in 0..3000 {
         server.fake.insert_pin(pin(cid_of(n), "n", Time::from_unix(1_700_000_000 + i64::from(n), 0)));
@@ -459,7 +459,7 @@ async fn a_list_longer_than_a_page_is_whole_or_cut_off() {
 }
 
 #[tokio::test]
-async fn users_get_tokens_and_others_the_error_document() {
+async fn only_authenticated_users_get_tokens() {
     let mut config = HttpApi::pinsvc();
     config.basic_auth_credentials = Some([("user".into(), "secret".into())].into());
     let server = Served::pinsvc(&config).await;
@@ -467,13 +467,19 @@ async fn users_get_tokens_and_others_the_error_document() {
         let headers = vec![("Authorization".to_owned(), credentials.to_owned())];
         Step { headers, ..request(method, target, None) }
     };
-    assert_eq!(ask(&server, "GET", "/pins", None).await, (401, refusal("unauthorized: no auth provided")));
-    let answer = server.exchange(&with("GET", "/pins", "Bearer x")).await;
-    assert_eq!((answer.status, text(&answer.body)), (401, refusal("unauthorized: invalid token").as_str()));
+    assert_eq!(
+        send(&server, "GET", "/pins", None).await,
+        (401, error_body("unauthorized: no auth provided"))
+    );
+    let response = server.exchange(&with("GET", "/pins", "Bearer x")).await;
+    assert_eq!(
+        (response.status, text(&response.body)),
+        (401, error_body("unauthorized: invalid token").as_str())
+    );
     // The Basic credentials are `user:secret` in base64.
-    let answer = server.exchange(&with("POST", "/token", "Basic dXNlcjpzZWNyZXQ=")).await;
-    let token: Value = serde_json::from_str(text(&answer.body)).unwrap();
+    let response = server.exchange(&with("POST", "/token", "Basic dXNlcjpzZWNyZXQ=")).await;
+    let token: Value = serde_json::from_str(text(&response.body)).unwrap();
     let bearer = format!("Bearer {}", token["token"].as_str().unwrap());
-    let answer = server.exchange(&with("GET", "/pins", &bearer)).await;
-    assert_eq!((answer.status, text(&answer.body)), (200, "{\"count\":0,\"results\":[]}\n"));
+    let response = server.exchange(&with("GET", "/pins", &bearer)).await;
+    assert_eq!((response.status, text(&response.body)), (200, "{\"count\":0,\"results\":[]}\n"));
 }

@@ -43,7 +43,7 @@ fn names(pins: &[Pin]) -> Vec<&str> {
 }
 
 #[tokio::test]
-async fn a_bad_value_of_a_query_is_refused_by_name() {
+async fn invalid_query_value_is_rejected_with_its_parameter_name() {
     let server = serve().await;
     let cursor = {
         let query = PinQuery { limit: Some(2), ..PinQuery::default() };
@@ -70,19 +70,19 @@ async fn a_bad_value_of_a_query_is_refused_by_name() {
         ("meta-team=%FF", "the parameters of the query are not UTF-8"),
     ] {
         for path in ["/allocations", "/pins"] {
-            let answer = get(&server, &format!("{path}?{query}")).await;
-            let body = answer.body.text();
+            let response = get(&server, &format!("{path}?{query}")).await;
+            let body = response.body.text();
             assert!(
-                answer.status == 400 && body.contains(expected),
+                response.status == 400 && body.contains(expected),
                 "{path}?{query}: {} {body}",
-                answer.status
+                response.status
             );
         }
     }
 }
 
 #[tokio::test]
-async fn pages_meet_and_conditions_leave_what_they_name() {
+async fn pages_are_contiguous_and_filters_select_matching_pins() {
     let server = serve().await;
     let client = server.client().await;
     let types = PinTypes::parse("pin,meta-pin").unwrap();
@@ -141,7 +141,7 @@ async fn pages_meet_and_conditions_leave_what_they_name() {
 }
 
 #[tokio::test]
-async fn lists_without_a_query_are_those_of_old_requests() {
+async fn requests_without_search_parameters_use_the_plain_listing() {
     let server = serve().await;
     server.fake.calls();
     for (target, call) in [
@@ -149,14 +149,14 @@ async fn lists_without_a_query_are_those_of_old_requests() {
         ("/pins?local=true&filter=&cids=&name=", "status_all"),
         ("/pins?local=true&color=red", "status_all"),
     ] {
-        let answer = get(&server, target).await;
-        assert_eq!(answer.status, 200, "{target}");
+        let response = get(&server, target).await;
+        assert_eq!(response.status, 200, "{target}");
         assert_eq!(server.fake.calls().last().map(String::as_str), Some(call), "{target}");
     }
 }
 
 #[tokio::test]
-async fn pages_of_a_rare_status_ask_for_no_other_pin() {
+async fn paging_by_rare_status_queries_only_matching_pins() {
     let server = serve().await;
     for n in 0..1200_u16 {
         let mut pin = Pin::new(Cid::new_v1(0x55, multihash::Multihash::wrap(0, &n.to_be_bytes()).unwrap()));

@@ -25,22 +25,26 @@ fn request(method: &str, target: &str) -> Step {
 }
 
 /// Returns the JSON body of an error response.
-fn document(code: u16, message: &str) -> String {
+fn error_body(code: u16, message: &str) -> String {
     let error = BTreeMap::from([("message", message)]);
     let message = cluster_compat::go::json::to_string(&error);
     format!("{{\"code\":{code},{}\n", &message[1..])
 }
 
 /// Sends a request and asserts that the server rejects it without calling the cluster.
-async fn check(server: &Served, step: &Step, (status, message): (u16, &str)) {
-    let answer = server.exchange(step).await;
+async fn assert_rejected(server: &Served, step: &Step, (status, message): (u16, &str)) {
+    let response = server.exchange(step).await;
     let what = format!("{} {}", step.method, step.target);
-    assert_eq!((answer.status, text(&answer.body)), (status, document(status, message).as_str()), "{what}");
+    assert_eq!(
+        (response.status, text(&response.body)),
+        (status, error_body(status, message).as_str()),
+        "{what}"
+    );
     assert_eq!(server.fake.calls(), Vec::<String>::new(), "{what}");
 }
 
 #[tokio::test]
-async fn a_write_from_another_origin_needs_its_origin_and_its_method_to_be_allowed() {
+async fn cross_origin_write_requires_allowed_origin_and_method() {
     let list = |items: &[&str]| items.iter().map(|item| (*item).to_owned()).collect::<Vec<_>>();
     let cross = [("Origin", "https://app.example"), ("Sec-Fetch-Site", "cross-site")];
     for (origins, methods, headers, is_allowed) in [
@@ -74,7 +78,7 @@ async fn a_write_from_another_origin_needs_its_origin_and_its_method_to_be_allow
 }
 
 #[tokio::test]
-async fn malformed_requests_are_refused_with_the_references_message() {
+async fn malformed_requests_are_rejected_with_go_error_messages() {
     let server = Served::rest(&HttpApi::rest()).await;
     let mut n_requests = 0;
 
@@ -120,7 +124,7 @@ async fn malformed_requests_are_refused_with_the_references_message() {
             ("GET", format!("/allocations/{escaped}")),
             ("GET", format!("/pins?filter=nonsense&cids={CID},{escaped}")),
         ] {
-            check(&server, &request(method, &target), (400, &message)).await;
+            assert_rejected(&server, &request(method, &target), (400, &message)).await;
             n_requests += 1;
         }
         let message = format!(
@@ -128,7 +132,8 @@ async fn malformed_requests_are_refused_with_the_references_message() {
             cluster_compat::go::quote::quote(&format!("/ipfs/{cid}/a"))
         );
         for method in ["POST", "DELETE"] {
-            check(&server, &request(method, &format!("/pins/ipfs/{escaped}/a")), (400, &message)).await;
+            assert_rejected(&server, &request(method, &format!("/pins/ipfs/{escaped}/a")), (400, &message))
+                .await;
             n_requests += 1;
         }
     }
@@ -165,21 +170,25 @@ async fn malformed_requests_are_refused_with_the_references_message() {
             ("POST", format!("/pins/ipfs/{CID}")),
             ("DELETE", "/pins/ipns/example.org/a".to_string()),
         ] {
-            check(&server, &request(method, &format!("{path}?{query}")), (400, message)).await;
+            assert_rejected(&server, &request(method, &format!("{path}?{query}")), (400, message)).await;
             n_requests += 1;
         }
         let add = with_body(&format!("/add?{query}"), Some("multipart/form-data; boundary=x"), "--x--\r\n");
-        check(&server, &add, (400, message)).await;
+        assert_rejected(&server, &add, (400, message)).await;
         n_requests += 1;
     }
 
     for filter in ["undefined", "all", ",", "Pinned", "bogus", "pinned%00"] {
-        check(&server, &request("GET", &format!("/pins?filter={filter}")), (400, "invalid filter value"))
-            .await;
+        assert_rejected(
+            &server,
+            &request("GET", &format!("/pins?filter={filter}")),
+            (400, "invalid filter value"),
+        )
+        .await;
         n_requests += 1;
     }
     for filter in ["foo", "foo,bar", "%20pin", "PIN", "bad-type", "foo&filter=pin"] {
-        check(
+        assert_rejected(
             &server,
             &request("GET", &format!("/allocations?filter={filter}")),
             (400, "invalid filter value"),
@@ -199,15 +208,16 @@ async fn malformed_requests_are_refused_with_the_references_message() {
     ];
     for (peer, error) in peers {
         let message = format!("error decoding Peer ID: {error}");
-        check(&server, &request("DELETE", &format!("/peers/{peer}")), (400, &message)).await;
+        assert_rejected(&server, &request("DELETE", &format!("/peers/{peer}")), (400, &message)).await;
         n_requests += 1;
     }
     for body in ["", "x", "[]", "{", r#"{"peer_id":1}"#, "\"a\"", "\u{feff}{}"] {
-        check(&server, &with_body("/peers", None, body), (400, "error decoding request body")).await;
+        assert_rejected(&server, &with_body("/peers", None, body), (400, "error decoding request body"))
+            .await;
         n_requests += 1;
     }
     for body in ["null", "{}", r#"{"peer_id":""}"#, r#"{"peer_id":"x"}"#, r#"{"PEER_ID":"é"} x"#] {
-        check(&server, &with_body("/peers", None, body), (400, "error decoding peer_id")).await;
+        assert_rejected(&server, &with_body("/peers", None, body), (400, "error decoding peer_id")).await;
         n_requests += 1;
     }
 
@@ -218,7 +228,7 @@ async fn malformed_requests_are_refused_with_the_references_message() {
         (Some("multipart/other; boundary=x"), not_multipart),
         (Some("multipart/form-data"), "no multipart boundary param in Content-Type"),
     ] {
-        check(&server, &with_body("/add?shard=x", content_type, ""), (400, message)).await;
+        assert_rejected(&server, &with_body("/add?shard=x", content_type, ""), (400, message)).await;
         n_requests += 1;
     }
     for (query, message) in [
@@ -231,20 +241,20 @@ async fn malformed_requests_are_refused_with_the_references_message() {
         ("shard=true&shard-size=x", "parameter shard_size is invalid"),
     ] {
         let add = with_body(&format!("/add?{query}"), Some("multipart/form-data; boundary=x"), "--x--\r\n");
-        check(&server, &add, (400, message)).await;
+        assert_rejected(&server, &add, (400, message)).await;
         n_requests += 1;
     }
 
     for target in ["/", "/nothing", "/pins/a%2Fb", "/pins/foo/bar", "/pins/ipfs/a%0Ab", "/PINS"] {
-        check(&server, &request("GET", target), (404, "not found")).await;
+        assert_rejected(&server, &request("GET", target), (404, "not found")).await;
         n_requests += 1;
     }
-    check(&server, &request("POST", "/token"), (401, "unauthorized")).await;
+    assert_rejected(&server, &request("POST", "/token"), (401, "unauthorized")).await;
     assert!(n_requests > 300, "{n_requests}");
 
     // The server still works after all the malformed requests.
-    let answer = server.exchange(&request("GET", "/version")).await;
-    assert_eq!((answer.status, text(&answer.body)), (200, "{\"version\":\"1.1.6\"}\n"));
+    let response = server.exchange(&request("GET", "/version")).await;
+    assert_eq!((response.status, text(&response.body)), (200, "{\"version\":\"1.1.6\"}\n"));
 }
 
 fn with_body(target: &str, content_type: Option<&str>, body: &str) -> Step {
@@ -264,16 +274,16 @@ fn upload(target: &str) -> Step {
 const OUTPUT: &str = "{\"name\":\"f\",\"cid\":\"bafkqablimvwgy3y\",\"size\":5,\
                       \"allocations\":[\"12D3KooWFyjPo1BnEk1AFvPoiD2CF1ruwnmAsjr7itumrmhFJgSt\"]}";
 
-fn header<'a>(answer: &'a Answer, name: &str) -> Vec<&'a str> {
-    answer.headers.iter().filter(|(key, _)| key == name).map(|(_, value)| value.as_str()).collect()
+fn header<'a>(response: &'a Answer, name: &str) -> Vec<&'a str> {
+    response.headers.iter().filter(|(key, _)| key == name).map(|(_, value)| value.as_str()).collect()
 }
 
 #[tokio::test]
-async fn a_streamed_add_has_a_trailer_only_when_it_fails() {
+async fn streamed_add_has_a_trailer_only_on_failure() {
     let server = Served::rest(&HttpApi::rest()).await;
-    let answer = server.exchange(&upload("/add")).await;
-    assert_eq!((answer.status, text(&answer.body)), (200, format!("{}\n", OUTPUT).as_str()));
-    assert_eq!((answer.framing.as_str(), answer.trailers.len()), ("chunked", 0));
+    let response = server.exchange(&upload("/add")).await;
+    assert_eq!((response.status, text(&response.body)), (200, format!("{}\n", OUTPUT).as_str()));
+    assert_eq!((response.framing.as_str(), response.trailers.len()), ("chunked", 0));
     for (name, value) in [
         ("Cache-Control", "no-cache"),
         ("Connection", "close"),
@@ -281,40 +291,40 @@ async fn a_streamed_add_has_a_trailer_only_when_it_fails() {
         ("Trailer", "X-Stream-Error"),
         ("X-Chunked-Output", "1"),
     ] {
-        assert_eq!(header(&answer, name), [value], "{name}");
+        assert_eq!(header(&response, name), [value], "{name}");
     }
     server.fake.fail_late("add", api::Error::internal("boom\nline2"));
-    let answer = server.exchange(&upload("/add")).await;
-    assert_eq!((answer.status, answer.chunks.len()), (200, 1));
-    assert_eq!(answer.trailers, [("X-Stream-Error".to_string(), "boom line2".to_string())]);
+    let response = server.exchange(&upload("/add")).await;
+    assert_eq!((response.status, response.chunks.len()), (200, 1));
+    assert_eq!(response.trailers, [("X-Stream-Error".to_string(), "boom line2".to_string())]);
 }
 
 #[tokio::test]
-async fn an_add_that_fails_at_once_is_200_unless_the_client_is_to_blame() {
+async fn immediate_add_failure_returns_200_except_for_client_errors() {
     let server = Served::rest(&HttpApi::rest()).await;
     server.fake.fail("add", api::Error::internal("boom"));
-    let answer = server.exchange(&upload("/add")).await;
-    assert_eq!((answer.status, text(&answer.body), answer.trailers.len()), (200, "", 1));
+    let response = server.exchange(&upload("/add")).await;
+    assert_eq!((response.status, text(&response.body), response.trailers.len()), (200, "", 1));
     server.fake.fail("add", api::Error::bad_request("no parts"));
-    let answer = server.exchange(&upload("/add")).await;
-    assert_eq!((answer.status, text(&answer.body)), (400, document(400, "no parts").as_str()));
-    assert_eq!(header(&answer, "Trailer"), Vec::<&str>::new());
+    let response = server.exchange(&upload("/add")).await;
+    assert_eq!((response.status, text(&response.body)), (400, error_body(400, "no parts").as_str()));
+    assert_eq!(header(&response, "Trailer"), Vec::<&str>::new());
 }
 
 #[tokio::test]
-async fn an_upload_that_expects_a_continue_gets_the_status_at_once() {
+async fn upload_with_expect_continue_gets_the_status_immediately() {
     let server = Served::rest(&HttpApi::rest()).await;
     let mut step = upload("/add");
     step.headers.push(("Expect".into(), "100-continue".into()));
-    let answer = server.exchange(&step).await;
-    assert_eq!((answer.status, text(&answer.body)), (200, format!("{OUTPUT}\n").as_str()));
+    let response = server.exchange(&step).await;
+    assert_eq!((response.status, text(&response.body)), (200, format!("{OUTPUT}\n").as_str()));
     server.fake.fail("add", api::Error::bad_request("no parts"));
-    let answer = server.exchange(&step).await;
-    assert_eq!((answer.status, text(&answer.body), answer.trailers.len()), (200, "", 1));
+    let response = server.exchange(&step).await;
+    assert_eq!((response.status, text(&response.body), response.trailers.len()), (200, "", 1));
 }
 
 #[tokio::test]
-async fn clients_that_end_their_side_after_a_request_get_its_answer() {
+async fn half_closed_clients_receive_the_response() {
     let server = Served::rest(&HttpApi::rest()).await;
     let file = upload("/add").body.unwrap();
     let headers = "Host: x\r\nContent-Type: multipart/form-data; boundary=x\r\nContent-Length: ";
@@ -325,16 +335,19 @@ async fn clients_that_end_their_side_after_a_request_get_its_answer() {
         let request = format!("{start} HTTP/1.1\r\n{headers}{}\r\n\r\n{body}", body.len());
         client.write_all(request.as_bytes()).await.unwrap();
         client.shutdown().await.unwrap();
-        let mut answer = String::new();
-        tokio::time::timeout(LIMIT, client.read_to_string(&mut answer)).await.expect(start).unwrap();
-        assert!(answer.starts_with("HTTP/1.1 200 OK\r\n") && answer.ends_with(end), "{start}: {answer}");
+        let mut response = String::new();
+        tokio::time::timeout(LIMIT, client.read_to_string(&mut response)).await.expect(start).unwrap();
+        assert!(
+            response.starts_with("HTTP/1.1 200 OK\r\n") && response.ends_with(end),
+            "{start}: {response}"
+        );
     }
 }
 
 #[tokio::test]
-async fn texts_that_are_no_utf8_are_refused_and_not_altered() {
+async fn invalid_utf8_is_rejected_rather_than_replaced() {
     let server = Served::rest(&HttpApi::rest()).await;
-    let refusal = document(500, "string field contains invalid UTF-8");
+    let refusal = error_body(500, "string field contains invalid UTF-8");
     for target in [
         format!("/pins/{CID}?name=%ff"),
         format!("/pins/{CID}?name=a%ed%a0%80b"),
@@ -342,8 +355,8 @@ async fn texts_that_are_no_utf8_are_refused_and_not_altered() {
         format!("/pins/{CID}?meta-%ff=a"),
         format!("/pins/ipfs/{CID}?name=%ff"),
     ] {
-        let answer = server.exchange(&request("POST", &target)).await;
-        assert_eq!((answer.status, text(&answer.body)), (500, refusal.as_str()), "{target}");
+        let response = server.exchange(&request("POST", &target)).await;
+        assert_eq!((response.status, text(&response.body)), (500, refusal.as_str()), "{target}");
     }
     assert!(server.fake.pins().is_empty());
     // An add with an invalid name imports the content and fails only when it pins the root.
@@ -355,36 +368,36 @@ async fn texts_that_are_no_utf8_are_refused_and_not_altered() {
         )),
         ..request("POST", target)
     };
-    let answer = server.exchange(&upload("/add?name=%ff")).await;
+    let response = server.exchange(&upload("/add?name=%ff")).await;
     let trailer = ("X-Stream-Error".to_owned(), "string field contains invalid UTF-8".to_owned());
-    assert_eq!((answer.status, answer.trailers), (200, vec![trailer]));
-    assert!(text(&answer.body).contains("\"name\":\"a\""));
-    let answer = server.exchange(&upload("/add?name=%ff&stream-channels=false")).await;
-    assert_eq!((answer.status, text(&answer.body)), (500, refusal.as_str()));
+    assert_eq!((response.status, response.trailers), (200, vec![trailer]));
+    assert!(text(&response.body).contains("\"name\":\"a\""));
+    let response = server.exchange(&upload("/add?name=%ff&stream-channels=false")).await;
+    assert_eq!((response.status, text(&response.body)), (500, refusal.as_str()));
     assert!(server.fake.pins().is_empty());
-    let answer = server.exchange(&request("POST", &format!("/pins/{CID}?name=%ef%bf%bd&x=%ff"))).await;
-    assert_eq!(answer.status, 200, "the mark for a bad letter is a letter, and other texts do not count");
+    let response = server.exchange(&request("POST", &format!("/pins/{CID}?name=%ef%bf%bd&x=%ff"))).await;
+    assert_eq!(response.status, 200, "U+FFFD is valid, and unknown parameters are not checked");
 }
 
 #[tokio::test]
-async fn a_direct_pin_by_cid_is_direct() {
+async fn pin_by_cid_honors_direct_mode() {
     let server = Served::rest(&HttpApi::rest()).await;
-    let answer = server.exchange(&request("POST", &format!("/pins/{CID}?mode=direct"))).await;
-    assert!(text(&answer.body).contains("\"mode\":\"direct\""), "{}", text(&answer.body));
-    assert!(text(&answer.body).contains("\"max_depth\":0"), "{}", text(&answer.body));
+    let response = server.exchange(&request("POST", &format!("/pins/{CID}?mode=direct"))).await;
+    assert!(text(&response.body).contains("\"mode\":\"direct\""), "{}", text(&response.body));
+    assert!(text(&response.body).contains("\"max_depth\":0"), "{}", text(&response.body));
 }
 
 #[tokio::test]
-async fn a_buffered_add_is_one_list_or_one_error() {
+async fn buffered_add_returns_one_list_or_one_error() {
     let server = Served::rest(&HttpApi::rest()).await;
-    let answer = server.exchange(&upload("/add?stream-channels=false")).await;
-    assert_eq!((answer.status, text(&answer.body)), (200, format!("[{}]\n", OUTPUT).as_str()));
-    assert_eq!(header(&answer, "Cache-Control"), ["no-cache"]);
-    assert_eq!(header(&answer, "Trailer"), Vec::<&str>::new());
+    let response = server.exchange(&upload("/add?stream-channels=false")).await;
+    assert_eq!((response.status, text(&response.body)), (200, format!("[{}]\n", OUTPUT).as_str()));
+    assert_eq!(header(&response, "Cache-Control"), ["no-cache"]);
+    assert_eq!(header(&response, "Trailer"), Vec::<&str>::new());
     server.fake.fail_late("add", api::Error::internal("boom"));
-    let answer = server.exchange(&upload("/add?stream-channels=false")).await;
-    assert_eq!((answer.status, text(&answer.body)), (500, document(500, "boom").as_str()));
-    assert_eq!(header(&answer, "Connection"), ["close"]);
+    let response = server.exchange(&upload("/add?stream-channels=false")).await;
+    assert_eq!((response.status, text(&response.body)), (500, error_body(500, "boom").as_str()));
+    assert_eq!(header(&response, "Connection"), ["close"]);
 }
 
 #[tokio::test]
@@ -395,22 +408,22 @@ async fn streams_that_fail_report_it_in_the_status_or_in_the_trailer() {
         [("GET", "peers", "/peers"), ("GET", "allocations", "/allocations"), ("GET", "status_all", "/pins")]
     {
         server.fake.fail_late(name, api::Error::internal("mid\nerr <x>"));
-        let answer = server.exchange(&request(method, target)).await;
-        let trailers: Vec<_> = answer.trailers.iter().map(|(_, value)| value.as_str()).collect();
+        let response = server.exchange(&request(method, target)).await;
+        let trailers: Vec<_> = response.trailers.iter().map(|(_, value)| value.as_str()).collect();
         assert_eq!(
-            (answer.status, answer.chunks.len(), trailers),
+            (response.status, response.chunks.len(), trailers),
             (200, 1, vec!["", "mid err <x>"]),
             "{target}"
         );
         server.fake.fail(name, api::Error::internal("first err"));
-        let answer = server.exchange(&request(method, target)).await;
+        let response = server.exchange(&request(method, target)).await;
         assert_eq!(
-            (answer.status, text(&answer.body)),
-            (500, document(500, "first err").as_str()),
+            (response.status, text(&response.body)),
+            (500, error_body(500, "first err").as_str()),
             "{target}"
         );
         assert_eq!(
-            (header(&answer, "Trailer"), answer.trailers.len()),
+            (header(&response, "Trailer"), response.trailers.len()),
             (vec!["X-Stream-Error"], 0),
             "{target}"
         );
@@ -443,29 +456,29 @@ async fn errors_of_the_cluster_keep_their_status() {
             (api::Error::bad_request("c"), 400),
         ] {
             server.fake.fail(name, error.clone());
-            let answer = server.exchange(&request(method, target)).await;
-            let expected = document(status, &error.message);
-            assert_eq!((answer.status, text(&answer.body)), (status, expected.as_str()), "{target}");
+            let response = server.exchange(&request(method, target)).await;
+            let expected = error_body(status, &error.message);
+            assert_eq!((response.status, text(&response.body)), (status, expected.as_str()), "{target}");
         }
     }
 }
 
 #[tokio::test]
-async fn an_audit_is_a_stream_of_rows_and_refuses_what_is_neither_true_nor_false() {
+async fn audit_streams_rows_and_rejects_invalid_booleans() {
     let server = Served::rest(&HttpApi::rest()).await;
     let refused = r#"parameter all is neither true nor false: "maybe""#;
-    check(&server, &request("GET", "/health/audit?all=maybe"), (400, refused)).await;
+    assert_rejected(&server, &request("GET", "/health/audit?all=maybe"), (400, refused)).await;
     server.fake.pin(Pin::new(parse_cid(CID).unwrap())).await.unwrap();
     assert_eq!(server.exchange(&request("GET", "/health/audit")).await.status, 204);
-    let answer = server.exchange(&request("GET", "/health/audit?all=true")).await;
+    let response = server.exchange(&request("GET", "/health/audit?all=true")).await;
     let row = format!(
         "{{\"cid\":\"{CID}\",\"name\":\"\",\"min\":1,\"max\":1,\"held\":1,\"missing\":0,\"surplus\":0,\"peers\":[]}}\n"
     );
-    assert_eq!((answer.status, text(&answer.body)), (200, row.as_str()));
+    assert_eq!((response.status, text(&response.body)), (200, row.as_str()));
 }
 
 #[tokio::test]
-async fn moves_of_pins_are_asked_for_with_peers_by_name_or_id() {
+async fn move_and_drain_accept_peer_names_and_ids() {
     let server = Served::rest(&HttpApi::rest()).await;
     let mut pin = Pin::new(parse_cid(CID).unwrap());
     pin.allocations = Some(vec![PEER.parse().unwrap()]);
@@ -478,13 +491,14 @@ async fn moves_of_pins_are_asked_for_with_peers_by_name_or_id() {
         ("/peers/rebalance?dry-run=1", r#"parameter dry-run is neither true nor false: "1""#),
         ("/peers/rebalance?max-bytes=-1", r#"parameter max-bytes is no number of bytes: "-1""#),
     ] {
-        check(&server, &request("POST", target), (400, refused)).await;
+        assert_rejected(&server, &request("POST", target), (400, refused)).await;
     }
-    let answer = server.exchange(&request("POST", &format!("/pins/{CID}/move?to={other}&from=peer0"))).await;
+    let response =
+        server.exchange(&request("POST", &format!("/pins/{CID}/move?to={other}&from=peer0"))).await;
     let moved = format!(r#"{{"cid":"{CID}","name":"","from":"{PEER}","to":"{other}","bytes":null}}"#);
-    assert_eq!((answer.status, text(&answer.body).trim_end()), (200, moved.as_str()));
-    let answer = server.exchange(&request("POST", &format!("/peers/peer0/drain?to={other}"))).await;
-    assert_eq!(answer.status, 200, "{}", text(&answer.body));
+    assert_eq!((response.status, text(&response.body).trim_end()), (200, moved.as_str()));
+    let response = server.exchange(&request("POST", &format!("/peers/peer0/drain?to={other}"))).await;
+    assert_eq!(response.status, 200, "{}", text(&response.body));
     let drained = server.exchange(&request("GET", "/peers/drained")).await;
     assert!(text(&drained.body).contains(&format!(r#""to":"{other}""#)), "{}", text(&drained.body));
     assert_eq!(server.exchange(&request("DELETE", "/peers/peer0/drain")).await.status, 204);

@@ -58,7 +58,7 @@ impl Random {
 }
 
 #[test]
-fn no_text_makes_a_parser_panic() {
+fn text_parsers_never_panic() {
     let mut random = Random(1);
     let mut n_cids = 0;
     for round in 0..8_000 {
@@ -93,7 +93,7 @@ fn no_text_makes_a_parser_panic() {
 }
 
 #[test]
-fn no_document_makes_a_reader_panic() {
+fn json_decoders_never_panic() {
     let fixtures = concat!(env!("CARGO_MANIFEST_DIR"), "/../fixtures/rest/");
     let mut seeds = Vec::new();
     for name in ["info-single-peer.json", "status-cids.json", "pin-options.json"] {

@@ -11,7 +11,7 @@ impl Chance {
     }
 
     /// Returns a random number in `0..n`.
-    #[allow(clippy::cast_possible_truncation, reason = "any bits will do")]
+    #[allow(clippy::cast_possible_truncation, reason = "truncation keeps the value random")]
     pub fn below(&mut self, n: usize) -> usize {
         self.0 ^= self.0 >> 12;
         self.0 ^= self.0 << 25;

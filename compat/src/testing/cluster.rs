@@ -46,7 +46,7 @@ pub struct FakeCluster {
 struct State {
     pins: BTreeMap<Cid, Pin>,
     /// Statuses set by the test, which override those derived from the pinset.
-    infos: BTreeMap<Cid, GlobalPinInfo>,
+    status_overrides: BTreeMap<Cid, GlobalPinInfo>,
     paths: HashMap<String, Cid>,
     metrics: Vec<Metric>,
     alerts: Vec<Alert>,
@@ -57,7 +57,7 @@ struct State {
     summary: Option<Summary>,
     orphans: Vec<Orphan>,
     /// Results of `why` set by the test, which override those derived from other API calls.
-    reasons: BTreeMap<Cid, Why>,
+    why_overrides: BTreeMap<Cid, Why>,
     drains: Vec<Drain>,
     /// Pin moves that `rebalance` returns.
     moves: Vec<PinMove>,
@@ -72,7 +72,7 @@ impl FakeCluster {
     ///
     /// # Panics
     /// Never panics in practice, because the peer ids that it parses are valid constants.
-    #[allow(clippy::expect_used, reason = "constants that the types' tests read")]
+    #[allow(clippy::expect_used, reason = "the ids are valid constants")]
     pub fn new() -> Self {
         Self {
             peer: parse_peer_id(PEER).expect("a peer id"),
@@ -92,7 +92,7 @@ impl FakeCluster {
     }
 
     /// Records a call to `method` and locks the state, or returns the error that the test injected for that method.
-    fn enter(&self, method: &str) -> Result<MutexGuard<'_, State>> {
+    fn begin_call(&self, method: &str) -> Result<MutexGuard<'_, State>> {
         let mut state = self.lock();
         state.calls.push(method.to_string());
         match state.failures.get(method) {
@@ -103,7 +103,7 @@ impl FakeCluster {
 
     /// Records a call to `method` and streams the items that `find` selects from the current state.
     fn items<T: Send + 'static>(&self, method: &str, find: impl FnOnce(&State) -> Vec<T>) -> Items<T> {
-        let items: Vec<Result<T>> = match self.enter(method) {
+        let items: Vec<Result<T>> = match self.begin_call(method) {
             Ok(state) => {
                 let late = state.late_failures.get(method).cloned().map(Err);
                 find(&state).into_iter().map(Ok).chain(late).collect()
@@ -137,7 +137,7 @@ impl FakeCluster {
     }
 
     fn info(&self, state: &State, cid: Cid, is_local: bool) -> GlobalPinInfo {
-        if let Some(info) = state.infos.get(&cid) {
+        if let Some(info) = state.status_overrides.get(&cid) {
             return info.clone();
         }
         let pin = state.pins.get(&cid);
@@ -152,7 +152,7 @@ impl FakeCluster {
             priority_pin: false,
             retained: None,
         };
-        let nobodys_pin = || PinInfo {
+        let unpinned_info = || PinInfo {
             cid,
             name: String::new(),
             peer: self.peer,
@@ -162,7 +162,7 @@ impl FakeCluster {
             metadata: None,
             short: short.clone(),
         };
-        let info = pin.map_or_else(nobodys_pin, |pin| PinInfo {
+        let info = pin.map_or_else(unpinned_info, |pin| PinInfo {
             cid,
             name: pin.options.name.clone(),
             peer: self.peer,
@@ -198,11 +198,13 @@ impl FakeCluster {
             pin.max_depth = source.max_depth;
         }
         let is_direct = pin.max_depth == 0;
-        if let Some(stored) = state.pins.get(&pin.cid).filter(|stored| is_direct && stored.max_depth != 0) {
+        if let Some(existing) =
+            state.pins.get(&pin.cid).filter(|existing| is_direct && existing.max_depth != 0)
+        {
             let mode = |pin: &Pin| PinMode::from_depth(pin.max_depth).as_str();
             return Err(Error::internal(format!(
                 "cannot repin a CID which is already pinned in {} mode (new pin is pinned as {}). Unpin it first.",
-                mode(stored),
+                mode(existing),
                 mode(&pin)
             )));
         }
@@ -215,11 +217,11 @@ impl FakeCluster {
             )));
         }
         pin.allocations = Some(if n_needed == -1 { vec![] } else { vec![self.peer] });
-        state.pins.insert(pin.cid, stored(&pin));
+        state.pins.insert(pin.cid, normalize(&pin));
         Ok(pin)
     }
 
-    fn resolved(state: &State, path: &str) -> Result<Cid> {
+    fn resolve_path(state: &State, path: &str) -> Result<Cid> {
         let bare = path.strip_prefix("/ipfs/").or_else(|| path.strip_prefix("/ipld/"));
         match bare.and_then(|cid| parse_cid(cid).ok()).or_else(|| state.paths.get(path).copied()) {
             Some(cid) => Ok(cid),
@@ -238,7 +240,7 @@ impl Default for FakeCluster {
 }
 
 /// Normalises a pin in the same way as a round trip through a real pinset.
-fn stored(pin: &Pin) -> Pin {
+fn normalize(pin: &Pin) -> Pin {
     let never = pin.options.expire_at.is_zero();
     let options = PinOptions {
         user_allocations: None,
@@ -253,11 +255,11 @@ fn stored(pin: &Pin) -> Pin {
 #[async_trait]
 impl ClusterApi for FakeCluster {
     async fn id(&self) -> Result<Id> {
-        self.enter("id").map(|_| self.own_id())
+        self.begin_call("id").map(|_| self.own_id())
     }
 
     async fn version(&self) -> Result<Version> {
-        self.enter("version").map(|_| Version { version: "1.1.6".into() })
+        self.begin_call("version").map(|_| Version { version: "1.1.6".into() })
     }
 
     fn peers(&self) -> Items<Id> {
@@ -267,39 +269,39 @@ impl ClusterApi for FakeCluster {
     }
 
     async fn peer_add(&self, peer: PeerId) -> Result<Id> {
-        let _state = self.enter("peer_add")?;
+        let _state = self.begin_call("peer_add")?;
         if peer == self.peer { Ok(self.own_id()) } else { Err(Error::internal("routing: not found")) }
     }
 
     async fn peer_rm(&self, _: PeerId) -> Result<()> {
-        let _state = self.enter("peer_rm")?;
+        let _state = self.begin_call("peer_rm")?;
         Err(Error::internal("crdt consensus component cannot remove peers"))
     }
 
     async fn pin(&self, pin: Pin) -> Result<Pin> {
-        let mut state = self.enter("pin")?;
+        let mut state = self.begin_call("pin")?;
         self.submit(&mut state, pin)
     }
 
     async fn unpin(&self, cid: Cid) -> Result<Pin> {
-        self.enter("unpin")?.pins.remove(&cid).ok_or_else(Error::not_found)
+        self.begin_call("unpin")?.pins.remove(&cid).ok_or_else(Error::not_found)
     }
 
     async fn pin_path(&self, path: &str, options: PinOptions) -> Result<Pin> {
-        let mut state = self.enter("pin_path")?;
-        let cid = Self::resolved(&state, path)?;
+        let mut state = self.begin_call("pin_path")?;
+        let cid = Self::resolve_path(&state, path)?;
         self.submit(&mut state, Pin::with_options(cid, options))
     }
 
     async fn unpin_path(&self, path: &str) -> Result<Pin> {
-        let mut state = self.enter("unpin_path")?;
-        let cid = Self::resolved(&state, path)?;
+        let mut state = self.begin_call("unpin_path")?;
+        let cid = Self::resolve_path(&state, path)?;
         state.pins.remove(&cid).ok_or_else(Error::not_found)
     }
 
     async fn resolve(&self, path: &str) -> Result<Cid> {
-        let state = self.enter("resolve")?;
-        Self::resolved(&state, path)
+        let state = self.begin_call("resolve")?;
+        Self::resolve_path(&state, path)
     }
 
     fn allocations(&self, types: PinTypes) -> Items<Pin> {
@@ -309,17 +311,18 @@ impl ClusterApi for FakeCluster {
     }
 
     async fn allocation(&self, cid: Cid) -> Result<Pin> {
-        self.enter("allocation")?.pins.get(&cid).cloned().ok_or_else(Error::not_found)
+        self.begin_call("allocation")?.pins.get(&cid).cloned().ok_or_else(Error::not_found)
     }
 
     async fn status(&self, cid: Cid, is_local: bool) -> Result<GlobalPinInfo> {
-        let state = self.enter("status")?;
+        let state = self.begin_call("status")?;
         Ok(self.info(&state, cid, is_local))
     }
 
     fn status_all(&self, filter: TrackerStatus, is_local: bool) -> Items<GlobalPinInfo> {
         self.items("status_all", |state| {
-            let cids: BTreeSet<Cid> = state.pins.keys().chain(state.infos.keys()).copied().collect();
+            let cids: BTreeSet<Cid> =
+                state.pins.keys().chain(state.status_overrides.keys()).copied().collect();
             cids.into_iter()
                 .map(|cid| self.info(state, cid, is_local))
                 .filter(|info| info.matches(filter))
@@ -328,7 +331,7 @@ impl ClusterApi for FakeCluster {
     }
 
     async fn recover(&self, cid: Cid, is_local: bool) -> Result<GlobalPinInfo> {
-        let state = self.enter("recover")?;
+        let state = self.begin_call("recover")?;
         if is_local && !state.pins.contains_key(&cid) {
             return Err(Error::not_found());
         }
@@ -340,18 +343,18 @@ impl ClusterApi for FakeCluster {
     }
 
     async fn repo_gc(&self, _: bool) -> Result<GlobalRepoGc> {
-        let _state = self.enter("repo_gc")?;
+        let _state = self.begin_call("repo_gc")?;
         let gc =
             RepoGc { peer: self.peer, peername: "peer0".into(), keys: Some(vec![]), error: String::new() };
         Ok(GlobalRepoGc { peer_map: BTreeMap::from([(self.peer.to_string(), gc)]) })
     }
 
     async fn repo_stat(&self) -> Result<IpfsRepoStat> {
-        Ok(self.enter("repo_stat")?.repo_stat)
+        Ok(self.begin_call("repo_stat")?.repo_stat)
     }
 
     async fn connect_graph(&self) -> Result<ConnectGraph> {
-        let _state = self.enter("connect_graph")?;
+        let _state = self.begin_call("connect_graph")?;
         let (peer, ipfs) = (self.peer.to_string(), self.ipfs.to_string());
         Ok(ConnectGraph {
             cluster_id: self.peer,
@@ -364,20 +367,20 @@ impl ClusterApi for FakeCluster {
     }
 
     async fn alerts(&self) -> Result<Vec<Alert>> {
-        Ok(self.enter("alerts")?.alerts.clone())
+        Ok(self.begin_call("alerts")?.alerts.clone())
     }
 
     async fn bandwidth(&self) -> Result<Bandwidths> {
-        Ok(self.enter("bandwidth")?.bandwidth.clone())
+        Ok(self.begin_call("bandwidth")?.bandwidth.clone())
     }
 
     async fn metrics(&self, name: &str) -> Result<Vec<Metric>> {
-        let state = self.enter("metrics")?;
+        let state = self.begin_call("metrics")?;
         Ok(state.metrics.iter().filter(|metric| metric.name == name).cloned().collect())
     }
 
     async fn why(&self, cid: Cid) -> Result<Why> {
-        let known = self.enter("why")?.reasons.get(&cid).cloned();
+        let known = self.begin_call("why")?.why_overrides.get(&cid).cloned();
         match known {
             Some(why) => Ok(why),
             None => composed_why(self, cid).await,
@@ -386,11 +389,11 @@ impl ClusterApi for FakeCluster {
 
     async fn summary(&self) -> Result<Summary> {
         let refused = || Error::internal("a summary is not offered by this peer");
-        self.enter("summary")?.summary.clone().ok_or_else(refused)
+        self.begin_call("summary")?.summary.clone().ok_or_else(refused)
     }
 
     async fn metric_names(&self) -> Result<Vec<String>> {
-        let state = self.enter("metric_names")?;
+        let state = self.begin_call("metric_names")?;
         let names: BTreeSet<String> = state.metrics.iter().map(|metric| metric.name.clone()).collect();
         Ok(names.into_iter().collect())
     }
@@ -410,9 +413,9 @@ impl ClusterApi for FakeCluster {
     fn remove_orphans(&self, cid: Option<Cid>, _: bool) -> Items<Orphan> {
         let mut removed = Vec::new();
         self.lock().orphans.retain(|orphan| {
-            let goes = orphan.from_cluster && (cid.is_none() || cid == orphan.cid);
-            removed.extend(goes.then(|| orphan.clone()));
-            !goes
+            let is_removed = orphan.from_cluster && (cid.is_none() || cid == orphan.cid);
+            removed.extend(is_removed.then(|| orphan.clone()));
+            !is_removed
         });
         self.items("remove_orphans", |_| removed)
     }
@@ -423,18 +426,18 @@ impl ClusterApi for FakeCluster {
         all.try_filter(move |info| future::ready(!info.agree(PEER, &other))).boxed()
     }
 
-    fn audit(&self, is_whole: bool) -> Items<AuditRow> {
+    fn audit(&self, include_healthy: bool) -> Items<AuditRow> {
         self.items("audit", |state| {
             let now = Time::now();
             let row = |pin: &Pin| AuditRow::compose(pin, &self.info(state, pin.cid, false), &[], now);
-            state.pins.values().map(row).filter(|row| is_whole || !row.is_sound()).collect()
+            state.pins.values().map(row).filter(|row| include_healthy || !row.is_sound()).collect()
         })
     }
 
     async fn drain(&self, peer: &str, to: Option<&str>) -> Result<Drain> {
-        let id = self.named(peer)?;
-        let to = to.map(|to| self.named(to)).transpose()?;
-        let mut state = self.enter("drain")?;
+        let id = self.resolve_peer(peer)?;
+        let to = to.map(|to| self.resolve_peer(to)).transpose()?;
+        let mut state = self.begin_call("drain")?;
         let left =
             state.pins.values().filter(|pin| pin.allocations.iter().flatten().any(|at| *at == id)).count();
         let (since, peername) = (Time::from_unix(1_780_000_000, 0), String::new());
@@ -446,18 +449,18 @@ impl ClusterApi for FakeCluster {
     }
 
     async fn undrain(&self, peer: &str) -> Result<()> {
-        let id = self.named(peer)?;
-        self.enter("undrain")?.drains.retain(|drain| drain.id != id);
+        let id = self.resolve_peer(peer)?;
+        self.begin_call("undrain")?.drains.retain(|drain| drain.id != id);
         Ok(())
     }
 
     async fn drains(&self) -> Result<Vec<Drain>> {
-        Ok(self.enter("drains")?.drains.clone())
+        Ok(self.begin_call("drains")?.drains.clone())
     }
 
     async fn move_pin(&self, cid: Cid, to: &str, from: Option<&str>) -> Result<PinMove> {
-        let (to, from) = (self.named(to)?, from.map(|from| self.named(from)).transpose()?);
-        let mut state = self.enter("move_pin")?;
+        let (to, from) = (self.resolve_peer(to)?, from.map(|from| self.resolve_peer(from)).transpose()?);
+        let mut state = self.begin_call("move_pin")?;
         let pin = state.pins.get_mut(&cid).ok_or_else(Error::not_found)?;
         let from = from.unwrap_or(self.peer);
         pin.allocations = Some(vec![to]);
@@ -469,12 +472,12 @@ impl ClusterApi for FakeCluster {
     }
 
     async fn events(&self, after: Option<u64>) -> Result<EventFeed> {
-        self.enter("events").map(|_| self.events.feed(after))
+        self.begin_call("events").map(|_| self.events.feed(after))
     }
 
     /// Turns each uploaded entry into a raw identity CID that contains the entry's first 32 bytes.
     fn add(&self, params: AddParams, upload: Box<dyn Upload>) -> Items<AddedOutput> {
-        let failure = self.enter("add").err();
+        let failure = self.begin_call("add").err();
         let late = self.lock().late_failures.get("add").cloned();
         let fake = self.clone();
         stream::unfold((upload, failure, late, false), move |(mut upload, failure, late, is_done)| {
@@ -499,7 +502,7 @@ impl ClusterApi for FakeCluster {
 
 impl FakeCluster {
     /// Resolves a peer name or a peer id string to a peer id.
-    fn named(&self, text: &str) -> Result<PeerId> {
+    fn resolve_peer(&self, text: &str) -> Result<PeerId> {
         match text {
             "peer0" => Ok(self.peer),
             text => {

@@ -10,18 +10,18 @@ use crate::types::{Event, EventBatch};
 
 /// A log of cluster events, ordered by id. Clones share the same log.
 #[derive(Debug, Clone, Default)]
-pub struct EventLog(watch::Sender<Kept>);
+pub struct EventLog(watch::Sender<LogState>);
 
 #[derive(Debug, Default)]
-struct Kept {
+struct LogState {
     /// Id of the last event that was discarded.
-    gone_through: u64,
+    truncated_through: u64,
     batches: Vec<Arc<EventBatch>>,
 }
 
-impl Kept {
+impl LogState {
     fn last_id(&self) -> u64 {
-        self.batches.last().and_then(|batch| batch.last_id()).unwrap_or(self.gone_through)
+        self.batches.last().and_then(|batch| batch.last_id()).unwrap_or(self.truncated_through)
     }
 
     fn next_after(&self, after: u64) -> Option<Arc<EventBatch>> {
@@ -32,12 +32,14 @@ impl Kept {
 impl EventLog {
     /// Appends a batch of events. Their ids must be greater than all earlier ids.
     pub fn add(&self, events: Vec<Event>) {
-        self.0.send_modify(|kept| kept.batches.push(Arc::new(EventBatch::new(events))));
+        self.0.send_modify(|state| state.batches.push(Arc::new(EventBatch::new(events))));
     }
 
     /// Discards all events, as if they had expired from the log.
     pub fn forget(&self) {
-        self.0.send_modify(|kept| *kept = Kept { gone_through: kept.last_id(), batches: Vec::new() });
+        self.0.send_modify(|state| {
+            *state = LogState { truncated_through: state.last_id(), batches: Vec::new() }
+        });
     }
 
     /// Returns the number of open subscriptions to the log.
@@ -47,18 +49,18 @@ impl EventLog {
 
     /// Subscribes to the events whose id is greater than `after`, or only to future events if `after` is `None`.
     pub fn feed(&self, after: Option<u64>) -> EventFeed {
-        let mut news = self.0.subscribe();
-        let (last, gone_through) = {
-            let kept = news.borrow_and_update();
-            (kept.last_id(), kept.gone_through)
+        let mut updates = self.0.subscribe();
+        let (last, truncated_through) = {
+            let state = updates.borrow_and_update();
+            (state.last_id(), state.truncated_through)
         };
-        let is_gone = after.is_some_and(|after| after < gone_through || after > last);
+        let is_gone = after.is_some_and(|after| after < truncated_through || after > last);
         let after = after.filter(|_| !is_gone).unwrap_or(last);
-        let batches = stream::unfold((news, after), |(mut news, after)| async move {
+        let batches = stream::unfold((updates, after), |(mut updates, after)| async move {
             let next =
-                news.wait_for(|kept| kept.next_after(after).is_some()).await.ok()?.next_after(after)?;
+                updates.wait_for(|state| state.next_after(after).is_some()).await.ok()?.next_after(after)?;
             let last = next.last_id()?;
-            Some((next, (news, last)))
+            Some((next, (updates, last)))
         });
         EventFeed { after, is_gone, batches: batches.boxed() }
     }

@@ -32,7 +32,6 @@ use sha2::{Digest, Sha256};
 pub use self::compare::{Difference, comparable, difference};
 pub use self::replay::{Apis, Outcome, Replay, exchange};
 pub use self::wire::{parse, send};
-
 /// Former names of [`Api`] and [`Apis`].
 #[doc(hidden)]
 pub use self::{Api as Face, replay::Faces};
@@ -193,8 +192,8 @@ impl Step {
 
     fn compact(&self) -> Self {
         let mut step = self.clone();
-        step.answer.drop_body();
-        step.ours.iter_mut().for_each(Answer::drop_body);
+        step.answer.compact();
+        step.ours.iter_mut().for_each(Answer::compact);
         step
     }
 }
@@ -231,7 +230,7 @@ impl Default for Data {
 
 impl Data {
     /// Maximum size in bytes of a response body that is stored in full.
-    const MAX_KEPT: usize = 8192;
+    const MAX_STORED_BYTES: usize = 8192;
 
     /// Returns the decoded bytes. A digest yields an empty vector.
     pub fn bytes(&self) -> Vec<u8> {
@@ -277,7 +276,7 @@ impl Data {
 
     /// Converts the data to a digest if it is too large to be stored in a fixture.
     pub fn kept(self) -> Self {
-        if self.bytes().len() > Self::MAX_KEPT { self.digest() } else { self }
+        if self.bytes().len() > Self::MAX_STORED_BYTES { self.digest() } else { self }
     }
 }
 
@@ -336,7 +335,7 @@ impl Answer {
 
     /// Prepares the response for storage by removing redundant data and uncompared headers, and by hashing a large
     /// body.
-    fn drop_body(&mut self) {
+    fn compact(&mut self) {
         self.body = std::mem::take(&mut self.body).kept();
         if let Data::Digest { .. } = self.body {
             self.chunks.clear();
@@ -402,7 +401,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_recording_survives_its_own_text() {
+    fn recording_round_trips_through_text() {
         let text = "{\"recorded\":\"x\",\"steps\":[\n\
                     {\"no\":3,\"method\":\"GET\",\"target\":\"/id\",\"answer\":{\"status\":200,\"chunks\":[{\"text\":\"a\"}]}},\n\
                     {\"no\":4,\"to\":\"proxy\",\"raw\":{\"random\":{\"seed\":\"s\",\"size\":40}},\"answer\":{\"closed\":true}}\n\
@@ -415,7 +414,7 @@ mod tests {
 
     #[test]
     fn long_bodies_become_digests() {
-        let kept = Data::Text("a".repeat(Data::MAX_KEPT + 1)).kept();
+        let kept = Data::Text("a".repeat(Data::MAX_STORED_BYTES + 1)).kept();
         assert!(matches!(kept, Data::Digest { bytes: 8193, .. }), "{kept:?}");
         assert_eq!(Data::Text("a".into()).kept(), Data::Text("a".into()));
     }

@@ -71,9 +71,9 @@ impl Served {
     pub async fn exchange(&self, step: &Step) -> Answer {
         let what = format!("{} {}", step.method, step.target);
         match tokio::time::timeout(LIMIT, golden::exchange(self.addr, step)).await {
-            Ok(Ok(answer)) => answer,
+            Ok(Ok(response)) => response,
             Ok(Err(error)) => panic!("{what}: {error}"),
-            Err(_) => panic!("{what}: no answer within {LIMIT:?}"),
+            Err(_) => panic!("{what}: no response within {LIMIT:?}"),
         }
     }
 

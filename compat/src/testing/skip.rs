@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 /// run.
 pub fn skip(why: impl std::fmt::Display) {
     eprintln!("skipped: {why}");
-    if let Err(cause) = note(&why.to_string()) {
+    if let Err(cause) = record_skip(&why.to_string()) {
         panic!("cannot note that a test was skipped: {cause}");
     }
 }
@@ -30,28 +30,28 @@ pub fn program_of(variable: &str) -> Option<OsString> {
     program
 }
 
-fn note(why: &str) -> io::Result<()> {
+fn record_skip(why: &str) -> io::Result<()> {
     let program = std::env::current_exe()?;
     let target = program.file_stem().unwrap_or_default().to_string_lossy().into_owned();
     let target = target.rsplit_once('-').map_or(target.as_str(), |(name, _hash)| name);
     let thread = std::thread::current();
     let line = format!("{why}\t{target}: {}\n", thread.name().unwrap_or("a test"));
-    let folder = folder(&program);
-    fs::create_dir_all(&folder)?;
-    let path = folder.join(parent_id().to_string());
+    let dir = records_dir(&program);
+    fs::create_dir_all(&dir)?;
+    let path = dir.join(parent_id().to_string());
     // Each line is appended with a single write, so that lines from different threads do not interleave.
     OpenOptions::new().create(true).append(true).open(path)?.write_all(line.as_bytes())
 }
 
 /// Returns the directory of the skip records, which is a sibling of the directory that holds the test executables.
-fn folder(program: &Path) -> PathBuf {
+fn records_dir(program: &Path) -> PathBuf {
     program.parent().unwrap_or(program).with_file_name("skipped")
 }
 
 /// Returns the tests that this run skipped, grouped by reason. Deletes the records of this run and of finished runs.
 pub fn take_skipped() -> io::Result<BTreeMap<String, BTreeSet<String>>> {
     let mut skipped: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
-    let entries = match fs::read_dir(folder(&std::env::current_exe()?)) {
+    let entries = match fs::read_dir(records_dir(&std::env::current_exe()?)) {
         Err(missing) if missing.kind() == io::ErrorKind::NotFound => return Ok(skipped),
         entries => entries?,
     };

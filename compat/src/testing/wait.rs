@@ -8,7 +8,7 @@ use tokio::time::Instant;
 pub const LIMIT: Duration = Duration::from_secs(120);
 
 /// Interval between two checks of a polled condition.
-const LOOK_EVERY: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Awaits `future`. If it takes longer than [`LIMIT`], panics with a message that includes `what`.
 pub async fn within<T>(what: &str, future: impl Future<Output = T>) -> T {
@@ -27,12 +27,12 @@ pub async fn eventually_within(
     mut holds: impl AsyncFnMut() -> bool,
 ) -> Result<(), String> {
     let deadline = Instant::now() + limit;
-    let mut looks = tokio::time::interval(LOOK_EVERY);
+    let mut ticks = tokio::time::interval(POLL_INTERVAL);
     while !holds().await {
         if Instant::now() > deadline {
             return Err(format!("never within {limit:?}: {what}"));
         }
-        looks.tick().await;
+        ticks.tick().await;
     }
     Ok(())
 }

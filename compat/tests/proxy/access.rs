@@ -9,21 +9,21 @@ use crate::harness::*;
 
 /// Starts a proxy whose `ipfsproxy` configuration section consists of `keys`.
 async fn configured(kubo: &FakeKubo, keys: Value) -> Served {
-    let folder = std::path::Path::new("/");
+    let dir = std::path::Path::new("/");
     let mut document: Value =
-        serde_json::from_str(&Config::defaults(Consensus::Crdt, Engine::Lmdb, folder).to_json()).unwrap();
+        serde_json::from_str(&Config::defaults(Consensus::Crdt, Engine::Lmdb, dir).to_json()).unwrap();
     document["api"]["ipfsproxy"] = keys;
-    let section = Config::parse(&document.to_string(), folder, &Env::default()).unwrap().ipfsproxy.value;
+    let section = Config::parse(&document.to_string(), dir, &Env::default()).unwrap().ipfsproxy.value;
     Served::proxy(&config::Proxy { node_multiaddress: parse_multiaddr(kubo.multiaddr()).unwrap(), ..section })
         .await
 }
 
 async fn status(server: &Served, command: &str, headers: &str) -> u16 {
-    ask(server, "POST", &format!("/api/v0/{command}?arg={ALPHA}"), headers, b"").await.status
+    send(server, "POST", &format!("/api/v0/{command}?arg={ALPHA}"), headers, b"").await.status
 }
 
 #[tokio::test]
-async fn a_secret_opens_its_paths_and_does_not_reach_the_daemon() {
+async fn secret_authorizes_its_paths_and_is_not_forwarded() {
     let kubo = kubo().await;
     let authorizations =
         json!({ "ci": { "AuthSecret": "bearer:s3cret", "AllowedPaths": ["/api/v0/pin/add"] } });
@@ -42,7 +42,7 @@ async fn a_secret_opens_its_paths_and_does_not_reach_the_daemon() {
 }
 
 #[tokio::test]
-async fn a_proxy_in_front_of_another_refuses_what_that_one_would() {
+async fn chained_proxy_enforces_upstream_authorization() {
     let kubo = kubo().await;
     let authorizations = json!({ "ci": { "AuthSecret": "s3cret", "AllowedPaths": ["/api/v0/pin/add"] } });
     let lower = configured(&kubo, json!({ "authorizations": authorizations })).await;
@@ -55,7 +55,7 @@ async fn a_proxy_in_front_of_another_refuses_what_that_one_would() {
 }
 
 #[tokio::test]
-async fn a_gateway_that_lets_options_pass_does_not_open_the_proxy() {
+async fn successful_preflight_does_not_bypass_authorization() {
     let (server, kubo) = with_kubo().await;
     kubo.set_rules(
         [vec![Rule::reply("POST /api/v0/version", "401 Unauthorized", "")], header_rules()].concat(),
@@ -65,7 +65,7 @@ async fn a_gateway_that_lets_options_pass_does_not_open_the_proxy() {
 }
 
 #[tokio::test]
-async fn without_the_daemon_only_its_last_verdict_counts() {
+async fn cached_access_decisions_apply_while_daemon_is_down() {
     let (server, kubo) = with_kubo().await;
     let never_asked = serve(parse_multiaddr(kubo.multiaddr()).unwrap()).await;
     let (known, unknown) = ("Origin: http://localhost:5001\r\n", "Origin: http://page.example\r\n");
@@ -77,7 +77,7 @@ async fn without_the_daemon_only_its_last_verdict_counts() {
     assert_eq!(
         status(&server, "pin/rm", "").await,
         200,
-        "a daemon that allows anonymous programs has no rules"
+        "a daemon that accepted an anonymous request has no per-path rules"
     );
     assert_eq!(status(&never_asked, "pin/add", "").await, 503);
 }

@@ -43,25 +43,25 @@ pub(crate) async fn daemon(handler: Handler) -> (Multiaddr, JoinSet<()>) {
 }
 
 /// Sends one request with verbatim headers, adding `Host`, `Connection: close` and the body length.
-pub(crate) async fn ask(server: &Served, method: &str, target: &str, headers: &str, body: &[u8]) -> Answer {
+pub(crate) async fn send(server: &Served, method: &str, target: &str, headers: &str, body: &[u8]) -> Answer {
     let length = if body.is_empty() { String::new() } else { format!("Content-Length: {}\r\n", body.len()) };
     let head = format!("{method} {target} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n{headers}{length}\r\n");
     let request = [head.as_bytes(), body].concat();
     let reply = tokio::time::timeout(LIMIT, golden::send(server.addr, &request)).await;
-    let reply = reply.unwrap_or_else(|_| panic!("{method} {target}: no answer")).unwrap();
+    let reply = reply.unwrap_or_else(|_| panic!("{method} {target}: no response")).unwrap();
     golden::parse(&reply, method).unwrap_or_else(|| panic!("{target}: {}", String::from_utf8_lossy(&reply)))
 }
 
 pub(crate) async fn post(server: &Served, target: &str) -> Answer {
-    ask(server, "POST", target, "", b"").await
+    send(server, "POST", target, "", b"").await
 }
 
-pub(crate) fn text(answer: &Answer) -> &str {
-    answer.body.text()
+pub(crate) fn text(response: &Answer) -> &str {
+    response.body.text()
 }
 
-pub(crate) fn header<'a>(answer: &'a Answer, name: &str) -> Option<&'a str> {
-    answer.headers.iter().find(|(key, _)| key == name).map(|(_, value)| value.as_str())
+pub(crate) fn header<'a>(response: &'a Answer, name: &str) -> Option<&'a str> {
+    response.headers.iter().find(|(key, _)| key == name).map(|(_, value)| value.as_str())
 }
 
 pub(crate) fn pin(cid: &str, mode: PinMode, name: &str) -> Pin {

@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a failed test may panic")]
 
 mod access;
-mod daemon;
+mod connections;
+mod forwarding;
 mod harness;
 mod intercepted;
-mod passing;

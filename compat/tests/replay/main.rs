@@ -29,7 +29,7 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 /// The servers and fakes against which one recording is replayed.
-struct Stage {
+struct Servers {
     path: PathBuf,
     apis: Apis,
     cluster: FakeCluster,
@@ -38,7 +38,7 @@ struct Stage {
 }
 
 /// Starts all three APIs with the configuration of the named recording.
-async fn stage(name: &str) -> Stage {
+async fn start_servers(name: &str) -> Servers {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../fixtures").join(format!("{name}.json"));
     let recording = Recording::load(&path).unwrap();
     let kubo = FakeKubo::start().await.unwrap();
@@ -53,23 +53,23 @@ async fn stage(name: &str) -> Stage {
     }
     let api: Arc<dyn ClusterApi> = Arc::new(cluster.clone());
     let (mut apis, mut serving) = (Apis::new(), JoinSet::new());
-    let folder = Path::new(".");
+    let dir = Path::new(".");
     let (listener, addr) = listen().await;
     apis.insert(Api::Rest, addr);
-    let rest = Rest::new(&config.restapi, folder, Arc::clone(&api)).unwrap();
+    let rest = Rest::new(&config.restapi, dir, Arc::clone(&api)).unwrap();
     serving.spawn(rest.serve(vec![listener], CancellationToken::new()));
     let (listener, addr) = listen().await;
     apis.insert(Api::Pinsvc, addr);
-    let pinsvc = PinSvc::new(&config.pinsvcapi, folder, Arc::clone(&api)).unwrap();
+    let pinsvc = PinSvc::new(&config.pinsvcapi, dir, Arc::clone(&api)).unwrap();
     serving.spawn(pinsvc.serve(vec![listener], CancellationToken::new()));
     let (listener, addr) = listen().await;
     apis.insert(Api::Proxy, addr);
-    let proxy = Proxy::new(&config.ipfsproxy, folder, api).unwrap();
+    let proxy = Proxy::new(&config.ipfsproxy, dir, api).unwrap();
     serving.spawn(proxy.serve(vec![listener], CancellationToken::new()));
-    Stage { path, apis, cluster, kubo, _serving: serving }
+    Servers { path, apis, cluster, kubo, _serving: serving }
 }
 
-impl Stage {
+impl Servers {
     async fn replay(&self) {
         Replay::load(&self.path, self.apis.clone()).unwrap().check(Some(&self.kubo)).await;
     }
@@ -83,20 +83,20 @@ impl Stage {
 
 /// Replays a recording that needs no initial cluster state.
 async fn replay(name: &str) {
-    stage(name).await.replay().await;
+    start_servers(name).await.replay().await;
 }
 
 /// Builds the default configuration with the recording's overrides and the fake daemon's address.
 fn configuration(recording: &Recording, daemon: &str) -> Config {
-    let folder = Path::new("/");
-    let defaults = Config::defaults(Consensus::Crdt, Engine::Lmdb, folder).to_json();
+    let dir = Path::new("/");
+    let defaults = Config::defaults(Consensus::Crdt, Engine::Lmdb, dir).to_json();
     let mut document: Value = serde_json::from_str(&defaults).unwrap();
     for (key, value) in &recording.configuration {
         let at = key.split('/').fold(&mut document, |at, name| &mut at[name]);
         *at = value.clone();
     }
     document["api"]["ipfsproxy"]["node_multiaddress"] = daemon.into();
-    Config::parse(&document.to_string(), folder, &Env::default()).unwrap()
+    Config::parse(&document.to_string(), dir, &Env::default()).unwrap()
 }
 
 /// Extracts one metric of each name from the recorded responses, for seeding the fake cluster.

@@ -2,7 +2,7 @@
 
 use cluster_compat::types::{Pin, parse_cid};
 
-use super::{replay, stage};
+use super::{replay, start_servers};
 
 const ALPHA: &str = "QmV4STRyo1dygxGhZcr877TQ1M9AZuXhfm6HrXjxW1TYNP";
 const CHARLIE: &str = "QmbSb6EFBiVTGUppGuvZhxSfTSuAcXGMZhWaMmv1CtU4qE";
@@ -11,21 +11,21 @@ const ROOT: &str = "QmQRiXcmgocXXUZHXdndiE9LSKM45YJnCFsyjjPmg2p8MN";
 
 #[tokio::test]
 async fn pins_are_added_as_recorded() {
-    let stage = stage("proxy/pin-add").await;
-    stage.insert_paths(&[
+    let servers = start_servers("proxy/pin-add").await;
+    servers.insert_paths(&[
         (&format!("/ipfs/{ROOT}/a.txt"), ALPHA),
         (&format!("/ipfs/{ROOT}/sub/c.txt"), CHARLIE),
         (&format!("/ipfs/{ECHO}/"), ECHO),
     ]);
-    stage.replay().await;
+    servers.replay().await;
 }
 
 #[tokio::test]
 async fn pins_are_removed_as_recorded() {
-    let stage = stage("proxy/pin-rm").await;
-    stage.cluster.insert_pin(Pin::new(parse_cid(ROOT).unwrap()));
-    stage.insert_paths(&[(&format!("/ipfs/{ROOT}/a.txt"), ALPHA)]);
-    stage.replay().await;
+    let servers = start_servers("proxy/pin-rm").await;
+    servers.cluster.insert_pin(Pin::new(parse_cid(ROOT).unwrap()));
+    servers.insert_paths(&[(&format!("/ipfs/{ROOT}/a.txt"), ALPHA)]);
+    servers.replay().await;
 }
 
 #[tokio::test]
@@ -34,7 +34,7 @@ async fn pins_are_listed_as_recorded() {
 }
 
 #[tokio::test]
-async fn paths_and_methods_lead_where_they_were_recorded_to() {
+async fn proxy_routing_matches_recording() {
     replay("proxy/path-arguments-and-methods").await;
 }
 
@@ -44,12 +44,12 @@ async fn refused_uploads_are_as_recorded() {
 }
 
 #[tokio::test]
-async fn uploads_that_would_only_be_hashed_are_as_ruled() {
+async fn only_hash_uploads_match_the_documented_deviation() {
     replay("proxy/add-only-hash").await;
 }
 
 #[tokio::test]
-async fn what_passes_through_passes_as_recorded() {
+async fn forwarded_requests_match_recording() {
     replay("proxy/pass-through").await;
 }
 
@@ -74,7 +74,7 @@ async fn updates_are_as_recorded() {
 }
 
 #[tokio::test]
-async fn followers_are_asked_as_recorded() {
+async fn proxy_in_follower_mode_matches_recording() {
     replay("proxy/follower-mode").await;
 }
 
@@ -94,7 +94,7 @@ async fn repositories_are_reported_as_recorded() {
 }
 
 #[tokio::test]
-async fn requests_that_are_none_are_refused_as_recorded() {
+async fn malformed_http_is_rejected_as_recorded() {
     replay("proxy/raw-requests").await;
 }
 

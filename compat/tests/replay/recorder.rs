@@ -5,7 +5,7 @@ use std::fs;
 use cluster_compat::testing::golden::record::{Ports, record};
 use cluster_compat::testing::golden::{Data, Recording, Replay};
 
-use super::stage;
+use super::start_servers;
 
 const REQUESTS: &str = r#"{"about": "a pin and who holds it", "steps": [
 {"method":"GET","target":"/id"},
@@ -16,8 +16,8 @@ const REQUESTS: &str = r#"{"about": "a pin and who holds it", "steps": [
 ]}"#;
 
 #[tokio::test]
-async fn what_is_recorded_can_be_replayed_and_distinguishes_other_servers() {
-    let server = stage("rest/redirects").await;
+async fn new_recording_replays_and_detects_differences() {
+    let server = start_servers("rest/redirects").await;
     let requests: Recording = serde_json::from_str(REQUESTS).unwrap();
     let ports = Ports::from([(9096, "cluster".to_owned())]);
     let recording = record(requests, &server.apis, &ports, "record requests.json").await.unwrap();
@@ -30,14 +30,14 @@ async fn what_is_recorded_can_be_replayed_and_distinguishes_other_servers() {
     assert!(text.contains("\\\"timestamp\\\":\\\"<time>"), "{text}");
     assert!(text.contains("404 Not Found") && text.lines().count() == 7, "{text}");
 
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("new.json");
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("new.json");
     fs::write(&file, &text).unwrap();
     let replay = || Replay::load(&file, server.apis.clone()).unwrap();
     let outcome = replay().with_ports(ports.clone()).run(None).await;
     assert_eq!((outcome.n_compared, outcome.differences.len()), (5, 0), "{:?}", outcome.differences);
     let outcome = replay().run(None).await;
-    assert_eq!(outcome.differences.len(), 1, "ports that have no name differ: {:?}", outcome.differences);
+    assert_eq!(outcome.differences.len(), 1, "ports without a placeholder differ: {:?}", outcome.differences);
 
     let mut other = recording.clone();
     other.steps[2].answer.body = Data::Text("{}".into());
@@ -48,8 +48,8 @@ async fn what_is_recorded_can_be_replayed_and_distinguishes_other_servers() {
 }
 
 #[tokio::test]
-async fn a_step_without_an_address_is_named() {
-    let server = stage("rest/redirects").await;
+async fn step_for_an_api_without_address_is_reported() {
+    let server = start_servers("rest/redirects").await;
     let requests = r#"{"steps": [{"to":"pinsvc","method":"GET","target":"/pins"}]}"#;
     let mut apis = server.apis.clone();
     apis.retain(|api, _| *api == Default::default());

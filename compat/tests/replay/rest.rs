@@ -3,7 +3,7 @@
 use cluster_compat::testing::golden::{Api, Recording};
 use cluster_compat::types::GlobalPinInfo;
 
-use super::{replay, stage};
+use super::{replay, start_servers};
 
 #[tokio::test]
 async fn methods_and_paths_are_matched_as_recorded() {
@@ -16,7 +16,7 @@ async fn redirects_are_as_recorded() {
 }
 
 #[tokio::test]
-async fn answers_about_the_peer_are_as_recorded() {
+async fn peer_information_matches_recording() {
     replay("rest/info-single-peer").await;
 }
 
@@ -42,13 +42,13 @@ async fn replication_factors_are_as_recorded() {
 
 #[tokio::test]
 async fn paths_are_as_recorded() {
-    let stage = stage("rest/path-pins").await;
+    let servers = start_servers("rest/path-pins").await;
     let root = "/ipfs/bafybeigxhyyshaovknmxuqstphof2nyek54wqgvu5om5fkwzklsb4se63u";
-    stage.insert_paths(&[
+    servers.insert_paths(&[
         (&format!("{root}/f.txt"), "bafkreid2mwwjco65icsyqhn2gbjosmva5ujbogr7mem4bksjds5xhsa5j4"),
         (&format!("{root}/sub"), "bafybeibn2iazo3xas3qeixk7ixeykiasybvflaszpeuyt3ds6xbmi6p74i"),
     ]);
-    stage.replay().await;
+    servers.replay().await;
 }
 
 #[tokio::test]
@@ -58,13 +58,13 @@ async fn configured_headers_are_added_as_recorded() {
 
 #[tokio::test]
 async fn status_filters_are_as_recorded() {
-    let stage = stage("rest/status-filter").await;
-    let recording = Recording::load(&stage.path).unwrap();
+    let servers = start_servers("rest/status-filter").await;
+    let recording = Recording::load(&servers.path).unwrap();
     let listing = recording.steps.iter().find(|step| step.to == Api::Rest && step.target == "/pins").unwrap();
     for line in listing.answer.body.text().lines() {
-        stage.cluster.insert_info(serde_json::from_str::<GlobalPinInfo>(line).unwrap());
+        servers.cluster.insert_info(serde_json::from_str::<GlobalPinInfo>(line).unwrap());
     }
-    stage.replay().await;
+    servers.replay().await;
 }
 
 #[tokio::test]
@@ -78,12 +78,12 @@ async fn pin_type_filters_are_as_recorded() {
 }
 
 #[tokio::test]
-async fn direct_pins_are_as_ruled() {
+async fn direct_pins_match_the_documented_deviation() {
     replay("rest/mode-direct").await;
 }
 
 #[tokio::test]
-async fn lives_of_pins_are_as_recorded() {
+async fn rest_pin_lifecycle_matches_recording() {
     replay("rest/pin-life").await;
 }
 
@@ -93,7 +93,7 @@ async fn updates_of_pins_are_as_recorded() {
 }
 
 #[tokio::test]
-async fn requests_that_are_none_are_refused_as_recorded() {
+async fn malformed_http_is_rejected_as_recorded() {
     replay("rest/http-framing").await;
 }
 

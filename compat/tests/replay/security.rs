@@ -11,27 +11,27 @@ use tokio::net::TcpStream;
 use super::*;
 
 /// Number of clients that connect but never complete the TLS handshake.
-const N_SILENT: usize = 1000;
+const N_STALLED_CLIENTS: usize = 1000;
 /// Timeout of one HTTP exchange while the stalled clients are connected.
-const LIMIT: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 #[tokio::test]
-async fn credentials_are_asked_for_as_recorded() {
+async fn basic_auth_matches_recording() {
     replay("security/basic-auth").await;
 }
 
 #[tokio::test]
-async fn tokens_are_given_and_taken_as_recorded() {
+async fn token_auth_matches_recording() {
     replay("security/tokens").await;
 }
 
 #[tokio::test]
-async fn origins_are_answered_as_recorded_by_default() {
+async fn default_cors_matches_recording() {
     replay("security/cors-default").await;
 }
 
 #[tokio::test]
-async fn origins_are_answered_as_recorded_when_configured() {
+async fn configured_cors_matches_recording() {
     replay("security/cors-configured").await;
 }
 
@@ -41,37 +41,40 @@ async fn version(addr: std::net::SocketAddr) -> io::Result<String> {
     let mut stream = client.connect("localhost", TcpStream::connect(addr).await?).await?;
     let request = "GET /version HTTP/1.1\r\nHost: x\r\nAuthorization: Basic dXNlcjpzZWNyZXQ=\r\nConnection: close\r\n\r\n";
     stream.write_all(request.as_bytes()).await?;
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).await?;
-    Ok(answer)
+    let mut response = String::new();
+    stream.read_to_string(&mut response).await?;
+    Ok(response)
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_thousand_handshakes_that_hang_block_no_client_and_end() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../fixtures/tls");
-    let mut config = Config::defaults(Consensus::Crdt, Engine::Lmdb, &folder);
+async fn stalled_tls_handshakes_time_out_without_blocking_clients() {
+    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("../fixtures/tls");
+    let mut config = Config::defaults(Consensus::Crdt, Engine::Lmdb, &dir);
     let section = &mut config.restapi.value;
     section.ssl_cert_file = "rsa.crt".into();
     section.ssl_key_file = "rsa.key".into();
     section.basic_auth_credentials = Some([("user".into(), "secret".into())].into());
     let api: Arc<dyn ClusterApi> = Arc::new(FakeCluster::new());
-    let rest = Rest::new(section, &folder, api).unwrap();
+    let rest = Rest::new(section, &dir, api).unwrap();
     let (listener, addr) = listen().await;
     let mut serving = JoinSet::new();
     serving.spawn(rest.serve(vec![listener], CancellationToken::new()));
     let mut silent = Vec::new();
-    for n in 0..N_SILENT {
+    for n in 0..N_STALLED_CLIENTS {
         let mut stream = TcpStream::connect(addr).await.unwrap();
         // Each client sends one of three things: nothing, part of a TLS record header, or a header with one byte of its
         // record.
         stream.write_all(&b"\x16\x03\x01\x01\x00\x01"[..n % 3 * 3]).await.unwrap();
         silent.push(stream);
     }
-    let answer = tokio::time::timeout(LIMIT, version(addr)).await.expect("an answer in time").unwrap();
-    assert!(answer.starts_with("HTTP/1.1 200 OK\r\n"), "{answer}");
+    let response =
+        tokio::time::timeout(TIMEOUT, version(addr)).await.expect("a response before the timeout").unwrap();
+    assert!(response.starts_with("HTTP/1.1 200 OK\r\n"), "{response}");
     for mut stream in silent {
         let mut byte = [0];
-        let ended = tokio::time::timeout(LIMIT, stream.read(&mut byte)).await.expect("an end in time");
+        let ended = tokio::time::timeout(TIMEOUT, stream.read(&mut byte))
+            .await
+            .expect("the server closes the connection");
         assert!(matches!(ended, Ok(0) | Err(_)), "{ended:?}");
     }
 }

@@ -1,11 +1,10 @@
 //! Methods with which tests seed a fake cluster, inject failures and inspect the result.
 
+use super::FakeCluster;
 use crate::api::Error;
 use crate::types::{
     Alert, Bandwidths, Cid, GlobalPinInfo, Id, IpfsRepoStat, Metric, Orphan, Pin, PinMove, Summary, Why,
 };
-
-use super::FakeCluster;
 
 impl FakeCluster {
     /// Inserts a pin into the pinset without validating or normalising it.
@@ -21,7 +20,7 @@ impl FakeCluster {
     /// Makes all later status calls for the CID of `info` return `info`.
     pub fn insert_info(&self, info: GlobalPinInfo) {
         if let Some(cid) = info.cid {
-            self.lock().infos.insert(cid, info);
+            self.lock().status_overrides.insert(cid, info);
         }
     }
 
@@ -32,7 +31,7 @@ impl FakeCluster {
 
     /// Sets the result of [`ClusterApi::why`](crate::api::ClusterApi::why) for the CID of `why`.
     pub fn insert_why(&self, why: Why) {
-        self.lock().reasons.insert(why.cid, why);
+        self.lock().why_overrides.insert(why.cid, why);
     }
 
     /// Sets the result of [`ClusterApi::summary`](crate::api::ClusterApi::summary). Until a summary is set, that call

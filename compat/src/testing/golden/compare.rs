@@ -59,12 +59,12 @@ pub fn difference(step: &Step, expected: &Answer, actual: &Answer) -> Option<Dif
     let mut actual = actual.clone();
     shape(expected, &mut actual, step.any_chunks);
     let mut expected = expected.clone();
-    let lines = |answer: &Answer| lines(answer, step);
+    let lines = |response: &Answer| lines(response, step);
     let (mut left, mut right) = (lines(&expected), lines(&actual));
     if left != right && step.any_list_order {
-        for answer in [&mut expected, &mut actual] {
-            answer.body = sorted_lists(&answer.body);
-            answer.chunks = answer.chunks.iter().map(sorted_lists).collect();
+        for response in [&mut expected, &mut actual] {
+            response.body = sorted_lists(&response.body);
+            response.chunks = response.chunks.iter().map(sorted_lists).collect();
         }
         (left, right) = (lines(&expected), lines(&actual));
     }
@@ -94,26 +94,26 @@ fn shape(expected: &Answer, actual: &mut Answer, any_chunks: bool) {
 
 /// Normalises a response to lines with volatile values masked, so that equivalent responses compare equal. If
 /// `any_order` is set, body lines and chunks are sorted.
-pub fn comparable(answer: &Answer, any_order: bool) -> Vec<String> {
-    lines(answer, &Step { any_order, ..Step::default() })
+pub fn comparable(response: &Answer, any_order: bool) -> Vec<String> {
+    lines(response, &Step { any_order, ..Step::default() })
 }
 
-fn lines(answer: &Answer, step: &Step) -> Vec<String> {
-    if let Some(reason) = &answer.no_reply {
+fn lines(response: &Answer, step: &Step) -> Vec<String> {
+    if let Some(reason) = &response.no_reply {
         return vec![format!("no reply: {reason}")];
     }
-    if let Some(bytes) = &answer.bytes {
+    if let Some(bytes) = &response.bytes {
         let mut lines = raw_lines(&text(bytes, step));
-        lines.extend(answer.closed.map(|closed| format!("closed: {closed}")));
+        lines.extend(response.closed.map(|closed| format!("closed: {closed}")));
         return lines;
     }
     let mut lines = vec![
-        format!("status: {} {} {}", answer.version, answer.status, answer.reason),
-        format!("framing: {}", answer.framing),
+        format!("status: {} {} {}", response.version, response.status, response.reason),
+        format!("framing: {}", response.framing),
     ];
-    for (kind, list) in [("header", &answer.headers), ("trailer", &answer.trailers)] {
-        let is_free = |name: &str| step.any_header.iter().any(|free| free.eq_ignore_ascii_case(name));
-        let kept = list.iter().filter(|(name, _)| !is_uncompared(name) && !is_free(name));
+    for (kind, list) in [("header", &response.headers), ("trailer", &response.trailers)] {
+        let is_ignored = |name: &str| step.any_header.iter().any(|free| free.eq_ignore_ascii_case(name));
+        let kept = list.iter().filter(|(name, _)| !is_uncompared(name) && !is_ignored(name));
         let mut kept: Vec<_> = kept.map(|(name, value)| format!("{kind}: {name}: {}", mask(value))).collect();
         kept.sort();
         lines.extend(kept);
@@ -124,9 +124,9 @@ fn lines(answer: &Answer, step: &Step) -> Vec<String> {
     let mut rows: Vec<_> = if step.any_chunks {
         Vec::new()
     } else {
-        answer.chunks.iter().map(|chunk| format!("chunk: {}", text(chunk, step))).collect()
+        response.chunks.iter().map(|chunk| format!("chunk: {}", text(chunk, step))).collect()
     };
-    let body = text(&answer.body, step);
+    let body = text(&response.body, step);
     let mut body: Vec<_> = body.split('\n').map(|row| format!("body: {row}")).collect();
     if step.any_order {
         rows.sort();
@@ -313,7 +313,7 @@ mod tests {
     }
 
     #[test]
-    fn names_are_masked_whatever_their_value() {
+    fn json_values_of_any_type_are_masked() {
         let text = r#"{"a":"x\"y","b":[1,{"a":2}],"c":true}"#;
         let names = ["a".to_owned(), "c".to_owned()];
         assert_eq!(mask_names(text, &names), r#"{"a":<masked>,"b":[1,{"a":<masked>}],"c":<masked>}"#);
@@ -321,18 +321,18 @@ mod tests {
     }
 
     #[test]
-    fn the_order_of_lists_counts_unless_it_is_free() {
-        let answer = |body: &str| Answer { body: Data::Text(body.into()), ..Answer::default() };
-        let (one, other) = (answer("{\"a\":[2,1]}\n"), answer("{\"a\":[1,2]}\n"));
+    fn array_order_matters_unless_disabled() {
+        let response = |body: &str| Answer { body: Data::Text(body.into()), ..Answer::default() };
+        let (one, other) = (response("{\"a\":[2,1]}\n"), response("{\"a\":[1,2]}\n"));
         let mut step = Step::default();
         assert!(difference(&step, &one, &other).is_some());
         step.any_list_order = true;
         assert!(difference(&step, &one, &other).is_none());
-        assert!(difference(&step, &one, &answer("{\"a\":[1,3]}\n")).is_some());
+        assert!(difference(&step, &one, &response("{\"a\":[1,3]}\n")).is_some());
     }
 
     #[test]
-    fn heads_of_raw_answers_come_in_any_order() {
+    fn header_order_of_raw_responses_is_ignored() {
         let one = raw_lines("HTTP/1.1 200 OK\r\nB: 1\r\nA: 2\r\n\r\nbody");
         assert_eq!(one, raw_lines("HTTP/1.1 200 OK\r\nA: 2\r\nB: 1\r\n\r\nbody"));
         assert_ne!(one, raw_lines("HTTP/1.1 200 OK\r\nA: 2\r\nB: 2\r\n\r\nbody"));

@@ -9,7 +9,7 @@ use super::{Answer, Data, Step};
 pub type Ports = BTreeMap<u16, String>;
 
 /// Returns a copy of a step whose request has port numbers in place of the placeholders.
-pub(super) fn filled(step: &Step, ports: &Ports) -> Step {
+pub(super) fn expand_ports(step: &Step, ports: &Ports) -> Step {
     let fill = |text: &str| {
         ports.iter().fold(text.to_owned(), |text, (port, name)| {
             text.replace(&format!("{{{name}}}"), &port.to_string())
@@ -28,21 +28,21 @@ pub(super) fn filled(step: &Step, ports: &Ports) -> Step {
 }
 
 /// Replaces the port numbers in a response with placeholders, and optionally masks timestamps.
-pub(super) fn named(mut answer: Answer, ports: &Ports, without_times: bool) -> Answer {
+pub(super) fn mask_ports(mut response: Answer, ports: &Ports, without_times: bool) -> Answer {
     let name = |text: &str| {
         let text = ports.iter().fold(text.to_owned(), |text, (port, name)| replace_port(&text, *port, name));
         if without_times { mask_times(&text) } else { text }
     };
-    for (_, value) in answer.headers.iter_mut().chain(&mut answer.trailers) {
+    for (_, value) in response.headers.iter_mut().chain(&mut response.trailers) {
         *value = name(value);
     }
-    let bytes = answer.bytes.iter_mut();
-    for data in answer.chunks.iter_mut().chain([&mut answer.body]).chain(bytes) {
+    let bytes = response.bytes.iter_mut();
+    for data in response.chunks.iter_mut().chain([&mut response.body]).chain(bytes) {
         if let Data::Text(text) = data {
             *text = name(text);
         }
     }
-    answer
+    response
 }
 
 /// Replaces a port number with `{name}`, unless its digits are part of a longer number.
@@ -71,7 +71,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ports_have_names_where_they_stand_by_themselves() {
+    fn only_complete_port_numbers_are_replaced() {
         let text = "/tcp/9096/p2p 127.0.0.1:9096, 19096 and 90961";
         assert_eq!(
             replace_port(text, 9096, "cluster"),

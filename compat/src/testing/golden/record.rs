@@ -5,7 +5,7 @@ use std::io;
 use serde_json::Value;
 
 pub use super::ports::Ports;
-use super::ports::{filled, named};
+use super::ports::{expand_ports, mask_ports};
 use super::replay::{Apis, exchange};
 use super::{Api, Recording, Step};
 use crate::go::time::Time;
@@ -24,9 +24,10 @@ pub async fn record(
             return Err(io::Error::new(io::ErrorKind::InvalidInput, text));
         };
         step.no = no;
-        let answer = exchange(*addr, &filled(step, ports)).await;
-        let answer = answer.map_err(|error| io::Error::new(error.kind(), format!("step {no}: {error}")))?;
-        step.answer = named(answer, ports, true);
+        let response = exchange(*addr, &expand_ports(step, ports)).await;
+        let response =
+            response.map_err(|error| io::Error::new(error.kind(), format!("step {no}: {error}")))?;
+        step.answer = mask_ports(response, ports, true);
     }
     let today = Time::now().to_string();
     let today = today.split('T').next().unwrap_or_default();
@@ -36,15 +37,15 @@ pub async fn record(
 
 /// Queries the versions of the cluster peer and of the IPFS daemon behind its proxy.
 async fn version(apis: &Apis) -> String {
-    let questions = [
+    let probes = [
         (Api::Rest, "GET", "/version", "version", "ipfs-cluster"),
         (Api::Proxy, "POST", "/api/v0/version", "Version", "Kubo behind a proxy"),
     ];
     let mut versions = Vec::new();
-    for (api, method, target, key, program) in questions {
+    for (api, method, target, key, program) in probes {
         let Some(addr) = apis.get(&api) else { continue };
-        let Ok(answer) = exchange(*addr, &Step::request(method, target)).await else { continue };
-        let document: Value = serde_json::from_str(answer.body.text()).unwrap_or_default();
+        let Ok(response) = exchange(*addr, &Step::request(method, target)).await else { continue };
+        let document: Value = serde_json::from_str(response.body.text()).unwrap_or_default();
         if let Some(version) = document[key].as_str() {
             versions.push(format!("{program} {version}"));
         }

@@ -9,16 +9,16 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::compare::{Difference, difference};
-use super::ports::{Ports, filled, named};
+use super::ports::{Ports, expand_ports, mask_ports};
 use super::wire::{parse, request, send, send_raw};
 use super::{Answer, Api, Data, Recording, Step};
 use crate::testing::kubo::{FakeKubo, Part, Rule, Seen};
 
 /// Timeout of one HTTP exchange, and of the retries of a step that has `until` set.
-const LIMIT: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Interval between the retries of a step that has `until` set.
-const LOOK_EVERY: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Listen address of each HTTP API of the server under test.
 pub type Apis = BTreeMap<Api, SocketAddr>;
@@ -34,7 +34,7 @@ pub struct Replay {
     recording: Recording,
     apis: Apis,
     ports: Ports,
-    is_whole: bool,
+    is_real_peer: bool,
 }
 
 /// The result of replaying a recording.
@@ -69,12 +69,12 @@ impl Replay {
     /// Loads a recording for replay against the given APIs.
     pub fn load(path: &Path, apis: Apis) -> io::Result<Self> {
         let (recording, ports) = (Recording::load(path)?, Ports::new());
-        Ok(Self { path: path.to_owned(), recording, apis, ports, is_whole: false })
+        Ok(Self { path: path.to_owned(), recording, apis, ports, is_real_peer: false })
     }
 
     /// Declares that the server is a real peer, so that steps which need one are not skipped.
     pub fn whole(mut self) -> Self {
-        self.is_whole = true;
+        self.is_real_peer = true;
         self
     }
 
@@ -97,7 +97,7 @@ impl Replay {
         for i in 0..self.recording.steps.len() {
             let step = self.recording.steps[i].clone();
             let Some(addr) = self.apis.get(&step.to).copied() else { continue };
-            if !step.whole.is_empty() && !self.is_whole {
+            if !step.whole.is_empty() && !self.is_real_peer {
                 continue;
             }
             let before = daemon.map_or(0, |daemon| daemon.requests().len());
@@ -105,16 +105,16 @@ impl Replay {
                 daemon.set_recorded_rules(rules(&step));
             }
             outcome.n_compared += 1;
-            let (answer, found) = settle(addr, &step, &self.ports, self.is_whole).await;
+            let (response, found) = run_step(addr, &step, &self.ports, self.is_real_peer).await;
             if blesses && !step.ruling.is_empty() {
-                let is_same = difference(&step, &step.answer, &answer).is_none();
-                self.recording.steps[i].ours = (!is_same).then(|| answer.clone());
+                let is_same = difference(&step, &step.answer, &response).is_none();
+                self.recording.steps[i].ours = (!is_same).then(|| response.clone());
             } else {
                 outcome.differences.extend(found);
             }
             if let Some(daemon) = daemon.filter(|_| !step.daemon.is_empty()) {
                 daemon.set_recorded_rules(Vec::new());
-                outcome.differences.extend(asked_otherwise(&step, &daemon.requests()[before..]));
+                outcome.differences.extend(daemon_request_difference(&step, &daemon.requests()[before..]));
             }
         }
         if blesses && let Err(error) = self.recording.save(&self.path) {
@@ -139,30 +139,30 @@ impl Replay {
 
 /// Sends a step's request and compares the response. Against a real peer, a step that has `until` set is retried until
 /// the response matches or the timeout expires.
-async fn settle(
+async fn run_step(
     addr: SocketAddr,
     step: &Step,
     ports: &Ports,
-    is_whole: bool,
+    is_real_peer: bool,
 ) -> (Answer, Option<Difference>) {
-    let deadline = Instant::now() + LIMIT;
-    let request = filled(step, ports);
+    let deadline = Instant::now() + TIMEOUT;
+    let request = expand_ports(step, ports);
     loop {
-        let answer = match tokio::time::timeout(LIMIT, exchange(addr, &request)).await {
-            Ok(Ok(answer)) => named(answer, ports, false),
-            Ok(Err(error)) if error.kind() == io::ErrorKind::ConnectionRefused => none("refused"),
-            Ok(Err(_)) => none("closed"),
-            Err(_) => none(&format!("none within {LIMIT:?}")),
+        let response = match tokio::time::timeout(TIMEOUT, exchange(addr, &request)).await {
+            Ok(Ok(response)) => mask_ports(response, ports, false),
+            Ok(Err(error)) if error.kind() == io::ErrorKind::ConnectionRefused => no_response("refused"),
+            Ok(Err(_)) => no_response("closed"),
+            Err(_) => no_response(&format!("none within {TIMEOUT:?}")),
         };
-        let found = difference(step, step.expected(), &answer);
-        if found.is_none() || !step.until || !is_whole || Instant::now() > deadline {
-            return (answer, found);
+        let found = difference(step, step.expected(), &response);
+        if found.is_none() || !step.until || !is_real_peer || Instant::now() > deadline {
+            return (response, found);
         }
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
-fn none(reason: &str) -> Answer {
+fn no_response(reason: &str) -> Answer {
     Answer { no_reply: Some(reason.to_owned()), ..Answer::default() }
 }
 
@@ -174,19 +174,19 @@ fn rules(step: &Step) -> Vec<Rule> {
             let method_and_path = exchange.request.split('?').next().unwrap_or_default();
             let rule = Rule::new(method_and_path, vec![Part::Bytes(exchange.reply())]);
             // The proxy may query the daemon's headers any number of times.
-            if is_for_headers(&exchange.request, step) { rule } else { rule.times(1) }
+            if is_header_probe(&exchange.request, step) { rule } else { rule.times(1) }
         })
         .collect()
 }
 
 /// Compares the requests that the daemon received with those that the Go implementation sent. Requests that only fetch
 /// headers for the proxy to copy are ignored.
-fn asked_otherwise(step: &Step, seen: &[Seen]) -> Option<Difference> {
+fn daemon_request_difference(step: &Step, seen: &[Seen]) -> Option<Difference> {
     if !step.ruling.is_empty() {
         return None;
     }
     let mut expected = Vec::new();
-    for exchange in step.daemon.iter().filter(|exchange| !is_for_headers(&exchange.request, step)) {
+    for exchange in step.daemon.iter().filter(|exchange| !is_header_probe(&exchange.request, step)) {
         expected.push(exchange.request.clone());
         let mut sent: Vec<String> = exchange.sent.iter().map(|line| canonical(line)).collect();
         sent.sort();
@@ -194,7 +194,7 @@ fn asked_otherwise(step: &Step, seen: &[Seen]) -> Option<Difference> {
         expected.extend(exchange.body_sent.as_ref().map(body_line));
     }
     let mut actual = Vec::new();
-    for seen in seen.iter().filter(|seen| !is_for_headers(&seen.line, step)) {
+    for seen in seen.iter().filter(|seen| !is_header_probe(&seen.line, step)) {
         actual.push(seen.line.clone());
         let skipped = ["host", "content-length"];
         let lines = seen.head.lines().skip(1);
@@ -214,7 +214,7 @@ fn asked_otherwise(step: &Step, seen: &[Seen]) -> Option<Difference> {
 
 /// Returns whether the proxy sent a daemon request only to copy the response headers, rather than to forward the step's
 /// request.
-fn is_for_headers(line: &str, step: &Step) -> bool {
+fn is_header_probe(line: &str, step: &Step) -> bool {
     let own = format!("{} {}", step.method, step.target);
     (line.starts_with("OPTIONS ") || line == "POST /api/v0/version") && !own.starts_with(line)
 }

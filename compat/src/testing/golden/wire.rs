@@ -59,7 +59,7 @@ pub async fn send(server: SocketAddr, request: &[u8]) -> io::Result<Vec<u8>> {
 }
 
 /// Idle time after which the response to a raw request is considered complete.
-const RAW_SILENCE: Duration = Duration::from_secs(3);
+const RAW_IDLE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Sends raw bytes and reads until the server closes the connection or goes idle. Returns the bytes received and
 /// whether the connection was closed.
@@ -69,7 +69,7 @@ pub async fn send_raw(server: SocketAddr, request: &[u8]) -> io::Result<(Vec<u8>
     let _ = stream.write_all(request).await;
     let mut reply = Vec::new();
     loop {
-        match tokio::time::timeout(RAW_SILENCE, stream.read_buf(&mut reply)).await {
+        match tokio::time::timeout(RAW_IDLE_TIMEOUT, stream.read_buf(&mut reply)).await {
             Ok(Ok(1..)) => {}
             Ok(Ok(0) | Err(_)) => return Ok((reply, true)),
             Err(_) => return Ok((reply, false)),
@@ -154,14 +154,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_answer_is_taken_apart_to_its_trailers() {
+    fn chunked_response_is_parsed_with_trailers() {
         let reply =
             b"HTTP/1.1 100 Continue\r\n\r\nHTTP/1.1 200 OK\r\nA: b\r\nTransfer-Encoding: chunked\r\n\r\n\
                       3\r\nabc\r\n1\r\nd\r\n0\r\nX-Stream-Error: \r\nX-Stream-Error: e\r\n\r\n";
-        let answer = parse(reply, "GET").unwrap();
-        assert_eq!((answer.status, answer.framing.as_str(), answer.chunks.len()), (200, "chunked", 2));
-        assert_eq!(answer.body, Data::Text("abcd".into()));
-        assert_eq!(answer.trailers.len(), 2);
+        let response = parse(reply, "GET").unwrap();
+        assert_eq!((response.status, response.framing.as_str(), response.chunks.len()), (200, "chunked", 2));
+        assert_eq!(response.body, Data::Text("abcd".into()));
+        assert_eq!(response.trailers.len(), 2);
         assert!(parse(&reply[..reply.len() - 3], "GET").is_none());
     }
 }

@@ -23,7 +23,7 @@ use crate::harness::*;
 
 const OK: &[u8] = b"HTTP/1.1 200 OK\r\nContent-Type: a/b\r\nContent-Length: 2\r\n\r\nok";
 /// A body size that exceeds the combined socket buffers of a loopback connection.
-const PLENTY: usize = 64 << 20;
+const LARGE_BODY_BYTES: usize = 64 << 20;
 
 async fn listener() -> (TcpListener, Multiaddr) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -32,7 +32,7 @@ async fn listener() -> (TcpListener, Multiaddr) {
 }
 
 /// Starts a raw TCP server in place of the daemon, and calls `each` for every accepted connection.
-async fn bytes_daemon<F>(each: impl Fn(TcpStream) -> F + Send + 'static) -> (Multiaddr, JoinSet<()>)
+async fn tcp_server<F>(each: impl Fn(TcpStream) -> F + Send + 'static) -> (Multiaddr, JoinSet<()>)
 where
     F: Future<Output = ()> + Send + 'static,
 {
@@ -64,16 +64,16 @@ async fn read_head(stream: &mut TcpStream) -> Option<(String, Vec<u8>)> {
 }
 
 #[tokio::test]
-async fn a_daemon_that_refuses_an_upload_unread_has_its_answer_passed_on() {
+async fn early_error_is_relayed_despite_connection_reset() {
     const REFUSAL: &str = "{\"Message\":\"no space left on device\",\"Code\":0,\"Type\":\"error\"}";
-    let (addr, _daemon) = bytes_daemon(|mut stream| async move {
+    let (addr, _daemon) = tcp_server(|mut stream| async move {
         let Some((head, _)) = read_head(&mut stream).await else { return };
-        let answer = format!(
+        let response = format!(
             "HTTP/1.1 500 Internal Server Error\r\nContent-Type: application/json\r\nConnection: close\r\n\
              Content-Length: {}\r\n\r\n{REFUSAL}",
             REFUSAL.len()
         );
-        stream.write_all(answer.as_bytes()).await.unwrap();
+        stream.write_all(response.as_bytes()).await.unwrap();
         if head.contains("later") {
             tokio::time::sleep(std::time::Duration::from_millis(20)).await;
         }
@@ -86,29 +86,32 @@ async fn a_daemon_that_refuses_an_upload_unread_has_its_answer_passed_on() {
         let stream = TcpStream::connect(server.addr).await.unwrap();
         let (mut answers, mut requests) = stream.into_split();
         let head = format!(
-            "POST /api/v0/files/write?{when} HTTP/1.1\r\nHost: x\r\nContent-Length: {PLENTY}\r\n\r\n"
+            "POST /api/v0/files/write?{when} HTTP/1.1\r\nHost: x\r\nContent-Length: {LARGE_BODY_BYTES}\r\n\r\n"
         );
         let mut sending = JoinSet::new();
         sending.spawn(async move {
             requests.write_all(head.as_bytes()).await?;
-            for _ in 0..PLENTY / 65536 {
+            for _ in 0..LARGE_BODY_BYTES / 65536 {
                 requests.write_all(&[7; 65536]).await?;
             }
             Ok::<_, std::io::Error>(())
         });
-        let mut answer = Vec::new();
+        let mut response = Vec::new();
         // A connection reset after the response is acceptable, so the read error is ignored.
-        let _ = within("the answer", answers.read_to_end(&mut answer)).await;
-        let answer = String::from_utf8(answer).unwrap();
-        assert!(answer.starts_with("HTTP/1.1 500 ") && answer.ends_with(REFUSAL), "{n}, {when}: {answer:?}");
+        let _ = within("the response", answers.read_to_end(&mut response)).await;
+        let response = String::from_utf8(response).unwrap();
+        assert!(
+            response.starts_with("HTTP/1.1 500 ") && response.ends_with(REFUSAL),
+            "{n}, {when}: {response:?}"
+        );
     }
 }
 
 #[tokio::test]
-async fn requests_one_after_another_use_one_connection() {
+async fn sequential_requests_reuse_one_connection() {
     let n_connections = Arc::new(AtomicUsize::new(0));
     let counted = Arc::clone(&n_connections);
-    let (addr, _daemon) = bytes_daemon(move |mut stream| {
+    let (addr, _daemon) = tcp_server(move |mut stream| {
         counted.fetch_add(1, Ordering::SeqCst);
         async move {
             while let Some((head, _)) = read_head(&mut stream).await {
@@ -124,17 +127,17 @@ async fn requests_one_after_another_use_one_connection() {
     .await;
     let server = serve(addr).await;
     for method in ["POST", "HEAD", "GET", "OPTIONS", "DELETE", "POST"] {
-        assert!(ask(&server, method, "/api/v0/x", "", b"").await.status < 300, "{method}");
+        assert!(send(&server, method, "/api/v0/x", "", b"").await.status < 300, "{method}");
     }
-    let answer = ask(&server, "HEAD", "/api/v0/x", "", b"").await;
-    assert_eq!((header(&answer, "Content-Length"), text(&answer)), (Some("2"), ""));
+    let response = send(&server, "HEAD", "/api/v0/x", "", b"").await;
+    assert_eq!((header(&response, "Content-Length"), text(&response)), (Some("2"), ""));
     assert_eq!(n_connections.load(Ordering::SeqCst), 1);
     assert_eq!(post(&server, "/api/v0/pin/ls").await.status, 200);
-    assert!(n_connections.load(Ordering::SeqCst) <= 2, "headers are requested on the same ones");
+    assert!(n_connections.load(Ordering::SeqCst) <= 2, "header probes reuse the connections");
 }
 
 #[tokio::test]
-async fn a_daemon_that_restarts_is_reached_at_once() {
+async fn restarted_daemon_is_reachable_immediately() {
     let (first, addr) = listener().await;
     let server = serve(addr).await;
     let local = first.local_addr().unwrap();
@@ -144,21 +147,21 @@ async fn a_daemon_that_restarts_is_reached_at_once() {
         stream.write_all(OK).await.unwrap();
         stream
     };
-    let (answer, stream) = tokio::join!(post(&server, "/api/v0/x"), reply(&first));
-    assert_eq!(answer.status, 200);
+    let (response, stream) = tokio::join!(post(&server, "/api/v0/x"), reply(&first));
+    assert_eq!(response.status, 200);
     drop((first, stream));
-    assert_eq!(post(&server, "/api/v0/x").await.status, 502, "it is down");
+    assert_eq!(post(&server, "/api/v0/x").await.status, 502, "the daemon is down");
     let second = TcpListener::bind(local).await.unwrap();
-    let (answer, _stream) = tokio::join!(post(&server, "/api/v0/x"), reply(&second));
-    assert_eq!(answer.status, 200);
+    let (response, _stream) = tokio::join!(post(&server, "/api/v0/x"), reply(&second));
+    assert_eq!(response.status, 200);
 }
 
 #[tokio::test]
-async fn a_kept_connection_that_the_daemon_has_ended_costs_no_request() {
+async fn closed_idle_connection_does_not_fail_a_request() {
     let replies = Arc::new(AtomicUsize::new(0));
     let counted = Arc::clone(&replies);
     let (closed_tx, mut closed) = mpsc::channel(64);
-    let (addr, _daemon) = bytes_daemon(move |mut stream| {
+    let (addr, _daemon) = tcp_server(move |mut stream| {
         let (counted, closed) = (Arc::clone(&counted), closed_tx.clone());
         async move {
             if read_head(&mut stream).await.is_some() {
@@ -172,16 +175,16 @@ async fn a_kept_connection_that_the_daemon_has_ended_costs_no_request() {
     .await;
     let server = serve(addr).await;
     for round in 0..20 {
-        let answer = ask(&server, "POST", "/api/v0/x", "", b"body").await;
-        assert_eq!(answer.status, 200, "round {round}");
+        let response = send(&server, "POST", "/api/v0/x", "", b"body").await;
+        assert_eq!(response.status, 200, "round {round}");
         closed.recv().await.unwrap();
     }
     assert_eq!(replies.load(Ordering::SeqCst), 20);
 }
 
 #[tokio::test]
-async fn a_daemon_that_answers_before_it_has_read_all_has_its_answer_passed_on() {
-    let (addr, _daemon) = bytes_daemon(|mut stream| async move {
+async fn early_response_is_relayed_during_upload() {
+    let (addr, _daemon) = tcp_server(|mut stream| async move {
         read_head(&mut stream).await;
         let refusal = "HTTP/1.1 413 Too Large\r\nConnection: close\r\nContent-Length: 5\r\nContent-Type: a/b\r\n\r\nlarge";
         stream.write_all(refusal.as_bytes()).await.unwrap();
@@ -194,25 +197,25 @@ async fn a_daemon_that_answers_before_it_has_read_all_has_its_answer_passed_on()
     .await;
     let server = serve(addr).await;
     let mut client = TcpStream::connect(server.addr).await.unwrap();
-    let head = format!("POST /api/v0/x HTTP/1.1\r\nHost: x\r\nContent-Length: {PLENTY}\r\n\r\n");
+    let head = format!("POST /api/v0/x HTTP/1.1\r\nHost: x\r\nContent-Length: {LARGE_BODY_BYTES}\r\n\r\n");
     client.write_all(head.as_bytes()).await.unwrap();
     client.write_all(&[7; 1000]).await.unwrap();
-    let (reply, _) = within("an answer", read_head(&mut client)).await.expect("a head");
+    let (reply, _) = within("a response", read_head(&mut client)).await.expect("response headers");
     assert!(reply.starts_with("HTTP/1.1 413 "), "{reply}");
 }
 
 #[tokio::test]
-async fn a_client_that_leaves_before_the_answer_ends_the_daemons_request() {
-    let (gone_tx, mut gone) = mpsc::channel(1);
+async fn client_disconnect_cancels_the_daemon_request() {
+    let (closed_tx, mut closed) = mpsc::channel(1);
     let (arrived_tx, mut arrived) = mpsc::channel(1);
-    let (addr, _daemon) = bytes_daemon(move |mut stream| {
-        let (gone, arrived) = (gone_tx.clone(), arrived_tx.clone());
+    let (addr, _daemon) = tcp_server(move |mut stream| {
+        let (closed, arrived) = (closed_tx.clone(), arrived_tx.clone());
         async move {
             read_head(&mut stream).await.unwrap();
             arrived.send(()).await.unwrap();
             let mut rest = Vec::new();
             let _ = stream.read_to_end(&mut rest).await;
-            gone.send(()).await.unwrap();
+            closed.send(()).await.unwrap();
         }
     })
     .await;
@@ -223,13 +226,13 @@ async fn a_client_that_leaves_before_the_answer_ends_the_daemons_request() {
     // The client resets the connection like a killed process. After a half-close, the proxy would wait longer.
     client.set_zero_linger().unwrap();
     drop(client);
-    within("an end", gone.recv()).await.unwrap();
+    within("the connection to close", closed.recv()).await.unwrap();
 }
 
 #[tokio::test]
-async fn what_one_side_does_not_take_the_other_cannot_send() {
+async fn backpressure_propagates_in_both_directions() {
     // First case: the daemon does not read the upload.
-    let (addr, _daemon) = bytes_daemon(|mut stream| async move {
+    let (addr, _daemon) = tcp_server(|mut stream| async move {
         read_head(&mut stream).await.unwrap();
         std::future::pending::<()>().await;
         drop(stream);
@@ -237,19 +240,22 @@ async fn what_one_side_does_not_take_the_other_cannot_send() {
     .await;
     let server = serve(addr).await;
     let mut client = TcpStream::connect(server.addr).await.unwrap();
-    let head = format!("POST /api/v0/x HTTP/1.1\r\nHost: x\r\nContent-Length: {PLENTY}\r\n\r\n");
+    let head = format!("POST /api/v0/x HTTP/1.1\r\nHost: x\r\nContent-Length: {LARGE_BODY_BYTES}\r\n\r\n");
     client.write_all(head.as_bytes()).await.unwrap();
-    assert!(pushed(&mut client).await < PLENTY, "an upload does not gather in the proxy");
+    assert!(
+        write_until_blocked(&mut client).await < LARGE_BODY_BYTES,
+        "an upload is not buffered in the proxy"
+    );
 
     // Second case: the client does not read the download.
     let (sent_tx, mut sent) = mpsc::channel(1);
-    let (addr, _daemon) = bytes_daemon(move |mut stream| {
+    let (addr, _daemon) = tcp_server(move |mut stream| {
         let sent = sent_tx.clone();
         async move {
             read_head(&mut stream).await.unwrap();
-            let head = format!("HTTP/1.1 200 OK\r\nContent-Length: {PLENTY}\r\n\r\n");
+            let head = format!("HTTP/1.1 200 OK\r\nContent-Length: {LARGE_BODY_BYTES}\r\n\r\n");
             stream.write_all(head.as_bytes()).await.unwrap();
-            sent.send(pushed(&mut stream).await).await.unwrap();
+            sent.send(write_until_blocked(&mut stream).await).await.unwrap();
             std::future::pending::<()>().await;
         }
     })
@@ -257,15 +263,15 @@ async fn what_one_side_does_not_take_the_other_cannot_send() {
     let server = serve(addr).await;
     let mut client = TcpStream::connect(server.addr).await.unwrap();
     client.write_all(b"POST /api/v0/x HTTP/1.1\r\nHost: x\r\n\r\n").await.unwrap();
-    let n_sent = within("a stop", sent.recv()).await.unwrap();
-    assert!(n_sent < PLENTY, "a download does not gather in the proxy: {n_sent}");
+    let n_sent = within("the write to block", sent.recv()).await.unwrap();
+    assert!(n_sent < LARGE_BODY_BYTES, "a download is not buffered in the proxy: {n_sent}");
 }
 
 /// Writes to a connection until a write blocks for 500 ms, and returns the number of bytes written.
-async fn pushed(stream: &mut TcpStream) -> usize {
+async fn write_until_blocked(stream: &mut TcpStream) -> usize {
     let piece = vec![0; 1 << 20];
     let mut n = 0;
-    while n < PLENTY {
+    while n < LARGE_BODY_BYTES {
         match tokio::time::timeout(std::time::Duration::from_millis(500), stream.write(&piece)).await {
             Ok(Ok(written)) => n += written,
             Ok(Err(_)) | Err(_) => break,
@@ -289,13 +295,13 @@ async fn chunks_and_trailers_of_a_request_reach_the_daemon() {
     let server = serve(addr).await;
     let request = "POST /api/v0/x HTTP/1.1\r\nHost: x\r\nConnection: close\r\nTrailer: X-Sum\r\n\
                    Transfer-Encoding: chunked\r\n\r\n3\r\none\r\n4;ext=1\r\nfour\r\n0\r\nX-Sum: 7\r\n\r\n";
-    let reply = within("an answer", golden::send(server.addr, request.as_bytes())).await.unwrap();
-    let answer = golden::parse(&reply, "POST").unwrap();
-    assert_eq!(text(&answer), "Some(\"X-Sum\") {\"x-sum\": \"7\"} 7");
+    let reply = within("a response", golden::send(server.addr, request.as_bytes())).await.unwrap();
+    let response = golden::parse(&reply, "POST").unwrap();
+    assert_eq!(text(&response), "Some(\"X-Sum\") {\"x-sum\": \"7\"} 7");
 }
 
 #[tokio::test]
-async fn a_client_that_expects_to_be_asked_sends_its_body_after_that() {
+async fn expect_100_continue_is_honored() {
     let handler: Handler = Arc::new(|request: Request, _| {
         boxed(async move {
             let body = request.into_body().collect().await.unwrap().to_bytes();
@@ -311,13 +317,13 @@ async fn a_client_that_expects_to_be_asked_sends_its_body_after_that() {
     assert_eq!((head.as_str(), rest.len()), ("HTTP/1.1 100 Continue\r\n\r\n", 0));
     client.write_all(b"hello").await.unwrap();
     let mut reply = String::new();
-    within("an answer", client.read_to_string(&mut reply)).await.unwrap();
+    within("a response", client.read_to_string(&mut reply)).await.unwrap();
     assert!(reply.starts_with("HTTP/1.1 200 OK\r\n") && reply.ends_with("\r\n\r\nhello"), "{reply}");
 }
 
 #[tokio::test]
-async fn answers_ahead_of_the_answer_are_left_out() {
-    let (addr, _daemon) = bytes_daemon(|mut stream| async move {
+async fn interim_responses_are_dropped() {
+    let (addr, _daemon) = tcp_server(|mut stream| async move {
         let mut ahead: VecDeque<&[u8]> = VecDeque::from([
             &b"HTTP/1.1 103 Early Hints\r\nLink: </x>\r\n\r\n"[..],
             b"HTTP/1.1 100 Continue\r\n\r\n",
@@ -331,6 +337,6 @@ async fn answers_ahead_of_the_answer_are_left_out() {
     })
     .await;
     let server = serve(addr).await;
-    let answer = ask(&server, "POST", "/api/v0/x", "", b"body").await;
-    assert_eq!((answer.status, text(&answer)), (200, "ok"));
+    let response = send(&server, "POST", "/api/v0/x", "", b"body").await;
+    assert_eq!((response.status, text(&response)), (200, "ok"));
 }

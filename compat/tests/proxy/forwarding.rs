@@ -20,7 +20,7 @@ use tokio::task::JoinSet;
 use crate::harness::*;
 
 #[tokio::test]
-async fn everything_else_passes_with_its_headers_bodies_and_trailers() {
+async fn other_requests_are_forwarded_with_headers_bodies_and_trailers() {
     let handler: Handler = Arc::new(|request: Request, _| {
         boxed(async move {
             let heads: Vec<String> = request
@@ -45,8 +45,8 @@ async fn everything_else_passes_with_its_headers_bodies_and_trailers() {
     let (addr, _daemon) = daemon(handler).await;
     let server = serve(addr).await;
     let lines = "X-Forwarded-For: 9.9.9.9\r\nProxy-Authorization: x\r\nTe: trailers\r\nX-Drop: 1\r\nConnection: X-Drop\r\n";
-    let answer = ask(&server, "POST", "/api/v0/x%2Fy?a=%20b;c&&d", lines, &[7; 100_000]).await;
-    let seen = text(&answer);
+    let response = send(&server, "POST", "/api/v0/x%2Fy?a=%20b;c&&d", lines, &[7; 100_000]).await;
+    let seen = text(&response);
     assert!(seen.starts_with("POST /api/v0/x%2Fy?a=%20b;c&&d\n"), "{seen}");
     assert!(
         seen.contains("\nhost: x\n") && seen.contains("\nx-forwarded-for: 9.9.9.9, 127.0.0.1\n"),
@@ -58,12 +58,12 @@ async fn everything_else_passes_with_its_headers_bodies_and_trailers() {
         "{seen}"
     );
     assert!(seen.ends_with("\n100000 bytes"), "{seen}");
-    assert_eq!(header(&answer, "X-Odd"), Some("1"));
-    assert_eq!(answer.trailers, [("X-Stream-Error".to_string(), "late".to_string())]);
+    assert_eq!(header(&response, "X-Odd"), Some("1"));
+    assert_eq!(response.trailers, [("X-Stream-Error".to_string(), "late".to_string())]);
 }
 
 #[tokio::test]
-async fn unannounced_trailers_and_unnamed_types_pass_too() {
+async fn undeclared_trailers_and_untyped_bodies_are_relayed() {
     let (server, kubo) = with_kubo().await;
     let odd = |head: &str, body: &str| {
         vec![Part::Bytes(format!("HTTP/1.1 {head}\r\nConnection: close\r\n{body}").into_bytes())]
@@ -80,20 +80,20 @@ async fn unannounced_trailers_and_unnamed_types_pass_too() {
         Rule::new("/junk", vec![Part::Bytes(b"junk\r\n\r\n".to_vec())]),
         Rule::new("/cut", odd("200 OK", "Transfer-Encoding: chunked\r\n\r\n3\r\none\r\n")),
     ]);
-    let answer = post(&server, "/api/v0/late").await;
-    assert_eq!((text(&answer), header(&answer, "Trailer")), ("one", None));
-    assert_eq!(answer.trailers, [("X-Stream-Error".to_string(), "sudden".to_string())]);
-    let answer = post(&server, "/api/v0/odd").await;
-    assert_eq!((answer.status, answer.reason.as_str(), text(&answer)), (599, "status code 599", "odd"));
-    assert_eq!(header(&answer, "Content-Type"), Some("text/plain; charset=utf-8"));
+    let response = post(&server, "/api/v0/late").await;
+    assert_eq!((text(&response), header(&response, "Trailer")), ("one", None));
+    assert_eq!(response.trailers, [("X-Stream-Error".to_string(), "sudden".to_string())]);
+    let response = post(&server, "/api/v0/odd").await;
+    assert_eq!((response.status, response.reason.as_str(), text(&response)), (599, "status code 599", "odd"));
+    assert_eq!(header(&response, "Content-Type"), Some("text/plain; charset=utf-8"));
     assert_eq!(post(&server, "/api/v0/junk").await.status, 502);
     let request = b"POST /api/v0/cut HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n";
     let reply = golden::send(server.addr, request).await.unwrap();
-    assert!(golden::parse(&reply, "POST").is_none(), "a cut answer stays cut");
+    assert!(golden::parse(&reply, "POST").is_none(), "a truncated response stays truncated");
 }
 
 #[tokio::test]
-async fn pieces_pass_as_they_come_and_the_daemon_notices_a_client_that_leaves() {
+async fn chunks_are_streamed_until_the_client_disconnects() {
     let (left_tx, mut left) = mpsc::channel::<()>(1);
     let handler: Handler = Arc::new(move |_, _| {
         let left = left_tx.clone();
@@ -114,7 +114,7 @@ async fn pieces_pass_as_they_come_and_the_daemon_notices_a_client_that_leaves() 
     let mut seen = Vec::new();
     while !seen.ends_with(b"5\r\nfirst\r\n") {
         let mut piece = [0; 1024];
-        let n = tokio::time::timeout(LIMIT, client.read(&mut piece)).await.expect("the first piece").unwrap();
+        let n = tokio::time::timeout(LIMIT, client.read(&mut piece)).await.expect("the first chunk").unwrap();
         assert!(n > 0);
         seen.extend_from_slice(&piece[..n]);
     }
@@ -126,12 +126,12 @@ async fn pieces_pass_as_they_come_and_the_daemon_notices_a_client_that_leaves() 
             tokio::task::yield_now().await;
         }
     };
-    tokio::time::timeout(LIMIT, gone).await.expect("the daemon's answer is dropped");
+    tokio::time::timeout(LIMIT, gone).await.expect("the daemon's response is dropped");
     left.close();
 }
 
 #[tokio::test]
-async fn a_switched_protocol_is_a_tunnel() {
+async fn protocol_upgrade_is_tunneled() {
     let handler: Handler = Arc::new(|mut request: Request, _| {
         boxed(async move {
             assert_eq!(request.headers()["upgrade"], "echo");
@@ -157,7 +157,10 @@ async fn a_switched_protocol_is_a_tunnel() {
     let head = "POST /api/v0/echo HTTP/1.1\r\nHost: x\r\nConnection: Upgrade\r\nUpgrade: echo\r\n\r\nhello";
     client.write_all(head.as_bytes()).await.unwrap();
     let mut reply = String::new();
-    tokio::time::timeout(LIMIT, client.read_to_string(&mut reply)).await.expect("an end").unwrap();
+    tokio::time::timeout(LIMIT, client.read_to_string(&mut reply))
+        .await
+        .expect("the connection closes")
+        .unwrap();
     assert!(
         reply.starts_with("HTTP/1.1 101 Switching Protocols\r\n") && reply.ends_with("\r\n\r\nhello"),
         "{reply}"
@@ -165,45 +168,47 @@ async fn a_switched_protocol_is_a_tunnel() {
 }
 
 #[tokio::test]
-async fn pieces_that_come_together_leave_together() {
+async fn chunks_that_arrive_together_are_coalesced() {
     let (server, kubo) = with_kubo().await;
     let pieces = ["{", "\"", "hello", "\"", ":", "\"", "world", "\"", "}"];
     kubo.set_rules(vec![Rule::stream("/dag/get", &pieces, Some("late"))]);
-    let answer = post(&server, "/api/v0/dag/get").await;
-    assert_eq!(text(&answer), "{\"hello\":\"world\"}");
-    assert_eq!(answer.chunks.len(), 1, "{:?}", answer.chunks);
-    assert_eq!(answer.trailers, [("X-Stream-Error".to_string(), "late".to_string())]);
+    let response = post(&server, "/api/v0/dag/get").await;
+    assert_eq!(text(&response), "{\"hello\":\"world\"}");
+    assert_eq!(response.chunks.len(), 1, "{:?}", response.chunks);
+    assert_eq!(response.trailers, [("X-Stream-Error".to_string(), "late".to_string())]);
 }
 
-fn packed(text: &str) -> Vec<u8> {
+fn gzip(text: &str) -> Vec<u8> {
     let mut encoder = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::default());
     std::io::Write::write_all(&mut encoder, text.as_bytes()).unwrap();
     encoder.finish().unwrap()
 }
 
 #[tokio::test]
-async fn answers_packed_without_request_are_unpacked_with_their_trailers() {
+async fn unrequested_gzip_is_decompressed_and_keeps_trailers() {
     let (server, kubo) = with_kubo().await;
-    let packed = packed("hello");
+    let compressed = gzip("hello");
     let head = "HTTP/1.1 200 OK\r\nContent-Type: a/b\r\nContent-Encoding: gzip\r\nConnection: close\r\n";
-    let known = [format!("{head}Content-Length: {}\r\n\r\n", packed.len()).as_bytes(), &packed].concat();
-    let start = format!("{head}Trailer: X-Sum\r\nTransfer-Encoding: chunked\r\n\r\n{:x}\r\n", packed.len());
-    let chunked = [start.as_bytes(), &packed, b"\r\n0\r\nX-Sum: 7\r\n\r\n"].concat();
+    let known =
+        [format!("{head}Content-Length: {}\r\n\r\n", compressed.len()).as_bytes(), &compressed].concat();
+    let start =
+        format!("{head}Trailer: X-Sum\r\nTransfer-Encoding: chunked\r\n\r\n{:x}\r\n", compressed.len());
+    let chunked = [start.as_bytes(), &compressed, b"\r\n0\r\nX-Sum: 7\r\n\r\n"].concat();
     let empty = format!("{head}Content-Length: 0\r\n\r\n").into_bytes();
     for (name, reply) in [("/known", known), ("/chunked", chunked), ("/empty", empty)] {
         let rule = Rule::new(name, vec![Part::Bytes(reply)]);
         kubo.set_rules(vec![rule]);
-        let answer = post(&server, name).await;
+        let response = post(&server, name).await;
         let is_empty = name == "/empty";
-        assert_eq!(text(&answer), if is_empty { "" } else { "hello" }, "{name}");
-        assert_eq!(header(&answer, "Content-Encoding"), is_empty.then_some("gzip"), "{name}");
+        assert_eq!(text(&response), if is_empty { "" } else { "hello" }, "{name}");
+        assert_eq!(header(&response, "Content-Encoding"), is_empty.then_some("gzip"), "{name}");
         let n_trailers = usize::from(name == "/chunked");
-        assert_eq!(answer.trailers.len(), n_trailers, "{name}");
+        assert_eq!(response.trailers.len(), n_trailers, "{name}");
     }
 }
 
 #[tokio::test]
-async fn answers_of_doubtful_length_are_made_plain_or_refused() {
+async fn ambiguous_response_framing_is_normalized_or_rejected() {
     let (server, kubo) = with_kubo().await;
     for (lines, body, status, length) in [
         ("Content-Length: 9\r\nTransfer-Encoding: chunked", "2\r\nok\r\n0\r\n\r\n", 200, None),
@@ -216,22 +221,22 @@ async fn answers_of_doubtful_length_are_made_plain_or_refused() {
         let reply =
             format!("HTTP/1.1 200 OK\r\nContent-Type: a/b\r\nConnection: close\r\n{lines}\r\n\r\n{body}");
         kubo.set_rules(vec![Rule::new("/x", vec![Part::Bytes(reply.into_bytes())])]);
-        let answer = post(&server, "/x").await;
-        assert_eq!((answer.status, header(&answer, "Content-Length")), (status, length), "{lines}");
-        assert_eq!(text(&answer), if status == 200 { "ok" } else { "" }, "{lines}");
-        let answer = ask(&server, "HEAD", "/x", "", b"").await;
-        assert_eq!(answer.status, status, "HEAD {lines}");
-        let answer = ask(&server, "POST", "/api/v0/block/put?pin=true&/x", "", b"").await;
-        assert_eq!(answer.status == 500, status == 502, "block/put {lines}");
+        let response = post(&server, "/x").await;
+        assert_eq!((response.status, header(&response, "Content-Length")), (status, length), "{lines}");
+        assert_eq!(text(&response), if status == 200 { "ok" } else { "" }, "{lines}");
+        let response = send(&server, "HEAD", "/x", "", b"").await;
+        assert_eq!(response.status, status, "HEAD {lines}");
+        let response = send(&server, "POST", "/api/v0/block/put?pin=true&/x", "", b"").await;
+        assert_eq!(response.status == 500, status == 502, "block/put {lines}");
     }
     let reply = "HTTP/1.1 304 Not Modified\r\nContent-Length: 55\r\nConnection: close\r\n\r\n";
     kubo.set_rules(vec![Rule::new("/x", vec![Part::Bytes(reply.into())])]);
-    let answer = ask(&server, "HEAD", "/x", "", b"").await;
-    assert_eq!((answer.status, header(&answer, "Content-Length")), (304, None));
+    let response = send(&server, "HEAD", "/x", "", b"").await;
+    assert_eq!((response.status, header(&response, "Content-Length")), (304, None));
 }
 
 #[tokio::test]
-async fn heads_reach_the_daemon_as_gos_client_writes_them() {
+async fn forwarded_headers_match_the_go_client() {
     let (server, kubo) = with_kubo().await;
     kubo.set_rules(vec![Rule::reply("/x", "200 OK", "")]);
     let host = kubo.authority();
@@ -246,7 +251,7 @@ async fn heads_reach_the_daemon_as_gos_client_writes_them() {
         let before = kubo.requests().len();
         let whole = format!("{request}Connection: close\r\n\r\n");
         let reply = golden::send(server.addr, whole.as_bytes());
-        let reply = tokio::time::timeout(LIMIT, reply).await.expect("an end").unwrap();
+        let reply = tokio::time::timeout(LIMIT, reply).await.expect("the connection closes").unwrap();
         assert!(reply.starts_with(b"HTTP/1.1 200 "), "{request}");
         let seen = &kubo.requests()[before].head;
         assert_eq!(seen.contains(&format!("\r\n{line}")), is_there, "{request}: {seen}");
@@ -257,7 +262,7 @@ async fn heads_reach_the_daemon_as_gos_client_writes_them() {
 }
 
 #[tokio::test]
-async fn every_answer_has_its_line_in_the_access_log() {
+async fn every_response_is_written_to_the_access_log() {
     let (_, kubo) = with_kubo().await;
     let odd = "HTTP/1.1 404 Not Found\r\nConnection: close\r\nContent-Length: 4\r\n";
     kubo.set_rules(vec![
@@ -265,8 +270,8 @@ async fn every_answer_has_its_line_in_the_access_log() {
         Rule::new("/unnamed", vec![Part::Bytes(format!("{odd}\r\nbody").into())]),
         Rule::stream("/chunks", &["a", "bc"], None),
     ]);
-    let folder = tempfile::tempdir().unwrap();
-    let log = folder.path().join("access.log");
+    let dir = tempfile::tempdir().unwrap();
+    let log = dir.path().join("access.log");
     let server = Served::proxy(&config::Proxy {
         node_multiaddress: parse_multiaddr(kubo.multiaddr()).unwrap(),
         log_file: log.to_str().unwrap().into(),
@@ -293,13 +298,13 @@ async fn every_answer_has_its_line_in_the_access_log() {
 }
 
 #[tokio::test]
-async fn a_daemon_behind_a_unix_socket_is_reached() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("api");
+async fn daemon_is_reachable_over_a_unix_socket() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("api");
     let kubo = FakeKubo::start_unix(&path).await.unwrap();
     let server = serve(parse_multiaddr(&format!("/unix{}", path.display())).unwrap()).await;
-    let answer = post(&server, "/api/v0/version").await;
-    assert_eq!(answer.status, 200);
+    let response = post(&server, "/api/v0/version").await;
+    assert_eq!(response.status, 200);
     assert_eq!(kubo.saw("version").len(), 1);
 }
 
@@ -322,7 +327,7 @@ async fn malformed_requests_are_not_forwarded() {
         (format!("POST / HTTP/1.1\r\nHost: x\r\nX: {}\r\n\r\n", "a".repeat(9000)), "431"),
     ] {
         let reply = tokio::time::timeout(LIMIT, golden::send(server.addr, request.as_bytes())).await;
-        let reply = String::from_utf8(reply.expect("an end").unwrap()).unwrap();
+        let reply = String::from_utf8(reply.expect("the connection closes").unwrap()).unwrap();
         assert!(reply.starts_with(&format!("HTTP/1.1 {status} ")), "{request}: {reply}");
     }
     assert_eq!(kubo.requests().len(), before);
