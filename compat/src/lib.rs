@@ -57,6 +57,7 @@ pub mod http;
 mod pem;
 pub mod pinsvc;
 pub mod proxy;
+mod released;
 pub mod rest;
 #[cfg(feature = "testing")]
 pub mod testing;

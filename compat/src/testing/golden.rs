@@ -35,6 +35,8 @@ pub use self::wire::{parse, send};
 /// Former names of [`Api`] and [`Apis`].
 #[doc(hidden)]
 pub use self::{Api as Face, replay::Faces};
+#[allow(deprecated, reason = "keeps the released path of the alias")]
+pub use crate::released::Asked;
 
 /// A recorded scenario, stored as one JSON file in `fixtures/`.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
