@@ -6,7 +6,7 @@ use std::ops::ControlFlow;
 use store::{KvRead, Table};
 use wire::crdt_pb::{Delta, Element};
 
-use super::{Effects, Error, adds, checkpoint};
+use super::{Effects, Error, adds, checkpoint, conditional_add};
 
 /// A batch whose delta exceeds this size is committed immediately. Go: `MaxBatchDeltaSize`.
 const MAX_DELTA_BYTES: usize = 1024 * 1024;
@@ -127,9 +127,10 @@ impl Batch {
             });
         }
         self.tombstone_live_adds(key, view)?;
-        // If the key has live adds, the delete must also tombstone their aliases in checkpoint chunks.
+        // If the key has live adds, the delete must also tombstone their bases and their aliases in checkpoint chunks.
         if self.tombstones.last().is_some_and(|(tombstoned, _)| tombstoned == key) {
-            for id in checkpoint::aliases(key, view)? {
+            let bases = conditional_add::unmerged_bases(key, view)?;
+            for id in bases.into_iter().chain(checkpoint::aliases(key, view)?) {
                 self.delta_bytes += Element { key, id: &id, value: b"" }.encoded_len();
                 self.tombstones.push((key.to_owned(), id));
             }

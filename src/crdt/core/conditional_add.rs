@@ -204,6 +204,25 @@ pub(super) fn is_winner(key: &str, view: &dyn KvRead) -> Result<bool, store::Err
     view.has(Table::Meta, &row_of(WINNER, key))
 }
 
+/// Returns the ids of the bases that live conditional adds name, and that have not been merged here yet.
+///
+/// A walk merges the newest nodes first, so a user can see and unpin a repaired pin before its base has arrived. The
+/// delete must tombstone the base too, or the base would bring the pin back.
+pub(super) fn unmerged_bases(key: &str, view: &dyn KvRead) -> Result<Vec<String>, Error> {
+    let mut bases = Vec::new();
+    if !is_winner(key, view)? {
+        return Ok(bases);
+    }
+    let live = live(key, view)?;
+    for (base, _) in live.iter().filter_map(|add| add.stands_for).map(split_name) {
+        let is_known = bases.iter().any(|other| other == base) || live.iter().any(|add| add.id() == base);
+        if !is_known && !adds::is_dead(key, base, view)? {
+            bases.push(base.to_owned());
+        }
+    }
+    Ok(bases)
+}
+
 fn flag_conflict(key: &str, effects: &mut Effects) {
     effects.put(Table::Meta, row_of(UNSETTLED, key), Vec::new());
     effects.unsettled.push(key.to_owned());
@@ -303,6 +322,8 @@ fn evaluate_base<'a>(
 
 #[cfg(test)]
 mod tests {
+    use cluster_compat::types::Cid;
+    use store::{blocks, kv};
     use wire::crdt_pb;
 
     use super::super::Event;
@@ -353,6 +374,36 @@ mod tests {
         replace(&mut other, b"read", b"replaced");
         replace(&mut other, b"replaced", b"again");
         assert_eq!(resolved(&mut one, &mut other), None);
+    }
+
+    #[test]
+    fn delete_during_a_walk_also_removes_the_base_that_has_not_arrived() {
+        for is_batched in [false, true] {
+            let (mut writer, mut behind) = (Replica::new(), Replica::new());
+            writer.feed(Event::Put { key: "/K", value: b"read" });
+            replace(&mut writer, b"read", b"replaced");
+            replace(&mut writer, b"replaced", b"again");
+            let block_of = |cid: &Cid| {
+                let read = |view: &dyn KvRead| {
+                    blocks::get(view, &blocks::key(cid)).map(|block| block.unwrap().data.to_vec())
+                };
+                Event::Block { cid: *cid, data: kv::read(&writer.kv, read).unwrap() }
+            };
+            let [base, middle, head] = writer.made[..] else { panic!("each write makes one node") };
+            behind.feed_one(Event::Announced(&[head]));
+            behind.feed_one(block_of(&head));
+            assert!(behind.values().contains_key("/K"));
+
+            if is_batched {
+                behind.feed_one(Event::Queue { key: "/K", value: None, is_journalled: true });
+                behind.feed_one(Event::Commit);
+            } else {
+                behind.feed_one(Event::Delete { key: "/K" });
+            }
+            behind.feed_one(block_of(&middle));
+            behind.feed_one(block_of(&base));
+            assert_eq!(resolved(&mut behind, &mut writer), None);
+        }
     }
 
     #[test]

@@ -354,6 +354,7 @@ impl State {
         if ids.is_empty() {
             return Ok(());
         }
+        ids.extend(conditional_add::unmerged_bases(key, view)?);
         ids.extend(checkpoint::aliases(key, view)?);
         let tombstones = ids.iter().map(|id| Element { key, id, value: b"" }).collect();
         self.make_node(Delta { tombstones, ..Delta::default() }, view, effects)
