@@ -1,12 +1,13 @@
-//! The allocator of the programs that run a peer. glibc's keeps most of what a burst has freed for as long as the process runs.
+//! Selects jemalloc for the programs that run a peer. After a burst of allocations, glibc's allocator keeps most of the
+//! freed memory until the process exits.
 
 #![cfg(all(target_os = "linux", target_env = "gnu"))]
 
 #[global_allocator]
 static HEAP: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
-/// A thread gives free pages back to the system within two seconds, also while the peer is idle. Each arena and each thread's
-/// cache keeps some of its own, so they are few and small.
+/// Options of jemalloc. A background thread returns free pages to the operating system within two seconds, even while
+/// the peer is idle. Every arena and thread cache retains some memory, so arenas are few and caches are small.
 #[allow(unsafe_code, reason = "jemalloc reads its options from the C string of this name")]
 #[unsafe(export_name = "_rjem_malloc_conf")]
 static OPTIONS: &u8 =

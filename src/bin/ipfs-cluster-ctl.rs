@@ -1,4 +1,4 @@
-//! `ipfs-cluster-ctl`.
+//! Entry point of `ipfs-cluster-ctl`.
 
 use std::process::ExitCode;
 

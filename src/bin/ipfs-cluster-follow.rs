@@ -1,4 +1,4 @@
-//! `ipfs-cluster-follow`.
+//! Entry point of `ipfs-cluster-follow`.
 
 mod heap;
 

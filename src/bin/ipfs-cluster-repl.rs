@@ -1,4 +1,4 @@
-//! `ipfs-cluster-repl`.
+//! Entry point of `ipfs-cluster-repl`.
 
 use std::process::ExitCode;
 

@@ -1,4 +1,5 @@
-//! `ipfs-cluster-service`, and each of the other programs when a link of its name calls it.
+//! Entry point of `ipfs-cluster-service`. When invoked through a link named after another program, it runs that
+//! program.
 
 mod heap;
 

@@ -1,10 +1,11 @@
-//! `ipfs-cluster-ctl`: sends requests to a peer over HTTP and prints the answers.
+//! `ipfs-cluster-ctl`: sends HTTP requests to a peer and prints the responses.
 //!
 //! ```text
 //! arguments ─ app (table) ─ connect ─ run_command ─ RestClient ─ Output ─ exit code
 //! ```
 //!
-//! Table, commands and output are `cluster_repl::cli::ctl`, which the shell runs too; here is the process around them.
+//! The command table, the commands and their output are in `cluster_repl::cli::ctl`, because the shell runs them too.
+//! This module sets up the process: arguments, logging, runtime and exit code.
 
 mod libp2p;
 
@@ -18,7 +19,7 @@ pub(in crate::cli) use self::libp2p::dialer;
 use crate::cli::table::Parsed;
 use crate::cli::{complete, exit, offers};
 
-/// Runs the program with the process's arguments.
+/// Runs `ipfs-cluster-ctl` with the arguments of the process.
 pub fn main() -> ExitCode {
     let env = |name: &str| std::env::var(name).ok();
     let run = match app().parse(std::env::args_os().skip(1).collect(), &env) {
@@ -47,19 +48,19 @@ pub fn main() -> ExitCode {
         run_command(client, &run, &mut output).await
     });
     let code = output.finish(result);
-    // A look-up of a name or a read may still be on its way; the program does not wait for it.
+    // A DNS lookup or a read may still be blocking a thread. The program exits without waiting for it.
     runtime.shutdown_background();
     ExitCode::from(code)
 }
 
-/// Sets up the log. The shell draws on the terminal, so its log has to be requested.
+/// Sets up logging. The shell draws on the terminal, so it logs only if the user asks for a log.
 pub(in crate::cli) fn start_log(env: &dyn Fn(&str) -> Option<String>, debug: bool, is_shell: bool) {
     let is_asked_for =
         ["GOLOG_LOG_LEVEL", "IPFS_LOGGING"].into_iter().filter_map(env).any(|text| !text.is_empty());
     if is_shell && !debug && !is_asked_for {
         return;
     }
-    // ctl works without a log too
+    // The command can still run if logging cannot be set up.
     let _ = log::init(&log::LogArgs { program: log::Program::Client, levels: "", debug, env });
     tracing::debug!(target: "cluster-ctl", "debug level enabled");
 }

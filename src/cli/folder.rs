@@ -1,19 +1,20 @@
-//! Folders that are named on command lines.
+//! Resolution of directory paths given on the command line.
 
 use std::path::{Component, Path, PathBuf};
 
-/// The folder `name` in the user's home, for where there is no flag and no variable.
+/// Returns the directory `name` in the user's home directory. It is the default if no flag or environment variable is
+/// set.
 pub(super) fn home(name: &str) -> PathBuf {
     let home = std::env::var_os("HOME").filter(|home| !home.is_empty()).map(PathBuf::from);
     home.or_else(std::env::home_dir).unwrap_or_default().join(name)
 }
 
-/// `text` as an absolute path without `.` and `..`; the working directory if it is empty.
+/// Converts `text` to an absolute path without `.` and `..`. An empty `text` yields the working directory.
 pub(super) fn absolute(text: &str) -> std::io::Result<PathBuf> {
     Ok(clean(&std::env::current_dir()?.join(text)))
 }
 
-/// A path without `.` and `..`, by its text alone.
+/// Removes `.` and `..` from a path lexically, without accessing the file system.
 pub(super) fn clean(path: &Path) -> PathBuf {
     let mut clean = PathBuf::new();
     for part in path.components() {

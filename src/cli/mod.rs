@@ -1,19 +1,18 @@
-//! The command lines: what was typed becomes calls of the rooms below.
+//! The command-line programs: they parse arguments, call the other crates and print the results.
 //!
 //! ```text
 //!   arguments ─ table::App::parse ─┬─ Done: help, version, usage errors
 //!                                  └─ Run ─ service │ ctl │ follow │ repl ─ exit::finish ─ exit code
 //! ```
 //!
-//! - [`table`] describes programs, commands and flags once, for parsing, help and tests; `help` prints the pages.
-//! - [`exit`] has the final messages: `error <doing>: <cause>` and the exit codes scripts depend on.
-//! - [`service`] is `ipfs-cluster-service`, [`ctl`] is `ipfs-cluster-ctl`, [`follow`] is `ipfs-cluster-follow`, [`repl`]
-//!   is `ipfs-cluster-repl`.
-//! - `complete` and `man` print completions for shells and manual pages from the same tables.
+//! - [`table`] defines programs, commands and flags once, for parsing, help pages and tests.
+//! - [`exit`] prints the final `error <operation>: <cause>` message and sets the exit codes that scripts depend on.
+//! - [`service`], [`ctl`], [`follow`] and [`repl`] each implement the `ipfs-cluster-*` program of that name.
+//! - `help`, `complete` and `man` generate help pages, shell completions and manual pages from the same tables.
 //!
-//! The tables and the commands of ctl are the shell's too, and live with it in `cluster_repl::cli`.
+//! The tables and the commands of `ipfs-cluster-ctl` are shared with the shell, and are defined in `cluster_repl::cli`.
 //!
-//! Nothing here decides how a cluster works; a command reads, calls, prints.
+//! This module contains no cluster logic.
 
 use std::path::Path;
 use std::process::ExitCode;
@@ -27,8 +26,8 @@ pub mod follow;
 pub mod repl;
 pub mod service;
 
-/// The program by whose name it was called: a link of another program's name makes `ipfs-cluster-service` that program, and so
-/// a package needs no copy of it for each.
+/// Runs the program that matches the name of the executable. Packages can therefore ship `ipfs-cluster-service` alone,
+/// with links for the other programs.
 pub fn main() -> ExitCode {
     let called = std::env::args_os().next().unwrap_or_default();
     match Path::new(&called).file_name().and_then(|name| name.to_str()) {

@@ -1,8 +1,8 @@
-//! `ipfs-cluster-repl`: the shell, a library of its own, as a program.
+//! `ipfs-cluster-repl`: runs the interactive shell of the `cluster_repl` crate.
 
 use std::process::ExitCode;
 
-/// Runs the program with the process's arguments.
+/// Runs `ipfs-cluster-repl` with the arguments of the process.
 pub fn main() -> ExitCode {
     let env = |name: &str| std::env::var(name).ok();
     super::ctl::start_log(&env, false, true);

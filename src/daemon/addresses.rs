@@ -1,15 +1,15 @@
-//! Where a person can look at the peer.
+//! The URLs that the peer logs at startup, for the user to open in a browser.
 
 use cluster_compat::http::listen::{Endpoint, Stream, endpoint};
 use cluster_compat::types::Multiaddr;
 use tracing::info;
 
-/// Addresses for a browser, each with what is there.
+/// Browser URLs, each with a label.
 #[derive(Default)]
 pub(super) struct Addresses(Vec<(&'static str, String)>);
 
 impl Addresses {
-    /// Notes a listener; one on a Unix socket cannot be opened.
+    /// Adds the URL of a listener. Unix sockets are skipped, because a browser cannot open them.
     pub(super) fn add(&mut self, what: &'static str, addr: &Multiaddr, has_tls: bool, path: &str) {
         if let Ok(Endpoint::Ip(ip, port)) = endpoint(addr) {
             let place = std::net::SocketAddr::new(Stream::reachable(ip), port);
@@ -18,7 +18,6 @@ impl Addresses {
         }
     }
 
-    /// Prints them.
     pub(super) fn log(&self) {
         for (what, url) in &self.0 {
             info!(target: "service", "{what}: {url}");

@@ -1,7 +1,8 @@
-//! The monitor and the consensus: the one place that knows which of the two a peer has.
+//! Starts the peer monitor and the configured consensus component, CRDT or Raft.
 //!
-//! Under CRDT the members are the peers that ping, so the monitor is there first. Under raft the log names them, and the
-//! monitor looks at theirs alone.
+//! The start order depends on the consensus. In CRDT mode the members are the peers that send pings, so the monitor
+//! starts first. In Raft mode the log defines the members and the monitor filters metrics by them, so Raft starts
+//! first.
 
 use std::sync::Arc;
 
@@ -19,7 +20,7 @@ use tracing::{error, warn};
 
 use super::{Error, RunArgs, offline};
 
-/// What both need.
+/// Dependencies of the monitor and the consensus component.
 pub(super) struct Needs<'a> {
     pub(super) args: &'a RunArgs,
     pub(super) db: &'a Db,
@@ -30,15 +31,15 @@ pub(super) struct Needs<'a> {
     pub(super) consensus_tasks: &'a Tasks,
 }
 
-/// The consensus of a running peer.
+/// The monitor and the consensus component of a running peer.
 pub(super) struct Started {
     pub(super) monitor: Monitor,
     pub(super) consensus: Arc<dyn Consensus>,
-    /// The same consensus, in Raft mode.
+    /// The concrete type behind `consensus` in Raft mode; `None` in CRDT mode.
     pub(super) raft: Option<Arc<Raft>>,
 }
 
-/// In Raft mode, decides which cluster the peer starts in. This comes before the database is opened.
+/// In Raft mode, decides which cluster the peer starts in. Must be called before the database is opened.
 pub(super) async fn prepare(
     args: &RunArgs,
     peerstore: Vec<Multiaddr>,
@@ -64,7 +65,7 @@ pub(super) async fn prepare(
     startup.await.map(Some).map_err(Error::step("setting up Consensus"))
 }
 
-/// Starts both.
+/// Starts the monitor and the consensus component. `startup` is set in Raft mode only.
 pub(super) async fn start(needs: Needs<'_>, startup: Option<Startup>) -> Result<Started, Error> {
     let config = &needs.args.config;
     let peer = needs.args.identity.id;
@@ -110,18 +111,19 @@ fn start_monitor(needs: &Needs<'_>, peer: PeerId, members: Option<Members>) -> R
     .map_err(Error::step("setting up PeerMonitor"))
 }
 
-/// Peers to trust besides the configured ones: those to bootstrap from, unless `--no-trust`.
+/// Returns the peers to trust in addition to the configured ones: the bootstrap peers, unless `--no-trust` is set.
 fn trusted(args: &RunArgs) -> Vec<PeerId> {
     if args.no_trust { Vec::new() } else { args.bootstrap.iter().filter_map(multiaddr_peer).collect() }
 }
 
-/// The peers with a live ping, as the monitor knows them.
+/// Returns a function that lists the CRDT members: the peers for which the monitor has a valid `metric`.
 fn members(monitor: &Monitor, metric: String) -> Arc<dyn Fn() -> Vec<PeerId> + Send + Sync> {
     let monitor = monitor.clone();
     Arc::new(move || monitor.latest_valid(&metric).into_iter().filter_map(|metric| metric.peer).collect())
 }
 
-/// Removes this peer from the members, if the consensus names members. Returns whether that succeeded.
+/// Removes this peer from the cluster if the consensus has explicit membership (Raft). Returns false if the removal
+/// failed.
 pub(super) async fn leave(consensus: &dyn Consensus, peer: PeerId) -> bool {
     warn!(target: "cluster", "attempting to leave the cluster. This may take some seconds");
     if consensus.can_remove()
@@ -133,11 +135,11 @@ pub(super) async fn leave(consensus: &dyn Consensus, peer: PeerId) -> bool {
     true
 }
 
-/// Removes the state of a peer that has left. In CRDT mode there are no members to remove, and the data is wiped all
-/// the same. Blocks.
+/// Deletes the consensus state of a peer that has left the cluster. This also applies in CRDT mode, which has no
+/// explicit membership. Performs blocking I/O.
 pub(super) fn wipe(config: &Config, db: Db) {
     let wiped = if config.consensus() == Some(Kind::Raft) {
-        // the engine's last task may hold it for a moment longer than it is waited for
+        // The last task of the Raft engine may hold the database briefly after its shutdown was awaited.
         if !db.close(GRACE) {
             error!(target: "cluster", "the database is still in use after {} s", GRACE.as_secs());
         }

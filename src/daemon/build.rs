@@ -1,4 +1,4 @@
-//! The inventory of a peer: one line of intent per component, bottom up, no decisions.
+//! The composition root: builds the components of a peer in dependency order and connects them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,26 +34,26 @@ use super::known::KnownPeers;
 use super::tunnel::Tunnel;
 use super::{Error, RunArgs, data, metrics, notify, ports, usage};
 
-/// The part of `memory_limit` that pins may take that wait for the daemon; the rest is for uploads and lists.
+/// The tracker's queues may use `memory_limit` divided by this number. The rest is for uploads and pin listings.
 const QUEUES_PART: u64 = 4;
 
-/// Changes of the pinset on their way to the tracker; filled by bursts of writes, and by a long import.
+/// Capacity of the channel that carries pinset changes to the tracker. Bursts of writes and long imports fill it.
 const PINSET_EVENTS: usize = 1024;
 
-/// Exchanges of API tokens that wait to be answered; filled when many peers connect at once.
+/// Capacity of the queue of incoming API token exchanges. It fills when many peers connect at once.
 const TOKEN_STREAMS: usize = 64;
 
-/// Alerts on their way to the alert list. (Go: `monitor/metrics`, `alertChannelCap`)
+/// Capacity of the channel that carries the monitor's alerts. Go: `monitor/metrics`, `alertChannelCap`.
 const ALERTS: usize = 256;
 
-/// How long a peer may take to become ready before it logs what it waits for.
+/// Time after which a peer that is not ready yet logs what it is waiting for.
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// A peer at work, with what is needed to stop it in order.
+/// A running peer, with the handles that are needed for an orderly shutdown.
 pub(super) struct Running {
     pub(super) cluster: Cluster,
     pub(super) consensus: Arc<dyn Consensus>,
-    /// The same consensus, in Raft mode.
+    /// The concrete type behind `consensus` in Raft mode; `None` in CRDT mode.
     pub(super) raft: Option<Arc<Raft>>,
     pub(super) config: Config,
     pub(super) db: Db,
@@ -70,8 +70,7 @@ pub(super) struct Running {
     pub(super) addresses: Addresses,
 }
 
-/// Builds a peer from its configuration. Nothing listens and nothing is written before the configuration is known
-/// to be served whole.
+/// Builds and starts a peer. Port conflicts are checked first, before anything listens or writes to disk.
 pub(super) async fn build(mut args: RunArgs) -> Result<Running, Error> {
     ports::check(&args.config)?;
     let metrics_addr =
@@ -106,7 +105,8 @@ pub(super) async fn build(mut args: RunArgs) -> Result<Running, Error> {
     let rest_addrs = config.restapi.present.then_some(&config.restapi.http_listen_multiaddress);
     let rest_listeners = bind(rest_addrs, "creating REST API component").await?;
     let rest_tunnel = tunnel(&config.restapi, "creating REST API component", &network_tasks).await?;
-    // all members of a raft cluster may write; a CRDT's secret may be public
+    // Only Raft serves the API on the cluster's libp2p host. Every Raft member may write anyway, whereas the secret of
+    // a CRDT cluster may be public.
     let is_shared = config.restapi.present && rest_tunnel.is_none() && config.consensus() == Some(Kind::Raft);
     let rest_tunnel = match is_shared {
         true => Some(Tunnel::on(&network).map_err(Error::step("creating REST API component"))?),
@@ -273,7 +273,7 @@ pub(super) async fn build(mut args: RunArgs) -> Result<Running, Error> {
 }
 
 impl Running {
-    /// Resolves with the name of a task that panicked.
+    /// Waits until a task of the peer panics, and returns the task's name.
     pub(super) async fn panicked(&self) -> String {
         let owners = [
             &self.apis,
@@ -296,7 +296,8 @@ impl Running {
         }
     }
 
-    /// Has a Raft peer join the cluster that it chose. Resolves with the reason if it must stop instead.
+    /// Makes a Raft peer join the cluster that it chose at startup. Returns only if the peer must stop, with the
+    /// reason.
     pub(super) async fn supervise_raft(&self) -> String {
         match &self.raft {
             Some(raft) => raft.supervise(|addrs| self.cluster.join_in_background(addrs)).await,
@@ -304,12 +305,13 @@ impl Running {
         }
     }
 
-    /// Logs when the peer is ready, or what it waits for, and notifies systemd; then waits for ever.
+    /// Notifies systemd and logs the browser URLs when the peer is ready. If that takes long, logs what the peer is
+    /// waiting for. Never returns.
     pub(super) async fn announce_and_wait(&self) {
         if tokio::time::timeout(PATIENCE, self.cluster.ready()).await.is_err() {
             let awaited = self.awaited();
             warn!(target: "service", "{awaited}");
-            // the APIs answer already, and the user who started the service waits for it
+            // The APIs are already serving, so `systemctl start` should not keep the user waiting.
             notify_ready(&awaited);
             self.cluster.ready().await;
         }
@@ -318,7 +320,7 @@ impl Running {
         std::future::pending().await
     }
 
-    /// What a peer waits for that is not ready yet, and what helps.
+    /// Describes what a peer that is not ready is waiting for, and what the user can do.
     fn awaited(&self) -> String {
         match self.cluster.stage() {
             Stage::Joining => "Waiting for the other members of the cluster".to_owned(),
@@ -337,7 +339,7 @@ fn notify_ready(status: &str) {
     }
 }
 
-/// Traces from now on, where that is wanted; the layer before the HTTP APIs that makes them.
+/// Starts tracing if it is enabled. Returns the HTTP middleware that creates a span for each request.
 fn start_tracing(config: &Config, tasks: &Tasks) -> Result<Layer, trace::Error> {
     if !config.tracing.enable_tracing {
         return Ok(|handler| handler);
@@ -352,14 +354,14 @@ fn start_tracing(config: &Config, tasks: &Tasks) -> Result<Layer, trace::Error> 
     Ok(observe::http::layer)
 }
 
-/// Whether the command line, the configuration or the peerstore names another peer.
+/// Returns whether the command line, the configuration or the peerstore file names another peer.
 fn knows_peers(RunArgs { config, bootstrap, .. }: &RunArgs) -> bool {
     !bootstrap.is_empty()
         || !config.cluster.peer_addresses.is_empty()
         || peerstore::read(&config.peerstore_path()).is_ok_and(|addrs| !addrs.is_empty())
 }
 
-/// What the proxy must know about the access rules of the daemon.
+/// Returns the access rules of the IPFS daemon that the proxy needs to know.
 fn daemon_rules(config: &Config, ipfs: &kubo::Client, is_embedded: bool) -> proxy::Daemon {
     let mut rules = proxy::Daemon::default();
     rules.secret = ipfs.authorization();
@@ -370,12 +372,13 @@ fn daemon_rules(config: &Config, ipfs: &kubo::Client, is_embedded: bool) -> prox
     rules
 }
 
-/// Opens the peer's database; refuses to begin an empty one beside the data of an original peer that no other peer has.
+/// Opens the peer's database. Refuses to create an empty one if the directory has a Go peer's pinset and no other peer
+/// is known from which the pins could be recovered.
 async fn open_store(args: &RunArgs) -> Result<Db, Error> {
     let RunArgs { config, folder, start_empty, .. } = args;
     let is_raft = config.consensus() == Some(Kind::Raft);
     let is_new = !store::exists(&data::path(config));
-    // what another consensus has kept is another pinset
+    // The Go datastores hold CRDT state, which is irrelevant to a Raft peer.
     let found = if is_raft { None } else { data::go_data(config, folder) };
     if is_new
         && !knows_peers(args)
@@ -414,7 +417,7 @@ async fn bind(addrs: Option<&Vec<Multiaddr>>, step: &'static str) -> Result<Vec<
     Ok(listeners)
 }
 
-/// A host of the API's own, where its section asks for one.
+/// Starts a dedicated libp2p host for an API if the API's configuration section asks for one.
 async fn tunnel(
     section: &Section<HttpApi>,
     step: &'static str,

@@ -1,8 +1,7 @@
-//! What else lies in a peer's folder: the data of an original peer.
+//! Locates and opens a peer's database, and detects data left by a Go peer.
 //!
-//! The pinset is kept in LMDB whichever datastore section the configuration has. A folder that holds a Go
-//! datastore is never touched; a peer that could not get those pins back from its cluster does not begin with an
-//! empty set beside them.
+//! The pinset is always stored in LMDB, regardless of the datastore section in the configuration. A Go datastore is
+//! never modified. A peer that could not recover those pins from its cluster refuses to start with an empty pinset.
 
 use std::path::{Path, PathBuf};
 
@@ -11,7 +10,7 @@ use raft::offline::RaftDirectory;
 use store::pages::Scope;
 use store::{Db, backups, pages};
 
-/// The directory of a peer's database.
+/// Returns the directory of a peer's database.
 pub(super) fn path(config: &Config) -> PathBuf {
     match config.consensus() {
         Some(Consensus::Raft) => config.raft.data_path(&config.folder),
@@ -19,16 +18,17 @@ pub(super) fn path(config: &Config) -> PathBuf {
     }
 }
 
-/// Checks a peer's database for damage. The caller holds the lock of the peer's folder.
+/// Checks a peer's database for corruption. The caller holds the lock of the configuration directory.
 pub(super) fn check(config: &Config, scope: Scope) -> Result<(), store::Error> {
     match config.consensus() {
-        // The pins can be rescued from a state whose log is damaged.
+        // `Scope::Pins` skips the Raft log, because the pins can be rescued even if the log is corrupt.
         Some(Consensus::Raft) if scope != Scope::Pins => super::offline::raft_folder(config).check(scope),
         _ => pages::check(&path(config), scope),
     }
 }
 
-/// Opens the database of a peer: under raft it is the data folder of the log. One of an original peer stays as it is.
+/// Opens a peer's database. In Raft mode it is in the Raft data directory; if that holds a Go peer's state, this
+/// function fails and leaves it unchanged.
 pub(super) fn open(config: &Config) -> Result<Db, store::Error> {
     let map_size_bytes = config.datastore.lmdb.map_size_bytes;
     if config.consensus() != Some(Consensus::Raft) {
@@ -42,7 +42,7 @@ pub(super) fn open(config: &Config) -> Result<Db, store::Error> {
     RaftDirectory::open(&folder, map_size_bytes)
 }
 
-/// The folder of an original peer's pinset, if there is one that holds anything.
+/// Returns the directory of a non-empty Go datastore, if there is one.
 pub(super) fn go_data(config: &Config, folder: &Path) -> Option<PathBuf> {
     let mut places = config.datastore.reference_folders(folder).into_iter().map(|(_, place)| place);
     places.find(|place| holds_something(place))
@@ -52,7 +52,7 @@ fn holds_something(folder: &Path) -> bool {
     std::fs::read_dir(folder).is_ok_and(|mut entries| entries.next().is_some())
 }
 
-/// What the data is, why it is not read, and what to do.
+/// Returns the message that tells the user how to migrate the pins of a Go datastore.
 pub(super) fn advice(found: &Path) -> String {
     format!(
         "{} holds the pins of an original ipfs-cluster peer, which are not read: carry them over with \

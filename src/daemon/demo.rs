@@ -1,6 +1,6 @@
-//! A cluster of several peers in one process, each with its own IPFS node: to try things out.
+//! A demo cluster: several peers in one process, each with an embedded IPFS node.
 //!
-//! Everything listens on loopback, on ports that were free; everything is stored in one folder, which goes at the end.
+//! All listeners use free loopback ports. All data is stored in one directory, which is deleted when the demo stops.
 
 use std::net::{Ipv4Addr, TcpListener};
 use std::path::{Path, PathBuf};
@@ -15,57 +15,57 @@ use libp2p::multiaddr::Protocol;
 use super::build::{Running, build};
 use super::{Error, RunArgs, signals};
 
-/// Most peers: each has some twenty files and sockets, and all of them talk with each other.
+/// Maximum number of peers. Each needs about twenty file descriptors, and every peer connects to all others.
 pub const MAX_PEERS: usize = 32;
 
-/// Times that are short where a cluster of one machine need not wait.
+/// Replaces the default intervals and delays, which are needlessly long for a cluster on one machine.
 const SOON: Duration = Duration::from_secs(1);
 
 /// One peer of a demo.
 pub struct DemoPeer {
-    /// Its name.
+    /// Name of the peer.
     pub name: String,
-    /// Its id.
+    /// Cluster peer id.
     pub id: PeerId,
-    /// The REST API.
+    /// Address of the REST API.
     pub rest: Multiaddr,
-    /// The IPFS proxy.
+    /// Address of the IPFS proxy.
     pub proxy: Multiaddr,
-    /// The pinning service.
+    /// Address of the Pinning Service API.
     pub pinsvc: Multiaddr,
-    /// The gateway of its node.
+    /// Address of the embedded node's HTTP gateway.
     pub gateway: Multiaddr,
     running: Running,
 }
 
-/// What a peer is doing.
+/// Current statistics of one demo peer.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Doing {
-    /// Other peers that it sees.
+    /// Number of other peers from which this peer receives pings.
     pub n_peers: usize,
-    /// Pins it holds.
+    /// Number of pins with the status `pinned`.
     pub n_pinned: usize,
-    /// Pins it works on, or that have failed.
+    /// Number of pins that are queued, in progress or failed.
     pub n_others: usize,
-    /// Blocks of its node.
+    /// Number of blocks in the embedded node.
     pub n_blocks: u64,
-    /// Bytes of its node.
+    /// Number of bytes stored in the embedded node.
     pub n_bytes: u64,
 }
 
-/// A cluster at work.
+/// A running demo cluster.
 pub struct Demo {
     folder: PathBuf,
     peers: Vec<DemoPeer>,
 }
 
 impl Demo {
-    /// Starts `n_peers` peers in CRDT mode with everything in `folder`.
+    /// Starts `n_peers` peers in CRDT mode, with their data in `folder`.
     pub async fn start(folder: PathBuf, n_peers: usize) -> Result<Self, Error> {
         Self::start_with(Consensus::Crdt, folder, n_peers).await
     }
 
-    /// Starts `n_peers` peers with everything in `folder`.
+    /// Starts `n_peers` peers with the given consensus, with their data in `folder`.
     pub async fn start_with(consensus: Consensus, folder: PathBuf, n_peers: usize) -> Result<Self, Error> {
         super::allow_open_files();
         let secret = Config::defaults(consensus, Engine::Pebble, &folder).cluster.secret;
@@ -114,17 +114,17 @@ impl Demo {
         Ok(peer_addr)
     }
 
-    /// The peers.
+    /// Returns the peers in the order in which they were started.
     pub fn peers(&self) -> &[DemoPeer] {
         &self.peers
     }
 
-    /// What each of them is doing.
+    /// Returns the current statistics of every peer.
     pub async fn doing(&self) -> Vec<Doing> {
         futures::future::join_all(self.peers.iter().map(DemoPeer::doing)).await
     }
 
-    /// Shows what the peers are doing, again and again, until a signal comes; then stops them.
+    /// Calls `show` repeatedly with the statistics of the peers until a signal arrives, then stops the cluster.
     pub async fn run<F: Future<Output = ()>>(
         self,
         mut show: impl FnMut(Vec<Doing>) -> F,
@@ -156,7 +156,7 @@ impl Demo {
         }
     }
 
-    /// Stops all peers, the last first, and removes what they have written.
+    /// Stops the peers in reverse start order and deletes their data.
     pub async fn stop(mut self) {
         while let Some(peer) = self.peers.pop() {
             peer.running.stop().await;
@@ -218,7 +218,7 @@ fn config(
     config
 }
 
-/// Six addresses on loopback whose ports were free a moment ago, all different.
+/// Returns six distinct loopback addresses whose ports were free at the time of the call.
 fn free_ports() -> std::io::Result<[Multiaddr; 6]> {
     let mut reserved = Vec::new();
     let mut addrs: [Multiaddr; 6] = std::array::from_fn(|_| Multiaddr::empty());

@@ -1,4 +1,4 @@
-//! The embedded IPFS node of a peer: started first, so that the rest finds its daemon; stopped last.
+//! Starts a peer's embedded IPFS node. The other components depend on it, so it starts first and stops last.
 
 use cluster_compat::config::Config;
 use node::{Node, NodeArgs};
@@ -6,7 +6,7 @@ use tracing::{info, warn};
 
 use super::{Error, RunArgs};
 
-/// Starts the node where one is requested, and points connector and proxy at its socket.
+/// Starts the embedded node if it is enabled, and points the IPFS connector and the proxy at its socket.
 pub(super) async fn start(args: &mut RunArgs) -> Result<Option<Node>, Error> {
     let RunArgs { config, folder, embedded, .. } = args;
     if !config.embedded.present && !*embedded {
@@ -26,7 +26,8 @@ pub(super) async fn start(args: &mut RunArgs) -> Result<Option<Node>, Error> {
     Ok(Some(node))
 }
 
-/// Logs which configured addresses do not count, unless they are the defaults.
+/// Warns about non-default IPFS daemon addresses in the configuration, which are ignored in favour of the embedded
+/// node.
 fn warn_of_other_daemons(config: &Config) {
     let unused = cluster_compat::config::IpfsHttp::default().node_multiaddress;
     for (section, addr) in [

@@ -1,4 +1,4 @@
-//! The peerstore file: where other peers are, for the next start.
+//! Saves the addresses of other peers to the peerstore file, for the next start.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -13,23 +13,23 @@ use tracing::error;
 
 use super::RunArgs;
 
-/// How often the file is brought up to date: a peer that is killed has to find the others again.
+/// Interval between saves. The file is saved while the peer runs, so that a killed peer can find the others again.
 const SAVE_EVERY: Duration = Duration::from_secs(10);
 
-/// The same in Raft mode, in which a member that misses one address may miss its quorum.
+/// Interval between saves in Raft mode, in which one missing address can keep a member from reaching a quorum.
 const RAFT_SAVE_EVERY: Duration = Duration::from_millis(500);
 
-/// How long a follower runs before it first writes the file. Its template names the peers that it needs, and a Go follower
-/// writes the file only when it stops.
+/// Delay before a follower first writes the peerstore file. Its remote configuration names the peers that it needs, and
+/// a Go follower writes the file only at shutdown.
 const FOLLOWER_DELAY: Duration = Duration::from_mins(5);
 
-/// What the file is written from. Clones share it.
+/// Writes the peerstore file. Clones share their state.
 #[derive(Clone)]
 pub(super) struct KnownPeers {
     cluster: Cluster,
     network: Network,
     file: PathBuf,
-    /// What was written last; taken while the file is written.
+    /// The lines that were last saved. The lock is held while the file is written.
     written: Arc<Mutex<Vec<String>>>,
 }
 
@@ -42,14 +42,15 @@ impl KnownPeers {
             Self { cluster: cluster.clone(), network: network.clone(), file, written: Arc::default() };
         let saving = known.clone();
         tasks.spawn_until_stopped("peerstore", async move {
-            // at once then: raft members that are all killed after their join have nothing else to find each other by
+            // The first save happens as soon as the peer is ready. If all Raft members are killed right after joining,
+            // the file is their only way to find each other.
             saving.cluster.ready().await;
             if follows {
                 tokio::time::sleep(FOLLOWER_DELAY).await;
             }
             loop {
                 let saving = saving.clone();
-                // a runtime that is shut down writes no more
+                // The error can be ignored: a runtime that is shutting down does not run the save.
                 let _ = tokio::task::spawn_blocking(move || saving.save()).await;
                 tokio::time::sleep(every).await;
             }
@@ -57,8 +58,8 @@ impl KnownPeers {
         known
     }
 
-    /// Writes the file if it has changed or is missing, even if it is empty. A peer that never was ready knows nothing new.
-    /// Performs blocking I/O.
+    /// Writes the file if its content has changed or it is missing, even if there are no addresses. Does nothing if the
+    /// peer never became ready, because it has learned no addresses. Performs blocking I/O.
     pub(super) fn save(&self) {
         if !self.cluster.is_ready() {
             return;

@@ -1,8 +1,8 @@
-//! One program per configuration folder.
+//! The lock that allows only one process per configuration directory.
 //!
-//! `cluster.lock` is the file the reference locks, in the same way: a POSIX write lock on the whole of it. So a
-//! peer of either kind keeps the other out. The file is empty and goes away on release; one that is left after a
-//! crash holds no lock and does no harm.
+//! Like the Go implementation, this module takes a POSIX write lock on the whole of `cluster.lock`, so Go and Rust
+//! peers exclude each other. The file is empty and is deleted on release. A file left by a crash holds no lock and is
+//! harmless.
 
 use std::fs::{File, OpenOptions};
 use std::io;
@@ -12,23 +12,24 @@ use std::path::{Path, PathBuf};
 use cluster_compat::config::{go_error, make_folder};
 use rustix::fs::{FlockOperation, fcntl_lock};
 
-/// Name of the file in the configuration folder.
+/// Name of the lock file.
 const NAME: &str = "cluster.lock";
 
-/// How often the file may vanish between opening and locking, as others release it, before that is an error.
+/// Maximum number of attempts to lock. An attempt is repeated if another process deletes the file between open and
+/// lock.
 const MAX_ATTEMPTS: usize = 16;
 
-/// The lock of a folder. Dropping it releases it; [`Lock::release`] also returns whether that went well.
+/// An exclusive lock on a directory. Dropping it releases the lock; [`Lock::release`] also reports errors.
 #[derive(Debug)]
 pub struct Lock {
     path: PathBuf,
-    /// Closing it gives up the lock. The system also gives it up when any other descriptor of this file in this
-    /// process is closed, so nothing else may open the file.
+    /// The open lock file. POSIX releases the lock when the process closes any descriptor of this file, so no other
+    /// code may open it.
     file: Option<File>,
 }
 
 impl Lock {
-    /// Locks `folder`, which is made if it is missing. The error is the reference's text.
+    /// Locks `folder`, creating it if necessary. The error texts match the Go implementation.
     pub fn take(folder: &Path) -> Result<Self, String> {
         make_folder(folder)?;
         let path = folder.join(NAME);
@@ -45,8 +46,8 @@ impl Lock {
                 }
                 Err(reason) => return Err(go_error("lock", &path, &reason.into())),
             }
-            // The process that released it in between has removed the file: then the lock is on a file that no other
-            // will find.
+            // The previous holder may have deleted the file between the open and the lock. A lock on a deleted file
+            // excludes no other process, so the attempt is repeated.
             if std::fs::metadata(&path).is_ok_and(|now| now.ino() == meta.ino() && now.dev() == meta.dev()) {
                 return Ok(Self { path, file: Some(file) });
             }
@@ -54,18 +55,19 @@ impl Lock {
         Err(format!("lock {}: someone else has the lock", path.display()))
     }
 
-    /// Fails where another process holds the lock of `folder`.
+    /// Fails if another process holds the lock of `folder`.
     pub fn check(folder: &Path) -> Result<(), String> {
         if folder.join(NAME).exists() { Self::take(folder)?.release() } else { Ok(()) }
     }
 
-    /// Removes the file and gives up the lock.
+    /// Deletes the lock file and releases the lock.
     pub fn release(mut self) -> Result<(), String> {
         self.close()
     }
 
     fn close(&mut self) -> Result<(), String> {
-        // Removed while still locked, so that no new file of another process is removed.
+        // The file is deleted before it is unlocked. Otherwise this could delete a file that another process has just
+        // locked.
         match self.file.take() {
             None => Ok(()),
             Some(_file) => match std::fs::remove_file(&self.path) {

@@ -1,4 +1,4 @@
-//! The metrics listener: what Prometheus reads, and refusals under the paths of Go's profiler.
+//! The metrics endpoint: serves Prometheus metrics, and responds with 501 on the paths of Go's profiler.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,29 +20,29 @@ use tracker::Tracker;
 
 use super::process;
 
-/// The content type for Prometheus.
+/// Content type of the Prometheus text format.
 const TEXT_FORMAT: HeaderValue =
     HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8; escaping=underscores");
 
 const PLAIN: HeaderValue = HeaderValue::from_static("text/plain; charset=utf-8");
 
-/// Answers to what only a Go program has.
+/// Response body for the debug endpoints that only a Go program has.
 const NO_PROFILER: &str = "this peer is no Go program and has no Go profiler: there is nothing under /debug/pprof, \
                            /debug/rpcz and /debug/tracez. Figures are under /metrics and /debug/vars; a CPU profile of \
                            the process can be taken with `perf record -g -p <pid>`\n";
 
-/// Where the stats come from.
+/// The components from which metrics are read.
 #[derive(Clone)]
 pub(super) struct Sources {
     pub(super) db: Db,
     pub(super) network: Network,
     pub(super) tracker: Tracker,
     pub(super) consensus: Arc<dyn Consensus>,
-    /// Whether requests and calls are counted too.
+    /// Whether tracing is enabled, which adds metrics for HTTP requests and RPC calls.
     pub(super) is_traced: bool,
 }
 
-/// Serves until `stop`.
+/// Serves the metrics endpoint until `stop` is cancelled.
 pub(super) async fn serve(listener: Listener, sources: Sources, stop: CancellationToken) {
     info!(target: "service", "stats collection enabled on {}", listener.local_addr());
     let handler: Handler = Arc::new(move |request, _| {
@@ -58,7 +58,7 @@ pub(super) async fn serve(listener: Listener, sources: Sources, stop: Cancellati
     conn::serve(listener, handler, options, stop).await;
 }
 
-/// Readers at a time: one Prometheus, a few people.
+/// Maximum number of concurrent connections. One Prometheus server and a few people are expected.
 const MAX_CONNECTIONS: usize = 64;
 
 async fn answer(method: &Method, path: &str, sources: Sources) -> Response {
@@ -97,7 +97,7 @@ fn text(status: StatusCode, kind: HeaderValue, body: impl Into<String>) -> Respo
     response
 }
 
-/// What a Go program answers there, as far as we have it: the command line, and stats of the process.
+/// Renders `/debug/vars`, the counterpart of Go's expvar page: the command line and process statistics.
 fn vars() -> String {
     let process = process::read();
     let command: Vec<String> = std::env::args().collect();
@@ -116,7 +116,7 @@ fn vars() -> String {
     format!("{vars:#}\n")
 }
 
-/// The whole page. Blocks for a look into the database.
+/// Renders `/metrics`. Performs blocking I/O.
 fn page(sources: &Sources, raft: Option<&RaftHealth>) -> Result<String, store::Error> {
     let mut page = Page::default();
     let name = "ipfscluster_build_info";
@@ -154,7 +154,7 @@ fn page(sources: &Sources, raft: Option<&RaftHealth>) -> Result<String, store::E
     Ok(page.into_text())
 }
 
-/// How the replicated log stands. What the others lack is known to the leader alone.
+/// Adds the Raft metrics. Only the leader knows the replication lag of the other members.
 fn log(page: &mut Page, health: &RaftHealth) {
     let mut gauge = |name: &str, help: &str, value: u64| page.single(name, Kind::Gauge, help, value);
     gauge("ipfscluster_raft_term", "Term of the log", health.term);
@@ -172,7 +172,7 @@ fn log(page: &mut Page, health: &RaftHealth) {
     }
 }
 
-/// The metrics of Go's library about its swarm, as far as ours knows it.
+/// Adds the go-libp2p metrics that have an equivalent in this network stack.
 fn swarm(page: &mut Page, network: &Network) {
     let stats = network.stats();
     page.family("libp2p_rcmgr_connections", Kind::Gauge, "Number of Connections");

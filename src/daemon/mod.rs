@@ -1,14 +1,14 @@
-//! Builds a peer and its servers, and stops them in order.
+//! Builds a peer and its servers, runs them, and shuts them down in order.
 //!
 //! ```text
-//!   run ─► build: node ► store ► swarm ► listeners ► daemon client ► monitor ► consensus ► tracker ► informers ► peer ► APIs
-//!       ─► wait: ready (systemd), signals, panics
-//!       ─► stop: the other way round, acknowledged data first
+//!   run ─► build: node ► swarm ► store ► listeners ► IPFS client ► monitor, consensus ► tracker ► cluster ► APIs
+//!       ─► wait:  readiness (systemd), signals, panics
+//!       ─► stop:  APIs first and node last, so that acknowledged writes reach the disk
 //! ```
 //!
-//! - The first signal stops the peer in order; the third ends the process (see [`signals`]).
-//! - A panic in one of the peer's own tasks stops the peer: half a peer is worse than none.
-//! - So does a database that cannot write any more. The peer then keeps its state and its membership.
+//! - The first signal starts a graceful shutdown, and the third exits the process immediately (see [`signals`]).
+//! - A panic in any of the peer's tasks stops the peer, because a partly working peer is worse than a stopped one.
+//! - A database that can no longer write also stops the peer. The peer then keeps its state and its membership.
 
 mod addresses;
 mod agreement;
@@ -39,18 +39,18 @@ use node::{Node, NodeArgs};
 use peer::cluster::End;
 use tracing::error;
 
-/// Why a peer could not be started, or stopped in error.
+/// The reason why a peer failed to start or stopped with an error.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// A step of the start failed; `step` is the reference's name for it.
+    /// A step failed, usually during startup. The step names match the Go implementation.
     #[error("error {step}: {cause}")]
     Step {
-        /// What was being done: `opening datastore`, `creating REST API component`, …
+        /// The failed operation, such as `opening datastore` or `creating REST API component`.
         step: &'static str,
-        /// Why it failed.
+        /// The underlying error message.
         cause: String,
     },
-    /// The peer did not become part of its cluster.
+    /// The consensus component did not become ready in time.
     #[error("error running cluster: the consensus was not ready in time")]
     NotReady,
     /// One of the peer's tasks panicked.
@@ -59,45 +59,46 @@ pub enum Error {
 }
 
 impl Error {
-    /// Turns a cause into the failure of a step.
+    /// Returns a function that wraps an error in [`Error::Step`], for use with `map_err`.
     fn step<E: std::fmt::Display>(step: &'static str) -> impl Fn(E) -> Self {
         move |cause| Self::Step { step, cause: cause.to_string() }
     }
 }
 
-/// What a peer is started with.
+/// Arguments for starting a peer.
 pub struct RunArgs {
-    /// The configuration, loaded and checked.
+    /// The loaded and validated configuration.
     pub config: Config,
-    /// Who the peer is.
+    /// The peer's id and private key.
     pub identity: Identity,
-    /// The folder of configuration and data.
+    /// The configuration and data directory.
     pub folder: PathBuf,
-    /// Peers to connect to first.
+    /// Addresses of the peers to join at startup.
     pub bootstrap: Vec<Multiaddr>,
-    /// Leave the cluster on exit, whatever the configuration has.
+    /// Whether to leave the cluster at shutdown even if `leave_on_shutdown` is off.
     pub leave: bool,
-    /// Do not trust the bootstrap peers.
+    /// If true, the bootstrap peers are not added to the trusted peers.
     pub no_trust: bool,
-    /// Start with an empty set beside the data of an original peer.
+    /// Whether to start with an empty pinset even if the directory holds a Go peer's data.
     pub start_empty: bool,
-    /// Run an IPFS node in this process, with defaults where the configuration has no section for it.
+    /// Whether to run the embedded IPFS node even if the configuration has no section for it. The defaults then apply.
     pub embedded: bool,
-    /// Follow a cluster of others: no other peer may have this peer's daemon collect its garbage. (Go: `runCmd`)
+    /// Whether `ipfs-cluster-follow` runs this peer. Other peers then cannot start garbage collection on its IPFS
+    /// daemon. Go: `runCmd`.
     pub follows: bool,
 }
 
-/// When a signal stopped the peer.
+/// How a peer ended without an error.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Ended {
-    /// Before it was built.
+    /// A signal arrived before startup had finished.
     BeforeStart,
-    /// While it ran: in order.
+    /// The peer ran and then shut down gracefully.
     Stopped,
 }
 
-/// Raises the limit on open files as far as it goes, as Go's programs do, and leaves each listener a quarter of it: a
-/// crowd of clients must not keep the peer from its daemon, its database and its swarm.
+/// Raises the open-file limit to its hard maximum, as Go programs do, and limits each HTTP listener to a quarter of it.
+/// This keeps clients from using up the descriptors needed for the IPFS daemon, the database and other peers.
 fn allow_open_files() {
     use rustix::process::{Resource, getrlimit, setrlimit};
     let mut limit = getrlimit(Resource::Nofile);
@@ -112,20 +113,20 @@ fn allow_open_files() {
     cluster_compat::http::conn::limit_connections(usize::try_from(n_connections).unwrap_or(usize::MAX));
 }
 
-/// Clients that a listener serves at a time however few files there may be.
+/// Lower bound of the connection limit per listener.
 const MIN_CLIENTS: u64 = 64;
-/// Clients that a listener serves at a time however many files there may be; 4,000 idle ones
-/// that had been answered once took 23 KB each.
+/// Upper bound of the connection limit per listener. In a measurement with 4,000 connections, each idle connection that
+/// had served one request used 23 KB.
 const MAX_CLIENTS: u64 = 16_384;
 
-/// Resolves when a database of this process cannot write any more.
+/// Waits until a database of this process can no longer write, and returns the error.
 async fn database_failure() -> Error {
     let cause = store::fatal::failure().await;
     error!(target: "service", "stopping: {cause}");
     Error::Step { step: "writing to the database", cause }
 }
 
-/// Runs an IPFS node alone until a signal, or a caller of its RPC, stops it.
+/// Runs an IPFS node without a cluster peer, until a signal or a shutdown request on its RPC API stops it.
 pub async fn run_node(args: NodeArgs, announce: impl FnOnce(&Node)) -> Result<(), Error> {
     allow_open_files();
     let mut signals = signals::Signals::listen().map_err(Error::step("listening for signals"))?;
@@ -156,12 +157,13 @@ pub async fn run(args: RunArgs) -> Result<Ended, Error> {
     run_until(args, signals).await
 }
 
-/// Runs a peer until one of these signals stops it.
+/// Like [`run`], with signal handlers that the caller has already installed.
 pub async fn run_until(args: RunArgs, signals: signals::Signals) -> Result<Ended, Error> {
     run_beside(args, signals, |_| std::future::pending()).await
 }
 
-/// Runs a peer until one of these signals stops it, or until what `foreground` makes of it ends.
+/// Runs a peer and, concurrently, the future that `foreground` builds from the peer's API. Stops the peer when a signal
+/// arrives or that future completes.
 pub async fn run_beside<F: Future<Output = ()>>(
     args: RunArgs,
     mut signals: signals::Signals,

@@ -1,4 +1,4 @@
-//! `sd_notify`: reports to systemd how far a `Type=notify` service is.
+//! The `sd_notify` protocol: reports the readiness of a `Type=notify` service to systemd.
 
 use std::ffi::OsStr;
 use std::io;
@@ -6,8 +6,8 @@ use std::os::linux::net::SocketAddrExt as _;
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 
-/// Ends the wait of `systemctl start`; `status` is one line that `systemctl status` shows. Without a socket in
-/// `NOTIFY_SOCKET` nothing is sent.
+/// Tells systemd that the service is ready, which lets `systemctl start` return. `status` is the line that `systemctl
+/// status` shows. Does nothing if `NOTIFY_SOCKET` is unset or empty.
 pub fn ready(status: &str) -> io::Result<()> {
     match std::env::var_os("NOTIFY_SOCKET") {
         Some(name) if !name.is_empty() => send(&name, format!("READY=1\nSTATUS={status}").as_bytes()),
@@ -15,7 +15,7 @@ pub fn ready(status: &str) -> io::Result<()> {
     }
 }
 
-/// A name that begins with `@` is in the abstract namespace.
+/// Sends a datagram to a Unix socket. A name that begins with `@` is in the abstract namespace.
 fn send(name: &OsStr, message: &[u8]) -> io::Result<()> {
     let address = match name.as_bytes().strip_prefix(b"@") {
         Some(rest) => SocketAddr::from_abstract_name(rest)?,

@@ -1,4 +1,4 @@
-//! A stopped peer's pinset, for the `state` commands: no network, no daemon, no events.
+//! Access to a stopped peer's pinset for the `state` commands, without a network or an IPFS daemon.
 
 use std::io::{Read, Write};
 use std::path::Path;
@@ -16,17 +16,17 @@ use store::{Db, Kv, Mem, Staged, Table, backups, orphan_candidates};
 
 use super::data;
 
-/// How many damaged CRDT databases are kept.
+/// Number of corrupt CRDT databases that are kept as backups.
 const DAMAGED_BACKUPS: usize = 6;
 
-/// The pinset of a stopped peer. The caller holds the lock of its folder.
+/// The database of a stopped peer. The caller must hold the lock of the configuration directory.
 pub struct Offline {
     db: Arc<dyn Kv>,
     pinset: Pinset,
 }
 
 impl Offline {
-    /// Opens the database a configuration names; a peer that never ran has an empty one.
+    /// Opens the configured database, and creates an empty one if the peer has never run.
     pub fn open(config: &config::Config) -> Result<Self, store::Error> {
         let db = data::open(config)?;
         let pinset = match config.consensus() {
@@ -36,13 +36,13 @@ impl Offline {
         Ok(Self { db: Arc::new(db), pinset })
     }
 
-    /// The same, after a check of all pages that hold pins. No peer may be running.
+    /// Like [`Offline::open`], but first checks all pages that hold pins for corruption. The peer must not be running.
     pub fn open_checked(config: &config::Config) -> Result<Self, store::Error> {
         data::check(config, Scope::Pins)?;
         Self::open(config)
     }
 
-    /// As [`Offline::open_checked`], for a command that only reads: it creates no database.
+    /// Like [`Offline::open_checked`], but never creates a database. For read-only commands.
     pub(crate) fn open_to_read(config: &config::Config) -> Result<Self, store::Error> {
         let path = data::path(config);
         if store::exists(&path) || backups::is_go_state(&path) {
@@ -51,35 +51,35 @@ impl Offline {
         Ok(Self { db: Arc::new(Mem::new()), pinset: Pinset::new(Arc::new(Mem::new())) })
     }
 
-    /// The pinset.
+    /// Returns a handle for reading the pinset.
     pub fn pinset(&self) -> Pinset {
         self.pinset.clone()
     }
 
-    /// Writes all pins as JSON lines; returns how many.
+    /// Writes all pins as JSON lines, and returns their number.
     pub fn export(&self, out: impl Write) -> Result<u64, state::Error> {
         offline::replay(&*self.db).map_err(|cause| store::Error::Database(cause.to_string()))?;
         state::export(&self.pinset(), out)
     }
 
-    /// The DAG in short.
+    /// Returns the heads, the height and the dirty flag of the CRDT DAG.
     pub fn info(&self) -> Result<Info, consensus::Error> {
         offline::info(&*self.db)
     }
 
-    /// Notes that the DAG has to be walked at the next start, or that it need not be.
+    /// Sets or clears the dirty flag, which makes the peer walk the CRDT DAG at its next start.
     pub fn mark_dirty(&self, is_dirty: bool) -> Result<(), consensus::Error> {
         offline::mark_dirty(&*self.db, is_dirty)
     }
 
-    /// Draws the DAG for Graphviz.
+    /// Writes the CRDT DAG in Graphviz DOT format.
     pub fn dot(&self, out: impl Write) -> Result<(), consensus::Error> {
         offline::dot(&*self.db, out)
     }
 }
 
-/// Replaces the pinset of a stopped peer by JSON lines. The new one is built beside the old one and takes its place when
-/// it is whole: however this ends, there is one or the other. Returns how many lines there were.
+/// Replaces the pinset of a stopped peer with pins read as JSON, and returns the number of pins read. The replacement
+/// is atomic: the new pinset is built separately and installed only when it is complete.
 pub fn import(
     config: &config::Config,
     peer: PeerId,
@@ -90,13 +90,13 @@ pub fn import(
     if config.consensus() != Some(Consensus::Raft) {
         return rebuild(config, |next, scratch| offline::import(next, pins, overrides, scratch));
     }
-    // where the old state names no members, those that the peer knows are
+    // If the old Raft state lists no members, this peer and the peers in the peerstore file become the members.
     let known = peerstore::read(&config.peerstore_path()).unwrap_or_default();
     let members: Vec<PeerId> = known.iter().filter_map(multiaddr_peer).chain([peer]).collect();
     raft::offline::import(&raft_folder(config), &members, pins, overrides)
 }
 
-/// Removes the pinset of a stopped peer, and gives its disk space back. Under raft it becomes a backup.
+/// Deletes the pinset of a stopped peer and frees its disk space. In Raft mode the old state is kept as a backup.
 pub fn clean(config: &config::Config) -> Result<(), consensus::Error> {
     match config.consensus() {
         Some(Consensus::Raft) => raft::offline::clean(&raft_folder(config)),
@@ -104,8 +104,8 @@ pub fn clean(config: &config::Config) -> Result<(), consensus::Error> {
     }
 }
 
-/// Builds a new database for a peer in CRDT mode. What the old one knows of pins that this peer's daemon has only for a time
-/// goes along, and which pins it had. A damaged database is kept as a backup instead.
+/// Replaces the database of a CRDT peer with a new one that `job` fills. The records of temporary pins are carried
+/// over, and the old pins are recorded as orphan candidates. A corrupt database is moved to a backup instead.
 fn rebuild<R>(
     config: &config::Config,
     job: impl FnOnce(&Db, &Path) -> Result<R, consensus::Error>,
@@ -146,7 +146,7 @@ fn rebuild<R>(
     })
 }
 
-/// Where a member's state is, and what becomes of old ones.
+/// Returns the location and the backup settings of the Raft data directory.
 pub(super) fn raft_folder(config: &config::Config) -> raft::offline::RaftDirectory {
     raft::offline::RaftDirectory {
         path: config.raft.data_path(&config.folder),

@@ -1,4 +1,4 @@
-//! Ports of the peer that another program has: all of them are named at once, with what to do.
+//! Detects port conflicts before startup. All conflicts are reported in one error, which suggests free ports.
 
 use std::io::ErrorKind::AddrInUse;
 
@@ -10,10 +10,11 @@ use net::ports::{check_free, moved};
 
 use super::Error;
 
-/// The key whose listener is the swarm's, which has an error message of its own.
+/// Configuration key of the libp2p listen addresses. Conflicts there have a different error message than HTTP
+/// listeners.
 const SWARM: &str = "cluster.listen_multiaddress";
 
-/// Addresses that one key sets.
+/// A setting with listen addresses: its startup step, configuration key, environment variable and value.
 struct Door<'a> {
     step: &'static str,
     key: &'static str,
@@ -21,10 +22,10 @@ struct Door<'a> {
     addrs: &'a [Multiaddr],
 }
 
-/// Refuses a peer whose ports are taken, before it has begun with anything.
+/// Fails if another program is listening on one of the peer's ports.
 pub(super) fn check(config: &Config) -> Result<(), Error> {
     let doors = doors(config);
-    // the swarm listens on TCP alone
+    // Only TCP addresses are checked, because the libp2p host has no other transport.
     let is_taken = |addr: &&Multiaddr| is_tcp(addr) && check_free(addr).is_err();
     let first = doors.iter().find_map(|door| Some((door, door.addrs.iter().find(is_taken)?)));
     let Some((door, addr)) = first else { return Ok(()) };
@@ -32,7 +33,7 @@ pub(super) fn check(config: &Config) -> Result<(), Error> {
         Err(cause) if door.key == SWARM => cause.to_string(),
         _ => HttpError::Bind { address: addr.clone(), source: AddrInUse.into() }.to_string(),
     };
-    // at once, so that no door gets what belongs to another one
+    // Free ports are chosen for all addresses together, so that no listener is offered a port of another listener.
     let all: Vec<Multiaddr> =
         doors.iter().flat_map(|door| door.addrs).filter(|addr| is_tcp(addr)).cloned().collect();
     let mut free = moved(&all).unwrap_or(all).into_iter();
@@ -47,7 +48,7 @@ pub(super) fn check(config: &Config) -> Result<(), Error> {
         }
     }
     if keys.is_empty() {
-        // it has gone meanwhile
+        // The conflicting program has released the port in the meantime.
         return Ok(());
     }
     let file = config.folder.join("service.json");

@@ -1,11 +1,11 @@
-//! The system's figures of this process: `process_*` of the metrics.
+//! Reads the resource usage of this process from `/proc`, for the `process_*` metrics.
 
 use rustix::process::{Resource, getrlimit};
 
-/// Ticks of a second in `/proc`: the same on every Linux that runs us.
+/// Clock ticks per second in `/proc` (`USER_HZ`). The value is the same on all supported Linux platforms.
 const TICKS: f64 = 100.0;
 
-/// Zeros where the system has none.
+/// Resource usage and limits of this process. Values that `/proc` does not provide are zero.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Process {
     pub(super) cpu_seconds: f64,
@@ -19,11 +19,11 @@ pub(super) struct Process {
     pub(super) sent_bytes: u64,
 }
 
-/// Asks the system.
+/// Reads the current resource usage of this process.
 pub(super) fn read() -> Process {
     let file = |path: &str| std::fs::read_to_string(path).unwrap_or_default();
     let (status, stat) = (file("/proc/self/status"), file("/proc/self/stat"));
-    // behind the name of the program, which may hold anything
+    // The fields are counted from the end of the program name, which may contain spaces and parentheses.
     let fields: Vec<&str> = stat.rsplit_once(')').map_or("", |(_, rest)| rest).split_whitespace().collect();
     let ticks = |at: usize| fields.get(at).and_then(|n| n.parse::<f64>().ok()).unwrap_or(0.0);
     let booted = line(&file("/proc/stat"), "btime").and_then(|text| text.parse::<f64>().ok()).unwrap_or(0.0);
@@ -45,12 +45,12 @@ pub(super) fn read() -> Process {
     }
 }
 
-/// What stands behind a key at the beginning of a line.
+/// Returns the rest of the first line that starts with `key`.
 fn line<'a>(text: &'a str, key: &str) -> Option<&'a str> {
     text.lines().find_map(|line| Some(line.strip_prefix(key)?.trim()))
 }
 
-/// Bytes in and out of the network that the process is in.
+/// Parses the bytes received and sent in the network namespace of this process.
 fn octets(netstat: &str) -> (u64, u64) {
     let mut lines = netstat.lines().filter(|line| line.starts_with("IpExt:"));
     let (Some(names), Some(values)) = (lines.next(), lines.next()) else { return (0, 0) };

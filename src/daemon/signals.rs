@@ -1,27 +1,28 @@
-//! SIGINT, SIGTERM and SIGHUP, counted together.
+//! Handling of SIGINT, SIGTERM and SIGHUP, which all count as requests to stop.
 //!
-//! The first stops the peer in order, the second prints how to end it, the third ends the process at once.
+//! The first signal starts a graceful shutdown, the second prints a warning, and the third exits the process
+//! immediately.
 
 use std::io::Write as _;
 
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-/// What the second signal prints. (Go: `cmdutils/cmdutils.go`, `handleSignals`)
+/// The warning printed at the second signal. Go: `cmdutils/cmdutils.go`, `handleSignals`.
 const BANNER: &str = "\n\n\n!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!\n\
      Shutdown is taking too long! Press Ctrl-c again to manually kill cluster.\n\
      Note that this may corrupt the local cluster state.\n\
      !!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!!\n\n\n";
 
-/// The three signals, from the moment they are listened to.
+/// Installed handlers for SIGINT, SIGTERM and SIGHUP.
 pub struct Signals {
-    /// `None` where Ctrl-C is for something else.
+    /// The SIGINT handler; `None` if an interactive shell handles Ctrl-C.
     interrupt: Option<Signal>,
     terminate: Signal,
     hangup: Signal,
 }
 
 impl Signals {
-    /// Takes the signals over; from now on they no longer end the process by themselves.
+    /// Installs the handlers. From then on, the signals no longer terminate the process by default.
     pub fn listen() -> std::io::Result<Self> {
         Ok(Self {
             interrupt: Some(signal(SignalKind::interrupt())?),
@@ -30,12 +31,12 @@ impl Signals {
         })
     }
 
-    /// Takes the signals over but for SIGINT, which a shell in the foreground gets.
+    /// Like [`Signals::listen`], but leaves SIGINT to the interactive shell in the foreground.
     pub fn listen_beside_a_shell() -> std::io::Result<Self> {
         Ok(Self { interrupt: None, ..Self::listen()? })
     }
 
-    /// Resolves at the next signal.
+    /// Waits for the next signal.
     pub async fn first(&mut self) {
         let interrupt = async {
             match &mut self.interrupt {
@@ -50,10 +51,10 @@ impl Signals {
         }
     }
 
-    /// Acts on every further signal: a banner, then the end of the process. Never returns.
+    /// Handles signals during shutdown: prints a warning at the next one and exits at the one after. Never returns.
     pub async fn escalate(mut self) {
         self.first().await;
-        // a closed standard error must not keep the process from being killed
+        // Write errors are ignored, so that the process can be killed even if standard error is closed.
         let _ = std::io::stderr().write_all(BANNER.as_bytes());
         self.first().await;
         let _ = std::io::stderr().write_all(b"exiting cluster NOW");

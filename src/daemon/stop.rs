@@ -1,4 +1,4 @@
-//! Stopping a peer: one function, in order, with the reasons.
+//! The shutdown sequence of a peer.
 
 use base::task::GRACE;
 use peer::cluster::End;
@@ -8,15 +8,15 @@ use super::agreement;
 use super::build::Running;
 
 impl Running {
-    /// Stops everything. Data that was acknowledged is on disk afterwards.
+    /// Stops all components in order. All acknowledged writes are on disk afterwards.
     pub(super) async fn stop(self) {
         info!(target: "cluster", "shutting down Cluster");
-        // no client may begin more
+        // The APIs stop first, so that clients cannot start new requests.
         self.apis.stop();
-        // who follows the events has a request that would never end
+        // Event streams never end by themselves, so they are closed before the APIs are awaited.
         self.cluster.end_feeds();
         self.apis.join(GRACE).await;
-        // the addresses of others, while the swarm still knows them
+        // The peerstore file is saved while the network still knows the addresses of the other peers.
         self.known_peers.save();
         let was_removed = self.cluster.end() == Some(End::Removed);
         let leaves = self.leaves && self.cluster.is_ready() && !was_removed;
@@ -29,10 +29,10 @@ impl Running {
         } else {
             is_out |= was_removed;
         }
-        // no more writes of our own: jobs, alerts, events to the tracker
+        // Stopping the background jobs ends this peer's own writes, its alert handling and the events to the tracker.
         self.jobs.stop();
         self.jobs.join(GRACE).await;
-        // what waits in a batch becomes a node
+        // Stopping the consensus commits the pending CRDT batch.
         if let Err(cause) = self.consensus.stop().await {
             error!(target: "cluster", "error stopping consensus: {cause}");
         }
@@ -40,20 +40,21 @@ impl Running {
         self.consensus_tasks.join(GRACE).await;
         self.monitor_tasks.stop();
         self.monitor_tasks.join(GRACE).await;
-        // requests to the daemon end with the operations that made them
+        // Stopping the tracker also cancels its requests to the IPFS daemon.
         self.tracker_tasks.stop();
         self.tracker_tasks.join(GRACE).await;
         self.network_tasks.stop();
         self.network_tasks.join(GRACE).await;
-        // what is left of the traces of all that
+        // Tracing stops late, so that it exports the spans of the shutdown.
         self.trace_tasks.stop();
         self.trace_tasks.join(GRACE).await;
-        // the daemon of all of the above
+        // The embedded IPFS node stops last, because the other components use it.
         if let Some(node) = self.node {
             node.stop().await;
         }
         drop((self.cluster, self.consensus, self.raft, self.known_peers));
-        // a task may hold the database until the process ends; a runtime that is shut down leaves it to the next start
+        // A task may keep the database open until the process exits, so the checkpoint is explicit. If the runtime is
+        // already shutting down, the next start replays the write-ahead log instead.
         let db = self.db.clone();
         let _ = tokio::task::spawn_blocking(move || db.checkpoint()).await;
         if is_out {

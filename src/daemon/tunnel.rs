@@ -1,7 +1,7 @@
-//! An API over libp2p: on a host of its own, or on the cluster's in raft mode.
+//! Serves an HTTP API over libp2p, on a dedicated host or, in Raft mode, on the cluster's host.
 //!
-//! Each stream of `/libp2p-http` is a connection that carries HTTP/1.1. It gets to the same handlers as one by TCP;
-//! TLS is not in between, as libp2p encrypts, and credentials are needed all the same.
+//! Each `/libp2p-http` stream is one HTTP/1.1 connection and uses the same handlers as a TCP connection. There is no
+//! TLS, because libp2p encrypts the stream. Clients still need the API's credentials.
 
 use base::task::Tasks;
 use cluster_compat::config::HttpApi;
@@ -16,33 +16,35 @@ use tokio::sync::mpsc;
 use tokio_util::compat::FuturesAsyncReadCompatExt as _;
 use tokio_util::sync::CancellationToken;
 
-/// Streams served at a time, of all peers. One more replaces an idle one, as on other listeners.
+/// Maximum number of streams served at a time, across all peers. A further stream evicts an idle one, as on TCP
+/// listeners.
 const MAX_STREAMS: usize = 1024;
-/// Streams that wait to be served; filled by many clients at once.
+/// Capacity of the queue of incoming streams. It fills when many clients connect at once.
 const MAX_WAITING: usize = 64;
 
-/// A host, and the streams that come to it.
+/// A libp2p host and its incoming HTTP streams.
 pub(super) struct Tunnel {
     host: Place,
     streams: mpsc::Receiver<(PeerId, Stream)>,
 }
 
-/// Where streams come to.
+/// The libp2p host that accepts the HTTP streams.
 enum Place {
-    /// A host of the API's own.
+    /// A host that serves only this API.
     Own(Host),
-    /// The cluster's.
+    /// The host that the peer uses for cluster traffic.
     Cluster(Network),
 }
 
 impl Tunnel {
-    /// On the cluster's own host, for clients that have the cluster's secret.
+    /// Accepts HTTP streams on the cluster's host. Clients need the cluster secret.
     pub(super) fn on(network: &Network) -> Result<Self, net::Error> {
         let streams = network.accept(&[HTTP], MAX_WAITING)?;
         Ok(Self { host: Place::Cluster(network.clone()), streams })
     }
 
-    /// Listens where `config` wants it, if it does; whether the three keys fit together was checked with it.
+    /// Starts a dedicated host if `config` has a private key and libp2p listen addresses. Configuration validation has
+    /// already checked that the id, the key and the addresses are consistent.
     pub(super) async fn open(config: &HttpApi, tasks: &Tasks) -> Result<Option<Self>, net::Error> {
         let (Some(keypair), false) = (&config.private_key, config.libp2p_listen_multiaddress.is_empty())
         else {
@@ -50,7 +52,7 @@ impl Tunnel {
         };
         let args = HostArgs {
             keypair: keypair.clone(),
-            // the cluster's secret is not this host's
+            // The dedicated host is not part of the cluster's private network.
             secret: None,
             listen: config.libp2p_listen_multiaddress.clone(),
             tasks: tasks.clone(),
@@ -59,7 +61,7 @@ impl Tunnel {
         Ok(Some(Self { host: Place::Own(host), streams }))
     }
 
-    /// Serves `server` to every stream until `stop`.
+    /// Serves HTTP on every incoming stream until `stop` is cancelled.
     pub(super) async fn serve(self, server: Server, stop: CancellationToken) {
         let Self { host, mut streams } = self;
         let mut addrs = String::new();

@@ -1,4 +1,4 @@
-//! Resources of this process, for the search for leaks: one line now and then, at level debug of `service`.
+//! Periodically logs the numbers of tasks, streams and peers, to help find leaks. Uses the debug level of `service`.
 
 use std::time::Duration;
 
@@ -6,10 +6,10 @@ use base::task::Tasks;
 use net::Network;
 use tracing::{Level, debug, enabled};
 
-/// Pause between two lines.
+/// Interval between log lines.
 const EVERY: Duration = Duration::from_secs(10);
 
-/// Starts logging; costs nothing where that level is off.
+/// Starts the logging task if the debug level is enabled.
 pub(super) fn start(network: &Network, tasks: &Tasks) {
     if !enabled!(target: "service", Level::DEBUG) {
         return;

@@ -1,9 +1,9 @@
-//! Which peers get a CID.
+//! The allocator: chooses the peers that should hold a pin.
 //!
-//! [`allocate`] is the one entry: it decides how many peers are missing between the wanted bounds, and the
-//! `balanced` order decides which. It sees metrics and lists of peers, nothing else: no clock (expired metrics are
-//! left out by the caller), no network, no memory between calls. Where the reference leaves an order open ours is by a
-//! hash of CID and peer: the same question has the same answer on every peer, and many pins are spread over equal peers.
+//! [`allocate`] computes how many peers are missing to satisfy the replication factors, and the `balanced` order
+//! decides which peers are added. It is a pure function of metrics and peer lists; the caller filters out expired
+//! metrics. The Go implementation leaves the order of equal peers unspecified. Here ties are broken by a hash of the
+//! CID and the peer id, so every peer computes the same result and pins are spread evenly over equal peers.
 //!
 //! ```text
 //!   metrics by name ──► groups: current · preferred · candidates ──► partition trees ──► peers, round robin
@@ -16,56 +16,56 @@ use blake2::{Blake2b, Digest as _};
 use cluster_compat::types::{Cid, Metric, PeerId};
 use tracing::{debug, error};
 
-/// Why no peers could be chosen.
+/// The reason why an allocation failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// Neither bound was set.
+    /// The replication factors are unset or invalid: their sum is zero.
     #[error("bad replication factors: {min}/{max}")]
     BadFactors {
-        /// Fewest copies.
+        /// Minimum replication factor.
         min: i64,
-        /// Most copies.
+        /// Maximum replication factor.
         max: i64,
     },
-    /// Fewer peers can take the CID than are needed.
+    /// Too few peers are available to reach the minimum replication factor.
     #[error(
         "not enough peers to allocate CID. Needed at least: {needed}. Wanted at most: {wanted}. Available \
          candidates: {available}. See logs for more info."
     )]
     NotEnough {
-        /// Peers missing to reach the lower bound.
+        /// Number of additional peers needed to reach the minimum replication factor.
         needed: i64,
-        /// Peers missing to reach the upper bound.
+        /// Number of additional peers needed to reach the maximum replication factor.
         wanted: i64,
-        /// Peers that could take it.
+        /// Number of peers that could take a replica.
         available: usize,
     },
 }
 
-/// A question to [`allocate`].
+/// Input of [`allocate`].
 pub struct AllocateArgs<'a> {
-    /// The content, for the log.
+    /// The CID to allocate. It breaks ties between equal peers and appears in the log.
     pub cid: &'a Cid,
-    /// Fewest copies; -1 with `max` -1 is everywhere.
+    /// Minimum replication factor. If both factors are -1, the pin is allocated to every peer.
     pub min: i64,
-    /// Most copies.
+    /// Maximum replication factor.
     pub max: i64,
-    /// Peers that hold it now; empty where the pin is new or was everywhere.
+    /// The current allocations. Empty if the pin is new or was allocated to every peer.
     pub current: &'a [PeerId],
-    /// Those of them that are known to have the whole content. They count even without metrics, as a full peer has none,
-    /// and they stay if there are too many replicas.
+    /// The current peers that are known to have the complete content. They count even without metrics, which a full
+    /// peer does not publish, and they are kept first if there are too many replicas.
     pub complete: &'a [PeerId],
-    /// Peers that must not get it.
+    /// Peers that must not be chosen.
     pub blacklist: &'a [PeerId],
-    /// Peers the user would like to have it (`user_allocations`).
+    /// Peers that the user wants to be chosen first (`user_allocations`).
     pub preferred: &'a [PeerId],
-    /// For every name of `allocate_by`, in its order: the latest valid metric of each peer.
+    /// The latest valid metric of each peer, for every metric name in `allocate_by`, in that order.
     pub metrics: &'a [(String, Vec<Metric>)],
     /// Whether a peer may hold pins at all (`pin_only_on_trusted_peers`, `pin_only_on_untrusted_peers`).
     pub is_eligible: &'a dyn Fn(&PeerId) -> bool,
 }
 
-/// The peers a CID shall be on. An empty list is everywhere.
+/// Returns the peers that should hold a pin. An empty list means every peer.
 pub fn allocate(args: &AllocateArgs<'_>) -> Result<Vec<PeerId>, Error> {
     let (min, max) = (args.min, args.max);
     if min.saturating_add(max) == 0 {
@@ -118,7 +118,8 @@ pub fn allocate(args: &AllocateArgs<'_>) -> Result<Vec<PeerId>, Error> {
 /// The failure domain of a peer: the values of its partitionable metrics (its tags), from the widest to the narrowest.
 pub type Zone = Vec<String>;
 
-/// For each level of a zone, how many of the `others` share it down to that level. Less is better.
+/// Counts, for each level of `zone`, the `others` that are in the same failure domain down to that level. Lower is
+/// better.
 pub fn crowding<'a>(zone: &Zone, others: impl Iterator<Item = &'a Zone>) -> Vec<usize> {
     let mut counts = vec![0; zone.len()];
     for other in others {
@@ -128,8 +129,8 @@ pub fn crowding<'a>(zone: &Zone, others: impl Iterator<Item = &'a Zone>) -> Vec<
     counts
 }
 
-/// Chooses up to `n` candidates, each in the zone that has the fewest of `staying` and of those chosen before. Among
-/// equals the earlier candidate wins.
+/// Chooses up to `n` candidates greedily, each from the zone with the fewest `staying` and already chosen peers. Ties
+/// go to the earlier candidate.
 pub fn spread<'a>(
     mut candidates: Vec<PeerId>,
     staying: &[PeerId],
@@ -146,7 +147,7 @@ pub fn spread<'a>(
     chosen
 }
 
-/// The zones of the current peers and of all peers that have metrics.
+/// Returns the zones of the current peers and of all peers that have metrics.
 fn zones(args: &AllocateArgs<'_>) -> BTreeMap<PeerId, Zone> {
     let mut zones: BTreeMap<PeerId, Zone> = args.current.iter().map(|peer| (*peer, Zone::new())).collect();
     for metric in args.metrics.iter().flat_map(|(_, metrics)| metrics) {
@@ -157,7 +158,7 @@ fn zones(args: &AllocateArgs<'_>) -> BTreeMap<PeerId, Zone> {
     zones
 }
 
-/// The peers that could take a CID beside those that have it, the best first.
+/// Returns the peers that could take an additional replica, best first.
 pub fn candidates(args: &AllocateArgs<'_>) -> Vec<PeerId> {
     let groups = Groups::of(args);
     let mut ordered = order(args.metrics, &groups.preferred);
@@ -165,24 +166,24 @@ pub fn candidates(args: &AllocateArgs<'_>) -> Vec<PeerId> {
     ordered
 }
 
-/// Peers with their places among equals.
+/// A set of peers, each with its tie-breaking hash.
 type Peers = BTreeMap<PeerId, Place>;
 
-/// A hash of CID and peer.
+/// A hash of a CID and a peer id, which orders peers that are otherwise equal.
 type Place = [u8; 16];
 
 fn place(cid: &[u8], peer: &PeerId) -> Place {
     Blake2b::<U16>::new().chain_update(cid).chain_update(peer.to_bytes()).finalize().into()
 }
 
-/// Equal peers in the order in which they get a CID.
+/// Sorts peers by their tie-breaking hash.
 fn in_turn(peers: &Peers) -> Vec<PeerId> {
     let mut places: Vec<(Place, PeerId)> = peers.iter().map(|(peer, place)| (*place, *peer)).collect();
     places.sort_unstable();
     places.into_iter().map(|(_, peer)| peer).collect()
 }
 
-/// Go: `allocate.go`, `allocationError`.
+/// Logs the available candidates and builds [`Error::NotEnough`]. Go: `allocate.go`, `allocationError`.
 fn not_enough(cid: &Cid, needed: i64, wanted: i64, available: &[PeerId]) -> Error {
     error!(target: "cluster", "Not enough candidates to allocate {cid}:");
     error!(target: "cluster", "  Needed: {needed}");
@@ -194,7 +195,7 @@ fn not_enough(cid: &Cid, needed: i64, wanted: i64, available: &[PeerId]) -> Erro
     Error::NotEnough { needed, wanted, available: available.len() }
 }
 
-/// Peers that have every metric, by what they are to this CID. A peer without one of them does not exist here.
+/// The eligible peers, grouped by their relation to the pin. Peers that lack one of the metrics are left out.
 struct Groups {
     current: Peers,
     preferred: Peers,
@@ -231,13 +232,13 @@ impl Groups {
     }
 }
 
-/// The `balanced` order of `peers`: consecutive ones come from different partitions while there are any.
+/// Sorts `peers` in the `balanced` order, which takes one peer from each partition in round-robin fashion.
 fn order(metrics: &[(String, Vec<Metric>)], peers: &Peers) -> Vec<PeerId> {
     let Some(mut root) = Level::build(metrics, peers) else { return Vec::new() };
     std::iter::from_fn(|| root.draw()).collect()
 }
 
-/// The partitions of some peers by one metric, and where the next draw looks first.
+/// One level of the partition tree: peers partitioned by one metric, and the round-robin position.
 struct Level {
     partitions: Vec<Partition>,
     next: usize,
@@ -246,25 +247,25 @@ struct Level {
 struct Partition {
     value: String,
     weight: i64,
-    /// Weight of the partitions below, itself included where there are none.
+    /// Total weight of this partition and of all partitions nested in it.
     aggregate: i64,
     inside: Inside,
 }
 
 enum Inside {
-    /// The peers left, last first.
+    /// The peers that have not been drawn yet, in reverse order.
     Peers(Vec<PeerId>),
     Level(Level),
 }
 
-/// What a metric weighs. Space cannot be less than nothing: the reference's peers send that for a daemon without a
-/// limit, whose figure is too large for the field.
+/// Returns the weight of a metric. Negative free space counts as the maximum: Go peers report it for an IPFS daemon
+/// without a storage limit, whose free space overflows the signed field.
 fn weight_of(metric: &Metric) -> i64 {
     if metric.name == "freespace" && metric.weight < 0 { i64::MAX } else { metric.weight }
 }
 
 impl Level {
-    /// `None` without a metric to partition by.
+    /// Builds the partition tree of `peers`. Returns `None` if `metrics` is empty.
     fn build(metrics: &[(String, Vec<Metric>)], peers: &Peers) -> Option<Self> {
         let ((_, samples), deeper) = metrics.split_first()?;
         let mut groups: Vec<(String, i64, Peers)> = Vec::new();
@@ -273,7 +274,8 @@ impl Level {
             let Some((peer, place)) = metric.peer.and_then(|peer| peers.get_key_value(&peer)) else {
                 continue;
             };
-            // without the flag, peers with equal values stay apart: three with 100 must not outweigh one with 200
+            // Peers with equal values are grouped only if the metric is partitionable. Otherwise three peers with 100
+            // free bytes each would outweigh one with 200.
             let known = metric.partitionable.then(|| by_value.get(metric.value.as_str()).copied()).flatten();
             if let Some(group) = known.and_then(|i| groups.get_mut(i)) {
                 group.1 = group.1.saturating_add(weight_of(metric));
@@ -309,7 +311,7 @@ impl Level {
         Some(Self { partitions: partitions.into_iter().map(|(_, partition)| partition).collect(), next: 0 })
     }
 
-    /// The next peer; `None` when there are no more.
+    /// Removes and returns the next peer in round-robin order, or `None` if all have been drawn.
     fn draw(&mut self) -> Option<PeerId> {
         let n_partitions = self.partitions.len();
         for _ in 0..n_partitions {
@@ -396,7 +398,7 @@ mod tests {
         assert_eq!(answer(ask).as_deref(), Ok(expected));
     }
 
-    /// Equal peers in the order in which the CID of these tests gets them.
+    /// Sorts peers by their tie-breaking hash for the CID of these tests.
     fn in_turn(list: &[u8]) -> Vec<u8> {
         let mut list = list.to_vec();
         list.sort_by_key(|n| place(&Cid::default().to_bytes(), &peer(*n)));
@@ -449,7 +451,7 @@ mod tests {
             Ask { min: 1, max: 2, current: vec![5, 4, 3, 2, 1], metrics: equal_peers(5), ..Ask::default() };
         let all = in_turn(&[1, 2, 3, 4, 5]);
         check(&ask, &all[..2]);
-        // the last ones have the content
+        // A peer that has the content is kept even though it is last in the tie-breaking order.
         check(&Ask { complete: vec![all[4]], ..ask }, &[all[4], all[0]]);
     }
 

@@ -1,4 +1,4 @@
-//! How ctl reaches an API by a peer id: HTTP over a libp2p stream.
+//! HTTP over libp2p streams, which `ipfs-cluster-ctl` uses for API addresses that contain a peer id.
 
 use std::sync::Arc;
 
@@ -13,8 +13,8 @@ use net::host::{HTTP, Host, HostArgs};
 use tokio::sync::OnceCell;
 use tokio_util::compat::FuturesAsyncReadCompatExt as _;
 
-/// Dials with an identity made for the occasion, as a holder of `secret` if there is one. All calls of a command
-/// share the host.
+/// Returns a dialer with an ephemeral identity, which uses the cluster secret if one is given. All requests of a
+/// command share one libp2p host.
 pub(in crate::cli) fn dialer(secret: Option<[u8; 32]>) -> Dialer {
     let host = Arc::new(OnceCell::new());
     let tasks = Tasks::new();

@@ -1,7 +1,7 @@
-//! The command line of the follower: a program of its own for each cluster, `ipfs-cluster-follow NAME …`.
+//! Argument parsing for the follower. Each cluster acts as a subprogram: `ipfs-cluster-follow NAME …`.
 //!
-//! Unlike service and ctl, flags stand before positional words at every level, and any word that is no command is
-//! `info`. (Go: urfave/cli v2)
+//! Unlike in `ipfs-cluster-service` and `ipfs-cluster-ctl`, flags must precede positional arguments at every level, and
+//! an unknown command runs `info`. Go: urfave/cli v2.
 
 use std::ffi::OsString;
 use std::path::Path;
@@ -11,43 +11,40 @@ use crate::cli::service::VERSION;
 use crate::cli::table::{App, Command, Done, Flag, Stop, Values, apply_env, no_topic, parse_flags, printed};
 use crate::cli::{complete, man};
 
-/// The program's name.
 pub(super) const NAME: &str = "ipfs-cluster-follow";
 
-/// Where names are looked up that are no URLs. (Go: `DefaultGateway`)
+/// IPFS gateway that resolves a configuration source that is not a URL. Go: `DefaultGateway`.
 pub(super) const DEFAULT_GATEWAY: &str = "127.0.0.1:8080";
 
-/// Prints the names of the clusters, for completions.
+/// Shell command that prints the names of the configured clusters, for completion scripts.
 const LISTER: &str = "ipfs-cluster-follow 2>/dev/null | sed -n 's/^ipfs-cluster-follow \"\\(.*\\)\"$/\\1/p'";
 
-/// A command line that asks for something to be done.
+/// A parsed command line that requests an action, as opposed to help or version output.
 #[derive(Debug)]
 pub(super) struct Request {
-    /// `--config`: the folder of all clusters.
+    /// Value of `--config`: the parent directory of all followed clusters.
     pub(super) folder: String,
-    /// What to do.
     pub(super) what: What,
 }
 
-/// What can be requested.
+/// The action that a command line requests.
 #[derive(Debug)]
 pub(super) enum What {
-    /// Which clusters there are.
+    /// List the configured clusters.
     Clusters,
-    /// A command of one cluster.
+    /// Run a command for one cluster.
     Cluster {
-        /// The cluster's name, also that of its folder.
+        /// Name of the cluster, which is also the name of its directory.
         name: String,
-        /// `info`, `init`, `run` or `list`.
+        /// The command: `info`, `init`, `run` or `list`.
         command: &'static str,
-        /// The flags of the command.
         flags: Values,
-        /// Everything else.
+        /// Positional arguments of the command.
         args: Vec<OsString>,
     },
 }
 
-/// Returns what a command line means. `args` come without the program's name; `home` is the default folder.
+/// Parses a command line. `args` excludes the program name, and `home` is the default of `--config`.
 pub(super) fn parse(
     home: &Path,
     args: Vec<OsString>,
@@ -91,7 +88,7 @@ pub(super) fn parse(
     Ok(Request { folder, what: parse_cluster(name, rest, env)? })
 }
 
-/// What stands after the name of a cluster.
+/// Parses the arguments that follow the cluster name.
 fn parse_cluster(
     name: String,
     args: Vec<OsString>,
@@ -139,7 +136,7 @@ fn stopped(stop: Stop, page: &Page<'_>) -> Done {
     }
 }
 
-/// The program without a cluster.
+/// Returns the top-level command table, which applies before a cluster is named.
 fn program(home: &Path) -> App {
     App {
         name: NAME.to_owned(),
@@ -153,7 +150,7 @@ fn program(home: &Path) -> App {
                 home.to_string_lossy(),
             )
             .env("IPFS_CLUSTER_PATH"),
-            // flags, as any first word can be the name of a cluster
+            // These are flags and not subcommands, because any first argument could be the name of a cluster.
             Flag::string("completion", "print a completion script for bash, zsh or fish", ""),
             Flag::bool("man", "print the manual page"),
         ],
@@ -161,7 +158,7 @@ fn program(home: &Path) -> App {
     }
 }
 
-/// The commands of one cluster.
+/// Returns the command table of one cluster.
 fn cluster(name: &str) -> App {
     let gateway = || Flag::string("gateway", "gateway URL", DEFAULT_GATEWAY).env("IPFS_GATEWAY").hidden();
     App {

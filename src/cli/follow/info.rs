@@ -1,4 +1,4 @@
-//! What is there: the clusters, the state of one, the pins of its peer.
+//! The follower's read-only commands: the list of clusters, `info` and `list`.
 
 use std::path::Path;
 
@@ -12,10 +12,10 @@ use super::{Follower, caused};
 use crate::cli::exit::{Failure, print};
 use crate::daemon::offline::Offline;
 
-/// Pins that are read from disk at once.
+/// Number of pins that are read from disk at a time.
 const PAGE_PINS: usize = 1024;
 
-/// The clusters in a folder, by name.
+/// Prints the clusters that are configured under `parent`, sorted by name.
 pub(super) fn clusters(parent: &Path) -> Result<(), Failure> {
     let read = |cause: &std::io::Error| Failure { line: go_error("open", parent, cause), code: 1 };
     let mut names = Vec::new();
@@ -55,7 +55,7 @@ fn listing(names: &[String]) -> String {
     )
 }
 
-/// `info`: folder, source, and who is running.
+/// Runs `info`: prints the configuration directory and source, and whether the peer and its IPFS daemon are online.
 pub(super) async fn info(follower: &Follower) -> Result<(), Failure> {
     follower.check_initialized()?;
     let (source, daemon) = match follower.load().await {
@@ -86,7 +86,7 @@ pub(super) async fn info(follower: &Follower) -> Result<(), Failure> {
     Ok(())
 }
 
-/// The daemon of a peer: the configured one, or the node in the peer's own process.
+/// Returns the connection settings of the peer's IPFS daemon, which may be the embedded node.
 fn daemon_of(follower: &Follower, config: &Config) -> IpfsHttp {
     let mut daemon = config.ipfshttp.value.clone();
     if config.embedded.present
@@ -97,7 +97,7 @@ fn daemon_of(follower: &Follower, config: &Config) -> IpfsHttp {
     daemon
 }
 
-/// `list`: from the running peer, or from its disk.
+/// Runs `list`: prints the pins of the running peer, or reads them from disk if the peer does not respond.
 pub(super) async fn list(follower: &Follower) -> Result<(), Failure> {
     follower.check_initialized()?;
     let client = follower.client().await?;
@@ -107,11 +107,11 @@ pub(super) async fn list(follower: &Follower) -> Result<(), Failure> {
         match item {
             Ok(info) => {
                 is_answered = true;
-                // there is one view: the peer's own
+                // The request is local, so the map has only this peer's status.
                 let view = info.peer_map.iter().next().map(|(_, view)| view);
                 print(&line(info.cid.as_ref(), &info.name, view));
             }
-            // an end after the first lines is no reason to list them all again
+            // Falling back to the disk after some pins were printed would list those pins twice.
             Err(cause) if is_answered => {
                 return Err(caused(cause, "error obtaining the pinset"));
             }
@@ -135,7 +135,8 @@ fn row(status: &str, cid: Option<&Cid>, name: &str, error: &str) -> String {
     format!("{status:<20} {cid} {}{}\n", one_line(name), one_line(&error))
 }
 
-/// The pins on disk. The source is not queried: it may be a page of the very IPFS that is not running.
+/// Prints the pins on disk. The remote configuration is not fetched, because it may be served by an IPFS daemon that is
+/// not running either.
 fn list_offline(follower: &Follower) -> Result<(), Failure> {
     let doing = "error obtaining the pinset";
     let mut config = Config::defaults(Consensus::Crdt, Engine::Pebble, &follower.folder);

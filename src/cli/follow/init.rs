@@ -1,4 +1,4 @@
-//! `init`: an identity, and a configuration that points to a URL.
+//! The follower's `init` command: writes an identity and a configuration that points to a URL.
 
 use cluster_compat::config::{Config, Consensus, Engine, Identity, make_folder};
 
@@ -7,7 +7,7 @@ use super::{Follower, caused, silent};
 use crate::cli::exit::{Failure, print, print_error};
 use crate::cli::table::Values;
 
-/// Ends in an error where the cluster is there already.
+/// Runs `init`. Fails if the cluster's directory already exists.
 pub(super) fn init(follower: &Follower, flags: &Values, url: &str) -> Result<(), Failure> {
     if url.is_empty() {
         return Err(Failure { line: "configuration URL not provided".to_owned(), code: 1 });
@@ -22,7 +22,7 @@ pub(super) fn init(follower: &Follower, flags: &Values, url: &str) -> Result<(),
     write(follower, flags, url)
 }
 
-/// Before a run: a cluster that is there already is good.
+/// Initializes the cluster for `run --init`. An existing directory is left unchanged and is not an error.
 pub(super) fn init_unless_there(follower: &Follower, flags: &Values, url: &str) -> Result<(), Failure> {
     if follower.folder.exists() {
         print(&format!(
@@ -41,7 +41,7 @@ fn write(follower: &Follower, flags: &Values, url: &str) -> Result<(), Failure> 
     let identity = identity
         .with_env(&follower.env)
         .map_err(|cause| caused(cause, "error applying environment variables to the identity"))?;
-    // what is written is the source alone, whatever else stands here
+    // Only the source URL is saved, so the consensus and datastore chosen here do not matter.
     let mut config = Config::defaults(Consensus::Crdt, Engine::Pebble, &follower.folder);
     config.source = Some(source);
     let path = follower.identity_json();
@@ -60,8 +60,8 @@ fn write(follower: &Follower, flags: &Values, url: &str) -> Result<(), Failure> 
     Ok(())
 }
 
-/// Where the configuration is: the URL itself, or a name at a gateway. A gateway without a scheme stays so; who fetches
-/// takes it for HTTP.
+/// Returns the configuration source: `url` itself if it is an HTTP URL, and otherwise its path on the IPFS gateway. A
+/// gateway without a scheme is kept as given, and is fetched over HTTP.
 fn source(gateway: &str, url: &str) -> String {
     if url.starts_with("http://") || url.starts_with("https://") {
         return url.to_owned();

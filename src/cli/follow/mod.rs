@@ -1,16 +1,17 @@
-//! `ipfs-cluster-follow`: runs peers that follow clusters of others.
+//! `ipfs-cluster-follow`: runs read-only peers that follow clusters operated by others.
 //!
 //! ```text
 //!   arguments ─ app ─ Request ─┬─ info: clusters │ info │ list
 //!                              ├─ init: identity and a configuration that points to a URL
-//!                              └─ run:  wait for IPFS ─ load ─ force ─ daemon::run
+//!                              └─ run:  wait for IPFS ─ load ─ apply follower settings ─ daemon::run
 //! ```
 //!
-//! - Each cluster has a folder of its own below `--config`; a cluster is initialized if that folder exists.
-//! - A follower's peer is the service's, with settings that no template can change (`run::force`).
-//! - There is no `cluster.lock` as in the service's folder; two peers of one folder are kept apart by a lock beside
-//!   the database.
-//! - An error is its cause, then what was being done, each on a line of its own; exit code 1.
+//! - Each cluster has its own directory under `--config`. A cluster is initialized if that directory exists.
+//! - A follower runs the same peer as `ipfs-cluster-service`, with some settings that the remote configuration (the
+//!   template) cannot override. See `run::apply_follower_settings`.
+//! - Unlike the service, a follower keeps no `cluster.lock` in its configuration directory. A lock in the database
+//!   directory prevents two peers from sharing it.
+//! - An error prints its cause and then the failed operation, on separate lines. The exit code is 1.
 
 mod app;
 mod info;
@@ -33,13 +34,13 @@ use super::exit::{self, Failure, failed, print};
 use super::folder;
 use super::table::Values;
 
-/// The variable that replaces the address of a running peer's REST API. (Go: `getClient`)
+/// Environment variable that overrides the address of the peer's REST API. Go: `getClient`.
 const API_VARIABLE: &str = "CLUSTER_RESTAPI_HTTPLISTENMULTIADDRESS";
 
-/// The socket of the REST API, in the folder of the cluster.
+/// File name of the REST API's Unix socket in the cluster's directory.
 const SOCKET: &str = "api-socket";
 
-/// The peer of one cluster.
+/// The name, directory and environment of one followed cluster.
 struct Follower {
     name: String,
     folder: PathBuf,
@@ -59,7 +60,7 @@ impl Follower {
         self.folder.join(SOCKET)
     }
 
-    /// Ends a command where there is no folder of the cluster.
+    /// Prints a hint and fails if the cluster's directory does not exist.
     fn check_initialized(&self) -> Result<(), Failure> {
         if self.folder.exists() {
             return Ok(());
@@ -71,36 +72,35 @@ impl Follower {
         Err(silent())
     }
 
-    /// Loads configuration and identity.
     async fn load(&self) -> Result<(Config, Identity), Error> {
         let config = Config::load(&self.service_json(), &self.env).await?;
         let (identity, _) = Identity::load(&self.identity_json(), &self.service_json(), &self.env)?;
         Ok((config, identity))
     }
 
-    /// As [`Follower::load`], to start the peer: also while the template cannot be had.
+    /// Like [`Follower::load`], but for starting the peer, which must also work while the template is unreachable.
     async fn load_to_run(&self) -> Result<(Config, Identity), Error> {
         let config = Config::load_to_run(&self.service_json(), &self.env).await?;
         let (identity, _) = Identity::load(&self.identity_json(), &self.service_json(), &self.env)?;
         Ok((config, identity))
     }
 
-    /// The failure of [`Follower::load`].
+    /// Converts an error of [`Follower::load`] to the failure that the user sees.
     fn unreadable(&self, cause: &Error) -> Failure {
         caused(cause, &format!("reading the configurations in {}", self.folder.display()))
     }
 
-    /// The address of the socket.
+    /// Returns the multiaddress of the REST API's Unix socket.
     fn socket_address(&self) -> Result<Multiaddr, Failure> {
         let text = format!("/unix{}", self.socket().display());
         parse_multiaddr(&text).map_err(|cause| caused(cause, &format!("error parsing socket: {text}")))
     }
 
-    /// A client of the running peer's API.
+    /// Creates a client for the REST API of the running peer.
     async fn client(&self) -> Result<RestClient, Failure> {
         let doing = "error creating client";
         let addr = match self.env.get(API_VARIABLE).filter(|value| !value.is_empty()) {
-            // the peer listens on all of them, and is queried at the first
+            // The peer listens on every address in the list, and the client uses the first.
             Some(list) => {
                 let first = list.split(',').next().unwrap_or_default();
                 parse_multiaddr(first).map_err(|cause| {
@@ -114,17 +114,17 @@ impl Follower {
     }
 }
 
-/// Two lines: the cause, then what was being done.
+/// Builds a two-line failure: the cause, then the operation that failed.
 fn caused(cause: impl Display, doing: &str) -> Failure {
     Failure { line: format!("{cause}\n{doing}"), code: 1 }
 }
 
-/// An end without a message: it was printed before.
+/// Builds a failure without a message, for errors that have already been printed.
 fn silent() -> Failure {
     Failure { line: String::new(), code: 1 }
 }
 
-/// The program.
+/// Runs `ipfs-cluster-follow` with the arguments of the process.
 pub fn main() -> ExitCode {
     let env = |name: &str| std::env::var_os(name).map(|value| value.to_string_lossy().into_owned());
     let home = folder::home(".ipfs-cluster-follow");
@@ -148,7 +148,7 @@ fn start(request: Request, env: &dyn Fn(&str) -> Option<String>) -> Result<(), F
     }
     let runtime = tokio::runtime::Runtime::new().map_err(failed("starting the runtime"))?;
     let result = runtime.block_on(dispatch(&follower, command, &flags, env));
-    // a look-up of a name or a read may still be on its way; the program does not wait for it
+    // A DNS lookup or a read may still be blocking a thread. The program exits without waiting for it.
     runtime.shutdown_background();
     result
 }

@@ -1,19 +1,19 @@
-//! Help pages of the follower, as urfave/cli v2 lays them out: descriptions are indented, `--help` is always listed.
+//! Help pages of the follower, in the layout of urfave/cli v2: descriptions are indented and `--help` is always listed.
 
 use crate::cli::help::{aligned, commands, options};
 use crate::cli::table::{App, Command, Flag};
 
-/// Which page.
+/// Selects a help page.
 pub(super) enum Page<'a> {
-    /// Of the program without a cluster.
+    /// The top-level help page.
     Program(&'a App),
-    /// Of a cluster.
+    /// The help page of a cluster.
     Cluster(&'a App),
-    /// Of a cluster's command.
+    /// The help page of one command of a cluster.
     Command(&'a App, &'a Command),
 }
 
-/// A page that was requested.
+/// Renders a help page that the user asked for.
 pub(super) fn page(page: &Page<'_>) -> String {
     match page {
         Page::Program(app) => program(app),
@@ -22,7 +22,7 @@ pub(super) fn page(page: &Page<'_>) -> String {
     }
 }
 
-/// The same page as it follows a mistake, where a few titles differ.
+/// Renders the help page that follows a usage error. A few headings differ from the normal page.
 pub(super) fn after_mistake(page: &Page<'_>) -> String {
     match page {
         Page::Program(app) => program(app),
@@ -72,7 +72,7 @@ fn leaf(app: &App, command: &Command, with_help: bool) -> String {
     )
 }
 
-/// A description with every line indented.
+/// Renders the `DESCRIPTION` section, with every line indented.
 fn described(text: &str) -> String {
     let mut page = String::from("DESCRIPTION:\n");
     for line in text.trim_matches('\n').lines() {

@@ -1,4 +1,4 @@
-//! `run`: the follower's peer, until a signal stops it.
+//! The follower's `run` command: runs the peer until a signal stops it.
 
 use std::os::unix::net::UnixStream;
 use std::time::Duration;
@@ -15,16 +15,17 @@ use crate::daemon::lock::Lock;
 use crate::daemon::signals::Signals;
 use crate::daemon::{self, Ended, RunArgs};
 
-/// Longest time for the daemon to come up. (Go: `runCmd`)
+/// Maximum time to wait for the IPFS daemon to start. Go: `runCmd`.
 const DAEMON_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// Pause between two looks for the daemon, and for its gateway to come up after it.
+/// Interval between attempts to reach the IPFS daemon.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
-/// Attempts between two log lines about them.
+/// Number of attempts to reach the IPFS daemon per progress message.
 const LOOKS_PER_LINE: u32 = 10;
 
-/// Everything at `info`, libraries too, except what `list` does every time. (Go: `setLogLevels`)
+/// Log levels of a follower: `info` everywhere, including libraries, except for the REST request log, which every
+/// `list` command would write to. Go: `setLogLevels`.
 const LEVELS: &str = "info,restapilog:error,p2p-gorpc:info,swarm2:info,libp2p-raft:info,raftlib:info,badger:info,\
                       badger3:info,pebble:info";
 
@@ -63,7 +64,7 @@ pub(super) async fn run(
     }
 }
 
-/// Waits for the daemon, loads, and puts in force what no template can change.
+/// Waits for the IPFS daemon, loads the configuration, and applies the settings that a template cannot override.
 async fn prepare(
     follower: &Follower,
     is_embedded: bool,
@@ -88,8 +89,8 @@ async fn prepare(
     })
 }
 
-/// Waits until the IPFS daemon answers: the template may be a page of it. A template that can be had without, and asks
-/// for a node in the peer's own process, needs no daemon.
+/// Waits until the IPFS daemon responds, because the template may be served by its gateway. Returns early if the
+/// template is available without the daemon and enables the embedded node.
 async fn wait_for_daemon(follower: &Follower) -> Result<(), Failure> {
     print("Checking if IPFS is online (will wait for 2 minutes)...\n");
     let config = IpfsHttp::from_env(&follower.env).unwrap_or_default();
@@ -116,8 +117,9 @@ async fn wait_for_daemon(follower: &Follower) -> Result<(), Failure> {
     tokio::time::timeout(DAEMON_TIMEOUT, waiting).await.map_err(late)
 }
 
-/// What holds for every follower, whatever its template has: no writes, no API but the one on its socket, which only
-/// `CLUSTER_RESTAPI_*` variables move, no figures and no traces for others. (Go: `runCmd`)
+/// Applies the settings that every follower has, regardless of its template: no writes, no metrics, no tracing, and no
+/// API except the REST API on its Unix socket. Only `CLUSTER_RESTAPI_*` environment variables can change that API's
+/// settings. Go: `runCmd`.
 fn force(follower: &Follower, config: &mut Config) -> Result<(), Failure> {
     config.crdt.present = true;
     config.raft.present = false;
@@ -135,15 +137,16 @@ fn force(follower: &Follower, config: &mut Config) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Keeps a second peer out of the folder, and the service's commands. The lock lies beside the database: a follower has
-/// none in its own folder.
+/// Takes the lock that excludes a second follower and the commands of `ipfs-cluster-service`. The lock file is in the
+/// database directory, because a follower keeps none in its configuration directory.
 fn lock(config: &Config) -> Result<Lock, Failure> {
     let place = config.datastore.lmdb.path(&config.folder);
     let taken = Lock::check(&config.folder).and_then(|()| Lock::take(&place));
     taken.map_err(|cause| caused(cause, "creating datastore"))
 }
 
-/// Removes the socket that a peer left which was killed; no other peer runs in this folder.
+/// Removes the API socket left behind by a peer that was killed. The caller holds the lock, so no other peer is
+/// running.
 fn remove_stale_socket(follower: &Follower) -> Result<(), Failure> {
     let path = follower.socket();
     let is_stale =

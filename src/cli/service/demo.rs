@@ -1,4 +1,4 @@
-//! `demo`: a cluster of several peers with their own IPFS nodes in this process, and a table of what they do.
+//! The `demo` command: runs several peers with embedded IPFS nodes in this process, and shows a live status table.
 
 use std::cell::RefCell;
 use std::io::IsTerminal as _;
@@ -12,7 +12,7 @@ use crate::cli::exit::{Failure, print};
 use crate::cli::table::Run;
 use crate::daemon::demo::{Demo, Doing, MAX_PEERS};
 
-/// Pause between two looks at the peers.
+/// Interval between refreshes of the status table.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
 pub(super) async fn run(run: &Run) -> Result<(), Failure> {
@@ -40,7 +40,7 @@ pub(super) async fn run(run: &Run) -> Result<(), Failure> {
         if last.borrow().as_ref() != Some(&doing) {
             let table = table(&names, &doing);
             if is_terminal && !is_first {
-                // back over the table before
+                // Move the cursor up and erase the previous table.
                 print(&format!("\x1b[{}A\x1b[J", table.lines().count()));
             }
             print(&table);
@@ -52,7 +52,7 @@ pub(super) async fn run(run: &Run) -> Result<(), Failure> {
     .map_err(failed)
 }
 
-/// Host and port, as URLs have it.
+/// Formats a multiaddress as the `host:port` part of a URL.
 fn authority(addr: &Multiaddr) -> String {
     let text = addr.to_string();
     let parts: Vec<&str> = text.split('/').collect();

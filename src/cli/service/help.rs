@@ -1,4 +1,4 @@
-//! Paragraphs of the help pages.
+//! Descriptions for the help pages of `ipfs-cluster-service`.
 
 pub(super) const APP: &str = "
 A peer keeps a pinset together with the other peers of its cluster, and sees to

@@ -1,4 +1,4 @@
-//! `init`: a configuration, an identity and a peerstore.
+//! The `init` command: creates the configuration, the identity and the peerstore file.
 
 use std::io::BufRead;
 use std::net::{IpAddr, TcpListener, UdpSocket};
@@ -35,13 +35,14 @@ pub(super) fn run(context: &Context, run: &Run) -> Result<(), Failure> {
     if !exists && !context.identity_json().exists() && !run.flags.bool("convert") {
         return write(context, run, (consensus, engine), input);
     }
-    // A peer may be running here.
+    // The directory is already initialized, so a peer may be running in it.
     let lock = context.lock()?;
     let result = replace(context, run, (consensus, engine), input);
     released(lock, result)
 }
 
-/// What becomes of a configuration that is there, or of an identity without one.
+/// Handles `init` in a directory that already has a configuration or an identity: converts, overwrites or keeps the
+/// configuration, depending on the flags and the user's confirmation.
 fn replace(
     context: &Context,
     run: &Run,
@@ -66,7 +67,7 @@ fn replace(
     Ok(())
 }
 
-/// The text of a configuration file of versions 0.0.x.
+/// Reads `service.json`, and fails unless it has the flat layout of versions 0.0.x.
 fn flat_text(context: &Context) -> Result<String, Failure> {
     let doing = "converting the configuration";
     let path = context.service_json();
@@ -78,7 +79,7 @@ fn flat_text(context: &Context) -> Result<String, Failure> {
     }
 }
 
-/// Writes a configuration of today with the values of an old one, which is kept beside it.
+/// Converts a 0.0.x configuration to the current layout. The old file is kept as `service.json.0.0`.
 fn convert(context: &Context, run: &Run, kind: (Consensus, Engine), text: &str) -> Result<(), Failure> {
     let doing = "converting the configuration";
     let mut converted = flat::convert(text, kind, &context.folder).map_err(failed(doing))?;
@@ -106,7 +107,8 @@ fn convert(context: &Context, run: &Run, kind: (Consensus, Engine), text: &str) 
     save(context, &converted.config, &converted.peers)
 }
 
-/// What `init` without a source and without flags does, no question asked: the caller holds the lock and has looked.
+/// Writes a default configuration without prompting, for `daemon --init`. The caller holds the lock and has checked
+/// that no configuration exists.
 pub(super) fn fresh(context: &Context, embedded: bool) -> Result<(), Failure> {
     let mut config = Config::defaults(Consensus::Crdt, Engine::Pebble, &context.folder);
     if embedded {
@@ -117,8 +119,8 @@ pub(super) fn fresh(context: &Context, embedded: bool) -> Result<(), Failure> {
     save(context, &config, &[])
 }
 
-/// Gives a new configuration the section of the embedded node. That of the connector goes: its defaults apply all the
-/// same, and its address would not count.
+/// Adds the embedded node's section to a new configuration and omits the `ipfshttp` section. The `ipfshttp` defaults
+/// still apply, and its address would be ignored.
 fn embed(config: &mut Config) {
     config.embedded.present = true;
     config.ipfshttp.present = false;
@@ -155,7 +157,7 @@ fn write(
     save(context, &config, &addrs)
 }
 
-/// Writes the configuration, and what else there is none of: an identity, a peerstore.
+/// Writes the configuration, an identity if there is none, and the peerstore file unless the configuration is remote.
 fn save(context: &Context, config: &Config, addrs: &[Multiaddr]) -> Result<(), Failure> {
     config.save(&context.service_json()).map_err(failed("saving default configuration"))?;
     print_error(&format!("configuration written to {}.\n", context.service_json().display()));
@@ -168,7 +170,7 @@ fn save(context: &Context, config: &Config, addrs: &[Multiaddr]) -> Result<(), F
         print_error(&format!("new identity written to {}\n", context.identity_json().display()));
     }
     if config.source.is_some() {
-        // Where its peerstore lies is known only once the configuration is fetched.
+        // The path of the peerstore file is unknown until the remote configuration is fetched.
         print_error("new empty peerstore written to .\n");
         return Ok(());
     }
@@ -195,7 +197,7 @@ fn parse_peers(text: &str) -> Result<Vec<Multiaddr>, Failure> {
         .collect()
 }
 
-/// The peers of addresses, each once, in their order; addresses without one are left out.
+/// Returns the distinct peer ids in `addrs`, in order. Addresses without a peer id are skipped.
 pub(super) fn peers_of(addrs: &[Multiaddr]) -> Vec<PeerId> {
     let mut peers = Vec::new();
     for peer in addrs.iter().filter_map(multiaddr_peer) {
@@ -206,7 +208,7 @@ pub(super) fn peers_of(addrs: &[Multiaddr]) -> Vec<PeerId> {
     peers
 }
 
-/// Gives every address that is listened on free ports.
+/// Replaces the port of every listen address with a free port.
 fn randomize(config: &mut Config) -> Result<(), String> {
     for addrs in [
         &mut config.cluster.listen_multiaddress,
@@ -215,7 +217,7 @@ fn randomize(config: &mut Config) -> Result<(), String> {
         &mut config.pinsvcapi.http_listen_multiaddress,
         &mut config.embedded.swarm_listen_multiaddress,
     ] {
-        // All are bound until the list is done, so that none comes twice.
+        // The sockets stay bound until the whole list is done, so that no port is chosen twice within it.
         let mut reserved = Vec::new();
         for addr in addrs {
             *addr = with_free_ports(addr, &mut reserved)?;
@@ -224,7 +226,7 @@ fn randomize(config: &mut Config) -> Result<(), String> {
     Ok(())
 }
 
-/// What keeps a port from being given out again.
+/// A bound socket that prevents the operating system from assigning its port again.
 enum Held {
     Tcp { _socket: TcpListener },
     Udp { _socket: UdpSocket },

@@ -1,7 +1,8 @@
-//! `ipfs-cluster-service`: makes a configuration, runs a peer, looks after its state.
+//! `ipfs-cluster-service`: creates a configuration, runs a peer, and manages the state of a stopped peer.
 //!
-//! Every command works in one folder ([`Context`]). Those that touch what a running peer owns hold its lock
-//! (`daemon::lock`) while they do. An error is one line, `error <doing>: <cause>`, and exit code 1.
+//! Every command works in one configuration directory ([`Context`]). Commands that access files of a running peer hold
+//! the directory's lock (`daemon::lock`). An error prints one line, `error <operation>: <cause>`, and exits with code
+//! 1.
 
 mod demo;
 mod help;
@@ -24,13 +25,12 @@ use super::table::{App, Command, Flag, Parsed, Run, Values};
 use super::{complete, folder};
 use crate::daemon::lock::Lock;
 
-/// The version of the reference, which tools compare.
+/// The version of the Go implementation that ipfs-cluster-rs is compatible with. Tools compare this value.
 pub const VERSION: &str = "1.1.6";
 
-/// The program's name.
 const NAME: &str = "ipfs-cluster-service";
 
-/// Where a command works.
+/// The configuration directory and the environment variables of a command.
 pub(super) struct Context {
     folder: PathBuf,
     env: Env,
@@ -45,7 +45,7 @@ impl Context {
         self.folder.join("identity.json")
     }
 
-    /// Takes the lock of the folder, unless a follower runs on its database.
+    /// Locks the configuration directory. Also fails if a follower has locked the database directory.
     fn lock(&self) -> Result<Lock, Failure> {
         let refused = |folder: &Path, why: String| {
             let path = folder.join("cluster.lock");
@@ -63,12 +63,12 @@ impl Context {
         Ok(lock)
     }
 
-    /// Loads configuration and identity.
     async fn load(&self) -> Result<(Config, Identity), Failure> {
         self.with_identity(Config::load(&self.service_json(), &self.env).await)
     }
 
-    /// As [`Context::load`], to start the peer: also while the `source` of the configuration cannot be had.
+    /// Like [`Context::load`], but for starting the peer, which must also work while the remote `source` is
+    /// unreachable.
     async fn load_to_run(&self) -> Result<(Config, Identity), Failure> {
         self.with_identity(Config::load_to_run(&self.service_json(), &self.env).await)
     }
@@ -89,7 +89,7 @@ impl Context {
     }
 }
 
-/// Releases a lock after a command and returns the errors of both.
+/// Releases the lock after a command, and combines the errors of the command and of the release.
 fn released(lock: Lock, result: Result<(), Failure>) -> Result<(), Failure> {
     let release = lock.release();
     match (result, release) {
@@ -102,7 +102,7 @@ fn released(lock: Lock, result: Result<(), Failure>) -> Result<(), Failure> {
     }
 }
 
-/// The program.
+/// Runs `ipfs-cluster-service` with the arguments of the process.
 pub fn main() -> ExitCode {
     let env = |name: &str| std::env::var_os(name).map(|value| value.to_string_lossy().into_owned());
     let app = app(&folder::home(".ipfs-cluster"));
@@ -117,14 +117,14 @@ pub fn main() -> ExitCode {
 
 fn start(run: &Run, env: &dyn Fn(&str) -> Option<String>) -> Result<(), Failure> {
     let levels = match run.globals.string("loglevel") {
-        // its table is what it shows
+        // The demo logs only errors, because log lines would disturb its status table.
         "" if run.path == ["demo"] => "error",
         levels => levels,
     };
     let folder = folder::absolute(run.globals.string("config"));
     let has_shell = run.path == ["daemon"] && run.flags.bool("shell");
     let log_env = |name: &str| match (env(name), name, &folder) {
-        // the terminal is the shell's
+        // The shell uses the terminal, so the log goes to a file.
         (None, "GOLOG_FILE", Ok(folder)) if has_shell => Some(shell::log_file(folder)),
         (value, ..) => value,
     };
@@ -156,7 +156,7 @@ async fn dispatch(context: &Context, run: &Run) -> Result<(), Failure> {
     }
 }
 
-/// What `version` prints.
+/// Returns the output of the `version` command.
 fn version(flags: &Values) -> String {
     if flags.bool("all") {
         format!("{VERSION}\nipfs-cluster-rs/{}\n", env!("CARGO_PKG_VERSION"))
@@ -165,7 +165,7 @@ fn version(flags: &Values) -> String {
     }
 }
 
-/// The commands and flags.
+/// Returns the table of commands and flags.
 fn app(folder: &Path) -> App {
     let mut app = App {
         name: NAME.to_owned(),

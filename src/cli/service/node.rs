@@ -1,4 +1,4 @@
-//! `node`: runs the embedded IPFS node alone.
+//! The `node` command: runs the embedded IPFS node without a cluster peer.
 
 use cluster_compat::config::{Config, Consensus, Engine};
 use node::{Node, NodeArgs};
@@ -23,7 +23,7 @@ pub(super) async fn run(context: &Context) -> Result<(), Failure> {
     released(lock, result)
 }
 
-/// That of the folder, or the defaults with the variables over them.
+/// Loads `service.json` if it exists. Otherwise returns the defaults with environment variables applied.
 async fn config(context: &Context) -> Result<Config, Failure> {
     let failed = failed("loading configurations");
     if context.service_json().exists() {
@@ -35,7 +35,7 @@ async fn config(context: &Context) -> Result<Config, Failure> {
     Ok(config)
 }
 
-/// Prints the addresses of the node, one a line.
+/// Prints the node's addresses, one per line.
 fn announce(node: &Node) {
     print(&format!("IPFS node {}\n", node.peer()));
     for addr in node.addrs() {

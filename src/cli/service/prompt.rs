@@ -1,14 +1,14 @@
-//! Questions to the user.
+//! Interactive prompts on the terminal.
 
 use std::io::BufRead;
 
 use crate::cli::exit::print;
 
-/// How often a question is put before the answer is taken for no.
+/// Number of invalid answers after which a yes/no question counts as declined.
 const MAX_ASKED: usize = 3;
 
-/// Asks until the answer is yes or no. An empty line or the end of input is no the first time, and later the
-/// answer given before.
+/// Asks a yes/no question until the answer is valid. An empty line or the end of input means "no" on the first attempt,
+/// and repeats the previous answer on later attempts.
 pub(super) fn confirm(question: &str, input: &mut impl BufRead) -> bool {
     let mut answer = String::new();
     for _ in 0..MAX_ASKED {
@@ -25,13 +25,13 @@ pub(super) fn confirm(question: &str, input: &mut impl BufRead) -> bool {
     false
 }
 
-/// Asks for a line.
+/// Prints a question and reads one line of input.
 pub(super) fn ask(question: &str, input: &mut impl BufRead) -> String {
     print(question);
     read_line(input)
 }
 
-/// One line without its end; empty at the end of input or where it cannot be read.
+/// Reads one line without its terminator. Returns an empty string at the end of input or on a read error.
 fn read_line(input: &mut impl BufRead) -> String {
     let mut line = Vec::new();
     match input.read_until(b'\n', &mut line) {

@@ -1,4 +1,4 @@
-//! `daemon`: runs the peer until a signal stops it.
+//! The `daemon` command: runs the peer until a signal stops it.
 
 use cluster_compat::config::{Config, Consensus};
 use cluster_compat::types::{Multiaddr, parse_multiaddr};
@@ -38,7 +38,7 @@ pub(super) async fn run(context: &Context, run: &Run) -> Result<(), Failure> {
     released(lock, result)
 }
 
-/// The addresses of `--bootstrap`: a comma list, each trimmed.
+/// Parses the comma-separated addresses of `--bootstrap`, ignoring whitespace around each.
 fn bootstrap(list: &str) -> Result<Vec<Multiaddr>, Failure> {
     let items = list.split(',').filter(|_| !list.is_empty());
     items
@@ -50,7 +50,7 @@ fn bootstrap(list: &str) -> Result<Vec<Multiaddr>, Failure> {
         .collect()
 }
 
-/// Checks that the file has the sections that a peer needs. (Go: `cmdutils/state.go`, `daemon.go`)
+/// Checks that the configuration selects a consensus and, for CRDT, a datastore. Go: `cmdutils/state.go`, `daemon.go`.
 fn check_sections(config: &Config) -> Result<(), Failure> {
     match config.consensus() {
         None => Err(Failure::new("creating state manager", "could not determine the consensus component")),

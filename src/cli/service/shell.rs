@@ -1,4 +1,4 @@
-//! `daemon --shell`: a peer with the shell in the foreground, which asks it without a socket.
+//! `daemon --shell`: runs a peer with the interactive shell in the foreground. The shell calls the peer in-process.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -13,18 +13,19 @@ use crate::cli::exit;
 use crate::daemon::signals::Signals;
 use crate::daemon::{Ended, Error, RunArgs, run_beside};
 
-/// Where the log goes that has no terminal.
+/// Returns the path of the log file that is used while the shell occupies the terminal.
 pub(super) fn log_file(folder: &Path) -> String {
-    // the folder of a new configuration is not there yet; without it nothing can be logged
+    // With `--init` the directory may not exist yet, and the log file cannot be created without it.
     let _ = std::fs::create_dir_all(folder);
     folder.join("daemon.log").to_string_lossy().into_owned()
 }
 
-/// Runs the peer until its user leaves the shell, or a signal stops it.
+/// Runs the peer until the user exits the shell or a signal arrives.
 pub(super) async fn run(args: RunArgs) -> Result<Ended, Error> {
     let signals = Signals::listen_beside_a_shell()
         .map_err(|cause| Error::Step { step: "listening for signals", cause: cause.to_string() })?;
-    // a signal may end the peer while a line is edited
+    // A signal may stop the peer while the line editor has the terminal in raw mode, so the settings are restored
+    // below.
     let before = tcgetattr(std::io::stdin()).ok();
     let ended = run_beside(args, signals, talk).await;
     if let Some(before) = before {
@@ -33,7 +34,7 @@ pub(super) async fn run(args: RunArgs) -> Result<Ended, Error> {
     ended
 }
 
-/// The shell over `api`, on a thread of its own: reading a line blocks.
+/// Runs the shell against `api` on its own thread, because reading a line blocks.
 async fn talk(api: Arc<dyn ClusterApi>) {
     let runtime = tokio::runtime::Handle::current();
     let (tx, rx) = tokio::sync::oneshot::channel();
@@ -54,13 +55,13 @@ async fn talk(api: Arc<dyn ClusterApi>) {
             }
             Err(error) => exit::print_error(&format!("{error}\n")),
         }
-        // the peer may have been stopped meanwhile
+        // The receiver is dropped if the peer has already stopped.
         let _ = tx.send(());
     });
     let _ = rx.await;
 }
 
-/// A client of another peer, with the flags of ctl at their defaults.
+/// Creates a client for another peer, with the default flags of `ipfs-cluster-ctl`.
 async fn connect(address: Address) -> Result<cluster_compat::client::RestClient, String> {
     cluster_repl::client_of(address, crate::cli::ctl::dialer).await
 }

@@ -1,4 +1,4 @@
-//! `state`: export, import and cleanup of a stopped peer's pinset, and a look at its CRDT.
+//! The `state` commands: export, import and cleanup of a stopped peer's pinset, and inspection of its CRDT.
 
 use std::fs::File;
 use std::io::{BufRead, BufWriter, Read, Write};
@@ -13,7 +13,7 @@ use crate::cli::exit::{Failure, failed, print};
 use crate::cli::table::Run;
 use crate::daemon::offline::{self, Offline};
 
-/// What is written at once.
+/// Size of the output buffer.
 const WRITE_BYTES: usize = 256 << 10;
 
 pub(super) async fn export(context: &Context, run: &Run) -> Result<(), Failure> {
@@ -23,7 +23,8 @@ pub(super) async fn export(context: &Context, run: &Run) -> Result<(), Failure> 
         let (config, _) = load(context).await?;
         check_datastore(&config, doing)?;
         refuse_foreign_pins(&config)?;
-        // first, so that a database that cannot be read does not empty an earlier export
+        // The database is opened before the output file, so that an unreadable database does not truncate an earlier
+        // export.
         let peer = open(&config)?;
         let file = run.flags.string("file");
         let n_pins = peer.export(output(file)?).map_err(failed(doing))?;
@@ -63,7 +64,7 @@ async fn replace(context: &Context, run: &Run, input: impl BufRead) -> Result<()
     let overrides = Overrides {
         replication_factor_min: run.flags.int("replication-min"),
         replication_factor_max: run.flags.int("replication-max"),
-        // Words that are no peer ids are dropped, as the reference does.
+        // Invalid peer ids are ignored, as in the Go implementation.
         allocations: peers.filter_map(|peer| parse_peer_id(peer).ok()).collect(),
     };
     let n_pins = offline::import(&config, peer, reader, &overrides).map_err(failed(doing))?;
@@ -93,7 +94,7 @@ pub(super) async fn cleanup(context: &Context, run: &Run) -> Result<(), Failure>
     released(lock, result)
 }
 
-/// `state crdt info`, `dot`, `mark-dirty` and `mark-clean`.
+/// Runs `state crdt info`, `dot`, `mark-dirty` or `mark-clean`.
 pub(super) async fn crdt(context: &Context, run: &Run, command: &str) -> Result<(), Failure> {
     let (config, _) = context.load().await?;
     if config.consensus() != Some(Consensus::Crdt) {
@@ -136,7 +137,7 @@ fn look(config: &Config, run: &Run, command: &str) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Loads a configuration whose consensus has a state that can be opened here.
+/// Loads the configuration and the peer id. Fails if the configuration does not select a consensus.
 async fn load(context: &Context) -> Result<(Config, PeerId), Failure> {
     let (config, identity) = context.load().await?;
     match config.consensus() {
@@ -145,7 +146,7 @@ async fn load(context: &Context) -> Result<(Config, PeerId), Failure> {
     }
 }
 
-/// Refuses a configuration that names no datastore, or several; raft needs none.
+/// Checks that a CRDT configuration selects exactly one datastore. Raft needs none.
 fn check_datastore(config: &Config, doing: &str) -> Result<(), Failure> {
     if config.consensus() == Some(Consensus::Crdt) {
         config.datastore.chosen().map_err(failed(doing))?;
@@ -153,7 +154,8 @@ fn check_datastore(config: &Config, doing: &str) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Refuses to export nothing where the pins are those of the original program, which we cannot read.
+/// Fails if the only pinset in the directory is a Go datastore. That format cannot be read, so the export would be
+/// empty.
 fn refuse_foreign_pins(config: &Config) -> Result<(), Failure> {
     if config.consensus() == Some(Consensus::Raft)
         || store::exists(&config.datastore.lmdb.path(&config.folder))
@@ -192,7 +194,7 @@ fn open_import(path: &Path) -> Result<File, Failure> {
     Ok(file)
 }
 
-/// Standard output, or a new file.
+/// Creates the output file, or returns standard output if `path` is empty.
 fn output(path: &str) -> Result<Box<dyn Write>, Failure> {
     if path.is_empty() {
         return Ok(Box::new(BufWriter::with_capacity(WRITE_BYTES, std::io::stdout())));
@@ -203,7 +205,7 @@ fn output(path: &str) -> Result<Box<dyn Write>, Failure> {
     Ok(Box::new(BufWriter::with_capacity(WRITE_BYTES, file)))
 }
 
-/// Makes an output file durable, unless it is a pipe or a device: the next command may well remove the state.
+/// Syncs an output file to disk, because the user's next command may delete the state. Pipes and devices are skipped.
 fn sync_output(path: &Path) -> std::io::Result<()> {
     let Some(path) = path.canonicalize().ok().filter(|path| path.is_file()) else { return Ok(()) };
     File::options().write(true).open(&path)?.sync_all()?;

@@ -1,4 +1,4 @@
-//! How full the daemon's repository is.
+//! The disk informer: reports the space in the IPFS daemon's repository.
 
 use base::observe::metrics;
 use cluster_compat::config::{self, DiskMetric};
@@ -6,7 +6,7 @@ use cluster_compat::go::time::{Duration, Time};
 use cluster_compat::types::{IpfsRepoStat, Metric};
 use tracing::{error, warn};
 
-/// Reports the free or the used bytes of the daemon's repository.
+/// Reports the free or the used bytes of the IPFS daemon's repository.
 #[derive(Debug)]
 pub struct Disk {
     metric_ttl: Duration,
@@ -15,7 +15,7 @@ pub struct Disk {
 }
 
 impl Disk {
-    /// An informer as configured.
+    /// Creates the disk informer from its configuration section.
     pub fn new(config: &config::Disk, ipfs: kubo::Client) -> Self {
         Self { metric_ttl: config.metric_ttl, kind: config.metric_type, ipfs }
     }
@@ -40,7 +40,8 @@ impl Disk {
     }
 }
 
-/// A full repository has no valid metric; a small one weighs more than a large one, and one without a limit the most.
+/// Converts repository statistics to a metric. More free space, or a smaller repository, gives a higher weight. The
+/// free-space metric of a full repository is invalid.
 fn measured(kind: DiskMetric, stat: IpfsRepoStat) -> Metric {
     let (value, weight, valid) = match kind {
         DiskMetric::Freespace => {
@@ -50,7 +51,7 @@ fn measured(kind: DiskMetric, stat: IpfsRepoStat) -> Metric {
             }
             (free, i64::try_from(free).unwrap_or(i64::MAX), free > 0)
         }
-        // The sign is turned in 64 bits, whatever is lost at the top.
+        // The cast and the negation wrap around for sizes that do not fit in an `i64`.
         DiskMetric::Reposize => (stat.repo_size, (stat.repo_size as i64).wrapping_neg(), true),
     };
     Metric { name: kind.name().into(), value: value.to_string(), weight, valid, ..Metric::default() }

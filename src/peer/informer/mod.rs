@@ -1,12 +1,11 @@
-//! The metrics of this peer, by which all allocators choose.
+//! Informers: they measure the metrics of this peer that the allocators of all peers use.
 //!
-//! An [`Informer`] measures one thing and answers with metrics; [`crate::cluster`] stamps them with the peer and
-//! has them published, every half life of a metric. A metric that could not be measured is invalid, and an
-//! invalid metric is not published: so a peer whose daemon is down or full stops being chosen once the last good
-//! metric has expired.
+//! An [`Informer`] measures one property. [`crate::cluster`] adds the peer id to its metrics and publishes them at
+//! intervals of half their TTL. A metric that could not be measured is invalid and is not published. A peer whose IPFS
+//! daemon is down or full therefore gets no new pins once its last valid metric has expired.
 //!
-//! - The set is closed: an informer is there if the configuration has its section.
-//! - No informer keeps a schedule, a task or a last value.
+//! - The set of informers is fixed. Each is enabled if the configuration has its section.
+//! - Informers are stateless: they have no timer, task or cached value.
 
 mod disk;
 mod pinqueue;
@@ -20,19 +19,19 @@ pub use self::disk::Disk;
 pub use self::pinqueue::{PinQueue, QueueSize};
 pub use self::tags::Tags;
 
-/// One of the metrics that a peer can send.
+/// A source of allocation metrics.
 #[derive(Debug)]
 pub enum Informer {
-    /// Room in the daemon's repository.
+    /// Free or used space in the IPFS daemon's repository.
     Disk(Disk),
-    /// Labels from the configuration.
+    /// Tags from the configuration.
     Tags(Tags),
-    /// Pins that wait.
+    /// Length of the pin queue.
     PinQueue(PinQueue),
 }
 
 impl Informer {
-    /// Those that the configuration asks for, in the reference's order.
+    /// Returns the informers that the configuration enables, in the same order as the Go implementation.
     pub fn configured(config: &Config, ipfs: &kubo::Client, queue_size: &QueueSize) -> Vec<Self> {
         let mut informers = Vec::new();
         if config.disk.present {
@@ -47,7 +46,7 @@ impl Informer {
         informers
     }
 
-    /// Measures. There is at least one metric; `peer` is left to the caller.
+    /// Measures and returns at least one metric. The caller sets the `peer` field.
     pub async fn metrics(&self) -> Vec<Metric> {
         match self {
             Self::Disk(disk) => vec![disk.metric().await],
@@ -56,7 +55,7 @@ impl Informer {
         }
     }
 
-    /// How long its metrics count; they are due again after half of that.
+    /// Returns how long this informer's metrics stay valid. They are published again after half of that time.
     pub fn metric_ttl(&self) -> Duration {
         match self {
             Self::Disk(disk) => disk.metric_ttl(),

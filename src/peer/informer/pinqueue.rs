@@ -1,4 +1,4 @@
-//! How many pins wait on this peer.
+//! The pin queue informer: reports how many pins are queued on this peer.
 
 use std::fmt;
 use std::sync::Arc;
@@ -7,13 +7,13 @@ use cluster_compat::config;
 use cluster_compat::go::time::{Duration, Time};
 use cluster_compat::types::Metric;
 
-/// Reports the number of pins that wait for a worker.
+/// A function that returns the number of queued pins.
 pub type QueueSize = Arc<dyn Fn() -> u64 + Send + Sync>;
 
-/// Reports the length of the pin queue; a short queue weighs more than a long one.
+/// Reports the length of the pin queue. A shorter queue has a higher weight.
 pub struct PinQueue {
     metric_ttl: Duration,
-    /// Lengths within one bucket weigh the same; 0 and less: every length for itself.
+    /// Queue lengths in the same bucket have the same weight. Zero or less disables bucketing.
     weight_bucket_size: i64,
     queue_size: QueueSize,
 }
@@ -27,7 +27,7 @@ impl fmt::Debug for PinQueue {
 }
 
 impl PinQueue {
-    /// An informer as configured.
+    /// Creates the pin queue informer from its configuration section.
     pub fn new(config: &config::PinQueue, queue_size: QueueSize) -> Self {
         Self { metric_ttl: config.metric_ttl, weight_bucket_size: config.weight_bucket_size, queue_size }
     }

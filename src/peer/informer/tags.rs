@@ -1,4 +1,4 @@
-//! Labels from the configuration, by which copies are spread.
+//! The tags informer: reports the configured tags, which define the failure domains that replicas are spread over.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use cluster_compat::go::time::{Duration, Time};
 use cluster_compat::types::Metric;
 use tracing::debug;
 
-/// Reports one metric `tag:<name>` per tag; equal values form one partition.
+/// Reports one metric `tag:<name>` per tag. Peers with the same value form one partition in the allocator.
 #[derive(Debug)]
 pub struct Tags {
     metric_ttl: Duration,
@@ -15,7 +15,7 @@ pub struct Tags {
 }
 
 impl Tags {
-    /// An informer as configured.
+    /// Creates the tags informer from its configuration section.
     pub fn new(config: &config::Tags) -> Self {
         Self { metric_ttl: config.metric_ttl, tags: config.tags.clone() }
     }
@@ -24,7 +24,7 @@ impl Tags {
         self.metric_ttl
     }
 
-    /// Without tags there is one invalid metric.
+    /// Returns one metric per tag, or a single invalid metric if there are no tags.
     pub(super) fn metrics(&self, now: Time) -> Vec<Metric> {
         let metric = |name: &str, value: &str, valid: bool| {
             let (name, value) = (format!("tag:{name}"), value.to_owned());

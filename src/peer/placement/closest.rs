@@ -1,11 +1,11 @@
-//! The one peer that acts on a CID when several could. (Go: `util.go`, `distanceChecker`)
+//! Ranks peers by their distance to a CID, so that only one acts on a pin at a time. Go: `util.go`, `distanceChecker`.
 
 use blake2::digest::consts::U32;
 use blake2::{Blake2b, Digest as _};
 use cluster_compat::types::{Cid, PeerId};
 
-/// How many of `peers` are closer to the CID than `own`. The distance is the XOR of the BLAKE2b-256 hashes of both binary
-/// forms, compared as a big-endian number.
+/// Counts the `peers` that are closer to the CID than `own`. The distance is the XOR of the BLAKE2b-256 hashes of the
+/// binary CID and peer id, compared as a big-endian number.
 pub fn n_closer(cid: &Cid, own: &PeerId, peers: &[PeerId]) -> u32 {
     let target = hash(&cid.to_bytes());
     let distance = |peer: &PeerId| {

@@ -1,4 +1,4 @@
-//! What the parts of placement share, and how a [`ClusterView`] is made from it.
+//! The state that the components of placement share, and the construction of a [`ClusterView`] from it.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -24,16 +24,16 @@ use super::probe::{Probe, STATUS_TIMEOUT};
 use super::reports::Reports;
 use super::view::{ClusterView, PeerView};
 
-/// How long a view is reused.
+/// How long a cached [`ClusterView`] is reused.
 const VIEW_LIFETIME: Duration = Duration::from_millis(200);
 
-/// How long a daemon may take to report the size of its repository or of a pin.
+/// Timeout for an IPFS daemon to report the size of its repository or of a pin.
 const STAT_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// How long a member may take to respond to a command.
+/// Timeout for another member to respond to a drain or move command.
 pub(super) const COMMAND_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// The metric that a peer with a full disk does not publish.
+/// Name of the free-space metric, which a peer with a full disk stops publishing.
 const FREE_SPACE: &str = "freespace";
 
 /// The components that placement reads from. No lock is held across an await.
@@ -51,33 +51,33 @@ pub(super) struct Context {
     pub(super) directives: Directives,
     pub(super) reports: Reports,
     pub(super) moves: Moves,
-    /// Members that this peer is removing. Unlike a drain, this ends with the request.
+    /// Members that this peer is removing from the cluster. Unlike a drain, an entry lasts only as long as the request.
     pub(super) leaving: Mutex<BTreeSet<PeerId>>,
-    /// Notified when the other members should get a new report at once.
+    /// Notified when this peer should publish its placement report immediately.
     pub(super) report_due: Notify,
     pub(super) last_view: Mutex<Option<Arc<ClusterView>>>,
 }
 
-/// Whether replicas on untrusted peers may replace trusted ones.
+/// Returns whether replicas on untrusted peers may replace replicas on trusted ones.
 pub(super) fn counts_untrusted(config: &config::Cluster) -> bool {
     // A follower's own replicas are untrusted too.
     config.repair.count_untrusted_replicas || config.pin_only_on_untrusted_peers || config.follower_mode
 }
 
 impl Context {
-    /// Whether this peer repairs pins by itself, or would if `dry_run` were off.
+    /// Returns whether automatic repair is enabled. It also counts as enabled in a dry run.
     pub(super) fn is_repair_enabled(&self) -> bool {
         !self.config.disable_repinning && !self.config.follower_mode
     }
 
-    /// Whether the configuration allows pins on a peer.
+    /// Returns whether the configuration allows pins on a peer.
     pub(super) fn is_eligible(&self, peer: &PeerId) -> bool {
         let is_trusted = || self.consensus.is_trusted(peer);
         !(self.config.pin_only_on_trusted_peers && !is_trusted()
             || self.config.pin_only_on_untrusted_peers && is_trusted())
     }
 
-    /// A view that is at most [`VIEW_LIFETIME`] old.
+    /// Returns a view of the cluster that is at most [`VIEW_LIFETIME`] old.
     pub(super) fn view(&self) -> Arc<ClusterView> {
         let now = self.membership.uptime();
         let last = self.last_view.lock().clone();
@@ -141,7 +141,7 @@ impl Context {
         view
     }
 
-    /// The status of a CID on each of some peers, or why it is not known.
+    /// Queries the status of a CID on each of `peers`. An error says why that peer's status is unknown.
     pub(super) async fn statuses(&self, cid: &Cid, peers: &[PeerId]) -> Vec<Result<PinInfoShort, String>> {
         let statuses = peers.iter().copied().map(|peer| async move {
             if !self.membership.is_online(&peer) {
@@ -156,12 +156,12 @@ impl Context {
         join_all(statuses.collect::<Vec<_>>()).await
     }
 
-    /// How many replicas a member retains.
+    /// Returns how many replicas a member retains although they are allocated to other peers.
     pub(super) fn n_retained_by(&self, peer: &PeerId) -> u64 {
         if *peer == self.peer { self.tracker.n_retained() } else { self.reports.n_retained(peer) }
     }
 
-    /// Whether a member that is online retains a replica of a CID.
+    /// Returns whether an online member retains a replica of a CID that is no longer allocated to it.
     pub(super) async fn is_retained_anywhere(&self, cid: &Cid) -> bool {
         let mut peers = self.reports.senders(|report| report.retained > 0);
         // Any untrusted peer could claim to retain replicas, and then delay every pin by responding slowly.
@@ -171,7 +171,7 @@ impl Context {
             || statuses.iter().flatten().any(|short| short.retained.is_some())
     }
 
-    /// The size of a peer's repository, and its limit.
+    /// Queries the size and the storage limit of a peer's IPFS repository.
     pub(super) async fn repo_stat(&self, peer: PeerId) -> Result<IpfsRepoStat, rpc::Error> {
         if peer == self.peer {
             let stat = tokio::time::timeout(STAT_TIMEOUT, self.ipfs.repo_stat()).await;
@@ -182,7 +182,7 @@ impl Context {
         Ok(wire::gc::decode_stat(&reply)?)
     }
 
-    /// The bytes of a pin's content, as its root block states them.
+    /// Returns the size of a pin's content in bytes, as stated by its root block.
     pub(super) async fn size_of(&self, pin: &Pin) -> Result<u64, String> {
         if pin.pin_type == PinType::Shard {
             return Ok(pin.options.shard_size);
@@ -193,7 +193,8 @@ impl Context {
         }
     }
 
-    /// Asks the peers whose metrics have stopped whether their daemons work. A full peer still holds its pins.
+    /// Probes the IPFS daemons of the peers whose metrics have expired. This distinguishes a failed daemon from a full
+    /// one, which still holds its pins.
     pub(super) async fn poll_daemons(&self) {
         let now = Time::now();
         let live: Vec<PeerId> = {
@@ -203,7 +204,7 @@ impl Context {
         let polls = live.into_iter().map(|peer| async move {
             let is_silent =
                 |name: &String| self.monitor.latest_of(name, &peer).is_some_and(|m| m.is_discarded_at(now));
-            // Any other failure of the call says nothing about the daemon.
+            // Only an error from the daemon or a timeout counts. Other RPC failures say nothing about the daemon.
             let has_failed = self.allocate_by.iter().any(is_silent)
                 && matches!(self.repo_stat(peer).await, Err(rpc::Error::Method(_) | rpc::Error::Deadline(_)));
             self.membership.note_daemon(&peer, !has_failed);

@@ -23,26 +23,27 @@ use super::plan::{Health, Obstacle, Replication, Situation, Step, has_expired, w
 use super::rate_limit::RateLimit;
 use super::writer::Writer;
 
-/// Pins that one policy has in progress at a time.
+/// Maximum number of pins that one policy has in progress.
 pub(super) const WINDOW: usize = 1024;
 
-/// Pins whose peers are queried at the same time.
+/// Maximum number of pins whose replica statuses are queried concurrently.
 const MAX_PROBES: usize = 32;
 
 /// Shortest and longest pause between two checks of a pin that is being fetched.
 const MIN_PAUSE: Duration = Duration::from_millis(200);
 const MAX_PAUSE: Duration = Duration::from_secs(30);
 
-/// Failed attempts after which a peer is not expected to get the content.
+/// Number of failed pin attempts after which a peer is no longer expected to get the content.
 pub(super) const MAX_ATTEMPTS: u64 = 3;
 
-/// Grace periods after which a peer that neither has the content nor fetches it is given up.
+/// Number of grace periods after which the controller stops waiting for a peer that is not fetching the content.
 const GRACES_UNTIL_LATE: u32 = 5;
 
-/// How often the target of a move is added again after other writes have removed it.
+/// Maximum number of times that a move adds its target, if other writes keep removing the target.
 const MAX_MOVE_ADDS: u32 = 3;
 
-/// Policies whose pins share a window, so that none of them can starve the others.
+/// The source of a pin that is being reconciled. Each lane has its own concurrency limit, so none can starve the
+/// others.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Lane {
     /// Pins that the scanner has found.
@@ -53,7 +54,7 @@ pub(super) enum Lane {
     User,
 }
 
-/// Reconciles pins. It is the only component that changes the allocations of existing pins by itself.
+/// Reconciles pins. It is the only component that changes the allocations of existing pins without a user's write.
 pub(super) struct Controller {
     context: Arc<Context>,
     tasks: Tasks,
@@ -68,18 +69,19 @@ pub(super) struct Controller {
     pub(super) has_blocked_pins: AtomicBool,
 }
 
-/// What one reconciliation remembers between its steps.
+/// The state that the reconciliation of one pin keeps between its steps.
 struct Attempt {
-    /// When it began, or last added peers.
+    /// When the reconciliation began or last added peers.
     since: Instant,
-    /// The peers that it added last.
+    /// The peers that the last write added to the allocations.
     added: Vec<PeerId>,
     n_adds: u32,
     /// Whether the rate limit has admitted the next addition.
     is_admitted: bool,
-    /// Why the last peer failed to get the content.
+    /// Why the most recently failed peer did not get the content.
     failure: Option<String>,
-    /// The last error of an allocated peer, as the end of a message. Another member may give that peer up first.
+    /// The last error that an allocated peer reported, formatted as a message suffix. It is kept because another member
+    /// may remove that peer before this one sees it as failed.
     last_error: String,
 }
 
@@ -108,7 +110,7 @@ impl Attempt {
         match status.as_ref().map(|short| (short.status, short.attempt_count)) {
             Ok((TrackerStatus::PINNED, _)) => Health::Pinned,
             _ if is_new => Health::Fetching,
-            // A running attempt is counted already.
+            // The attempt count includes the running attempt, which has not failed yet.
             Ok((TrackerStatus::PINNING, n)) if n > MAX_ATTEMPTS => Health::Failed,
             Ok((TrackerStatus::PIN_QUEUED | TrackerStatus::PIN_ERROR, MAX_ATTEMPTS..)) => Health::Failed,
             Ok((TrackerStatus::PINNING | TrackerStatus::PIN_QUEUED, _)) => Health::Fetching,
@@ -142,14 +144,14 @@ impl Controller {
         })
     }
 
-    /// Reconciles a pin in the background, as soon as its lane has room.
+    /// Reconciles a pin in the background. Waits until the lane has a free slot (backpressure).
     pub(super) async fn submit(self: &Arc<Self>, cid: Cid, lane: Lane) {
         if let Ok(slot) = Arc::clone(&self.windows[lane as usize]).acquire_owned().await {
             self.spawn(cid, slot);
         }
     }
 
-    /// Reconciles a pin in the background if its lane has room now. Otherwise the scanner finds it later.
+    /// Reconciles a pin in the background if the lane has a free slot. Otherwise the scanner finds the pin later.
     pub(super) fn try_submit(self: &Arc<Self>, cid: Cid, lane: Lane) {
         match Arc::clone(&self.windows[lane as usize]).try_acquire_owned() {
             Ok(slot) => self.spawn(cid, slot),
@@ -179,7 +181,8 @@ impl Controller {
         });
     }
 
-    /// Changes the allocations of a pin until they are as they should be. The error says why that is impossible now.
+    /// Changes the allocations of a pin until no step is left. An error says why the pin cannot be reconciled at
+    /// present.
     pub(super) async fn reconcile(&self, cid: Cid) -> Result<(), String> {
         let context = &*self.context;
         let repairs = context.is_repair_enabled() && !context.config.repair.dry_run;
@@ -210,7 +213,8 @@ impl Controller {
             if matches!(step, Step::Add(_)) && !attempt.is_admitted {
                 attempt.is_admitted = true;
                 if self.wait_for_rate_limit(&read.pin).await > MIN_PAUSE {
-                    // The plan may be out of date.
+                    // The cluster may have changed while the rate limit delayed this step, so the step is planned
+                    // again.
                     continue;
                 }
             }
@@ -238,7 +242,7 @@ impl Controller {
         }
     }
 
-    /// Asks the allocated peers for their statuses, and plans.
+    /// Queries the statuses of the allocated peers and plans the next step.
     async fn next_step(&self, pin: &Pin, order: Option<&Move>, repairs: bool, attempt: &mut Attempt) -> Step {
         let Some(Replication { peers, .. }) = Replication::of(pin) else { return Step::Done };
         let statuses = {
@@ -246,7 +250,8 @@ impl Controller {
             self.context.statuses(&pin.cid, peers).await
         };
         let (view, grace) = (self.context.view(), self.grace());
-        // Another member has given up a peer that this one added.
+        // A peer that was added here and is no longer allocated was abandoned by another member, so it counts as
+        // failed.
         without(&attempt.added, peers).into_iter().for_each(|peer| self.failed_targets.insert(pin.cid, peer));
         let mut healths = HashMap::new();
         for (peer, status) in peers.iter().zip(statuses) {
@@ -277,7 +282,7 @@ impl Controller {
         order.map_or_else(|| situation.plan(), |order| situation.plan_move(order))
     }
 
-    /// How a move ends, if this step ends it without a write. A target may be unavailable for one grace period.
+    /// Returns the outcome of a move if `step` ends it without a write. A blocked move fails after one grace period.
     fn result_of_move(&self, step: &Step, attempt: &Attempt) -> Option<Result<(), String>> {
         match step {
             Step::Done => Some(Ok(())),
@@ -291,7 +296,7 @@ impl Controller {
         }
     }
 
-    /// Returns how long it has waited.
+    /// Waits until the rate limit admits a new replica of `pin`, and returns the time spent waiting.
     async fn wait_for_rate_limit(&self, pin: &Pin) -> Duration {
         let begun = Instant::now();
         let n_bytes = match self.rate_limit.limits_bytes() {

@@ -20,10 +20,10 @@ use wire::directives::{Directive, DirectiveKind, Exchange};
 
 use super::write_store;
 
-/// Directives that are kept. Beyond that, the oldest revoked ones are forgotten first.
+/// Maximum number of stored directives. Beyond that, the oldest revoked ones are dropped first.
 const MAX_DIRECTIVES: usize = 4096;
 
-/// How long a member may take to respond to an exchange.
+/// Timeout for a member to respond to an exchange of directives.
 const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(5);
 
 type Registers = BTreeMap<(PeerId, DirectiveKind), Directive>;
@@ -31,7 +31,7 @@ type Registers = BTreeMap<(PeerId, DirectiveKind), Directive>;
 /// This peer's replica of the directives.
 pub(super) struct Directives {
     db: Db,
-    /// As on disk. Never held across an await.
+    /// In-memory copy of the stored directives. The lock is never held across an await.
     registers: Mutex<Registers>,
     /// Serialises changes, so that the disk and the memory agree.
     writing: Semaphore,
@@ -49,17 +49,17 @@ impl Directives {
         Self { db, registers, writing: Semaphore::new(1), changes: watch::Sender::new(()) }
     }
 
-    /// Signals every change.
+    /// Returns a receiver that is notified whenever the directives change.
     pub(super) fn subscribe(&self) -> watch::Receiver<()> {
         self.changes.subscribe()
     }
 
-    /// The directive of a kind for a peer, if it is in force.
+    /// Returns a peer's directive of the given kind, if it is in force.
     pub(super) fn get(&self, peer: &PeerId, kind: DirectiveKind) -> Option<Directive> {
         self.registers.lock().get(&(*peer, kind)).filter(|directive| directive.is_active).cloned()
     }
 
-    /// The directives of a kind that are in force, sorted by peer.
+    /// Returns the directives of the given kind that are in force, sorted by peer.
     pub(super) fn active(&self, kind: DirectiveKind) -> Vec<Directive> {
         let registers = self.registers.lock();
         registers
@@ -69,24 +69,24 @@ impl Directives {
             .collect()
     }
 
-    /// All directives, including revoked ones.
+    /// Returns all directives, including revoked ones.
     pub(super) fn all(&self) -> Vec<Directive> {
         self.registers.lock().values().cloned().collect()
     }
 
-    /// A version that is later than all that this peer has seen.
+    /// Returns a Lamport timestamp that is later than that of every known directive.
     pub(super) fn next_version(&self) -> u64 {
         self.registers.lock().values().map(|directive| directive.version).max().unwrap_or(0).saturating_add(1)
     }
 
-    /// Equal on two peers if and only if they have the same directives, barring collisions.
+    /// Returns a hash of all directives. Peers compare digests to detect that their directives differ.
     pub(super) fn digest(&self) -> String {
         let mut hash = Blake2b::<U8>::new();
         self.registers.lock().values().for_each(|directive| hash.update(messages::encode(directive)));
         hex::encode(hash.finalize())
     }
 
-    /// Stores those directives that are newer than the known ones.
+    /// Stores the directives that are newer than the known ones.
     pub(super) async fn merge(&self, directives: Vec<Directive>) -> Result<(), store::Error> {
         let _writing = self.writing.acquire().await;
         let before = self.registers.lock().clone();
@@ -103,7 +103,8 @@ impl Directives {
         Ok(())
     }
 
-    /// Sends all directives to a member and, if it `is_trusted`, merges its own. Returns whether it can move pins.
+    /// Sends all directives to a member and, if the member is trusted, merges the directives in its response. Returns
+    /// whether the member can move pins.
     pub(super) async fn exchange(&self, rpc: &rpc::Client, peer: PeerId, is_trusted: bool) -> bool {
         let argument = messages::encode_exchange(&Exchange { directives: self.all(), can_write: false });
         let reply = rpc.call(peer, Call::Directives, argument, Some(EXCHANGE_TIMEOUT)).await;
@@ -116,7 +117,7 @@ impl Directives {
     }
 }
 
-/// The merge of two replicas. Of two concurrent commands with the same version, the revocation wins.
+/// Merges directives into the registers; the last writer wins. If two versions are equal, the revocation wins.
 fn merged(mut registers: Registers, directives: Vec<Directive>) -> Registers {
     let order = |d: &Directive| (d.version, !d.is_active, d.author, d.mover, d.successor, d.since);
     for directive in directives {
@@ -208,7 +209,7 @@ mod tests {
         let found = directives.get(&drained, DirectiveKind::Drain).unwrap();
         assert_eq!((found.successor, found.mover, found.since), (Some(successor), own, 7));
 
-        // The peer that was offline still has its own old drain.
+        // A peer that was offline during the undrain still has the old drain, and sends it.
         directives.merge(vec![drain(undrained, 1, true, 5)]).await.unwrap();
         directives.merge(vec![drain(drained, directives.next_version(), false, 0)]).await.unwrap();
         let reopened = Directives::load(db, own);

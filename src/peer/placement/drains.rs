@@ -27,28 +27,28 @@ const MAX_PASS_PAUSE: Duration = Duration::from_secs(10);
 
 /// A drain whose pins this peer moves.
 struct ActiveDrain {
-    /// Never held across an await.
+    /// The lock is never held across an await.
     progress: Mutex<Progress>,
-    /// Another pass is needed.
+    /// Notified when the drain needs another pass over the peer's pins.
     changed: Notify,
     stop: CancellationToken,
 }
 
 #[derive(Debug, Clone, Default)]
 struct Progress {
-    /// `None` until the pins are counted.
+    /// Number of pins still allocated to the drained peer; `None` until they have been counted.
     left: Option<u64>,
     stuck: u64,
     everywhere: u64,
     reason: String,
 }
 
-/// The drains of the cluster, and the work on those that are this peer's.
+/// Lists the drains of the cluster, and runs the drains for which this peer moves the pins.
 pub(super) struct Drains {
     context: Arc<Context>,
     controller: Arc<Controller>,
     tasks: Tasks,
-    /// Never held across an await.
+    /// The drains that this peer runs, by drained peer. The lock is never held across an await.
     active: Mutex<BTreeMap<PeerId, Arc<ActiveDrain>>>,
 }
 
@@ -57,8 +57,8 @@ impl Drains {
         Self { context, controller, tasks, active: Mutex::default() }
     }
 
-    /// The member that moves the pins of a drain: the designated one, else the one that got the command, else the Rust
-    /// peer with the lowest id.
+    /// Returns the member that moves the pins of a drain: the designated mover if it is online, else the member that
+    /// got the command, else the Rust peer with the lowest id.
     fn mover(&self, directive: &Directive) -> PeerId {
         let context = &self.context;
         let lives = |peer: &PeerId| *peer == context.peer || context.membership.detector().lives(peer);
@@ -68,7 +68,7 @@ impl Drains {
         designated.or_else(|| others.chain(own).min()).unwrap_or(directive.mover)
     }
 
-    /// Starts and stops this peer's work according to the directives and to who is online.
+    /// Starts and stops this peer's drain tasks to match the directives and the set of online members.
     pub(super) fn sync(self: &Arc<Self>) {
         let mut directives = self.context.directives.active(DirectiveKind::Drain);
         directives.retain(|directive| self.mover(directive) == self.context.peer);
@@ -93,7 +93,7 @@ impl Drains {
         }
     }
 
-    /// Asks for another pass of the drains that a pin belongs to. `None` stands for any pin.
+    /// Requests another pass of the drains that affect `pin`, or of all drains if `pin` is `None`.
     pub(super) fn wake(&self, pin: Option<&Pin>) {
         for (peer, drain) in self.active.lock().iter() {
             if pin.is_none_or(|pin| is_on(pin, peer)) {
@@ -102,12 +102,13 @@ impl Drains {
         }
     }
 
-    /// All drains, sorted by peer.
+    /// Returns all drains, sorted by peer.
     pub(super) fn list(&self) -> Vec<Drain> {
         self.allocations_left().into_iter().map(|drain| self.with_retained(drain)).collect()
     }
 
-    /// Counts the replicas that a drained peer retains as left, because it must not be stopped while it has any.
+    /// Adds the replicas that a drained peer still retains to its remaining pins. The peer must not be stopped while it
+    /// has any.
     pub(super) fn with_retained(&self, mut drain: Drain) -> Drain {
         let n_retained = self.context.n_retained_by(&drain.id);
         drain.left = drain.left.map(|left| left.saturating_add(n_retained));
@@ -119,7 +120,7 @@ impl Drains {
         drain
     }
 
-    /// All drains, sorted by peer, counting only the pins that are allocated to the drained peers.
+    /// Returns all drains, sorted by peer. The remaining pins do not include retained replicas.
     pub(super) fn allocations_left(&self) -> Vec<Drain> {
         let directives = self.context.directives.active(DirectiveKind::Drain);
         let mut drains: Vec<Drain> = directives.iter().map(|directive| self.describe(directive)).collect();
@@ -129,7 +130,7 @@ impl Drains {
         drains
     }
 
-    /// A drain with its progress, as far as that is known here.
+    /// Describes a drain, with the progress that this peer has measured or that the mover has reported.
     pub(super) fn describe(&self, directive: &Directive) -> Drain {
         let (id, moved_by) = (directive.peer, self.mover(directive));
         let own = self.active.lock().get(&id).map(|drain| drain.progress.lock().clone());
@@ -158,14 +159,15 @@ impl Drains {
                 warn!(target: "cluster", "moving the pins of {peer}: {cause}");
                 1
             });
-            // A pass takes time in proportion to the pins, so those that arrive meanwhile are handled together.
+            // A pass takes time in proportion to the number of pins. The pause batches the pins that arrive in the
+            // meantime.
             sleep((begun.elapsed() * 4).min(MAX_PASS_PAUSE)).await;
             let grace = self.context.membership.detector().usual_grace();
             let _ = timeout(if n_left == 0 { PASS_EVERY } else { grace }, drain.changed.notified()).await;
         }
     }
 
-    /// Tries to move every pin of a peer once. Returns how many are left.
+    /// Tries once to move every pin off a peer. Returns the number of pins that remain.
     async fn pass(&self, peer: PeerId, drain: &ActiveDrain) -> Result<u64, state::Error> {
         let n_pins = self.count(peer).await?;
         if drain.progress.lock().left.replace(n_pins).is_none_or(|left| left < n_pins) && n_pins > 0 {
@@ -191,7 +193,7 @@ impl Drains {
         Ok(n_left)
     }
 
-    /// Reconciles the pins of a peer, and yields for each whether it has left the peer or why not.
+    /// Reconciles all pins of a peer. Yields one result per pin, with the reason if the pin could not be moved.
     pub(super) fn move_all(
         &self,
         peer: PeerId,
@@ -205,12 +207,12 @@ impl Drains {
         self.pins_on(peer).map_ok(reconcile).try_buffer_unordered(WINDOW)
     }
 
-    /// The number of pins that can move away from a peer.
+    /// Counts the pins that are explicitly allocated to a peer and can therefore be moved off it.
     pub(super) async fn count(&self, peer: PeerId) -> Result<u64, state::Error> {
         self.pins_on(peer).try_fold(0, |n, _| future::ok(n + 1)).await
     }
 
-    /// The number of pins that are on every peer.
+    /// Counts the pins that are allocated to every peer (replication factor -1).
     pub(super) async fn count_everywhere(&self) -> Result<u64, state::Error> {
         let count = |page: Vec<Pin>| {
             page.iter().filter(|pin| pin.is_pin_everywhere() && pin.pin_type != PinType::Meta).count()

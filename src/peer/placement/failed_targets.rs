@@ -7,10 +7,10 @@ use cluster_compat::types::{Cid, PeerId};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-/// How long a peer is avoided for a pin.
+/// How long a peer that failed to fetch a pin is not chosen for that pin again.
 const AVOIDED_FOR: Duration = Duration::from_secs(3600);
 
-/// Pins that are remembered. If there are more, some targets are tried again sooner.
+/// Maximum number of pins whose failed targets are remembered. Beyond that, some targets are retried sooner.
 const MAX_PINS: usize = 10_000;
 
 /// The failed targets of recent pins. They are not stored on disk.

@@ -1,4 +1,4 @@
-//! The failure detector: which members work, as one peer sees it.
+//! The failure detector: decides from pings which peers are offline, and when their pins are repaired.
 //!
 //! It reads no clock; the time is an argument. Silence counts from the last ping or from this peer's own start, whichever
 //! is later. After a restart or a freeze of this peer, all others therefore get their full grace period again.
@@ -11,57 +11,57 @@ use cluster_compat::types::PeerId;
 /// Time since the start of the process.
 pub(super) type Uptime = Duration;
 
-/// Intervals of pings after which a silent peer is missing. (Go: `cluster.go`, `pingMetricTTL`)
+/// Number of ping intervals without a ping after which a peer is offline. Go: `cluster.go`, `pingMetricTTL`.
 const N_PINGS_OF_LIFE: u32 = 2;
 
-/// Intervals in the grace of a missing peer, where none is configured.
+/// Default grace period, in ping intervals.
 const N_PINGS_OF_GRACE: u32 = 4;
 
-/// How often the grace of a peer can double that comes and goes.
+/// Maximum number of times that the grace period of a flapping peer is doubled.
 const MAX_DOUBLED: u32 = 6;
 
-/// What is known of one peer.
+/// The liveness state of one peer.
 #[derive(Debug, Default)]
 struct Life {
-    /// Its last ping, as the monitor stamped it.
+    /// The monitor's receive timestamp of the peer's last ping. A different value means that a new ping has arrived.
     stamp: i64,
     last_seen_at: Option<Uptime>,
-    /// Since when its daemon does not work.
+    /// When the peer's IPFS daemon was found to have failed; `None` while it works.
     daemon_lost_at: Option<Uptime>,
-    /// Whether it is trusted, and counts where members are counted.
+    /// Whether the peer is a trusted member. Only members count for the mass-failure guard.
     is_member: bool,
     is_missing: bool,
-    /// How often it came back lately, and when it did last.
+    /// How many times the peer has recently come back online. `returned_at` is the time of the last return.
     n_returns: u32,
     returned_at: Uptime,
 }
 
-/// Members that vanished together: too many to believe that they are gone.
+/// Members that went offline together, in such numbers that a network partition is more likely than their loss.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct MassFailure {
     pub(super) peers: Vec<PeerId>,
-    /// Members before.
+    /// Number of members that were online before the failure.
     pub(super) n_members: usize,
 }
 
-/// The peers as this one sees them, itself included: it receives its own pings.
+/// Tracks the liveness of all peers, including this one, which receives its own pings.
 #[derive(Debug)]
 pub(super) struct FailureDetector {
     ping_every: Duration,
-    /// How long a peer may be away before its pins are repaired that have too few copies; twice as long where they have
-    /// enough.
+    /// How long a peer may be offline before its pins that are below their minimum replication factor are repaired. Its
+    /// other pins are repaired after twice this time.
     grace: Duration,
     awake_since: Uptime,
     ticked_at: Uptime,
-    /// When a trusted member or its daemon last failed or came back.
+    /// When a trusted member or its IPFS daemon last failed or came back.
     changed_at: Uptime,
-    /// When untrusted peers began to change. Their further changes do not move it until a scan has been due.
+    /// When an untrusted peer last failed or came back. Updated at most once in two grace periods, to limit scans.
     untrusted_changed_at: Option<Uptime>,
     peers: BTreeMap<PeerId, Life>,
 }
 
 impl FailureDetector {
-    /// No `grace` is four intervals of pings.
+    /// Creates a failure detector. A zero `grace` selects the default of four ping intervals.
     pub(super) fn new(ping_every: Duration, grace: Duration, now: Uptime) -> Self {
         let grace = if grace.is_zero() { ping_every * N_PINGS_OF_GRACE } else { grace };
         Self {
@@ -75,24 +75,24 @@ impl FailureDetector {
         }
     }
 
-    /// A peer that has been a member before.
+    /// Registers a peer as a member, even if it has not sent a ping yet.
     pub(super) fn know(&mut self, peer: PeerId) {
         self.peers.entry(peer).or_default().is_member = true;
     }
 
-    /// These are the members, and no others.
+    /// Replaces the set of members. Peers that are not members are still tracked.
     pub(super) fn keep_only(&mut self, members: &[PeerId]) {
         self.peers.retain(|peer, life| !life.is_member || members.contains(peer));
         members.iter().for_each(|peer| self.know(*peer));
     }
 
-    /// A peer that has left for good.
+    /// Stops tracking a peer that has left the cluster permanently.
     pub(super) fn forget(&mut self, peer: &PeerId) {
         self.peers.remove(peer);
     }
 
-    /// Notes who has pinged since the last time: each peer with the stamp of its newest ping, and whether it is trusted.
-    /// Gives those who came, and those who went missing.
+    /// Advances the time and records the latest pings, each given as peer, receive timestamp and whether the peer is
+    /// trusted. Returns the peers that came online and those that went offline.
     pub(super) fn tick(
         &mut self,
         now: Uptime,
@@ -126,7 +126,7 @@ impl FailureDetector {
             }
             life.last_seen_at = Some(now);
         }
-        // The monitor limits how many untrusted peers it remembers.
+        // Untrusted peers are tracked only while the monitor has their ping, and the monitor limits their number.
         self.peers.retain(|peer, life| life.is_member || pinged.contains(peer));
         let (awake_since, limit) = (self.awake_since, self.ping_every * N_PINGS_OF_LIFE);
         for (peer, life) in &mut self.peers {
@@ -140,7 +140,8 @@ impl FailureDetector {
         changes
     }
 
-    /// Only trusted members postpone repair. Otherwise an untrusted peer could do so forever by coming and going.
+    /// Records that a peer failed or came back. Only trusted members postpone repair; otherwise a flapping untrusted
+    /// peer could postpone it forever.
     fn note_change(&mut self, peer: &PeerId, now: Uptime) {
         if self.peers.get(peer).is_some_and(|life| life.is_member) {
             self.changed_at = now;
@@ -149,7 +150,7 @@ impl FailureDetector {
         }
     }
 
-    /// Notes whether the daemon of a peer works, and returns whether that has changed.
+    /// Records whether a peer's IPFS daemon works, and returns whether that has changed.
     pub(super) fn note_daemon(&mut self, peer: &PeerId, works: bool, now: Uptime) -> bool {
         let Some(life) = self.peers.get_mut(peer) else { return false };
         let is_news = works == life.daemon_lost_at.is_some();
@@ -160,7 +161,7 @@ impl FailureDetector {
         is_news
     }
 
-    /// Since when a peer does not hold what it was given; `None` for one that works.
+    /// Returns since when a peer or its IPFS daemon has been offline, or `None` if both work.
     pub(super) fn missing_since(&self, peer: &PeerId) -> Option<Uptime> {
         let Some(life) = self.peers.get(peer) else { return self.unknown_missing_since() };
         if life.is_missing {
@@ -169,26 +170,27 @@ impl FailureDetector {
         life.daemon_lost_at.map(|at| at.max(self.awake_since))
     }
 
-    /// Since when a peer counts as offline that pins name but that has never pinged.
+    /// Returns since when a peer that has never sent a ping counts as offline. `None` during the first two ping
+    /// intervals.
     pub(super) fn unknown_missing_since(&self) -> Option<Uptime> {
         let is_missing = self.ticked_at - self.awake_since >= self.ping_every * N_PINGS_OF_LIFE;
         is_missing.then_some(self.awake_since)
     }
 
-    /// When the pins of a missing peer are repaired: first those with too few copies, then those with enough. `None` for one
-    /// that works.
+    /// Returns when the pins of an offline peer are due for repair: first the time for pins below their minimum
+    /// replication factor, then the time for the others. `None` if the peer is online.
     pub(super) fn due(&self, peer: &PeerId) -> Option<(Uptime, Uptime)> {
         let since = self.missing_since(peer)?;
         let grace = self.grace(peer);
         Some((since + grace, since + grace * 2))
     }
 
-    /// The grace of a peer that does not come and go.
+    /// Returns the grace period of a peer that is not flapping.
     pub(super) const fn usual_grace(&self) -> Duration {
         self.grace
     }
 
-    /// A trusted member that comes and goes gets more time each time.
+    /// Returns the grace period of a peer. For a flapping trusted member it doubles with every return.
     fn grace(&self, peer: &PeerId) -> Duration {
         let grace = self.grace;
         match self.peers.get(peer) {
@@ -202,20 +204,22 @@ impl FailureDetector {
         }
     }
 
-    /// When pins get peers that had found too few: once the trusted members have been the same for a while.
+    /// Returns when pins that were allocated to too few peers get more: two grace periods after the last trusted member
+    /// failed or came back.
     pub(super) fn settled_at(&self) -> Uptime {
         self.changed_at.max(self.awake_since) + self.grace * 2
     }
 
-    /// The next moment after `at` at which something becomes due.
+    /// Returns the first repair or refill deadline after `at`.
     pub(super) fn next_due(&self, at: Uptime) -> Option<Uptime> {
         let of_peers = self.peers.keys().filter_map(|peer| self.due(peer)).flat_map(|(a, b)| [a, b]);
         let of_untrusted = self.untrusted_changed_at.map(|at| at + self.grace * 2);
         of_peers.chain([self.settled_at()]).chain(of_untrusted).filter(|due| *due > at).min()
     }
 
-    /// The mass-failure guard: half of the members or more failed at the same time, either their peers or their daemons.
-    /// That is more likely a partition or an upgrade than a loss. Members that were stopped on purpose are `exempt`.
+    /// The mass-failure guard: detects that at least half of the members, or their IPFS daemons, failed within one
+    /// grace period. That is more likely a partition or an upgrade than a loss. `is_exempt` excludes members stopped on
+    /// purpose.
     pub(super) fn mass_failure(&self, is_exempt: impl Fn(&PeerId) -> bool) -> Option<MassFailure> {
         let is_counted = |peer: &PeerId| self.missing_since(peer).is_none() || !is_exempt(peer);
         let members = || self.peers.iter().filter(|(peer, life)| life.is_member && is_counted(peer));
@@ -233,18 +237,18 @@ impl FailureDetector {
         groups.filter(|group| group.peers.len() * 2 >= group.n_members).max_by_key(|group| group.peers.len())
     }
 
-    /// The members that are away, with the time since when.
+    /// Returns the members that have stopped sending pings, each with the time since when it has been silent.
     pub(super) fn missing(&self) -> Vec<(PeerId, Uptime)> {
         let missing = self.peers.iter().filter(|(_, life)| life.is_member && life.is_missing);
         missing.filter_map(|(peer, _)| Some((*peer, self.missing_since(peer)?))).collect()
     }
 
-    /// Whether a peer is known and away.
+    /// Returns whether a peer is known and has stopped sending pings.
     pub(super) fn is_missing(&self, peer: &PeerId) -> bool {
         self.peers.get(peer).is_some_and(|life| life.is_missing)
     }
 
-    /// The members that can act now.
+    /// Returns the members that are sending pings.
     pub(super) fn live_members(&self) -> Vec<PeerId> {
         self.peers
             .iter()
@@ -253,28 +257,29 @@ impl FailureDetector {
             .collect()
     }
 
-    /// Every peer that has pinged or is a member.
+    /// Returns all members and all other peers that have sent a ping.
     pub(super) fn peers(&self) -> impl Iterator<Item = &PeerId> {
         self.peers.keys()
     }
 
-    /// When a peer or a daemon last failed or came back. Untrusted peers count once in two grace periods.
+    /// Returns when a peer or its IPFS daemon last failed or came back. Untrusted peers count once in two grace
+    /// periods.
     pub(super) fn changed_at(&self) -> Uptime {
         self.changed_at.max(self.untrusted_changed_at.unwrap_or_default())
     }
 
-    /// Whether a peer pings.
+    /// Returns whether a peer is known and is sending pings.
     pub(super) fn lives(&self, peer: &PeerId) -> bool {
         self.peers.get(peer).is_some_and(|life| !life.is_missing)
     }
 }
 
-/// How long a peer must stay to be trusted with the usual grace again: an hour by the defaults.
+/// Returns how long after its last return a flapping peer gets the base grace period again: one hour by default.
 fn calm(ping_every: Duration) -> Duration {
     ping_every * 240
 }
 
-/// Who came and who went missing.
+/// The peers whose liveness changed in one tick.
 #[derive(Debug, Default)]
 pub(super) struct Changes {
     pub(super) came: Vec<PeerId>,
@@ -291,7 +296,7 @@ mod tests {
         Duration::from_secs(seconds)
     }
 
-    /// A detector that ticks every five seconds, over peers that ping in the given spans.
+    /// A failure detector with simulated peers, and a clock that advances in steps of five seconds.
     struct Scene {
         detector: FailureDetector,
         peers: Vec<PeerId>,
@@ -306,7 +311,7 @@ mod tests {
             Self { detector, peers, now: 0 }
         }
 
-        /// Until `seconds`, while those in `live` ping.
+        /// Advances the clock to `seconds`, while the peers with the indexes in `live` send pings.
         fn run(&mut self, seconds: u64, live: &[usize]) {
             while self.now < seconds {
                 self.now += 5;
@@ -341,7 +346,7 @@ mod tests {
         assert_eq!((vanished.peers.len(), vanished.n_members), (2, 4));
         scene.run(300, &[0, 1, 2]);
         assert_eq!(scene.detector.mass_failure(|_| false), None);
-        // the next to go is one of three
+        // The next peer that fails is only one of three, which is not a mass failure.
         scene.run(600, &[0, 1]);
         assert_eq!(scene.detector.mass_failure(|_| false), None);
         scene.run(900, &[0]);
@@ -393,7 +398,7 @@ mod tests {
         let mut detector = FailureDetector::new(PING, Duration::ZERO, at(0));
         for now in (5..=1040).step_by(5) {
             let stamp = i64::try_from(now).unwrap();
-            // The stranger pings once in 50 seconds, and is missing in between.
+            // The untrusted peer pings once in 50 seconds, and counts as offline in between.
             detector.tick(at(now), [(member, stamp, true), (stranger, stamp / 50 + 1, false)]);
         }
         assert_eq!(detector.settled_at(), at(5 + 120));

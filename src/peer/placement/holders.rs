@@ -1,4 +1,5 @@
-//! The first half of "add, wait, remove" for allocations that a user's request replaces.
+//! Keeps the current holders of a pin allocated when a user's request assigns the pin to other peers. The controller
+//! removes them after the new peers have the content.
 
 use std::sync::Arc;
 
@@ -9,16 +10,17 @@ use super::view::ClusterView;
 
 /// The peers that may have the content of a pin.
 pub struct Holders {
-    /// They report `pinned`.
+    /// Peers that report the status `pinned`.
     pub pinned: Vec<PeerId>,
-    /// They are offline or do not respond.
+    /// Peers that may have the content, for example because they are offline or do not respond.
     pub unknown: Vec<PeerId>,
     pub(super) view: Arc<ClusterView>,
 }
 
 impl Holders {
-    /// The allocations to write: the chosen peers and, unless all of those have the content, the holders after them. The
-    /// controller removes the holders later. A pin that was on every peer keeps only as many as it has chosen peers.
+    /// Returns the allocations to write: the `chosen` peers, followed by the other holders unless all chosen peers
+    /// already have the content. If the pin was on every peer, at most as many holders are kept as there are chosen
+    /// peers.
     pub fn kept_after(&self, mut chosen: Vec<PeerId>, was_everywhere: bool) -> Vec<PeerId> {
         let others = without(&[&self.pinned[..], &self.unknown].concat(), &chosen);
         let replaces_trusted = others.iter().any(|peer| self.view.is_trusted(peer));

@@ -1,4 +1,4 @@
-//! Which peers are members, which of them are online, and what they are called.
+//! Tracks which peers are members, which of them are online, and their names.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,13 +19,14 @@ use tracing::{error, info, warn};
 use super::failure_detector::{FailureDetector, Uptime};
 use super::registry::MemberRegistry;
 
-/// Ping intervals that a peer leaves to each peer that is closer to a CID before it acts itself.
+/// Length of one turn, in ping intervals. A peer waits one turn for each peer that is closer to a CID before it repairs
+/// that pin.
 const PINGS_PER_TURN: u32 = 2;
 
 /// Receives the events `peer_up` and `peer_down`.
 pub type EventSink = Arc<dyn Fn(Event) + Send + Sync>;
 
-/// The members as this peer sees them.
+/// This peer's view of the cluster membership.
 pub struct Membership {
     peer: PeerId,
     peername: String,
@@ -34,13 +35,13 @@ pub struct Membership {
     consensus: Arc<dyn Consensus>,
     monitor: Monitor,
     events: EventSink,
-    /// Never held across an await.
+    /// The lock is never held across an await.
     detector: Mutex<FailureDetector>,
     registry: MemberRegistry,
 }
 
 impl Membership {
-    /// Starts with the members that are on disk.
+    /// Creates the membership from the members stored on disk.
     pub(super) fn new(
         config: &config::Cluster,
         peer: PeerId,
@@ -62,12 +63,12 @@ impl Membership {
         Self { peer, peername, started, ping_every, consensus, monitor, events, detector, registry }
     }
 
-    /// The time since this peer started.
+    /// Returns the time since this peer started.
     pub fn uptime(&self) -> Duration {
         self.started.elapsed()
     }
 
-    /// How long a peer waits for each peer that is closer to a CID before it acts itself.
+    /// Returns how long a peer waits, for each peer that is closer to a CID, before it acts on that pin itself.
     pub fn turn(&self) -> Duration {
         self.ping_every * PINGS_PER_TURN
     }
@@ -76,27 +77,28 @@ impl Membership {
         self.detector.lock()
     }
 
-    /// Whether a peer is known and does not ping.
+    /// Returns whether a peer is known and has stopped sending pings.
     pub fn is_missing(&self, peer: &PeerId) -> bool {
         self.detector().is_missing(peer)
     }
 
-    /// Whether a peer pings and its IPFS daemon works, as far as this peer knows.
+    /// Returns whether a peer sends pings and its IPFS daemon works, as far as this peer knows.
     pub fn is_online(&self, peer: &PeerId) -> bool {
         self.detector().missing_since(peer).is_none()
     }
 
-    /// For how much of this peer's uptime a peer has been offline.
+    /// Returns how long a peer has been offline, counted from this peer's start at the earliest. `None` if it is
+    /// online.
     pub fn offline_for(&self, peer: &PeerId) -> Option<Duration> {
         self.detector().missing_since(peer).map(|since| self.uptime().saturating_sub(since))
     }
 
-    /// The trusted members that ping, including this peer.
+    /// Returns the trusted members that are sending pings, including this peer.
     pub fn live_members(&self) -> Vec<PeerId> {
         self.detector().live_members()
     }
 
-    /// The trusted members, including those that are offline.
+    /// Returns the trusted members, including those that are offline.
     pub fn members(&self) -> Vec<PeerId> {
         let detector = self.detector();
         detector
@@ -106,7 +108,7 @@ impl Membership {
             .collect()
     }
 
-    /// The name that a peer gave last. It is empty if none is known.
+    /// Returns the last name that a peer announced, or an empty string if none is known.
     pub fn name_of(&self, peer: &PeerId) -> String {
         if *peer == self.peer {
             return self.peername.clone();
@@ -114,7 +116,8 @@ impl Membership {
         self.pinged_name(peer).or_else(|| self.registry.name_of(peer)).unwrap_or_default()
     }
 
-    /// A peer by its id, or the one member of a name. An untrusted peer cannot make the name of a trusted one ambiguous.
+    /// Resolves a peer id, or the name of exactly one member. If a trusted member has the name, untrusted peers with
+    /// the same name are ignored.
     pub async fn member_named(&self, text: &str) -> Result<PeerId> {
         if let Ok(peer) = parse_peer_id(text) {
             return Ok(peer);
@@ -148,13 +151,14 @@ impl Membership {
         Some(ping.peer_name)
     }
 
-    /// Reads the latest pings. Commands that choose among the members call it first, because one may have just joined.
+    /// Feeds the latest pings to the failure detector. Commands that choose among the members call this first, because
+    /// a member may have just joined.
     pub async fn refresh(&self) {
         let is_member = |peer: &PeerId| *peer == self.peer || self.consensus.is_trusted(peer);
         let pings =
             self.monitor.last_received(PING).into_iter().map(|(peer, at)| (peer, at, is_member(&peer)));
         let pings: Vec<_> = pings.collect();
-        // Raft names its members, so one that never pinged is a member too.
+        // Raft has explicit membership, so a peer can be a member without ever having sent a ping.
         let named = if self.consensus.can_remove() { self.consensus.peers().await.ok() } else { None };
         let changes = {
             let mut detector = self.detector();
@@ -186,13 +190,13 @@ impl Membership {
         }
     }
 
-    /// Forgets a member that has left for good.
+    /// Forgets a member that has left the cluster permanently.
     pub(super) async fn forget(&self, peer: &PeerId) {
         self.detector().forget(peer);
         self.registry.forget(*peer).await;
     }
 
-    /// The members that do not ping, with their names and since when.
+    /// Returns the members that have stopped sending pings, with their names and the time they were last seen.
     pub fn missing_peers(&self) -> Vec<MissingPeer> {
         let missing = self.detector().missing();
         let known = self.registry.all();
@@ -200,7 +204,7 @@ impl Membership {
         let row = |(peer, since): (PeerId, Uptime)| {
             let member = known.get(&peer);
             let silent = i64::try_from(uptime.saturating_sub(since).as_nanos()).unwrap_or(i64::MAX);
-            // A member that has not pinged since the start was last seen before it.
+            // The stored time is preferred, because the member may have been last seen before this peer started.
             let seen_at = member.map(|member| member.seen_at).filter(|at| *at > 0);
             let missing_since = seen_at.unwrap_or(now.unix_nanos().saturating_sub(silent));
             let peername = member.map(|member| member.name.clone()).unwrap_or_default();

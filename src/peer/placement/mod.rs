@@ -8,7 +8,7 @@
 //! ```
 //!
 //! The policies on the left only select pins. The `controller` reconciles each of them, and the pure function in `plan`
-//! decides every step. `docs/placement.md` is the design document. Invariants:
+//! decides every step. `docs/design/placement.md` is the design document. The main invariants are:
 //! - A peer that may have the content leaves the allocations only after the peers that stay have reported `pinned`.
 //! - The next step follows from the allocations and the view, so another peer can continue what this one began.
 //! - Every write is conditional on the pin that was read. A concurrent write by a user wins.
@@ -55,7 +55,7 @@ async fn write_store<R: Send + 'static>(
     written.unwrap_or_else(|cause| Err(store::Error::Database(cause.to_string())))
 }
 
-/// A failure of a lower layer, as clients read it.
+/// Converts an error of a lower layer to an internal API error.
 fn failed(error: impl std::fmt::Display) -> cluster_compat::api::Error {
     cluster_compat::api::Error::internal(error.to_string())
 }

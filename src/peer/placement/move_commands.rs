@@ -16,7 +16,7 @@ use super::failed;
 use super::plan::{Health, Replication, Situation, Step};
 use super::rebalance::Rebalance;
 
-/// Unfinished moves that each member lists.
+/// Maximum number of unfinished moves that each member lists in a progress response.
 const MAX_LISTED_MOVES: usize = 100;
 
 /// Checks commands and stores them as moves, which the controller carries out.
@@ -53,7 +53,7 @@ impl MoveCommands {
         };
         let n_peers = u32::try_from(peers.len()).unwrap_or(u32::MAX);
         let order = match self.context.moves.of(&cid).map_err(failed)? {
-            // Moving it back takes the place of the unfinished move.
+            // A request to move the replica back replaces the unfinished move.
             Some(known) if (known.from, known.to) == (to, from) => Move { from, to, ..known },
             _ if !peers.contains(&from) => return refused(format!("it is not on {}", name(&from))),
             Some(known) if (known.from, known.to) != (from, to) => {
@@ -81,7 +81,8 @@ impl MoveCommands {
         Ok(PinMove { cid, name: pin.options.name, from, to, bytes: None })
     }
 
-    /// The moves that spread replicas and make the peers equally full. They start as they are listed, unless it is a dry run.
+    /// Streams the moves that spread replicas over failure domains and even out disk usage. Unless `is_dry_run` is set,
+    /// each move starts when it is listed.
     pub fn rebalance(&self, is_dry_run: bool, max_bytes: Option<u64>) -> Items<PinMove> {
         let context = Arc::clone(&self.context);
         let begun = async move {
@@ -121,7 +122,8 @@ impl MoveCommands {
         Ok(members)
     }
 
-    /// Lists or cancels this peer's moves. After a cancellation, only the moves that it has cancelled are counted as such.
+    /// Lists or cancels this peer's moves. For a cancellation, `cancelled` counts only the moves that this request
+    /// cancelled.
     pub async fn own_moves(&self, request: MovesRequest) -> Result<MoveProgress> {
         let Context { moves, consensus, peer, .. } = &*self.context;
         let mut n_cancelled = None;

@@ -12,17 +12,18 @@ use tracing::{error, warn};
 
 use super::write_store;
 
-/// Moves that are read or removed in one transaction.
+/// Number of moves that are read or removed in one transaction.
 pub(super) const PAGE: usize = 1024;
 
-/// The moves since the last time that none was left. Only `left` survives a restart.
+/// Progress counters of this peer's moves. They are reset when a command begins and no move is left. Only `left`
+/// survives a restart.
 #[derive(Debug, Clone, Default)]
 pub(super) struct MoveCounts {
     pub(super) left: u64,
     pub(super) done: u64,
     pub(super) failed: u64,
     pub(super) cancelled: u64,
-    /// Why the last failed move failed.
+    /// The reason for the most recent failed move.
     pub(super) reason: String,
 }
 
@@ -37,7 +38,7 @@ pub(super) struct Moves {
 }
 
 impl Moves {
-    /// Performs blocking I/O.
+    /// Counts the unfinished moves on disk. Performs blocking I/O.
     pub(super) fn load(db: Db) -> Self {
         let left = kv::read(&db, move_requests::n_moves).unwrap_or_else(|cause| {
             error!(target: "cluster", "reading which pins are to move: {cause}");
@@ -51,17 +52,18 @@ impl Moves {
         self.counts.lock().clone()
     }
 
-    /// The unfinished move of a pin.
+    /// Returns the unfinished move of a pin, if any.
     pub(super) fn of(&self, cid: &Cid) -> Result<Option<Move>, store::Error> {
         kv::read(&self.db, |view| move_requests::move_of(view, cid))
     }
 
-    /// Up to `limit` unfinished moves, after the one of a CID.
+    /// Returns up to `limit` unfinished moves, starting after the move of the CID `after`.
     pub(super) fn page(&self, after: Option<&Cid>, limit: usize) -> Result<Vec<Move>, store::Error> {
         kv::read(&self.db, |view| move_requests::moves(view, after, limit))
     }
 
-    /// Starts a command. The token fires if all moves are cancelled while the command is still adding some.
+    /// Starts a move command. The returned token is cancelled if the operator cancels all moves while the command is
+    /// still adding some.
     pub(super) fn begin(&self) -> CancellationToken {
         let mut counts = self.counts.lock();
         if counts.left == 0 {
@@ -71,7 +73,7 @@ impl Moves {
     }
 
     pub(super) async fn add(&self, moves: Vec<Move>) -> Result<(), store::Error> {
-        // They are counted first, because the controller may finish one before the write returns.
+        // The moves are counted before the write, because the controller may finish one before the write returns.
         let n_moves = moves.len() as u64;
         self.counts.lock().left += n_moves;
         let written = write_store(&self.db, move |t| {
@@ -83,7 +85,7 @@ impl Moves {
         n_new.map(drop)
     }
 
-    /// Ends a move, unless it has been replaced or cancelled.
+    /// Records a move as done or failed and removes it, unless it has been replaced or cancelled.
     pub(super) async fn finish(&self, order: Move, failure: Option<String>) -> Result<(), store::Error> {
         let Move { cid, from, to, .. } = order;
         if !write_store(&self.db, move |t| move_requests::remove_move(t, &order)).await? {
@@ -102,7 +104,7 @@ impl Moves {
         Ok(())
     }
 
-    /// Cancels the move of a pin, or all moves. Returns how many there were.
+    /// Cancels the move of one pin, or all moves if `cid` is `None`. Returns the number of cancelled moves.
     pub(super) async fn cancel(&self, cid: Option<Cid>) -> Result<u64, store::Error> {
         if let Some(cid) = cid {
             return self.remove(self.of(&cid)?.into_iter().collect()).await;

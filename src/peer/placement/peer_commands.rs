@@ -30,13 +30,13 @@ pub struct PeerCommands {
 }
 
 impl PeerCommands {
-    /// Whether a peer is drained.
+    /// Returns whether a peer is drained.
     pub fn is_drained(&self, peer: &PeerId) -> bool {
         self.context.directives.get(peer, DirectiveKind::Drain).is_some()
             || self.context.reports.foreign_drains().iter().any(|drain| drain.id == *peer)
     }
 
-    /// As [`Membership::member_named`](super::Membership::member_named), but an id must be that of a known peer.
+    /// Like [`Membership::member_named`](super::Membership::member_named), but a peer id must belong to a known peer.
     pub async fn known_member(&self, text: &str) -> Result<PeerId> {
         self.context.membership.refresh().await;
         let peer = self.context.membership.member_named(text).await?;
@@ -46,7 +46,7 @@ impl PeerCommands {
         }
     }
 
-    /// Drains a peer. It moves its pins itself if it can; otherwise this peer does.
+    /// Drains a peer. The drained peer moves its pins itself if it can; otherwise this peer moves them.
     pub async fn drain(&self, peer: &str, to: Option<&str>) -> Result<Drain> {
         let movers = self.sync_directives().await;
         let peer = self.context.membership.member_named(peer).await?;
@@ -103,7 +103,7 @@ impl PeerCommands {
         Ok(())
     }
 
-    /// Ends a drain. Members that are offline learn of it when they are back.
+    /// Ends a drain. Members that are offline learn of this when they come back.
     pub async fn undrain(&self, peer: &str) -> Result<()> {
         self.sync_directives().await;
         let peer = self.context.membership.member_named(peer).await?;
@@ -122,12 +122,12 @@ impl PeerCommands {
         self.issue(self.directive(peer, DirectiveKind::Drain, false)).await
     }
 
-    /// All drains.
+    /// Returns all drains with their progress.
     pub fn drains(&self) -> Vec<Drain> {
         self.drains.list()
     }
 
-    /// Carries out the drain command of a member that runs a build without directives.
+    /// Handles a drain command from a member that runs an older build, which has no directives.
     pub async fn on_drain_order(&self, order: DrainOrder) -> Result<()> {
         if order.is_end && !self.is_drained(&order.peer) {
             return Err(failed(format!("{} is not drained", order.peer)));
@@ -159,7 +159,7 @@ impl PeerCommands {
         Ok(self.describe_maintenance(&directive))
     }
 
-    /// The peers that are in maintenance.
+    /// Returns the peers that are in maintenance.
     pub fn maintenance(&self) -> Vec<Maintenance> {
         let directives = self.context.directives.active(DirectiveKind::Maintenance);
         directives.iter().map(|directive| self.describe_maintenance(directive)).collect()
@@ -187,7 +187,7 @@ impl PeerCommands {
         }
     }
 
-    /// Forgets a member that has left for good, and revokes its directives.
+    /// Forgets a member that has left the cluster permanently, and revokes its directives.
     pub async fn forget(&self, peer: PeerId) {
         self.context.membership.forget(&peer).await;
         for kind in [DirectiveKind::Drain, DirectiveKind::Maintenance] {
@@ -210,7 +210,7 @@ impl PeerCommands {
         self.exchange_directives(differing).await;
     }
 
-    /// Exchanges directives with every peer that pings. Returns those that can move pins.
+    /// Exchanges directives with every peer that is sending pings. Returns the peers that can move pins.
     async fn sync_directives(&self) -> Vec<PeerId> {
         self.context.membership.refresh().await;
         let mut peers: Vec<PeerId> = self.context.fresh_view().peers.keys().copied().collect();
@@ -218,7 +218,7 @@ impl PeerCommands {
         self.exchange_directives(peers).await
     }
 
-    /// Returns those of the peers that have responded and can move pins.
+    /// Exchanges directives with `peers`. Returns the peers that responded and can move pins.
     async fn exchange_directives(&self, mut peers: Vec<PeerId>) -> Vec<PeerId> {
         let Context { directives, rpc, consensus, peer: own, .. } = &*self.context;
         peers.retain(|peer| peer != own);
@@ -228,7 +228,7 @@ impl PeerCommands {
         join_all(exchanges).await.into_iter().flatten().collect()
     }
 
-    /// A directive of this peer that is newer than all it knows.
+    /// Builds a directive, authored by this peer, that is newer than all known directives.
     fn directive(&self, peer: PeerId, kind: DirectiveKind, is_active: bool) -> Directive {
         let (own, version) = (self.context.peer, self.context.directives.next_version());
         Directive {
@@ -251,7 +251,7 @@ impl PeerCommands {
     }
 }
 
-/// Marks a member as leaving until it is dropped.
+/// A guard that marks a member as leaving until the guard is dropped.
 struct Leaving<'a>(&'a Context, PeerId);
 
 impl<'a> Leaving<'a> {

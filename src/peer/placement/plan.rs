@@ -1,4 +1,4 @@
-//! The next step for one pin. This is a pure function of the pin, the view and the health of its replicas.
+//! Plans the next step for one pin, as a pure function of the pin, the cluster view and the health of its replicas.
 //!
 //! A replica moves in two writes: the first appends the new peer to the allocations, and the second removes the old one
 //! once the new one has reported `pinned`. The first `replication_factor_max` entries are therefore the established
@@ -14,16 +14,16 @@ use store::move_requests::Move;
 use super::failure_detector::Uptime;
 use super::view::ClusterView;
 
-/// What an allocated peer has of a pin.
+/// The state of a pin's replica on an allocated peer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Health {
-    /// It reports `pinned`.
+    /// The peer reports `pinned`.
     Pinned,
-    /// It may still get the content.
+    /// The peer does not have the content yet, but may still get it.
     Fetching,
-    /// It is offline or does not respond, so it may have the content.
+    /// The peer is offline or does not respond, so it may have the content.
     Unknown,
-    /// It has repeatedly failed to get the content.
+    /// The peer has repeatedly failed to get the content.
     Failed,
 }
 
@@ -44,10 +44,10 @@ pub(super) enum Obstacle {
     OthersMoving,
 }
 
-/// What to do next.
+/// The controller's next action for a pin.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Step {
-    /// The allocations are as they should be.
+    /// The allocations need no change.
     Done,
     /// Peers are fetching the content.
     Wait,
@@ -61,7 +61,7 @@ pub(super) enum Step {
     Abandon(Vec<PeerId>),
 }
 
-/// The replication factors and allocations of a pin that is placed on some peers.
+/// The replication factors and allocations of a pin that is allocated to specific peers.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Replication<'a> {
     pub(super) min: usize,
@@ -70,7 +70,7 @@ pub(super) struct Replication<'a> {
 }
 
 impl<'a> Replication<'a> {
-    /// `None` for a pin that is on every peer or has no replicas of its own.
+    /// Returns `None` for a pin that is on every peer or has no replicas of its own, such as the root of a sharded pin.
     pub(super) fn of(pin: &'a Pin) -> Option<Self> {
         let factor = |factor: i64| usize::try_from(factor).ok().map(|factor| factor.max(1));
         let peers = pin.allocations.as_deref().filter(|peers| !peers.is_empty())?;
@@ -79,12 +79,12 @@ impl<'a> Replication<'a> {
         has_replicas.then_some(Self { min: factor(min)?, max: factor(max)?, peers })
     }
 
-    /// The allocated peers that are online.
+    /// Counts the allocated peers that are online.
     pub(super) fn n_online(&self, view: &ClusterView) -> usize {
         self.peers.iter().filter(|peer| view.peer(peer).is_online()).count()
     }
 
-    /// When the replica of an offline peer is replaced. Peers in maintenance are never replaced.
+    /// Returns when the replica on an offline peer is due for replacement. Peers in maintenance are never replaced.
     fn lost_at(&self, peer: &PeerId, view: &ClusterView) -> Option<Uptime> {
         let peer = view.peer(peer);
         let (urgent, later) = peer.repair_at.filter(|_| !peer.in_maintenance)?;
@@ -92,19 +92,21 @@ impl<'a> Replication<'a> {
         Some(if self.peers.iter().filter(is_counted).count() < self.min { urgent } else { later })
     }
 
-    /// When repair has something to do: a replica is lost, or the pin found too few peers when it was made.
+    /// Returns when the pin is due for repair, because a replica is lost or because it has fewer allocations than its
+    /// maximum.
     pub(super) fn repair_at(&self, view: &ClusterView) -> Option<Uptime> {
         let lost = self.peers.iter().filter_map(|peer| self.lost_at(peer, view));
         lost.chain((self.peers.len() < self.max).then_some(view.refill_at)).min()
     }
 }
 
-/// Whether a pin is about to be removed. The parts of a sharded pin live as long as its root, whatever their own expiry.
+/// Returns whether a pin has expired and will be removed. The parts of a sharded pin live as long as its root,
+/// regardless of their own expiry.
 pub(super) fn has_expired(pin: &Pin, now: Time) -> bool {
     pin.pin_type == PinType::Data && pin.is_expired_at(now)
 }
 
-/// Everything that decides the next step.
+/// All inputs that determine the next step for a pin.
 pub(super) struct Situation<'a> {
     pub(super) pin: &'a Pin,
     pub(super) view: &'a ClusterView,
@@ -118,12 +120,12 @@ pub(super) struct Situation<'a> {
 }
 
 impl Situation<'_> {
-    /// The next step of a move that an operator has requested.
+    /// Returns the next step of a move that an operator has requested.
     pub(super) fn plan_move(&self, order: &Move) -> Step {
         let Some(Replication { min, max, peers }) = Replication::of(self.pin) else { return Step::Done };
         let Move { from, to, .. } = *order;
         let n_wanted = match order.max {
-            // A user has changed the factor since the move was requested.
+            // A user has changed the replication factor since the move was requested.
             Some(then) if then != self.pin.options.replication_factor_max => max,
             _ => usize::try_from(order.n_peers).unwrap_or(max).max(min),
         };
@@ -147,7 +149,7 @@ impl Situation<'_> {
         }
     }
 
-    /// The next step towards `replication_factor_max` replicas on peers that stay.
+    /// Returns the next step towards `replication_factor_max` replicas on peers that are not being replaced.
     pub(super) fn plan(&self) -> Step {
         let Some(replication) = Replication::of(self.pin) else { return Step::Done };
         let Replication { max, peers, .. } = replication;
@@ -183,10 +185,11 @@ impl Situation<'_> {
         self.view.peer(peer).is_leaving && !self.view.is_in_maintenance(peer)
     }
 
-    /// The allocated peers whose replicas are to be replaced.
+    /// Returns the allocated peers whose replicas are to be replaced.
     fn outgoing(&self, replication: &Replication<'_>) -> Vec<PeerId> {
         let (view, peers) = (self.view, replication.peers);
-        // A change that was requested is completed even if repair is off, and needs working replicas to do so.
+        // A change in progress is completed even if repair is off, so offline and failed peers must be replaced then
+        // too.
         let is_changing = peers.len() > replication.max || peers.iter().any(|peer| self.is_drained(peer));
         let has_source = self.is_retained || peers.iter().any(|peer| self.is(peer, Health::Pinned));
         filtered(peers, |peer| {
@@ -194,7 +197,7 @@ impl Situation<'_> {
             let is_replaced = match (self.health)(peer) {
                 Health::Pinned | Health::Fetching => false,
                 Health::Unknown => view.mass_failure.is_none() && (is_changing || self.repairs && is_lost()),
-                // Content that no peer has would only wander from peer to peer.
+                // If no peer has the content, replacing a failed peer would only pass the pin from peer to peer.
                 Health::Failed => {
                     (is_changing || self.may_repair()) && (has_source || view.peer(peer).is_full)
                 }
@@ -203,7 +206,8 @@ impl Situation<'_> {
         })
     }
 
-    /// How many trusted replicas must remain if `dropped` are removed: as many as there were.
+    /// Returns how many trusted replicas must remain if `dropped` are removed. The number of trusted replicas must not
+    /// fall.
     fn n_trusted_needed(&self, replication: &Replication<'_>, dropped: &[PeerId]) -> usize {
         let n_established =
             self.n_trusted(&replication.peers[..replication.max.min(replication.peers.len())]);
@@ -217,7 +221,7 @@ impl Situation<'_> {
         peers.iter().filter(|peer| self.view.is_trusted(peer)).count()
     }
 
-    /// The peers to add now. Trusted replicas are replaced by trusted ones first.
+    /// Returns the peers to add now. Trusted replicas are replaced by trusted ones first.
     fn choose_targets(
         &self,
         replication: &Replication<'_>,
@@ -286,14 +290,14 @@ impl Situation<'_> {
         }
     }
 
-    /// Whether a peer exists that could take a replica later.
+    /// Returns whether a trusted peer exists that could take a replica later, for example when it comes back online.
     fn may_get_candidate(&self, allocations: &[PeerId]) -> bool {
         let mut others = self.view.peers.iter().filter(|(peer, _)| !allocations.contains(peer));
         others.any(|(_, other)| other.is_trusted && other.is_eligible && !other.is_leaving)
     }
 
-    /// The `n` replicas to keep: working before failed, trusted before untrusted, then spread over failure domains, and
-    /// established before new.
+    /// Chooses the `n` replicas to keep: working before failed, trusted before untrusted, then spread over failure
+    /// domains, and established before new.
     fn best(&self, peers: Vec<PeerId>, n: usize) -> Vec<PeerId> {
         let rank = |peer: &PeerId| {
             let health = match (self.health)(peer) {
@@ -316,7 +320,7 @@ fn filtered(peers: &[PeerId], is_wanted: impl Fn(&PeerId) -> bool) -> Vec<PeerId
     peers.iter().copied().filter(|peer| is_wanted(peer)).collect()
 }
 
-/// The peers that are not among `removed`, in their order.
+/// Returns `peers` without those in `removed`, preserving their order.
 pub(super) fn without(peers: &[PeerId], removed: &[PeerId]) -> Vec<PeerId> {
     filtered(peers, |peer| !removed.contains(peer))
 }

@@ -17,14 +17,15 @@ use wire::msgpack::{Reader, Writer};
 
 use super::membership::Membership;
 
-/// How long a peer may take to report a status.
+/// Timeout for a peer to report the status of a pin.
 pub(super) const STATUS_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Requests the status of single pins from other peers.
 pub(super) struct Probe {
     rpc: rpc::Client,
     membership: Arc<Membership>,
-    /// When a peer last let a request time out. It is skipped for as long again, so that it does not slow down every pin.
+    /// When a request to each peer last timed out. The peer is then skipped for [`STATUS_TIMEOUT`], so that it does not
+    /// slow down every pin.
     timed_out_at: Mutex<HashMap<PeerId, Instant>>,
 }
 
@@ -33,7 +34,7 @@ impl Probe {
         Self { rpc, membership, timed_out_at: Mutex::default() }
     }
 
-    /// The status of a CID on another peer. A peer that does not ping is not asked.
+    /// Queries the status of a CID on another peer. Fails immediately if that peer has stopped sending pings.
     pub(super) async fn status(&self, peer: PeerId, cid: &Cid) -> Result<PinInfoShort, rpc::Error> {
         let reply = self.call(peer, Call::Status, cid).await?;
         Ok(wire::status::decode(&reply, peer)?.short)
@@ -57,14 +58,16 @@ impl Probe {
         reply
     }
 
-    /// Whether a peer confirms that it has pinned a CID.
+    /// Returns whether a peer confirms that it has pinned a CID.
     async fn confirms(&self, peer: PeerId, cid: &Cid) -> bool {
         match self.status(peer, cid).await {
             Ok(short) => short.status == TrackerStatus::PINNED,
-            // The peer does not trust this one, and tells it only whether it holds the pin.
+            // A peer that does not trust this one refuses `Status`, but still reveals through `Holds` whether it has
+            // the pin.
             Err(rpc::Error::Authorization(_)) => match self.call(peer, Call::Holds, cid).await {
                 Ok(reply) => Reader::new(&reply).bool().unwrap_or(false),
-                // A Go peer never tells an untrusted one, which would otherwise keep every replica forever.
+                // Go peers lack `Holds`. They count as confirmed, because an untrusted peer could otherwise never
+                // release a replica.
                 Err(rpc::Error::Server(_)) => true,
                 Err(_) => false,
             },

@@ -1,4 +1,4 @@
-//! The one rate limit for new replicas, shared by all policies.
+//! The rate limit for creating new replicas, shared by repair, drains and moves.
 
 use std::time::Duration;
 
@@ -7,19 +7,19 @@ use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep_until};
 
-/// The longest pause that one pin can cause. Its size comes from its root block, which may state any number.
+/// The longest pause that one pin can cause. A pin's size comes from its root block, which may state any number.
 const MAX_PAUSE: Duration = Duration::from_secs(30);
 
 /// How much unused time can be saved up for a burst.
 const BURST: Duration = Duration::from_secs(1);
 
-/// A token bucket over pins and bytes. Callers are served in the order in which they ask.
+/// A token bucket over pins and bytes. Callers are served in FIFO order.
 pub(super) struct RateLimit {
     pins_per_second: u64,
     /// Zero means no limit.
     bytes_per_second: u64,
     turn: Semaphore,
-    /// When everything that was admitted so far is paid for. `None` before the first pin.
+    /// The time at which the token bucket has refilled enough to cover all admitted pins. `None` before the first pin.
     paid_at: Mutex<Option<Instant>>,
 }
 
@@ -33,7 +33,7 @@ impl RateLimit {
         }
     }
 
-    /// Whether [`RateLimit::admit`] needs the size of a pin.
+    /// Returns whether bytes are limited, in which case [`RateLimit::admit`] needs the size of each pin.
     pub(super) const fn limits_bytes(&self) -> bool {
         self.bytes_per_second > 0
     }

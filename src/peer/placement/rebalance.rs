@@ -21,17 +21,17 @@ use super::plan::Replication;
 use super::rebalance_plan::{Load, RebalancePlan};
 use super::view::ClusterView;
 
-/// Sizes that are requested at the same time.
+/// Maximum number of concurrent requests for the size of a pin or a repository.
 const MAX_REQUESTS: usize = 32;
 
-/// Sizes that the first pass remembers for the second, and pins that one rebalance spreads.
+/// Maximum number of pin sizes that the first pass caches for the second, and of pins that one rebalance spreads.
 const MAX_REMEMBERED: usize = 100_000;
 
 /// One run of `rebalance`.
 pub(super) struct Rebalance {
     context: Arc<Context>,
     view: Arc<ClusterView>,
-    /// Fires when the moves are cancelled. `None` in a dry run.
+    /// Cancelled when the operator cancels all moves. `None` in a dry run.
     cancelled: Option<CancellationToken>,
     /// Bytes that may still move in the first pass.
     max_bytes: Option<u64>,
@@ -39,14 +39,14 @@ pub(super) struct Rebalance {
     pinned_bytes: HashMap<PeerId, u64>,
     sizes: HashMap<Cid, Option<u64>>,
     spread: HashSet<Cid>,
-    /// Why the size of a pin is unknown.
+    /// The last error from querying the size of a pin.
     size_failure: Option<String>,
-    /// Set for the second pass.
+    /// The plan for the second pass; `None` during the first pass.
     plan: Option<RebalancePlan>,
 }
 
 impl Rebalance {
-    /// The moves, which start as they are listed unless it is a dry run.
+    /// Streams the planned moves. Unless `is_dry_run` is set, each move starts when it is listed.
     pub(super) fn run(context: Arc<Context>, is_dry_run: bool, max_bytes: Option<u64>) -> Items<PinMove> {
         let rebalance = Self {
             view: context.fresh_view(),
@@ -67,7 +67,7 @@ impl Rebalance {
         pages.try_flatten().boxed()
     }
 
-    /// The moves of the next page of pins, or `None` at the end.
+    /// Returns the moves for the next page of pins, or `None` when the rebalance is finished.
     async fn next_page(&mut self) -> Result<Option<Vec<PinMove>>> {
         if self.plan.as_ref().is_some_and(RebalancePlan::is_even) {
             return Ok(None);
@@ -112,7 +112,8 @@ impl Rebalance {
         Ok(Some(moves))
     }
 
-    /// The pins of a page that matter in this pass, with their sizes. The largest come first, which takes the fewest moves.
+    /// Returns the pins of a page that the current pass considers, with their sizes. The largest come first, which
+    /// minimises the number of moves.
     async fn with_sizes(&mut self, mut page: Vec<Pin>) -> Vec<(Pin, Option<u64>)> {
         page.retain(|pin| {
             let Some(Replication { max, peers, .. }) = Replication::of(pin) else { return false };
@@ -143,7 +144,8 @@ impl Rebalance {
         pins
     }
 
-    /// Counts a pin for its peers, after the move that spreads it, if there is one.
+    /// First pass: returns a move that spreads a pin over more failure domains, if there is one, and adds the pin's
+    /// size to the peers that will hold it.
     fn measure_and_spread(
         &mut self,
         cid: &Cid,
@@ -169,7 +171,8 @@ impl Rebalance {
         found
     }
 
-    /// Of the candidates that are as good as `target`, the one with the fewest bytes so far.
+    /// Among the candidates with the same zone and trust as `target`, returns the one with the fewest bytes counted so
+    /// far.
     fn emptiest_like(&self, target: PeerId, allocations: &[PeerId]) -> PeerId {
         let kind = |peer: &PeerId| (&self.view.peer(peer).zone, self.view.is_trusted(peer));
         let equals = self
@@ -180,7 +183,7 @@ impl Rebalance {
         equals.min_by_key(|peer| self.pinned_bytes.get(peer)).unwrap_or(target)
     }
 
-    /// The load of each trusted member that is online and neither drained nor in maintenance.
+    /// Returns the load of each trusted member that is online and neither drained nor in maintenance.
     async fn loads(&mut self) -> Vec<Load> {
         let (context, view) = (&self.context, &self.view);
         let mut peers = context.membership.members();

@@ -1,44 +1,45 @@
-//! Which copies move so that the peers are equally full: pure, fed pin by pin.
+//! Decides, one pin at a time and without I/O, which replicas move so that the peers become equally full.
 //!
-//! Every peer has a target, its part of all that is stored. A copy moves only from a peer above its target to one below, and
-//! only where neither passes it: so no copy moves twice, no move is taken back, and the moves end by themselves.
+//! Every peer has a target: its share of the bytes stored in its zone. A replica moves only from a peer above its
+//! target to a peer below, and only if neither crosses its target. No replica therefore moves twice, and the process
+//! terminates.
 
 use std::collections::BTreeMap;
 
 use cluster_compat::types::PeerId;
 
-/// The part of its target by which a peer may differ: moving the rest is not worth the traffic.
+/// A peer may exceed its target by the target divided by this number (5%). Moving less is not worth the traffic.
 const TOLERANCE: u64 = 20;
 
-/// From this capacity on a peer has no limit. Kubo writes 2⁶³ and more where none is set.
+/// Capacities of at least this many bytes count as unlimited. Kubo reports 2⁶³ or more if no limit is set.
 const UNLIMITED: u64 = 1 << 60;
 
-/// How full a peer is.
+/// The disk usage and capacity of one peer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Load {
     pub(super) peer: PeerId,
-    /// Bytes of the pins that are allocated to it.
+    /// Total size in bytes of the pins that are allocated to the peer.
     pub(super) used: u64,
-    /// Bytes that fit into it.
+    /// Storage limit of the peer in bytes.
     pub(super) capacity: u64,
-    /// Its tags: copies are spread over their values, and stay within one.
+    /// The peer's failure domain. Replicas move only within a failure domain, which preserves their spread.
     pub(super) zone: Vec<String>,
-    /// Whether it can take pins.
+    /// Whether the peer can take new replicas.
     pub(super) can_take: bool,
 }
 
-/// How far a peer is from its target.
+/// How far a peer's disk usage is from its target.
 #[derive(Debug)]
 struct Side {
     zone: Vec<String>,
     can_take: bool,
-    /// Bytes above the target, and below it.
+    /// Bytes above the target. `under` is the bytes below it; at least one of the two is zero.
     over: u64,
     under: u64,
     tolerance: u64,
 }
 
-/// The peers, and what may still move.
+/// The remaining imbalance of each peer, and the remaining byte budget of a rebalance.
 #[derive(Debug)]
 pub(super) struct RebalancePlan {
     sides: BTreeMap<PeerId, Side>,
@@ -47,7 +48,7 @@ pub(super) struct RebalancePlan {
 }
 
 impl RebalancePlan {
-    /// Targets for the peers of each zone; `max_bytes` may move in all.
+    /// Computes the target of each peer within its zone. At most `max_bytes` may move in total.
     pub(super) fn new(loads: &[Load], max_bytes: Option<u64>) -> Self {
         let mut zones: BTreeMap<&[String], Vec<&Load>> = BTreeMap::new();
         for load in loads {
@@ -55,7 +56,7 @@ impl RebalancePlan {
         }
         let mut sides = BTreeMap::new();
         for loads in zones.values() {
-            // where one has no limit the peers are equal
+            // Targets are proportional to capacity. If any peer of the zone has no limit, all targets are equal.
             let has_limits = loads.iter().all(|load| (1..UNLIMITED).contains(&load.capacity));
             let weight = |load: &Load| if has_limits { u128::from(load.capacity) } else { 1 };
             let all_used: u128 = loads.iter().map(|load| u128::from(load.used)).sum();
@@ -75,7 +76,7 @@ impl RebalancePlan {
         Self { sides, left: max_bytes.unwrap_or(u64::MAX) }
     }
 
-    /// Whether no copy can move any more, however small it is.
+    /// Returns whether the rebalance is finished, because no replica of any size can move.
     pub(super) fn is_even(&self) -> bool {
         self.left == 0 || !self.sides.values().any(|side| side.is_full() && self.has_room(&side.zone))
     }
@@ -84,12 +85,13 @@ impl RebalancePlan {
         self.sides.values().any(|side| side.can_take && side.under > 0 && side.zone == zone)
     }
 
-    /// Whether a pin on these peers could move, if it has the right size.
+    /// Returns whether a pin with these allocations could move if it had a suitable size.
     pub(super) fn could_move(&self, allocations: &[PeerId]) -> bool {
         self.left > 0 && allocations.iter().any(|peer| self.sides.get(peer).is_some_and(Side::is_full))
     }
 
-    /// Moves a copy of a pin if that helps: out of the fullest of its peers, to the emptiest of the others.
+    /// Plans to move one replica of a pin from its fullest peer to the emptiest other peer of the same zone, if that
+    /// reduces the imbalance. Returns the source and the destination.
     pub(super) fn place(&mut self, allocations: &[PeerId], size: u64) -> Option<(PeerId, PeerId)> {
         if size == 0 || size > self.left {
             return None;
@@ -117,7 +119,7 @@ impl RebalancePlan {
 }
 
 impl Side {
-    /// Whether it is above its target by more than does not matter.
+    /// Returns whether the peer exceeds its target by more than the tolerance.
     fn is_full(&self) -> bool {
         self.over > self.tolerance
     }
@@ -139,7 +141,7 @@ mod tests {
         let loads = [load(a, 300, 1000), load(b, 300, 1000), load(c, 0, 1000)];
         let mut level = RebalancePlan::new(&loads, None);
         let moves: Vec<_> = (0..100).filter_map(|_| level.place(&[a, b], 10)).collect();
-        // 200 each; the last bytes above that are within the tolerance
+        // The target is 200 bytes per peer. The last 10 bytes above it are within the tolerance and do not move.
         assert_eq!(moves.len(), 18, "{level:?}");
         assert!(level.is_even() && moves.iter().all(|(_, to)| *to == c));
     }
@@ -152,14 +154,14 @@ mod tests {
         let loads = [load(a, 400, u64::MAX), load(b, 0, 1000)];
         let mut level = RebalancePlan::new(&loads, Some(25));
         assert_eq!((0..9).filter_map(|_| level.place(&[a], 10)).count(), 2);
-        // copies stay within the values of a tag, and a peer that can take none gets none
+        // Replicas do not move to another zone, nor to a peer that cannot take pins.
         let elsewhere = Load { zone: vec!["b".into()], ..loads[1].clone() };
         assert!(RebalancePlan::new(&[loads[0].clone(), elsewhere], None).is_even());
         let closed = Load { can_take: false, ..loads[1].clone() };
         assert!(RebalancePlan::new(&[loads[0].clone(), closed], None).is_even());
     }
 
-    /// `LEVEL_SEED=n` runs one history, `LEVEL_HISTORIES=n` that many.
+    /// `LEVEL_SEED=n` runs the history with that seed, and `LEVEL_HISTORIES=n` runs `n` histories.
     #[test]
     fn peers_come_closer_with_each_move_and_a_second_run_finds_nothing() {
         histories("LEVEL", 300, |seed| {

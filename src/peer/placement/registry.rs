@@ -1,4 +1,4 @@
-//! The members this peer has ever had, on disk until the operator removes them.
+//! Stores every member that this peer has seen, until the operator removes the member.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,13 +9,13 @@ use store::members::Member;
 use store::{Db, kv, members};
 use tracing::error;
 
-/// Members that are remembered; of more, those are that came first.
+/// Maximum number of stored members. Once it is reached, new members are not stored.
 const MAX_MEMBERS: usize = 10_000;
 
-/// The members, as they are on disk.
+/// The persistent list of known members.
 pub(super) struct MemberRegistry {
     db: Db,
-    /// As on disk. Taken for a copy or a note, never over an await.
+    /// In-memory copy of the stored members. The lock is never held across an await.
     members: Arc<Mutex<BTreeMap<PeerId, Member>>>,
 }
 
@@ -28,7 +28,7 @@ impl MemberRegistry {
         self.members.lock()
     }
 
-    /// Reads the members.
+    /// Loads the members from disk and returns their ids.
     pub(super) fn load(&self) -> Result<Vec<PeerId>, store::Error> {
         let read = kv::read(&self.db, members::all)?;
         let peers = read.iter().map(|member| member.peer).collect();
@@ -36,7 +36,7 @@ impl MemberRegistry {
         Ok(peers)
     }
 
-    /// Notes members that came or went.
+    /// Stores the names and last-seen times of members that came online or went offline.
     pub(super) async fn save(&self, seen: Vec<Member>) {
         let seen: Vec<Member> = {
             let mut members = self.members();

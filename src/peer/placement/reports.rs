@@ -1,4 +1,5 @@
-//! What members tell each other about placement: a metric that is published like a ping, while there is something to say.
+//! Placement reports: each member publishes its drain and move progress as a metric, but only while it has something to
+//! report.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,34 +12,34 @@ use serde::{Deserialize, Serialize};
 use state::consensus::Consensus;
 use tokio::time::Instant;
 
-/// The name of the metric.
+/// Name of the metric that carries placement reports.
 const METRIC: &str = "drained";
 
-/// Ping intervals for which a report is valid.
+/// Number of ping intervals for which a report is valid.
 const PINGS_PER_TTL: u32 = 3;
 
-/// Drains in one report, which keeps the metric far below the monitor's size limit.
+/// Maximum number of drains in one report, which keeps the metric far below the monitor's size limit.
 const MAX_DRAINS: usize = 64;
 
-/// The value of the metric.
+/// A member's placement report, which is sent as the JSON value of the metric.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Report {
     /// The progress of the drains whose pins the sender moves.
     pub(super) drains: Vec<Drain>,
-    /// Moves that the sender has not finished.
+    /// Number of moves that the sender has not finished.
     pub(super) moves: u64,
-    /// The digest of the sender's directives. Builds up to c789ec4 have none.
+    /// The digest of the sender's directives. Older builds, which have no directives, omit it.
     pub(super) digest: Option<String>,
     /// Whether the sender can take over a drain.
     pub(super) can_write: bool,
-    /// Replicas that the sender retains.
+    /// Number of replicas that the sender retains although they are allocated to other peers.
     pub(super) retained: u64,
 }
 
 impl Report {
-    /// What an untrusted sender is believed: that it is leaving, and that it retains replicas. A successor would get its
-    /// pins and could not be drained, so the sender cannot name one.
+    /// Reduces an untrusted sender's report to what it may claim: that it is leaving, and that it retains replicas. It
+    /// may not name a successor, because the successor would get its pins and could not be drained.
     fn about_itself(self, sender: PeerId) -> Self {
         let own = self.drains.into_iter().find(|drain| drain.id == sender);
         let drains = own.map(|drain| Drain { to: None, ..drain }).into_iter().collect();
@@ -85,7 +86,7 @@ impl Reports {
         *published = Some((report, Instant::now()));
     }
 
-    /// Reads the latest reports. An untrusted peer is believed only about itself.
+    /// Reads the latest reports from the monitor. An untrusted peer's report is accepted only for claims about itself.
     pub(super) fn read(&self, consensus: &dyn Consensus) {
         let mut received = BTreeMap::new();
         for metric in self.monitor.latest_valid(METRIC) {
@@ -101,27 +102,27 @@ impl Reports {
         *self.received.lock() = received;
     }
 
-    /// The members whose reports satisfy a condition, sorted.
+    /// Returns the members whose reports satisfy a condition, sorted by id.
     pub(super) fn senders(&self, is_wanted: impl Fn(&Report) -> bool) -> Vec<PeerId> {
         self.received.lock().iter().filter(|(_, report)| is_wanted(report)).map(|(peer, _)| *peer).collect()
     }
 
-    /// The moves that other members have not finished.
+    /// Returns the number of moves that other members have not finished.
     pub(super) fn n_moves(&self) -> u64 {
         self.received.lock().values().fold(0, |sum, report| sum.saturating_add(report.moves))
     }
 
-    /// The replicas that another member retains.
+    /// Returns the number of replicas that another member retains.
     pub(super) fn n_retained(&self, peer: &PeerId) -> u64 {
         self.received.lock().get(peer).map_or(0, |report| report.retained)
     }
 
-    /// The progress of a drain, as the member that moves its pins reports it.
+    /// Returns the progress of a drain, as reported by the member that moves its pins.
     pub(super) fn drain(&self, mover: &PeerId, peer: &PeerId) -> Option<Drain> {
         self.received.lock().get(mover)?.drains.iter().find(|drain| drain.id == *peer).cloned()
     }
 
-    /// Drains that have no directive, because an older build or an untrusted peer reports them.
+    /// Returns the drains that have no directive, because an older build or an untrusted peer reports them.
     pub(super) fn foreign_drains(&self) -> Vec<Drain> {
         let received = self.received.lock();
         let foreign = received.values().filter(|report| report.digest.is_none());

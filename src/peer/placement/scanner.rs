@@ -28,34 +28,36 @@ use super::view::ClusterView;
 /// Longest time without a scan of the pinset.
 const SCAN_EVERY: Duration = Duration::from_secs(3600);
 
-/// Pins that one scan remembers. If more are due, it keeps those with the fewest replicas and another scan follows.
+/// Maximum number of pins that one scan collects. If more are due, it keeps those with the fewest replicas and another
+/// scan follows.
 const MAX_FOUND: usize = 50_000;
 
-/// Pages of the pinset that are read without a pause if repair is off.
+/// Number of pinset pages that a scan reads before it is throttled. Scans are throttled only if repair is off.
 const PAGES_AT_ONCE: u32 = 40;
 
-/// The pause before each further page grows by this much, up to the maximum. A scan then takes 20 seconds for 100,000
-/// pins and an hour for ten million.
+/// In a throttled scan, the pause before each page grows by this much, up to the maximum. A scan then takes 20 seconds
+/// for 100,000 pins and an hour for ten million.
 const PAGE_PAUSE: Duration = Duration::from_millis(1);
 const MAX_PAGE_PAUSE: Duration = Duration::from_millis(200);
 
-/// Pins that were written with surplus or offline peers and wait for a check. A scan finds those that do not fit.
+/// Maximum number of watched pins, which were written with surplus or offline peers. A later scan finds any further
+/// ones.
 const MAX_WATCHED: usize = 10_000;
 
-/// Failed pins of this peer that are examined in each ping interval.
+/// Number of this peer's failed pins that are examined in each ping interval.
 const FAILURES_PER_PING: usize = 32;
 
-/// Pause after the database has failed.
+/// Pause before retrying after a database error.
 const FAILURE_PAUSE: Duration = Duration::from_secs(10);
 
 /// The pins that a scan has found.
 #[derive(Default)]
 struct Findings {
-    /// Pins that are due, by their number of online replicas.
+    /// Pins that are due for repair, grouped by their number of online replicas.
     due: BTreeMap<usize, Vec<Cid>>,
     n_due: usize,
     is_truncated: bool,
-    /// When the next of the other pins is due.
+    /// The earliest time at which a pin that is not due yet becomes due.
     next_at: Option<Uptime>,
 }
 
@@ -78,7 +80,7 @@ impl Findings {
 pub(super) struct Scanner {
     context: Arc<Context>,
     controller: Arc<Controller>,
-    /// Pins that were written in an unfinished state, and when. Never held across an await.
+    /// Pins that were written with surplus or offline peers, with the time of the write. Never locked across an await.
     watched: Mutex<BTreeMap<Cid, Uptime>>,
     is_scan_wanted: AtomicBool,
 }
@@ -123,7 +125,8 @@ impl Scanner {
             }
             was_guarded = view.mass_failure.is_some();
             if was_guarded || context.consensus.may_replace() == Some(false) {
-                // A new leader begins with a scan, and so does a peer whose guard has lifted.
+                // The request stays pending, so a scan runs as soon as this peer becomes leader or the mass failure
+                // ends.
                 self.request_scan();
                 continue;
             }
@@ -184,7 +187,7 @@ impl Scanner {
         Ok(findings.next_at.into_iter().chain(again_at).min())
     }
 
-    /// When the controller has something to do for a pin. Pins of drained peers are left to their drain.
+    /// Returns when the controller has work to do for a pin. Pins of drained peers are left to their drain.
     fn due_at(&self, replication: &Replication<'_>, view: &ClusterView) -> Option<Uptime> {
         let Replication { max, peers, .. } = *replication;
         if self.context.config.follower_mode {
@@ -194,12 +197,12 @@ impl Scanner {
             return Some(Uptime::ZERO);
         }
         let due_at = replication.repair_at(view).filter(|_| self.context.is_repair_enabled())?;
-        // Without a target nothing can be done, and a member that joins or returns causes another scan.
+        // A pin without a possible target is skipped. A member that joins or returns triggers another scan.
         let has_target = view.peers.iter().any(|(peer, other)| other.is_target() && !peers.contains(peer));
         (has_target || peers.len() > max).then_some(due_at)
     }
 
-    /// How long this peer leaves a pin to those that are closer to it.
+    /// Returns how long this peer leaves a pin to the peers that are closer to its CID. Zero in Raft mode.
     fn delay(&self, cid: &Cid, live: &[PeerId]) -> Duration {
         match self.context.consensus.may_replace() {
             Some(_) => Duration::ZERO,
@@ -243,7 +246,7 @@ impl Scanner {
         }
     }
 
-    /// Submits the pins that this peer has failed to fetch for a grace period. Returns where to continue.
+    /// Submits the pins that this peer has failed to fetch for a grace period. Returns the cursor for the next call.
     async fn check_failures(&self, mut mark: Mark) -> Mark {
         let context = &self.context;
         let grace = i64::try_from(context.membership.detector().usual_grace().as_nanos()).unwrap_or(i64::MAX);

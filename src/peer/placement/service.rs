@@ -1,4 +1,4 @@
-//! The interface of placement: it starts the parts, and is what the rest of the peer talks to.
+//! The facade of placement: starts its components and is the interface for the rest of the peer.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,37 +29,37 @@ use super::reports::{Report, Reports};
 use super::scanner::Scanner;
 use super::view::ClusterView;
 
-/// Ticks in one ping interval, and the longest pause between two.
+/// Number of ticks of the periodic placement jobs per ping interval. `MAX_TICK` caps the time between two ticks.
 const TICKS_PER_PING: u32 = 4;
 const MAX_TICK: Duration = Duration::from_secs(5);
 
-/// What placement is built from.
+/// Dependencies of [`Placement`].
 pub struct PlacementArgs {
-    /// The `cluster` section.
+    /// The `cluster` section of the configuration.
     pub config: config::Cluster,
-    /// `allocator.balanced.allocate_by`.
+    /// The metric names in `allocator.balanced.allocate_by`.
     pub allocate_by: Vec<String>,
-    /// This peer.
+    /// Id of this peer.
     pub peer: PeerId,
-    /// Its database.
+    /// The database that stores directives, moves and known members.
     pub db: Db,
-    /// The agreed pinset.
+    /// The consensus component, through which the pinset is read and written.
     pub consensus: Arc<dyn Consensus>,
-    /// The metrics of all peers.
+    /// The monitor, which has the metrics of all peers.
     pub monitor: Monitor,
-    /// Calls to other peers.
+    /// Client for RPC calls to other peers.
     pub rpc: rpc::Client,
-    /// This peer's daemon.
+    /// Client of this peer's IPFS daemon.
     pub ipfs: kubo::Client,
-    /// This peer's pins.
+    /// The pin tracker, which knows the status of this peer's replicas.
     pub tracker: Tracker,
-    /// Receives the events about members.
+    /// Receives an event when a member comes online or goes offline.
     pub events: EventSink,
-    /// The owner of the tasks.
+    /// Owner of the background tasks.
     pub tasks: Tasks,
 }
 
-/// A handle on placement. Clones share it.
+/// A handle to placement. Clones share the same state.
 #[derive(Clone)]
 pub struct Placement {
     context: Arc<Context>,
@@ -131,7 +131,7 @@ impl Placement {
         placement
     }
 
-    /// Starts the policies. It is called when the peer has become ready.
+    /// Starts repair, drains and moves. Called once the peer is ready.
     pub fn start(&self) {
         let (tick, ping_every) = (self.tick(), self.context.config.monitor_ping_interval.to_std());
         self.every("directives", ping_every / 2, |placement| async move {
@@ -204,42 +204,42 @@ impl Placement {
             .publish((has_directives || report.moves > 0 || report.retained > 0).then_some(report));
     }
 
-    /// The commands about peers.
+    /// Returns the commands for drains, maintenance and the removal of peers.
     pub fn peers(&self) -> &PeerCommands {
         &self.peers
     }
 
-    /// The commands about replicas.
+    /// Returns the commands for moving and rebalancing replicas.
     pub fn moves(&self) -> &MoveCommands {
         &self.moves
     }
 
-    /// The members.
+    /// Returns this peer's view of the membership.
     pub fn membership(&self) -> &Membership {
         &self.context.membership
     }
 
-    /// What is known about all peers.
+    /// Returns a recent snapshot of the state of all peers.
     pub fn view(&self) -> Arc<ClusterView> {
         self.context.view()
     }
 
-    /// Signals when a peer is drained or undrained, or its maintenance begins or ends.
+    /// Returns a receiver that is notified when a peer is drained or undrained, or its maintenance begins or ends.
     pub fn directive_changes(&self) -> watch::Receiver<()> {
         self.context.directives.subscribe()
     }
 
-    /// Whether new pins may be allocated to a peer.
+    /// Returns whether new pins may be allocated to a peer.
     pub fn may_hold(&self, peer: &PeerId) -> bool {
         self.context.is_eligible(peer) && !self.peers.is_drained(peer)
     }
 
-    /// Whether another member reports that it retains replicas.
+    /// Returns whether a member retains replicas that are allocated to other peers.
     pub fn retains_replicas(&self, peer: &PeerId) -> bool {
         self.context.n_retained_by(peer) > 0
     }
 
-    /// Asks some peers whether they have the content of a pin.
+    /// Asks `peers` whether they have the content of a pin.
     pub async fn holders_among(&self, cid: &Cid, peers: &[PeerId]) -> Holders {
         let mut holders = Holders { pinned: Vec::new(), unknown: Vec::new(), view: self.view() };
         for (peer, status) in peers.iter().zip(self.context.statuses(cid, peers).await) {
@@ -252,14 +252,14 @@ impl Placement {
         holders
     }
 
-    /// A pin was written, by any member. `None` stands for many pins.
+    /// Notifies placement that any member has written a pin. `None` means that many pins may have changed.
     pub fn on_pinned(&self, pin: Option<&Pin>) {
         self.drains.wake(pin);
         pin.inspect(|pin| self.scanner.on_pinned(pin));
     }
 
-    /// A user has written a pin through this peer. If it keeps replicas until others have the content, they are removed
-    /// when that is so.
+    /// Called after a user has written a pin through this peer. If the allocations still include previous holders, the
+    /// controller removes them once the new peers have the content.
     pub fn finish_handover(&self, pin: &Pin) {
         if Replication::of(pin).is_some_and(|replication| replication.peers.len() > replication.max) {
             self.controller.try_submit(pin.cid, Lane::User);

@@ -1,4 +1,4 @@
-//! A snapshot of what this peer knows about the others. Plans are made from it.
+//! A snapshot of what this peer knows about all peers. It is the input for planning.
 
 use std::collections::HashMap;
 
@@ -10,18 +10,19 @@ use crate::allocator::{self, AllocateArgs, Zone};
 /// What is known about one peer.
 #[derive(Debug, Clone, Default)]
 pub(super) struct PeerView {
-    /// Set while the peer or its daemon is offline: when its pins below their minimum are repaired, and when the others.
+    /// Repair deadlines, set while the peer or its IPFS daemon is offline: first for pins below their minimum
+    /// replication factor, then for the others.
     pub(super) repair_at: Option<(Uptime, Uptime)>,
-    /// Whether it is drained or about to be removed.
+    /// Whether the peer is drained or about to be removed.
     pub(super) is_leaving: bool,
-    /// The peer that is to take all of its pins.
+    /// The peer that is to take over all pins of this drained peer.
     pub(super) successor: Option<PeerId>,
     pub(super) in_maintenance: bool,
-    /// Whether its replicas may replace trusted ones. True for every peer if the operator has opted in.
+    /// Whether the peer's replicas may replace trusted ones. True for every peer if the operator has opted in.
     pub(super) is_trusted: bool,
-    /// Whether the configuration allows pins on it.
+    /// Whether the configuration allows pins on the peer.
     pub(super) is_eligible: bool,
-    /// Whether its daemon works and has no free space.
+    /// Whether the peer's IPFS daemon works but has no free space.
     pub(super) is_full: bool,
     pub(super) zone: Zone,
 }
@@ -31,24 +32,24 @@ impl PeerView {
         self.repair_at.is_none()
     }
 
-    /// Whether new replicas may be placed on it, provided that it has free space.
+    /// Returns whether new replicas may be placed on the peer, provided that it has free space.
     pub(super) const fn is_target(&self) -> bool {
         self.is_online() && self.is_eligible && !self.is_leaving && !self.in_maintenance
     }
 }
 
-/// All peers at one moment.
+/// The state of all peers at one moment.
 #[derive(Debug, Default)]
 pub struct ClusterView {
     pub(super) now: Uptime,
     pub(super) peers: HashMap<PeerId, PeerView>,
-    /// Stands for a peer that pins name but that is not known.
+    /// The state assumed for a peer that appears in allocations but is otherwise unknown.
     pub(super) unknown_peer: PeerView,
     /// The valid metrics for each name in `allocate_by`.
     pub(super) metrics: Vec<(String, Vec<Metric>)>,
-    /// When pins that found too few peers get more.
+    /// When pins that are allocated to fewer peers than their maximum get more.
     pub(super) refill_at: Uptime,
-    /// Set while too many members are offline to believe that they are lost.
+    /// Set while so many members are offline that a network partition is suspected.
     pub(super) mass_failure: Option<MassFailure>,
     /// Whether other members are moving pins, so that a surplus replica may be the target of a move.
     pub(super) are_others_moving: bool,
@@ -59,17 +60,17 @@ impl ClusterView {
         self.peers.get(peer).unwrap_or(&self.unknown_peer)
     }
 
-    /// Whether a peer is in maintenance.
+    /// Returns whether a peer is in maintenance.
     pub fn is_in_maintenance(&self, peer: &PeerId) -> bool {
         self.peer(peer).in_maintenance
     }
 
-    /// Whether a peer's replicas may replace trusted ones.
+    /// Returns whether a peer's replicas may replace trusted ones.
     pub fn is_trusted(&self, peer: &PeerId) -> bool {
         self.peer(peer).is_trusted
     }
 
-    /// The peers that can take a new replica of a CID, in the allocator's order.
+    /// Returns the peers that can take a new replica of a CID, in the allocator's order.
     pub(super) fn candidates(&self, cid: &Cid, allocations: &[PeerId], avoided: &[PeerId]) -> Vec<PeerId> {
         allocator::candidates(&AllocateArgs {
             cid,
@@ -89,7 +90,7 @@ impl ClusterView {
         allocator::spread(candidates, staying, n, |peer| &self.peer(peer).zone)
     }
 
-    /// A move, from one peer to another, that spreads the replicas of a pin over more failure domains.
+    /// Returns the source and destination of a move that spreads a pin's replicas over more failure domains, if any.
     pub fn better_spread(&self, cid: &Cid, allocations: &[PeerId]) -> Option<(PeerId, PeerId)> {
         let crowding = |peer: &PeerId, without: &PeerId| {
             let others = allocations.iter().filter(|other| *other != without);

@@ -9,7 +9,7 @@ use state::consensus::{Consensus, Replacement};
 use tokio::sync::{mpsc, oneshot};
 use tracing::warn;
 
-/// Pins in one write.
+/// Maximum number of pins in one write.
 const MAX_BATCH: usize = 64;
 
 /// How long a batch that is not full waits for more pins.
@@ -30,7 +30,7 @@ impl Writer {
         Self(tx)
     }
 
-    /// Whether the pin was replaced. It is not if it has changed since it was read, or if the write failed.
+    /// Returns whether the pin was replaced. False if the pin has changed since it was read, or if the write failed.
     pub(super) async fn replace(&self, replacement: Replacement) -> bool {
         let (respond_to, response) = oneshot::channel();
         self.0.send((replacement, respond_to)).await.is_ok() && response.await.unwrap_or(false)

@@ -31,18 +31,19 @@ use self::registry::Registry;
 use self::set::{MAX_TOKENS, TokenSet};
 use self::sync::Syncer;
 
-/// How long a command waits for the other peers to get its change. They still get it afterwards.
+/// How long a command waits for the other peers to store its change. Replication continues after the timeout.
 const PUBLISH_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// How long after its start a peer holds back requests with tokens, until it has heard of the revocations that it missed.
+/// Maximum time after startup for which token verification waits until the peer has fetched the revocations that it
+/// missed.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// What the tokens of a peer are started with.
+/// Dependencies of [`Tokens`].
 pub struct TokensArgs<'a> {
     pub kv: Arc<dyn Kv>,
     pub network: Network,
     pub consensus: Arc<dyn Consensus>,
-    /// A name that all peers of the cluster share.
+    /// A name that all peers of the cluster share. Exchanges from peers with another name are refused.
     pub cluster: String,
     /// Whether the peer knows of others that may have revoked a token while it was offline.
     pub knows_peers: bool,
@@ -51,7 +52,7 @@ pub struct TokensArgs<'a> {
     pub tasks: &'a Tasks,
 }
 
-/// The tokens of a peer. Clones are handles to the same ones.
+/// A handle to the API tokens of a peer. Clones share the same state.
 #[derive(Clone)]
 pub struct Tokens {
     registry: Registry,
@@ -61,7 +62,7 @@ pub struct Tokens {
 }
 
 impl Tokens {
-    /// Reads the stored tokens and starts to exchange them.
+    /// Reads the stored tokens and starts to exchange them with other peers.
     pub fn start(args: TokensArgs<'_>) -> Result<Self, String> {
         let TokensArgs { kv, network, consensus, cluster, knows_peers, streams, tasks } = args;
         let registry = Registry::open(kv)?;
@@ -103,7 +104,7 @@ impl Tokens {
         Ok(CreatedToken { token: secret, details, warning })
     }
 
-    /// All tokens, the oldest first.
+    /// Returns all tokens, oldest first.
     pub fn list(&self) -> Vec<Token> {
         let mut tokens: Vec<Token> =
             self.registry.snapshot().set.records().map(|record| record.token.clone()).collect();
@@ -142,7 +143,7 @@ impl Tokens {
         Ok(Revocation { revoked: if revoked.is_empty() { known } else { revoked }, warning })
     }
 
-    /// The active token of a secret.
+    /// Returns the token that has this secret. Fails if the token is unknown, revoked or expired.
     pub async fn verify(&self, secret: &str) -> Result<Token> {
         if !*self.syncer.is_current.borrow() {
             let mut is_current = self.syncer.is_current.subscribe();
@@ -157,7 +158,7 @@ impl Tokens {
         Err(Error { kind: ErrorKind::Unauthorized, message })
     }
 
-    /// Returns when the token with this id is revoked or has expired.
+    /// Waits until the token with this id is revoked or has expired.
     pub async fn ended(self, id: String) {
         let mut changes = self.registry.subscribe();
         loop {

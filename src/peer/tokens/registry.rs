@@ -11,18 +11,18 @@ use wire::tokens::Record;
 
 use super::set::TokenSet;
 
-/// A version of the set.
+/// An immutable version of the token set, with its digest.
 pub(super) struct Snapshot {
     pub(super) set: TokenSet,
     pub(super) digest: String,
 }
 
-/// A handle to the set. A change is durable before any reader sees it.
+/// A handle to the token set. A change is durable before any reader sees it.
 #[derive(Clone)]
 pub(super) struct Registry {
     kv: Arc<dyn Kv>,
     current: watch::Sender<Arc<Snapshot>>,
-    /// Serialises changes. It is taken on blocking threads only.
+    /// Serialises changes. The lock is taken on blocking threads only.
     writer: Arc<Mutex<()>>,
 }
 
@@ -46,7 +46,7 @@ impl Registry {
         Arc::clone(&self.current.borrow())
     }
 
-    /// Reports every later change.
+    /// Returns a receiver that is notified of every later change to the token set.
     pub(super) fn subscribe(&self) -> watch::Receiver<Arc<Snapshot>> {
         self.current.subscribe()
     }

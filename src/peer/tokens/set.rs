@@ -10,9 +10,9 @@ use cluster_compat::types::{TOKEN_PREFIX, Token, TokenRequest, check_token_name,
 use sha2::{Digest as _, Sha256};
 use wire::tokens::Record;
 
-/// Most records at which a token can still be created. Revoked tokens count until they expire.
+/// Number of records at which creating a token is refused. Revoked tokens count until they expire.
 pub(super) const MAX_TOKENS: usize = 10_000;
-/// Most records after a merge. Peers can create tokens concurrently, so this is higher.
+/// Maximum number of records after a merge. It exceeds `MAX_TOKENS` because peers can create tokens concurrently.
 pub(super) const MAX_MERGED: usize = 2 * MAX_TOKENS;
 /// How long an expired token is still listed. It also covers differences between the peers' clocks.
 const RETENTION: Duration = Duration::from_hours(7 * 24);
@@ -20,11 +20,11 @@ const RETENTION: Duration = Duration::from_hours(7 * 24);
 const ID_BYTES: usize = 8;
 const SECRET_BYTES: usize = 32;
 
-/// Records by their ids.
+/// Token records by token id.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct TokenSet(BTreeMap<String, Record>);
 
-/// A new record and its secret, made from random bytes.
+/// Creates a token record and its secret from random bytes.
 pub(super) fn issue(
     request: &TokenRequest,
     random: [u8; ID_BYTES + SECRET_BYTES],
@@ -45,7 +45,7 @@ pub(super) fn issue(
     (Record { token, sha256: hash(&secret) }, secret)
 }
 
-/// A secret has 256 random bits, so a fast hash without a salt cannot be reversed.
+/// Hashes a secret. A secret has 256 random bits, so a fast hash without a salt cannot be reversed.
 fn hash(secret: &str) -> String {
     hex::encode(Sha256::digest(secret))
 }
@@ -68,7 +68,8 @@ impl TokenSet {
         self.0.get(id).map(|record| &record.token)
     }
 
-    /// The token of a secret, whatever its state. Hashes are compared, so the time taken reveals nothing of the secret.
+    /// Looks up a token by its secret, even if it is revoked or expired. Only hashes are compared, so timing reveals
+    /// nothing about the secret.
     pub(super) fn find(&self, secret: &str) -> Option<&Token> {
         self.0
             .get(token_id_of(secret)?)
@@ -102,7 +103,7 @@ impl TokenSet {
         self.0.extract_if(.., |_, record| is_obsolete(record, now)).map(|(id, _)| id).collect()
     }
 
-    /// Equal for sets that have the same tokens and the same revocations.
+    /// Returns a hash that is equal for sets with the same tokens and the same revocations.
     pub(super) fn digest(&self) -> String {
         let mut digest = Sha256::new();
         for Record { token, .. } in self.records() {

@@ -1,4 +1,4 @@
-//! Anti-entropy: exchanges the token set with other Rust peers until they have the same.
+//! Anti-entropy: exchanges the token set with other Rust peers until all have the same set.
 //!
 //! A peer offers its set after each change, to each peer that connects, and every few minutes. Both sides of an exchange
 //! merge the other's records if they trust it. A peer without tokens starts no exchange.
@@ -26,40 +26,41 @@ use wire::tokens::{Hello, Offer, PROTOCOL, Record};
 use super::registry::Registry;
 use super::set::MAX_MERGED;
 
-/// Longest exchange, including the dial.
+/// Timeout of one exchange, including the dial.
 const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Pause between two searches for peers that are due.
+/// Interval between checks for peers that are due for an exchange.
 const TICK: Duration = Duration::from_millis(250);
 /// Backoff after an exchange that failed or was declined: the first pause, and the longest.
 const FIRST_BACKOFF: Duration = Duration::from_secs(1);
 const MAX_BACKOFF: Duration = Duration::from_secs(60);
-/// Pause after an exchange that succeeded, unless something changes.
+/// Time until a successful exchange is repeated if the token set does not change.
 const REPEAT_EVERY: Duration = Duration::from_secs(300);
-/// Exchanges that this peer has started, with trusted and with untrusted peers each.
+/// Maximum number of concurrent outgoing exchanges. Trusted and untrusted peers each have this limit.
 const MAX_EXCHANGES: usize = 32;
 
-/// Exchanges that other peers have started.
+/// Limits on concurrent incoming exchanges.
 const TRUSTED_QUOTA: Quota = Quota { per_peer: 2, total: 32 };
 const UNTRUSTED_QUOTA: Quota = Quota { per_peer: 1, total: 4 };
 
 const MAX_HELLO_BYTES: u64 = 4096;
-/// A record takes at most about 400 bytes.
+/// Maximum size of a message that carries the whole token set. A record takes at most about 400 bytes.
 const MAX_RECORDS_BYTES: u64 = 512 * MAX_MERGED as u64;
 
-/// Exchanges the set with other peers.
+/// Exchanges the token set with other peers.
 pub(super) struct Syncer {
     pub(super) registry: Registry,
     pub(super) network: Network,
     pub(super) consensus: Arc<dyn Consensus>,
     /// See [`Hello::cluster`].
     pub(super) cluster: String,
-    /// Whether the set has been compared with that of a trusted peer since the start.
+    /// Whether the token set has been compared with that of a trusted peer since startup.
     pub(super) is_current: watch::Sender<bool>,
-    /// Never held over an await.
+    /// The next exchange with each peer. The lock is never held across an await.
     pub(super) schedule: Mutex<HashMap<PeerId, NextExchange>>,
 }
 
-/// When a peer is due. A peer without an entry, or with an entry for an older digest, is due at once.
+/// When the next exchange with a peer is due. A peer without an entry, or with an entry for an older digest, is due at
+/// once.
 pub(super) struct NextExchange {
     digest: String,
     at: Instant,
@@ -67,7 +68,7 @@ pub(super) struct NextExchange {
 }
 
 impl Syncer {
-    /// Answers other peers, and starts exchanges whenever they are due.
+    /// Spawns the tasks that respond to incoming exchanges and start outgoing ones.
     pub(super) fn start(self: &Arc<Self>, mut streams: mpsc::Receiver<(PeerId, Stream)>, tasks: &Tasks) {
         let syncer = Arc::clone(self);
         tasks.spawn_until_stopped("answering token exchanges", async move {
@@ -115,7 +116,8 @@ impl Syncer {
         }
     }
 
-    /// Offers the set to all trusted peers now. Returns how many have stored it within `limit`, and how many have not.
+    /// Offers the token set to all trusted peers now. Returns how many have stored it within `limit`, and how many have
+    /// not.
     pub(super) async fn publish(&self, limit: Duration) -> (usize, usize) {
         let peers = self.partners(true).await;
         let n_peers = peers.len();
@@ -126,8 +128,8 @@ impl Syncer {
         (n_stored, n_peers - n_stored)
     }
 
-    /// The connected Rust peers. Trusted members are included even without a connection, since their only path to this
-    /// peer may lead through Go peers.
+    /// Returns the trusted or the untrusted peers to exchange with: the connected Rust peers. Trusted members are
+    /// included even without a connection, since their only path to this peer may lead through Go peers.
     async fn partners(&self, is_trusted: bool) -> Vec<PeerId> {
         if self.registry.snapshot().set.records().len() == 0 {
             return Vec::new();
@@ -141,7 +143,7 @@ impl Syncer {
         peers
     }
 
-    /// Whether a peer is due. If it is, it is not due again while its exchange can last.
+    /// Returns whether an exchange with a peer is due. If so, reserves the peer until that exchange would time out.
     fn claim(&self, peer: &PeerId) -> bool {
         let (digest, now) = (self.registry.snapshot().digest.clone(), Instant::now());
         let mut schedule = self.schedule.lock();
@@ -154,7 +156,7 @@ impl Syncer {
         true
     }
 
-    /// Returns whether the other peer has this peer's records now.
+    /// Runs one exchange and schedules the next. Returns whether the other peer now has this peer's records.
     async fn exchange_with(&self, peer: PeerId) -> bool {
         let exchanged = timeout(EXCHANGE_TIMEOUT, self.initiate(peer)).await.context("timed out").flatten();
         let (mut schedule, has_succeeded) = (self.schedule.lock(), exchanged.is_ok());
@@ -176,7 +178,7 @@ impl Syncer {
         has_succeeded
     }
 
-    /// Returns the digest of the set that the other peer has now.
+    /// Runs the initiator's side of an exchange. Returns the digest of the token set that the other peer has received.
     async fn initiate(&self, peer: PeerId) -> anyhow::Result<String> {
         let mut stream = BufReader::new(self.network.open(peer, &[PROTOCOL]).await?.0);
         let digest = self.registry.snapshot().digest.clone();
@@ -213,7 +215,8 @@ impl Syncer {
         Ok(stream.close().await?)
     }
 
-    /// Whether the records of a peer count. Raft trusts every holder of the secret, so there it must be a member too.
+    /// Returns whether a peer's token records are accepted. Raft trusts every holder of the cluster secret, so in Raft
+    /// mode the peer must also be a member.
     async fn trusts(&self, peer: &PeerId) -> bool {
         let is_member = async || self.consensus.peers().await.is_ok_and(|members| members.contains(peer));
         self.consensus.is_trusted(peer) && (!self.consensus.can_remove() || is_member().await)

@@ -1,4 +1,4 @@
-//! The plan for single situations, and seeded histories in which peers hold real content.
+//! Tests of the plan: single situations, and seeded random histories that track which peers hold the content.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use super::super::view::PeerView;
 use super::Health::{Failed, Fetching, Pinned, Unknown};
 use super::*;
 
-/// Peers by their number, all online, trusted and empty at first.
+/// A simulated cluster whose peers are addressed by index. At first all are online and trusted, and have no content.
 struct World {
     peers: Vec<PeerId>,
     view: ClusterView,
@@ -22,7 +22,7 @@ struct World {
 }
 
 impl World {
-    /// One peer for each letter, which names its zone. Earlier peers have more free space.
+    /// Creates one peer for each letter, which names its zone. Earlier peers have more free space.
     fn new(zones: &str) -> Self {
         let peers: Vec<PeerId> = zones.chars().map(|_| PeerId::random()).collect();
         let mut view = ClusterView { now: Duration::from_secs(100), ..ClusterView::default() };
@@ -45,7 +45,7 @@ impl World {
         self.view.peers.get_mut(&self.peers[n]).unwrap()
     }
 
-    /// The peer is offline, and its pins are repaired at 60 s if they are below their minimum and at 120 s otherwise.
+    /// Takes a peer offline. Its pins are repaired at 60 s if they are below their minimum, and at 120 s otherwise.
     fn stop(&mut self, n: usize) {
         self.peer(n).repair_at = Some((Duration::from_secs(60), Duration::from_secs(120)));
     }
@@ -154,7 +154,6 @@ fn surplus_replicas_go_even_without_repair_but_not_during_the_moves_of_others() 
     assert_eq!(w.plan((1, 1), &[(2, Pinned), (0, Fetching)]), Step::Blocked(Obstacle::OthersMoving));
 }
 
-/// Peers behave like Go peers, which delete content as soon as it is not allocated to them. So the plan alone must keep it.
 #[test]
 fn a_move_keeps_its_source_if_the_minimum_was_raised_meanwhile() {
     let world = World::new("ab");
