@@ -21,8 +21,8 @@ use cluster_repl::cli::{complete, help, man, offers};
 pub use cluster_repl::cli::{exit, table};
 
 pub mod ctl;
-mod folder;
 pub mod follow;
+mod paths;
 pub mod repl;
 pub mod service;
 

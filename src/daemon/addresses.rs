@@ -10,17 +10,17 @@ pub(super) struct Addresses(Vec<(&'static str, String)>);
 
 impl Addresses {
     /// Adds the URL of a listener. Unix sockets are skipped, because a browser cannot open them.
-    pub(super) fn add(&mut self, what: &'static str, addr: &Multiaddr, has_tls: bool, path: &str) {
+    pub(super) fn add(&mut self, label: &'static str, addr: &Multiaddr, has_tls: bool, path: &str) {
         if let Ok(Endpoint::Ip(ip, port)) = endpoint(addr) {
-            let place = std::net::SocketAddr::new(Stream::reachable(ip), port);
+            let socket_addr = std::net::SocketAddr::new(Stream::reachable(ip), port);
             let scheme = if has_tls { "https" } else { "http" };
-            self.0.push((what, format!("{scheme}://{place}{path}")));
+            self.0.push((label, format!("{scheme}://{socket_addr}{path}")));
         }
     }
 
     pub(super) fn log(&self) {
-        for (what, url) in &self.0 {
-            info!(target: "service", "{what}: {url}");
+        for (label, url) in &self.0 {
+            info!(target: "service", "{label}: {url}");
         }
     }
 }
@@ -32,7 +32,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_listens_everywhere_is_opened_here() {
+    fn wildcard_listeners_get_loopback_urls() {
         let mut addresses = Addresses::default();
         addresses.add("a", &"/ip4/0.0.0.0/tcp/9094".parse().unwrap(), false, "/id");
         addresses.add("b", &"/ip6/::/tcp/1".parse().unwrap(), true, "");

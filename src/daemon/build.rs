@@ -29,13 +29,13 @@ use tracing::{info, warn};
 use tracker::{Tracker, TrackerArgs};
 
 use super::addresses::Addresses;
-use super::agreement::{self, Needs, Started};
-use super::known::KnownPeers;
+use super::consensus::{self, ConsensusDeps, StartedConsensus};
+use super::peerstore::PeerstoreWriter;
 use super::tunnel::Tunnel;
 use super::{Error, RunArgs, data, metrics, notify, ports, usage};
 
 /// The tracker's queues may use `memory_limit` divided by this number. The rest is for uploads and pin listings.
-const QUEUES_PART: u64 = 4;
+const QUEUE_MEMORY_DIVISOR: u64 = 4;
 
 /// Capacity of the channel that carries pinset changes to the tracker. Bursts of writes and long imports fill it.
 const PINSET_EVENTS: usize = 1024;
@@ -47,17 +47,17 @@ const TOKEN_STREAMS: usize = 64;
 const ALERTS: usize = 256;
 
 /// Time after which a peer that is not ready yet logs what it is waiting for.
-const PATIENCE: Duration = Duration::from_secs(5);
+const SLOW_START_WARNING_AFTER: Duration = Duration::from_secs(5);
 
 /// A running peer, with the handles that are needed for an orderly shutdown.
-pub(super) struct Running {
+pub(super) struct RunningPeer {
     pub(super) cluster: Cluster,
     pub(super) consensus: Arc<dyn Consensus>,
     /// The concrete type behind `consensus` in Raft mode; `None` in CRDT mode.
     pub(super) raft: Option<Arc<Raft>>,
     pub(super) config: Config,
     pub(super) db: Db,
-    pub(super) known_peers: KnownPeers,
+    pub(super) peerstore_writer: PeerstoreWriter,
     pub(super) leaves: bool,
     pub(super) apis: Tasks,
     pub(super) jobs: Tasks,
@@ -71,7 +71,7 @@ pub(super) struct Running {
 }
 
 /// Builds and starts a peer. Port conflicts are checked first, before anything listens or writes to disk.
-pub(super) async fn build(mut args: RunArgs) -> Result<Running, Error> {
+pub(super) async fn build(mut args: RunArgs) -> Result<RunningPeer, Error> {
     ports::check(&args.config)?;
     let metrics_addr =
         args.config.metrics.enable_stats.then(|| vec![args.config.metrics.prometheus_endpoint.clone()]);
@@ -95,7 +95,7 @@ pub(super) async fn build(mut args: RunArgs) -> Result<Running, Error> {
     .await
     .map_err(Error::step("creating libp2p host"))?;
     let (monitor_tasks, consensus_tasks) = (Tasks::new(), Tasks::new());
-    let startup = agreement::prepare(&args, known_addrs, &network, &consensus_tasks).await?;
+    let startup = consensus::prepare(&args, known_addrs, &network, &consensus_tasks).await?;
     let db = open_store(&args).await?;
     let calls =
         network.accept(&[rpc::PROTOCOL], rpc::MAX_WAITING).map_err(Error::step("creating RPC server"))?;
@@ -125,7 +125,7 @@ pub(super) async fn build(mut args: RunArgs) -> Result<Running, Error> {
 
     let (alerts_tx, alerts) = mpsc::channel(ALERTS);
     let (events_tx, events) = mpsc::channel(PINSET_EVENTS);
-    let needs = Needs {
+    let deps = ConsensusDeps {
         args: &args,
         db: &db,
         network: &network,
@@ -134,7 +134,7 @@ pub(super) async fn build(mut args: RunArgs) -> Result<Running, Error> {
         monitor_tasks: &monitor_tasks,
         consensus_tasks: &consensus_tasks,
     };
-    let Started { monitor, consensus, raft } = agreement::start(needs, startup).await?;
+    let StartedConsensus { monitor, consensus, raft } = consensus::start(deps, startup).await?;
 
     let tracker_tasks = Tasks::new();
     let daemon_seen = DaemonSeen::default();
@@ -143,7 +143,7 @@ pub(super) async fn build(mut args: RunArgs) -> Result<Running, Error> {
         config: config.stateless.value.clone(),
         verify: config.verify.value.clone(),
         max_retry_pause: config.cluster.pin_recover_interval,
-        memory_bytes: config.cluster.memory_limit / QUEUES_PART,
+        memory_bytes: config.cluster.memory_limit / QUEUE_MEMORY_DIVISOR,
         peer: identity.id,
         peername: config.cluster.peername.clone(),
         ipfs: ipfs.clone(),
@@ -181,7 +181,7 @@ pub(super) async fn build(mut args: RunArgs) -> Result<Running, Error> {
         alerts,
         informers,
         daemon_seen,
-        memory: Memory::new(config.cluster.memory_limit - config.cluster.memory_limit / QUEUES_PART),
+        memory: Memory::new(config.cluster.memory_limit - config.cluster.memory_limit / QUEUE_MEMORY_DIVISOR),
         calls,
         closed: rpc::closed_calls(args.follows, config.cluster.follower_mode),
         tasks: jobs.clone(),
@@ -251,13 +251,13 @@ pub(super) async fn build(mut args: RunArgs) -> Result<Running, Error> {
     if raft.is_none() {
         cluster.join_in_background(args.bootstrap.clone());
     }
-    let known_peers = KnownPeers::start(&cluster, &network, &args, &jobs);
-    Ok(Running {
+    let peerstore_writer = PeerstoreWriter::start(&cluster, &network, &args, &jobs);
+    Ok(RunningPeer {
         cluster,
         consensus,
         raft,
         db,
-        known_peers,
+        peerstore_writer,
         config: config.clone(),
         leaves: args.leave || config.cluster.leave_on_shutdown,
         apis,
@@ -272,7 +272,7 @@ pub(super) async fn build(mut args: RunArgs) -> Result<Running, Error> {
     })
 }
 
-impl Running {
+impl RunningPeer {
     /// Waits until a task of the peer panics, and returns the task's name.
     pub(super) async fn panicked(&self) -> String {
         let owners = [
@@ -308,11 +308,11 @@ impl Running {
     /// Notifies systemd and logs the browser URLs when the peer is ready. If that takes long, logs what the peer is
     /// waiting for. Never returns.
     pub(super) async fn announce_and_wait(&self) {
-        if tokio::time::timeout(PATIENCE, self.cluster.ready()).await.is_err() {
-            let awaited = self.awaited();
-            warn!(target: "service", "{awaited}");
+        if tokio::time::timeout(SLOW_START_WARNING_AFTER, self.cluster.ready()).await.is_err() {
+            let waiting_message = self.waiting_message();
+            warn!(target: "service", "{waiting_message}");
             // The APIs are already serving, so `systemctl start` should not keep the user waiting.
-            notify_ready(&awaited);
+            notify_ready(&waiting_message);
             self.cluster.ready().await;
         }
         self.addresses.log();
@@ -321,7 +321,7 @@ impl Running {
     }
 
     /// Describes what a peer that is not ready is waiting for, and what the user can do.
-    fn awaited(&self) -> String {
+    fn waiting_message(&self) -> String {
         match self.cluster.stage() {
             Stage::Joining => "Waiting for the other members of the cluster".to_owned(),
             Stage::Daemon | Stage::Ready => format!(
@@ -387,7 +387,7 @@ async fn open_store(args: &RunArgs) -> Result<Db, Error> {
     {
         return Err(Error::step("creating datastore")(format!(
             "{}, or pass --start-empty",
-            data::advice(found)
+            data::migration_advice(found)
         )));
     }
     let opening = config.clone();
@@ -403,7 +403,7 @@ async fn open_store(args: &RunArgs) -> Result<Db, Error> {
         warn!(
             target: "service",
             "the pinset is empty. {}; without that the pins come from the other peers of the cluster",
-            data::advice(&found)
+            data::migration_advice(&found)
         );
     }
     Ok(db)

@@ -44,16 +44,16 @@ pub(super) fn open(config: &Config) -> Result<Db, store::Error> {
 
 /// Returns the directory of a non-empty Go datastore, if there is one.
 pub(super) fn go_data(config: &Config, folder: &Path) -> Option<PathBuf> {
-    let mut places = config.datastore.reference_folders(folder).into_iter().map(|(_, place)| place);
-    places.find(|place| holds_something(place))
+    let mut paths = config.datastore.reference_folders(folder).into_iter().map(|(_, path)| path);
+    paths.find(|path| is_non_empty_dir(path))
 }
 
-fn holds_something(folder: &Path) -> bool {
+fn is_non_empty_dir(folder: &Path) -> bool {
     std::fs::read_dir(folder).is_ok_and(|mut entries| entries.next().is_some())
 }
 
 /// Returns the message that tells the user how to migrate the pins of a Go datastore.
-pub(super) fn advice(found: &Path) -> String {
+pub(super) fn migration_advice(found: &Path) -> String {
     format!(
         "{} holds the pins of an original ipfs-cluster peer, which are not read: carry them over with \
          `state export` of the original program and `state import` of this one",

@@ -12,14 +12,14 @@ use cluster_compat::types::{Multiaddr, PeerId, TrackerStatus};
 use futures::StreamExt as _;
 use libp2p::multiaddr::Protocol;
 
-use super::build::{Running, build};
+use super::build::{RunningPeer, build};
 use super::{Error, RunArgs, signals};
 
 /// Maximum number of peers. Each needs about twenty file descriptors, and every peer connects to all others.
 pub const MAX_PEERS: usize = 32;
 
 /// Replaces the default intervals and delays, which are needlessly long for a cluster on one machine.
-const SOON: Duration = Duration::from_secs(1);
+const SHORT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// One peer of a demo.
 pub struct DemoPeer {
@@ -35,7 +35,7 @@ pub struct DemoPeer {
     pub pinsvc: Multiaddr,
     /// Address of the embedded node's HTTP gateway.
     pub gateway: Multiaddr,
-    running: Running,
+    running: RunningPeer,
 }
 
 /// Current statistics of one demo peer.
@@ -204,12 +204,12 @@ fn config(
     config.cluster.secret = secret;
     config.cluster.listen_multiaddress = vec![cluster.clone()];
     config.cluster.mdns_interval = Duration::ZERO;
-    config.cluster.monitor_ping_interval = SOON;
-    config.cluster.pubsub.heartbeat_interval = SOON;
+    config.cluster.monitor_ping_interval = SHORT_INTERVAL;
+    config.cluster.pubsub.heartbeat_interval = SHORT_INTERVAL;
     config.restapi.http_listen_multiaddress = vec![rest.clone()];
     config.ipfsproxy.listen_multiaddress = vec![proxy.clone()];
     config.pinsvcapi.http_listen_multiaddress = vec![pinsvc.clone()];
-    config.ipfshttp.connect_swarms_delay = SOON;
+    config.ipfshttp.connect_swarms_delay = SHORT_INTERVAL;
     config.embedded.present = true;
     config.embedded.swarm_listen_multiaddress = vec![swarm.clone()];
     config.embedded.bootstrap = Vec::new();

@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lock_makes_the_folder_keeps_others_out_and_leaves_nothing() {
+    fn lock_excludes_other_processes_until_it_is_released() {
         let temp = tempfile::tempdir().unwrap();
         let folder = temp.path().join("deep/er");
         let lock = Lock::take(&folder).unwrap();
@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_with_content_is_refused_and_kept() {
+    fn non_empty_lock_file_is_refused_and_kept() {
         let temp = tempfile::tempdir().unwrap();
         let path = temp.path().join(NAME);
         std::fs::write(&path, "x").unwrap();
@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_left_by_a_crash_does_no_harm() {
+    fn stale_lock_file_does_not_prevent_locking() {
         let temp = tempfile::tempdir().unwrap();
         std::fs::write(temp.path().join(NAME), "").unwrap();
         Lock::take(temp.path()).unwrap().release().unwrap();

@@ -47,7 +47,7 @@ pub(super) async fn serve(listener: Listener, sources: Sources, stop: Cancellati
     info!(target: "service", "stats collection enabled on {}", listener.local_addr());
     let handler: Handler = Arc::new(move |request, _| {
         let sources = sources.clone();
-        Box::pin(async move { answer(request.method(), request.uri().path(), sources).await })
+        Box::pin(async move { handle_request(request.method(), request.uri().path(), sources).await })
     });
     let options = ConnOptions {
         write_timeout: Duration::from_secs(60),
@@ -61,7 +61,7 @@ pub(super) async fn serve(listener: Listener, sources: Sources, stop: Cancellati
 /// Maximum number of concurrent connections. One Prometheus server and a few people are expected.
 const MAX_CONNECTIONS: usize = 64;
 
-async fn answer(method: &Method, path: &str, sources: Sources) -> Response {
+async fn handle_request(method: &Method, path: &str, sources: Sources) -> Response {
     if method != Method::GET && method != Method::HEAD {
         let mut response = text(StatusCode::METHOD_NOT_ALLOWED, PLAIN, "Method Not Allowed\n");
         response.headers_mut().insert(ALLOW, HeaderValue::from_static("GET, HEAD"));
@@ -143,19 +143,19 @@ fn page(sources: &Sources, raft: Option<&RaftHealth>) -> Result<String, store::E
         tokio::runtime::Handle::try_current().map_or(0, |handle| handle.metrics().num_alive_tasks());
     gauge("ipfscluster_tasks", "Tasks of the runtime", n_tasks as u64);
     if let Some(health) = raft {
-        log(&mut page, health);
+        add_raft_metrics(&mut page, health);
     }
     page.counted();
     if sources.is_traced {
         page.traced(&rpc::method_names());
     }
-    swarm(&mut page, &sources.network);
-    of_process(&mut page);
+    add_swarm_metrics(&mut page, &sources.network);
+    add_process_metrics(&mut page);
     Ok(page.into_text())
 }
 
 /// Adds the Raft metrics. Only the leader knows the replication lag of the other members.
-fn log(page: &mut Page, health: &RaftHealth) {
+fn add_raft_metrics(page: &mut Page, health: &RaftHealth) {
     let mut gauge = |name: &str, help: &str, value: u64| page.single(name, Kind::Gauge, help, value);
     gauge("ipfscluster_raft_term", "Term of the log", health.term);
     gauge("ipfscluster_raft_has_leader", "Whether this peer knows a leader", health.leader.is_some().into());
@@ -173,7 +173,7 @@ fn log(page: &mut Page, health: &RaftHealth) {
 }
 
 /// Adds the go-libp2p metrics that have an equivalent in this network stack.
-fn swarm(page: &mut Page, network: &Network) {
+fn add_swarm_metrics(page: &mut Page, network: &Network) {
     let stats = network.stats();
     page.family("libp2p_rcmgr_connections", Kind::Gauge, "Number of Connections");
     for (dir, n) in stats.connections {
@@ -232,7 +232,7 @@ fn swarm(page: &mut Page, network: &Network) {
     }
 }
 
-fn of_process(page: &mut Page) {
+fn add_process_metrics(page: &mut Page) {
     use Kind::{Counter, Gauge};
     let process = process::read();
     let help = "Total user and system CPU time spent in seconds.";
@@ -250,7 +250,7 @@ fn of_process(page: &mut Page) {
         process.resident_bytes,
     );
     let help = "Start time of the process since unix epoch in seconds.";
-    page.single("process_start_time_seconds", Gauge, help, process.began_unix_seconds);
+    page.single("process_start_time_seconds", Gauge, help, process.start_unix_seconds);
     page.single(
         "process_virtual_memory_bytes",
         Gauge,
@@ -268,7 +268,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_process_is_described_as_the_system_sees_it() {
+    fn process_metrics_have_plausible_values() {
         let process = process::read();
         assert!(
             process.resident_bytes > 1 << 20 && process.virtual_bytes > process.resident_bytes,
@@ -276,10 +276,10 @@ mod tests {
         );
         assert!(process.n_open_files > 2 && process.max_files >= process.n_open_files, "{process:?}");
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs_f64();
-        let age = now - process.began_unix_seconds;
+        let age = now - process.start_unix_seconds;
         assert!((-2.0..3600.0 * 24.0).contains(&age), "{process:?}");
         let mut page = Page::default();
-        of_process(&mut page);
+        add_process_metrics(&mut page);
         assert_eq!(page.into_text().matches("# TYPE process_").count(), 9);
     }
 }

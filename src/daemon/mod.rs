@@ -11,14 +11,14 @@
 //! - A database that can no longer write also stops the peer. The peer then keeps its state and its membership.
 
 mod addresses;
-mod agreement;
 mod build;
+mod consensus;
 mod data;
 pub mod demo;
 mod embedded;
-mod known;
 pub mod lock;
 mod metrics;
+mod peerstore;
 
 pub mod notify;
 pub mod offline;

@@ -29,9 +29,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_message_reaches_a_socket_by_path_and_by_abstract_name() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("notify");
+    fn notification_reaches_path_and_abstract_sockets() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("notify");
         let by_path = UnixDatagram::bind(&path).unwrap();
         send(path.as_os_str(), b"READY=1").unwrap();
         let name = format!("notify-test-{}", std::process::id());

@@ -91,8 +91,8 @@ pub fn import(
         return rebuild(config, |next, scratch| offline::import(next, pins, overrides, scratch));
     }
     // If the old Raft state lists no members, this peer and the peers in the peerstore file become the members.
-    let known = peerstore::read(&config.peerstore_path()).unwrap_or_default();
-    let members: Vec<PeerId> = known.iter().filter_map(multiaddr_peer).chain([peer]).collect();
+    let addrs = peerstore::read(&config.peerstore_path()).unwrap_or_default();
+    let members: Vec<PeerId> = addrs.iter().filter_map(multiaddr_peer).chain([peer]).collect();
     raft::offline::import(&raft_folder(config), &members, pins, overrides)
 }
 
@@ -126,23 +126,23 @@ fn rebuild<R>(
         Some(Err(_)) | None => {
             let failed = |cause| consensus::Error::Message(format!("{}: {cause}", path.display()));
             let directory = DataDirectory::crdt(&path).map_err(failed)?;
-            let (staged, answer) = Staged::build(&path, config.datastore.lmdb.map_size_bytes, job)?;
+            let (staged, output) = Staged::build(&path, config.datastore.lmdb.map_size_bytes, job)?;
             if let Some(Err(damage)) = old {
                 tracing::warn!(target: "service", "setting a damaged state aside: {damage}");
                 directory.back_up(DAMAGED_BACKUPS).map_err(failed)?;
             }
             directory.install(staged)?;
-            return Ok(answer);
+            return Ok(output);
         }
     };
     let rows = kubo::keeper_rows(&db)?;
     db.rebuild(|old, next, scratch| {
-        let answer = job(next, scratch)?;
+        let output = job(next, scratch)?;
         orphan_candidates::carry_over(old, &SetReads(old.clone()), next)?;
         store::kv::write(next, |transaction| {
             rows.iter().try_for_each(|(key, value)| transaction.put(Table::Meta, key, value))
         })?;
-        Ok(answer)
+        Ok(output)
     })
 }
 
@@ -160,7 +160,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn export_clean_and_import_change_nothing() {
+    fn export_clean_and_import_restore_the_pinset() {
         for consensus in [Consensus::Crdt, Consensus::Raft] {
             round_trip(consensus);
         }

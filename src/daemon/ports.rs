@@ -15,7 +15,7 @@ use super::Error;
 const SWARM: &str = "cluster.listen_multiaddress";
 
 /// A setting with listen addresses: its startup step, configuration key, environment variable and value.
-struct Door<'a> {
+struct ListenSetting<'a> {
     step: &'static str,
     key: &'static str,
     variable: &'static str,
@@ -24,27 +24,32 @@ struct Door<'a> {
 
 /// Fails if another program is listening on one of the peer's ports.
 pub(super) fn check(config: &Config) -> Result<(), Error> {
-    let doors = doors(config);
+    let listen_settings = listen_settings(config);
     // Only TCP addresses are checked, because the libp2p host has no other transport.
-    let is_taken = |addr: &&Multiaddr| is_tcp(addr) && check_free(addr).is_err();
-    let first = doors.iter().find_map(|door| Some((door, door.addrs.iter().find(is_taken)?)));
-    let Some((door, addr)) = first else { return Ok(()) };
+    let is_in_use = |addr: &&Multiaddr| is_tcp(addr) && check_free(addr).is_err();
+    let first =
+        listen_settings.iter().find_map(|setting| Some((setting, setting.addrs.iter().find(is_in_use)?)));
+    let Some((setting, addr)) = first else { return Ok(()) };
     let cause = match check_free(addr) {
-        Err(cause) if door.key == SWARM => cause.to_string(),
+        Err(cause) if setting.key == SWARM => cause.to_string(),
         _ => HttpError::Bind { address: addr.clone(), source: AddrInUse.into() }.to_string(),
     };
     // Free ports are chosen for all addresses together, so that no listener is offered a port of another listener.
-    let all: Vec<Multiaddr> =
-        doors.iter().flat_map(|door| door.addrs).filter(|addr| is_tcp(addr)).cloned().collect();
+    let all: Vec<Multiaddr> = listen_settings
+        .iter()
+        .flat_map(|setting| setting.addrs)
+        .filter(|addr| is_tcp(addr))
+        .cloned()
+        .collect();
     let mut free = moved(&all).unwrap_or(all).into_iter();
     let (mut keys, mut variables) = (Vec::new(), Vec::new());
-    for door in &doors {
-        let old: Vec<&Multiaddr> = door.addrs.iter().filter(|addr| is_tcp(addr)).collect();
+    for setting in &listen_settings {
+        let old: Vec<&Multiaddr> = setting.addrs.iter().filter(|addr| is_tcp(addr)).collect();
         let new: Vec<Multiaddr> = free.by_ref().take(old.len()).collect();
         if !new.iter().eq(old) {
             let new: Vec<String> = new.iter().map(Multiaddr::to_string).collect();
-            variables.push(format!("{}={}", door.variable, new.join(",")));
-            keys.push(door.key);
+            variables.push(format!("{}={}", setting.variable, new.join(",")));
+            keys.push(setting.key);
         }
     }
     if keys.is_empty() {
@@ -59,23 +64,23 @@ pub(super) fn check(config: &Config) -> Result<(), Error> {
         keys.join(", "),
         file.display()
     );
-    Err(Error::Step { step: door.step, cause })
+    Err(Error::Step { step: setting.step, cause })
 }
 
 fn is_tcp(addr: &Multiaddr) -> bool {
     addr.iter().any(|part| matches!(part, Protocol::Tcp(_)))
 }
 
-fn doors(config: &Config) -> Vec<Door<'_>> {
+fn listen_settings(config: &Config) -> Vec<ListenSetting<'_>> {
     let (rest, pinsvc) = (&config.restapi, &config.pinsvcapi);
-    let mut doors = vec![Door {
+    let mut listen_settings = vec![ListenSetting {
         step: "creating libp2p host",
         key: SWARM,
         variable: "CLUSTER_LISTENMULTIADDRESS",
         addrs: &config.cluster.listen_multiaddress,
     }];
     if rest.present {
-        doors.push(Door {
+        listen_settings.push(ListenSetting {
             step: "creating REST API component",
             key: "api.restapi.http_listen_multiaddress",
             variable: "CLUSTER_RESTAPI_HTTPLISTENMULTIADDRESS",
@@ -83,7 +88,7 @@ fn doors(config: &Config) -> Vec<Door<'_>> {
         });
     }
     if pinsvc.present {
-        doors.push(Door {
+        listen_settings.push(ListenSetting {
             step: "creating Pinning Service API component",
             key: "api.pinsvcapi.http_listen_multiaddress",
             variable: "CLUSTER_PINSVCAPI_HTTPLISTENMULTIADDRESS",
@@ -91,7 +96,7 @@ fn doors(config: &Config) -> Vec<Door<'_>> {
         });
     }
     if config.ipfsproxy.present {
-        doors.push(Door {
+        listen_settings.push(ListenSetting {
             step: "creating IPFS Proxy component",
             key: "api.ipfsproxy.listen_multiaddress",
             variable: "CLUSTER_IPFSPROXY_LISTENMULTIADDRESS",
@@ -99,12 +104,12 @@ fn doors(config: &Config) -> Vec<Door<'_>> {
         });
     }
     if config.metrics.enable_stats {
-        doors.push(Door {
+        listen_settings.push(ListenSetting {
             step: "setting up Metrics",
             key: "observations.metrics.prometheus_endpoint",
             variable: "CLUSTER_METRICS_PROMETHEUSENDPOINT",
             addrs: std::slice::from_ref(&config.metrics.prometheus_endpoint),
         });
     }
-    doors
+    listen_settings
 }

@@ -3,13 +3,13 @@
 use rustix::process::{Resource, getrlimit};
 
 /// Clock ticks per second in `/proc` (`USER_HZ`). The value is the same on all supported Linux platforms.
-const TICKS: f64 = 100.0;
+const TICKS_PER_SECOND: f64 = 100.0;
 
 /// Resource usage and limits of this process. Values that `/proc` does not provide are zero.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Process {
     pub(super) cpu_seconds: f64,
-    pub(super) began_unix_seconds: f64,
+    pub(super) start_unix_seconds: f64,
     pub(super) resident_bytes: u64,
     pub(super) virtual_bytes: u64,
     pub(super) max_virtual_bytes: u64,
@@ -33,8 +33,8 @@ pub(super) fn read() -> Process {
     };
     let octets = octets(&file("/proc/self/net/netstat"));
     Process {
-        cpu_seconds: (ticks(11) + ticks(12)) / TICKS,
-        began_unix_seconds: booted + ticks(19) / TICKS,
+        cpu_seconds: (ticks(11) + ticks(12)) / TICKS_PER_SECOND,
+        start_unix_seconds: booted + ticks(19) / TICKS_PER_SECOND,
         resident_bytes: kibibytes("VmRSS:"),
         virtual_bytes: kibibytes("VmSize:"),
         max_virtual_bytes: getrlimit(Resource::As).current.unwrap_or(u64::MAX),

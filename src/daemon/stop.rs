@@ -4,10 +4,10 @@ use base::task::GRACE;
 use peer::cluster::End;
 use tracing::{error, info, warn};
 
-use super::agreement;
-use super::build::Running;
+use super::build::RunningPeer;
+use super::consensus;
 
-impl Running {
+impl RunningPeer {
     /// Stops all components in order. All acknowledged writes are on disk afterwards.
     pub(super) async fn stop(self) {
         info!(target: "cluster", "shutting down Cluster");
@@ -17,17 +17,17 @@ impl Running {
         self.cluster.end_feeds();
         self.apis.join(GRACE).await;
         // The peerstore file is saved while the network still knows the addresses of the other peers.
-        self.known_peers.save();
+        self.peerstore_writer.save();
         let was_removed = self.cluster.end() == Some(End::Removed);
         let leaves = self.leaves && self.cluster.is_ready() && !was_removed;
-        let mut is_out = leaves && agreement::leave(&*self.consensus, self.cluster.peer()).await;
-        if let Some(raft) = self.raft.as_ref().filter(|_| !is_out && (leaves || was_removed)) {
-            is_out = raft.is_removal_confirmed().await;
-            if !is_out {
+        let mut has_left = leaves && consensus::leave(&*self.consensus, self.cluster.peer()).await;
+        if let Some(raft) = self.raft.as_ref().filter(|_| !has_left && (leaves || was_removed)) {
+            has_left = raft.is_removal_confirmed().await;
+            if !has_left {
                 warn!(target: "cluster", "the cluster has not confirmed the removal of this peer, so it keeps its Raft state");
             }
         } else {
-            is_out |= was_removed;
+            has_left |= was_removed;
         }
         // Stopping the background jobs ends this peer's own writes, its alert handling and the events to the tracker.
         self.jobs.stop();
@@ -52,14 +52,14 @@ impl Running {
         if let Some(node) = self.node {
             node.stop().await;
         }
-        drop((self.cluster, self.consensus, self.raft, self.known_peers));
+        drop((self.cluster, self.consensus, self.raft, self.peerstore_writer));
         // A task may keep the database open until the process exits, so the checkpoint is explicit. If the runtime is
         // already shutting down, the next start replays the write-ahead log instead.
         let db = self.db.clone();
         let _ = tokio::task::spawn_blocking(move || db.checkpoint()).await;
-        if is_out {
+        if has_left {
             let (config, db) = (self.config, self.db);
-            if let Err(cause) = tokio::task::spawn_blocking(move || agreement::wipe(&config, db)).await {
+            if let Err(cause) = tokio::task::spawn_blocking(move || consensus::wipe(&config, db)).await {
                 error!(target: "cluster", "cleaning consensus: {cause}");
             }
         }

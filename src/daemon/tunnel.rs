@@ -24,14 +24,14 @@ const MAX_WAITING: usize = 64;
 
 /// A libp2p host and its incoming HTTP streams.
 pub(super) struct Tunnel {
-    host: Place,
+    host: TunnelHost,
     streams: mpsc::Receiver<(PeerId, Stream)>,
 }
 
 /// The libp2p host that accepts the HTTP streams.
-enum Place {
+enum TunnelHost {
     /// A host that serves only this API.
-    Own(Host),
+    Dedicated(Host),
     /// The host that the peer uses for cluster traffic.
     Cluster(Network),
 }
@@ -40,7 +40,7 @@ impl Tunnel {
     /// Accepts HTTP streams on the cluster's host. Clients need the cluster secret.
     pub(super) fn on(network: &Network) -> Result<Self, net::Error> {
         let streams = network.accept(&[HTTP], MAX_WAITING)?;
-        Ok(Self { host: Place::Cluster(network.clone()), streams })
+        Ok(Self { host: TunnelHost::Cluster(network.clone()), streams })
     }
 
     /// Starts a dedicated host if `config` has a private key and libp2p listen addresses. Configuration validation has
@@ -58,7 +58,7 @@ impl Tunnel {
             tasks: tasks.clone(),
         };
         let (host, streams) = Host::serve(args, HTTP, MAX_WAITING).await?;
-        Ok(Some(Self { host: Place::Own(host), streams }))
+        Ok(Some(Self { host: TunnelHost::Dedicated(host), streams }))
     }
 
     /// Serves HTTP on every incoming stream until `stop` is cancelled.
@@ -66,13 +66,13 @@ impl Tunnel {
         let Self { host, mut streams } = self;
         let mut addrs = String::new();
         let listening = match &host {
-            Place::Own(host) => host.listen_addrs(),
-            Place::Cluster(network) => network.listen_addrs(),
+            TunnelHost::Dedicated(host) => host.listen_addrs(),
+            TunnelHost::Cluster(network) => network.listen_addrs(),
         };
         for addr in listening {
             addrs.push_str(&format!("        {addr}\n"));
             // The cluster's own host is protected by the cluster secret.
-            if matches!(host, Place::Own(_)) && !listen::is_local(&addr) {
+            if matches!(host, TunnelHost::Dedicated(_)) && !listen::is_local(&addr) {
                 server.warn_of_open_access(&addr);
             }
         }

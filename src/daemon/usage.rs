@@ -7,7 +7,7 @@ use net::Network;
 use tracing::{Level, debug, enabled};
 
 /// Interval between log lines.
-const EVERY: Duration = Duration::from_secs(10);
+const LOG_EVERY: Duration = Duration::from_secs(10);
 
 /// Starts the logging task if the debug level is enabled.
 pub(super) fn start(network: &Network, tasks: &Tasks) {
@@ -15,7 +15,7 @@ pub(super) fn start(network: &Network, tasks: &Tasks) {
         return;
     }
     let network = network.clone();
-    tasks.every("usage", EVERY, false, move || {
+    tasks.every("usage", LOG_EVERY, false, move || {
         let n_tasks = tokio::runtime::Handle::current().metrics().num_alive_tasks();
         let (n_inbound, n_outbound) = network.n_streams();
         let n_peers = network.connected_peers().len();

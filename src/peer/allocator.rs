@@ -84,7 +84,7 @@ pub fn allocate(args: &AllocateArgs<'_>) -> Result<Vec<PeerId>, Error> {
         let n_kept = usize::try_from(max).unwrap_or(0);
         let zones = zones(args);
         let (complete, others) =
-            in_turn(&groups.current).into_iter().partition(|peer| args.complete.contains(peer));
+            in_tie_break_order(&groups.current).into_iter().partition(|peer| args.complete.contains(peer));
         let mut kept = spread(complete, &[], n_kept, |peer| &zones[peer]);
         kept.extend(spread(others, &kept, n_kept - kept.len(), |peer| &zones[peer]));
         return Ok(kept);
@@ -167,20 +167,21 @@ pub fn candidates(args: &AllocateArgs<'_>) -> Vec<PeerId> {
 }
 
 /// A set of peers, each with its tie-breaking hash.
-type Peers = BTreeMap<PeerId, Place>;
+type Peers = BTreeMap<PeerId, TieBreaker>;
 
 /// A hash of a CID and a peer id, which orders peers that are otherwise equal.
-type Place = [u8; 16];
+type TieBreaker = [u8; 16];
 
-fn place(cid: &[u8], peer: &PeerId) -> Place {
+fn tie_breaker(cid: &[u8], peer: &PeerId) -> TieBreaker {
     Blake2b::<U16>::new().chain_update(cid).chain_update(peer.to_bytes()).finalize().into()
 }
 
 /// Sorts peers by their tie-breaking hash.
-fn in_turn(peers: &Peers) -> Vec<PeerId> {
-    let mut places: Vec<(Place, PeerId)> = peers.iter().map(|(peer, place)| (*place, *peer)).collect();
-    places.sort_unstable();
-    places.into_iter().map(|(_, peer)| peer).collect()
+fn in_tie_break_order(peers: &Peers) -> Vec<PeerId> {
+    let mut tie_breakers: Vec<(TieBreaker, PeerId)> =
+        peers.iter().map(|(peer, tie_breaker)| (*tie_breaker, *peer)).collect();
+    tie_breakers.sort_unstable();
+    tie_breakers.into_iter().map(|(_, peer)| peer).collect()
 }
 
 /// Logs the available candidates and builds [`Error::NotEnough`]. Go: `allocate.go`, `allocationError`.
@@ -226,7 +227,7 @@ impl Groups {
             } else {
                 &mut groups.candidates
             };
-            group.insert(peer, place(&cid, &peer));
+            group.insert(peer, tie_breaker(&cid, &peer));
         }
         groups
     }
@@ -249,10 +250,10 @@ struct Partition {
     weight: i64,
     /// Total weight of this partition and of all partitions nested in it.
     aggregate: i64,
-    inside: Inside,
+    contents: Contents,
 }
 
-enum Inside {
+enum Contents {
     /// The peers that have not been drawn yet, in reverse order.
     Peers(Vec<PeerId>),
     Level(Level),
@@ -271,35 +272,36 @@ impl Level {
         let mut groups: Vec<(String, i64, Peers)> = Vec::new();
         let mut by_value: BTreeMap<&str, usize> = BTreeMap::new();
         for metric in samples {
-            let Some((peer, place)) = metric.peer.and_then(|peer| peers.get_key_value(&peer)) else {
+            let Some((peer, tie_breaker)) = metric.peer.and_then(|peer| peers.get_key_value(&peer)) else {
                 continue;
             };
             // Peers with equal values are grouped only if the metric is partitionable. Otherwise three peers with 100
             // free bytes each would outweigh one with 200.
-            let known = metric.partitionable.then(|| by_value.get(metric.value.as_str()).copied()).flatten();
-            if let Some(group) = known.and_then(|i| groups.get_mut(i)) {
+            let existing =
+                metric.partitionable.then(|| by_value.get(metric.value.as_str()).copied()).flatten();
+            if let Some(group) = existing.and_then(|i| groups.get_mut(i)) {
                 group.1 = group.1.saturating_add(weight_of(metric));
-                group.2.insert(*peer, *place);
+                group.2.insert(*peer, *tie_breaker);
                 continue;
             }
             if metric.partitionable {
                 by_value.insert(&metric.value, groups.len());
             }
-            groups.push((metric.value.clone(), weight_of(metric), Peers::from([(*peer, *place)])));
+            groups.push((metric.value.clone(), weight_of(metric), Peers::from([(*peer, *tie_breaker)])));
         }
-        let mut partitions: Vec<(Place, Partition)> = groups
+        let mut partitions: Vec<(TieBreaker, Partition)> = groups
             .into_iter()
             .filter_map(|(value, weight, peers)| {
                 let first = *peers.values().min()?;
-                let (aggregate, inside) = match Self::build(deeper, &peers) {
+                let (aggregate, contents) = match Self::build(deeper, &peers) {
                     Some(level) => {
                         let below =
                             level.partitions.iter().fold(0_i64, |sum, p| sum.saturating_add(p.aggregate));
-                        (weight.saturating_add(below), Inside::Level(level))
+                        (weight.saturating_add(below), Contents::Level(level))
                     }
-                    None => (weight, Inside::Peers(in_turn(&peers).into_iter().rev().collect())),
+                    None => (weight, Contents::Peers(in_tie_break_order(&peers).into_iter().rev().collect())),
                 };
-                Some((first, Partition { value, weight, aggregate, inside }))
+                Some((first, Partition { value, weight, aggregate, contents }))
             })
             .collect();
         partitions.sort_by(|(first_a, a), (first_b, b)| {
@@ -317,9 +319,9 @@ impl Level {
         for _ in 0..n_partitions {
             let partition = self.partitions.get_mut(self.next)?;
             self.next = (self.next + 1) % n_partitions;
-            let peer = match &mut partition.inside {
-                Inside::Peers(peers) => peers.pop(),
-                Inside::Level(level) => level.draw(),
+            let peer = match &mut partition.contents {
+                Contents::Peers(peers) => peers.pop(),
+                Contents::Level(level) => level.draw(),
             };
             if peer.is_some() {
                 return peer;
@@ -358,7 +360,7 @@ mod tests {
     }
 
     #[derive(Default)]
-    struct Ask {
+    struct Request {
         min: i64,
         max: i64,
         current: Vec<u8>,
@@ -373,35 +375,35 @@ mod tests {
         list.iter().map(|n| peer(*n)).collect()
     }
 
-    fn answer(ask: &Ask) -> Result<Vec<u8>, String> {
+    fn run_allocate(request: &Request) -> Result<Vec<u8>, String> {
         let cid = Cid::default();
         let (current, blacklist, preferred) =
-            (peers(&ask.current), peers(&ask.blacklist), peers(&ask.preferred));
-        let ineligible = peers(&ask.ineligible);
-        let answer = allocate(&AllocateArgs {
+            (peers(&request.current), peers(&request.blacklist), peers(&request.preferred));
+        let ineligible = peers(&request.ineligible);
+        let result = allocate(&AllocateArgs {
             cid: &cid,
-            min: ask.min,
-            max: ask.max,
+            min: request.min,
+            max: request.max,
             current: &current,
-            complete: &peers(&ask.complete),
+            complete: &peers(&request.complete),
             blacklist: &blacklist,
             preferred: &preferred,
-            metrics: &ask.metrics,
+            metrics: &request.metrics,
             is_eligible: &|peer| !ineligible.contains(peer),
         });
         let number = |chosen: PeerId| (0..=255).find(|n| peer(*n) == chosen).unwrap();
-        answer.map(|chosen| chosen.into_iter().map(number).collect()).map_err(|e| e.to_string())
+        result.map(|chosen| chosen.into_iter().map(number).collect()).map_err(|e| e.to_string())
     }
 
     #[track_caller]
-    fn check(ask: &Ask, expected: &[u8]) {
-        assert_eq!(answer(ask).as_deref(), Ok(expected));
+    fn check(request: &Request, expected: &[u8]) {
+        assert_eq!(run_allocate(request).as_deref(), Ok(expected));
     }
 
     /// Sorts peers by their tie-breaking hash for the CID of these tests.
-    fn in_turn(list: &[u8]) -> Vec<u8> {
+    fn in_tie_break_order(list: &[u8]) -> Vec<u8> {
         let mut list = list.to_vec();
-        list.sort_by_key(|n| place(&Cid::default().to_bytes(), &peer(*n)));
+        list.sort_by_key(|n| tie_breaker(&Cid::default().to_bytes(), &peer(*n)));
         list
     }
 
@@ -425,34 +427,42 @@ mod tests {
             ),
             freespace(&free),
         ];
-        check(&Ask { min: 7, max: 7, metrics, ..Ask::default() }, &[6, 4, 2, 7, 5, 1, 3]);
+        check(&Request { min: 7, max: 7, metrics, ..Request::default() }, &[6, 4, 2, 7, 5, 1, 3]);
     }
 
     #[test]
-    fn allocation_reaches_for_max_and_is_content_with_min() {
-        let ask = Ask { min: 1, max: 3, metrics: equal_peers(5), ..Ask::default() };
-        check(&ask, &in_turn(&[1, 2, 3, 4, 5])[..3]);
-        check(&Ask { min: 1, max: 5, metrics: equal_peers(3), ..Ask::default() }, &in_turn(&[1, 2, 3]));
+    fn allocation_aims_for_max_and_accepts_min() {
+        let request = Request { min: 1, max: 3, metrics: equal_peers(5), ..Request::default() };
+        check(&request, &in_tie_break_order(&[1, 2, 3, 4, 5])[..3]);
+        check(
+            &Request { min: 1, max: 5, metrics: equal_peers(3), ..Request::default() },
+            &in_tie_break_order(&[1, 2, 3]),
+        );
     }
 
     #[test]
     fn too_few_peers_are_an_error_that_names_the_numbers() {
-        let error = answer(&Ask { min: 4, max: 4, metrics: equal_peers(3), ..Ask::default() });
+        let error = run_allocate(&Request { min: 4, max: 4, metrics: equal_peers(3), ..Request::default() });
         let text = "not enough peers to allocate CID. Needed at least: 4. Wanted at most: 4. Available candidates: \
                     3. See logs for more info.";
         assert_eq!(error, Err(text.into()));
-        let error = answer(&Ask { metrics: equal_peers(3), ..Ask::default() });
+        let error = run_allocate(&Request { metrics: equal_peers(3), ..Request::default() });
         assert_eq!(error, Err("bad replication factors: 0/0".into()));
     }
 
     #[test]
     fn lowering_max_trims_the_current_peers() {
-        let ask =
-            Ask { min: 1, max: 2, current: vec![5, 4, 3, 2, 1], metrics: equal_peers(5), ..Ask::default() };
-        let all = in_turn(&[1, 2, 3, 4, 5]);
-        check(&ask, &all[..2]);
+        let request = Request {
+            min: 1,
+            max: 2,
+            current: vec![5, 4, 3, 2, 1],
+            metrics: equal_peers(5),
+            ..Request::default()
+        };
+        let all = in_tie_break_order(&[1, 2, 3, 4, 5]);
+        check(&request, &all[..2]);
         // A peer that has the content is kept even though it is last in the tie-breaking order.
-        check(&Ask { complete: vec![all[4]], ..ask }, &[all[4], all[0]]);
+        check(&Request { complete: vec![all[4]], ..request }, &[all[4], all[0]]);
     }
 
     #[test]
@@ -480,68 +490,79 @@ mod tests {
     }
 
     #[test]
-    fn healthy_peers_at_min_keep_the_list_as_it_is_with_its_dead_peers() {
-        let ask = Ask { min: 2, max: 3, current: vec![9, 2, 1], metrics: equal_peers(5), ..Ask::default() };
-        check(&ask, &[9, 2, 1]);
-        check(&Ask { preferred: vec![4, 5], ..ask }, &[9, 2, 1]);
+    fn allocations_are_unchanged_while_min_peers_are_healthy() {
+        let request =
+            Request { min: 2, max: 3, current: vec![9, 2, 1], metrics: equal_peers(5), ..Request::default() };
+        check(&request, &[9, 2, 1]);
+        check(&Request { preferred: vec![4, 5], ..request }, &[9, 2, 1]);
     }
 
     #[test]
     fn below_min_dead_and_blacklisted_peers_are_replaced() {
-        let ask = Ask {
+        let request = Request {
             min: 3,
             max: 3,
             current: vec![9, 2, 1],
             blacklist: vec![9],
             metrics: equal_peers(5),
-            ..Ask::default()
+            ..Request::default()
         };
-        let new = in_turn(&[3, 4, 5])[0];
-        check(&ask, &[1, 2, new]);
-        let [a, b] = in_turn(&[4, 5])[..] else { panic!("two are two") };
-        check(&Ask { blacklist: vec![1, 3], ..ask }, &[2, a, b]);
+        let new = in_tie_break_order(&[3, 4, 5])[0];
+        check(&request, &[1, 2, new]);
+        let [a, b] = in_tie_break_order(&[4, 5])[..] else { panic!("expected two peers") };
+        check(&Request { blacklist: vec![1, 3], ..request }, &[2, a, b]);
     }
 
     #[test]
     fn preferred_peers_come_first_and_are_topped_up() {
-        let ask = Ask { min: 1, max: 3, preferred: vec![5, 4], metrics: equal_peers(5), ..Ask::default() };
-        let [a, b] = in_turn(&[4, 5])[..] else { panic!("two are two") };
-        check(&ask, &[a, b, in_turn(&[1, 2, 3])[0]]);
-        check(&Ask { max: 1, ..ask }, &[a]);
+        let request =
+            Request { min: 1, max: 3, preferred: vec![5, 4], metrics: equal_peers(5), ..Request::default() };
+        let [a, b] = in_tie_break_order(&[4, 5])[..] else { panic!("expected two peers") };
+        check(&request, &[a, b, in_tie_break_order(&[1, 2, 3])[0]]);
+        check(&Request { max: 1, ..request }, &[a]);
     }
 
     #[test]
-    fn a_peer_that_lacks_a_metric_does_not_exist() {
+    fn peers_without_every_metric_are_ignored() {
         let metrics =
             vec![groups(&[(1, "default"), (2, "default"), (3, "default")]), freespace(&[(1, 10), (3, 20)])];
         check(
-            &Ask { min: 1, max: 3, preferred: vec![2], metrics: metrics.clone(), ..Ask::default() },
+            &Request { min: 1, max: 3, preferred: vec![2], metrics: metrics.clone(), ..Request::default() },
             &[3, 1],
         );
-        let error =
-            answer(&Ask { min: 2, max: 2, current: vec![2], ineligible: vec![3], metrics, ..Ask::default() });
+        let error = run_allocate(&Request {
+            min: 2,
+            max: 2,
+            current: vec![2],
+            ineligible: vec![3],
+            metrics,
+            ..Request::default()
+        });
         assert!(error.is_err_and(|text| {
             text.contains("Needed at least: 2. Wanted at most: 2. Available candidates: 1.")
         }));
     }
 
     #[test]
-    fn each_group_gives_one_peer_before_any_gives_two() {
+    fn every_group_gets_one_replica_before_any_gets_two() {
         let metrics = vec![
             groups(&[(1, "a"), (2, "a"), (3, "b"), (4, "b")]),
             freespace(&[(1, 400), (2, 300), (3, 10), (4, 20)]),
         ];
-        check(&Ask { min: 2, max: 2, metrics, ..Ask::default() }, &[1, 4]);
+        check(&Request { min: 2, max: 2, metrics, ..Request::default() }, &[1, 4]);
     }
 
     #[test]
     fn equal_free_space_does_not_add_up() {
         let metrics = vec![freespace(&[(1, 100), (2, 100), (3, 100), (4, 200)])];
-        check(&Ask { min: 1, max: 1, metrics, ..Ask::default() }, &[4]);
+        check(&Request { min: 1, max: 1, metrics, ..Request::default() }, &[4]);
     }
 
     #[test]
-    fn everywhere_is_an_empty_list() {
-        check(&Ask { min: -1, max: -1, current: vec![1], metrics: equal_peers(3), ..Ask::default() }, &[]);
+    fn pin_everywhere_has_empty_allocations() {
+        check(
+            &Request { min: -1, max: -1, current: vec![1], metrics: equal_peers(3), ..Request::default() },
+            &[],
+        );
     }
 }

@@ -17,19 +17,20 @@ pub(super) const NAME: &str = "ipfs-cluster-follow";
 pub(super) const DEFAULT_GATEWAY: &str = "127.0.0.1:8080";
 
 /// Shell command that prints the names of the configured clusters, for completion scripts.
-const LISTER: &str = "ipfs-cluster-follow 2>/dev/null | sed -n 's/^ipfs-cluster-follow \"\\(.*\\)\"$/\\1/p'";
+const LIST_CLUSTERS_COMMAND: &str =
+    "ipfs-cluster-follow 2>/dev/null | sed -n 's/^ipfs-cluster-follow \"\\(.*\\)\"$/\\1/p'";
 
 /// A parsed command line that requests an action, as opposed to help or version output.
 #[derive(Debug)]
 pub(super) struct Request {
     /// Value of `--config`: the parent directory of all followed clusters.
     pub(super) folder: String,
-    pub(super) what: What,
+    pub(super) action: Action,
 }
 
 /// The action that a command line requests.
 #[derive(Debug)]
-pub(super) enum What {
+pub(super) enum Action {
     /// List the configured clusters.
     Clusters,
     /// Run a command for one cluster.
@@ -63,7 +64,7 @@ pub(super) fn parse(
         return Err(printed(man::page_of_named(&program, &cluster("<clusterName>"))));
     }
     if globals.is_set("completion") {
-        let levels = complete::levels_of_named(&program, &cluster("<clusterName>"), LISTER);
+        let levels = complete::levels_of_named(&program, &cluster("<clusterName>"), LIST_CLUSTERS_COMMAND);
         return Err(match complete::script(NAME, &levels, globals.string("completion")) {
             Ok(script) => printed(script),
             Err(failure) => {
@@ -76,7 +77,7 @@ pub(super) fn parse(
     }
     let folder = globals.string("config").to_owned();
     if rest.is_empty() {
-        return Ok(Request { folder, what: What::Clusters });
+        return Ok(Request { folder, action: Action::Clusters });
     }
     let name = rest.remove(0).to_string_lossy().into_owned();
     if is_help(&name) {
@@ -85,7 +86,7 @@ pub(super) fn parse(
             None => printed(pages::page(&Page::Program(&program))),
         });
     }
-    Ok(Request { folder, what: parse_cluster(name, rest, env)? })
+    Ok(Request { folder, action: parse_cluster(name, rest, env)? })
 }
 
 /// Parses the arguments that follow the cluster name.
@@ -93,7 +94,7 @@ fn parse_cluster(
     name: String,
     args: Vec<OsString>,
     env: &dyn Fn(&str) -> Option<String>,
-) -> Result<What, Done> {
+) -> Result<Action, Done> {
     let app = cluster(&name);
     let rest = parse_flags(&[], &mut Values::default(), args, false)
         .map_err(|stop| stopped(stop, &Page::Cluster(&app)))?;
@@ -109,7 +110,7 @@ fn parse_cluster(
         });
     }
     let Some(command) = find(&word) else {
-        return Ok(What::Cluster { name, command: "info", flags: Values::default(), args: Vec::new() });
+        return Ok(Action::Cluster { name, command: "info", flags: Values::default(), args: Vec::new() });
     };
     let page = Page::Command(&app, command);
     let mut flags = Values::defaults(&command.flags);
@@ -119,7 +120,7 @@ fn parse_cluster(
     if args.first().is_some_and(|word| is_help(&word.to_string_lossy())) {
         return Err(printed(pages::page(&page)));
     }
-    Ok(What::Cluster { name, command: command.name, flags, args })
+    Ok(Action::Cluster { name, command: command.name, flags, args })
 }
 
 fn is_help(word: &str) -> bool {
@@ -130,7 +131,7 @@ fn stopped(stop: Stop, page: &Page<'_>) -> Done {
     match stop {
         Stop::Help => printed(pages::page(page)),
         Stop::Usage(reason) | Stop::TwoForms(reason) => {
-            let stdout = format!("Incorrect Usage: {reason}\n\n{}", pages::after_mistake(page));
+            let stdout = format!("Incorrect Usage: {reason}\n\n{}", pages::after_usage_error(page));
             Done { stdout, code: 1, ..Done::default() }
         }
     }
@@ -217,9 +218,9 @@ mod tests {
     }
 
     fn command(line: &str) -> (String, &'static str, Values, Vec<OsString>) {
-        match parsed(line).unwrap().what {
-            What::Cluster { name, command, flags, args } => (name, command, flags, args),
-            What::Clusters => panic!("{line}: no cluster"),
+        match parsed(line).unwrap().action {
+            Action::Cluster { name, command, flags, args } => (name, command, flags, args),
+            Action::Clusters => panic!("{line}: no cluster"),
         }
     }
 
@@ -228,16 +229,16 @@ mod tests {
     }
 
     #[test]
-    fn flags_count_before_positional_words_only() {
+    fn flags_are_parsed_only_before_positional_arguments() {
         let request = parsed("-c /x").unwrap();
-        assert!(request.folder == "/x" && matches!(request.what, What::Clusters));
+        assert!(request.folder == "/x" && matches!(request.action, Action::Clusters));
         let (name, command, flags, args) = command("--config=/x one init --gateway g url --gateway other");
         assert_eq!((name.as_str(), command, flags.string("gateway")), ("one", "init", "g"));
         assert_eq!(args, ["url", "--gateway", "other"]);
     }
 
     #[test]
-    fn a_word_that_is_no_command_is_info_and_variables_count() {
+    fn unknown_command_runs_info_and_environment_sets_flags() {
         for line in ["one", "one info", "one whatever"] {
             assert_eq!(command(line).1, "info", "{line}");
         }
@@ -266,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn mistakes_show_the_page_of_their_level() {
+    fn usage_errors_show_the_help_page_of_their_level() {
         for (line, start) in [
             (
                 "--frob",

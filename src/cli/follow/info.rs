@@ -8,7 +8,7 @@ use cluster_compat::types::{Cid, PinInfoShort};
 use futures::StreamExt as _;
 
 use super::app::NAME;
-use super::{Follower, caused};
+use super::{Follower, failure};
 use crate::cli::exit::{Failure, print};
 use crate::daemon::offline::Offline;
 
@@ -25,8 +25,8 @@ pub(super) fn clusters(parent: &Path) -> Result<(), Failure> {
         Ok(entries) => {
             for entry in entries {
                 let entry = entry.map_err(|cause| read(&cause))?;
-                let is_folder = entry.file_type().is_ok_and(|kind| kind.is_dir());
-                if is_folder && entry.path().join("service.json").exists() {
+                let is_directory = entry.file_type().is_ok_and(|kind| kind.is_dir());
+                if is_directory && entry.path().join("service.json").exists() {
                     names.push(entry.file_name().to_string_lossy().into_owned());
                 }
             }
@@ -64,11 +64,11 @@ pub(super) async fn info(follower: &Follower) -> Result<(), Failure> {
             (source, daemon_of(follower, &config))
         }
         Err(Error::Fetch(url)) => {
-            let doing = "applying environment variables to ipfshttp config";
-            let daemon = IpfsHttp::from_env(&follower.env).map_err(|cause| caused(cause, doing))?;
+            let operation = "applying environment variables to ipfshttp config";
+            let daemon = IpfsHttp::from_env(&follower.env).map_err(|cause| failure(cause, operation))?;
             (format!("failed retrieving configuration source ({url})"), daemon)
         }
-        Err(cause) => return Err(follower.unreadable(&cause)),
+        Err(cause) => return Err(follower.load_failure(&cause)),
     };
     print(&format!(
         "Information about follower peer for Cluster \"{}\":\n\nConfig folder: {}\nConfig source URL: {}\n",
@@ -102,18 +102,18 @@ pub(super) async fn list(follower: &Follower) -> Result<(), Failure> {
     follower.check_initialized()?;
     let client = follower.client().await?;
     let mut items = client.status_all("", true);
-    let mut is_answered = false;
+    let mut has_printed = false;
     while let Some(item) = items.next().await {
         match item {
             Ok(info) => {
-                is_answered = true;
+                has_printed = true;
                 // The request is local, so the map has only this peer's status.
                 let view = info.peer_map.iter().next().map(|(_, view)| view);
                 print(&line(info.cid.as_ref(), &info.name, view));
             }
             // Falling back to the disk after some pins were printed would list those pins twice.
-            Err(cause) if is_answered => {
-                return Err(caused(cause, "error obtaining the pinset"));
+            Err(cause) if has_printed => {
+                return Err(failure(cause, "error obtaining the pinset"));
             }
             Err(_) => return list_offline(follower),
         }
@@ -138,9 +138,9 @@ fn row(status: &str, cid: Option<&Cid>, name: &str, error: &str) -> String {
 /// Prints the pins on disk. The remote configuration is not fetched, because it may be served by an IPFS daemon that is
 /// not running either.
 fn list_offline(follower: &Follower) -> Result<(), Failure> {
-    let doing = "error obtaining the pinset";
+    let operation = "error obtaining the pinset";
     let mut config = Config::defaults(Consensus::Crdt, Engine::Pebble, &follower.folder);
-    config.apply_env(&follower.env, false).map_err(|cause| caused(cause, doing))?;
+    config.apply_env(&follower.env, false).map_err(|cause| failure(cause, operation))?;
     if !store::exists(&config.datastore.lmdb.path(&config.folder)) {
         return match config
             .datastore
@@ -155,15 +155,15 @@ fn list_offline(follower: &Follower) -> Result<(), Failure> {
                      from its cluster when it runs",
                     path.display()
                 );
-                Err(caused(cause, doing))
+                Err(failure(cause, operation))
             }
         };
     }
-    let peer = Offline::open(&config).map_err(|cause| caused(cause, doing))?;
+    let peer = Offline::open(&config).map_err(|cause| failure(cause, operation))?;
     let pinset = peer.pinset();
     let mut after = None;
     loop {
-        let (pins, cursor) = pinset.page(after, PAGE_PINS).map_err(|cause| caused(cause, doing))?;
+        let (pins, cursor) = pinset.page(after, PAGE_PINS).map_err(|cause| failure(cause, operation))?;
         let rows: String =
             pins.iter().map(|pin| row("offline", Some(&pin.cid), &pin.options.name, "")).collect();
         print(&rows);

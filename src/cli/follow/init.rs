@@ -3,7 +3,7 @@
 use cluster_compat::config::{Config, Consensus, Engine, Identity, make_folder};
 
 use super::app::{DEFAULT_GATEWAY, NAME};
-use super::{Follower, caused, silent};
+use super::{Follower, failure, silent_failure};
 use crate::cli::exit::{Failure, print, print_error};
 use crate::cli::table::Values;
 
@@ -17,13 +17,13 @@ pub(super) fn init(follower: &Follower, flags: &Values, url: &str) -> Result<(),
             "Configuration for this cluster already exists.\nPlease delete {} if you wish to re-initialize.",
             follower.folder.display()
         ));
-        return Err(silent());
+        return Err(silent_failure());
     }
     write(follower, flags, url)
 }
 
 /// Initializes the cluster for `run --init`. An existing directory is left unchanged and is not an error.
-pub(super) fn init_unless_there(follower: &Follower, flags: &Values, url: &str) -> Result<(), Failure> {
+pub(super) fn init_if_missing(follower: &Follower, flags: &Values, url: &str) -> Result<(), Failure> {
     if follower.folder.exists() {
         print(&format!(
             "Configuration for this cluster already exists. Skipping initialization.\nIf you wish to \
@@ -37,20 +37,20 @@ pub(super) fn init_unless_there(follower: &Follower, flags: &Values, url: &str) 
 
 fn write(follower: &Follower, flags: &Values, url: &str) -> Result<(), Failure> {
     let source = source(flags.string("gateway"), url);
-    let identity = Identity::generate().map_err(|cause| caused(cause, "error generating identity"))?;
+    let identity = Identity::generate().map_err(|cause| failure(cause, "error generating identity"))?;
     let identity = identity
         .with_env(&follower.env)
-        .map_err(|cause| caused(cause, "error applying environment variables to the identity"))?;
+        .map_err(|cause| failure(cause, "error applying environment variables to the identity"))?;
     // Only the source URL is saved, so the consensus and datastore chosen here do not matter.
     let mut config = Config::defaults(Consensus::Crdt, Engine::Pebble, &follower.folder);
     config.source = Some(source);
     let path = follower.identity_json();
     let saving = format!("error saving {}", path.display());
-    make_folder(&follower.folder).map_err(|cause| caused(cause, &saving))?;
-    identity.save(&path).map_err(|cause| caused(cause, &saving))?;
+    make_folder(&follower.folder).map_err(|cause| failure(cause, &saving))?;
+    identity.save(&path).map_err(|cause| failure(cause, &saving))?;
     print(&format!("Identity written to {}.\n", path.display()));
     let path = follower.service_json();
-    config.save(&path).map_err(|cause| caused(cause, &format!("saving {}", path.display())))?;
+    config.save(&path).map_err(|cause| failure(cause, &format!("saving {}", path.display())))?;
     let name = &follower.name;
     print(&format!(
         "Configuration written to {}.\nCluster \"{name}\" follower peer initialized.\n\nYou can now use \"{NAME} \

@@ -29,9 +29,9 @@ use cluster_compat::client::{Options, RestClient};
 use cluster_compat::config::{Config, Env, Error, Identity};
 use cluster_compat::types::{Multiaddr, parse_multiaddr};
 
-use self::app::{NAME, Request, What};
+use self::app::{Action, NAME, Request};
 use super::exit::{self, Failure, failed, print};
-use super::folder;
+use super::paths;
 use super::table::Values;
 
 /// Environment variable that overrides the address of the peer's REST API. Go: `getClient`.
@@ -69,7 +69,7 @@ impl Follower {
             "\nThis cluster peer has not been initialized.\n\nTry running \"{NAME} {} init <config-url>\" first.\n",
             self.name
         ));
-        Err(silent())
+        Err(silent_failure())
     }
 
     async fn load(&self) -> Result<(Config, Identity), Error> {
@@ -86,48 +86,48 @@ impl Follower {
     }
 
     /// Converts an error of [`Follower::load`] to the failure that the user sees.
-    fn unreadable(&self, cause: &Error) -> Failure {
-        caused(cause, &format!("reading the configurations in {}", self.folder.display()))
+    fn load_failure(&self, cause: &Error) -> Failure {
+        failure(cause, &format!("reading the configurations in {}", self.folder.display()))
     }
 
     /// Returns the multiaddress of the REST API's Unix socket.
     fn socket_address(&self) -> Result<Multiaddr, Failure> {
         let text = format!("/unix{}", self.socket().display());
-        parse_multiaddr(&text).map_err(|cause| caused(cause, &format!("error parsing socket: {text}")))
+        parse_multiaddr(&text).map_err(|cause| failure(cause, &format!("error parsing socket: {text}")))
     }
 
     /// Creates a client for the REST API of the running peer.
     async fn client(&self) -> Result<RestClient, Failure> {
-        let doing = "error creating client";
+        let operation = "error creating client";
         let addr = match self.env.get(API_VARIABLE).filter(|value| !value.is_empty()) {
             // The peer listens on every address in the list, and the client uses the first.
             Some(list) => {
                 let first = list.split(',').next().unwrap_or_default();
                 parse_multiaddr(first).map_err(|cause| {
-                    caused(cause, &format!("error parsing the value of {API_VARIABLE}: {list}\n{doing}"))
+                    failure(cause, &format!("error parsing the value of {API_VARIABLE}: {list}\n{operation}"))
                 })?
             }
             None => self.socket_address()?,
         };
         let options = Options { hosts: vec![addr], ..Options::default() };
-        RestClient::new(options).await.map_err(|cause| caused(cause, doing))
+        RestClient::new(options).await.map_err(|cause| failure(cause, operation))
     }
 }
 
 /// Builds a two-line failure: the cause, then the operation that failed.
-fn caused(cause: impl Display, doing: &str) -> Failure {
-    Failure { line: format!("{cause}\n{doing}"), code: 1 }
+fn failure(cause: impl Display, operation: &str) -> Failure {
+    Failure { line: format!("{cause}\n{operation}"), code: 1 }
 }
 
 /// Builds a failure without a message, for errors that have already been printed.
-fn silent() -> Failure {
+fn silent_failure() -> Failure {
     Failure { line: String::new(), code: 1 }
 }
 
 /// Runs `ipfs-cluster-follow` with the arguments of the process.
 pub fn main() -> ExitCode {
     let env = |name: &str| std::env::var_os(name).map(|value| value.to_string_lossy().into_owned());
-    let home = folder::home(".ipfs-cluster-follow");
+    let home = paths::home(".ipfs-cluster-follow");
     match app::parse(&home, std::env::args_os().skip(1).collect(), &env) {
         Err(done) => exit::done(&done),
         Ok(request) => exit::finish(start(request, &env)),
@@ -135,12 +135,12 @@ pub fn main() -> ExitCode {
 }
 
 fn start(request: Request, env: &dyn Fn(&str) -> Option<String>) -> Result<(), Failure> {
-    let parent = folder::absolute(&request.folder).map_err(failed("finding the configuration folder"))?;
-    let (name, command, flags, args) = match request.what {
-        What::Clusters => return info::clusters(&parent),
-        What::Cluster { name, command, flags, args } => (name, command, flags, args),
+    let parent = paths::absolute(&request.folder).map_err(failed("finding the configuration folder"))?;
+    let (name, command, flags, args) = match request.action {
+        Action::Clusters => return info::clusters(&parent),
+        Action::Cluster { name, command, flags, args } => (name, command, flags, args),
     };
-    let folder = folder::clean(&parent.join(Path::new(&name).strip_prefix("/").unwrap_or(Path::new(&name))));
+    let folder = paths::clean(&parent.join(Path::new(&name).strip_prefix("/").unwrap_or(Path::new(&name))));
     let follower = Follower { name, folder, env: Env::process() };
     if command == "init" {
         let url = args.first().map(|url| url.to_string_lossy().into_owned()).unwrap_or_default();

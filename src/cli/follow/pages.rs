@@ -23,7 +23,7 @@ pub(super) fn page(page: &Page<'_>) -> String {
 }
 
 /// Renders the help page that follows a usage error. A few headings differ from the normal page.
-pub(super) fn after_mistake(page: &Page<'_>) -> String {
+pub(super) fn after_usage_error(page: &Page<'_>) -> String {
     match page {
         Page::Program(app) => program(app),
         Page::Cluster(app) => cluster(app, "GLOBAL OPTIONS"),
@@ -40,7 +40,7 @@ fn program(app: &App) -> String {
         app.usage,
         app.name,
         app.version,
-        described(app.description),
+        description_section(app.description),
         aligned(&commands(&[], true)),
         aligned(&options(app.flags.iter().chain(&own)))
     )
@@ -67,13 +67,13 @@ fn leaf(app: &App, command: &Command, with_help: bool) -> String {
         "NAME:\n   {name} - {}\n\nUSAGE:\n   {}\n\n{}{help}OPTIONS:\n{}",
         command.usage,
         usage.trim_end(),
-        described(command.description),
+        description_section(command.description),
         aligned(&options(command.flags.iter().chain(&own)))
     )
 }
 
 /// Renders the `DESCRIPTION` section, with every line indented.
-fn described(text: &str) -> String {
+fn description_section(text: &str) -> String {
     let mut page = String::from("DESCRIPTION:\n");
     for line in text.trim_matches('\n').lines() {
         page.push_str(format!("   {line}").trim_end());

@@ -7,8 +7,8 @@ use base::observe::log::Program;
 use cluster_compat::config::{Config, HttpApi, IpfsHttp, Metrics, Section, Tracing, go_error};
 use cluster_compat::text::one_line;
 
-use super::init::init_unless_there;
-use super::{Follower, caused, silent, start_log};
+use super::init::init_if_missing;
+use super::{Follower, failure, silent_failure, start_log};
 use crate::cli::exit::{Failure, failed, print, print_error};
 use crate::cli::table::Values;
 use crate::daemon::lock::Lock;
@@ -19,10 +19,10 @@ use crate::daemon::{self, Ended, RunArgs};
 const DAEMON_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Interval between attempts to reach the IPFS daemon.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const POLL_EVERY: Duration = Duration::from_secs(1);
 
 /// Number of attempts to reach the IPFS daemon per progress message.
-const LOOKS_PER_LINE: u32 = 10;
+const POLLS_PER_MESSAGE: u32 = 10;
 
 /// Log levels of a follower: `info` everywhere, including libraries, except for the REST request log, which every
 /// `list` command would write to. Go: `setLogLevels`.
@@ -36,7 +36,7 @@ pub(super) async fn run(
 ) -> Result<(), Failure> {
     let url = flags.string("init");
     if !url.is_empty() {
-        init_unless_there(follower, flags, url)?;
+        init_if_missing(follower, flags, url)?;
     }
     follower.check_initialized()?;
     print(&format!(
@@ -46,7 +46,7 @@ pub(super) async fn run(
     let mut signals = Signals::listen().map_err(failed("listening for signals"))?;
     let args = tokio::select! {
         biased;
-        () = signals.first() => return Err(silent()),
+        () = signals.first() => return Err(silent_failure()),
         prepared = prepare(follower, flags.bool("embedded"), env) => prepared?,
     };
     let args = RunArgs { start_empty: flags.bool("start-empty"), ..args };
@@ -58,8 +58,8 @@ pub(super) async fn run(
     }
     match ended {
         Ok(Ended::Stopped) => Ok(()),
-        Ok(Ended::BeforeStart) => Err(silent()),
-        Err(daemon::Error::Step { step, cause }) => Err(caused(cause, step)),
+        Ok(Ended::BeforeStart) => Err(silent_failure()),
+        Err(daemon::Error::Step { step, cause }) => Err(failure(cause, step)),
         Err(cause) => Err(Failure { line: cause.to_string(), code: 1 }),
     }
 }
@@ -74,8 +74,9 @@ async fn prepare(
         wait_for_daemon(follower).await?;
     }
     start_log(Program::Service, LEVELS, env)?;
-    let (mut config, identity) = follower.load_to_run().await.map_err(|cause| follower.unreadable(&cause))?;
-    force(follower, &mut config)?;
+    let (mut config, identity) =
+        follower.load_to_run().await.map_err(|cause| follower.load_failure(&cause))?;
+    apply_follower_settings(follower, &mut config)?;
     Ok(RunArgs {
         config,
         identity,
@@ -95,40 +96,40 @@ async fn wait_for_daemon(follower: &Follower) -> Result<(), Failure> {
     print("Checking if IPFS is online (will wait for 2 minutes)...\n");
     let config = IpfsHttp::from_env(&follower.env).unwrap_or_default();
     let client = kubo::Client::new(&config)
-        .map_err(|cause| caused(cause, "error creating an ipfshttp instance to wait for IPFS"))?;
+        .map_err(|cause| failure(cause, "error creating an ipfshttp instance to wait for IPFS"))?;
     let waiting = async {
-        let mut n_looks = 0;
+        let mut n_polls = 0;
         loop {
-            if n_looks % LOOKS_PER_LINE == 0 {
+            if n_polls % POLLS_PER_MESSAGE == 0 {
                 let address = config.node_multiaddress.to_string();
                 print(&format!("waiting for IPFS to become available on {}...\n", one_line(&address)));
             }
             if client.id().await.is_ok() {
                 return;
             }
-            if n_looks == 0 && follower.load_to_run().await.is_ok_and(|(config, _)| config.embedded.present) {
+            if n_polls == 0 && follower.load_to_run().await.is_ok_and(|(config, _)| config.embedded.present) {
                 return;
             }
-            n_looks += 1;
-            tokio::time::sleep(LOOK_EVERY).await;
+            n_polls += 1;
+            tokio::time::sleep(POLL_EVERY).await;
         }
     };
-    let late = |_| Failure { line: "timed out waiting for IPFS to be available".to_owned(), code: 1 };
-    tokio::time::timeout(DAEMON_TIMEOUT, waiting).await.map_err(late)
+    let timed_out = |_| Failure { line: "timed out waiting for IPFS to be available".to_owned(), code: 1 };
+    tokio::time::timeout(DAEMON_TIMEOUT, waiting).await.map_err(timed_out)
 }
 
 /// Applies the settings that every follower has, regardless of its template: no writes, no metrics, no tracing, and no
 /// API except the REST API on its Unix socket. Only `CLUSTER_RESTAPI_*` environment variables can change that API's
 /// settings. Go: `runCmd`.
-fn force(follower: &Follower, config: &mut Config) -> Result<(), Failure> {
+fn apply_follower_settings(follower: &Follower, config: &mut Config) -> Result<(), Failure> {
     config.crdt.present = true;
     config.raft.present = false;
-    config.datastore.chosen().map_err(|cause| caused(cause, "creating datastore"))?;
+    config.datastore.chosen().map_err(|cause| failure(cause, "creating datastore"))?;
     config.cluster.follower_mode = true;
     let mut api = HttpApi::rest();
     api.http_listen_multiaddress = vec![follower.socket_address()?];
-    let doing = "error applying environmental variables to restapi configuration";
-    let api = api.with_env(&follower.env, &follower.folder).map_err(|cause| caused(cause, doing))?;
+    let operation = "error applying environmental variables to restapi configuration";
+    let api = api.with_env(&follower.env, &follower.folder).map_err(|cause| failure(cause, operation))?;
     config.restapi = Section { present: true, value: api };
     config.pinsvcapi.present = false;
     config.ipfsproxy.present = false;
@@ -140,9 +141,9 @@ fn force(follower: &Follower, config: &mut Config) -> Result<(), Failure> {
 /// Takes the lock that excludes a second follower and the commands of `ipfs-cluster-service`. The lock file is in the
 /// database directory, because a follower keeps none in its configuration directory.
 fn lock(config: &Config) -> Result<Lock, Failure> {
-    let place = config.datastore.lmdb.path(&config.folder);
-    let taken = Lock::check(&config.folder).and_then(|()| Lock::take(&place));
-    taken.map_err(|cause| caused(cause, "creating datastore"))
+    let directory = config.datastore.lmdb.path(&config.folder);
+    let lock = Lock::check(&config.folder).and_then(|()| Lock::take(&directory));
+    lock.map_err(|cause| failure(cause, "creating datastore"))
 }
 
 /// Removes the API socket left behind by a peer that was killed. The caller holds the lock, so no other peer is
@@ -155,7 +156,7 @@ fn remove_stale_socket(follower: &Follower) -> Result<(), Failure> {
         return Ok(());
     }
     std::fs::remove_file(&path)
-        .map_err(|cause| caused(go_error("remove", &path, &cause), "creating REST API component"))
+        .map_err(|cause| failure(go_error("remove", &path, &cause), "creating REST API component"))
 }
 
 #[cfg(test)]
@@ -170,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn a_template_changes_nothing_of_what_makes_a_follower() {
+    fn template_cannot_override_follower_settings() {
         let folder = tempfile::tempdir().unwrap();
         let mut config = Config::defaults(Consensus::Raft, Engine::Pebble, folder.path());
         config.datastore.pebble.present = true;
@@ -178,7 +179,7 @@ mod tests {
         config.tracing.enable_tracing = true;
         config.restapi.http_listen_multiaddress = vec!["/ip4/0.0.0.0/tcp/9094".parse().unwrap()];
         let one = follower(folder.path(), &[]);
-        force(&one, &mut config).unwrap();
+        apply_follower_settings(&one, &mut config).unwrap();
         assert!(config.cluster.follower_mode && config.consensus() == Some(Consensus::Crdt));
         assert!(config.restapi.present && !config.pinsvcapi.present && !config.ipfsproxy.present);
         assert!(!config.metrics.enable_stats && !config.tracing.enable_tracing);
@@ -186,16 +187,17 @@ mod tests {
     }
 
     #[test]
-    fn variables_move_the_api() {
+    fn environment_overrides_the_api_address() {
         let folder = tempfile::tempdir().unwrap();
         let mut config = Config::defaults(Consensus::Crdt, Engine::Lmdb, folder.path());
         let addr = "/ip4/127.0.0.1/tcp/1234";
-        force(&follower(folder.path(), &[(super::super::API_VARIABLE, addr)]), &mut config).unwrap();
+        apply_follower_settings(&follower(folder.path(), &[(super::super::API_VARIABLE, addr)]), &mut config)
+            .unwrap();
         assert_eq!(config.restapi.http_listen_multiaddress, [addr.parse().unwrap()]);
     }
 
     #[test]
-    fn only_a_socket_that_no_process_serves_is_removed() {
+    fn only_stale_sockets_are_removed() {
         let folder = tempfile::tempdir().unwrap();
         let one = follower(folder.path(), &[]);
         remove_stale_socket(&one).unwrap();

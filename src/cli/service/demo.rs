@@ -13,7 +13,7 @@ use crate::cli::table::Run;
 use crate::daemon::demo::{Demo, Doing, MAX_PEERS};
 
 /// Interval between refreshes of the status table.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const REFRESH_EVERY: Duration = Duration::from_secs(1);
 
 pub(super) async fn run(run: &Run) -> Result<(), Failure> {
     let requested = run.flags.int("peers");
@@ -35,18 +35,18 @@ pub(super) async fn run(run: &Run) -> Result<(), Failure> {
     let names: Vec<String> = demo.peers().iter().map(|peer| peer.name.clone()).collect();
     let is_terminal = std::io::stdout().is_terminal();
     let last: RefCell<Option<Vec<Doing>>> = RefCell::new(None);
-    demo.run(|doing| {
+    demo.run(|stats| {
         let is_first = last.borrow().is_none();
-        if last.borrow().as_ref() != Some(&doing) {
-            let table = table(&names, &doing);
+        if last.borrow().as_ref() != Some(&stats) {
+            let table = table(&names, &stats);
             if is_terminal && !is_first {
                 // Move the cursor up and erase the previous table.
                 print(&format!("\x1b[{}A\x1b[J", table.lines().count()));
             }
             print(&table);
-            *last.borrow_mut() = Some(doing);
+            *last.borrow_mut() = Some(stats);
         }
-        tokio::time::sleep(LOOK_EVERY)
+        tokio::time::sleep(REFRESH_EVERY)
     })
     .await
     .map_err(failed)
@@ -86,19 +86,19 @@ fn addresses(demo: &Demo) -> String {
     text
 }
 
-fn table(names: &[String], doing: &[Doing]) -> String {
+fn table(names: &[String], stats: &[Doing]) -> String {
     let mut text = format!(
         "{:<10} {:>5} {:>8} {:>8} {:>8} {:>10}\n",
         "PEER", "SEES", "PINNED", "OTHERS", "BLOCKS", "STORED"
     );
-    for (name, doing) in names.iter().zip(doing) {
+    for (name, stats) in names.iter().zip(stats) {
         text.push_str(&format!(
             "{name:<10} {:>5} {:>8} {:>8} {:>8} {:>10}\n",
-            doing.n_peers,
-            doing.n_pinned,
-            doing.n_others,
-            doing.n_blocks,
-            size::bytes(doing.n_bytes)
+            stats.n_peers,
+            stats.n_pinned,
+            stats.n_others,
+            stats.n_blocks,
+            size::bytes(stats.n_bytes)
         ));
     }
     text
@@ -109,9 +109,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_table_has_a_line_for_each_peer() {
-        let doing = Doing { n_peers: 3, n_pinned: 2, n_others: 1, n_blocks: 40, n_bytes: 2_000_000 };
-        let text = table(&["peer0".into(), "peer1".into()], &[doing.clone(), doing]);
+    fn table_has_one_line_per_peer() {
+        let stats = Doing { n_peers: 3, n_pinned: 2, n_others: 1, n_blocks: 40, n_bytes: 2_000_000 };
+        let text = table(&["peer0".into(), "peer1".into()], &[stats.clone(), stats]);
         assert_eq!(text.lines().count(), 3);
         assert!(
             text.lines().nth(1).unwrap().starts_with("peer0          3        2        1       40"),

@@ -9,7 +9,7 @@ use cluster_compat::config::{
 use cluster_compat::types::{Multiaddr, PeerId, multiaddr_peer, parse_multiaddr};
 use libp2p::multiaddr::Protocol;
 
-use super::{Context, prompt, released};
+use super::{Context, prompt, release_lock};
 use crate::cli::exit::{Failure, failed, print_error};
 use crate::cli::table::Run;
 
@@ -38,7 +38,7 @@ pub(super) fn run(context: &Context, run: &Run) -> Result<(), Failure> {
     // The directory is already initialized, so a peer may be running in it.
     let lock = context.lock()?;
     let result = replace(context, run, (consensus, engine), input);
-    released(lock, result)
+    release_lock(lock, result)
 }
 
 /// Handles `init` in a directory that already has a configuration or an identity: converts, overwrites or keeps the
@@ -69,20 +69,20 @@ fn replace(
 
 /// Reads `service.json`, and fails unless it has the flat layout of versions 0.0.x.
 fn flat_text(context: &Context) -> Result<String, Failure> {
-    let doing = "converting the configuration";
+    let operation = "converting the configuration";
     let path = context.service_json();
-    let text = read_text(&path).map_err(failed(doing))?;
+    let text = read_text(&path).map_err(failed(operation))?;
     if flat::is_flat(&text) {
         Ok(text)
     } else {
-        Err(Failure::new(doing, format!("{} is not in the layout of versions 0.0.x", path.display())))
+        Err(Failure::new(operation, format!("{} is not in the layout of versions 0.0.x", path.display())))
     }
 }
 
 /// Converts a 0.0.x configuration to the current layout. The old file is kept as `service.json.0.0`.
 fn convert(context: &Context, run: &Run, kind: (Consensus, Engine), text: &str) -> Result<(), Failure> {
-    let doing = "converting the configuration";
-    let mut converted = flat::convert(text, kind, &context.folder).map_err(failed(doing))?;
+    let operation = "converting the configuration";
+    let mut converted = flat::convert(text, kind, &context.folder).map_err(failed(operation))?;
     let config = &mut converted.config;
     if run.flags.bool("embedded") {
         embed(config);
@@ -90,9 +90,9 @@ fn convert(context: &Context, run: &Run, kind: (Consensus, Engine), text: &str) 
     config
         .apply_env(&context.env, true)
         .map_err(failed("applying environment variables to configuration"))?;
-    config.validate().map_err(failed(doing))?;
+    config.validate().map_err(failed(operation))?;
     let old = context.folder.join("service.json.0.0");
-    write_private(&old, text).map_err(failed(doing))?;
+    write_private(&old, text).map_err(failed(operation))?;
     print_error(&format!("old configuration kept as {}\n", old.display()));
     if !converted.dropped.is_empty() {
         print_error(&format!("not carried over: {}\n", converted.dropped.join(", ")));
@@ -109,13 +109,13 @@ fn convert(context: &Context, run: &Run, kind: (Consensus, Engine), text: &str) 
 
 /// Writes a default configuration without prompting, for `daemon --init`. The caller holds the lock and has checked
 /// that no configuration exists.
-pub(super) fn fresh(context: &Context, embedded: bool) -> Result<(), Failure> {
+pub(super) fn write_defaults(context: &Context, embedded: bool) -> Result<(), Failure> {
     let mut config = Config::defaults(Consensus::Crdt, Engine::Pebble, &context.folder);
     if embedded {
         embed(&mut config);
     }
-    let doing = "applying environment variables to configuration";
-    config.apply_env(&context.env, true).map_err(failed(doing))?;
+    let operation = "applying environment variables to configuration";
+    config.apply_env(&context.env, true).map_err(failed(operation))?;
     save(context, &config, &[])
 }
 
@@ -139,10 +139,10 @@ fn write(
         embed(&mut config);
     }
     if run.flags.bool("randomports") {
-        randomize(&mut config).map_err(failed("randomizing ports"))?;
+        randomize_ports(&mut config).map_err(failed("randomizing ports"))?;
     }
-    let doing = "applying environment variables to configuration";
-    config.apply_env(&context.env, true).map_err(failed(doing))?;
+    let operation = "applying environment variables to configuration";
+    config.apply_env(&context.env, true).map_err(failed(operation))?;
     if run.flags.bool("custom-secret") && run.args.is_empty() {
         let typed = prompt::ask("Enter cluster secret (32-byte hex string): ", input);
         config.cluster.secret = parse_secret(&typed).map_err(failed("parsing user-provided secret"))?;
@@ -162,10 +162,10 @@ fn save(context: &Context, config: &Config, addrs: &[Multiaddr]) -> Result<(), F
     config.save(&context.service_json()).map_err(failed("saving default configuration"))?;
     print_error(&format!("configuration written to {}.\n", context.service_json().display()));
     if !context.identity_json().exists() {
-        let doing = "applying environment variables to the identity";
+        let operation = "applying environment variables to the identity";
         let identity = Identity::generate()
             .and_then(|identity| identity.with_env(&context.env))
-            .map_err(failed(doing))?;
+            .map_err(failed(operation))?;
         identity.save(&context.identity_json()).map_err(failed("saving identity.json"))?;
         print_error(&format!("new identity written to {}\n", context.identity_json().display()));
     }
@@ -209,7 +209,7 @@ pub(super) fn peers_of(addrs: &[Multiaddr]) -> Vec<PeerId> {
 }
 
 /// Replaces the port of every listen address with a free port.
-fn randomize(config: &mut Config) -> Result<(), String> {
+fn randomize_ports(config: &mut Config) -> Result<(), String> {
     for addrs in [
         &mut config.cluster.listen_multiaddress,
         &mut config.restapi.http_listen_multiaddress,
@@ -227,12 +227,12 @@ fn randomize(config: &mut Config) -> Result<(), String> {
 }
 
 /// A bound socket that prevents the operating system from assigning its port again.
-enum Held {
+enum ReservedPort {
     Tcp { _socket: TcpListener },
     Udp { _socket: UdpSocket },
 }
 
-fn with_free_ports(addr: &Multiaddr, reserved: &mut Vec<Held>) -> Result<Multiaddr, String> {
+fn with_free_ports(addr: &Multiaddr, reserved: &mut Vec<ReservedPort>) -> Result<Multiaddr, String> {
     let mut ip = IpAddr::from([0, 0, 0, 0]);
     let mut changed = Multiaddr::empty();
     for part in addr {
@@ -248,13 +248,13 @@ fn with_free_ports(addr: &Multiaddr, reserved: &mut Vec<Held>) -> Result<Multiad
             Protocol::Tcp(_) => {
                 let socket = TcpListener::bind((ip, 0)).map_err(|reason| format!("{addr}: {reason}"))?;
                 let port = socket.local_addr().map_err(|reason| format!("{addr}: {reason}"))?.port();
-                reserved.push(Held::Tcp { _socket: socket });
+                reserved.push(ReservedPort::Tcp { _socket: socket });
                 Protocol::Tcp(port)
             }
             Protocol::Udp(_) => {
                 let socket = UdpSocket::bind((ip, 0)).map_err(|reason| format!("{addr}: {reason}"))?;
                 let port = socket.local_addr().map_err(|reason| format!("{addr}: {reason}"))?.port();
-                reserved.push(Held::Udp { _socket: socket });
+                reserved.push(ReservedPort::Udp { _socket: socket });
                 Protocol::Udp(port)
             }
             part => part,
@@ -268,7 +268,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ports_are_replaced_and_nothing_else() {
+    fn random_ports_leave_the_rest_of_an_address_unchanged() {
         let mut reserved = Vec::new();
         for text in ["/ip4/127.0.0.1/tcp/9096", "/ip4/127.0.0.1/udp/9096/quic"] {
             let changed = with_free_ports(&text.parse().unwrap(), &mut reserved).unwrap().to_string();
@@ -280,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn peers_come_once_in_their_order() {
+    fn peer_ids_are_parsed_and_deduplicated() {
         let id = |n: &str| {
             format!("/ip4/10.0.0.{n}/tcp/1/p2p/12D3KooWFyjPo1BnEk1AFvPoiD2CF1ruwnmAsjr7itumrmhFJgSt")
         };

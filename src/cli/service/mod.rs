@@ -22,7 +22,7 @@ use cluster_compat::config::{self, Config, Env, Identity, Lmdb, make_folder};
 
 use super::exit::{self, Failure, failed};
 use super::table::{App, Command, Flag, Parsed, Run, Values};
-use super::{complete, folder};
+use super::{complete, paths};
 use crate::daemon::lock::Lock;
 
 /// The version of the Go implementation that ipfs-cluster-rs is compatible with. Tools compare this value.
@@ -74,10 +74,10 @@ impl Context {
     }
 
     fn with_identity(&self, config: Result<Config, config::Error>) -> Result<(Config, Identity), Failure> {
-        let doing = "loading configurations";
-        let config = config.map_err(failed(doing))?;
-        let (identity, is_extracted) =
-            Identity::load(&self.identity_json(), &self.service_json(), &self.env).map_err(failed(doing))?;
+        let operation = "loading configurations";
+        let config = config.map_err(failed(operation))?;
+        let (identity, is_extracted) = Identity::load(&self.identity_json(), &self.service_json(), &self.env)
+            .map_err(failed(operation))?;
         if is_extracted {
             exit::print_error(&format!(
                 "\nNOTICE: identity information extracted from {} and saved as {}.\n\n",
@@ -90,7 +90,7 @@ impl Context {
 }
 
 /// Releases the lock after a command, and combines the errors of the command and of the release.
-fn released(lock: Lock, result: Result<(), Failure>) -> Result<(), Failure> {
+fn release_lock(lock: Lock, result: Result<(), Failure>) -> Result<(), Failure> {
     let release = lock.release();
     match (result, release) {
         (Err(failure), Err(reason)) => {
@@ -105,7 +105,7 @@ fn released(lock: Lock, result: Result<(), Failure>) -> Result<(), Failure> {
 /// Runs `ipfs-cluster-service` with the arguments of the process.
 pub fn main() -> ExitCode {
     let env = |name: &str| std::env::var_os(name).map(|value| value.to_string_lossy().into_owned());
-    let app = app(&folder::home(".ipfs-cluster"));
+    let app = app(&paths::home(".ipfs-cluster"));
     match app.parse(std::env::args_os().skip(1).collect::<Vec<OsString>>(), &env) {
         Parsed::Done(done) => exit::done(&done),
         Parsed::Run(run) => match complete::answer(&self::app(Path::new("~/.ipfs-cluster")), &run, false) {
@@ -121,7 +121,7 @@ fn start(run: &Run, env: &dyn Fn(&str) -> Option<String>) -> Result<(), Failure>
         "" if run.path == ["demo"] => "error",
         levels => levels,
     };
-    let folder = folder::absolute(run.globals.string("config"));
+    let folder = paths::absolute(run.globals.string("config"));
     let has_shell = run.path == ["daemon"] && run.flags.bool("shell");
     let log_env = |name: &str| match (env(name), name, &folder) {
         // The shell uses the terminal, so the log goes to a file.
@@ -350,7 +350,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_version_is_the_references_and_ours_on_request() {
+    fn version_prints_the_go_version_and_with_all_the_rust_version() {
         let run = |args: &[&str]| {
             let args = args.iter().map(OsString::from).collect();
             match app(Path::new("/x")).parse(args, &|_| None) {

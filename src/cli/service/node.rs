@@ -3,7 +3,7 @@
 use cluster_compat::config::{Config, Consensus, Engine};
 use node::{Node, NodeArgs};
 
-use super::{Context, released};
+use super::{Context, release_lock};
 use crate::cli::exit::{Failure, failed, print};
 use crate::daemon::run_node;
 
@@ -20,7 +20,7 @@ pub(super) async fn run(context: &Context) -> Result<(), Failure> {
         run_node(args, announce).await.map_err(|cause| Failure { line: cause.to_string(), code: 1 })
     };
     let result = result.await;
-    released(lock, result)
+    release_lock(lock, result)
 }
 
 /// Loads `service.json` if it exists. Otherwise returns the defaults with environment variables applied.

@@ -5,13 +5,13 @@ use std::io::BufRead;
 use crate::cli::exit::print;
 
 /// Number of invalid answers after which a yes/no question counts as declined.
-const MAX_ASKED: usize = 3;
+const MAX_ATTEMPTS: usize = 3;
 
 /// Asks a yes/no question until the answer is valid. An empty line or the end of input means "no" on the first attempt,
 /// and repeats the previous answer on later attempts.
 pub(super) fn confirm(question: &str, input: &mut impl BufRead) -> bool {
     let mut answer = String::new();
-    for _ in 0..MAX_ASKED {
+    for _ in 0..MAX_ATTEMPTS {
         print(&format!("{question} [y/n]: "));
         if let Some(word) = read_line(input).split_whitespace().next() {
             word.clone_into(&mut answer);
@@ -45,7 +45,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn answers_count_as_the_reference_counts_them() {
+    fn confirmation_interprets_input_like_go() {
         for (typed, expected) in [
             ("y\n", true),
             ("Y", true),

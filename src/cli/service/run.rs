@@ -3,7 +3,7 @@
 use cluster_compat::config::{Config, Consensus};
 use cluster_compat::types::{Multiaddr, parse_multiaddr};
 
-use super::{Context, init, released, shell};
+use super::{Context, init, release_lock, shell};
 use crate::cli::exit::{Failure, failed};
 use crate::cli::table::Run;
 use crate::daemon::{self, RunArgs};
@@ -14,7 +14,7 @@ pub(super) async fn run(context: &Context, run: &Run) -> Result<(), Failure> {
     let lock = context.lock()?;
     let result = async {
         if run.flags.bool("init") && !context.service_json().exists() {
-            init::fresh(context, run.flags.bool("embedded"))?;
+            init::write_defaults(context, run.flags.bool("embedded"))?;
         }
         let (mut config, identity) = context.load_to_run().await?;
         check_sections(&config)?;
@@ -35,7 +35,7 @@ pub(super) async fn run(context: &Context, run: &Run) -> Result<(), Failure> {
         ended.map(drop).map_err(|cause| Failure { line: cause.to_string(), code: 1 })
     };
     let result = result.await;
-    released(lock, result)
+    release_lock(lock, result)
 }
 
 /// Parses the comma-separated addresses of `--bootstrap`, ignoring whitespace around each.

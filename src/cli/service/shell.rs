@@ -27,7 +27,7 @@ pub(super) async fn run(args: RunArgs) -> Result<Ended, Error> {
     // A signal may stop the peer while the line editor has the terminal in raw mode, so the settings are restored
     // below.
     let before = tcgetattr(std::io::stdin()).ok();
-    let ended = run_beside(args, signals, talk).await;
+    let ended = run_beside(args, signals, run_shell).await;
     if let Some(before) = before {
         let _ = tcsetattr(std::io::stdin(), OptionalActions::Now, &before);
     }
@@ -35,7 +35,7 @@ pub(super) async fn run(args: RunArgs) -> Result<Ended, Error> {
 }
 
 /// Runs the shell against `api` on its own thread, because reading a line blocks.
-async fn talk(api: Arc<dyn ClusterApi>) {
+async fn run_shell(api: Arc<dyn ClusterApi>) {
     let runtime = tokio::runtime::Handle::current();
     let (tx, rx) = tokio::sync::oneshot::channel();
     std::thread::spawn(move || {

@@ -8,32 +8,32 @@ use cluster_compat::config::{Config, Consensus, go_error};
 use cluster_compat::types::{PeerId, parse_peer_id};
 use state::consensus::Overrides;
 
-use super::{Context, prompt, released};
+use super::{Context, prompt, release_lock};
 use crate::cli::exit::{Failure, failed, print};
 use crate::cli::table::Run;
 use crate::daemon::offline::{self, Offline};
 
 /// Size of the output buffer.
-const WRITE_BYTES: usize = 256 << 10;
+const OUTPUT_BUFFER_BYTES: usize = 256 << 10;
 
 pub(super) async fn export(context: &Context, run: &Run) -> Result<(), Failure> {
-    let doing = "exporting state";
+    let operation = "exporting state";
     let lock = context.lock()?;
     let result = async {
         let (config, _) = load(context).await?;
-        check_datastore(&config, doing)?;
-        refuse_foreign_pins(&config)?;
+        check_datastore(&config, operation)?;
+        refuse_go_datastore(&config)?;
         // The database is opened before the output file, so that an unreadable database does not truncate an earlier
         // export.
         let peer = open(&config)?;
         let file = run.flags.string("file");
-        let n_pins = peer.export(output(file)?).map_err(failed(doing))?;
-        sync_output(Path::new(file)).map_err(failed(doing))?;
+        let n_pins = peer.export(output(file)?).map_err(failed(operation))?;
+        sync_output(Path::new(file)).map_err(failed(operation))?;
         tracing::info!(target: "service", n_pins, "state successfully exported");
         Ok(())
     };
     let result = result.await;
-    released(lock, result)
+    release_lock(lock, result)
 }
 
 pub(super) async fn import(context: &Context, run: &Run) -> Result<(), Failure> {
@@ -45,11 +45,11 @@ pub(super) async fn import(context: &Context, run: &Run) -> Result<(), Failure> 
     } else {
         Ok(())
     };
-    released(lock, result)
+    release_lock(lock, result)
 }
 
 async fn replace(context: &Context, run: &Run, input: impl BufRead) -> Result<(), Failure> {
-    let doing = "importing state";
+    let operation = "importing state";
     let (config, peer) = load(context).await?;
     let path = run.args.first().filter(|path| !path.is_empty()).map(PathBuf::from);
     let reader: Box<dyn Read + '_> = match path {
@@ -59,7 +59,7 @@ async fn replace(context: &Context, run: &Run, input: impl BufRead) -> Result<()
             Box::new(input)
         }
     };
-    check_datastore(&config, doing)?;
+    check_datastore(&config, operation)?;
     let peers = run.flags.string("allocations").split(',');
     let overrides = Overrides {
         replication_factor_min: run.flags.int("replication-min"),
@@ -67,7 +67,7 @@ async fn replace(context: &Context, run: &Run, input: impl BufRead) -> Result<()
         // Invalid peer ids are ignored, as in the Go implementation.
         allocations: peers.filter_map(|peer| parse_peer_id(peer).ok()).collect(),
     };
-    let n_pins = offline::import(&config, peer, reader, &overrides).map_err(failed(doing))?;
+    let n_pins = offline::import(&config, peer, reader, &overrides).map_err(failed(operation))?;
     if n_pins == 0 {
         tracing::warn!(target: "service", "the input has no pins, so the pinset is empty now");
     }
@@ -77,7 +77,7 @@ async fn replace(context: &Context, run: &Run, input: impl BufRead) -> Result<()
 }
 
 pub(super) async fn cleanup(context: &Context, run: &Run) -> Result<(), Failure> {
-    let doing = "cleaning state";
+    let operation = "cleaning state";
     let lock = context.lock()?;
     let question = "The peer state will be removed.  Existing pins may be lost. Continue?";
     let result = async {
@@ -85,13 +85,13 @@ pub(super) async fn cleanup(context: &Context, run: &Run) -> Result<(), Failure>
             return Ok(());
         }
         let (config, _) = load(context).await?;
-        check_datastore(&config, doing)?;
-        offline::clean(&config).map_err(failed(doing))?;
+        check_datastore(&config, operation)?;
+        offline::clean(&config).map_err(failed(operation))?;
         tracing::info!(target: "service", "data correctly cleaned up");
         Ok(())
     };
     let result = result.await;
-    released(lock, result)
+    release_lock(lock, result)
 }
 
 /// Runs `state crdt info`, `dot`, `mark-dirty` or `mark-clean`.
@@ -102,16 +102,16 @@ pub(super) async fn crdt(context: &Context, run: &Run, command: &str) -> Result<
         return Err(Failure::new("", cause));
     }
     let lock = context.lock()?;
-    let result = look(&config, run, command);
-    released(lock, result)
+    let result = run_crdt_command(&config, run, command);
+    release_lock(lock, result)
 }
 
-fn look(config: &Config, run: &Run, command: &str) -> Result<(), Failure> {
+fn run_crdt_command(config: &Config, run: &Run, command: &str) -> Result<(), Failure> {
     check_datastore(config, "creating datastore")?;
-    let doing = "creating crdt node";
+    let operation = "creating crdt node";
     match command {
         "info" => {
-            let info = open(config)?.info().map_err(failed(doing))?;
+            let info = open(config)?.info().map_err(failed(operation))?;
             let heads: Vec<String> = info.heads.iter().map(ToString::to_string).collect();
             print(&format!(
                 "Number of heads: {}. Current max-height: {}. Dirty: {}\nHeads: [{}]",
@@ -126,11 +126,11 @@ fn look(config: &Config, run: &Run, command: &str) -> Result<(), Failure> {
             open(config)?.dot(out).map_err(failed("generating graph"))?;
         }
         "mark-dirty" => {
-            open_to_write(config)?.mark_dirty(true).map_err(failed(doing))?;
+            open_to_write(config)?.mark_dirty(true).map_err(failed(operation))?;
             print("Datastore marked 'dirty'\n");
         }
         _ => {
-            open_to_write(config)?.mark_dirty(false).map_err(failed(doing))?;
+            open_to_write(config)?.mark_dirty(false).map_err(failed(operation))?;
             print("Datastore marked 'clean'\n");
         }
     }
@@ -147,16 +147,16 @@ async fn load(context: &Context) -> Result<(Config, PeerId), Failure> {
 }
 
 /// Checks that a CRDT configuration selects exactly one datastore. Raft needs none.
-fn check_datastore(config: &Config, doing: &str) -> Result<(), Failure> {
+fn check_datastore(config: &Config, operation: &str) -> Result<(), Failure> {
     if config.consensus() == Some(Consensus::Crdt) {
-        config.datastore.chosen().map_err(failed(doing))?;
+        config.datastore.chosen().map_err(failed(operation))?;
     }
     Ok(())
 }
 
 /// Fails if the only pinset in the directory is a Go datastore. That format cannot be read, so the export would be
 /// empty.
-fn refuse_foreign_pins(config: &Config) -> Result<(), Failure> {
+fn refuse_go_datastore(config: &Config) -> Result<(), Failure> {
     if config.consensus() == Some(Consensus::Raft)
         || store::exists(&config.datastore.lmdb.path(&config.folder))
     {
@@ -197,12 +197,12 @@ fn open_import(path: &Path) -> Result<File, Failure> {
 /// Creates the output file, or returns standard output if `path` is empty.
 fn output(path: &str) -> Result<Box<dyn Write>, Failure> {
     if path.is_empty() {
-        return Ok(Box::new(BufWriter::with_capacity(WRITE_BYTES, std::io::stdout())));
+        return Ok(Box::new(BufWriter::with_capacity(OUTPUT_BUFFER_BYTES, std::io::stdout())));
     }
     let created = File::create(path);
     let file = created
         .map_err(|reason| Failure::new("creating output file", go_error("open", Path::new(path), &reason)))?;
-    Ok(Box::new(BufWriter::with_capacity(WRITE_BYTES, file)))
+    Ok(Box::new(BufWriter::with_capacity(OUTPUT_BUFFER_BYTES, file)))
 }
 
 /// Syncs an output file to disk, because the user's next command may delete the state. Pipes and devices are skipped.
@@ -219,20 +219,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_folder_with_pins_of_the_original_is_not_exported_as_empty() {
+    fn export_refuses_a_directory_with_only_a_go_datastore() {
         let folder = tempfile::tempdir().unwrap();
         let config = Config::init(Consensus::Crdt, Engine::Pebble, folder.path(), &Env::default()).unwrap();
-        assert_eq!(refuse_foreign_pins(&config), Ok(()));
+        assert_eq!(refuse_go_datastore(&config), Ok(()));
         std::fs::create_dir(folder.path().join("pebble")).unwrap();
         assert!(
-            refuse_foreign_pins(&config)
+            refuse_go_datastore(&config)
                 .unwrap_err()
                 .line
                 .starts_with("error exporting state: the pins in /")
         );
         std::fs::create_dir(folder.path().join("lmdb")).unwrap();
-        assert!(refuse_foreign_pins(&config).is_err(), "an empty volume is no database");
+        assert!(refuse_go_datastore(&config).is_err(), "an empty volume is no database");
         drop(store::Db::open(&folder.path().join("lmdb"), 0).unwrap());
-        assert_eq!(refuse_foreign_pins(&config), Ok(()));
+        assert_eq!(refuse_go_datastore(&config), Ok(()));
     }
 }

@@ -62,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn space_is_reported_as_by_the_reference() {
+    fn disk_metrics_match_go() {
         let stat = |repo_size, storage_max| IpfsRepoStat { repo_size, storage_max };
         let reported = |kind, stat| {
             let metric = measured(kind, stat);

@@ -51,7 +51,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn long_queues_weigh_less_in_whole_buckets() {
+    fn weight_falls_with_queue_length_in_buckets() {
         for (queued, bucket, weight) in [(0, 0, 0), (7, 0, -7), (99, 100, 0), (100, 100, -1), (250, 100, -2)]
         {
             let queue_size: QueueSize = Arc::new(move || queued);

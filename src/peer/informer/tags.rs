@@ -45,7 +45,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_tag_is_a_metric_and_none_is_an_invalid_one() {
+    fn each_tag_yields_a_metric_and_no_tags_yield_an_invalid_one() {
         let now = Time::from_unix(100, 0);
         let metric_ttl = Duration::from_secs(30);
         let tags = BTreeMap::from([("group".into(), "a".into()), ("region".into(), "b".into())]);

@@ -13,8 +13,8 @@ pub fn n_closer(cid: &Cid, own: &PeerId, peers: &[PeerId]) -> u32 {
         distance.iter_mut().zip(target).for_each(|(byte, target)| *byte ^= target);
         distance
     };
-    let ours = distance(own);
-    let closer = peers.iter().filter(|peer| *peer != own && distance(peer) < ours).count();
+    let own_distance = distance(own);
+    let closer = peers.iter().filter(|peer| *peer != own && distance(peer) < own_distance).count();
     u32::try_from(closer).unwrap_or(u32::MAX)
 }
 
@@ -31,7 +31,7 @@ mod tests {
     }
 
     #[test]
-    fn exactly_one_of_several_peers_is_the_closest_and_a_lone_peer_always_is() {
+    fn every_peer_gets_a_distinct_rank() {
         let peers: Vec<PeerId> = (0..7).map(|_| PeerId::random()).collect();
         for n in 0..50_u8 {
             let hash = multihash::Multihash::wrap(0x12, &[n; 32]).unwrap();

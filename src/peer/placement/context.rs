@@ -106,10 +106,10 @@ impl Context {
         };
         let due: Vec<_> = {
             let detector = self.membership.detector();
-            view.refill_at = detector.settled_at();
+            view.refill_at = detector.refill_at();
             view.mass_failure =
                 detector.mass_failure(|peer| leaving.contains_key(peer) || maintained.contains(peer));
-            let grace = detector.usual_grace();
+            let grace = detector.base_grace();
             view.unknown_peer.repair_at =
                 detector.unknown_missing_since().map(|at| (at + grace, at + grace * 2));
             let peers = detector.peers().chain(leaving.keys()).chain(&maintained);
@@ -199,7 +199,7 @@ impl Context {
         let now = Time::now();
         let live: Vec<PeerId> = {
             let detector = self.membership.detector();
-            detector.peers().filter(|peer| detector.lives(peer)).copied().collect()
+            detector.peers().filter(|peer| detector.is_alive(peer)).copied().collect()
         };
         let polls = live.into_iter().map(|peer| async move {
             let is_silent =

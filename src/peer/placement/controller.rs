@@ -188,16 +188,16 @@ impl Controller {
         let repairs = context.is_repair_enabled() && !context.config.repair.dry_run;
         let mut attempt = Attempt::new();
         loop {
-            let order = context.moves.of(&cid).map_err(|cause| cause.to_string())?;
+            let move_request = context.moves.of(&cid).map_err(|cause| cause.to_string())?;
             let read = context.consensus.pinset().stored(&cid).map_err(|cause| cause.to_string())?;
             let step = match &read {
-                Some(read) => self.next_step(&read.pin, order.as_ref(), repairs, &mut attempt).await,
+                Some(read) => self.next_step(&read.pin, move_request.as_ref(), repairs, &mut attempt).await,
                 None => Step::Done,
             };
-            if let Some(order) = order.clone()
+            if let Some(move_request) = move_request.clone()
                 && let Some(result) = self.result_of_move(&step, &attempt)
             {
-                context.moves.finish(order, result.err()).await.map_err(|cause| cause.to_string())?;
+                context.moves.finish(move_request, result.err()).await.map_err(|cause| cause.to_string())?;
                 attempt = Attempt::new();
                 continue;
             }
@@ -205,7 +205,9 @@ impl Controller {
             else {
                 match step {
                     Step::Done => return Ok(()),
-                    Step::Blocked(obstacle) if order.is_none() => return Err(attempt.explain(obstacle)),
+                    Step::Blocked(obstacle) if move_request.is_none() => {
+                        return Err(attempt.explain(obstacle));
+                    }
                     _ => attempt.pause().await,
                 }
                 continue;
@@ -225,10 +227,10 @@ impl Controller {
                 attempt.pause().await;
                 continue;
             }
-            self.on_written(&cid, &before, peers, order.is_some(), &mut attempt);
-            if let Some(order) = order.filter(|_| matches!(step, Step::Abandon(_))) {
+            self.on_written(&cid, &before, peers, move_request.is_some(), &mut attempt);
+            if let Some(move_request) = move_request.filter(|_| matches!(step, Step::Abandon(_))) {
                 let reason = attempt.failure.take().unwrap_or_default();
-                context.moves.finish(order, Some(reason)).await.map_err(|cause| cause.to_string())?;
+                context.moves.finish(move_request, Some(reason)).await.map_err(|cause| cause.to_string())?;
             }
         }
     }
@@ -243,7 +245,13 @@ impl Controller {
     }
 
     /// Queries the statuses of the allocated peers and plans the next step.
-    async fn next_step(&self, pin: &Pin, order: Option<&Move>, repairs: bool, attempt: &mut Attempt) -> Step {
+    async fn next_step(
+        &self,
+        pin: &Pin,
+        move_request: Option<&Move>,
+        repairs: bool,
+        attempt: &mut Attempt,
+    ) -> Step {
         let Some(Replication { peers, .. }) = Replication::of(pin) else { return Step::Done };
         let statuses = {
             let _probe = self.probes.acquire().await;
@@ -279,7 +287,7 @@ impl Controller {
             failed_targets: &self.failed_targets.of(&pin.cid),
             repairs: repairs && !has_expired(pin, Time::now()),
         };
-        order.map_or_else(|| situation.plan(), |order| situation.plan_move(order))
+        move_request.map_or_else(|| situation.plan(), |move_request| situation.plan_move(move_request))
     }
 
     /// Returns the outcome of a move if `step` ends it without a write. A blocked move fails after one grace period.
@@ -298,7 +306,7 @@ impl Controller {
 
     /// Waits until the rate limit admits a new replica of `pin`, and returns the time spent waiting.
     async fn wait_for_rate_limit(&self, pin: &Pin) -> Duration {
-        let begun = Instant::now();
+        let started = Instant::now();
         let n_bytes = match self.rate_limit.limits_bytes() {
             true => {
                 let _probe = self.probes.acquire().await;
@@ -308,7 +316,7 @@ impl Controller {
             false => 0,
         };
         self.rate_limit.admit(n_bytes).await;
-        begun.elapsed()
+        started.elapsed()
     }
 
     fn on_written(
@@ -343,7 +351,7 @@ impl Controller {
     }
 
     fn grace(&self) -> Duration {
-        self.context.membership.detector().usual_grace()
+        self.context.membership.detector().base_grace()
     }
 }
 

@@ -122,7 +122,7 @@ fn merged(mut registers: Registers, directives: Vec<Directive>) -> Registers {
     let order = |d: &Directive| (d.version, !d.is_active, d.author, d.mover, d.successor, d.since);
     for directive in directives {
         let key = (directive.peer, directive.kind);
-        if registers.get(&key).is_none_or(|known| order(known) < order(&directive)) {
+        if registers.get(&key).is_none_or(|existing| order(existing) < order(&directive)) {
             registers.insert(key, directive);
         }
     }
@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn the_later_command_wins_in_any_order_whatever_the_clocks_say() {
+    fn later_directive_wins_regardless_of_merge_order_and_wall_clock() {
         let peer = PeerId::random();
         let (drained, undrained) = (drain(peer, 1, true, i64::MAX), drain(peer, 2, false, 0));
         for directives in [vec![drained.clone(), undrained.clone()], vec![undrained.clone(), drained]] {

@@ -61,10 +61,10 @@ impl Drains {
     /// got the command, else the Rust peer with the lowest id.
     fn mover(&self, directive: &Directive) -> PeerId {
         let context = &self.context;
-        let lives = |peer: &PeerId| *peer == context.peer || context.membership.detector().lives(peer);
+        let is_alive = |peer: &PeerId| *peer == context.peer || context.membership.detector().is_alive(peer);
         let own = (!context.config.follower_mode).then_some(context.peer);
-        let others = context.reports.senders(|report| report.can_write).into_iter().filter(lives);
-        let designated = [directive.mover, directive.author].into_iter().find(lives);
+        let others = context.reports.senders(|report| report.can_write).into_iter().filter(is_alive);
+        let designated = [directive.mover, directive.author].into_iter().find(is_alive);
         designated.or_else(|| others.chain(own).min()).unwrap_or(directive.mover)
     }
 
@@ -147,13 +147,13 @@ impl Drains {
     async fn run(&self, peer: PeerId, drain: &ActiveDrain) {
         let mut counted_at = None::<Instant>;
         loop {
-            let begun = Instant::now();
+            let started = Instant::now();
             // Counting the pins that are on every peer reads the whole pinset.
             if counted_at.is_none_or(|at| at.elapsed() >= PASS_EVERY)
                 && let Ok(n_everywhere) = self.count_everywhere().await
             {
                 drain.progress.lock().everywhere = n_everywhere;
-                counted_at = Some(begun);
+                counted_at = Some(started);
             }
             let n_left = self.pass(peer, drain).await.unwrap_or_else(|cause| {
                 warn!(target: "cluster", "moving the pins of {peer}: {cause}");
@@ -161,8 +161,8 @@ impl Drains {
             });
             // A pass takes time in proportion to the number of pins. The pause batches the pins that arrive in the
             // meantime.
-            sleep((begun.elapsed() * 4).min(MAX_PASS_PAUSE)).await;
-            let grace = self.context.membership.detector().usual_grace();
+            sleep((started.elapsed() * 4).min(MAX_PASS_PAUSE)).await;
+            let grace = self.context.membership.detector().base_grace();
             let _ = timeout(if n_left == 0 { PASS_EVERY } else { grace }, drain.changed.notified()).await;
         }
     }

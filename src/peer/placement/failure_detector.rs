@@ -12,17 +12,17 @@ use cluster_compat::types::PeerId;
 pub(super) type Uptime = Duration;
 
 /// Number of ping intervals without a ping after which a peer is offline. Go: `cluster.go`, `pingMetricTTL`.
-const N_PINGS_OF_LIFE: u32 = 2;
+const PINGS_UNTIL_OFFLINE: u32 = 2;
 
 /// Default grace period, in ping intervals.
-const N_PINGS_OF_GRACE: u32 = 4;
+const DEFAULT_GRACE_PINGS: u32 = 4;
 
 /// Maximum number of times that the grace period of a flapping peer is doubled.
-const MAX_DOUBLED: u32 = 6;
+const MAX_GRACE_DOUBLINGS: u32 = 6;
 
 /// The liveness state of one peer.
 #[derive(Debug, Default)]
-struct Life {
+struct Liveness {
     /// The monitor's receive timestamp of the peer's last ping. A different value means that a new ping has arrived.
     stamp: i64,
     last_seen_at: Option<Uptime>,
@@ -57,13 +57,13 @@ pub(super) struct FailureDetector {
     changed_at: Uptime,
     /// When an untrusted peer last failed or came back. Updated at most once in two grace periods, to limit scans.
     untrusted_changed_at: Option<Uptime>,
-    peers: BTreeMap<PeerId, Life>,
+    peers: BTreeMap<PeerId, Liveness>,
 }
 
 impl FailureDetector {
     /// Creates a failure detector. A zero `grace` selects the default of four ping intervals.
     pub(super) fn new(ping_every: Duration, grace: Duration, now: Uptime) -> Self {
-        let grace = if grace.is_zero() { ping_every * N_PINGS_OF_GRACE } else { grace };
+        let grace = if grace.is_zero() { ping_every * DEFAULT_GRACE_PINGS } else { grace };
         Self {
             ping_every,
             grace,
@@ -76,14 +76,14 @@ impl FailureDetector {
     }
 
     /// Registers a peer as a member, even if it has not sent a ping yet.
-    pub(super) fn know(&mut self, peer: PeerId) {
+    pub(super) fn add_member(&mut self, peer: PeerId) {
         self.peers.entry(peer).or_default().is_member = true;
     }
 
     /// Replaces the set of members. Peers that are not members are still tracked.
-    pub(super) fn keep_only(&mut self, members: &[PeerId]) {
-        self.peers.retain(|peer, life| !life.is_member || members.contains(peer));
-        members.iter().for_each(|peer| self.know(*peer));
+    pub(super) fn set_members(&mut self, members: &[PeerId]) {
+        self.peers.retain(|peer, liveness| !liveness.is_member || members.contains(peer));
+        members.iter().for_each(|peer| self.add_member(*peer));
     }
 
     /// Stops tracking a peer that has left the cluster permanently.
@@ -98,7 +98,7 @@ impl FailureDetector {
         now: Uptime,
         pings: impl IntoIterator<Item = (PeerId, i64, bool)>,
     ) -> Changes {
-        if now.saturating_sub(self.ticked_at) > self.ping_every * N_PINGS_OF_LIFE {
+        if now.saturating_sub(self.ticked_at) > self.ping_every * PINGS_UNTIL_OFFLINE {
             self.awake_since = now;
         }
         self.ticked_at = now;
@@ -106,44 +106,45 @@ impl FailureDetector {
         let mut pinged = HashSet::new();
         for (peer, stamp, is_member) in pings {
             pinged.insert(peer);
-            let life = self.peers.entry(peer).or_default();
-            life.is_member = is_member;
-            if life.stamp == stamp {
+            let liveness = self.peers.entry(peer).or_default();
+            liveness.is_member = is_member;
+            if liveness.stamp == stamp {
                 continue;
             }
-            life.stamp = stamp;
-            if life.last_seen_at.is_none() || life.is_missing {
-                changes.came.push(peer);
+            liveness.stamp = stamp;
+            if liveness.last_seen_at.is_none() || liveness.is_missing {
+                changes.came_online.push(peer);
             }
-            if life.is_missing {
-                life.is_missing = false;
-                life.n_returns = if now.saturating_sub(life.returned_at) > calm(self.ping_every) {
-                    1
-                } else {
-                    life.n_returns + 1
-                };
-                life.returned_at = now;
+            if liveness.is_missing {
+                liveness.is_missing = false;
+                liveness.n_returns =
+                    if now.saturating_sub(liveness.returned_at) > flap_window(self.ping_every) {
+                        1
+                    } else {
+                        liveness.n_returns + 1
+                    };
+                liveness.returned_at = now;
             }
-            life.last_seen_at = Some(now);
+            liveness.last_seen_at = Some(now);
         }
         // Untrusted peers are tracked only while the monitor has their ping, and the monitor limits their number.
-        self.peers.retain(|peer, life| life.is_member || pinged.contains(peer));
-        let (awake_since, limit) = (self.awake_since, self.ping_every * N_PINGS_OF_LIFE);
-        for (peer, life) in &mut self.peers {
-            let since = life.last_seen_at.unwrap_or_default().max(awake_since);
-            if !life.is_missing && now.saturating_sub(since) >= limit {
-                life.is_missing = true;
-                changes.went.push(*peer);
+        self.peers.retain(|peer, liveness| liveness.is_member || pinged.contains(peer));
+        let (awake_since, limit) = (self.awake_since, self.ping_every * PINGS_UNTIL_OFFLINE);
+        for (peer, liveness) in &mut self.peers {
+            let since = liveness.last_seen_at.unwrap_or_default().max(awake_since);
+            if !liveness.is_missing && now.saturating_sub(since) >= limit {
+                liveness.is_missing = true;
+                changes.went_offline.push(*peer);
             }
         }
-        changes.came.iter().chain(&changes.went).for_each(|peer| self.note_change(peer, now));
+        changes.came_online.iter().chain(&changes.went_offline).for_each(|peer| self.note_change(peer, now));
         changes
     }
 
     /// Records that a peer failed or came back. Only trusted members postpone repair; otherwise a flapping untrusted
     /// peer could postpone it forever.
     fn note_change(&mut self, peer: &PeerId, now: Uptime) {
-        if self.peers.get(peer).is_some_and(|life| life.is_member) {
+        if self.peers.get(peer).is_some_and(|liveness| liveness.is_member) {
             self.changed_at = now;
         } else if self.untrusted_changed_at.is_none_or(|at| now > at + self.grace * 2) {
             self.untrusted_changed_at = Some(now);
@@ -152,28 +153,28 @@ impl FailureDetector {
 
     /// Records whether a peer's IPFS daemon works, and returns whether that has changed.
     pub(super) fn note_daemon(&mut self, peer: &PeerId, works: bool, now: Uptime) -> bool {
-        let Some(life) = self.peers.get_mut(peer) else { return false };
-        let is_news = works == life.daemon_lost_at.is_some();
-        if is_news {
-            life.daemon_lost_at = (!works).then_some(now);
+        let Some(liveness) = self.peers.get_mut(peer) else { return false };
+        let has_changed = works == liveness.daemon_lost_at.is_some();
+        if has_changed {
+            liveness.daemon_lost_at = (!works).then_some(now);
             self.note_change(peer, now);
         }
-        is_news
+        has_changed
     }
 
     /// Returns since when a peer or its IPFS daemon has been offline, or `None` if both work.
     pub(super) fn missing_since(&self, peer: &PeerId) -> Option<Uptime> {
-        let Some(life) = self.peers.get(peer) else { return self.unknown_missing_since() };
-        if life.is_missing {
-            return Some(life.last_seen_at.unwrap_or_default().max(self.awake_since));
+        let Some(liveness) = self.peers.get(peer) else { return self.unknown_missing_since() };
+        if liveness.is_missing {
+            return Some(liveness.last_seen_at.unwrap_or_default().max(self.awake_since));
         }
-        life.daemon_lost_at.map(|at| at.max(self.awake_since))
+        liveness.daemon_lost_at.map(|at| at.max(self.awake_since))
     }
 
     /// Returns since when a peer that has never sent a ping counts as offline. `None` during the first two ping
     /// intervals.
     pub(super) fn unknown_missing_since(&self) -> Option<Uptime> {
-        let is_missing = self.ticked_at - self.awake_since >= self.ping_every * N_PINGS_OF_LIFE;
+        let is_missing = self.ticked_at - self.awake_since >= self.ping_every * PINGS_UNTIL_OFFLINE;
         is_missing.then_some(self.awake_since)
     }
 
@@ -186,7 +187,7 @@ impl FailureDetector {
     }
 
     /// Returns the grace period of a peer that is not flapping.
-    pub(super) const fn usual_grace(&self) -> Duration {
+    pub(super) const fn base_grace(&self) -> Duration {
         self.grace
     }
 
@@ -194,11 +195,12 @@ impl FailureDetector {
     fn grace(&self, peer: &PeerId) -> Duration {
         let grace = self.grace;
         match self.peers.get(peer) {
-            Some(life)
-                if life.is_member
-                    && self.ticked_at.saturating_sub(life.returned_at) <= calm(self.ping_every) =>
+            Some(liveness)
+                if liveness.is_member
+                    && self.ticked_at.saturating_sub(liveness.returned_at)
+                        <= flap_window(self.ping_every) =>
             {
-                grace * 2_u32.pow(life.n_returns.min(MAX_DOUBLED))
+                grace * 2_u32.pow(liveness.n_returns.min(MAX_GRACE_DOUBLINGS))
             }
             _ => grace,
         }
@@ -206,7 +208,7 @@ impl FailureDetector {
 
     /// Returns when pins that were allocated to too few peers get more: two grace periods after the last trusted member
     /// failed or came back.
-    pub(super) fn settled_at(&self) -> Uptime {
+    pub(super) fn refill_at(&self) -> Uptime {
         self.changed_at.max(self.awake_since) + self.grace * 2
     }
 
@@ -214,7 +216,7 @@ impl FailureDetector {
     pub(super) fn next_due(&self, at: Uptime) -> Option<Uptime> {
         let of_peers = self.peers.keys().filter_map(|peer| self.due(peer)).flat_map(|(a, b)| [a, b]);
         let of_untrusted = self.untrusted_changed_at.map(|at| at + self.grace * 2);
-        of_peers.chain([self.settled_at()]).chain(of_untrusted).filter(|due| *due > at).min()
+        of_peers.chain([self.refill_at()]).chain(of_untrusted).filter(|due| *due > at).min()
     }
 
     /// The mass-failure guard: detects that at least half of the members, or their IPFS daemons, failed within one
@@ -222,13 +224,13 @@ impl FailureDetector {
     /// purpose.
     pub(super) fn mass_failure(&self, is_exempt: impl Fn(&PeerId) -> bool) -> Option<MassFailure> {
         let is_counted = |peer: &PeerId| self.missing_since(peer).is_none() || !is_exempt(peer);
-        let members = || self.peers.iter().filter(|(peer, life)| life.is_member && is_counted(peer));
+        let members = || self.peers.iter().filter(|(peer, liveness)| liveness.is_member && is_counted(peer));
         let mut missing: Vec<(Uptime, PeerId)> =
             members().filter_map(|(peer, _)| Some((self.missing_since(peer)?, *peer))).collect();
         missing.sort_unstable();
-        let together = self.grace;
+        let window = self.grace;
         let groups = missing.iter().enumerate().map(|(n_before, (since, _))| {
-            let group = missing.iter().skip(n_before).take_while(|(at, _)| *at <= *since + together);
+            let group = missing.iter().skip(n_before).take_while(|(at, _)| *at <= *since + window);
             MassFailure {
                 peers: group.map(|(_, peer)| *peer).collect(),
                 n_members: members().count() - n_before,
@@ -239,20 +241,20 @@ impl FailureDetector {
 
     /// Returns the members that have stopped sending pings, each with the time since when it has been silent.
     pub(super) fn missing(&self) -> Vec<(PeerId, Uptime)> {
-        let missing = self.peers.iter().filter(|(_, life)| life.is_member && life.is_missing);
+        let missing = self.peers.iter().filter(|(_, liveness)| liveness.is_member && liveness.is_missing);
         missing.filter_map(|(peer, _)| Some((*peer, self.missing_since(peer)?))).collect()
     }
 
     /// Returns whether a peer is known and has stopped sending pings.
     pub(super) fn is_missing(&self, peer: &PeerId) -> bool {
-        self.peers.get(peer).is_some_and(|life| life.is_missing)
+        self.peers.get(peer).is_some_and(|liveness| liveness.is_missing)
     }
 
     /// Returns the members that are sending pings.
     pub(super) fn live_members(&self) -> Vec<PeerId> {
         self.peers
             .iter()
-            .filter(|(_, life)| life.is_member && !life.is_missing)
+            .filter(|(_, liveness)| liveness.is_member && !liveness.is_missing)
             .map(|(peer, _)| *peer)
             .collect()
     }
@@ -269,21 +271,21 @@ impl FailureDetector {
     }
 
     /// Returns whether a peer is known and is sending pings.
-    pub(super) fn lives(&self, peer: &PeerId) -> bool {
-        self.peers.get(peer).is_some_and(|life| !life.is_missing)
+    pub(super) fn is_alive(&self, peer: &PeerId) -> bool {
+        self.peers.get(peer).is_some_and(|liveness| !liveness.is_missing)
     }
 }
 
 /// Returns how long after its last return a flapping peer gets the base grace period again: one hour by default.
-fn calm(ping_every: Duration) -> Duration {
+fn flap_window(ping_every: Duration) -> Duration {
     ping_every * 240
 }
 
 /// The peers whose liveness changed in one tick.
 #[derive(Debug, Default)]
 pub(super) struct Changes {
-    pub(super) came: Vec<PeerId>,
-    pub(super) went: Vec<PeerId>,
+    pub(super) came_online: Vec<PeerId>,
+    pub(super) went_offline: Vec<PeerId>,
 }
 
 #[cfg(test)]
@@ -297,17 +299,17 @@ mod tests {
     }
 
     /// A failure detector with simulated peers, and a clock that advances in steps of five seconds.
-    struct Scene {
+    struct Simulation {
         detector: FailureDetector,
         peers: Vec<PeerId>,
         now: u64,
     }
 
-    impl Scene {
+    impl Simulation {
         fn new(n: usize) -> Self {
             let peers: Vec<_> = (0..n).map(|_| PeerId::random()).collect();
             let mut detector = FailureDetector::new(PING, Duration::ZERO, at(0));
-            peers.iter().for_each(|peer| detector.know(*peer));
+            peers.iter().for_each(|peer| detector.add_member(*peer));
             Self { detector, peers, now: 0 }
         }
 
@@ -327,83 +329,83 @@ mod tests {
     }
 
     #[test]
-    fn a_silent_peer_is_due_after_the_grace_and_one_never_seen_counts_from_the_start() {
-        let mut scene = Scene::new(4);
-        scene.run(100, &[0, 1, 2]);
-        assert_eq!((scene.due(0), scene.due(3)), (None, Some((60, 120))));
-        scene.run(200, &[0, 1]);
-        assert_eq!(scene.due(2), Some((90 + 60, 90 + 120)));
-        assert_eq!(scene.detector.mass_failure(|_| false), None);
-        assert_eq!(scene.detector.missing().len(), 2);
+    fn grace_period_counts_from_the_last_ping_or_from_startup() {
+        let mut sim = Simulation::new(4);
+        sim.run(100, &[0, 1, 2]);
+        assert_eq!((sim.due(0), sim.due(3)), (None, Some((60, 120))));
+        sim.run(200, &[0, 1]);
+        assert_eq!(sim.due(2), Some((90 + 60, 90 + 120)));
+        assert_eq!(sim.detector.mass_failure(|_| false), None);
+        assert_eq!(sim.detector.missing().len(), 2);
     }
 
     #[test]
-    fn half_of_the_members_at_once_are_not_believed_to_be_gone() {
-        let mut scene = Scene::new(4);
-        scene.run(100, &[0, 1, 2, 3]);
-        scene.run(200, &[0, 1]);
-        let vanished = scene.detector.mass_failure(|_| false).unwrap();
-        assert_eq!((vanished.peers.len(), vanished.n_members), (2, 4));
-        scene.run(300, &[0, 1, 2]);
-        assert_eq!(scene.detector.mass_failure(|_| false), None);
+    fn losing_half_of_the_members_at_once_is_a_mass_failure() {
+        let mut sim = Simulation::new(4);
+        sim.run(100, &[0, 1, 2, 3]);
+        sim.run(200, &[0, 1]);
+        let failure = sim.detector.mass_failure(|_| false).unwrap();
+        assert_eq!((failure.peers.len(), failure.n_members), (2, 4));
+        sim.run(300, &[0, 1, 2]);
+        assert_eq!(sim.detector.mass_failure(|_| false), None);
         // The next peer that fails is only one of three, which is not a mass failure.
-        scene.run(600, &[0, 1]);
-        assert_eq!(scene.detector.mass_failure(|_| false), None);
-        scene.run(900, &[0]);
-        assert_eq!(scene.detector.mass_failure(|_| false).unwrap().n_members, 2);
+        sim.run(600, &[0, 1]);
+        assert_eq!(sim.detector.mass_failure(|_| false), None);
+        sim.run(900, &[0]);
+        assert_eq!(sim.detector.mass_failure(|_| false).unwrap().n_members, 2);
     }
 
     #[test]
-    fn a_peer_that_wakes_from_a_freeze_waits_for_the_others_first() {
-        let mut scene = Scene::new(4);
-        scene.run(100, &[0, 1, 2, 3]);
-        scene.now = 1000;
-        scene.run(1005, &[]);
-        assert!(scene.detector.missing().is_empty());
-        scene.run(1100, &[0, 1, 2]);
-        assert_eq!(scene.due(3), Some((1065, 1125)));
+    fn grace_periods_restart_after_this_peer_was_frozen() {
+        let mut sim = Simulation::new(4);
+        sim.run(100, &[0, 1, 2, 3]);
+        sim.now = 1000;
+        sim.run(1005, &[]);
+        assert!(sim.detector.missing().is_empty());
+        sim.run(1100, &[0, 1, 2]);
+        assert_eq!(sim.due(3), Some((1065, 1125)));
     }
 
     #[test]
-    fn a_peer_that_comes_and_goes_gets_more_time() {
-        let mut scene = Scene::new(4);
+    fn flapping_peer_gets_a_longer_grace_period() {
+        let mut sim = Simulation::new(4);
         for round in 0..5 {
-            scene.run(round * 200 + 100, &[0, 1, 2, 3]);
-            scene.run(round * 200 + 200, &[0, 1, 2]);
+            sim.run(round * 200 + 100, &[0, 1, 2, 3]);
+            sim.run(round * 200 + 200, &[0, 1, 2]);
         }
-        let (due, _) = scene.due(3).unwrap();
+        let (due, _) = sim.due(3).unwrap();
         assert!(due >= 900 + 16 * 60, "{due}");
-        scene.run(1100, &[0, 1, 2, 3]);
-        scene.run(5000, &[0, 1, 2, 3]);
-        scene.run(5100, &[0, 1, 2]);
-        assert_eq!(scene.due(3).unwrap().0, 4995 + 60);
+        sim.run(1100, &[0, 1, 2, 3]);
+        sim.run(5000, &[0, 1, 2, 3]);
+        sim.run(5100, &[0, 1, 2]);
+        assert_eq!(sim.due(3).unwrap().0, 4995 + 60);
     }
 
     #[test]
-    fn a_dead_daemon_is_as_good_as_a_missing_peer() {
-        let mut scene = Scene::new(3);
-        scene.run(100, &[0, 1, 2]);
-        let peer = scene.peers[0];
-        scene.detector.note_daemon(&peer, false, at(100));
-        scene.detector.note_daemon(&peer, false, at(130));
-        assert_eq!(scene.due(0), Some((160, 220)));
-        scene.detector.note_daemon(&peer, true, at(140));
-        assert_eq!(scene.due(0), None);
-        assert_eq!(scene.detector.mass_failure(|_| false), None);
+    fn peer_with_a_failed_daemon_counts_as_offline() {
+        let mut sim = Simulation::new(3);
+        sim.run(100, &[0, 1, 2]);
+        let peer = sim.peers[0];
+        sim.detector.note_daemon(&peer, false, at(100));
+        sim.detector.note_daemon(&peer, false, at(130));
+        assert_eq!(sim.due(0), Some((160, 220)));
+        sim.detector.note_daemon(&peer, true, at(140));
+        assert_eq!(sim.due(0), None);
+        assert_eq!(sim.detector.mass_failure(|_| false), None);
     }
 
     #[test]
-    fn an_untrusted_peer_that_comes_and_goes_postpones_no_repair() {
-        let (member, stranger) = (PeerId::random(), PeerId::random());
+    fn flapping_untrusted_peer_does_not_postpone_repair() {
+        let (member, untrusted) = (PeerId::random(), PeerId::random());
         let mut detector = FailureDetector::new(PING, Duration::ZERO, at(0));
         for now in (5..=1040).step_by(5) {
             let stamp = i64::try_from(now).unwrap();
             // The untrusted peer pings once in 50 seconds, and counts as offline in between.
-            detector.tick(at(now), [(member, stamp, true), (stranger, stamp / 50 + 1, false)]);
+            detector.tick(at(now), [(member, stamp, true), (untrusted, stamp / 50 + 1, false)]);
         }
-        assert_eq!(detector.settled_at(), at(5 + 120));
-        assert_eq!(detector.due(&stranger), Some((at(1060), at(1120))));
-        assert!(detector.changed_at() > at(800), "it still causes scans");
+        assert_eq!(detector.refill_at(), at(5 + 120));
+        assert_eq!(detector.due(&untrusted), Some((at(1060), at(1120))));
+        assert!(detector.changed_at() > at(800), "an untrusted peer still triggers scans");
         detector.tick(at(1045), [(member, 1045, true)]);
         assert_eq!(detector.peers().collect::<Vec<_>>(), [&member]);
     }

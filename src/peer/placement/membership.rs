@@ -54,9 +54,9 @@ impl Membership {
         let registry = MemberRegistry::new(db);
         let mut detector =
             FailureDetector::new(ping_every, config.repair.grace_period.to_std(), Duration::ZERO);
-        detector.know(peer);
+        detector.add_member(peer);
         match registry.load() {
-            Ok(members) => members.iter().for_each(|peer| detector.know(*peer)),
+            Ok(members) => members.iter().for_each(|peer| detector.add_member(*peer)),
             Err(cause) => error!(target: "cluster", "reading the known members: {cause}"),
         }
         let (peername, started, detector) = (config.peername.clone(), Instant::now(), Mutex::new(detector));
@@ -163,16 +163,16 @@ impl Membership {
         let changes = {
             let mut detector = self.detector();
             if let Some(named) = &named {
-                detector.keep_only(named);
+                detector.set_members(named);
             }
             detector.tick(self.uptime(), pings)
         };
-        let came = changes.came.iter().map(|peer| (EventKind::PeerUp, peer));
-        let went = changes.went.iter().map(|peer| (EventKind::PeerDown, peer));
-        for (kind, peer) in came.chain(went).filter(|(_, peer)| **peer != self.peer) {
+        let came_online = changes.came_online.iter().map(|peer| (EventKind::PeerUp, peer));
+        let went_offline = changes.went_offline.iter().map(|peer| (EventKind::PeerDown, peer));
+        for (kind, peer) in came_online.chain(went_offline).filter(|(_, peer)| **peer != self.peer) {
             (self.events)(Event::new(kind).of(*peer, &self.name_of(peer)));
         }
-        let seen = changes.came.iter().chain(&changes.went).filter(|peer| is_member(peer));
+        let seen = changes.came_online.iter().chain(&changes.went_offline).filter(|peer| is_member(peer));
         let seen = seen.filter_map(|peer| {
             let seen_at = self.monitor.latest_of(PING, peer)?.received_at;
             Some(Member { peer: *peer, name: self.name_of(peer), seen_at })
@@ -199,10 +199,10 @@ impl Membership {
     /// Returns the members that have stopped sending pings, with their names and the time they were last seen.
     pub fn missing_peers(&self) -> Vec<MissingPeer> {
         let missing = self.detector().missing();
-        let known = self.registry.all();
+        let stored = self.registry.all();
         let (now, uptime) = (Time::now(), self.uptime());
         let row = |(peer, since): (PeerId, Uptime)| {
-            let member = known.get(&peer);
+            let member = stored.get(&peer);
             let silent = i64::try_from(uptime.saturating_sub(since).as_nanos()).unwrap_or(i64::MAX);
             // The stored time is preferred, because the member may have been last seen before this peer started.
             let seen_at = member.map(|member| member.seen_at).filter(|at| *at > 0);

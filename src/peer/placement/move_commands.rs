@@ -52,12 +52,12 @@ impl MoveCommands {
             }
         };
         let n_peers = u32::try_from(peers.len()).unwrap_or(u32::MAX);
-        let order = match self.context.moves.of(&cid).map_err(failed)? {
+        let move_request = match self.context.moves.of(&cid).map_err(failed)? {
             // A request to move the replica back replaces the unfinished move.
-            Some(known) if (known.from, known.to) == (to, from) => Move { from, to, ..known },
+            Some(existing) if (existing.from, existing.to) == (to, from) => Move { from, to, ..existing },
             _ if !peers.contains(&from) => return refused(format!("it is not on {}", name(&from))),
-            Some(known) if (known.from, known.to) != (from, to) => {
-                return refused(format!("it moves from {} to {}", name(&known.from), name(&known.to)));
+            Some(existing) if (existing.from, existing.to) != (from, to) => {
+                return refused(format!("it moves from {} to {}", name(&existing.from), name(&existing.to)));
             }
             _ if peers.contains(&to) => return refused(format!("it is on {} already", name(&to))),
             _ => Move { cid, from, to, n_peers, max: Some(pin.options.replication_factor_max) },
@@ -71,11 +71,11 @@ impl MoveCommands {
             is_retained: false,
             repairs: false,
         };
-        if let Step::Blocked(obstacle) = { situation }.plan_move(&order) {
+        if let Step::Blocked(obstacle) = { situation }.plan_move(&move_request) {
             return refused(obstacle.to_string());
         }
         self.context.moves.begin();
-        self.context.moves.add(vec![order]).await.map_err(failed)?;
+        self.context.moves.add(vec![move_request]).await.map_err(failed)?;
         self.context.report_due.notify_one();
         self.controller.try_submit(cid, Lane::User);
         Ok(PinMove { cid, name: pin.options.name, from, to, bytes: None })
@@ -85,7 +85,7 @@ impl MoveCommands {
     /// each move starts when it is listed.
     pub fn rebalance(&self, is_dry_run: bool, max_bytes: Option<u64>) -> Items<PinMove> {
         let context = Arc::clone(&self.context);
-        let begun = async move {
+        let started = async move {
             context.membership.refresh().await;
             context.reports.read(&*context.consensus);
             let n_moves = context.moves.counts().left.saturating_add(context.reports.n_moves());
@@ -96,7 +96,7 @@ impl MoveCommands {
             }
             Ok(Rebalance::run(context, is_dry_run, max_bytes))
         };
-        stream::once(begun).try_flatten().boxed()
+        stream::once(started).try_flatten().boxed()
     }
 
     /// Lists or cancels the moves of all members that are online. Members that have had no moves are left out.

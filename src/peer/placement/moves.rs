@@ -77,7 +77,9 @@ impl Moves {
         let n_moves = moves.len() as u64;
         self.counts.lock().left += n_moves;
         let written = write_store(&self.db, move |t| {
-            moves.iter().try_fold(0, |n, order| Ok(n + u64::from(move_requests::put_move(t, order)?)))
+            moves
+                .iter()
+                .try_fold(0, |n, move_request| Ok(n + u64::from(move_requests::put_move(t, move_request)?)))
         });
         let n_new = written.await;
         self.counts.lock().left -= n_moves - n_new.as_ref().map_or(0, |n| *n);
@@ -86,9 +88,13 @@ impl Moves {
     }
 
     /// Records a move as done or failed and removes it, unless it has been replaced or cancelled.
-    pub(super) async fn finish(&self, order: Move, failure: Option<String>) -> Result<(), store::Error> {
-        let Move { cid, from, to, .. } = order;
-        if !write_store(&self.db, move |t| move_requests::remove_move(t, &order)).await? {
+    pub(super) async fn finish(
+        &self,
+        move_request: Move,
+        failure: Option<String>,
+    ) -> Result<(), store::Error> {
+        let Move { cid, from, to, .. } = move_request;
+        if !write_store(&self.db, move |t| move_requests::remove_move(t, &move_request)).await? {
             return Ok(());
         }
         let mut counts = self.counts.lock();
@@ -121,7 +127,9 @@ impl Moves {
 
     async fn remove(&self, moves: Vec<Move>) -> Result<u64, store::Error> {
         let removed = write_store(&self.db, move |t| {
-            moves.iter().try_fold(0, |n, order| Ok(n + u64::from(move_requests::remove_move(t, order)?)))
+            moves.iter().try_fold(0, |n, move_request| {
+                Ok(n + u64::from(move_requests::remove_move(t, move_request)?))
+            })
         });
         let n_removed = removed.await?;
         let mut counts = self.counts.lock();

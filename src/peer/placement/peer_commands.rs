@@ -61,8 +61,8 @@ impl PeerCommands {
         if movers.contains(&peer) {
             directive.mover = peer;
         }
-        if let Some(known) = self.context.directives.get(&peer, DirectiveKind::Drain) {
-            directive.since = known.since;
+        if let Some(existing) = self.context.directives.get(&peer, DirectiveKind::Drain) {
+            directive.since = existing.since;
         }
         self.issue(directive.clone()).await?;
         let reason = match directive.mover != peer && self.context.membership.is_online(&peer) {
@@ -151,9 +151,9 @@ impl PeerCommands {
     pub async fn set_maintenance(&self, peer: &str, is_on: bool) -> Result<Maintenance> {
         self.sync_directives().await;
         let peer = self.known_member(peer).await?;
-        let known = self.context.directives.get(&peer, DirectiveKind::Maintenance).filter(|_| is_on);
+        let existing = self.context.directives.get(&peer, DirectiveKind::Maintenance).filter(|_| is_on);
         let mut directive = self.directive(peer, DirectiveKind::Maintenance, is_on);
-        directive.since = known.map_or(directive.since, |known| known.since);
+        directive.since = existing.map_or(directive.since, |existing| existing.since);
         self.issue(directive.clone()).await?;
         info!(target: "cluster", "the maintenance of {peer} {}", if is_on { "begins" } else { "ends" });
         Ok(self.describe_maintenance(&directive))
@@ -214,7 +214,7 @@ impl PeerCommands {
     async fn sync_directives(&self) -> Vec<PeerId> {
         self.context.membership.refresh().await;
         let mut peers: Vec<PeerId> = self.context.fresh_view().peers.keys().copied().collect();
-        peers.retain(|peer| self.context.membership.detector().lives(peer));
+        peers.retain(|peer| self.context.membership.detector().is_alive(peer));
         self.exchange_directives(peers).await
     }
 

@@ -121,13 +121,13 @@ pub(super) struct Situation<'a> {
 
 impl Situation<'_> {
     /// Returns the next step of a move that an operator has requested.
-    pub(super) fn plan_move(&self, order: &Move) -> Step {
+    pub(super) fn plan_move(&self, move_request: &Move) -> Step {
         let Some(Replication { min, max, peers }) = Replication::of(self.pin) else { return Step::Done };
-        let Move { from, to, .. } = *order;
-        let n_wanted = match order.max {
+        let Move { from, to, .. } = *move_request;
+        let n_wanted = match move_request.max {
             // A user has changed the replication factor since the move was requested.
             Some(then) if then != self.pin.options.replication_factor_max => max,
-            _ => usize::try_from(order.n_peers).unwrap_or(max).max(min),
+            _ => usize::try_from(move_request.n_peers).unwrap_or(max).max(min),
         };
         if !peers.contains(&from) || peers.contains(&to) && peers.len() <= n_wanted {
             return Step::Done;
@@ -256,29 +256,29 @@ impl Situation<'_> {
     /// Removes outgoing and surplus peers, if the others have the content.
     fn plan_release(&self, replication: &Replication<'_>, staying: Vec<PeerId>, outgoing: &[PeerId]) -> Step {
         let Replication { min, max, peers } = *replication;
-        let keepers = self.best(staying, max);
+        let selected = self.best(staying, max);
         // A lost or failed peer that nothing replaces stays allocated, because it may recover.
-        let placeholders = outgoing.iter().filter(|peer| !self.is_drained(peer)).take(max - keepers.len());
-        let kept: Vec<PeerId> = keepers.iter().chain(placeholders).copied().collect();
+        let placeholders = outgoing.iter().filter(|peer| !self.is_drained(peer)).take(max - selected.len());
+        let kept: Vec<PeerId> = selected.iter().chain(placeholders).copied().collect();
         let dropped = without(peers, &kept);
         if dropped.is_empty() {
             return if outgoing.is_empty() { Step::Done } else { Step::Blocked(Obstacle::NoCandidate) };
         }
-        let is_reduced = keepers.len() < max && dropped.iter().any(|peer| self.is_drained(peer));
-        if is_reduced && (keepers.len() < min || self.may_get_candidate(peers)) {
+        let is_reduced = selected.len() < max && dropped.iter().any(|peer| self.is_drained(peer));
+        if is_reduced && (selected.len() < min || self.may_get_candidate(peers)) {
             return Step::Blocked(Obstacle::NoCandidate);
         }
         let release = Step::Release(without(peers, &dropped));
         let has_nothing = |peer: &PeerId| self.is(peer, Health::Failed);
         let may_have_content =
             |peer: &PeerId| matches!((self.health)(peer), Health::Pinned | Health::Unknown);
-        if !keepers.is_empty() && dropped.iter().all(has_nothing) && !peers.iter().any(may_have_content) {
+        if !selected.is_empty() && dropped.iter().all(has_nothing) && !peers.iter().any(may_have_content) {
             return release;
         }
-        if keepers.iter().any(|peer| self.is(peer, Health::Fetching)) {
+        if selected.iter().any(|peer| self.is(peer, Health::Fetching)) {
             return Step::Wait;
         }
-        let confirmed = filtered(&keepers, |peer| self.is(peer, Health::Pinned));
+        let confirmed = filtered(&selected, |peer| self.is(peer, Health::Pinned));
         if confirmed.len() < min {
             Step::Blocked(Obstacle::Unconfirmed)
         } else if self.n_trusted(&confirmed)

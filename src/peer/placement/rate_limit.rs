@@ -69,18 +69,18 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn concurrent_callers_share_one_rate() {
-        let (limit, begun) = (limit(10, 0), Instant::now());
+        let (limit, started) = (limit(10, 0), Instant::now());
         join_all((0..111).map(|_| limit.admit(0))).await;
-        assert_eq!(begun.elapsed().as_secs(), 10);
+        assert_eq!(started.elapsed().as_secs(), 10);
     }
 
     #[tokio::test(start_paused = true)]
     async fn one_huge_pin_pauses_the_others_for_a_bounded_time() {
-        let (limit, begun) = (limit(100, 1000), Instant::now());
+        let (limit, started) = (limit(100, 1000), Instant::now());
         limit.admit(u64::MAX).await;
         limit.admit(5000).await;
-        assert_eq!(begun.elapsed(), MAX_PAUSE - BURST);
+        assert_eq!(started.elapsed(), MAX_PAUSE - BURST);
         limit.admit(0).await;
-        assert_eq!(begun.elapsed(), MAX_PAUSE - BURST + Duration::from_secs(5));
+        assert_eq!(started.elapsed(), MAX_PAUSE - BURST + Duration::from_secs(5));
     }
 }

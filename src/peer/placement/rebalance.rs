@@ -69,7 +69,7 @@ impl Rebalance {
 
     /// Returns the moves for the next page of pins, or `None` when the rebalance is finished.
     async fn next_page(&mut self) -> Result<Option<Vec<PinMove>>> {
-        if self.plan.as_ref().is_some_and(RebalancePlan::is_even) {
+        if self.plan.as_ref().is_some_and(RebalancePlan::is_balanced) {
             return Ok(None);
         }
         let Some(page) = self.pages.try_next().await.map_err(failed)? else {
@@ -83,7 +83,7 @@ impl Rebalance {
             self.pages = self.context.consensus.pinset().pages();
             return Ok(Some(Vec::new()));
         };
-        let (mut moves, mut orders) = (Vec::new(), Vec::new());
+        let (mut moves, mut move_requests) = (Vec::new(), Vec::new());
         for (pin, size) in self.with_sizes(page).await {
             let peers = pin.allocations.as_deref().unwrap_or_default();
             let found = match &mut self.plan {
@@ -92,7 +92,7 @@ impl Rebalance {
             };
             if let Some((from, to)) = found {
                 let n_peers = u32::try_from(peers.len()).unwrap_or(u32::MAX);
-                orders.push(Move {
+                move_requests.push(Move {
                     cid: pin.cid,
                     from,
                     to,
@@ -106,7 +106,9 @@ impl Rebalance {
             Some(cancelled) if cancelled.is_cancelled() => {
                 return Err(Error::internal("the rebalance was cancelled"));
             }
-            Some(_) if !orders.is_empty() => self.context.moves.add(orders).await.map_err(failed)?,
+            Some(_) if !move_requests.is_empty() => {
+                self.context.moves.add(move_requests).await.map_err(failed)?
+            }
             _ => {}
         }
         Ok(Some(moves))

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use cluster_compat::types::PeerId;
 
 /// A peer may exceed its target by the target divided by this number (5%). Moving less is not worth the traffic.
-const TOLERANCE: u64 = 20;
+const TOLERANCE_DIVISOR: u64 = 20;
 
 /// Capacities of at least this many bytes count as unlimited. Kubo reports 2⁶³ or more if no limit is set.
 const UNLIMITED: u64 = 1 << 60;
@@ -30,7 +30,7 @@ pub(super) struct Load {
 
 /// How far a peer's disk usage is from its target.
 #[derive(Debug)]
-struct Side {
+struct Imbalance {
     zone: Vec<String>,
     can_take: bool,
     /// Bytes above the target. `under` is the bytes below it; at least one of the two is zero.
@@ -42,7 +42,7 @@ struct Side {
 /// The remaining imbalance of each peer, and the remaining byte budget of a rebalance.
 #[derive(Debug)]
 pub(super) struct RebalancePlan {
-    sides: BTreeMap<PeerId, Side>,
+    imbalances: BTreeMap<PeerId, Imbalance>,
     /// Bytes that may still move.
     left: u64,
 }
@@ -54,7 +54,7 @@ impl RebalancePlan {
         for load in loads {
             zones.entry(&load.zone).or_default().push(load);
         }
-        let mut sides = BTreeMap::new();
+        let mut imbalances = BTreeMap::new();
         for loads in zones.values() {
             // Targets are proportional to capacity. If any peer of the zone has no limit, all targets are equal.
             let has_limits = loads.iter().all(|load| (1..UNLIMITED).contains(&load.capacity));
@@ -63,31 +63,38 @@ impl RebalancePlan {
             let all_weight: u128 = loads.iter().map(|load| weight(load)).sum();
             for load in loads {
                 let target = u64::try_from(all_used * weight(load) / all_weight.max(1)).unwrap_or(u64::MAX);
-                let side = Side {
+                let imbalance = Imbalance {
                     zone: load.zone.clone(),
                     can_take: load.can_take,
                     over: load.used.saturating_sub(target),
                     under: target.saturating_sub(load.used),
-                    tolerance: target / TOLERANCE,
+                    tolerance: target / TOLERANCE_DIVISOR,
                 };
-                sides.insert(load.peer, side);
+                imbalances.insert(load.peer, imbalance);
             }
         }
-        Self { sides, left: max_bytes.unwrap_or(u64::MAX) }
+        Self { imbalances, left: max_bytes.unwrap_or(u64::MAX) }
     }
 
     /// Returns whether the rebalance is finished, because no replica of any size can move.
-    pub(super) fn is_even(&self) -> bool {
-        self.left == 0 || !self.sides.values().any(|side| side.is_full() && self.has_room(&side.zone))
+    pub(super) fn is_balanced(&self) -> bool {
+        self.left == 0
+            || !self
+                .imbalances
+                .values()
+                .any(|imbalance| imbalance.is_over_target() && self.has_target_in(&imbalance.zone))
     }
 
-    fn has_room(&self, zone: &[String]) -> bool {
-        self.sides.values().any(|side| side.can_take && side.under > 0 && side.zone == zone)
+    fn has_target_in(&self, zone: &[String]) -> bool {
+        self.imbalances
+            .values()
+            .any(|imbalance| imbalance.can_take && imbalance.under > 0 && imbalance.zone == zone)
     }
 
     /// Returns whether a pin with these allocations could move if it had a suitable size.
     pub(super) fn could_move(&self, allocations: &[PeerId]) -> bool {
-        self.left > 0 && allocations.iter().any(|peer| self.sides.get(peer).is_some_and(Side::is_full))
+        self.left > 0
+            && allocations.iter().any(|peer| self.imbalances.get(peer).is_some_and(Imbalance::is_over_target))
     }
 
     /// Plans to move one replica of a pin from its fullest peer to the emptiest other peer of the same zone, if that
@@ -96,31 +103,39 @@ impl RebalancePlan {
         if size == 0 || size > self.left {
             return None;
         }
-        let gives = |peer: &&PeerId| {
-            let side = self.sides.get(*peer);
-            side.is_some_and(|side| side.is_full() && side.over >= size)
+        let is_source = |peer: &&PeerId| {
+            let imbalance = self.imbalances.get(*peer);
+            imbalance.is_some_and(|imbalance| imbalance.is_over_target() && imbalance.over >= size)
         };
-        let from = *allocations.iter().filter(gives).max_by_key(|peer| (self.sides[*peer].over, **peer))?;
-        let zone = &self.sides[&from].zone;
-        let takes = |(peer, side): &(&PeerId, &Side)| {
-            side.can_take && side.under >= size && side.zone == *zone && !allocations.contains(peer)
+        let from =
+            *allocations.iter().filter(is_source).max_by_key(|peer| (self.imbalances[*peer].over, **peer))?;
+        let zone = &self.imbalances[&from].zone;
+        let is_destination = |(peer, imbalance): &(&PeerId, &Imbalance)| {
+            imbalance.can_take
+                && imbalance.under >= size
+                && imbalance.zone == *zone
+                && !allocations.contains(peer)
         };
-        let to = self.sides.iter().filter(takes).max_by_key(|(peer, side)| (side.under, **peer));
+        let to = self
+            .imbalances
+            .iter()
+            .filter(is_destination)
+            .max_by_key(|(peer, imbalance)| (imbalance.under, **peer));
         let to = to.map(|(peer, _)| *peer)?;
         self.left -= size;
-        if let Some(side) = self.sides.get_mut(&from) {
-            side.over -= size;
+        if let Some(imbalance) = self.imbalances.get_mut(&from) {
+            imbalance.over -= size;
         }
-        if let Some(side) = self.sides.get_mut(&to) {
-            side.under -= size;
+        if let Some(imbalance) = self.imbalances.get_mut(&to) {
+            imbalance.under -= size;
         }
         Some((from, to))
     }
 }
 
-impl Side {
+impl Imbalance {
     /// Returns whether the peer exceeds its target by more than the tolerance.
-    fn is_full(&self) -> bool {
+    fn is_over_target(&self) -> bool {
         self.over > self.tolerance
     }
 }
@@ -136,34 +151,34 @@ mod tests {
     }
 
     #[test]
-    fn a_new_peer_gets_its_part_and_no_more_moves_than_that_takes() {
+    fn new_peer_gets_its_share_without_extra_moves() {
         let [a, b, c] = std::array::from_fn(|_| PeerId::random());
         let loads = [load(a, 300, 1000), load(b, 300, 1000), load(c, 0, 1000)];
-        let mut level = RebalancePlan::new(&loads, None);
-        let moves: Vec<_> = (0..100).filter_map(|_| level.place(&[a, b], 10)).collect();
+        let mut plan = RebalancePlan::new(&loads, None);
+        let moves: Vec<_> = (0..100).filter_map(|_| plan.place(&[a, b], 10)).collect();
         // The target is 200 bytes per peer. The last 10 bytes above it are within the tolerance and do not move.
-        assert_eq!(moves.len(), 18, "{level:?}");
-        assert!(level.is_even() && moves.iter().all(|(_, to)| *to == c));
+        assert_eq!(moves.len(), 18, "{plan:?}");
+        assert!(plan.is_balanced() && moves.iter().all(|(_, to)| *to == c));
     }
 
     #[test]
-    fn large_peers_hold_more_and_the_limit_ends_the_moves() {
+    fn plan_respects_capacity_byte_limit_and_zones() {
         let [a, b] = std::array::from_fn(|_| PeerId::random());
-        let mut level = RebalancePlan::new(&[load(a, 300, 3000), load(b, 100, 1000)], None);
-        assert!(level.is_even() && level.place(&[a], 10).is_none());
+        let mut plan = RebalancePlan::new(&[load(a, 300, 3000), load(b, 100, 1000)], None);
+        assert!(plan.is_balanced() && plan.place(&[a], 10).is_none());
         let loads = [load(a, 400, u64::MAX), load(b, 0, 1000)];
-        let mut level = RebalancePlan::new(&loads, Some(25));
-        assert_eq!((0..9).filter_map(|_| level.place(&[a], 10)).count(), 2);
+        let mut plan = RebalancePlan::new(&loads, Some(25));
+        assert_eq!((0..9).filter_map(|_| plan.place(&[a], 10)).count(), 2);
         // Replicas do not move to another zone, nor to a peer that cannot take pins.
         let elsewhere = Load { zone: vec!["b".into()], ..loads[1].clone() };
-        assert!(RebalancePlan::new(&[loads[0].clone(), elsewhere], None).is_even());
+        assert!(RebalancePlan::new(&[loads[0].clone(), elsewhere], None).is_balanced());
         let closed = Load { can_take: false, ..loads[1].clone() };
-        assert!(RebalancePlan::new(&[loads[0].clone(), closed], None).is_even());
+        assert!(RebalancePlan::new(&[loads[0].clone(), closed], None).is_balanced());
     }
 
     /// `LEVEL_SEED=n` runs the history with that seed, and `LEVEL_HISTORIES=n` runs `n` histories.
     #[test]
-    fn peers_come_closer_with_each_move_and_a_second_run_finds_nothing() {
+    fn every_move_reduces_the_imbalance_and_a_second_run_moves_nothing() {
         histories("LEVEL", 300, |seed| {
             let mut chance = Chance::new(seed);
             let peers: Vec<PeerId> = (0..2 + chance.below(6)).map(|_| PeerId::random()).collect();
@@ -181,13 +196,17 @@ mod tests {
                     .collect()
             };
             let distance = |pins: &[(PeerId, u64)]| -> u64 {
-                RebalancePlan::new(&loads(pins), None).sides.values().map(|side| side.over + side.under).sum()
+                RebalancePlan::new(&loads(pins), None)
+                    .imbalances
+                    .values()
+                    .map(|imbalance| imbalance.over + imbalance.under)
+                    .sum()
             };
-            let mut level = RebalancePlan::new(&loads(&pins), None);
+            let mut plan = RebalancePlan::new(&loads(&pins), None);
             for n in 0..pins.len() {
                 let (at, size) = pins[n];
                 let before = distance(&pins);
-                if let Some((from, to)) = level.place(&[at], size) {
+                if let Some((from, to)) = plan.place(&[at], size) {
                     assert_eq!(from, at, "seed {seed}");
                     pins[n].0 = to;
                     assert_eq!(distance(&pins), before - 2 * size, "seed {seed}");

@@ -40,19 +40,19 @@ impl MemberRegistry {
     pub(super) async fn save(&self, seen: Vec<Member>) {
         let seen: Vec<Member> = {
             let mut members = self.members();
-            let mut room = MAX_MEMBERS.saturating_sub(members.len());
-            let mut kept = Vec::new();
+            let mut n_free = MAX_MEMBERS.saturating_sub(members.len());
+            let mut accepted = Vec::new();
             for member in seen {
                 if !members.contains_key(&member.peer) {
-                    if room == 0 {
+                    if n_free == 0 {
                         continue;
                     }
-                    room -= 1;
+                    n_free -= 1;
                 }
                 members.insert(member.peer, member.clone());
-                kept.push(member);
+                accepted.push(member);
             }
-            kept
+            accepted
         };
         if !seen.is_empty() {
             self.write(move |t| seen.iter().try_for_each(|member| members::put(t, member))).await;
@@ -89,13 +89,13 @@ mod tests {
 
     #[tokio::test]
     async fn members_are_remembered_until_they_are_forgotten() {
-        let folder = tempfile::tempdir().unwrap();
-        let db = Db::open(folder.path(), 1 << 24).unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        let db = Db::open(directory.path(), 1 << 24).unwrap();
         let member = |name: &str| Member { peer: PeerId::random(), name: name.into(), seen_at: 7 };
         let (one, other) = (member("one"), member("zwei ü"));
-        let known = MemberRegistry::new(db.clone());
-        known.save(vec![one.clone(), other.clone()]).await;
-        known.forget(one.peer).await;
+        let registry = MemberRegistry::new(db.clone());
+        registry.save(vec![one.clone(), other.clone()]).await;
+        registry.forget(one.peer).await;
         let again = MemberRegistry::new(db.clone());
         assert_eq!(again.load().unwrap(), [other.peer]);
         assert_eq!(again.all()[&other.peer], other);

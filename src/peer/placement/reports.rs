@@ -135,7 +135,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_untrusted_peer_can_neither_drain_another_nor_name_a_successor() {
+    fn untrusted_peer_can_neither_drain_another_nor_name_a_successor() {
         let (sender, trusted) = (PeerId::random(), PeerId::random());
         let drain = |id, to| format!(r#"{{"id":"{id}","to":"{to}","moved_by":"{sender}"}}"#);
         let text =

@@ -114,7 +114,7 @@ impl Scanner {
     /// Scans the pinset whenever something becomes due. Never returns.
     pub(super) async fn run_scans(&self, tick: Duration) {
         let (context, membership) = (&self.context, &self.context.membership);
-        let grace = membership.detector().usual_grace();
+        let grace = membership.detector().base_grace();
         let (mut scanned_at, mut next_at, mut backoff) = (Uptime::ZERO, None, grace);
         let mut was_guarded = false;
         loop {
@@ -249,7 +249,7 @@ impl Scanner {
     /// Submits the pins that this peer has failed to fetch for a grace period. Returns the cursor for the next call.
     async fn check_failures(&self, mut mark: Mark) -> Mark {
         let context = &self.context;
-        let grace = i64::try_from(context.membership.detector().usual_grace().as_nanos()).unwrap_or(i64::MAX);
+        let grace = i64::try_from(context.membership.detector().base_grace().as_nanos()).unwrap_or(i64::MAX);
         for failing in context.tracker.failing_after(mark, FAILURES_PER_PING) {
             mark = failing.mark;
             let failed_for = Time::now().unix_nanos().saturating_sub(failing.since.unix_nanos());
@@ -273,9 +273,9 @@ impl Scanner {
         loop {
             match moves.page(after.as_ref(), PAGE) {
                 Ok(page) => {
-                    after = page.last().map(|order| order.cid);
-                    for order in page {
-                        self.controller.submit(order.cid, Lane::Moves).await;
+                    after = page.last().map(|move_request| move_request.cid);
+                    for move_request in page {
+                        self.controller.submit(move_request.cid, Lane::Moves).await;
                     }
                     if after.is_none() {
                         moves.added.notified().await;

@@ -117,9 +117,9 @@ impl Tokens {
         let name_or_id = token_id_of(given).unwrap_or(given);
         let (wanted, is_id) = (name_or_id.to_owned(), self.registry.snapshot().set.get(name_or_id).is_some());
         let is_wanted = move |token: &Token| wanted == if is_id { &token.id } else { &token.name }.as_str();
-        let mut known = self.list();
-        known.retain(&is_wanted);
-        if known.is_empty() {
+        let mut matching = self.list();
+        matching.retain(&is_wanted);
+        if matching.is_empty() {
             let shown: String = name_or_id.chars().take(24).collect();
             let message = format!("no token has the name or id {}; `token ls` lists them", quote(&shown));
             return Err(Error { kind: ErrorKind::NotFound, message });
@@ -140,7 +140,7 @@ impl Tokens {
             info!(target: "cluster", "revoked the token {}", token.name);
         }
         // A repeated revocation succeeds, so that a client can retry it.
-        Ok(Revocation { revoked: if revoked.is_empty() { known } else { revoked }, warning })
+        Ok(Revocation { revoked: if revoked.is_empty() { matching } else { revoked }, warning })
     }
 
     /// Returns the token that has this secret. Fails if the token is unknown, revoked or expired.

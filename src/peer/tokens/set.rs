@@ -82,13 +82,15 @@ impl TokenSet {
         let mut changed = Vec::new();
         for record in records.into_iter().filter(|record| is_well_formed(record) && !is_obsolete(record, now))
         {
-            let has_room = self.0.len() < MAX_MERGED;
+            let has_capacity = self.0.len() < MAX_MERGED;
             match (self.0.get_mut(&record.token.id), record.token.revoked_at) {
-                (Some(known), Some(at)) if known.token.revoked_at.is_none_or(|known_at| at < known_at) => {
-                    known.token.revoked_at = Some(at);
-                    changed.push(known.clone());
+                (Some(existing), Some(at))
+                    if existing.token.revoked_at.is_none_or(|known_at| at < known_at) =>
+                {
+                    existing.token.revoked_at = Some(at);
+                    changed.push(existing.clone());
                 }
-                (None, _) if has_room => {
+                (None, _) if has_capacity => {
                     self.0.insert(record.token.id.clone(), record.clone());
                     changed.push(record);
                 }
@@ -138,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_whole_secret_finds_its_token() {
+    fn only_the_exact_secret_finds_its_token() {
         let (record, secret) = issued(&mut StdRng::seed_from_u64(1), "");
         let mut set = TokenSet::default();
         set.merge(vec![record.clone()], NOW);
@@ -150,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn a_known_token_can_be_revoked_but_not_changed_or_revived() {
+    fn existing_token_can_be_revoked_but_not_changed_or_revived() {
         let (record, secret) = issued(&mut StdRng::seed_from_u64(2), "");
         let mut set = TokenSet::default();
         set.merge(vec![record.clone()], NOW);

@@ -73,7 +73,7 @@ impl Syncer {
         let syncer = Arc::clone(self);
         tasks.spawn_until_stopped("answering token exchanges", async move {
             let admission = Admission::new(TRUSTED_QUOTA, UNTRUSTED_QUOTA);
-            let answer = async |(peer, stream)| {
+            let respond = async |(peer, stream)| {
                 let admitted = async {
                     let _permit = admission.admit(peer, syncer.network.has_trusted_quota(&peer), 1).await;
                     syncer.respond(peer, BufReader::new(stream)).await
@@ -83,7 +83,7 @@ impl Syncer {
                 }
             };
             // The network limits how many streams can wait for admission.
-            stream::poll_fn(|cx| streams.poll_recv(cx)).for_each_concurrent(None, answer).await;
+            stream::poll_fn(|cx| streams.poll_recv(cx)).for_each_concurrent(None, respond).await;
         });
         // Untrusted peers have their own task, so that they cannot delay a revocation among the trusted ones.
         for is_trusted in [true, false] {

@@ -90,7 +90,7 @@ fn offline_holders_stay_until_their_replacements_have_the_content() {
 }
 
 #[test]
-fn a_pin_at_its_minimum_waits_longer_and_maintenance_or_a_mass_failure_stops_repair() {
+fn repair_respects_grace_period_maintenance_and_mass_failure() {
     let mut w = World::new("aaa");
     let replicas = [(0, Pinned), (2, Unknown)];
     w.stop(2);
@@ -104,7 +104,7 @@ fn a_pin_at_its_minimum_waits_longer_and_maintenance_or_a_mass_failure_stops_rep
 }
 
 #[test]
-fn a_replacement_goes_to_a_zone_that_the_staying_replicas_are_not_in() {
+fn replacement_prefers_a_zone_without_replicas() {
     let mut w = World::new("aaabb");
     w.peer(3).is_leaving = true;
     assert_eq!(w.plan((2, 2), &[(0, Pinned), (3, Pinned)]), Step::Add(w.ids(&[0, 3, 4])));
@@ -121,11 +121,15 @@ fn targets_that_have_failed_are_not_tried_again() {
     assert_eq!(w.plan((2, 2), &[(0, Pinned), (1, Failed), (2, Failed)]), Step::Add(w.ids(&[0, 1, 3])));
     w.failed_targets = w.ids(&[2]);
     assert_eq!(w.plan((2, 2), &[(0, Pinned), (1, Failed), (3, Failed)]), Step::Abandon(w.ids(&[0, 1])));
-    assert_eq!(w.plan((1, 1), &[(1, Failed)]), Step::Done, "content that no peer has does not wander");
+    assert_eq!(
+        w.plan((1, 1), &[(1, Failed)]),
+        Step::Done,
+        "a pin is not reallocated if no peer has its content"
+    );
 }
 
 #[test]
-fn an_untrusted_replica_does_not_replace_a_trusted_one() {
+fn untrusted_replica_does_not_replace_a_trusted_one() {
     let mut w = World::new("aaa");
     w.peer(0).is_trusted = false;
     w.peer(2).is_leaving = true;
@@ -137,7 +141,7 @@ fn an_untrusted_replica_does_not_replace_a_trusted_one() {
 }
 
 #[test]
-fn a_drain_reduces_a_pin_only_if_no_other_peer_exists_and_the_minimum_remains() {
+fn drain_without_candidates_reduces_replicas_only_to_the_minimum() {
     let mut w = World::new("aa");
     w.peer(1).is_leaving = true;
     assert_eq!(w.plan((1, 2), &[(0, Pinned), (1, Pinned)]), Step::Release(w.ids(&[0])));
@@ -145,7 +149,7 @@ fn a_drain_reduces_a_pin_only_if_no_other_peer_exists_and_the_minimum_remains() 
 }
 
 #[test]
-fn surplus_replicas_go_even_without_repair_but_not_during_the_moves_of_others() {
+fn surplus_replicas_are_released_unless_other_members_are_moving_pins() {
     let mut w = World::new("aaa");
     w.repairs = false;
     assert_eq!(w.plan((1, 1), &[(2, Pinned), (0, Fetching)]), Step::Release(w.ids(&[2])));
@@ -155,7 +159,7 @@ fn surplus_replicas_go_even_without_repair_but_not_during_the_moves_of_others() 
 }
 
 #[test]
-fn a_move_keeps_its_source_if_the_minimum_was_raised_meanwhile() {
+fn move_keeps_its_source_if_the_minimum_was_raised_meanwhile() {
     let world = World::new("ab");
     let (from, to) = (world.peers[0], world.peers[1]);
     let pin = pin(2, 2, &[from, to]);

@@ -34,7 +34,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn folders_become_absolute_without_dots() {
+    fn paths_become_absolute_without_dots() {
         let here = std::env::current_dir().unwrap();
         assert_eq!(absolute("").unwrap(), here);
         assert_eq!(absolute("a/./b/../c").unwrap(), here.join("a/c"));

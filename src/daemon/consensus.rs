@@ -21,7 +21,7 @@ use tracing::{error, warn};
 use super::{Error, RunArgs, offline};
 
 /// Dependencies of the monitor and the consensus component.
-pub(super) struct Needs<'a> {
+pub(super) struct ConsensusDeps<'a> {
     pub(super) args: &'a RunArgs,
     pub(super) db: &'a Db,
     pub(super) network: &'a Network,
@@ -32,7 +32,7 @@ pub(super) struct Needs<'a> {
 }
 
 /// The monitor and the consensus component of a running peer.
-pub(super) struct Started {
+pub(super) struct StartedConsensus {
     pub(super) monitor: Monitor,
     pub(super) consensus: Arc<dyn Consensus>,
     /// The concrete type behind `consensus` in Raft mode; `None` in CRDT mode.
@@ -66,47 +66,50 @@ pub(super) async fn prepare(
 }
 
 /// Starts the monitor and the consensus component. `startup` is set in Raft mode only.
-pub(super) async fn start(needs: Needs<'_>, startup: Option<Startup>) -> Result<Started, Error> {
-    let config = &needs.args.config;
-    let peer = needs.args.identity.id;
+pub(super) async fn start(
+    deps: ConsensusDeps<'_>,
+    startup: Option<Startup>,
+) -> Result<StartedConsensus, Error> {
+    let config = &deps.args.config;
+    let peer = deps.args.identity.id;
     if let Some(startup) = startup {
         let args = RaftArgs {
             config: config.raft.value.clone(),
             peer,
-            db: needs.db.clone(),
-            network: needs.network.clone(),
+            db: deps.db.clone(),
+            network: deps.network.clone(),
             is_staging: startup.is_staging(),
-            events: needs.events.clone(),
-            tasks: needs.consensus_tasks.clone(),
+            events: deps.events.clone(),
+            tasks: deps.consensus_tasks.clone(),
         };
         let raft = Raft::launch(args, startup).await.map_err(Error::step("setting up Consensus"))?;
         let members = Arc::clone(&raft);
-        let monitor = start_monitor(&needs, peer, Some(Arc::new(move || members.members())))?;
-        return Ok(Started { monitor, consensus: Arc::<Raft>::clone(&raft), raft: Some(raft) });
+        let monitor = start_monitor(&deps, peer, Some(Arc::new(move || members.members())))?;
+        return Ok(StartedConsensus { monitor, consensus: Arc::<Raft>::clone(&raft), raft: Some(raft) });
     }
-    let monitor = start_monitor(&needs, peer, None)?;
+    let monitor = start_monitor(&deps, peer, None)?;
     let crdt = Crdt::start(CrdtArgs {
         config: config.crdt.value.clone(),
         peer,
-        db: needs.db.clone(),
-        network: Some(needs.network.clone()),
+        db: deps.db.clone(),
+        network: Some(deps.network.clone()),
         members: members(&monitor, config.crdt.peerset_metric.clone()),
-        events: needs.events,
-        tasks: needs.consensus_tasks.clone(),
-        trusted: trusted(needs.args),
+        events: deps.events,
+        tasks: deps.consensus_tasks.clone(),
+        trusted: trusted(deps.args),
     })
     .map_err(Error::step("setting up Consensus"))?;
-    Ok(Started { monitor, consensus: crdt, raft: None })
+    Ok(StartedConsensus { monitor, consensus: crdt, raft: None })
 }
 
-fn start_monitor(needs: &Needs<'_>, peer: PeerId, members: Option<Members>) -> Result<Monitor, Error> {
+fn start_monitor(deps: &ConsensusDeps<'_>, peer: PeerId, members: Option<Members>) -> Result<Monitor, Error> {
     Monitor::start(MonitorArgs {
-        config: needs.args.config.pubsubmon.value.clone(),
+        config: deps.args.config.pubsubmon.value.clone(),
         peer,
-        network: Some(needs.network.clone()),
-        alerts: needs.alerts.clone(),
+        network: Some(deps.network.clone()),
+        alerts: deps.alerts.clone(),
         members,
-        tasks: needs.monitor_tasks.clone(),
+        tasks: deps.monitor_tasks.clone(),
     })
     .map_err(Error::step("setting up PeerMonitor"))
 }

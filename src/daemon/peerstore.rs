@@ -25,7 +25,7 @@ const FOLLOWER_DELAY: Duration = Duration::from_mins(5);
 
 /// Writes the peerstore file. Clones share their state.
 #[derive(Clone)]
-pub(super) struct KnownPeers {
+pub(super) struct PeerstoreWriter {
     cluster: Cluster,
     network: Network,
     file: PathBuf,
@@ -33,14 +33,14 @@ pub(super) struct KnownPeers {
     written: Arc<Mutex<Vec<String>>>,
 }
 
-impl KnownPeers {
+impl PeerstoreWriter {
     pub(super) fn start(cluster: &Cluster, network: &Network, args: &RunArgs, tasks: &Tasks) -> Self {
         let (file, follows) = (args.config.peerstore_path(), args.follows);
         let every =
             if args.config.consensus() == Some(Consensus::Raft) { RAFT_SAVE_EVERY } else { SAVE_EVERY };
-        let known =
+        let writer =
             Self { cluster: cluster.clone(), network: network.clone(), file, written: Arc::default() };
-        let saving = known.clone();
+        let saving = writer.clone();
         tasks.spawn_until_stopped("peerstore", async move {
             // The first save happens as soon as the peer is ready. If all Raft members are killed right after joining,
             // the file is their only way to find each other.
@@ -55,7 +55,7 @@ impl KnownPeers {
                 tokio::time::sleep(every).await;
             }
         });
-        known
+        writer
     }
 
     /// Writes the file if its content has changed or it is missing, even if there are no addresses. Does nothing if the
