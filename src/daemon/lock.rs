@@ -98,49 +98,39 @@ mod tests {
 
     use super::*;
 
-    /// Names the folder to the other process.
-    const FOLDER: &str = "CLUSTER_TEST_LOCK_FOLDER";
+    /// Environment variables that make the test below act as the child process. The value is the directory to lock.
+    const CHILD_TAKES: &str = "CLUSTER_TEST_LOCK_TAKE";
+    const CHILD_CHECKS: &str = "CLUSTER_TEST_LOCK_CHECK";
 
-    /// Tries the lock in another process, as a process never refuses itself a POSIX lock: this program again,
-    /// running only one of the next tests.
-    fn succeeds_elsewhere(test: &str, folder: &Path) -> bool {
-        let mut other = Command::new(std::env::current_exe().unwrap());
-        other.args(["--exact", &format!("daemon::lock::tests::{test}")]);
-        other.env(FOLDER, folder).output().unwrap().status.success()
-    }
-
-    fn is_free_for_others(folder: &Path) -> bool {
-        succeeds_elsewhere("another_process_takes_the_given_lock", folder)
-    }
-
-    fn is_checked_as_free_by_others(folder: &Path) -> bool {
-        succeeds_elsewhere("another_process_checks_the_given_lock", folder)
-    }
-
-    #[test]
-    fn another_process_checks_the_given_lock() {
-        if let Some(folder) = std::env::var_os(FOLDER) {
-            Lock::check(Path::new(&folder)).unwrap();
-        }
-    }
-
-    #[test]
-    fn another_process_takes_the_given_lock() {
-        if let Some(folder) = std::env::var_os(FOLDER) {
-            Lock::take(Path::new(&folder)).unwrap();
-        }
+    /// Runs the test below again in a child process, with `variable` set, and returns whether the child succeeded. A
+    /// second process is needed because POSIX locks never conflict within one process.
+    fn succeeds_in_child(variable: &str, folder: &Path) -> bool {
+        let output = Command::new(std::env::current_exe().unwrap())
+            .args(["--exact", "daemon::lock::tests::lock_excludes_other_processes_until_it_is_released"])
+            .env(variable, folder)
+            .output()
+            .unwrap();
+        output.status.success()
     }
 
     #[test]
     fn lock_excludes_other_processes_until_it_is_released() {
+        if let Some(folder) = std::env::var_os(CHILD_TAKES) {
+            Lock::take(Path::new(&folder)).unwrap();
+            return;
+        }
+        if let Some(folder) = std::env::var_os(CHILD_CHECKS) {
+            Lock::check(Path::new(&folder)).unwrap();
+            return;
+        }
         let temp = tempfile::tempdir().unwrap();
         let folder = temp.path().join("deep/er");
         let lock = Lock::take(&folder).unwrap();
         assert!(folder.join(NAME).exists());
-        assert!(!is_free_for_others(&folder));
-        assert!(!is_checked_as_free_by_others(&folder));
+        assert!(!succeeds_in_child(CHILD_TAKES, &folder));
+        assert!(!succeeds_in_child(CHILD_CHECKS, &folder));
         lock.release().unwrap();
-        assert!(is_checked_as_free_by_others(&folder));
+        assert!(succeeds_in_child(CHILD_CHECKS, &folder));
         assert!(!folder.join(NAME).exists());
         drop(Lock::take(&folder).unwrap());
         assert!(!folder.join(NAME).exists());
