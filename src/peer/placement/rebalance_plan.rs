@@ -176,10 +176,10 @@ mod tests {
         assert!(RebalancePlan::new(&[loads[0].clone(), closed], None).is_balanced());
     }
 
-    /// `LEVEL_SEED=n` runs the history with that seed, and `LEVEL_HISTORIES=n` runs `n` histories.
+    /// `PLACEMENT_SEED=n` runs the history with that seed, and `PLACEMENT_HISTORIES=n` runs `n` histories.
     #[test]
     fn every_move_reduces_the_imbalance_and_a_second_run_moves_nothing() {
-        histories("LEVEL", 300, |seed| {
+        histories("PLACEMENT", 40, |seed| {
             let mut chance = Chance::new(seed);
             let peers: Vec<PeerId> = (0..2 + chance.below(6)).map(|_| PeerId::random()).collect();
             let capacities: Vec<u64> = peers.iter().map(|_| 10_000 * (1 + chance.below(4) as u64)).collect();

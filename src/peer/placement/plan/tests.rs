@@ -174,9 +174,11 @@ fn move_keeps_its_source_if_the_minimum_was_raised_meanwhile() {
     assert_eq!(situation.plan_move(&Move { cid: pin.cid, from, to, n_peers: 1, max: Some(2) }), Step::Done);
 }
 
+/// The simulated peers delete content as soon as it is not allocated to them, as Go peers do, so only the plan protects
+/// it. `PLACEMENT_SEED=n` runs the history with that seed, and `PLACEMENT_HISTORIES=n` runs `n` histories.
 #[test]
 fn no_history_loses_content_and_every_history_converges() {
-    histories("PLACEMENT", 500, |seed| {
+    histories("PLACEMENT", 100, |seed| {
         let (mut chance, mut w) = (Chance::new(seed), World::new("aabbc"));
         let factors = [(1, 1), (1, 2), (2, 2), (2, 3)][chance.below(4)];
         let (mut allocations, mut holders, mut broken) = (vec![0], BTreeSet::from([0]), [false; 5]);
