@@ -165,11 +165,32 @@ impl Situation<'_> {
         let is_failed_replacement = |peer: &PeerId| outgoing.contains(peer) && self.is(peer, Health::Failed);
         let abandoned = filtered(peers.get(max..).unwrap_or_default(), is_failed_replacement);
         let remaining = without(peers, &abandoned);
-        match self.choose_targets(&replication, &staying, &outgoing) {
+        let step = match self.choose_targets(&replication, &staying, &outgoing) {
             Ok(targets) if !targets.is_empty() => Step::Add([remaining, targets].concat()),
             _ if !abandoned.is_empty() => Step::Abandon(remaining),
             Ok(_) => self.plan_release(&replication, staying, &outgoing),
             Err(obstacle) => Step::Blocked(obstacle),
+        };
+        debug_assert!(
+            self.preserves_content(&replication, &step),
+            "{step:?} could lose content of {peers:?}"
+        );
+        step
+    }
+
+    /// Checks invariants 2 and 3 of `docs/design/placement.md`: only a release removes a peer that may have the
+    /// content, and a release leaves the minimum number of confirmed replicas.
+    fn preserves_content(&self, replication: &Replication<'_>, step: &Step) -> bool {
+        let removes_only_failed = |after: &[PeerId]| {
+            without(replication.peers, after).iter().all(|peer| self.is(peer, Health::Failed))
+        };
+        match step {
+            Step::Done | Step::Wait | Step::Blocked(_) => true,
+            Step::Add(after) | Step::Abandon(after) => removes_only_failed(after),
+            Step::Release(after) => {
+                let n_confirmed = after.iter().filter(|peer| self.is(peer, Health::Pinned)).count();
+                !after.is_empty() && (n_confirmed >= replication.min || removes_only_failed(after))
+            }
         }
     }
 
@@ -250,6 +271,7 @@ impl Situation<'_> {
         let mut targets = view.spread(trusted, staying, n_trusted_missing);
         let n_more = n_missing.saturating_sub(targets.len());
         targets.extend(view.spread(without(&candidates, &targets), &[staying, &targets].concat(), n_more));
+        debug_assert!(targets.iter().all(|peer| !peers.contains(peer)), "a target is already allocated");
         Ok(targets)
     }
 

@@ -122,6 +122,10 @@ impl RebalancePlan {
             .filter(is_destination)
             .max_by_key(|(peer, imbalance)| (imbalance.under, **peer));
         let to = to.map(|(peer, _)| *peer)?;
+        debug_assert!(
+            self.imbalances[&from].under == 0 && self.imbalances[&to].over == 0,
+            "a replica moves only from a peer above its target to a peer below"
+        );
         self.left -= size;
         if let Some(imbalance) = self.imbalances.get_mut(&from) {
             imbalance.over -= size;
