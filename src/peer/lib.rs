@@ -2,6 +2,7 @@
 //!
 //! This crate uses the consensus only through the `Consensus` trait, and the IPFS daemon only through Kubo's RPC API.
 //! The header of [`cluster`] lists the components of a peer.
+//! `docs/design/placement.md` describes the design of [`placement`].
 
 pub mod allocator;
 pub mod cluster;

@@ -1,7 +1,7 @@
 //! The handover rule: a peer keeps its replica of a pin until enough allocated peers report `pinned`.
 //!
 //! Every removal of a daemon pin that is still in the pinset goes through [`Shared::retention_of`]. A retained replica
-//! keeps its row in the outbox ([`store::outbox`]), so it is checked again after a restart. `docs/placement.md`
+//! keeps its row in the outbox ([`store::outbox`]), so it is checked again after a restart. `docs/design/placement.md`
 //! explains why two peers cannot release their replicas because of each other.
 
 use std::collections::{BTreeSet, HashMap};
