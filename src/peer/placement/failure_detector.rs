@@ -1,7 +1,8 @@
 //! The failure detector: decides from pings which peers are offline, and when their pins are repaired.
 //!
-//! It reads no clock; the time is an argument. Silence counts from the last ping or from this peer's own start, whichever
-//! is later. After a restart or a freeze of this peer, all others therefore get their full grace period again.
+//! The detector reads no clock; the time is an argument. Silence counts from the last ping or from this peer's own
+//! start, whichever is later. After a restart or a freeze of this peer, all others therefore get their full grace
+//! period again.
 
 use std::collections::{BTreeMap, HashSet};
 use std::time::Duration;

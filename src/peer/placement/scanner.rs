@@ -95,8 +95,8 @@ impl Scanner {
         self.is_scan_wanted.store(true, Ordering::Relaxed);
     }
 
-    /// Watches a pin that was written with surplus or offline peers. Its writer normally finishes the change; if it does
-    /// not, this peer takes over.
+    /// Watches a pin that was written with surplus or offline peers. Its writer normally finishes the change; if it
+    /// does not, this peer takes over.
     pub(super) fn on_pinned(&self, pin: &Pin) {
         let Some(Replication { max, peers, .. }) = Replication::of(pin) else { return };
         let membership = &self.context.membership;

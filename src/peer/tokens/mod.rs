@@ -173,7 +173,8 @@ impl Tokens {
         }
     }
 
-    /// Changes the set and publishes it. Returns the changed records, and a warning if other peers have not stored them.
+    /// Changes the set and publishes it. Returns the changed records, and a warning if other peers have not stored
+    /// them.
     async fn change(
         &self,
         choose: impl FnOnce(&TokenSet) -> Result<Vec<Record>> + Send + 'static,

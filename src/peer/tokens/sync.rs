@@ -1,7 +1,7 @@
 //! Anti-entropy: exchanges the token set with other Rust peers until all have the same set.
 //!
-//! A peer offers its set after each change, to each peer that connects, and every few minutes. Both sides of an exchange
-//! merge the other's records if they trust it. A peer without tokens starts no exchange.
+//! A peer offers its set after each change, to each peer that connects, and every few minutes. Both sides of an
+//! exchange merge the other's records if they trust it. A peer without tokens starts no exchange.
 
 use std::collections::HashMap;
 use std::sync::Arc;
