@@ -1,4 +1,4 @@
-//! Which addresses to listen on, to announce and to remember. (Go: `clusterhost.go`, `makeAddrsFactory`)
+//! Selects the addresses to listen on, to announce and to store. Go: `clusterhost.go`, `makeAddrsFactory`.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
@@ -7,18 +7,18 @@ use libp2p::multiaddr::Protocol;
 
 use super::Error;
 
-/// What to do with a configured listen address.
+/// The transport of a configured listen address.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Listen {
-    /// TCP, or a WebSocket on it.
+    /// TCP, or WebSocket over TCP.
     Tcp,
-    /// QUIC, which the cluster's swarm accepts and never serves, as the reference.
+    /// QUIC. Like the Go implementation, the cluster's swarm accepts such an address but does not listen on it.
     Quic,
-    /// Old forms of QUIC and what is built on it.
+    /// Unsupported UDP transports: draft versions of QUIC, and protocols on top of QUIC.
     Ignored,
 }
 
-/// Sorts configured listen addresses into usable, inert and wrong ones.
+/// Classifies a configured listen address. Returns an error if the address is neither usable nor safe to ignore.
 pub(super) fn listen_kind(addr: &Multiaddr) -> Result<Listen, Error> {
     let mut is_tcp = false;
     for part in addr {
@@ -34,14 +34,16 @@ pub(super) fn listen_kind(addr: &Multiaddr) -> Result<Listen, Error> {
     if is_tcp { Ok(Listen::Tcp) } else { Err(Error::UnsupportedListenAddress { addr: addr.clone() }) }
 }
 
-/// Whether it is QUIC and nothing above.
+/// Whether the address is plain QUIC v1, with no protocol such as WebTransport on top.
 pub(super) fn is_quic(addr: &Multiaddr) -> bool {
     let mut above = addr.iter().skip_while(|part| !matches!(part, Protocol::Udp(_))).skip(1);
     matches!((above.next(), above.next()), (Some(Protocol::QuicV1), None | Some(Protocol::P2p(_))))
 }
 
-/// The addresses sent to other peers: `announce` if there are any, else where we listen, without those in `no_announce`
-/// (addresses, or masks as in `/ip4/10.0.0.0/ipcidr/8`); sorted by bytes, as the reference does.
+/// Returns the addresses to announce to other peers, sorted by their bytes as in the Go implementation.
+///
+/// The result is `announce` or, if `announce` is empty, the listen addresses. `no_announce` holds addresses and masks
+/// (such as `/ip4/10.0.0.0/ipcidr/8`) to exclude.
 pub(super) fn announced<'a>(
     listening: impl Iterator<Item = &'a Multiaddr>,
     announce: &[Multiaddr],
@@ -58,7 +60,7 @@ pub(super) fn announced<'a>(
     addrs
 }
 
-/// Splits `…/p2p/<id>`.
+/// Splits an address that ends in `/p2p/<id>` into the peer id and the transport address.
 pub(super) fn split_peer(addr: &Multiaddr) -> Option<(PeerId, Multiaddr)> {
     let mut addr = addr.clone();
     match addr.pop() {
@@ -67,7 +69,7 @@ pub(super) fn split_peer(addr: &Multiaddr) -> Option<(PeerId, Multiaddr)> {
     }
 }
 
-/// An address that `peer` claims, without the id that some implementations add; `None` if that is another's.
+/// Strips the `/p2p/<id>` suffix from an address that `peer` claims. Returns `None` if the id is another peer's.
 pub(super) fn claimed_by(peer: &PeerId, addr: &Multiaddr) -> Option<Multiaddr> {
     match split_peer(addr) {
         Some((claimed, _)) if claimed != *peer => None,
@@ -76,28 +78,30 @@ pub(super) fn claimed_by(peer: &PeerId, addr: &Multiaddr) -> Option<Multiaddr> {
     }
 }
 
-/// Whether a name has to be resolved.
+/// Whether the address contains a DNS name.
 pub(super) fn is_dns(addr: &Multiaddr) -> bool {
     addr.iter().any(|part| {
         matches!(part, Protocol::Dns(_) | Protocol::Dns4(_) | Protocol::Dns6(_) | Protocol::Dnsaddr(_))
     })
 }
 
-/// Whether a name stands for whole addresses, peers included.
+/// Whether the address starts with `/dnsaddr`, which resolves to complete addresses with peer ids.
 pub(super) fn is_dnsaddr(addr: &Multiaddr) -> bool {
     matches!(addr.iter().next(), Some(Protocol::Dnsaddr(_)))
 }
 
-/// Whether it leads through another peer: a stepping stone to a direct connection.
+/// Whether the address goes through a circuit relay.
 pub(super) fn is_relayed(addr: &Multiaddr) -> bool {
     addr.iter().any(|part| matches!(part, Protocol::P2pCircuit))
 }
 
-/// Whether an address a peer claims is worth keeping, given where we see that peer: one seen over a private address
-/// has no use for its loopback ones, one seen over the internet for anything but public ones.
+/// Whether an address that a peer claims is worth storing, given the remote address of its connection (`seen`).
+///
+/// Loopback addresses are useless if the peer connected from a private network. Only public addresses are useful if it
+/// connected from the internet.
 pub(super) fn is_plausible(claimed: &Multiaddr, seen: &Multiaddr) -> bool {
     let Some(claimed_ip) = ip(claimed) else { return is_dns(claimed) };
-    // one that came through a relay may be anywhere
+    // A remote address without an IP address, as on a relayed connection, is treated as public.
     match ip(seen).map_or(Reach::World, reach) {
         Reach::Host => true,
         Reach::Site => reach(claimed_ip) != Reach::Host,
@@ -105,7 +109,7 @@ pub(super) fn is_plausible(claimed: &Multiaddr, seen: &Multiaddr) -> bool {
     }
 }
 
-/// From where an address can be reached.
+/// The scope in which an IP address is reachable.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Reach {
     /// The same machine.
@@ -116,13 +120,13 @@ pub(super) enum Reach {
     World,
 }
 
-/// From where an IP address can be reached.
+/// Classifies an IP address as loopback, private or public.
 pub(super) fn reach(ip: IpAddr) -> Reach {
-    /// Unique local addresses, fc00::/7, and link-local ones, fe80::/10.
+    /// Whether the address is unique local (fc00::/7) or link-local (fe80::/10).
     fn is_site6(ip: Ipv6Addr) -> bool {
         ip.segments()[0] & 0xfe00 == 0xfc00 || ip.segments()[0] & 0xffc0 == 0xfe80
     }
-    /// 100.64.0.0/10 of carriers counts as private too.
+    /// Whether the address is private, link-local, or in the carrier-grade NAT range 100.64.0.0/10.
     fn is_site4(ip: Ipv4Addr) -> bool {
         ip.is_private() || ip.is_link_local() || (ip.octets()[0] == 100 && ip.octets()[1] & 0xc0 == 64)
     }
@@ -134,7 +138,7 @@ pub(super) fn reach(ip: IpAddr) -> Reach {
     }
 }
 
-/// The first IP address in it; of a relayed address that is the relay's.
+/// Returns the first IP address in a multiaddress. For a relayed address, this is the IP address of the relay.
 pub(super) fn ip(addr: &Multiaddr) -> Option<IpAddr> {
     addr.iter().find_map(|part| match part {
         Protocol::Ip4(ip) => Some(ip.into()),
@@ -143,7 +147,7 @@ pub(super) fn ip(addr: &Multiaddr) -> Option<IpAddr> {
     })
 }
 
-/// Whether only this machine reaches it.
+/// Whether the multiaddress has a loopback IP address.
 pub(super) fn is_loopback(addr: &Multiaddr) -> bool {
     ip(addr).is_some_and(|ip| ip.is_loopback())
 }
@@ -152,7 +156,7 @@ fn is_link_local(addr: &Multiaddr) -> bool {
     matches!(ip(addr), Some(IpAddr::V6(ip)) if ip.segments()[0] & 0xffc0 == 0xfe80)
 }
 
-/// Whether `rule` is a mask and covers `addr`.
+/// Whether `rule` is a CIDR mask that covers `addr`.
 fn is_masked(addr: &Multiaddr, rule: &Multiaddr) -> bool {
     let mut parts = rule.iter();
     let (network, bits) = match (parts.next(), parts.next(), parts.next()) {

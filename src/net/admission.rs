@@ -13,7 +13,7 @@ use tracing::warn;
 
 use super::{Cmd, Network};
 
-/// Whether a peer is trusted. It is called for every stream and gossip message, so it must be quick.
+/// Predicate that tells whether a peer is trusted. It runs for every stream and gossip message, so it must be fast.
 pub type Trust = Arc<dyn Fn(&PeerId) -> bool + Send + Sync>;
 
 /// How much of a resource one class of peers may use at the same time.
@@ -38,7 +38,7 @@ pub struct Admission {
     untrusted: Pool,
 }
 
-/// Capacity that is given back when this value is dropped.
+/// Acquired capacity, which is released when the permit is dropped.
 #[derive(Debug)]
 pub struct Permit {
     _of_peer: OwnedSemaphorePermit,
@@ -46,7 +46,7 @@ pub struct Permit {
 }
 
 impl Admission {
-    /// Creates the two pools.
+    /// Creates one pool for trusted peers and one for untrusted peers.
     pub fn new(trusted: Quota, untrusted: Quota) -> Self {
         Self { trusted: Pool::new(trusted), untrusted: Pool::new(untrusted) }
     }
@@ -66,7 +66,7 @@ impl Admission {
 pub(super) struct Pool {
     per_peer: usize,
     total: Arc<Semaphore>,
-    /// The peers that use or wait for capacity. Never held across an await.
+    /// The semaphore of each peer that uses or waits for capacity. The lock is never held across an await.
     shares: Mutex<HashMap<PeerId, Weak<Semaphore>>>,
 }
 
@@ -76,7 +76,7 @@ impl Pool {
         Self { per_peer: quota.per_peer.min(quota.total), total, shares: Mutex::default() }
     }
 
-    /// Takes one unit if it is free now.
+    /// Acquires one unit of capacity without waiting. Returns `None` if none is free.
     pub(super) fn try_admit(&self, peer: PeerId) -> Option<Permit> {
         let of_peer = self.share_of(peer).try_acquire_owned().ok()?;
         Some(Permit { _of_peer: of_peer, _of_pool: Arc::clone(&self.total).try_acquire_owned().ok()? })
@@ -94,8 +94,8 @@ impl Pool {
 }
 
 impl Network {
-    /// Sets which peers use the reserved capacity. The `named` peers can also connect when the connection limits are
-    /// reached. Only the first `trust` counts.
+    /// Sets which peers use the capacity reserved for trusted peers. The `named` peers are also exempt from the
+    /// connection limits. Only the `trust` predicate of the first call takes effect.
     pub fn reserve_for(&self, trust: Trust, named: Vec<PeerId>) {
         let _ = self.shared.streams.trust.set(trust);
         if let Err(cause) = self.command(Cmd::Reserve { peers: named }) {

@@ -1,4 +1,4 @@
-//! Streams that other members open.
+//! Accept loop for inbound streams, with admission control.
 
 use std::sync::Arc;
 
@@ -8,8 +8,8 @@ use tokio::sync::mpsc;
 
 use crate::{Admission, Network, Stream};
 
-/// Answers each stream in a task of its own under `name` once its peer is admitted, until the tasks stop. The network
-/// limits how many streams can wait.
+/// Handles each inbound stream in its own task, called `name`, once the peer is admitted. Runs until `tasks` is
+/// stopped. The network's per-peer stream limit bounds the number of streams that wait for admission.
 pub async fn answer_each<F: Future<Output = ()> + Send + 'static>(
     mut streams: mpsc::Receiver<(PeerId, Stream)>,
     name: String,

@@ -1,8 +1,8 @@
-//! Traffic by protocol, for `health bandwidth`.
+//! Traffic counters per protocol, for the `health bandwidth` command.
 //!
-//! The swarm does not report which protocol a stream carries, so a thin layer around each stream reads along while it
-//! is negotiated: the side that accepts a stream writes `/multistream/1.0.0`, any number of `na`, then the protocol, as
-//! lines that start with their length. From there on a stream adds to two counters.
+//! libp2p does not report which protocol a stream carries, so a wrapper around each stream observes the
+//! multistream-select negotiation. The listener writes length-prefixed lines: `/multistream/1.0.0`, any number of `na`,
+//! and then the agreed protocol. After that, the stream adds its bytes to the counters of that protocol.
 
 use std::collections::{BTreeMap, HashMap};
 use std::io;
@@ -19,16 +19,16 @@ use parking_lot::{Mutex, RwLock};
 
 use super::stats::Counts;
 
-/// Longest negotiation that is read along; after that a stream counts for no protocol.
+/// Maximum negotiation bytes to inspect. A stream with a longer negotiation is counted under an empty protocol name.
 const MAX_NEGOTIATION_BYTES: usize = 1024;
 
-/// Shortest time that a rate is measured over.
+/// Minimum interval over which a transfer rate is measured.
 const MIN_SAMPLE: Duration = Duration::from_secs(1);
 
-/// The traffic of all streams since the start. Both locks are taken for a moment: by a stream whose protocol has
-/// just been agreed, and by the reader of the figures.
+/// Traffic counters of all streams since startup. Both locks are held briefly, by a stream that has just negotiated its
+/// protocol or by a reader of the statistics.
 pub(super) struct Traffic {
-    /// What else is counted of the same connections.
+    /// Connection statistics of the same swarm.
     pub(super) counts: Counts,
     by_protocol: RwLock<HashMap<String, Arc<Counters>>>,
     last: Mutex<Sample>,
@@ -38,7 +38,7 @@ pub(super) struct Traffic {
 struct Counters {
     bytes_in: AtomicI64,
     bytes_out: AtomicI64,
-    /// Open streams of others, and ours.
+    /// Number of open streams, as `[inbound, outbound]`.
     n_open: [AtomicI64; 2],
 }
 
@@ -56,20 +56,20 @@ impl Traffic {
         }
     }
 
-    /// Totals since the start, without rates.
+    /// Returns the byte totals per protocol since startup. The rates are left at zero.
     pub(super) fn totals(&self) -> Bandwidths {
         let by_protocol = self.by_protocol.read();
         by_protocol.iter().map(|(protocol, counters)| (protocol.clone(), counters.totals())).collect()
     }
 
-    /// Open streams by protocol: those of others, and ours.
+    /// Returns the number of open streams per protocol, as `[inbound, outbound]`.
     pub(super) fn open_streams(&self) -> BTreeMap<String, [i64; 2]> {
         let by_protocol = self.by_protocol.read();
         let n_open = |counters: &Counters| [0, 1].map(|i| counters.n_open[i].load(Ordering::Relaxed));
         by_protocol.iter().map(|(protocol, counters)| (protocol.clone(), n_open(counters))).collect()
     }
 
-    /// Totals since the start; rates since the last question that is at least [`MIN_SAMPLE`] ago.
+    /// Returns totals since startup and rates since the previous sample. Samples are at least [`MIN_SAMPLE`] apart.
     pub(super) fn read(&self, now: Instant) -> Bandwidths {
         let totals = self.totals();
         let mut last = self.last.lock();
@@ -116,13 +116,13 @@ impl Counters {
     }
 }
 
-/// The negotiation of a stream, as its acceptor writes it.
+/// Parser for the listener's side of a multistream-select negotiation.
 #[derive(Debug, Default)]
 struct Negotiation {
     seen: Vec<u8>,
 }
 
-/// What a negotiation has come to.
+/// The result of parsing a protocol negotiation so far.
 #[derive(Debug, PartialEq, Eq)]
 enum Outcome {
     Open,
@@ -150,7 +150,7 @@ impl Negotiation {
     }
 }
 
-/// A multiplexer whose streams count.
+/// A stream multiplexer that counts the traffic of its streams.
 pub(super) struct Counted<M> {
     inner: M,
     traffic: Arc<Traffic>,
@@ -199,7 +199,7 @@ where
     }
 }
 
-/// A stream that counts.
+/// A stream that adds its traffic to the counters of its protocol.
 pub(super) struct CountedStream<S> {
     inner: S,
     traffic: Arc<Traffic>,
@@ -212,7 +212,7 @@ enum State {
 }
 
 impl<S> CountedStream<S> {
-    /// `bytes` went in or out.
+    /// Counts `bytes` that were read (`is_in`) or written.
     fn count(&mut self, bytes: &[u8], is_in: bool) {
         let (new_in, new_out) = if is_in { (bytes.len(), 0) } else { (0, bytes.len()) };
         match &mut self.state {
@@ -220,7 +220,7 @@ impl<S> CountedStream<S> {
             State::Negotiating { is_inbound, negotiation, n_in, n_out } => {
                 *n_in += new_in;
                 *n_out += new_out;
-                // the acceptor's side: what we write on their streams, what we read on ours
+                // Only the listener's bytes are parsed: writes on inbound streams, reads on outbound streams.
                 if *is_inbound == is_in {
                     return;
                 }

@@ -1,4 +1,4 @@
-//! The protocols of the swarm.
+//! The set of libp2p protocols that the swarm runs.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,22 +14,22 @@ use super::plan::{GossipSettings, Plan};
 use super::streams::{self, Streams};
 use super::{Error, addrs, dht, gossip, limits};
 
-/// Pause between pings on one connection: they only find peers that vanished without a word.
+/// Interval between pings on a connection. Pings only detect peers that vanished without closing the connection.
 const PING_EVERY: Duration = Duration::from_secs(60);
 
-/// Addresses that identify remembers for dials by peer id.
+/// Number of peers whose addresses the identify protocol caches for dials by peer id.
 const IDENTIFY_CACHE_PEERS: usize = 1000;
 
-/// Time in which [`MAX_DIAL_BACKS`] and [`MAX_DIAL_BACKS_PER_PEER`] count.
+/// The period to which [`MAX_DIAL_BACKS`] and [`MAX_DIAL_BACKS_PER_PEER`] apply.
 const DIAL_BACK_PERIOD: Duration = Duration::from_secs(60);
 
-/// Dials to find out whether others can be reached.
+/// Maximum number of AutoNAT dial-backs, which test the reachability of other peers, in one period.
 const MAX_DIAL_BACKS: usize = 30;
 
-/// Such dials for one peer.
+/// Maximum number of AutoNAT dial-backs to one peer in one period.
 const MAX_DIAL_BACKS_PER_PEER: usize = 3;
 
-/// The protocols of the swarm.
+/// The combined libp2p behaviour of the swarm.
 #[derive(NetworkBehaviour)]
 pub(super) struct Behaviour {
     pub(super) limits: connection_limits::Behaviour,
@@ -54,8 +54,8 @@ impl Behaviour {
     ) -> Result<Self, Error> {
         let keypair = &plan.keypair;
         let local_peer = keypair.public().to_peer_id();
-        // the listen addresses are hidden because what is announced is decided by `addrs`; the signed record lets
-        // original peers pass our addresses on
+        // Listen addresses are hidden because the `addrs` module decides what is announced. The signed peer record lets
+        // Go peers pass our addresses on.
         let identify =
             identify::Config::new_with_signed_peer_record(plan.protocol_version.to_owned(), keypair)
                 .with_agent_version(plan.agent.to_owned())
@@ -70,11 +70,11 @@ impl Behaviour {
         };
         let relay = plan.relays.then(|| {
             let mut relay = relay::Behaviour::new(local_peer, relay::Config::default());
-            // left alone it would begin with the first address we announce
+            // By default, the relay service would start as soon as any address is announced.
             relay.set_status(Some(relay::Status::Disable));
             relay
         });
-        // a gateway does not help a peer that only its own machine reaches
+        // UPnP port mapping is useless for a peer that listens only on loopback.
         let opens_ports = plan.settings.listen.iter().any(|addr| !addrs::is_loopback(addr));
         let gossip = |settings: &GossipSettings| gossip::behaviour(keypair, settings);
         let dht = |scope| {

@@ -1,7 +1,7 @@
-//! First connections, and new ones when there are too few. (Go: `pstoremgr/pstoremgr.go`, `Bootstrap`)
+//! Bootstrapping: dials known peers at startup and when connections are scarce. Go: `pstoremgr/pstoremgr.go`.
 //!
-//! Pure: a [`Round`] returns the peers to dial and takes the outcomes. It counts peers that are connected already
-//! towards its goal, and tries the next candidate for each one that fails.
+//! A [`Round`] is a pure state machine that returns the peers to dial and is told the outcomes. It replaces each failed
+//! dial with the next candidate until enough peers are connected.
 
 use std::collections::{HashSet, VecDeque};
 use std::time::Duration;
@@ -9,19 +9,19 @@ use std::time::Duration;
 use cluster_compat::types::PeerId;
 use tokio::sync::oneshot;
 
-/// Peers to connect to at the start.
+/// Number of peers to connect to at startup.
 pub(super) const FIRST_PEERS: usize = 3;
 
-/// Pause between looks at the number of connections.
+/// Interval between checks of the number of connections.
 pub(super) const LOOK_EVERY: Duration = Duration::from_secs(30);
 
-/// Looks between attempts to have one of the configured peers connected: five minutes.
+/// Number of connection checks (five minutes) between attempts to reconnect to a configured peer.
 pub(super) const LOOKS_PER_PRIORITY_ROUND: u64 = 10;
 
-/// Dials of one round at the same time; a big peerstore must not become a storm.
+/// Maximum concurrent dials in one round, so that a large peerstore does not cause a dial storm.
 const MAX_DIALS: usize = 16;
 
-/// One attempt to be connected to a number of peers.
+/// One attempt to connect to a given number of peers.
 #[derive(Debug)]
 pub(super) struct Round {
     wanted: usize,
@@ -32,7 +32,8 @@ pub(super) struct Round {
 }
 
 impl Round {
-    /// `wanted` more connections, out of `candidates` in their order. The answer names those that came about.
+    /// Creates a round that dials `candidates` in order until `wanted` are connected. `respond_to` gets the reached
+    /// peers.
     pub(super) fn new(
         wanted: usize,
         candidates: impl IntoIterator<Item = PeerId>,
@@ -47,7 +48,7 @@ impl Round {
         }
     }
 
-    /// The next peer to dial now, if any.
+    /// Returns the next peer to dial, or `None` if no dial should start now.
     pub(super) fn next(&mut self) -> Option<PeerId> {
         if self.dialling.len() >= MAX_DIALS || self.reached.len() + self.dialling.len() >= self.wanted {
             return None;
@@ -57,7 +58,7 @@ impl Round {
         Some(peer)
     }
 
-    /// A dial ended. Returns whether the round had requested it.
+    /// Records the outcome of a dial. Returns whether the dial belonged to this round.
     pub(super) fn on_ended(&mut self, peer: &PeerId, is_connected: bool) -> bool {
         let was_ours = self.dialling.remove(peer);
         if was_ours && is_connected {
@@ -66,12 +67,12 @@ impl Round {
         was_ours
     }
 
-    /// Whether nothing is left to do; answers the callers that wait.
+    /// Returns whether the round has finished. If so, sends the reached peers to the waiting caller.
     pub(super) fn is_done(&mut self) -> bool {
         let is_done =
             self.dialling.is_empty() && (self.reached.len() >= self.wanted || self.candidates.is_empty());
         if is_done && let Some(respond_to) = self.respond_to.take() {
-            // an asker who left is no error
+            // The caller may have stopped waiting.
             let _ = respond_to.send(std::mem::take(&mut self.reached));
         }
         is_done

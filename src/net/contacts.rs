@@ -1,6 +1,6 @@
-//! Connected peers, their addresses, and what they report about themselves: `swarm/peers`, `id` of others.
+//! Open connections and the identify data of their peers, for the `swarm/peers` and `id` endpoints.
 //!
-//! Kept by the worker of the open swarm; the cluster knows its peers by their own calls.
+//! Only the embedded node's swarm records connections here. Cluster peers learn about each other through RPC.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -15,44 +15,44 @@ use tokio::sync::oneshot;
 
 use super::{Cmd, Error, Network, addrs};
 
-/// A peer and its addresses, without `/p2p`.
+/// A peer and its addresses, without the `/p2p` suffix.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Contact {
-    /// Who.
+    /// The id of the peer.
     pub peer: PeerId,
-    /// Where it can be reached, as far as known.
+    /// The known addresses of the peer.
     pub addrs: Vec<Multiaddr>,
 }
 
-/// A connection to a peer.
+/// An open connection to a peer.
 #[derive(Debug, Clone)]
 pub struct Connection {
-    /// To whom.
+    /// The remote peer.
     pub peer: PeerId,
-    /// Its end, without `/p2p`.
+    /// The remote address, without the `/p2p` suffix.
     pub addr: Multiaddr,
-    /// Whether we dialled.
+    /// Whether this peer dialled the connection.
     pub is_outbound: bool,
-    /// How long an answer took last.
+    /// The round-trip time of the last ping.
     pub latency: Option<Duration>,
-    /// What the peer reported.
+    /// The identify data of the peer, once it has been received.
     pub identity: Option<Arc<Identity>>,
 }
 
-/// What a peer reported about itself.
+/// The data that a peer sent in the identify protocol.
 #[derive(Debug, Clone)]
 pub struct Identity {
-    /// Its key, as protobuf.
+    /// The peer's public key, encoded as protobuf.
     pub public_key: Vec<u8>,
-    /// The program.
+    /// The peer's agent version.
     pub agent: String,
-    /// Sorted.
+    /// The protocols that the peer supports, sorted.
     pub protocols: Vec<String>,
-    /// The addresses on which it reports to listen.
+    /// The listen addresses that the peer reported.
     pub addrs: Vec<Multiaddr>,
 }
 
-/// The connections that stand. The lock is taken for a moment by the worker and by readers.
+/// The table of open connections. The worker and readers hold the lock briefly.
 #[derive(Default)]
 pub(super) struct Contacts {
     by_id: RwLock<HashMap<ConnectionId, Connection>>,
@@ -92,7 +92,7 @@ impl Contacts {
         }
     }
 
-    /// Those for which `is_meant` is true.
+    /// Returns the ids of the connections that match a predicate.
     pub(super) fn find(&self, is_meant: impl Fn(&Connection) -> bool) -> Vec<ConnectionId> {
         let by_id = self.by_id.read();
         by_id.iter().filter(|(_, known)| is_meant(known)).map(|(id, _)| *id).collect()
@@ -100,7 +100,7 @@ impl Contacts {
 }
 
 impl Network {
-    /// All connections of the open swarm, by address.
+    /// Returns all connections of the embedded node's swarm, sorted by remote address.
     pub fn connections(&self) -> Vec<Connection> {
         let by_id = self.shared.contacts.by_id.read();
         let mut connections: Vec<Connection> = by_id.values().cloned().collect();
@@ -108,7 +108,7 @@ impl Network {
         connections
     }
 
-    /// The known addresses of all peers, connected or not.
+    /// Returns all peers in the peerstore with their addresses, whether connected or not.
     pub fn known_peers(&self) -> Vec<Contact> {
         let now = Instant::now();
         let store = self.shared.peerstore();
@@ -119,15 +119,15 @@ impl Network {
             .collect()
     }
 
-    /// Where the sockets are, announced or not.
+    /// Returns all bound listen addresses, including those that are not announced.
     pub fn sockets(&self) -> Vec<Multiaddr> {
         let listening = self.shared.listening.read();
         listening.iter().cloned().collect()
     }
 
-    /// Connects to a peer at one address and, should that fail, at those known already; at once if it is connected.
+    /// Adds `addr` to the peerstore and dials its peer at all known addresses, unless the peer is connected.
     pub async fn connect(&self, addr: &Multiaddr) -> Result<PeerId, Error> {
-        // a peer id alone is looked for in the DHTs
+        // An address that is only a peer id is resolved through the DHTs.
         let peer = match (addr.iter().next(), addr.iter().nth(1)) {
             (Some(Protocol::P2p(peer)), None) => peer,
             _ => self.know(addr, Some(super::peerstore::RECENT_TTL), None)?,
@@ -135,7 +135,7 @@ impl Network {
         self.dial(peer).await.map(|()| peer)
     }
 
-    /// Connects to a peer at any of some addresses and those known already.
+    /// Adds the contact's addresses to the peerstore and dials the peer at all known addresses.
     pub async fn dial_at(&self, contact: &Contact) -> Result<(), Error> {
         if contact.peer != self.local_peer {
             let now = Instant::now();
@@ -147,7 +147,7 @@ impl Network {
         self.dial(contact.peer).await
     }
 
-    /// Ends the connections to a peer, or the one at an address; returns how many there were.
+    /// Closes all connections to a peer, or only those at `addr`. Returns the number of closed connections.
     pub async fn disconnect(&self, peer: PeerId, addr: Option<Multiaddr>) -> Result<usize, Error> {
         let (respond_to, answer) = oneshot::channel();
         self.ask(Cmd::Disconnect { peer, addr, respond_to }, answer).await

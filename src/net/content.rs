@@ -1,7 +1,7 @@
-//! Who has which blocks, in the DHTs, and values such as the records of names: what is kept for
-//! others, and what is looked up.
+//! DHT content routing: stores provider records and values (such as IPNS records) for other peers, and queries them.
 //!
-//! Pure but for the look at our own blocks. A swarm without content keeps nothing and answers nothing.
+//! The record store does no I/O except to check for local blocks. The cluster's swarm has no content, so it stores and
+//! serves no records.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, HashMap};
@@ -17,48 +17,48 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::{Blocks, Cmd, Contact, Error, Network};
 
-/// Provider records kept for others, about 300 bytes each; the oldest make room.
+/// Maximum provider records stored for other peers, at about 300 bytes each. The oldest are evicted first.
 const MAX_RECORDS: usize = 16_384;
 
-/// Providers kept of one block; as many as an answer has use for.
+/// Maximum number of providers stored for one block, which is enough for one DHT response.
 const MAX_PROVIDERS: usize = 20;
 
-/// Providers that wait for the caller of a search.
+/// Capacity of the channel that delivers the results of a DHT query to the caller.
 const MAX_FOUND: usize = 32;
 
-/// Codec of raw blocks: the records name hashes, and whichever CID they stand in.
+/// The raw codec. DHT keys are multihashes, so this codec is used to form a CID for the local block lookup.
 const RAW: u64 = 0x55;
 
-/// Values kept for others; each has its own name, and the oldest make room.
+/// Maximum number of DHT values stored for other peers. The oldest are evicted first.
 const MAX_VALUES: usize = 4096;
 
-/// How long a value is kept unless it is put again. (Go: go-libp2p-kad-dht, `MaxRecordAge`)
+/// Lifetime of a stored value unless it is republished. Go: go-libp2p-kad-dht, `MaxRecordAge`.
 const VALUE_AGE: Duration = Duration::from_secs(48 * 60 * 60);
 
-/// Whether a value belongs to a key, and is better than the one that is kept. Called on the swarm's loop.
+/// Decides whether a DHT value is valid for its key and better than the stored value. Runs on the swarm's event loop.
 pub type Judge = fn(key: &[u8], value: &[u8], kept: Option<&[u8]>) -> bool;
 
-/// What the DHTs of an open swarm answer from.
+/// The local blocks and the value validator that the embedded node's DHTs use.
 #[derive(Clone)]
 pub(super) struct Content {
-    /// Our own blocks.
+    /// The local blocks, for which this peer reports itself as a provider.
     pub(super) blocks: Arc<dyn Blocks>,
     pub(super) judge: Judge,
 }
 
-/// What one DHT keeps: provider records and values.
+/// The record store of one DHT, which holds provider records and values.
 pub(super) struct Records {
     local_peer: PeerId,
     ours: Option<Content>,
     values: HashMap<Key, Record>,
     by_key: HashMap<Key, Vec<(u64, ProviderRecord)>>,
-    /// Oldest first.
+    /// All provider records in insertion order, for evicting the oldest.
     ages: BTreeMap<u64, (Key, PeerId)>,
     n_added: u64,
 }
 
 impl Records {
-    /// None yet; `ours` are the blocks that we answer for ourselves.
+    /// Creates an empty store. Without `ours`, the store rejects all records.
     pub(super) fn new(local_peer: PeerId, ours: Option<Content>) -> Self {
         let (values, by_key) = (HashMap::new(), HashMap::new());
         Self { local_peer, ours, values, by_key, ages: BTreeMap::new(), n_added: 0 }
@@ -79,12 +79,12 @@ impl RecordStore for Records {
         self.values.get(key).filter(|record| !record.is_expired(Instant::now())).map(Cow::Borrowed)
     }
 
-    /// Keeps a value that is better than the one before.
+    /// Stores a value if the validator prefers it to the stored value.
     fn put(&mut self, mut record: Record) -> store::Result<()> {
         let Some(Content { judge, .. }) = &self.ours else { return Err(store::Error::MaxRecords) };
         let kept = self.values.get(&record.key);
         if kept.is_some_and(|kept| kept.value == record.value) {
-            // it is put again so that it stays
+            // Republishing the same value only renews its expiry.
         } else if !judge(record.key.as_ref(), &record.value, kept.map(|kept| &kept.value[..])) {
             return Err(store::Error::ValueTooLarge);
         }
@@ -108,7 +108,7 @@ impl RecordStore for Records {
     }
 
     fn add_provider(&mut self, record: ProviderRecord) -> store::Result<()> {
-        // what we have we know ourselves
+        // Local blocks need no record, because `providers` checks the block source directly.
         if record.provider == self.local_peer {
             return Ok(());
         }
@@ -157,14 +157,14 @@ impl RecordStore for Records {
     }
 }
 
-/// The key of a block's records.
+/// Returns the DHT key of a block, which is its multihash.
 fn key(cid: &Cid) -> Key {
     Key::from(cid.hash().to_bytes())
 }
 
 impl Network {
-    /// Searches both DHTs for peers that have a block; each comes once, as it is found. The end of the stream is the
-    /// end of the search; dropping it ends the search.
+    /// Searches both DHTs for providers of a block, and yields each provider once as it is found. The channel closes
+    /// when the search ends. Dropping the receiver cancels the search.
     pub async fn find_providers(&self, cid: &Cid) -> Result<mpsc::Receiver<Contact>, Error> {
         let (found, providers) = mpsc::channel(MAX_FOUND);
         let cmd = Cmd::FindProviders { key: key(cid), found };
@@ -172,14 +172,14 @@ impl Network {
         Ok(providers)
     }
 
-    /// Puts a value into both DHTs; returns when peers have taken it.
+    /// Puts a value into both DHTs. Succeeds if at least one peer accepted the value.
     pub async fn put_value(&self, key: Vec<u8>, value: Vec<u8>) -> Result<(), Error> {
         let (respond_to, answer) = oneshot::channel();
         self.ask(Cmd::PutValue { key: Key::from(key), value, respond_to }, answer).await?
     }
 
-    /// The values that peers of both DHTs have under a key, as they come and not checked. The end of the stream is
-    /// the end of the search; dropping it ends the search.
+    /// Searches both DHTs for the values of a key, and yields them unvalidated as they arrive. The channel closes when
+    /// the search ends. Dropping the receiver cancels the search.
     pub async fn get_values(&self, key: Vec<u8>) -> Result<mpsc::Receiver<Vec<u8>>, Error> {
         let (found, values) = mpsc::channel(MAX_FOUND);
         self.commands
@@ -189,7 +189,7 @@ impl Network {
         Ok(values)
     }
 
-    /// Announces a block of ours to the DHTs; returns when that is done.
+    /// Announces this peer as a provider of a block in both DHTs, and waits for the queries to finish.
     pub async fn provide(&self, cid: &Cid) -> Result<(), Error> {
         let (respond_to, answer) = oneshot::channel();
         self.ask(Cmd::Provide { key: key(cid), respond_to }, answer).await?
@@ -214,7 +214,7 @@ mod tests {
         Cid::new_v1(0x70, Code::Sha2_256.digest(&n.to_be_bytes()))
     }
 
-    /// Values are numbers, and a higher one is better.
+    /// Returns content with one block and a validator that prefers higher values.
     fn content(block: Cid) -> Content {
         let judge: Judge = |key, value, kept| key == b"key" && kept.is_none_or(|kept| kept < value);
         Content { blocks: Arc::new(One(block)), judge }

@@ -1,10 +1,10 @@
-//! The two routing tables: one for the internet, one for private networks. (Go: `clusterhost.go`, `newDHT`)
+//! The two Kademlia DHTs: WAN for the internet and LAN for private networks. Go: `clusterhost.go`, `newDHT`.
 //!
-//! They find the addresses of a peer that has none before a dial to it fails. For the cluster nothing else: records and
-//! providers that others send are dropped, content is never looked up. For the embedded node see `content`.
+//! The cluster's swarm uses the DHTs only to find the addresses of a peer that it cannot dial otherwise. It drops the
+//! values and provider records that others send. The embedded node also uses content routing (see `content`).
 //!
-//! Pure but for the constructor: who may enter a table, and with which addresses, is decided here. The library would
-//! enter everyone and has no filter for its answers, so what an answer must not hold never gets into a table.
+//! The pure functions here decide which peers and addresses enter a routing table. libp2p would insert every peer and
+//! cannot filter its responses, so addresses that must not appear in a response are never inserted.
 
 use std::net::IpAddr;
 use std::num::NonZeroUsize;
@@ -17,41 +17,41 @@ use libp2p::kad::{self, BucketInserts, Mode, StoreInserts};
 use super::addrs::{self, Reach};
 use super::content::Records;
 
-/// The identifier of the table for the internet.
+/// Protocol id of the WAN DHT.
 const WAN_PROTOCOL: StreamProtocol = StreamProtocol::new("/ipfs/kad/1.0.0");
 
-/// The identifier of the table for private networks.
+/// Protocol id of the LAN DHT.
 const LAN_PROTOCOL: StreamProtocol = StreamProtocol::new("/ipfs/lan/kad/1.0.0");
 
-/// Peers queried at the same time in one search. (Go: `alpha`)
+/// Number of peers that one query contacts concurrently. Go: `alpha`.
 const PARALLELISM: NonZeroUsize = NonZeroUsize::new(10).unwrap();
 
-/// Pause between two refreshes of a table.
+/// Interval between refreshes of a routing table.
 const REFRESH_EVERY: Duration = Duration::from_secs(10 * 60);
 
-/// Largest message: twenty peers with many addresses each.
+/// Maximum size of a DHT message, enough for twenty peers with many addresses each.
 const MAX_MESSAGE_BYTES: usize = 1 << 20;
 
-/// Peers in the internet's table whose addresses begin alike, so that one network cannot fill it.
+/// Maximum WAN routing table entries with the same IP prefix, so that one network cannot fill the table.
 const MAX_PEERS_PER_PREFIX: usize = 3;
 
-/// Addresses of one peer in a table or in a record.
+/// Maximum number of addresses of one peer in a routing table or a provider record.
 pub(super) const MAX_ADDRS_PER_PEER: usize = 16;
 
-/// A routing table, its protocol and its records.
+/// One Kademlia DHT with its routing table and record store.
 pub(super) type Dht = kad::Behaviour<Records>;
 
-/// Which table.
+/// Selects one of the two DHTs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) enum Scope {
-    /// The internet.
+    /// The DHT of the public internet.
     Wan,
-    /// Private networks.
+    /// The DHT of private networks.
     Lan,
 }
 
 impl Scope {
-    /// Its identifier.
+    /// Returns the protocol id of the DHT.
     pub(super) const fn protocol(self) -> StreamProtocol {
         match self {
             Self::Wan => WAN_PROTOCOL,
@@ -60,7 +60,7 @@ impl Scope {
     }
 }
 
-/// An empty table. The internet's asks only, until the peer is known to be reachable.
+/// Creates an empty DHT. The WAN DHT stays in client mode until this peer is known to be reachable.
 pub(super) fn behaviour(local_peer: PeerId, scope: Scope, records: Records, query_timeout: Duration) -> Dht {
     let mut config = kad::Config::new(scope.protocol());
     config
@@ -81,8 +81,8 @@ pub(super) fn behaviour(local_peer: PeerId, scope: Scope, records: Records, quer
     dht
 }
 
-/// With which of the addresses it claims a peer that we see at `seen` enters a table; none keeps it out. `is_hidden` is
-/// [`is_fit`]'s.
+/// Returns those `claimed` addresses of a peer, connected from `seen`, that may enter a routing table. An empty result
+/// keeps the peer out of the table. See [`is_fit`] for `is_hidden`.
 pub(super) fn routable(
     scope: Scope,
     is_hidden: bool,
@@ -108,8 +108,8 @@ pub(super) fn routable(
         .collect()
 }
 
-/// Whether an address is of use to those who ask a table. Where only this machine reaches us (`is_hidden`), all who ask
-/// are on it, and an address that no other machine reaches is as good as any.
+/// Whether an address is useful to the clients of a DHT. If this peer listens only on loopback (`is_hidden`), all its
+/// clients are on the same machine, so the LAN DHT also accepts loopback addresses.
 pub(super) fn is_fit(scope: Scope, is_hidden: bool, addr: &Multiaddr) -> bool {
     match (scope, addrs::ip(addr).map(addrs::reach)) {
         (_, None) => false,
@@ -118,7 +118,7 @@ pub(super) fn is_fit(scope: Scope, is_hidden: bool, addr: &Multiaddr) -> bool {
     }
 }
 
-/// Whether the internet's table, which holds `existing` peers, has room for one at `addrs`.
+/// Whether a peer at `addrs` stays within the IP diversity limit, given the `existing` WAN routing table addresses.
 pub(super) fn is_diverse<'a>(existing: impl Iterator<Item = &'a Multiaddr>, addrs: &[Multiaddr]) -> bool {
     let wanted: Vec<Prefix> = addrs.iter().filter_map(prefix).collect();
     let mut counts = vec![0; wanted.len()];
@@ -136,7 +136,7 @@ enum Prefix {
     V6([u16; 2]),
 }
 
-/// A network: 16 bits of IPv4, 32 of IPv6.
+/// Returns the network prefix of an address: 16 bits for IPv4, 32 bits for IPv6.
 fn prefix(addr: &Multiaddr) -> Option<Prefix> {
     addrs::ip(addr).map(|ip| match ip {
         IpAddr::V4(ip) => Prefix::V4([ip.octets()[0], ip.octets()[1]]),
@@ -171,7 +171,7 @@ mod tests {
         assert_eq!(enters(Scope::Lan, "/ip4/10.0.0.7/tcp/5", &[]), claimed[1..3]);
         assert_eq!(enters(Scope::Lan, "/ip4/127.0.0.1/tcp/5", &[]), claimed[1..3]);
         assert_eq!(enters(Scope::Lan, "/ip4/203.0.113.9/tcp/5", &[]), []);
-        // behind the same gateway
+        // A peer with our own public IP address is behind the same NAT gateway, so it enters the LAN table.
         assert_eq!(
             enters(Scope::Lan, "/ip4/203.0.113.9/tcp/5", &["/ip4/203.0.113.9/tcp/9096"]),
             claimed[1..3]

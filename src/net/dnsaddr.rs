@@ -1,7 +1,7 @@
-//! What `/dnsaddr/<name>` stands for: peers, with their ids.
+//! Resolves `/dnsaddr/<name>` addresses into peer ids and transport addresses.
 //!
-//! The swarm resolves such an address itself when it dials a peer by id. One that names no peer is resolved here, by
-//! the same library: a transport that notes what it should dial takes the place of TCP.
+//! The swarm resolves such an address by itself when it dials a peer by id. An address without a peer id is resolved
+//! here, by running libp2p's DNS transport over a stub transport that records the addresses it is asked to dial.
 
 use std::convert::Infallible;
 use std::future::Ready;
@@ -21,16 +21,16 @@ use tracing::{error, info};
 
 use super::{Cmd, Error, Network, addrs};
 
-/// Longest resolution of one address. (Go: `pstoremgr`, `DNSTimeout`)
+/// Timeout for resolving one address. Go: `pstoremgr`, `DNSTimeout`.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Pause before what could not be resolved is tried again.
+/// Delay before a failed resolution is retried.
 const RETRY_EVERY: Duration = Duration::from_secs(30);
 
-/// Addresses that one name may stand for.
+/// Maximum number of addresses that one name may resolve to.
 const MAX_ADDRS: usize = 64;
 
-/// Resolves `names` and passes the peers to the swarm, again and again until each has named one.
+/// Resolves `names` and reports their peers to the swarm. Retries each name until it yields at least one peer.
 pub(super) async fn import(mut names: Vec<Multiaddr>, found: mpsc::Sender<Cmd>, stop: CancellationToken) {
     loop {
         let mut unresolved = Vec::new();
@@ -64,8 +64,8 @@ pub(super) async fn import(mut names: Vec<Multiaddr>, found: mpsc::Sender<Cmd>, 
 }
 
 impl Network {
-    /// As [`Network::add_addr`], for an address given by a user: what a `/dnsaddr` without a peer stands for is added,
-    /// and its last peer named.
+    /// Like [`Network::add_addr`], but first resolves a `/dnsaddr` address that has no peer id. In that case, adds all
+    /// resolved addresses and returns the peer of the last one.
     pub async fn import_addr(&self, addr: &Multiaddr) -> Result<PeerId, Error> {
         if !addrs::is_dnsaddr(addr) || addrs::split_peer(addr).is_some() {
             return self.add_addr(addr);
@@ -78,20 +78,20 @@ impl Network {
     }
 }
 
-/// The addresses that a name stands for, as far as they come in time.
+/// Resolves the DNS names in an address. Returns the addresses that were found before the timeout.
 pub async fn resolve(name: &Multiaddr) -> Vec<Multiaddr> {
     let noted = Noted::default();
     let options = DialOpts { role: Endpoint::Dialer, port_use: PortUse::New };
     if let Ok(mut resolver) = dns::tokio::Transport::system(noted.clone())
         && let Ok(dial) = resolver.dial(name.clone(), options)
     {
-        // it ends with an error, since nothing is dialled, or late
+        // The dial always fails or times out, because the stub transport only records addresses.
         let _ = tokio::time::timeout(TIMEOUT, dial).await;
     }
     std::mem::take(&mut *noted.addrs.lock())
 }
 
-/// A transport that dials nothing. The lock is taken for a moment by each dial.
+/// A stub transport that records the addresses it is asked to dial. Each dial holds the lock briefly.
 #[derive(Debug, Clone, Default)]
 struct Noted {
     addrs: Arc<Mutex<Vec<Multiaddr>>>,

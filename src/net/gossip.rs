@@ -1,4 +1,4 @@
-//! Gossip with the reference's parameters, signatures and message ids. (Go: `clusterhost.go`, `newPubSub`, `hashMsgID`)
+//! Gossipsub, configured to match the Go implementation. Go: `clusterhost.go`, `newPubSub` and `hashMsgID`.
 
 use std::time::Duration;
 
@@ -8,31 +8,31 @@ use libp2p::identity::Keypair;
 use super::Error;
 use super::plan::GossipSettings;
 
-/// Largest message the reference takes in.
+/// Maximum size of a gossip message that Go peers accept.
 pub(super) const MAX_MESSAGE_BYTES: usize = 1 << 20;
 
-/// Room for what the frame adds to a message: topic, signature, ids.
+/// Bytes reserved for the envelope of a gossip message: topic, signature and ids.
 pub(super) const FRAME_BYTES: usize = 1024;
 
-/// The library compares this with all bytes it has buffered, which may be several frames.
+/// Receive limit. libp2p compares it with all buffered bytes, which may span several frames.
 const MAX_RECEIVE_BYTES: usize = 4 << 20;
 
-/// The reference announces up to 10,000 ids of 24 bytes at once; a larger control part closes the stream.
+/// Maximum size of a frame's control messages. Go peers announce up to 10,000 ids of 24 bytes in one frame.
 const MAX_CONTROL_BYTES: usize = 1 << 20;
 
-/// Ids in one announcement.
+/// Maximum number of message ids in one IHAVE announcement.
 const MAX_IHAVE: usize = 10_000;
 
-/// Messages in one frame; the reference has no limit.
+/// Maximum number of messages in one frame. The Go implementation has no limit.
 const MAX_MESSAGES_PER_FRAME: usize = 10_000;
 
-/// Messages that wait for one slow peer.
+/// Maximum number of outgoing gossip messages queued for one slow peer.
 const MAX_QUEUED_PER_PEER: usize = 1024;
 
-/// How long a message is known as seen, whatever the configuration has. clusterhost.go:279
+/// How long message ids are kept for deduplication, regardless of the configuration. Go: `clusterhost.go:279`.
 const SEEN_TTL: Duration = Duration::from_secs(30 * 60);
 
-/// The gossip protocol for a peer with `keypair`.
+/// Creates the gossipsub behaviour, which signs messages with `keypair`.
 pub(super) fn behaviour(keypair: &Keypair, settings: &GossipSettings) -> Result<gossipsub::Behaviour, Error> {
     let invalid = |reason: String| Error::GossipSettings { reason };
     let degree = settings.degree_factor.clamp(1, 1000);
@@ -80,7 +80,7 @@ pub(super) fn behaviour(keypair: &Keypair, settings: &GossipSettings) -> Result<
         .map_err(|e| invalid(e.to_owned()))
 }
 
-/// The first 16 bytes of the author's id, then the sequence number: 24 bytes. clusterhost.go:227
+/// Returns a message's id: the first 16 bytes of the author's id and the sequence number. Go: `clusterhost.go:227`.
 fn message_id(message: &gossipsub::Message) -> MessageId {
     let mut id = message.source.map(|peer| peer.to_bytes()).unwrap_or_default();
     id.truncate(16);

@@ -1,11 +1,11 @@
-//! A host beside the cluster's: where an API is served over libp2p, and the other end of it in `ipfs-cluster-ctl`.
+//! A minimal libp2p host, separate from the cluster's swarm, that serves or calls an HTTP API over libp2p.
 //!
 //! ```text
-//!   serve ──▶ listen ──▶ streams of others          open ──▶ dial, ask for a stream
+//!   serve ──▶ listen ──▶ inbound streams            open ──▶ dial ──▶ outbound stream
 //! ```
 //!
-//! It has the transport and the streams of the swarm and nothing else: no gossip, no routing, no memory of addresses.
-//! All it holds is bounded: connections, those that shake hands, connections and streams of each peer.
+//! The host reuses the swarm's transport and streams, but has no gossip, DHT or peerstore. It limits total connections,
+//! pending handshakes, and the connections and streams of each peer.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -33,39 +33,39 @@ use super::streams::{self, Refusal, Stream, Streams};
 use super::worker::reason;
 use super::{Error, addrs, transport};
 
-/// The protocol under which HTTP is spoken. (Go: go-libp2p-http, `DefaultP2PProtocol`)
+/// Protocol id of HTTP over libp2p. Go: go-libp2p-http, `DefaultP2PProtocol`.
 pub const HTTP: &str = "/libp2p-http";
 
-/// Connections in both directions; a client of an API needs one.
+/// Maximum number of inbound and outbound connections. Each API client needs one.
 const MAX_CONNECTIONS: u32 = 1024;
-/// Connections that have not finished their handshakes.
+/// Maximum number of inbound connections that are still in their handshake.
 const MAX_PENDING: u32 = 128;
-/// Connections of one peer.
+/// Maximum number of connections of one peer.
 const MAX_PER_PEER: u32 = 8;
-/// Streams of one peer, each an HTTP connection.
+/// Maximum number of inbound streams of one peer. Each stream carries one HTTP connection.
 const MAX_STREAMS_PER_PEER: usize = 128;
-/// Dials that wait for the swarm; a program makes one at a time.
+/// Capacity of the queue of dial requests. A client normally makes one dial at a time.
 const MAX_DIALS: usize = 16;
-/// Longest dial and handshake. (Go: `tcp.DefaultConnectTimeout` is 5 s, and the upgrade has as many again)
+/// Timeout for a dial and for its handshake. Go allows 5 s (`tcp.DefaultConnectTimeout`) plus 5 s for the upgrade.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(10);
-/// Longest wait for the first address of each listener.
+/// Timeout for all listeners to report their first address.
 const LISTEN_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long a connection without streams stays.
+/// Time after which a connection without streams is closed.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// What [`Host::start`] needs.
+/// Arguments of [`Host::start`] and [`Host::serve`].
 pub struct HostArgs {
-    /// Who it is.
+    /// The identity of the host.
     pub keypair: Keypair,
-    /// Key of the private network it is in, if any.
+    /// The pre-shared key of the private network, if any.
     pub secret: Option<[u8; 32]>,
-    /// Where others reach it; nothing is a host that only dials.
+    /// The addresses to listen on. If empty, the host only dials.
     pub listen: Vec<Multiaddr>,
-    /// Owner of its task.
+    /// The task group that runs the host's event loop.
     pub tasks: Tasks,
 }
 
-/// The host, from outside. Clones share it.
+/// A cloneable handle to a running host.
 #[derive(Clone)]
 pub struct Host {
     local_peer: PeerId,
@@ -90,14 +90,14 @@ struct Behaviour {
 }
 
 impl Host {
-    /// A host that accepts no streams; returns when it listens.
+    /// Starts a host that accepts no streams. Returns once its listeners are bound.
     pub async fn start(args: HostArgs) -> Result<Self, Error> {
         let streams = Streams::new(args.keypair.public().to_peer_id(), DIAL_TIMEOUT);
         Self::run(args, Arc::new(streams)).await
     }
 
-    /// A host, and the streams that others open for `protocol`. At most `capacity` wait, and those of each peer up
-    /// to its share.
+    /// Starts a host and returns the queue of its inbound streams for `protocol`. The queue holds `capacity` streams.
+    /// Further streams wait in their connections, up to the per-peer limit.
     pub async fn serve(
         args: HostArgs,
         protocol: &'static str,
@@ -105,7 +105,7 @@ impl Host {
     ) -> Result<(Self, mpsc::Receiver<(PeerId, Stream)>), Error> {
         let streams = Streams::new(args.keypair.public().to_peer_id(), DIAL_TIMEOUT);
         let streams = streams.with_inbound(MAX_STREAMS_PER_PEER);
-        // before the first connection, which gets the list of our protocols
+        // The protocol must be registered before the first connection, on which identify announces it.
         let accepted = streams.accept(&[protocol], capacity)?;
         Ok((Self::run(args, Arc::new(streams)).await?, accepted))
     }
@@ -120,18 +120,18 @@ impl Host {
         Ok(Self { local_peer: keypair.public().to_peer_id(), streams, dials, listening: listening.into() })
     }
 
-    /// Its peer id.
+    /// Returns the peer id of the host.
     pub const fn local_peer(&self) -> PeerId {
         self.local_peer
     }
 
-    /// Where it listens, with its peer id.
+    /// Returns the listen addresses of the host, each with the `/p2p/<id>` suffix.
     pub fn listen_addrs(&self) -> Vec<Multiaddr> {
         let peer = Protocol::P2p(self.local_peer);
         self.listening.iter().map(|addr| addr.clone().with(peer.clone())).collect()
     }
 
-    /// A stream to a peer, which is dialled at `addrs` if there is no connection.
+    /// Opens a stream to a peer. Dials the peer at `addrs` first if it is not connected.
     pub async fn open(
         &self,
         peer: PeerId,
@@ -185,12 +185,12 @@ fn swarm(
         relay_client,
         streams: streams::Behaviour::new(streams),
     };
-    // the library's own executor: a panic in the handling of one connection ends that connection alone
+    // With libp2p's own executor, a panic in a connection task closes only that connection.
     let config = swarm::Config::with_tokio_executor().with_idle_connection_timeout(IDLE_TIMEOUT);
     Ok(Swarm::new(transport, behaviour, local_peer, config))
 }
 
-/// Binds what can be bound, and waits until each listener has its address.
+/// Binds the TCP listen addresses and waits until each listener has reported an address.
 async fn listen_on(swarm: &mut Swarm<Behaviour>, configured: &[Multiaddr]) -> Result<Vec<Multiaddr>, Error> {
     let mut waiting: HashMap<ListenerId, Multiaddr> = HashMap::new();
     for addr in configured {
@@ -231,11 +231,11 @@ async fn listen_on(swarm: &mut Swarm<Behaviour>, configured: &[Multiaddr]) -> Re
     Ok(listening)
 }
 
-/// Runs the swarm of a host.
+/// The event loop of a host.
 struct Worker {
     swarm: Swarm<Behaviour>,
     dials: mpsc::Receiver<Dial>,
-    /// Who waits for a dial.
+    /// The response channel of each pending dial.
     waiting: HashMap<ConnectionId, oneshot::Sender<Result<(), String>>>,
 }
 
@@ -282,7 +282,7 @@ impl Worker {
 
     fn answer(&mut self, connection: ConnectionId, result: Result<(), String>) {
         if let Some(respond_to) = self.waiting.remove(&connection) {
-            // the caller may have given up
+            // The caller may have stopped waiting.
             let _ = respond_to.send(result);
         }
     }
@@ -334,7 +334,7 @@ mod tests {
         for n in 0..=MAX_STREAMS_PER_PEER {
             let opened = client.open(server.local_peer(), &server.listening, HTTP);
             let mut ours = within("a stream", opened).await.unwrap();
-            // negotiation is over with the first bytes
+            // Protocol negotiation is lazy and completes with the first write.
             let written = ours.write_all(b"x").await.and(ours.flush().await);
             if n < MAX_STREAMS_PER_PEER {
                 written.unwrap();

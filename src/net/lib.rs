@@ -1,22 +1,24 @@
-//! The swarm: every connection to other peers.
+//! Peer-to-peer networking: the libp2p swarm that holds all connections to other peers.
 //!
 //! ```text
-//!   rooms ── Network (handle) ──Cmd──▶ Worker: one select! over commands, swarm events and a slow tick
+//! callers ── Network (handle) ──Cmd──▶ Worker: one select! over commands, swarm events and a timer
 //!                │                        │ transport: TCP, WebSocket, QUIC, secret, noise, TLS, yamux
-//!                └── Shared (read-only ◀──┤ behaviour: limits, identify, ping, gossip, DHTs, reachability, raw streams
-//!                    answers, no await)   └─▶ subscriptions: one bounded channel per topic
+//!                └── Shared (state read ◀─┤ behaviour: limits, identify, ping, gossip, DHTs, reachability, streams
+//!                    without await)       └─▶ subscriptions: one bounded channel per topic
 //! ```
 //!
-//! It has two users, and [`plan`] has what each gets. The cluster's swarm ([`Network::start`]) has a secret, gossip and
-//! a peerstore, and its DHTs find addresses of peers. The open one of the embedded node ([`Network::start_open`]) has
-//! none of these; it listens on QUIC too, and its DHTs find and announce providers of content (`content`).
+//! There are two kinds of swarm, both configured in `plan`. The cluster's swarm ([`Network::start`]) has a secret,
+//! gossip and a peerstore file, and uses its DHTs to find peer addresses. The embedded node's swarm
+//! ([`Network::start_open`]) has no gossip, also listens on QUIC, and uses its DHTs for content routing.
 //!
-//! [`host`] is the same transport and the same streams without a swarm around them, for HTTP over libp2p.
-//! `addrs`, `peerstore`, `bootstrap`, `dht` and `limits` decide and do nothing: no sockets, no clock.
+//! [`host`] reuses the transport and the streams for HTTP over libp2p. `addrs`, `peerstore`, `bootstrap`, `dht` and
+//! `limits` hold the decision logic and use neither sockets nor clocks. Message formats are in the `wire` crate.
 //!
-//! Invariants: a queue to or from the swarm is bounded; a topic without other subscribers costs nothing to publish
-//! on (no signature, no command); no lock of [`Shared`] is held over an await; what a peer sends is never delivered
-//! before the validator of its topic accepts the signer. Not here: what the messages mean.
+//! Invariants:
+//! - Every queue to or from the swarm is bounded.
+//! - Publishing on a topic without other subscribers neither signs a message nor sends a command.
+//! - No lock of `Shared` is held across an await.
+//! - A gossip message is delivered only after the validator of its topic has accepted it.
 
 mod addrs;
 mod admission;
@@ -79,143 +81,142 @@ use self::streams::Streams;
 pub use self::streams::{PeerEvent, Stream};
 use self::worker::Worker;
 
-/// Commands that wait for the swarm; filled by bursts of announcements.
+/// Capacity of the worker's command queue, which bursts of published messages can fill.
 const MAX_COMMANDS: usize = 1024;
 
-/// Messages of one topic that wait for their reader; a reader that is slower loses messages, and the log has a line
-/// about it.
+/// Capacity of a topic's subscriber queue. If the queue is full, messages are dropped and a warning is logged.
 const MAX_MESSAGES: usize = 1024;
 
-/// Why the network cannot do something.
+/// An error of a network operation.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// Someone else listens there.
+    /// Another process already listens on the address.
     #[error("listen address {addr} is already in use")]
     AddressInUse {
-        /// As configured.
+        /// The configured listen address.
         addr: Multiaddr,
     },
-    /// The system refuses to listen there.
+    /// The operating system refused to listen on the address.
     #[error("cannot listen on {addr}: {reason}")]
     Listen {
-        /// As configured.
+        /// The configured listen address.
         addr: Multiaddr,
-        /// Why.
+        /// The cause of the failure.
         reason: String,
     },
-    /// A transport that we do not serve.
+    /// The listen address uses an unsupported transport.
     #[error(
         "listen address {addr} is not supported: only /ip4 and /ip6 with /tcp, with /tcp and /ws, and for the embedded node with /udp and /quic-v1 are"
     )]
     UnsupportedListenAddress {
-        /// As configured.
+        /// The configured listen address.
         addr: Multiaddr,
     },
-    /// Nothing is left to listen on.
+    /// None of the configured listen addresses is usable.
     #[error("none of the listen addresses can be used: {addrs}")]
     NoListenAddress {
-        /// As configured, comma separated.
+        /// The configured listen addresses, separated by commas.
         addrs: String,
     },
     /// The system's resolver configuration cannot be read.
     #[error("cannot set up name resolution: {source}")]
     Dns {
-        /// Why.
+        /// The underlying I/O error.
         source: io::Error,
     },
-    /// The identity cannot be used for encryption.
+    /// The identity key cannot be used for the Noise or TLS handshake.
     #[error("cannot use the identity's key: {reason}")]
     Keypair {
-        /// Why.
+        /// The cause of the failure.
         reason: String,
     },
-    /// Only private networks are allowed, and there is no key for one. (Go: go-libp2p `core/pnet/error.go`)
+    /// `LIBP2P_FORCE_PNET` requires a private network, but no secret is set. Go: go-libp2p `core/pnet/error.go`.
     #[error("private network was not configured but is enforced by the environment")]
     NotPrivate,
-    /// `cluster.pubsub` does not fit together.
+    /// The `cluster.pubsub` settings are inconsistent.
     #[error("cluster.pubsub: {reason}")]
     GossipSettings {
-        /// Names the value.
+        /// A description of the invalid setting.
         reason: String,
     },
-    /// An address of another peer must have its id.
+    /// The address of another peer lacks the `/p2p/<id>` suffix.
     #[error("invalid p2p multiaddr: {addr} does not end in /p2p/<peer id>")]
     NoPeerId {
-        /// As given.
+        /// The rejected address.
         addr: Multiaddr,
     },
-    /// A name stands for no peer.
+    /// A `/dnsaddr` address did not resolve to any peer.
     #[error("{addr}: no resolved addresses")]
     Unresolved {
-        /// As given.
+        /// The unresolved address.
         addr: Multiaddr,
     },
     /// A peer could not be reached.
     #[error("failed to dial {peer}: {reason}")]
     Dial {
-        /// Whom.
+        /// The peer that was dialled.
         peer: PeerId,
-        /// Why.
+        /// The cause of the failure.
         reason: String,
     },
-    /// Streams go to others.
+    /// The caller tried to open a stream to the local peer.
     #[error("cannot open a stream to ourselves")]
     OpenToSelf,
-    /// A connected peer gives us no stream.
+    /// A stream to a peer could not be opened.
     #[error("cannot open a stream to {peer}: {reason}")]
     Open {
-        /// Whom.
+        /// The remote peer.
         peer: PeerId,
-        /// Which protocols, and why not.
+        /// The proposed protocols and the cause of the failure.
         reason: String,
     },
-    /// A peer does not answer a proposed stream.
+    /// Opening a stream to a peer timed out.
     #[error("cannot open a stream to {peer}: {protocols}: no answer in {limit:?}")]
     OpenTimeout {
-        /// Whom.
+        /// The remote peer.
         peer: PeerId,
-        /// Those we proposed, comma separated.
+        /// The proposed protocols, separated by commas.
         protocols: String,
-        /// For how long.
+        /// The timeout that expired.
         limit: Duration,
     },
-    /// A peer that knows none of the protocols.
+    /// The peer supports none of the proposed protocols.
     #[error("{peer} does not speak {protocols}")]
     Unsupported {
-        /// Whom.
+        /// The remote peer.
         peer: PeerId,
-        /// Those we proposed, comma separated.
+        /// The proposed protocols, separated by commas.
         protocols: String,
     },
-    /// A protocol has one acceptor.
+    /// The protocol already has an acceptor for its inbound streams.
     #[error("streams for {protocol} are accepted already")]
     AlreadyAccepted {
-        /// Its id.
+        /// The protocol id.
         protocol: &'static str,
     },
-    /// A block whose bytes we could not check.
+    /// The block cannot be fetched, because its hash cannot be verified.
     #[error(
         "cannot fetch {cid}: its hash function 0x{code:x}, or the length of its digest, is not supported"
     )]
     Unverifiable {
-        /// Which block.
+        /// The CID of the block.
         cid: Cid,
-        /// Its multihash code.
+        /// The multihash code of the CID.
         code: u64,
     },
-    /// A topic has one reader.
+    /// The topic already has a local subscriber.
     #[error("topic {topic} is subscribed already")]
     AlreadySubscribed {
-        /// Its name.
+        /// The name of the topic.
         topic: String,
     },
-    /// No peer to send requests or announcements to.
+    /// The routing tables of both DHTs are empty.
     #[error("failed to find any peer in table")]
     NoDhtPeers,
-    /// No peer of the DHTs took the announcement.
+    /// No DHT peer accepted the record.
     #[error("no peer of the DHT took the record")]
     NotProvided,
-    /// The swarm has more to do than it can.
+    /// The command queue is full, or too many DHT announcements are in progress.
     #[error("the network has {MAX_COMMANDS} requests waiting")]
     Busy,
     /// The peer is shutting down.
@@ -223,25 +224,25 @@ pub enum Error {
     Stopped,
 }
 
-/// Whether the signer of a message may write it to a topic. Called for every message on the swarm's loop: quick, and
-/// free of locks that are held for long.
+/// Decides from a gossip message's signer and payload whether to accept the message. It runs on the swarm's event loop
+/// for every message, so it must be fast and must not wait for contended locks.
 pub type Validator = Arc<dyn Fn(&PeerId, &[u8]) -> bool + Send + Sync>;
 
-/// Names peers whose connections are kept. Called on the swarm's loop when there are too many connections.
+/// Returns the peers whose connections must not be trimmed. Runs on the swarm's event loop.
 pub type Members = Arc<dyn Fn() -> Vec<PeerId> + Send + Sync>;
 
-/// A message of a topic.
+/// A gossip message received on a topic.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Message {
-    /// Who signed it.
+    /// The peer that signed the message.
     pub source: PeerId,
-    /// The connected peer that passed it on; the signer itself, or a peer between.
+    /// The connected peer that delivered the message: the signer or a forwarding peer.
     pub from: PeerId,
-    /// Its data.
+    /// The payload of the message.
     pub data: Vec<u8>,
 }
 
-/// The swarm, from outside. Clones share it.
+/// A cloneable handle to a running swarm.
 #[derive(Clone)]
 pub struct Network {
     local_peer: PeerId,
@@ -249,17 +250,17 @@ pub struct Network {
     shared: Arc<Shared>,
 }
 
-/// What [`Network::start`] needs.
+/// Arguments of [`Network::start`].
 pub struct NetworkArgs<'a> {
-    /// Who we are.
+    /// The identity of this peer.
     pub keypair: Keypair,
-    /// Key of the private network; `None` is an open one.
+    /// The pre-shared key of the private network, or `None` for an open network.
     pub secret: Option<[u8; 32]>,
-    /// Addresses, gossip, limits, timeouts.
+    /// The configuration of addresses, gossip, limits and timeouts.
     pub config: &'a config::Cluster,
-    /// The lines of the peerstore file, in their order.
+    /// The addresses from the peerstore file, in file order.
     pub peerstore: Vec<Multiaddr>,
-    /// Owner of the swarm's task.
+    /// The task group that runs the swarm's tasks.
     pub tasks: Tasks,
 }
 
@@ -277,7 +278,7 @@ enum Cmd {
         wanted: usize,
         respond_to: oneshot::Sender<Vec<PeerId>>,
     },
-    /// Discovery has seen a peer on the local network, or a name stands for it.
+    /// Reports a peer that was discovered through mDNS or `/dnsaddr`.
     Found {
         peer: PeerId,
         addrs: Vec<Multiaddr>,
@@ -286,13 +287,13 @@ enum Cmd {
         peer: PeerId,
         respond_to: oneshot::Sender<Result<(), Error>>,
     },
-    /// Ends the connections to a peer, or the one at an address; returns how many there were.
+    /// Closes all connections to a peer, or only those at `addr`, and responds with their number.
     Disconnect {
         peer: PeerId,
         addr: Option<Multiaddr>,
         respond_to: oneshot::Sender<usize>,
     },
-    /// A peer that misbehaves: its connections end, now and for a while.
+    /// Disconnects a misbehaving peer and bans it temporarily.
     Shun {
         peer: PeerId,
     },
@@ -300,7 +301,7 @@ enum Cmd {
     Reserve {
         peers: Vec<PeerId>,
     },
-    /// Who has a block, by the key of its records.
+    /// Searches the DHTs for the providers of a block.
     FindProviders {
         key: Key,
         found: mpsc::Sender<Contact>,
@@ -311,30 +312,30 @@ enum Cmd {
         value: Vec<u8>,
         respond_to: oneshot::Sender<Result<(), Error>>,
     },
-    /// The values of a key, as peers send them.
+    /// Searches the DHTs for the values of a key.
     GetValues {
         key: Key,
         found: mpsc::Sender<Vec<u8>>,
     },
-    /// Announces a block of ours to the DHTs.
+    /// Announces this peer as a provider of a block.
     Provide {
         key: Key,
         respond_to: oneshot::Sender<Result<(), Error>>,
     },
 }
 
-/// A topic we subscribe to.
+/// A gossip topic that this peer subscribes to.
 struct Topic {
     ident: IdentTopic,
-    /// Other peers that subscribe to it; set by the worker.
+    /// Number of other peers that subscribe to the topic, updated by the worker.
     subscribers: watch::Sender<usize>,
 }
 
-/// What the worker keeps ready for [`Network`] to read. Each lock is taken for a moment by either side, never over
-/// an await and never two at once.
+/// State shared between the worker and the [`Network`] handles. Each lock is held briefly, never across an await, and
+/// never together with another lock.
 struct Shared {
     announced: RwLock<Vec<Multiaddr>>,
-    /// Where the sockets are, announced or not.
+    /// All bound listen addresses, including those that are not announced.
     listening: RwLock<BTreeSet<Multiaddr>>,
     connected: RwLock<BTreeSet<PeerId>>,
     topics: RwLock<HashMap<String, Arc<Topic>>>,
@@ -370,12 +371,12 @@ impl Shared {
 }
 
 impl Network {
-    /// The cluster's swarm. Listens, then dials known peers in the background. Returns when the addresses are known.
+    /// Starts the cluster's swarm. Returns once the listeners are bound, and dials known peers in the background.
     pub async fn start(args: NetworkArgs<'_>) -> Result<Self, Error> {
         Self::run(Plan::of_cluster(args)).await
     }
 
-    /// The embedded node's swarm, which any IPFS peer may join.
+    /// Starts the embedded node's swarm, which exchanges blocks with other IPFS peers.
     pub async fn start_open(args: OpenArgs) -> Result<Self, Error> {
         Self::run(Plan::of_node(args)).await
     }
@@ -392,14 +393,14 @@ impl Network {
             match network.know(addr, *ttl, Some(*priority)) {
                 Ok(_) => {}
                 Err(Error::NoPeerId { addr }) if addrs::is_dns(&addr) => nameless.push(addr),
-                // these lists are written by hand: one bad line must not stop the peer
+                // Users edit these address lists, so one invalid entry must not stop the peer.
                 Err(e) => error!(target: "pstoremgr", "error importing {origin}: {e}"),
             }
         }
         let (discovery, stop, tasks) = (plan.discovery, plan.tasks.token(), plan.tasks.clone());
         let (dnsaddrs, nameless): (Vec<_>, Vec<_>) = nameless.into_iter().partition(addrs::is_dnsaddr);
         let mut worker = Worker::new(plan, nameless, inbox, Arc::clone(&network.shared))?;
-        // before the first connection, which gets the list of our protocols
+        // Bitswap must be registered before the first connection, on which identify announces it.
         bitswap::start(&network, of_bitswap, &tasks)?;
         worker.listen().await?;
         if !dnsaddrs.is_empty() {
@@ -415,48 +416,47 @@ impl Network {
         Ok(network)
     }
 
-    /// Our peer id.
+    /// Returns the id of this peer.
     pub const fn local_peer(&self) -> PeerId {
         self.local_peer
     }
 
-    /// Our announced addresses, without `/p2p`, as `addresses` of the reference's `id` shows them.
+    /// Returns the announced addresses of this peer, without the `/p2p` suffix.
     pub fn listen_addrs(&self) -> Vec<Multiaddr> {
         self.shared.announced.read().clone()
     }
 
-    /// Known addresses of `peers`, with `/p2p`, by priority: `cluster_peers_addresses` of `id`.
+    /// Returns the known addresses of `peers` with the `/p2p` suffix, by priority (`cluster_peers_addresses` in `id`).
     pub fn addrs_of(&self, peers: &[PeerId]) -> Vec<Multiaddr> {
         self.shared.peerstore().full_addrs(peers, Instant::now())
     }
 
-    /// Peers with a connection, by id.
+    /// Returns the connected peers, sorted by id.
     pub fn connected_peers(&self) -> Vec<PeerId> {
         self.shared.connected.read().iter().copied().collect()
     }
 
-    /// Remembers an address that ends in `/p2p/<id>` for good and names its peer. Our own is not remembered.
+    /// Stores an address that ends in `/p2p/<id>` without expiry, unless it is our own. Returns the peer id.
     pub fn add_addr(&self, addr: &Multiaddr) -> Result<PeerId, Error> {
         self.know(addr, None, None)
     }
 
-    /// Forgets where a peer is. A connection that stands goes on.
+    /// Removes all addresses of a peer from the peerstore. Existing connections stay open.
     pub fn forget(&self, peer: &PeerId) {
         self.shared.peerstore().forget(peer);
     }
 
-    /// Spares the connections to `peers`, while they last, when there are too many.
+    /// Exempts `peers` from connection trimming until they disconnect.
     pub fn protect(&self, peers: impl IntoIterator<Item = PeerId>) {
         self.shared.protected.lock().extend(peers);
     }
 
-    /// Spares the connections to the trusted peers of the cluster too, as they are at that moment. Once: later calls
-    /// change nothing.
+    /// Sets a callback that lists cluster members to exempt from connection trimming. Only the first call takes effect.
     pub fn protect_members(&self, members: Members) {
         let _ = self.shared.members.set(members);
     }
 
-    /// The lines of the peerstore file: all known peers by priority.
+    /// Returns the lines of the peerstore file: the addresses of all known peers, by priority.
     pub fn peerstore_lines(&self) -> Vec<String> {
         let now = Instant::now();
         let store = self.shared.peerstore();
@@ -464,19 +464,19 @@ impl Network {
         store.full_addrs(&peers, now).iter().map(ToString::to_string).collect()
     }
 
-    /// Connects to known peers, by priority, until `wanted` are connected or none is left; names those it reached.
+    /// Dials known peers by priority until `wanted` are connected or none is left. Returns the newly connected peers.
     pub async fn bootstrap(&self, wanted: usize) -> Result<Vec<PeerId>, Error> {
         let (respond_to, answer) = oneshot::channel();
         self.ask(Cmd::Bootstrap { wanted, respond_to }, answer).await
     }
 
-    /// Connects to a peer by its known addresses; at once if it is connected.
+    /// Dials a peer at its known addresses. Succeeds immediately if the peer is already connected.
     pub async fn dial(&self, peer: PeerId) -> Result<(), Error> {
         let (respond_to, answer) = oneshot::channel();
         self.ask(Cmd::Dial { peer, respond_to }, answer).await?
     }
 
-    /// Subscribes to a topic: messages of others whose signer `validator` accepts. Own messages do not come back.
+    /// Subscribes to a topic. Yields the messages of other peers that `validator` accepts, but not our own.
     pub fn subscribe(&self, topic: &str, validator: Validator) -> Result<mpsc::Receiver<Message>, Error> {
         let mut topics = self.shared.topics.write();
         if topics.contains_key(topic) {
@@ -490,8 +490,8 @@ impl Network {
         Ok(reader)
     }
 
-    /// Sends a message to the peers of a subscribed topic. Without such peers it does nothing; it never waits, and a
-    /// message that cannot be sent is logged.
+    /// Publishes a message on a subscribed topic without waiting. Does nothing if no other peer subscribes to the
+    /// topic. Failures are only logged.
     pub fn publish(&self, topic: &str, data: Vec<u8>) {
         let known = {
             let topics = self.shared.topics.read();
@@ -510,19 +510,19 @@ impl Network {
             return;
         }
         match self.command(Cmd::Publish { topic: known, data }) {
-            // a caller that still publishes while the peer stops is not at fault
+            // Publishing during shutdown is not an error.
             Ok(()) | Err(Error::Stopped) => {}
             Err(e) => warn!(target: "pubsub", topic, "message not published: {e}"),
         }
     }
 
-    /// How many other peers subscribe to a subscribed topic, and when that changes.
+    /// Watches the number of other peers that subscribe to a topic. Returns `None` if this peer does not subscribe.
     pub fn subscribers(&self, topic: &str) -> Option<watch::Receiver<usize>> {
         let topics = self.shared.topics.read();
         topics.get(topic).map(|known| known.subscribers.subscribe())
     }
 
-    /// Traffic by protocol since the start; rates since the last question.
+    /// Returns the traffic per protocol: totals since startup, and rates since the previous call.
     pub fn bandwidth(&self) -> Bandwidths {
         self.shared.traffic.read(Instant::now())
     }
@@ -541,7 +541,7 @@ impl Network {
         Ok(peer)
     }
 
-    /// Ends the connections to a peer that misbehaves, now and for a while.
+    /// Disconnects a misbehaving peer and bans it temporarily.
     fn shun(&self, peer: PeerId) {
         if let Err(e) = self.command(Cmd::Shun { peer }) {
             warn!(target: "swarm2", %peer, "not shunned: {e}");

@@ -1,7 +1,7 @@
-//! The connection manager: how many connections to keep. (Go: go-libp2p `p2p/net/connmgr`)
+//! Connection limits and the connection manager. Go: go-libp2p `p2p/net/connmgr`.
 //!
-//! Pure. Above the high-water mark the oldest connections are closed until the low-water mark is reached; young ones
-//! are spared, and those of peers that the caller wants to keep.
+//! Above the high-water mark, the oldest connections are trimmed until the low-water mark is reached. Connections
+//! within their grace period and connections to protected peers are exempt.
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
@@ -15,29 +15,29 @@ use tracing::info;
 
 use super::stats::Limits;
 
-/// Connections that have not finished their handshakes; a flood of them is refused.
+/// Maximum number of inbound connections that are still in their handshake. Further ones are refused.
 const MAX_PENDING_INCOMING: u32 = 128;
 
-/// Connections to one peer. Two are normal when both dial at once.
+/// Maximum number of connections to one peer. Two are normal if both sides dial at the same time.
 const MAX_PER_PEER: u32 = 8;
 
-/// Incoming connections that any machine has room for. (Go: `clusterhost.go`, `makeResourceMgr`)
+/// Lower bound of the inbound connection limit on any machine. Go: `clusterhost.go`, `makeResourceMgr`.
 const MIN_INCOMING: u32 = 800;
 
 const MEBIBYTE: u64 = 1 << 20;
 
-/// Marks and grace of the connection manager.
+/// The watermarks and the grace period of the connection manager.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Marks {
-    /// More than this is too many.
+    /// Trimming starts above this number of connections.
     pub(super) high: usize,
-    /// Trimmed down to this.
+    /// Trimming stops at this number of connections.
     pub(super) low: usize,
-    /// Younger connections are spared.
+    /// Connections younger than this are never trimmed.
     pub(super) grace: Duration,
 }
 
-/// What connections may use; `None` is as much as they want.
+/// Connection limits derived from memory and file descriptors. `None` means unlimited.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Resources {
     max_connections: Option<u32>,
@@ -45,7 +45,7 @@ pub(super) struct Resources {
 }
 
 impl Resources {
-    /// For the metrics: what [`hard_limits`] makes of them.
+    /// Returns the effective limits, which [`hard_limits`] enforces and the metrics report.
     pub(super) fn limits(self, marks: Marks) -> Limits {
         let floor = floor(marks);
         Limits {
@@ -54,7 +54,7 @@ impl Resources {
         }
     }
 
-    /// Resolves zeros as the reference does, and logs the result.
+    /// Derives and logs the limits. As in the Go implementation, a configured zero selects a share of the machine.
     pub(super) fn new(config: &config::ResourceManager) -> Self {
         if !config.enabled {
             info!(target: "cluster", "go-libp2p Resource Manager DISABLED");
@@ -76,12 +76,12 @@ impl Resources {
         Self::of(max_memory_bytes, max_files)
     }
 
-    /// Those of the embedded node, which shares the process with its peer.
+    /// Derives the limits of the embedded node, which runs in the same process as the cluster peer.
     pub(super) fn of_node() -> Self {
         Self::of(total_memory_bytes() / 4, open_files_limit() / 2)
     }
 
-    /// A connection for each file, an incoming one for each mebibyte.
+    /// Allows one connection per file descriptor and one inbound connection per MiB of memory.
     fn of(max_memory_bytes: u64, max_files: u64) -> Self {
         let count = |n: u64| u32::try_from(n).unwrap_or(u32::MAX);
         Self {
@@ -91,8 +91,8 @@ impl Resources {
     }
 }
 
-/// The hard limits, checked by the swarm before a connection stands. Those of the resources give way to the marks of
-/// the connection manager, which trims in an orderly way.
+/// Returns the hard limits that the swarm checks before it establishes a connection. The inbound limit is kept above
+/// the high-water mark, so that the connection manager trims connections before new ones are refused.
 pub(super) fn hard_limits(marks: Marks, resources: Resources) -> ConnectionLimits {
     let limits = resources.limits(marks);
     ConnectionLimits::default()
@@ -102,12 +102,12 @@ pub(super) fn hard_limits(marks: Marks, resources: Resources) -> ConnectionLimit
         .with_max_established(limits.max_connections)
 }
 
-/// Incoming connections that the marks leave room for in any case.
+/// Returns the lowest allowed inbound limit: twice the high-water mark, and at least [`MIN_INCOMING`].
 fn floor(marks: Marks) -> u32 {
     u32::try_from(marks.high.saturating_mul(2)).unwrap_or(u32::MAX).max(MIN_INCOMING)
 }
 
-/// Bytes of this machine's memory; unknown ones are plenty.
+/// Returns the machine's total memory in bytes, or `u64::MAX` if it is unknown.
 fn total_memory_bytes() -> u64 {
     let text = std::fs::read_to_string("/proc/meminfo").unwrap_or_default();
     let kibibytes = text.lines().find_map(|line| {
@@ -116,34 +116,31 @@ fn total_memory_bytes() -> u64 {
     kibibytes.map_or(u64::MAX, |kibibytes| kibibytes * 1024)
 }
 
-/// Files this process may open.
+/// Returns the process's limit on open file descriptors.
 fn open_files_limit() -> u64 {
     rustix::process::getrlimit(rustix::process::Resource::Nofile).current.unwrap_or(u64::MAX)
 }
 
-/// The connections that stand.
+/// The open connections, each with its peer and the time it was established.
 #[derive(Debug, Default)]
 pub(super) struct Connections {
     by_id: HashMap<ConnectionId, (PeerId, Instant)>,
 }
 
 impl Connections {
-    /// A connection stands.
     pub(super) fn opened(&mut self, id: ConnectionId, peer: PeerId, now: Instant) {
         self.by_id.insert(id, (peer, now));
     }
 
-    /// A connection ended.
     pub(super) fn closed(&mut self, id: ConnectionId) {
         self.by_id.remove(&id);
     }
 
-    /// How many there are.
     pub(super) fn len(&self) -> usize {
         self.by_id.len()
     }
 
-    /// Those to close now, oldest first.
+    /// Returns the connections to trim now, oldest first.
     pub(super) fn excess(
         &self,
         marks: Marks,

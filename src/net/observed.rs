@@ -1,7 +1,7 @@
-//! A bound for the addresses that others claim to see us at.
+//! Limits the number of observed addresses, which are our own addresses as other peers report them.
 //!
-//! identify hands each of them to every protocol, and one of those keeps them all: a peer that claims another address
-//! each time would fill the memory. Only so many different ones are let through.
+//! The identify protocol passes each observed address to all behaviours, and one of them stores every address. Without
+//! a limit, a peer could exhaust our memory by reporting a new address each time.
 
 use std::collections::HashSet;
 use std::task::{Context, Poll};
@@ -15,17 +15,16 @@ use libp2p::swarm::{
     ToSwarm,
 };
 
-/// Different addresses let through; a peer has few, and those of a move to another network fit too.
+/// Maximum number of distinct observed addresses. It is enough for a peer that moves to another network.
 const MAX_OBSERVED: usize = 64;
 
-/// identify with that bound.
+/// The identify behaviour, wrapped to limit the number of observed addresses.
 pub(super) struct Identify {
     inner: identify::Behaviour,
     observed: HashSet<Multiaddr>,
 }
 
 impl Identify {
-    /// Around the library's.
     pub(super) fn new(config: identify::Config) -> Self {
         Self { inner: identify::Behaviour::new(config), observed: HashSet::new() }
     }

@@ -1,4 +1,4 @@
-//! Remotes that are most likely peers of another cluster: their handshakes fail. Each is logged once in a while.
+//! Rate-limited warnings about failed handshakes that suggest a peer with a different cluster secret.
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
@@ -9,20 +9,20 @@ use libp2p::multiaddr::Protocol;
 use parking_lot::Mutex;
 use tracing::warn;
 
-/// Pause between two lines about one remote; such a peer tries again every half minute.
+/// Minimum interval between warnings about one remote address. Such a peer redials every 30 seconds.
 const SILENCE: Duration = Duration::from_secs(10 * 60);
 
-/// Remotes remembered; when there are more new ones are not logged until the oldest are forgotten.
+/// Maximum number of tracked remote addresses. Further addresses are not logged until older entries expire.
 const MAX_REMOTES: usize = 256;
 
-/// Remotes that were logged, and when. The lock is taken for a moment by a connection whose handshake failed.
+/// The time of the last warning for each remote address. A failed handshake holds the lock briefly.
 #[derive(Debug, Default)]
 pub(super) struct OtherClusters {
     logged: Mutex<HashMap<Multiaddr, Instant>>,
 }
 
 impl OtherClusters {
-    /// A remote has refused as a peer of another cluster does.
+    /// Warns that a remote peer probably has a different cluster secret, unless this was logged recently.
     pub(super) fn log(&self, endpoint: &ConnectedPoint, is_private: bool) {
         let remote = endpoint.get_remote_address();
         if !self.is_new(key(remote, endpoint.is_listener()), Instant::now()) {
@@ -52,7 +52,7 @@ impl OtherClusters {
     }
 }
 
-/// The port of an incoming connection is another one each time.
+/// Returns the rate-limiting key of a remote address. The ephemeral port of an inbound connection is removed.
 fn key(remote: &Multiaddr, is_incoming: bool) -> Multiaddr {
     if !is_incoming {
         return remote.clone();

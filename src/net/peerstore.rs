@@ -1,6 +1,7 @@
-//! Addresses of other peers: how long they count, which to try first, what to save. (Go: `pstoremgr/pstoremgr.go`)
+//! The peerstore: addresses of other peers, with expiry times and dial priorities. Go: `pstoremgr/pstoremgr.go`.
 //!
-//! Pure: instants are arguments. Bounded: a peer that lies about its addresses costs a fixed amount.
+//! The time is passed as an argument. The store is bounded, so a peer that invents addresses uses a fixed amount of
+//! memory.
 
 use std::cmp::Ordering;
 use std::collections::HashMap;
@@ -11,22 +12,22 @@ use libp2p::multiaddr::Protocol;
 
 use super::addrs::is_dns;
 
-/// Most peers remembered; a cluster of this size has other problems first.
+/// Maximum number of peers in the peerstore, far above any realistic cluster size.
 const MAX_PEERS: usize = 10_000;
 
-/// Most addresses remembered for one peer.
+/// Maximum number of addresses stored for one peer.
 const MAX_ADDRS_PER_PEER: usize = 64;
 
-/// How long addresses from the peerstore file count.
+/// Time to live of addresses loaded from the peerstore file.
 pub(super) const FILE_TTL: Duration = Duration::from_secs(60 * 60);
 
-/// How long addresses of a peer count after its last connection ended.
+/// Time to live of a peer's addresses after they were learned or the peer disconnected.
 pub(super) const RECENT_TTL: Duration = Duration::from_secs(15 * 60);
 
-/// Priority of a peer that could not be reached.
+/// The dial priority given to a peer after a failed dial.
 pub(super) const UNREACHABLE: u32 = 9999;
 
-/// What is known about other peers.
+/// The addresses and dial priorities of other peers.
 #[derive(Debug, Default)]
 pub(super) struct Peerstore {
     peers: HashMap<PeerId, Known>,
@@ -34,9 +35,9 @@ pub(super) struct Peerstore {
 
 #[derive(Debug, Default)]
 struct Known {
-    /// With the instant they stop counting; `None` is never.
+    /// The peer's addresses with their expiry times. `None` means that the address never expires.
     addrs: Vec<(Multiaddr, Option<Instant>)>,
-    /// 0 goes first.
+    /// Dial priority. Peers with lower values are dialled first.
     priority: u32,
     is_connected: bool,
 }
@@ -47,7 +48,7 @@ impl Known {
     }
 }
 
-/// Orders instants, of which `None` is the last.
+/// Compares two expiry times, with `None` (never) as the latest.
 fn last(a: &Option<Instant>, b: &Option<Instant>) -> Ordering {
     match (a, b) {
         (None, None) => Ordering::Equal,
@@ -58,8 +59,8 @@ fn last(a: &Option<Instant>, b: &Option<Instant>) -> Ordering {
 }
 
 impl Peerstore {
-    /// Remembers an address (without `/p2p`); it never counts for less than it did. `None` is for ever. Where there is
-    /// no room, what would be forgotten first makes some.
+    /// Stores an address (without `/p2p`) or extends its expiry. A `ttl` of `None` means no expiry. If the store is
+    /// full, the entry that expires first is evicted.
     pub(super) fn add(&mut self, peer: PeerId, addr: Multiaddr, ttl: Option<Duration>, now: Instant) {
         if self.peers.len() >= MAX_PEERS && !self.peers.contains_key(&peer) && !self.make_room() {
             return;
@@ -78,7 +79,7 @@ impl Peerstore {
         }
     }
 
-    /// Forgets the peer that would be forgotten first. Returns whether there is one.
+    /// Evicts the disconnected peer whose addresses expire first. Returns false if no peer can be evicted.
     fn make_room(&mut self) -> bool {
         let until = |known: &Known| known.addrs.iter().map(|(_, until)| *until).max_by(last);
         let passing = self.peers.iter().filter(|(_, known)| !known.is_connected);
@@ -87,14 +88,14 @@ impl Peerstore {
         self.peers.remove(&peer).is_some()
     }
 
-    /// Ranks a peer for the first connections: 0 goes first.
+    /// Sets a peer's dial priority for bootstrapping. Lower values are dialled first.
     pub(super) fn set_priority(&mut self, peer: PeerId, priority: u32) {
         if let Some(known) = self.peers.get_mut(&peer) {
             known.priority = priority;
         }
     }
 
-    /// The addresses of a connected peer count, whatever their time; after the end they count for [`RECENT_TTL`].
+    /// Records whether a peer is connected. Its addresses stay valid while connected, and for [`RECENT_TTL`] after.
     pub(super) fn set_connected(&mut self, peer: &PeerId, is_connected: bool, now: Instant) {
         let Some(known) = self.peers.get_mut(peer) else { return };
         if known.is_connected && !is_connected {
@@ -112,7 +113,7 @@ impl Peerstore {
         }
     }
 
-    /// Drops what no longer counts.
+    /// Removes expired addresses, and disconnected peers that have no address left.
     pub(super) fn expire(&mut self, now: Instant) {
         self.peers.retain(|_, known| {
             if !known.is_connected {
@@ -122,14 +123,14 @@ impl Peerstore {
         });
     }
 
-    /// Every address of a peer.
+    /// Returns the valid addresses of a peer.
     pub(super) fn addrs(&self, peer: &PeerId, now: Instant) -> Vec<Multiaddr> {
         let Some(known) = self.peers.get(peer) else { return Vec::new() };
         let valid = known.addrs.iter().filter(|(_, until)| known.is_valid(*until, now));
         valid.map(|(addr, _)| addr.clone()).collect()
     }
 
-    /// Peers with addresses, by priority, then by id.
+    /// Returns the peers that have valid addresses, sorted by priority and then by id.
     pub(super) fn by_priority(&self, now: Instant) -> Vec<PeerId> {
         let has_addrs = |known: &Known| known.addrs.iter().any(|(_, until)| known.is_valid(*until, now));
         let mut peers: Vec<(u32, PeerId)> = self
@@ -142,8 +143,8 @@ impl Peerstore {
         peers.into_iter().map(|(_, peer)| peer).collect()
     }
 
-    /// Addresses with `/p2p` of those of `peers` that have any: by priority; only the named ones of a peer that has
-    /// names, else sorted as text.
+    /// Returns the addresses of `peers` with the `/p2p` suffix, ordered by peer priority. If a peer has DNS addresses,
+    /// only those are returned. Otherwise, its addresses are sorted as text.
     pub(super) fn full_addrs(&self, peers: &[PeerId], now: Instant) -> Vec<Multiaddr> {
         let mut ranked: Vec<(u32, PeerId)> = peers
             .iter()
@@ -247,7 +248,7 @@ mod tests {
             store.add(peer, addr(&format!("/ip4/10.0.0.1/tcp/{port}")), None, now);
         }
         assert_eq!(store.addrs(&peer, now).len(), MAX_ADDRS_PER_PEER);
-        // passing addresses give way to new ones
+        // Addresses with an expiry time are evicted in favour of new addresses.
         let (other, new) = (PeerId::random(), addr("/ip4/10.0.0.2/tcp/1"));
         for port in 0..1000 {
             store.add(other, addr(&format!("/ip4/10.0.0.1/tcp/{port}")), Some(RECENT_TTL), now);

@@ -1,4 +1,4 @@
-//! What a swarm is built from, for each of its two users.
+//! Swarm configuration for the two kinds of swarm: the cluster's and the embedded node's.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -16,100 +16,100 @@ use super::limits::{Marks, Resources};
 use super::mdns::Service;
 use super::{NetworkArgs, addrs, peerstore};
 
-/// The agent of a peer of the cluster: for operators, not for programs.
+/// The identify agent version of a cluster peer. It is informational and not meant to be parsed.
 pub(super) const CLUSTER_AGENT: &str = concat!("ipfs-cluster-rs/", env!("CARGO_PKG_VERSION"), " (1.1.6)");
 
-/// The agent of the embedded node.
+/// The identify agent version of the embedded node.
 const NODE_AGENT: &str = concat!("ipfs-cluster-rs/", env!("CARGO_PKG_VERSION"), " (node)");
 
-/// The protocol version that IPFS peers announce. (Go: `go-libp2p`, `DefaultProtocolVersion`)
+/// The protocol version that IPFS peers announce. Go: go-libp2p, `DefaultProtocolVersion`.
 const NODE_PROTOCOL_VERSION: &str = "ipfs/0.1.0";
 
-/// Connections of the embedded node. (Go: Kubo `config/init.go`)
+/// Connection manager settings of the embedded node. Go: Kubo `config/init.go`.
 const NODE_MARKS: Marks = Marks { high: 96, low: 32, grace: Duration::from_secs(20) };
 
-/// Longest dial of the embedded node, and as long again for its handshake. (Go: `DialTimeout` is 15 s for both)
+/// The embedded node's timeout for a dial, and again for its handshake. Go's `DialTimeout` is 15 s for both together.
 const NODE_DIAL_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Longest search in a DHT for the address of a peer.
+/// DHT query timeout of the cluster's swarm, which only looks up peer addresses.
 const SHORT_QUERY: Duration = Duration::from_secs(10);
 
-/// Longest search in a DHT for content, which passes peers that do not answer.
+/// DHT query timeout of the embedded node, whose content lookups must get past unresponsive peers.
 const LONG_QUERY: Duration = Duration::from_secs(60);
 
-/// What [`super::Network::start_open`] needs.
+/// Arguments of [`super::Network::start_open`].
 pub struct OpenArgs {
-    /// Who we are.
+    /// The identity of the embedded node.
     pub keypair: Keypair,
-    /// Key of the private network, which has no QUIC; `None` is the open one.
+    /// The pre-shared key of a private network, which disables QUIC. `None` selects the public IPFS network.
     pub secret: Option<[u8; 32]>,
-    /// How values of the DHTs are judged.
+    /// The validator for DHT values.
     pub judge: Judge,
-    /// Where others reach us; QUIC beside what the cluster's swarm takes.
+    /// The addresses to listen on. Unlike in the cluster's swarm, QUIC is supported.
     pub listen: Vec<Multiaddr>,
-    /// First peers; `/dnsaddr` too.
+    /// The addresses of the bootstrap peers, which may include `/dnsaddr` addresses.
     pub bootstrap: Vec<Multiaddr>,
-    /// Find peers on the local network, and let them find us.
+    /// Whether to discover peers on the local network through mDNS.
     pub mdns: bool,
-    /// What is served, and announced to the DHTs.
+    /// The blocks to serve through bitswap and to report in DHT provider queries.
     pub blocks: Arc<dyn Blocks>,
-    /// How blocks from others are named.
+    /// The hash function that verifies received blocks.
     pub digest: Digest,
-    /// Owner of the swarm's tasks.
+    /// The task group that runs the swarm's tasks.
     pub tasks: base::task::Tasks,
 }
 
-/// A peer's address that is known from the start.
+/// A peer address that is added to the peerstore at startup.
 pub(super) struct Known {
     pub(super) addr: Multiaddr,
-    /// `None` is for good.
+    /// Time to live of the address. `None` means that it never expires.
     pub(super) ttl: Option<Duration>,
-    /// Low ones are dialled first.
+    /// Dial priority. Lower values are dialled first.
     pub(super) priority: u32,
-    /// Names the list it is from.
+    /// The list that the address came from, for error messages.
     pub(super) origin: &'static str,
 }
 
-/// What a swarm is built from.
+/// The complete configuration of a swarm.
 pub(super) struct Plan {
     pub(super) keypair: Keypair,
     pub(super) secret: Option<[u8; 32]>,
     pub(super) agent: &'static str,
     pub(super) protocol_version: &'static str,
     pub(super) gossip: Option<GossipSettings>,
-    /// Blocks that the DHTs may answer for; without them no content is found, announced or kept records of.
+    /// The content that the DHTs serve. If `None`, they store no provider records or values.
     pub(super) content: Option<Content>,
     pub(super) bitswap: bitswap::Rules,
-    /// Longest search in a DHT.
+    /// Timeout of a DHT query.
     pub(super) query_timeout: Duration,
     pub(super) settings: Settings,
     pub(super) resources: Resources,
-    /// Relay for others, once others reach us.
+    /// Whether to act as a circuit relay once this peer is publicly reachable.
     pub(super) relays: bool,
-    /// For a connection and, once that stands, for its handshake.
+    /// Timeout for connecting, and again for the handshake.
     pub(super) dial_timeout: Duration,
     pub(super) discovery: Option<Service>,
     pub(super) known: Vec<Known>,
     pub(super) tasks: base::task::Tasks,
 }
 
-/// What the worker needs of the configuration.
+/// The part of the configuration that the worker uses at run time.
 pub(super) struct Settings {
     pub(super) listen: Vec<Multiaddr>,
-    /// Whether the private DHT takes addresses that only this machine reaches.
+    /// Whether the swarm listens only on loopback, in which case the LAN DHT accepts loopback addresses.
     pub(super) is_hidden: bool,
-    /// Listen on QUIC, and dial it.
+    /// Whether the QUIC transport is enabled for listening and dialling.
     pub(super) has_quic: bool,
     pub(super) announce: Vec<Multiaddr>,
     pub(super) no_announce: Vec<Multiaddr>,
     pub(super) marks: Marks,
-    /// Pause between looks at the number of connections.
+    /// Interval between checks of the number of connections.
     pub(super) look_every: Duration,
     pub(super) has_peer_addresses: bool,
     pub(super) priority_peers: HashSet<PeerId>,
 }
 
-/// `cluster.pubsub` as the gossip protocol wants it.
+/// The gossipsub parameters derived from the `cluster.pubsub` configuration.
 #[derive(Debug, Clone)]
 pub(super) struct GossipSettings {
     pub(super) heartbeat_every: Duration,
@@ -121,7 +121,7 @@ pub(super) struct GossipSettings {
 }
 
 impl Plan {
-    /// The cluster's swarm.
+    /// Returns the configuration of the cluster's swarm.
     pub(super) fn of_cluster(args: NetworkArgs<'_>) -> Self {
         let config = args.config;
         if args.secret.is_none() {
@@ -135,7 +135,7 @@ impl Plan {
         let configured = config.peer_addresses.iter();
         let configured = configured.map(|addr| known(addr, None, 0, "cluster.peer_addresses"));
         let known = from_file.chain(configured).collect();
-        // no other machine reaches a peer on loopback, so it announces nothing
+        // mDNS is disabled for a peer that listens only on loopback, because no other machine can reach it.
         let discovers = config.mdns_interval.0 != 0 && !is_local(&config.listen_multiaddress);
         Self {
             keypair: args.keypair,
@@ -156,12 +156,12 @@ impl Plan {
         }
     }
 
-    /// The swarm of the embedded node.
+    /// Returns the configuration of the embedded node's swarm.
     pub(super) fn of_node(args: OpenArgs) -> Self {
         let known = |addr| Known { addr, ttl: None, priority: 0, origin: "the bootstrap list" };
         let discovers = args.mdns && !is_local(&args.listen);
         let settings = Settings {
-            // a machine's own network is the only one that a peer without other addresses has
+            // For a node that listens only on loopback, the local machine is its LAN.
             is_hidden: is_local(&args.listen),
             listen: args.listen,
             has_quic: args.secret.is_none(),

@@ -1,4 +1,4 @@
-//! Ports that other programs have, and free ones in their place.
+//! Detects listen ports that are in use and finds free replacements.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, UdpSocket};
@@ -8,11 +8,11 @@ use libp2p::multiaddr::Protocol;
 
 use super::Error;
 
-/// How far from a taken port a free one is looked for: near it, so that it is the same one at the next start.
+/// Number of following ports to try if a port is in use. A sequential search picks the same port after a restart.
 const NEARBY: u16 = 100;
 
-/// Whether another program listens there. libp2p shares ports between sockets of one user, so that two peers on one
-/// port would each get some of the connections; binding without that finds out.
+/// Returns an error if another process listens on `addr`. libp2p binds with `SO_REUSEPORT`, so two peers on one port
+/// would silently share its connections. This check binds without that option.
 pub fn check_free(addr: &Multiaddr) -> Result<(), Error> {
     let mut parts = addr.iter();
     let ip: IpAddr = match parts.next() {
@@ -27,10 +27,10 @@ pub fn check_free(addr: &Multiaddr) -> Result<(), Error> {
             Some(Protocol::Udp(port)) => UdpSocket::bind(SocketAddr::new(ip, port)).map(drop),
             _ => Ok(()),
         };
-        // listening itself reports other errors
+        // Other errors are reported later, by the real listener.
         bound.is_err_and(|e| e.kind() == io::ErrorKind::AddrInUse)
     };
-    // this socket for `::` would take IPv4 too, which ours leaves to others
+    // This probe socket on `::` also binds IPv4, unlike the real listener, so an IPv4 conflict is ignored.
     let is_both = ip == IpAddr::V6(Ipv6Addr::UNSPECIFIED);
     if is_in_use(ip) && !(is_both && is_in_use(Ipv4Addr::UNSPECIFIED.into())) {
         return Err(Error::AddressInUse { addr: addr.clone() });
@@ -38,13 +38,13 @@ pub fn check_free(addr: &Multiaddr) -> Result<(), Error> {
     Ok(())
 }
 
-/// The same addresses on free ports: all that have a taken port get one that is free for each of them. `None` where
-/// none has.
+/// Returns `addrs` with each port that is in use replaced by a free port. Addresses that shared a port still share one.
+/// Returns `None` if no port is in use.
 pub fn moved(addrs: &[Multiaddr]) -> Option<Vec<Multiaddr>> {
     let mut free = addrs.to_vec();
     let mut is_moved = false;
     for addr in addrs {
-        // those before it may have moved it too
+        // Skip an address that was already moved together with an earlier address on the same port.
         let Some(port) = port(addr).filter(|port| *port != 0 && free.contains(addr)) else { continue };
         if check_free(addr).is_ok() {
             continue;
@@ -63,7 +63,7 @@ pub fn moved(addrs: &[Multiaddr]) -> Option<Vec<Multiaddr>> {
     is_moved.then_some(free)
 }
 
-/// The port of an address.
+/// Returns the TCP or UDP port of an address.
 pub fn port(addr: &Multiaddr) -> Option<u16> {
     addr.iter().find_map(|part| match part {
         Protocol::Tcp(port) | Protocol::Udp(port) => Some(port),
@@ -115,7 +115,7 @@ mod tests {
     #[test]
     fn addresses_on_different_ports_stay_on_different_ports() {
         let (first, second) = loop {
-            // two neighbours
+            // Bind two consecutive ports.
             let first = TcpListener::bind("127.0.0.1:0").unwrap();
             let next = first.local_addr().unwrap().port().checked_add(1);
             if let Some(second) = next.and_then(|port| TcpListener::bind(("127.0.0.1", port)).ok()) {

@@ -1,4 +1,4 @@
-//! What a swarm counts for the metrics: connections, keys, identifications, streams.
+//! Swarm statistics for the metrics endpoint: connections, key types, identify messages and streams.
 
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
@@ -11,7 +11,7 @@ use libp2p::multiaddr::Protocol;
 
 use super::Network;
 
-/// Who began: others, or we.
+/// Label values for the direction of a connection.
 const DIRECTIONS: [&str; 2] = ["inbound", "outbound"];
 
 const TRANSPORTS: [&str; 3] = ["tcp", "websocket", "p2p-circuit"];
@@ -22,7 +22,7 @@ const IP_VERSIONS: [&str; 3] = ["ip4", "ip6", "unknown"];
 
 const KEY_TYPES: [&str; 4] = ["Ed25519", "RSA", "Secp256k1", "ECDSA"];
 
-/// Counted where it happens. Arrays go by the constants above.
+/// The counters of a swarm. Each array is indexed like the label constants of this module.
 #[derive(Default)]
 pub(super) struct Counts {
     connections: [AtomicI64; 2],
@@ -32,17 +32,17 @@ pub(super) struct Counts {
     limits: OnceLock<Limits>,
 }
 
-/// Most connections; `None` is as many as there are.
+/// The configured connection limits. `None` means unlimited.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Limits {
-    /// Of all.
+    /// Maximum number of inbound and outbound connections together.
     pub max_connections: Option<u32>,
-    /// Of those that others make.
+    /// Maximum number of inbound connections.
     pub max_incoming: Option<u32>,
 }
 
 impl Counts {
-    /// A handshake has succeeded.
+    /// Counts a successful connection handshake.
     pub(super) fn upgraded(&self, endpoint: &ConnectedPoint, security: &str) {
         let addr = endpoint.get_remote_address();
         let security = usize::from(security != SECURITIES[0]);
@@ -51,12 +51,12 @@ impl Counts {
             .fetch_add(1, Ordering::Relaxed);
     }
 
-    /// A connection stands, or does no more.
+    /// Adds `change` to the number of open connections in one direction.
     pub(super) fn connected(&self, is_dialer: bool, change: i64) {
         self.connections[usize::from(is_dialer)].fetch_add(change, Ordering::Relaxed);
     }
 
-    /// The other side of a connection has shown its key.
+    /// Counts the key type of the remote peer of a connection.
     pub(super) fn key(&self, is_dialer: bool, key: KeyType) {
         let place = match key {
             KeyType::Ed25519 => 0,
@@ -67,19 +67,19 @@ impl Counts {
         self.key_types[usize::from(is_dialer)][place].fetch_add(1, Ordering::Relaxed);
     }
 
-    /// An identification was received or sent.
+    /// Counts an identify message that was sent (`is_us`) or received.
     pub(super) fn identified(&self, is_us: bool) {
         self.identified[usize::from(is_us)].fetch_add(1, Ordering::Relaxed);
     }
 
-    /// What the swarm was built with.
+    /// Records the connection limits of the swarm.
     pub(super) fn set_limits(&self, limits: Limits) {
-        // set once
+        // Only the first call takes effect.
         let _ = self.limits.set(limits);
     }
 }
 
-/// Transport and version of IP.
+/// Returns the indexes of an address's transport in [`TRANSPORTS`] and its IP version in [`IP_VERSIONS`].
 fn kind(addr: &Multiaddr) -> (usize, usize) {
     let (mut transport, mut ip) = (0, 2);
     for part in addr {
@@ -94,30 +94,30 @@ fn kind(addr: &Multiaddr) -> (usize, usize) {
     (transport, ip)
 }
 
-/// Labels of a connection, and how many there were.
+/// A set of metric labels, and the number of connections that were opened with those labels.
 pub type Opened = ([(&'static str, &'static str); 6], u64);
 
-/// What a swarm has counted.
+/// A snapshot of the statistics of a swarm.
 #[derive(Debug, Clone)]
 pub struct Stats {
-    /// Standing connections by direction.
+    /// Number of open connections by direction.
     pub connections: [(&'static str, i64); 2],
-    /// Connections since the start.
+    /// Number of connections opened since startup, by label set.
     pub opened: Vec<Opened>,
-    /// Direction, type of key, connections since the start.
+    /// Number of connections since startup, as `(direction, remote key type, count)`.
     pub key_types: Vec<(&'static str, &'static str, u64)>,
-    /// Direction, identifications.
+    /// Number of identify messages by direction.
     pub identified: [(&'static str, u64); 2],
-    /// Open streams by protocol: those of others, and ours.
+    /// Number of open streams per protocol, as `[inbound, outbound]`.
     pub streams: BTreeMap<String, [i64; 2]>,
-    /// Bytes by protocol since the start.
+    /// Bytes transferred per protocol since startup.
     pub traffic: Bandwidths,
-    /// What there may be.
+    /// The configured connection limits.
     pub limits: Limits,
 }
 
 impl Network {
-    /// What this swarm has counted since the start.
+    /// Returns the statistics of this swarm since startup.
     pub fn stats(&self) -> Stats {
         let (counts, read) = (&self.shared.traffic.counts, |n: &AtomicU64| n.load(Ordering::Relaxed));
         let mut opened = Vec::new();

@@ -1,4 +1,4 @@
-//! Peers for the tests of this room: networks of our own, and bare swarms that the test drives.
+//! Test peers for this crate: complete networks, and bare swarms that a test scripts.
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ use tokio::sync::mpsc;
 use super::streams::{self, Stream, Streams};
 use super::{Network, NetworkArgs};
 
-/// A network of our own.
+/// A complete [`Network`] on a loopback port, which stops when dropped.
 pub(super) struct TestPeer {
     pub(super) network: Network,
     pub(super) tasks: Tasks,
@@ -53,7 +53,7 @@ impl TestPeer {
         self.network.add_addr(&addr).unwrap();
     }
 
-    /// A connection, and each side knows what the other speaks.
+    /// Connects to `other` and waits until both peers know that the other supports `protocol`.
     pub(super) async fn meets(&self, other: &Self, protocol: &str) {
         self.knows(other);
         self.network.dial(other.id()).await.unwrap();
@@ -72,7 +72,7 @@ impl TestPeer {
     }
 }
 
-/// A swarm without limits and without protocols of its own but identify.
+/// A bare swarm that runs only identify and raw streams, and does not limit its outbound streams.
 pub(super) struct RawPeer {
     id: PeerId,
     streams: Arc<Streams>,
@@ -92,13 +92,13 @@ struct Behaviour {
 }
 
 impl RawPeer {
-    /// Connected to `target`.
+    /// Starts a bare swarm and connects it to `target`.
     pub(super) async fn connect(target: &TestPeer) -> Self {
         let (raw, _) = Self::connect_speaking(target, &[]).await;
         raw
     }
 
-    /// Connected to `target`, which has got `protocols` as ours; and the streams it opens for them.
+    /// Connects to `target` and announces `protocols`. Also returns the inbound streams for those protocols.
     pub(super) async fn connect_speaking(
         target: &TestPeer,
         protocols: &[&'static str],

@@ -1,4 +1,4 @@
-//! From a socket to streams.
+//! The transport stack, which upgrades sockets to authenticated, multiplexed connections.
 //!
 //! ```text
 //!   TCP ─────────────┐
@@ -7,8 +7,8 @@
 //!   QUIC (open swarm only) ─────────────────────────────────────────────────────────────────┘
 //! ```
 //!
-//! Written by hand because the library's builder has no place for the secret, least of all on relayed connections,
-//! which original peers encrypt with it too.
+//! The stack is assembled manually because libp2p's builder cannot apply the pre-shared key. Relayed connections need
+//! the key too, because Go peers also encrypt them with it.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -32,47 +32,46 @@ use super::Error;
 use super::bandwidth::{Counted, Traffic};
 use super::other_clusters::OtherClusters;
 
-/// Longest handshake of an incoming connection; one with another secret hangs until then. As long as an original
-/// peer waits.
+/// Handshake timeout of an inbound connection, as in Go. A peer with a different secret stalls until it expires.
 const ACCEPT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Streams of one connection. yamux ends the whole connection when the other side opens more, and 4097 would not
-/// fit its window of 1 GiB at 256 KiB each.
+/// Maximum streams on one yamux connection. yamux closes the connection if the peer opens more. At 256 KiB each, no
+/// more streams fit into the connection's receive window of 1 GiB.
 const MAX_STREAMS: usize = 4096;
 
-/// The same on QUIC, where the other side waits when there are so many; each takes memory once it is used.
+/// Maximum concurrent streams on one QUIC connection. The remote peer waits if it reaches the limit.
 const MAX_QUIC_STREAMS: u32 = 1024;
 
-/// Largest WebSocket message, read before the peer is authenticated. Original peers send as one message what they
-/// write at once, 64 KiB at most.
+/// Maximum size of a WebSocket message, which is read before the peer is authenticated. Go peers send each write, at
+/// most 64 KiB, as one message.
 const MAX_WS_MESSAGE_BYTES: usize = 1 << 20;
 
-/// Set to 1 it forbids open networks. (Go: go-libp2p `core/pnet/env.go`)
+/// Environment variable that, if set to 1, forbids running without a secret. Go: go-libp2p `core/pnet/env.go`.
 const FORCE_PRIVATE: &str = "LIBP2P_FORCE_PNET";
 
 const NOISE: &str = "/noise";
 
-/// In the order a dialer prefers them; a listener takes either.
+/// Security protocols in the dialer's order of preference. A listener accepts either.
 const SECURITY: &[&str] = &[NOISE, "/tls/1.0.0"];
 
 const YAMUX: &str = "/yamux/1.0.0";
 
-/// What the transport is built from.
+/// Arguments of [`build`].
 pub(super) struct Args<'a> {
     pub(super) keypair: &'a Keypair,
     pub(super) secret: Option<[u8; 32]>,
-    /// For the connection and, once that stands, for its handshake.
+    /// Timeout for connecting, and again for the handshake.
     pub(super) dial_timeout: Duration,
-    /// QUIC beside the others; it knows no secret.
+    /// Whether to enable QUIC, which does not support a pre-shared key.
     pub(super) has_quic: bool,
     pub(super) traffic: Arc<Traffic>,
     pub(super) relayed: relay::client::Transport,
 }
 
-/// A connection with a known peer.
+/// A transport that yields authenticated, multiplexed connections.
 type Connected = Boxed<(PeerId, StreamMuxerBox)>;
 
-/// Builds the transport. With a secret, only its holders get as far as the exchange of identities.
+/// Builds the transport. If there is a secret, only peers that have it reach the security handshake.
 pub(super) fn build(args: Args<'_>) -> Result<Connected, Error> {
     let Args { keypair, secret, dial_timeout, has_quic, traffic, relayed } = args;
     if secret.is_none() && std::env::var_os(FORCE_PRIVATE).is_some_and(|value| value == "1") {
@@ -90,14 +89,14 @@ pub(super) fn build(args: Args<'_>) -> Result<Connected, Error> {
         traffic,
         other_clusters: (!has_quic).then(Arc::default),
     };
-    // the order matters: the last one takes any address that names a host, whatever follows the name
+    // The DNS transport must come last, because it claims every address that contains a host name.
     let relayed = relayed.map(|socket, _| erased(socket));
     let sockets = relayed.or_transport(web_sockets()?).map(|socket, _| either(socket));
     if !has_quic {
         let sockets = sockets.or_transport(named(plain()?)?).map(|socket, _| either(socket));
         return Ok(handshake.over(sockets.boxed()));
     }
-    // what a name stands for may be either
+    // DNS wraps both QUIC and TCP, because a name may resolve to either.
     let traffic = Arc::clone(&handshake.traffic);
     let on_udp = quic::tokio::Transport::new(quic_config(keypair, dial_timeout))
         .map(move |(peer, muxer), _| (peer, StreamMuxerBox::new(Counted::new(muxer, Arc::clone(&traffic)))));
@@ -120,7 +119,7 @@ fn quic_config(keypair: &Keypair, dial_timeout: Duration) -> quic::Config {
     config
 }
 
-/// A socket of any kind.
+/// A type-erased TCP, WebSocket or relayed socket.
 type Socket = Box<dyn Duplex>;
 
 trait Duplex: AsyncRead + AsyncWrite + Send + Unpin {}
@@ -137,7 +136,7 @@ fn either(socket: Either<Socket, Socket>) -> Socket {
     }
 }
 
-/// Finds what a name stands for, then goes on with `inner`.
+/// Wraps a transport with DNS resolution.
 fn named<T: Transport + Send + Unpin + 'static>(inner: T) -> Result<dns::tokio::Transport<T>, Error>
 where
     T::Error: Send,
@@ -150,20 +149,20 @@ fn sockets() -> tcp::tokio::Transport {
     tcp::tokio::Transport::new(tcp::Config::default().nodelay(true))
 }
 
-/// Names are resolved below the WebSocket: its request and the certificate of a secure one need them.
+/// Builds the WebSocket transport. DNS is resolved beneath it, because the HTTP upgrade and TLS need the host name.
 fn web_sockets() -> Result<Boxed<Socket>, Error> {
     let mut over = websocket::Config::new(named(sockets())?);
     over.set_max_data_size(MAX_WS_MESSAGE_BYTES);
     Ok(over.map(|socket, _| erased(socket)).boxed())
 }
 
-/// TCP, and a WebSocket that `/dnsaddr` may stand for.
+/// Builds a TCP transport that also dials WebSockets, because a `/dnsaddr` name may resolve to either.
 fn plain() -> Result<Boxed<Socket>, Error> {
     let tcp = sockets().map(|socket, _| erased(socket));
     Ok(web_sockets()?.or_transport(tcp).map(|socket, _| either(socket)).boxed())
 }
 
-/// What turns a socket into a connection with a known peer. Cloned for each.
+/// The upgrade from a socket to an authenticated, multiplexed connection. It is cloned for each connection.
 #[derive(Clone)]
 struct Handshake {
     secret: Option<PnetConfig>,
@@ -172,16 +171,16 @@ struct Handshake {
     muxer: yamux::Config,
     dial_timeout: Duration,
     traffic: Arc<Traffic>,
-    /// `None` on the public IPFS network, the only one with QUIC: there remotes of all kinds are no news.
+    /// Warns about secret mismatches. `None` on the public IPFS network, where incompatible peers are normal.
     other_clusters: Option<Arc<OtherClusters>>,
 }
 
-/// Why a socket did not become a connection.
+/// The reason why a connection handshake failed.
 #[derive(Debug, thiserror::Error)]
 enum Refusal {
     #[error("the handshake of the private network failed: {0}")]
     Secret(PnetError),
-    /// What comes in is no negotiation, or nothing comes in.
+    /// The security negotiation received garbage or timed out, which suggests a different cluster secret.
     #[error("{0}")]
     OtherCluster(&'static str),
     #[error("no security protocol in common")]
@@ -194,14 +193,14 @@ enum Refusal {
     TooSlow,
 }
 
-/// The other side of a connection that we hold a secret for speaks something else.
+/// Explanation of a failed negotiation if this peer has a secret.
 const OTHER_SECRET: &str = "it probably has another cluster secret, or none";
 
-/// The other side of an open connection speaks something else.
+/// Explanation of a failed negotiation if this peer has no secret.
 const UNKNOWN_SECRET: &str = "it probably has a cluster secret, and we have none";
 
 impl Handshake {
-    /// Connections over `sockets`.
+    /// Applies the handshake and its timeouts to every socket of a transport.
     fn over(self, sockets: Boxed<Socket>) -> Connected {
         let sockets = TransportTimeout::with_outgoing_timeout(sockets, self.dial_timeout);
         let sockets = TransportTimeout::with_ingoing_timeout(sockets, ACCEPT_TIMEOUT);
@@ -232,7 +231,7 @@ impl Handshake {
         let refusal =
             Refusal::OtherCluster(if self.secret.is_some() { OTHER_SECRET } else { UNKNOWN_SECRET });
         let socket = match self.secret {
-            // a remote that sends nothing at all is a port scan, not a peer with another secret
+            // A remote that sends nothing is probably a port scanner, so it is not reported as a secret mismatch.
             Some(secret) => within(deadline, secret.handshake(socket).boxed())
                 .await?
                 .map(erased)
@@ -264,7 +263,7 @@ impl Handshake {
     }
 }
 
-/// Who speaks first. Hole punching lets a dialer take the listener's part.
+/// Returns our role in the handshake. During hole punching, a dialer may take the listener's role.
 const fn role(endpoint: &ConnectedPoint) -> Endpoint {
     match endpoint {
         ConnectedPoint::Dialer { role_override, .. } => *role_override,
@@ -272,7 +271,7 @@ const fn role(endpoint: &ConnectedPoint) -> Endpoint {
     }
 }
 
-/// Agrees on one of `protocols`; a dialer proposes them in their order and does not wait for the answer to the last.
+/// Negotiates one of `protocols`. A dialer proposes them in order and does not await confirmation of the last.
 fn agree(
     role: Endpoint,
     socket: Socket,

@@ -1,4 +1,4 @@
-//! The swarm's loop. `listen`, `dial`, `routing`, `content`, `reach` and `topics` are its parts by subject.
+//! The swarm's event loop. Its handlers are grouped by topic in the submodules.
 
 mod content;
 mod dial;
@@ -37,43 +37,43 @@ use super::peerstore::RECENT_TTL;
 use super::plan::{Plan, Settings};
 use super::{Cmd, Error, PeerEvent, Shared, addrs, transport};
 
-/// Silence after which the library would close a connection; ours stay until the connection manager ends them.
+/// libp2p's idle timeout, set so high that only the connection manager closes idle connections.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 
-/// Incoming streams of one connection that still negotiate; original peers open hundreds at once.
+/// Maximum inbound streams in negotiation on one connection. Go peers open hundreds at once.
 const MAX_NEGOTIATING: usize = 1024;
 
-/// How long a peer that misbehaved is shunned.
+/// Duration of the ban of a misbehaving peer.
 const SHUN_FOR: Duration = Duration::from_secs(10 * 60);
 
-/// Peers that are shunned at the same time; a flood of new ones is up to the limits.
+/// Maximum number of banned peers. Further misbehaving peers are only disconnected.
 const MAX_SHUNNED: usize = 1024;
 
-/// Runs the swarm.
+/// Owns the libp2p swarm and runs its event loop.
 pub(super) struct Worker {
     swarm: Swarm<Behaviour>,
     commands: mpsc::Receiver<Cmd>,
     shared: Arc<Shared>,
     config: Settings,
-    /// Addresses without a peer id, whose names are resolved at each dial.
+    /// DNS addresses without a peer id. They are resolved on each dial.
     nameless: Vec<Multiaddr>,
     listening: BTreeSet<Multiaddr>,
     subscriptions: HashMap<TopicHash, Subscription>,
     untrusted_gossip: RateLimit,
     connections: Connections,
-    /// Where the other side of each connection is.
+    /// The remote address of each connection.
     seen: HashMap<ConnectionId, Multiaddr>,
-    /// Connections whose other side has not shown its key yet, and whether we made them.
+    /// Connections that have not completed identify yet, and whether each is outbound.
     unidentified: HashMap<ConnectionId, bool>,
     rounds: Vec<Round>,
     dials: HashMap<PeerId, Dial>,
     searches: Searches,
     content: Content,
-    /// Connections are remembered for those who ask.
+    /// Whether this is the embedded node's swarm, which records connection details and stores DHT records.
     has_contacts: bool,
     reach: Reachability,
     looks: u64,
-    /// Peers that misbehaved, and until when their connections end at once.
+    /// Banned peers and the end of each ban. New connections of a banned peer are closed immediately.
     shunned: HashMap<PeerId, Instant>,
 }
 
@@ -96,7 +96,7 @@ impl Worker {
             relayed,
         })?;
         let behaviour = Behaviour::new(&plan, relay_client, Arc::clone(&shared.streams))?;
-        // the library's own executor: a panic in the handling of one connection ends that connection alone
+        // With libp2p's own executor, a panic in a connection task closes only that connection.
         let swarm_config = swarm::Config::with_tokio_executor()
             .with_idle_connection_timeout(IDLE_TIMEOUT)
             .with_max_negotiating_inbound_streams(MAX_NEGOTIATING);
@@ -208,7 +208,7 @@ impl Worker {
                 debug!(target: "swarm2", from = %send_back_addr, "incoming connection failed: {error}");
             }
             SwarmEvent::NewListenAddr { address, .. } => {
-                // one at a relay is announced when the relay has agreed
+                // A relayed address is announced only once the relay has confirmed it.
                 if !addrs::is_relayed(&address) {
                     self.listening.insert(address);
                 }
@@ -260,7 +260,7 @@ impl Worker {
         if self.shunned.len() < MAX_SHUNNED {
             self.shunned.insert(peer, now + SHUN_FOR);
         }
-        // the error means that there is none
+        // An error only means that the peer is not connected.
         let _ = self.swarm.disconnect_peer_id(peer);
     }
 

@@ -1,4 +1,4 @@
-//! What a peer's daemon is doing, as peers of this program send it; original peers neither ask nor answer.
+//! The reply of `PinTracker.Activity`, which describes a peer's current pinning work. Only Rust peers have this call.
 
 use cluster_compat::go::time::Time;
 use cluster_compat::types::{Activity, FetchedPin, PeerId, Waiting};
@@ -9,10 +9,10 @@ use super::msgpack::{Reader, Writer};
 const KEYS: [&str; 6] = ["f", "w", "r", "u", "x", "n"];
 const PIN_KEYS: [&str; 6] = ["c", "n", "s", "a", "b", "v"];
 
-/// Most pins that are sent, which is more than any daemon fetches at a time.
+/// Maximum number of in-progress pins in a reply. It exceeds what any IPFS daemon fetches concurrently.
 pub const MAX_FETCHING: usize = 1024;
 
-/// The bytes of an answer.
+/// Encodes the reply of `PinTracker.Activity`.
 pub fn encode(activity: &Activity) -> Vec<u8> {
     Writer::one(|out| {
         let mut record = out.record();
@@ -39,7 +39,7 @@ pub fn encode(activity: &Activity) -> Vec<u8> {
     })
 }
 
-/// Reads the answer of `from`, whose name is `peername`.
+/// Decodes the reply of the peer `from`, whose name is `peername`.
 pub fn decode(data: &[u8], from: PeerId, peername: String) -> Result<Activity, Error> {
     let mut activity = Activity::silent(from, peername, String::new());
     Reader::new(data).record(&KEYS, |r, index| {

@@ -1,4 +1,4 @@
-//! Blocks on their way to other peers' daemons. (Go: `api/types.go`, `NodeWithMeta`)
+//! Blocks sent to other peers during an add. Go: `api/types.go`, `NodeWithMeta`.
 
 use bytes::Bytes;
 use cluster_compat::types::Block;
@@ -8,7 +8,7 @@ use super::msgpack::{Reader, Writer};
 
 const KEYS: [&str; 3] = ["d", "c", "s"];
 
-/// The bytes of a block. The size of what lies below it (`s`) is left out: no receiver reads it.
+/// Encodes a block. The cumulative size field (`s`) is omitted, because no receiver reads it.
 pub fn encode(block: &Block) -> Vec<u8> {
     let mut out = Writer::new();
     let mut record = out.record();
@@ -18,7 +18,7 @@ pub fn encode(block: &Block) -> Vec<u8> {
     out.into_bytes()
 }
 
-/// Reads a block; its data shares the memory of the message.
+/// Decodes a block. The block's data shares the buffer of `message`.
 pub fn decode(message: &Bytes) -> Result<Block, Error> {
     let mut data = Bytes::new();
     let mut cid = None;

@@ -1,8 +1,7 @@
-//! Bitswap messages: what a peer wants, the blocks it sends, what it has and has not. (Go: boxo
-//! `bitswap/message/pb/message.proto`)
+//! Bitswap messages: wantlists, blocks and block presences. Go: boxo `bitswap/message/pb/message.proto`.
 //!
-//! Decoding checks a whole message and copies nothing: [`Message`] reads its entries, blocks and presences from the
-//! received bytes each time they are used. Encoding gives the reference's bytes, length prefix included.
+//! Decoding is zero-copy: [`Message`] validates the bytes once and parses its parts again on each iteration. Encoding
+//! produces the same bytes as the Go implementation, including the length prefix.
 
 use super::Error;
 use super::pb::{
@@ -10,79 +9,79 @@ use super::pb::{
     varint_len,
 };
 
-/// Longest message the reference reads.
+/// Maximum size of a bitswap message that Go peers accept.
 pub const MAX_MESSAGE_BYTES: usize = 4 << 20;
 
 /// Longest block that fits into a message, after an empty wantlist, the field headers and a prefix of four bytes. Go
 /// peers have no other limit on blocks.
 pub const MAX_BLOCK_BYTES: usize = MAX_MESSAGE_BYTES - 18;
 
-/// Longest CID the reference answers.
+/// Maximum length of a wanted CID that Go peers respond to.
 pub const MAX_CID_BYTES: usize = 168;
 
-/// Shortest CID there is: version, codec, hash, length.
+/// Minimum length of a CID: one byte each for version, codec, hash code and digest length.
 const MIN_CID_BYTES: usize = 4;
 
-/// What is wanted of a block.
+/// The type of a wantlist entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Want {
-    /// The block itself.
+    /// WANT_BLOCK, which requests the block itself.
     #[default]
     Block,
-    /// Whether the peer has it.
+    /// WANT_HAVE, which asks whether the peer has the block.
     Have,
 }
 
-/// A line of a wantlist.
+/// An entry of a wantlist.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Entry<'a> {
-    /// The CID as it came; it may be none.
+    /// The bytes of the wanted CID, which may not be a valid CID.
     pub cid: &'a [u8],
-    /// Higher ones are served first.
+    /// The sender's priority for the want. Higher values are more urgent.
     pub priority: i32,
-    /// No longer wanted.
+    /// Whether the entry cancels an earlier want.
     pub is_cancelled: bool,
-    /// What is wanted.
+    /// Whether the block or only its presence is requested.
     pub want: Want,
     /// Whether a peer without the block should answer DONT_HAVE.
     pub wants_dont_have: bool,
 }
 
-/// A received message, checked.
+/// A validated bitswap message that borrows the received bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Message<'a> {
     bytes: &'a [u8],
-    /// The wantlist replaces the one before.
+    /// Whether the wantlist replaces the sender's previous wantlist.
     pub is_full: bool,
-    /// Bytes of blocks that the peer is about to send.
+    /// Total size of the blocks that the sender has queued for later messages.
     pub pending_bytes: i32,
 }
 
-/// A part of a message.
+/// One item of a bitswap message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Part<'a> {
-    /// A line of the wantlist.
+    /// A wantlist entry.
     Entry(Entry<'a>),
-    /// A block of protocol 1.0, which is named by a CID of version 0.
+    /// A bitswap 1.0 block, which has no CID prefix and is identified by its CIDv0.
     OldBlock(&'a [u8]),
-    /// A block, and what its CID is besides the digest.
+    /// A block with the prefix of its CID.
     Block {
-        /// Version, codec, hash function and length of the digest.
+        /// The CID without its digest: version, codec, hash code and digest length.
         prefix: &'a [u8],
-        /// The block.
+        /// The bytes of the block.
         data: &'a [u8],
     },
-    /// Whether the peer has a block.
+    /// A HAVE or DONT_HAVE response.
     Presence {
-        /// Which block.
+        /// The bytes of the block's CID.
         cid: &'a [u8],
-        /// Whether it has it.
+        /// True for HAVE, false for DONT_HAVE.
         has: bool,
     },
 }
 
 impl<'a> Message<'a> {
-    /// Checks a message without its length prefix.
+    /// Validates a message. `bytes` must not include the length prefix.
     pub fn decode(bytes: &'a [u8]) -> Result<Self, Error> {
         let mut message = Self { bytes, is_full: false, pending_bytes: 0 };
         let mut fields = Fields::new(bytes);
@@ -107,11 +106,11 @@ impl<'a> Message<'a> {
         Ok(message)
     }
 
-    /// What is in it, in its order.
+    /// Iterates over the parts of the message in wire order.
     pub fn parts(&self) -> impl Iterator<Item = Part<'a>> + use<'a> {
         let mut fields = Fields::new(self.bytes);
         let mut wantlist = Fields::new(&[]);
-        // the bytes were checked: errors do not occur
+        // `decode` has validated the bytes, so parsing cannot fail here.
         std::iter::from_fn(move || {
             loop {
                 while let Ok(Some(line)) = wantlist.next() {
@@ -186,7 +185,7 @@ fn check_cid(cid: &[u8]) -> Result<(), Error> {
     Ok(())
 }
 
-/// A message to be sent. Parts may come in any order.
+/// Builds a bitswap message. Parts can be added in any order.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Builder {
     wantlist: Vec<u8>,
@@ -198,7 +197,7 @@ pub struct Builder {
 }
 
 impl Builder {
-    /// Adds a line to the wantlist.
+    /// Adds an entry to the wantlist.
     pub fn entry(&mut self, entry: &Entry<'_>) {
         let priority = i64::from(entry.priority) as u64;
         let mut length = bytes_field_len(entry.cid.len());
@@ -215,7 +214,7 @@ impl Builder {
         put_number_if_any(out, 5, u64::from(entry.wants_dont_have));
     }
 
-    /// Marks that the wantlist replaces what was sent before.
+    /// Marks the wantlist as a full one, which replaces the previous wantlist.
     pub const fn full(&mut self) {
         self.is_full = true;
     }
@@ -227,12 +226,12 @@ impl Builder {
         put_bytes(&mut self.blocks, 2, data);
     }
 
-    /// Adds a block as protocol 1.0 sends it.
+    /// Adds a block in the bitswap 1.0 format, without a CID prefix.
     pub fn old_block(&mut self, data: &[u8]) {
         put_bytes(&mut self.old_blocks, 2, data);
     }
 
-    /// Adds whether we have a block.
+    /// Adds a HAVE or DONT_HAVE response.
     pub fn presence(&mut self, cid: &[u8], has: bool) {
         let out = &mut self.presences;
         put_bytes_head(out, 4, bytes_field_len(cid.len()) + 2 * usize::from(!has));
@@ -245,7 +244,7 @@ impl Builder {
         self.pending_bytes = n_bytes;
     }
 
-    /// Whether it is empty.
+    /// Whether the message has no parts and is not marked as a full wantlist.
     pub const fn is_empty(&self) -> bool {
         self.wantlist.is_empty()
             && !self.is_full
@@ -254,7 +253,7 @@ impl Builder {
             && self.presences.is_empty()
     }
 
-    /// The message behind its length.
+    /// Encodes the message with its varint length prefix.
     pub fn build(self) -> Vec<u8> {
         let pending = i64::from(self.pending_bytes) as u64;
         let wantlist = self.wantlist.len() + 2 * usize::from(self.is_full);
@@ -265,7 +264,7 @@ impl Builder {
             + if pending == 0 { 0 } else { 1 + varint_len(pending) };
         let mut out = Vec::with_capacity(varint_len(length as u64) + length);
         put_varint(&mut out, length as u64);
-        // the reference writes the wantlist even when it is empty
+        // The Go implementation writes the wantlist field even if it is empty.
         put_bytes_head(&mut out, 1, wantlist);
         out.extend_from_slice(&self.wantlist);
         put_number_if_any(&mut out, 2, u64::from(self.is_full));
@@ -278,7 +277,7 @@ impl Builder {
 }
 
 impl From<&Message<'_>> for Builder {
-    /// A builder with all parts of `message`.
+    /// Creates a builder with all parts of `message`.
     fn from(message: &Message<'_>) -> Self {
         let mut builder = Self::default();
         if message.is_full {
@@ -391,7 +390,7 @@ mod tests {
             ]
         );
         assert_eq!(rebuilt(&message), frame);
-        // nothing at all
+        // An empty message still has a wantlist field when encoded.
         assert_eq!(Builder::default().build(), [2, 10, 0]);
         assert_eq!(Message::decode(&[]).unwrap().parts().count(), 0);
     }
@@ -442,7 +441,7 @@ mod tests {
                 Err(_) => n_refused += 1,
                 Ok(message) => {
                     n_read += 1;
-                    // what was read is written as a message of the same meaning, no longer than its parts
+                    // Re-encoding a decoded message must preserve its parts, and must be idempotent.
                     let again = rebuilt(&message);
                     let start = again.iter().position(|byte| *byte < 0x80).unwrap() + 1;
                     let second = Message::decode(&again[start..]).unwrap();

@@ -1,4 +1,4 @@
-//! What frames a call between peers: the name of the method, and the head of each answer. (Go: go-libp2p-gorpc)
+//! The headers of RPC requests and responses. Go: go-libp2p-gorpc.
 
 use super::Error;
 use super::msgpack::{Reader, Writer};
@@ -6,23 +6,23 @@ use super::msgpack::{Reader, Writer};
 const SERVICE_KEYS: [&str; 2] = ["Name", "Method"];
 const RESPONSE_KEYS: [&str; 3] = ["Service", "Error", "ErrType"];
 
-/// The method a caller wants.
+/// The header of an RPC request, which names the method to call.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ServiceId {
-    /// `Cluster`, `PinTracker`, …
+    /// The service name, such as `Cluster` or `PinTracker`.
     pub service: String,
-    /// `ID`, `StatusAll`, …
+    /// The method name, such as `ID` or `StatusAll`.
     pub method: String,
 }
 
-/// The head of an answer; the reply itself is the value after it.
+/// The header of an RPC response. The reply follows as the next msgpack value.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Response {
-    /// What was called; nothing where that could not be read.
+    /// The method that was called. It is empty if the request header could not be read.
     pub service: ServiceId,
-    /// Why it failed; empty is success.
+    /// The error message, or an empty string on success.
     pub error: String,
-    /// What kind of failure; 0 is one of the method itself.
+    /// The class of the error: 0 if the method failed, 1 for a server error, 3 for an authorization error.
     pub error_type: i64,
 }
 
@@ -34,7 +34,7 @@ impl ServiceId {
         record.end();
     }
 
-    /// The bytes of a service id.
+    /// Encodes the request header.
     pub fn encode(&self) -> Vec<u8> {
         let mut out = Writer::new();
         self.write(&mut out);
@@ -54,14 +54,14 @@ impl ServiceId {
         Ok(id)
     }
 
-    /// Reads a service id; bytes after it are ignored.
+    /// Decodes a request header and ignores trailing bytes.
     pub fn decode(data: &[u8]) -> Result<Self, Error> {
         Self::read(&mut Reader::new(data))
     }
 }
 
 impl Response {
-    /// The bytes of an answer's head.
+    /// Encodes the response header.
     pub fn encode(&self) -> Vec<u8> {
         let mut out = Writer::new();
         let mut record = out.record();
@@ -74,7 +74,7 @@ impl Response {
         out.into_bytes()
     }
 
-    /// Reads the head of an answer; bytes after it are ignored.
+    /// Decodes a response header and ignores trailing bytes.
     pub fn decode(data: &[u8]) -> Result<Self, Error> {
         let mut response = Self::default();
         Reader::new(data).record(&RESPONSE_KEYS, |r, index| {
@@ -104,7 +104,7 @@ mod tests {
         ] {
             assert_eq!(ServiceId::decode(&hex::decode(form).unwrap()).unwrap(), version, "{form}");
         }
-        // keys are case-sensitive
+        // Keys are case-sensitive.
         let other_case = "82a46e616d65a7436c7573746572a66d6574686f64a756657273696f6e";
         assert_eq!(ServiceId::decode(&hex::decode(other_case).unwrap()), Ok(ServiceId::default()));
         assert_eq!(ServiceId::decode(&[0xc0]), Ok(ServiceId::default()));

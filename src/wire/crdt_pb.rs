@@ -1,6 +1,6 @@
-//! What CRDT peers exchange: nodes of the DAG (dag-pb around a delta) and broadcasts of heads.
+//! The messages of go-ds-crdt: DAG nodes (a delta inside a dag-pb node) and head broadcasts.
 //!
-//! Decoding borrows from the block. Encoding gives the reference's bytes, and with them its CIDs.
+//! Decoding borrows from the block. Encoding produces the same bytes, and so the same CIDs, as the Go implementation.
 
 use cluster_compat::types::Cid;
 use sha2::{Digest, Sha256};
@@ -12,10 +12,10 @@ use super::pb::{
 };
 use super::pin_pb::parse_cid;
 
-/// Longest value that is written into a node. The rest of a bitswap message is left for the key, tombstones and links.
+/// Maximum size of a value in a DAG node. The rest of a bitswap message is reserved for the key, tombstones and links.
 pub const MAX_VALUE_BYTES: usize = super::bitswap_pb::MAX_MESSAGE_BYTES - (32 << 10);
 
-/// Refuses a value whose node Go peers could not fetch, which would stop their replication for good.
+/// Rejects a value whose DAG node would be too large for Go peers to fetch, which would stall their replication.
 pub fn check_value_size(n_bytes: usize) -> Result<(), String> {
     if n_bytes <= MAX_VALUE_BYTES {
         return Ok(());
@@ -34,11 +34,11 @@ const SHA2_256: u64 = 0x12;
 /// An element (key and value) or a tombstone (key and id).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Element<'a> {
-    /// `/` and the base32 of a CID; other peers may write anything.
+    /// The key: `/` followed by the base32 of a CID. Keys received from other peers may have any form.
     pub key: &'a str,
-    /// Of a tombstone: `/` and the base32 of the multihash of the node that added the element.
+    /// For a tombstone: `/` followed by the base32 multihash of the DAG node that added the element.
     pub id: &'a str,
-    /// Of an element: the stored pin.
+    /// For an element: the encoded pin.
     pub value: &'a [u8],
 }
 
@@ -51,7 +51,7 @@ impl<'a> Element<'a> {
             .sum()
     }
 
-    /// Bytes it takes in a delta.
+    /// Returns the encoded size of the element as a field of a delta.
     pub fn encoded_len(&self) -> usize {
         bytes_field_len(self.message_len())
     }
@@ -78,19 +78,19 @@ impl<'a> Element<'a> {
     }
 }
 
-/// What one node changes.
+/// The changes that one DAG node makes to the set.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Delta<'a> {
-    /// Adds.
+    /// The added elements.
     pub elements: Vec<Element<'a>>,
-    /// Deletes.
+    /// The tombstones of removed elements.
     pub tombstones: Vec<Element<'a>>,
     /// Height of the node in the DAG.
     pub priority: u64,
 }
 
 impl<'a> Delta<'a> {
-    /// Bytes of its protobuf.
+    /// Returns the encoded size of the delta.
     pub fn encoded_len(&self) -> usize {
         let parts = self.elements.iter().chain(&self.tombstones);
         let priority = if self.priority == 0 { 0 } else { 1 + varint_len(self.priority) };
@@ -122,22 +122,22 @@ impl<'a> Delta<'a> {
     }
 }
 
-/// A node of the DAG.
+/// A decoded node of the CRDT's DAG.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Node<'a> {
-    /// Its parents, in the order of the block.
+    /// The CIDs of the node's parents, in the order of the block.
     pub links: Vec<Cid>,
-    /// What it changes.
+    /// The changes that the node makes to the set.
     pub delta: Delta<'a>,
 }
 
-/// The block of a node over `links`, which are sorted by the bytes of their CIDs.
+/// Encodes a DAG node. `links` must be sorted by the bytes of their CIDs.
 pub fn encode_node(links: &[Cid], delta: &Delta<'_>) -> Vec<u8> {
     let delta_len = delta.encoded_len();
     let mut out = Vec::with_capacity(links.len() * 48 + bytes_field_len(delta_len));
     for link in links {
         let hash = link.to_bytes();
-        // Hash, then Name and Tsize, which the reference writes though they are empty and zero
+        // Each link has a Hash, an empty Name and a zero Tsize, because the Go implementation writes all three.
         put_bytes_head(&mut out, 2, bytes_field_len(hash.len()) + 4);
         put_bytes(&mut out, 1, &hash);
         out.extend_from_slice(&[0x12, 0, 0x18, 0]);
@@ -149,10 +149,10 @@ pub fn encode_node(links: &[Cid], delta: &Delta<'_>) -> Vec<u8> {
     out
 }
 
-/// The protocol of snapshot transfers. Only Rust peers speak it, so it also tells them from Go peers.
+/// Protocol id of snapshot transfers. Only Rust peers support it, so it also distinguishes them from Go peers.
 pub const SNAPSHOT_PROTOCOL: &str = "/ipfs-cluster-rs/set/1.0.0";
 
-/// The CID of a node's block.
+/// Computes the CID of an encoded DAG node.
 pub fn node_cid(block: &[u8]) -> Cid {
     let mut multihash = [0u8; 34];
     multihash[0] = SHA2_256 as u8;
@@ -164,12 +164,12 @@ pub fn node_cid(block: &[u8]) -> Cid {
     }
 }
 
-/// The CID by which a node of a given multihash is known.
+/// Returns the CID of the DAG node with the given multihash, or `None` if the multihash is invalid.
 pub fn cid_of_multihash(multihash: &[u8]) -> Option<Cid> {
     cid::multihash::Multihash::from_bytes(multihash).ok().map(|multihash| Cid::new_v1(DAG_PB, multihash))
 }
 
-/// Reads a node. Strict as the reference's decoder: fields in order, none twice, none unknown.
+/// Decodes a DAG node. Like Go's dag-pb decoder, it rejects duplicate, unknown and misordered dag-pb fields.
 pub fn decode_node(block: &[u8]) -> Result<Node<'_>, Error> {
     let mut links = Vec::new();
     let mut data = None;
@@ -215,7 +215,7 @@ fn decode_link(message: &[u8]) -> Result<Cid, Error> {
     cid.ok_or_else(|| malformed("dag-pb: a link without Hash".into()))
 }
 
-/// The announcement of heads.
+/// Encodes a head broadcast.
 pub fn encode_heads(heads: &[Cid]) -> Vec<u8> {
     let mut out = Vec::with_capacity(heads.len() * 40);
     for head in heads {
@@ -226,7 +226,7 @@ pub fn encode_heads(heads: &[Cid]) -> Vec<u8> {
     out
 }
 
-/// Reads an announcement; one that is a bare CID, as very old peers sent, is taken too.
+/// Decodes a head broadcast. Also accepts a bare CID, which is the format of very old peers.
 pub fn decode_heads(message: &[u8]) -> Result<Vec<Cid>, Error> {
     match decode_heads_message(message) {
         Ok(heads) => Ok(heads),
@@ -258,7 +258,7 @@ mod tests {
 
     use super::*;
 
-    /// The worked example of two independent encoders: a pin, then its removal.
+    /// The expected CIDs of this pin and its removal were confirmed by two independent encoders.
     #[test]
     fn the_first_node_of_a_set_has_the_known_cid() {
         let value = hex::decode(

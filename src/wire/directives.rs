@@ -8,23 +8,23 @@ use super::msgpack::{Reader, Writer};
 const KEYS: [&str; 8] = ["p", "k", "v", "a", "t", "u", "m", "s"];
 const EXCHANGE_KEYS: [&str; 2] = ["d", "w"];
 
-/// What a directive is about.
+/// The kind of a directive.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum DirectiveKind {
     /// The peer's pins move to other peers.
     Drain = 0,
-    /// Nothing moves because of the peer.
+    /// The peer's pins are not reallocated, even if the peer is offline.
     Maintenance = 1,
 }
 
 /// An operator's instruction about one peer: the value of a last-writer-wins register.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Directive {
-    /// The peer.
+    /// The peer that the directive applies to.
     pub peer: PeerId,
-    /// The instruction.
+    /// Whether the peer is drained or in maintenance.
     pub kind: DirectiveKind,
-    /// A Lamport timestamp.
+    /// The Lamport timestamp that orders writes to the register.
     pub version: u64,
     /// False once the instruction has been revoked.
     pub is_active: bool,
@@ -47,17 +47,17 @@ pub struct Exchange {
     pub can_write: bool,
 }
 
-/// The bytes of one directive.
+/// Encodes one directive.
 pub fn encode(directive: &Directive) -> Vec<u8> {
     Writer::one(|out| write(out, directive))
 }
 
-/// Reads one directive.
+/// Decodes one directive.
 pub fn decode(data: &[u8]) -> Result<Directive, Error> {
     read(&mut Reader::new(data))
 }
 
-/// The bytes of an exchange.
+/// Encodes the argument or reply of `Cluster.Directives`.
 pub fn encode_exchange(exchange: &Exchange) -> Vec<u8> {
     Writer::one(|out| {
         let mut record = out.record();
@@ -69,7 +69,7 @@ pub fn encode_exchange(exchange: &Exchange) -> Vec<u8> {
     })
 }
 
-/// Reads an exchange.
+/// Decodes the argument or reply of `Cluster.Directives`.
 pub fn decode_exchange(data: &[u8]) -> Result<Exchange, Error> {
     let mut exchange = Exchange::default();
     Reader::new(data).record(&EXCHANGE_KEYS, |r, index| {

@@ -12,9 +12,9 @@ const RESPONSE_KEYS: [&str; 2] = ["p", "v"];
 /// The argument of `Cluster.Edit`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EditRequest {
-    /// The pin.
+    /// The CID of the pin to edit.
     pub cid: Cid,
-    /// The change.
+    /// The change to apply to the pin.
     pub edit: PinEdit,
     /// The version of the pin at the sender. The coordinator must have caught up with it.
     pub version: u64,
@@ -23,7 +23,7 @@ pub struct EditRequest {
 /// The pin after an edit, and its version at the coordinator.
 pub type Edited = (Pin, u64);
 
-/// The bytes of a request.
+/// Encodes the argument of `Cluster.Edit`.
 pub fn encode_request(request: &EditRequest) -> Vec<u8> {
     Writer::one(|out| {
         let mut record = out.record();
@@ -34,7 +34,7 @@ pub fn encode_request(request: &EditRequest) -> Vec<u8> {
     })
 }
 
-/// Reads a request.
+/// Decodes the argument of `Cluster.Edit`.
 pub fn decode_request(data: &[u8]) -> Result<EditRequest, Error> {
     let (mut cid, mut query, mut version) = (None, String::new(), 0);
     let mut reader = Reader::new(data);
@@ -51,7 +51,7 @@ pub fn decode_request(data: &[u8]) -> Result<EditRequest, Error> {
     Ok(EditRequest { cid, edit, version })
 }
 
-/// The bytes of a response. `None` means that the peer declines to coordinate the edit.
+/// Encodes the reply of `Cluster.Edit`. `None` means that the peer declines to coordinate the edit.
 pub fn encode_response(edited: Option<&Edited>) -> Vec<u8> {
     Writer::one(|out| {
         let mut record = out.record();
@@ -63,7 +63,7 @@ pub fn encode_response(edited: Option<&Edited>) -> Vec<u8> {
     })
 }
 
-/// Reads a response.
+/// Decodes the reply of `Cluster.Edit`.
 pub fn decode_response(data: &[u8]) -> Result<Option<Edited>, Error> {
     let (mut edited, mut version) = (None, 0);
     Reader::new(data).record(&RESPONSE_KEYS, |r, index| {

@@ -1,16 +1,16 @@
-//! Garbage collection and sizes of daemons' repositories. (Go: `api/types.go`, `RepoGC`, `IPFSRepoStat`)
+//! Garbage collection reports and repository sizes of IPFS daemons. Go: `api/types.go`, `RepoGC` and `IPFSRepoStat`.
 
 use cluster_compat::types::{IpfsRepoStat, PeerId, RepoGc, RepoGcKey};
 
 use super::Error;
 use super::msgpack::{Reader, Writer};
 
-/// Steps of a garbage collection that are read: in memory one takes about 200 bytes, on the wire as few as 8.
+/// Maximum entries in a garbage collection report. An entry of 8 bytes on the wire takes about 200 bytes in memory.
 const MAX_KEYS: usize = 4_000_000;
 
 const KEYS: [&str; 4] = ["p", "pn", "k", "e"];
 
-/// The bytes of what a peer collected.
+/// Encodes a peer's garbage collection report.
 pub fn encode(gc: &RepoGc) -> Vec<u8> {
     let mut out = Writer::new();
     let mut record = out.record();
@@ -34,7 +34,7 @@ pub fn encode(gc: &RepoGc) -> Vec<u8> {
     out.into_bytes()
 }
 
-/// Reads what a peer collected; bytes after it are ignored. It is `from`'s, whatever peer it names.
+/// Decodes a garbage collection report and attributes it to the sender `from`, whichever peer it names.
 pub fn decode(data: &[u8], from: PeerId) -> Result<RepoGc, Error> {
     let mut gc = RepoGc { peer: from, peername: String::new(), keys: None, error: String::new() };
     Reader::new(data).record(&KEYS, |r, index| {
@@ -73,7 +73,7 @@ fn read_key(reader: &mut Reader<'_>) -> Result<RepoGcKey, Error> {
     Ok(item)
 }
 
-/// The bytes of a repository's sizes; the second is written even when it is 0.
+/// Encodes repository sizes. `storage_max` is written even if it is 0, as in the Go implementation.
 pub fn encode_stat(stat: &IpfsRepoStat) -> Vec<u8> {
     let mut out = Writer::new();
     let mut record = out.record();
@@ -83,7 +83,7 @@ pub fn encode_stat(stat: &IpfsRepoStat) -> Vec<u8> {
     out.into_bytes()
 }
 
-/// Reads a repository's sizes; bytes after them are ignored.
+/// Decodes repository sizes and ignores trailing bytes.
 pub fn decode_stat(data: &[u8]) -> Result<IpfsRepoStat, Error> {
     let mut stat = IpfsRepoStat::default();
     Reader::new(data).record(&["r", "s"], |r, index| {

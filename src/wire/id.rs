@@ -1,4 +1,4 @@
-//! The identity of a peer, as it answers calls. (Go: `api/types.go`, `ID`)
+//! The replies of `Cluster.ID` and `Cluster.Version`. Go: `api/types.go`, `ID` and `Version`.
 
 use cluster_compat::types::{Id, IpfsId, Version};
 
@@ -8,7 +8,7 @@ use super::msgpack::{Reader, Writer};
 const IPFS_KEYS: [&str; 3] = ["i", "a", "e"];
 const KEYS: [&str; 10] = ["i", "a", "cp", "cpa", "v", "c", "rv", "e", "ip", "pn"];
 
-/// The bytes of a peer's description.
+/// Encodes the description of a peer.
 pub fn encode(id: &Id) -> Vec<u8> {
     let mut out = Writer::new();
     let mut record = out.record();
@@ -33,7 +33,7 @@ pub fn encode(id: &Id) -> Vec<u8> {
     out.into_bytes()
 }
 
-/// Reads a peer's description; bytes after it are ignored.
+/// Decodes the description of a peer and ignores trailing bytes.
 pub fn decode(data: &[u8]) -> Result<Id, Error> {
     let mut id = Id::default();
     Reader::new(data).record(&KEYS, |r, index| {
@@ -67,7 +67,7 @@ fn read_ipfs(reader: &mut Reader<'_>) -> Result<IpfsId, Error> {
     Ok(id)
 }
 
-/// The bytes of a version.
+/// Encodes a peer's version.
 pub fn encode_version(version: &Version) -> Vec<u8> {
     let mut out = Writer::new();
     let mut record = out.record();
@@ -76,7 +76,7 @@ pub fn encode_version(version: &Version) -> Vec<u8> {
     out.into_bytes()
 }
 
-/// Reads a version; bytes after it are ignored.
+/// Decodes a peer's version and ignores trailing bytes.
 pub fn decode_version(data: &[u8]) -> Result<Version, Error> {
     let mut version = Version { version: String::new() };
     Reader::new(data).record(&["v"], |r, _| {

@@ -1,12 +1,12 @@
-//! How keys and ids of the CRDT's set are spelt: a key is `/` and the base32 of a pinned CID, an id is `/` and the
-//! base32 of a node's multihash.
+//! Text encoding of the CRDT set's keys and ids. Both are `/` followed by base32: a key encodes a pinned CID, and an id
+//! encodes the multihash of a DAG node.
 
 use cluster_compat::types::Cid;
 use data_encoding::BASE32_NOPAD;
 
 use super::pin_pb::parse_cid;
 
-/// `/` and the base32 of some bytes: upper case, no padding.
+/// Encodes bytes as `/` followed by upper-case base32 without padding.
 pub fn spell(bytes: &[u8]) -> String {
     let mut text = String::with_capacity(1 + BASE32_NOPAD.encode_len(bytes.len()));
     text.push('/');
@@ -14,17 +14,17 @@ pub fn spell(bytes: &[u8]) -> String {
     text
 }
 
-/// The bytes a text from [`spell`] stands for; `None` for any other text.
+/// Reverses [`spell`]. Returns `None` if the text is not in that format.
 pub fn unspell(text: &[u8]) -> Option<Vec<u8>> {
     BASE32_NOPAD.decode(text.strip_prefix(b"/")?).ok()
 }
 
-/// The key of a pinned CID.
+/// Returns the CRDT key of a pinned CID.
 pub fn of_cid(cid: &Cid) -> String {
     spell(&cid.to_bytes())
 }
 
-/// The CID of a key.
+/// Parses the CID in a CRDT key.
 pub fn to_cid(key: &[u8]) -> Option<Cid> {
     parse_cid(&unspell(key)?)
 }

@@ -1,13 +1,12 @@
-//! Every byte exchanged with peers: msgpack of calls and gossip, protobuf of stored pins, of the
-//! CRDT and of bitswap.
+//! Wire formats of messages between peers: msgpack for RPC and metrics, protobuf for stored pins, the CRDT and bitswap.
 //!
-//! Peers name fields differently from JSON (`rn` for `replication_factor_min`), and what "empty" means differs too,
-//! so each type has a file that turns `compat::types` into bytes and back, with a golden test against recordings of
-//! the reference beside it.
+//! These formats differ from the JSON API in their field names (`rn` for `replication_factor_min`) and in their empty
+//! values. Each module converts one type of `cluster_compat::types` to bytes and back. Formats shared with Go peers are
+//! tested against recordings. `docs/protocols/README.md` describes the messages that only Rust peers use.
 //!
-//! Invariants: decoding never panics and never allocates more than a small multiple of its input; encoding is the
-//! reference's, byte for byte (the order of map entries aside, which is random there and sorted here); no other
-//! room knows an encoding.
+//! Invariants:
+//! - Decoding never panics, and its allocations are proportional to the size of its input.
+//! - Encoding matches the Go implementation byte for byte, except that map entries are sorted instead of random.
 
 pub mod activity;
 pub mod add;
@@ -30,7 +29,7 @@ pub mod status;
 pub mod tokens;
 pub mod why;
 
-/// Bytes that are not what they should be.
+/// An error in decoding a message.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// The input ends inside a value.
@@ -39,34 +38,34 @@ pub enum Error {
         /// Length of the input.
         at: usize,
     },
-    /// A value of another type than its field.
+    /// A value has a different type than its field requires.
     #[error("msgpack: byte {at} starts {found}, expected {expected}")]
     Mismatch {
-        /// Position of the value.
+        /// Byte offset of the value.
         at: usize,
-        /// What is there.
+        /// The type that was found.
         found: &'static str,
-        /// What its place in the message asks for.
+        /// The type that the field requires.
         expected: &'static str,
     },
-    /// A value of the right type with impossible content.
+    /// A value has the right type but invalid content.
     #[error("msgpack: value before byte {at}: {reason}")]
     Invalid {
-        /// Position after the value.
+        /// Byte offset of the end of the value.
         at: usize,
-        /// Names the value.
+        /// A description of the invalid value.
         reason: String,
     },
-    /// The reference stores such a pin under an unusable key; here it is refused.
+    /// A pin has no CID. The Go implementation would store such a pin under an unusable key.
     #[error("pin without a CID")]
     PinWithoutCid,
-    /// A status of nothing.
+    /// A pin status or another per-pin record has no CID.
     #[error("status without a CID")]
     RowWithoutCid,
-    /// A block that cannot be named.
+    /// A block has no CID.
     #[error("block without a CID")]
     BlockWithoutCid,
-    /// A message that is not the protobuf it should be.
+    /// A protobuf message is malformed.
     #[error("protobuf: {0}")]
     Protobuf(String),
 }

@@ -1,4 +1,4 @@
-//! Metrics as they travel in gossip and calls. (Go: `api/types.go`, `Metric`)
+//! The msgpack encoding of peer metrics, used in gossip and RPC. Go: `api/types.go`, `Metric`.
 
 use cluster_compat::types::Metric;
 
@@ -7,10 +7,10 @@ use super::msgpack::{Reader, Writer};
 
 const KEYS: [&str; 8] = ["n", "p", "v", "e", "d", "w", "o", "t"];
 
-/// What peers up to 0.13.3 put before a metric.
+/// The prefix that Go peers up to version 0.13.3 put before each metric.
 const OLD_PREFIX: &[u8] = b"\x09/msgpack\n";
 
-/// The bytes of a metric.
+/// Encodes a metric.
 pub fn encode(metric: &Metric) -> Vec<u8> {
     let mut out = Writer::new();
     write(&mut out, metric);
@@ -31,7 +31,7 @@ pub fn write(out: &mut Writer, metric: &Metric) {
     record.end();
 }
 
-/// Reads a metric; bytes after it are ignored, and so is the prefix of old peers.
+/// Decodes a metric. Ignores trailing bytes and the prefix that old peers send.
 pub fn decode(data: &[u8]) -> Result<Metric, Error> {
     read(&mut Reader::new(data.strip_prefix(OLD_PREFIX).unwrap_or(data)))
 }

@@ -1,4 +1,4 @@
-//! What peers of this program send each other to move pins; original peers do not know these calls.
+//! Messages of `Cluster.Drain` and `Cluster.Moves`. Only Rust peers have these calls.
 
 use cluster_compat::types::{Cid, MoveProgress, PeerId};
 
@@ -7,20 +7,20 @@ use super::msgpack::{Reader, Writer};
 
 const DRAIN_KEYS: [&str; 4] = ["p", "t", "e", "s"];
 
-/// Asks a peer to drain a peer, itself or another one, or to end that.
+/// The argument of `Cluster.Drain`, which starts or ends the drain of a peer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct DrainOrder {
-    /// The drained peer.
+    /// The peer to drain, which may be the receiver or another peer.
     pub peer: PeerId,
-    /// The peer that takes its pins; `None` is every peer that can.
+    /// The peer that takes over the pins. `None` allows any eligible peer.
     pub to: Option<PeerId>,
-    /// Whether it is drained no more.
+    /// Whether the drain is ended instead of started.
     pub is_end: bool,
-    /// Since when, in Unix nanoseconds; 0 is now.
+    /// The start time of the drain in Unix nanoseconds, or 0 for the current time.
     pub since: i64,
 }
 
-/// The bytes of an order.
+/// Encodes the argument of `Cluster.Drain`.
 pub fn encode_order(order: &DrainOrder) -> Vec<u8> {
     Writer::one(|out| {
         let mut record = out.record();
@@ -32,7 +32,7 @@ pub fn encode_order(order: &DrainOrder) -> Vec<u8> {
     })
 }
 
-/// Reads an order.
+/// Decodes the argument of `Cluster.Drain`.
 pub fn decode_order(data: &[u8]) -> Result<DrainOrder, Error> {
     let (mut peer, mut to, mut is_end, mut since) = (None, None, false, 0);
     let mut reader = Reader::new(data);
@@ -67,13 +67,13 @@ mod tests {
 /// The argument of `Cluster.Moves`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct MovesRequest {
-    /// Whether moves are cancelled, and not only listed.
+    /// Whether to cancel moves instead of only listing them.
     pub cancels: bool,
-    /// The pin whose move is cancelled. `None` means all.
+    /// The pin whose move is cancelled. `None` selects all pins.
     pub cid: Option<Cid>,
 }
 
-/// The bytes of a request.
+/// Encodes the argument of `Cluster.Moves`.
 pub fn encode_request(request: &MovesRequest) -> Vec<u8> {
     Writer::one(|out| {
         let mut record = out.record();
@@ -83,7 +83,7 @@ pub fn encode_request(request: &MovesRequest) -> Vec<u8> {
     })
 }
 
-/// Reads a request.
+/// Decodes the argument of `Cluster.Moves`.
 pub fn decode_request(data: &[u8]) -> Result<MovesRequest, Error> {
     let mut request = MovesRequest::default();
     Reader::new(data).record(&["x", "c"], |r, index| {
@@ -96,12 +96,12 @@ pub fn decode_request(data: &[u8]) -> Result<MovesRequest, Error> {
     Ok(request)
 }
 
-/// The bytes of a response: the JSON document of the REST API in a string.
+/// Encodes the reply of `Cluster.Moves`: a msgpack string that holds the JSON document of the REST API.
 pub fn encode_progress(progress: &MoveProgress) -> Vec<u8> {
     Writer::one(|out| out.raw(&cluster_compat::go::json::to_vec(progress)))
 }
 
-/// Reads a response. It is about `from`, whichever peer it names.
+/// Decodes the reply of `Cluster.Moves` and attributes it to the sender `from`, whichever peer it names.
 pub fn decode_progress(data: &[u8], from: PeerId) -> Result<MoveProgress, Error> {
     let mut reader = Reader::new(data);
     let progress =

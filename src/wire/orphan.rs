@@ -1,4 +1,4 @@
-//! Pins of a daemon that the pinset does not have, as peers of this program send them; original peers neither ask nor answer.
+//! Messages of `PinTracker.Orphans`, which lists IPFS pins that the pinset does not assign. Only Rust peers have it.
 
 use cluster_compat::types::{Cid, Orphan, PeerId};
 
@@ -7,16 +7,16 @@ use super::msgpack::{Reader, Writer};
 
 const KEYS: [&str; 4] = ["c", "n", "f", "e"];
 
-/// The request.
+/// The argument of `PinTracker.Orphans`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Wanted {
-    /// Whether those that come from the cluster are removed.
+    /// Whether to unpin the orphans that the cluster created, instead of only listing them.
     pub removes: bool,
-    /// This one alone.
+    /// If set, restricts the request to this CID.
     pub cid: Option<Cid>,
 }
 
-/// The bytes of a question.
+/// Encodes the argument of `PinTracker.Orphans`.
 pub fn encode_wanted(wanted: &Wanted) -> Vec<u8> {
     Writer::one(|out| {
         let mut record = out.record();
@@ -26,7 +26,7 @@ pub fn encode_wanted(wanted: &Wanted) -> Vec<u8> {
     })
 }
 
-/// Reads a question.
+/// Decodes the argument of `PinTracker.Orphans`.
 pub fn decode_wanted(data: &[u8]) -> Result<Wanted, Error> {
     let mut wanted = Wanted::default();
     Reader::new(data).record(&["r", "c"], |r, index| {
@@ -39,7 +39,7 @@ pub fn decode_wanted(data: &[u8]) -> Result<Wanted, Error> {
     Ok(wanted)
 }
 
-/// The bytes of a row.
+/// Encodes one reply of `PinTracker.Orphans`.
 pub fn encode(orphan: &Orphan) -> Vec<u8> {
     Writer::one(|out| {
         let mut record = out.record();
@@ -51,7 +51,7 @@ pub fn encode(orphan: &Orphan) -> Vec<u8> {
     })
 }
 
-/// Reads a row of `from`, whose name is `peername`.
+/// Decodes one reply of the peer `from`, whose name is `peername`.
 pub fn decode(data: &[u8], from: PeerId, peername: &str) -> Result<Orphan, Error> {
     let mut orphan = Orphan {
         cid: None,

@@ -1,4 +1,4 @@
-//! What our messages ask of protobuf beyond its wire format.
+//! Protobuf helpers that report errors as this crate's [`Error`].
 
 pub use base::protobuf::{
     Fields, Value, bytes_field_len, put_bytes, put_bytes_head, put_bytes_if_any, put_number_if_any,
@@ -17,7 +17,7 @@ pub fn malformed(message: String) -> Error {
     Error::Protobuf(message)
 }
 
-/// A string field: protobuf 3 demands UTF-8.
+/// Decodes a string field, which proto3 requires to be valid UTF-8.
 pub fn text<'a>(bytes: &'a [u8], field: &str) -> Result<&'a str, Error> {
     std::str::from_utf8(bytes).map_err(|_| malformed(format!("{field} is not UTF-8")))
 }

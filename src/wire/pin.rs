@@ -1,4 +1,4 @@
-//! Pins as peers send them in calls (Go: `api/types.go`, `Pin`); the stored form is another one.
+//! The msgpack encoding of pins in RPC calls. See `pin_pb` for the stored form. Go: `api/types.go`, `Pin`.
 
 use cluster_compat::types::{Cid, Pin, PinMode, PinOptions, PinType};
 
@@ -7,7 +7,7 @@ use super::msgpack::{Reader, Writer};
 
 const KEYS: [&str; 16] = ["rn", "rx", "n", "o", "s", "ua", "e", "m", "pu", "g", "c", "t", "a", "d", "r", "i"];
 
-/// The bytes of a pin.
+/// Encodes a pin.
 pub fn encode(pin: &Pin) -> Vec<u8> {
     let mut out = Writer::new();
     write(&mut out, pin);
@@ -43,7 +43,7 @@ pub fn write(out: &mut Writer, pin: &Pin) {
     record.end();
 }
 
-/// Reads a pin; bytes after it are ignored. One without a CID is refused.
+/// Decodes a pin and ignores trailing bytes. A pin without a CID is an error.
 pub fn decode(data: &[u8]) -> Result<Pin, Error> {
     read(&mut Reader::new(data))
 }
@@ -62,7 +62,7 @@ pub fn read(reader: &mut Reader<'_>) -> Result<Pin, Error> {
             "rn" => options.replication_factor_min = r.int()?,
             "rx" => options.replication_factor_max = r.int()?,
             "n" => options.name = r.text()?,
-            // a mode that does not exist is recursive, api/types.go ToPinDepth
+            // An unknown mode means recursive. Go: `api/types.go`, `ToPinDepth`.
             "o" => options.mode = if r.int()? == 1 { PinMode::Direct } else { PinMode::Recursive },
             "s" => options.shard_size = r.uint()?,
             "ua" => options.user_allocations = r.peers()?,
@@ -93,7 +93,7 @@ const fn type_bit(pin_type: PinType) -> u64 {
     }
 }
 
-/// A union of types counts as its highest one, as the reference stores it.
+/// Converts a pin type bitmask. If several bits are set, the highest wins, as when Go stores the pin.
 const fn type_of_bits(bits: u64) -> PinType {
     match bits {
         2..=3 => PinType::Data,
@@ -146,9 +146,9 @@ mod tests {
 
             let written = encode(&pin);
             match title {
-                // Go writes maps in random order
+                // Go writes map entries in random order, so only the lengths can be compared.
                 "metadata" | "everything at once" => assert_eq!(written.len(), data.len(), "{title}"),
-                // a union of types has no place in our `PinType`
+                // `PinType` cannot represent a bitmask with several types.
                 "all types at once" => assert_eq!(pin.pin_type, PinType::Shard),
                 _ => assert_eq!(hex::encode(written), item["msgpack"], "{title}"),
             }

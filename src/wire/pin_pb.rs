@@ -1,6 +1,7 @@
-//! A pin as the CRDT stores it: the reference's protobuf, byte for byte (fields in number order).
+//! The stored form of a pin: the same protobuf bytes as in the Go implementation, with fields in numeric order.
 //!
-//! Mode and user allocations are not stored; the mode comes back from the depth. Times lose their fraction.
+//! The mode and the user allocations are not stored. Decoding derives the mode from the depth. Times are truncated to
+//! seconds.
 
 use std::collections::BTreeMap;
 
@@ -12,11 +13,11 @@ use super::pb::{
     Fields, Value, malformed, put_bytes, put_bytes_if_any, put_number_if_any, put_sint32_if_any, sint32, text,
 };
 
-/// Largest encoding of a new pin. It leaves room below the 2 MiB up to which all IPFS programs exchange a block, and the
-/// CRDT sends each pin within one block.
+/// Maximum encoded size of a new pin. The CRDT sends each pin in one block, so the limit stays well below the 2 MiB
+/// block size that all IPFS implementations accept.
 pub const MAX_NEW_PIN_BYTES: usize = 1 << 20;
 
-/// Refuses a new pin that is larger than [`MAX_NEW_PIN_BYTES`]. Pins that are stored or replicated are not checked.
+/// Rejects a new pin that is larger than [`MAX_NEW_PIN_BYTES`]. Stored and replicated pins are not checked.
 pub fn check_size(pin: &Pin) -> Result<(), String> {
     match encode(pin).len() {
         ..=MAX_NEW_PIN_BYTES => Ok(()),
@@ -27,7 +28,7 @@ pub fn check_size(pin: &Pin) -> Result<(), String> {
     }
 }
 
-/// The stored form of a pin.
+/// Encodes a pin in its stored form.
 pub fn encode(pin: &Pin) -> Vec<u8> {
     let mut out = Vec::with_capacity(128);
     put_bytes(&mut out, 1, &pin.cid.to_bytes());
@@ -76,12 +77,12 @@ fn type_number(pin_type: PinType) -> u64 {
     }
 }
 
-/// Unix seconds; both Go's zero time and 1970 itself are "not set". Times before 1970 wrap, as the reference's do.
+/// Returns Unix seconds, with 0 for an unset time. Times before 1970 wrap around, as in the Go implementation.
 fn seconds(time: Time) -> u64 {
     if time.is_zero() { 0 } else { time.unix() as u64 }
 }
 
-/// Reads a stored pin; its CID is the one in the value.
+/// Decodes a stored pin, taking the CID from the encoded value.
 pub fn decode(value: &[u8]) -> Result<Pin, Error> {
     let mut fields = Fields::new(value);
     let mut cid = None;
@@ -94,7 +95,7 @@ pub fn decode(value: &[u8]) -> Result<Pin, Error> {
     decode_as(cid, value)
 }
 
-/// Reads a stored pin whose CID is known from its key; the one in the value is not looked at.
+/// Decodes a stored pin with the given CID, ignoring the CID in the encoded value.
 pub fn decode_as(cid: Cid, value: &[u8]) -> Result<Pin, Error> {
     let mut pin = Pin {
         options: PinOptions { origins: Some(Vec::new()), ..PinOptions::default() },
@@ -177,7 +178,7 @@ fn decode_metadata(message: &[u8]) -> Result<(String, String), Error> {
     Ok((key.to_owned(), value.to_owned()))
 }
 
-/// The reference computes 1 << n; what is none of its types is bad.
+/// Converts a stored type number `n`, which stands for Go's bitmask `1 << n`. Unknown numbers become `Bad`.
 fn parse_type(number: u64) -> PinType {
     match number {
         1 => PinType::Data,
@@ -192,7 +193,7 @@ fn parse_time(seconds: u64) -> Time {
     if seconds == 0 { Time::ZERO } else { Time::from_unix(seconds as i64, 0).local() }
 }
 
-/// A CID that takes all the bytes, or none.
+/// Parses a binary CID. Returns `None` if the bytes are invalid or continue after the CID.
 pub fn parse_cid(mut bytes: &[u8]) -> Option<Cid> {
     let cid = Cid::read_bytes(&mut bytes).ok()?;
     bytes.is_empty().then_some(cid)
@@ -238,7 +239,7 @@ mod tests {
 
     #[test]
     fn old_metadata_is_read_under_the_sorted_one() {
-        // options with field 6 {a: 1}, {b: 1} and field 10 {b: 2}
+        // The options have the legacy metadata {a: 1, b: 1} in field 6 and the sorted metadata {b: 2} in field 10.
         let value = hex::decode("321a3206 0a0161120131 3206 0a0162120131 5206 0a0162120132".replace(' ', ""))
             .unwrap();
         let value = [&[0x32, 24][..], &value[2..]].concat();

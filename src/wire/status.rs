@@ -1,4 +1,4 @@
-//! The state of one CID on a peer, as it answers calls. (Go: `api/types.go`, `PinInfo`)
+//! The msgpack encoding of a pin's status on one peer. Go: `api/types.go`, `PinInfo`.
 
 use cluster_compat::go::time::Time;
 use cluster_compat::types::{PeerId, PinInfo, PinInfoShort, Retention, TrackerStatus};
@@ -6,11 +6,11 @@ use cluster_compat::types::{PeerId, PinInfo, PinInfoShort, Retention, TrackerSta
 use super::Error;
 use super::msgpack::{Reader, Writer};
 
-/// The last three describe a retained replica. Go peers ignore them.
+/// The field keys of a pin status. The last three describe a retained replica, and Go peers ignore them.
 const KEYS: [&str; 18] =
     ["c", "m", "p", "o", "g", "t", "md", "pn", "i", "ia", "st", "ts", "e", "a", "y", "rn", "rc", "rw"];
 
-/// Writes a row as one value.
+/// Writes a pin status as one value.
 pub fn write(out: &mut Writer, info: &PinInfo) {
     let short = &info.short;
     let mut record = out.record();
@@ -37,12 +37,12 @@ pub fn write(out: &mut Writer, info: &PinInfo) {
     record.end();
 }
 
-/// The bytes of a row.
+/// Encodes a pin status.
 pub fn encode(info: &PinInfo) -> Vec<u8> {
     Writer::one(|out| write(out, info))
 }
 
-/// Reads a row; bytes after it are ignored. It is `from`'s, whatever peer it names: a peer answers for itself alone.
+/// Decodes a pin status and attributes it to the sender `from`, so that no peer can report for another.
 pub fn decode(data: &[u8], from: PeerId) -> Result<PinInfo, Error> {
     let mut cid = None;
     let mut info = Row::default();
@@ -87,7 +87,7 @@ pub fn decode(data: &[u8], from: PeerId) -> Result<PinInfo, Error> {
     Ok(PinInfo { cid, name, peer: from, allocations, origins, created, metadata, short })
 }
 
-/// The pin's fields in a row.
+/// The fields of a pin status that are copied from the pin.
 #[derive(Default)]
 struct Row {
     name: String,
@@ -97,14 +97,14 @@ struct Row {
     metadata: Option<std::collections::BTreeMap<String, String>>,
 }
 
-/// The bytes of a filter of statuses.
+/// Encodes a status filter, which is a bitmask of statuses.
 pub fn encode_filter(filter: TrackerStatus) -> Vec<u8> {
     let mut out = Writer::new();
     out.int(i64::try_from(filter.0).unwrap_or(i64::MAX));
     out.into_bytes()
 }
 
-/// Reads a filter; bytes after it are ignored.
+/// Decodes a status filter and ignores trailing bytes.
 pub fn decode_filter(data: &[u8]) -> Result<TrackerStatus, Error> {
     let mut reader = Reader::new(data);
     let bits = reader.int()?;

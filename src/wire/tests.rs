@@ -1,4 +1,4 @@
-//! Recorded calls in both directions: every value is read, and written back as it was.
+//! Round-trip tests with RPC calls recorded from the Go implementation.
 
 use bytes::Bytes;
 use cluster_compat::types::{PeerId, parse_peer_id};
@@ -32,7 +32,7 @@ fn values(item: &Value, side: &str) -> Vec<Vec<u8>> {
     item[side].as_array().unwrap().iter().map(|value| hex::decode(value.as_str().unwrap()).unwrap()).collect()
 }
 
-/// The argument or reply of a method, read and written again.
+/// Decodes the argument or reply of a method and encodes it again.
 fn again(method: &str, is_reply: bool, data: &[u8], callee: PeerId) -> Vec<u8> {
     let cid = |r: &mut Reader<'_>| Writer::one(|out| out.cid(&r.cid().unwrap().unwrap()));
     let peer = |r: &mut Reader<'_>| Writer::one(|out| out.peer(&r.peer().unwrap().unwrap()));
@@ -64,12 +64,12 @@ fn again(method: &str, is_reply: bool, data: &[u8], callee: PeerId) -> Vec<u8> {
             let block = add::decode(&message).unwrap();
             let mut written = add::encode(&block);
             assert_eq!(add::decode(&Bytes::from(written.clone())), Ok(block));
-            // the size of what lies below is not written
+            // We omit the cumulative size field, so append it from the recording.
             written[0] += 1;
             written.extend(&data[written.len()..]);
             written
         }
-        // `struct{}`
+        // All other arguments and replies are Go's `struct{}`.
         _ => {
             reader.record(&[], |_, _| Ok(())).unwrap();
             Writer::one(|out| out.map(0))
@@ -77,7 +77,7 @@ fn again(method: &str, is_reply: bool, data: &[u8], callee: PeerId) -> Vec<u8> {
     }
 }
 
-/// Without the empty error text that the reference's listings end each row with.
+/// Removes the empty error field that the Go implementation writes in each status of a listing.
 fn tidied(method: &str, data: &[u8]) -> Vec<u8> {
     let mut data = data.to_vec();
     if matches!(method, "PinTracker.StatusAll" | "Cluster.RecoverAllLocal")

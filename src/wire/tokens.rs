@@ -11,7 +11,7 @@
 use cluster_compat::types::Token;
 use serde::{Deserialize, Serialize};
 
-/// The protocol's name. Go peers do not offer it.
+/// Protocol id of the token exchange. Go peers do not support it.
 pub const PROTOCOL: &str = "/ipfs-cluster-rs/tokens/1.0.0";
 
 /// A token as it is stored and exchanged.
@@ -23,7 +23,7 @@ pub struct Record {
     pub sha256: String,
 }
 
-/// The first message.
+/// The first message of a token exchange, sent by the initiator.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Hello {
     /// Distinguishes clusters that share a secret.
@@ -35,7 +35,7 @@ pub struct Hello {
 /// The response to [`Hello`].
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Offer {
-    /// All records of the responder; `None` if both have the same.
+    /// All records of the responder, or `None` if both peers have the same digest.
     pub records: Option<Vec<Record>>,
     /// Whether the responder trusts the initiator and waits for its records.
     pub wants_records: bool,

@@ -1,4 +1,4 @@
-//! What a peer of this program knows about one CID beyond its status; original peers do not have this call.
+//! The reply of `PinTracker.Why`, which explains the status of a pin on one peer. Only Rust peers have this call.
 
 use cluster_compat::go::time::Time;
 use cluster_compat::types::{Choice, PeerId, PinInfo};
@@ -8,32 +8,32 @@ use super::{Error, metric, status};
 
 const KEYS: [&str; 7] = ["s", "n", "h", "t", "r", "m", "b"];
 
-/// Most metrics of a choice that are sent: enough for the peers of a page.
+/// Maximum number of allocation metrics in a reply.
 pub const MAX_METRICS: usize = 256;
 
-/// What a peer knows of a CID.
+/// A peer's status of a pin, with the details that explain it.
 #[derive(Debug, Clone)]
 pub struct Known {
-    /// Its status.
+    /// The status of the pin on the peer.
     pub row: PinInfo,
-    /// When the peer tries again what failed.
+    /// The time of the next retry of a failed operation.
     pub next_try: Option<Time>,
-    /// Whether its daemon pins the content; `None` where that is unknown.
+    /// Whether the peer's IPFS daemon has pinned the content, or `None` if that is unknown.
     pub held: Option<bool>,
-    /// Blocks that its daemon has so far of what it is fetching.
+    /// Number of blocks that the IPFS daemon has fetched so far, while it is pinning.
     pub blocks: Option<u64>,
-    /// How this peer chose the peers of the pin, if it did.
+    /// The allocation decision for the pin, if this peer made it.
     pub choice: Option<Choice>,
 }
 
-/// The bytes of an answer.
+/// Encodes the reply of `PinTracker.Why`.
 pub fn encode(known: &Known) -> Vec<u8> {
     Writer::one(|out| {
         let mut record = out.record();
         record.bytes("s", &status::encode(&known.row));
         record.time("n", known.next_try.unwrap_or(Time::ZERO));
         record.int("h", known.held.map_or(0, |held| if held { 1 } else { -1 }));
-        // one more than there are: what is 0 is left out
+        // The count is sent plus one, because a zero field is omitted and means "unknown".
         record.int("b", known.blocks.map_or(0, |n| i64::try_from(n).unwrap_or(i64::MAX).saturating_add(1)));
         if let Some(Choice { at, preferred, metrics, .. }) = &known.choice {
             record.time("t", *at);
@@ -47,7 +47,7 @@ pub fn encode(known: &Known) -> Vec<u8> {
     })
 }
 
-/// Reads an answer of `from`; bytes after it are ignored.
+/// Decodes the reply of the peer `from` and ignores trailing bytes.
 pub fn decode(data: &[u8], from: PeerId) -> Result<Known, Error> {
     let (mut row, mut next_try, mut held, mut blocks) = (Vec::new(), Time::ZERO, 0, 0);
     let (mut at, mut preferred, mut metrics) = (Time::ZERO, Vec::new(), Vec::new());

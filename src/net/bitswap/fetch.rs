@@ -1,10 +1,11 @@
-//! Which peers get requests for the blocks that this one wants.
+//! Bitswap request scheduling: decides which peers are asked for the blocks that this peer wants.
 //!
-//! Pure: the time is an argument, messages to send come out as [`Effect`]s, in their order.
+//! This is a pure state machine. The time is an argument, and messages are returned as ordered [`Effect`]s.
 //!
-//! A want asks one peer first: a likely one, else the last that gave us a block. It becomes wide, asking all peers,
-//! when that peer has not got the block or lets us wait. Of those that report it one after the other is queried
-//! for it. The question is repeated as long as the block is wanted: a peer may have lost it, or have the block by now.
+//! A block is first requested from one peer: a likely provider, or else the peer that sent the last block. If that peer
+//! lacks the block or is slow, the want is broadcast to all peers. Peers that respond with HAVE are then asked for the
+//! block one at a time. The broadcast is repeated while the block is wanted, because a peer may have dropped the want
+//! or obtained the block since.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet, VecDeque};
 use std::hash::{BuildHasher as _, RandomState};
@@ -13,41 +14,41 @@ use std::time::{Duration, Instant};
 use cluster_compat::types::{Cid, PeerId};
 use wire::bitswap_pb::Want;
 
-/// Questions that one peer has not answered with a block; originals remember as many.
+/// Maximum outstanding requests to one peer. Go peers keep a wantlist of the same size for each peer.
 pub(super) const MAX_ASKS_PER_PEER: usize = 1024;
 
-/// How long the first peer has the question for itself; a few round trips across an ocean.
+/// Delay before a want is broadcast, during which only the first peer is asked: a few intercontinental round trips.
 const HEAD_START: Duration = Duration::from_millis(400);
 
-/// Silence after which a peer that was sent a request for a block counts as one without it.
+/// Time after which a peer that has not responded to a block request is treated as not having the block.
 const ASK_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The same when another peer reports that it has the block; also the pause between two looks at a want.
+/// Block request timeout if another peer has sent HAVE. It is also the interval between timer checks of a want.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// Pause between two rounds of the same question, which costs each peer one line.
+/// Interval between rebroadcasts of a want. Each rebroadcast costs one wantlist entry per peer.
 const REPEAT_EVERY: Duration = Duration::from_secs(15);
 
-/// Likely peers of one want; more are as good as any others.
+/// Maximum number of likely providers of one block. Further ones are treated like any other peer.
 const MAX_LIKELY: usize = 16;
 
-/// Wants that are remembered after they ended, 16 bytes each; far more than a peer can be behind.
+/// Number of finished wants to remember, at 16 bytes each. It far exceeds the number of late blocks of any peer.
 const MAX_ENDED: usize = 1 << 16;
 
-/// What has to be done.
+/// An action that the bitswap worker must perform.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Effect {
     /// Send a want to a peer.
     Ask { peer: PeerId, cid: Cid, want: Want, priority: i32 },
     /// Send a CANCEL to a peer.
     Cancel { peer: PeerId, cid: Cid },
-    /// The peer has answered: it needs no CANCEL, and is not queried again when the list is sent anew.
+    /// Remove the want from the outbox of the peer that sent the block. That peer needs no CANCEL.
     Forget { peer: PeerId, cid: Cid },
-    /// No peer is left that may have it.
+    /// Report that every connected peer has responded with DONT_HAVE, or that no peer is connected.
     Missing { cid: Cid },
 }
 
-/// The wants of this peer.
+/// The blocks that this peer wants, and the state of the requests for them.
 #[derive(Debug, Default)]
 pub(super) struct Wants {
     wants: HashMap<Cid, Wanted>,
@@ -59,7 +60,7 @@ pub(super) struct Wants {
     ended: Ended,
 }
 
-/// Wants that are over, by the hash of their CIDs: their blocks may still come.
+/// Hashes of the CIDs of recently finished wants, used to tell late blocks from unsolicited blocks.
 #[derive(Debug, Default)]
 struct Ended {
     hasher: RandomState,
@@ -85,11 +86,11 @@ impl Ended {
 #[derive(Debug)]
 struct Wanted {
     likely: Vec<PeerId>,
-    /// Older wants have lower ones.
+    /// Sequence number of the want. Older wants have lower numbers.
     number: u64,
     asks: HashMap<PeerId, Ask>,
     is_wide: bool,
-    /// It was reported that no peer has it.
+    /// Whether [`Effect::Missing`] was emitted in the current broadcast round.
     is_missing: bool,
     look_at: Instant,
     repeat_at: Instant,
@@ -104,35 +105,35 @@ struct Ask {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum AskState {
-    /// No answer yet.
+    /// The peer has not responded yet.
     Open,
-    /// No answer in time; it may still come.
+    /// The request timed out, but a late response is still accepted.
     Late,
-    /// It has the block.
+    /// The peer responded with HAVE.
     Has,
-    /// It has not; the number is its place in [`Peer::idle`].
+    /// The peer responded with DONT_HAVE. The number is the request's key in [`Peer::idle`].
     HasNot(u64),
 }
 
 #[derive(Debug, Default)]
 struct Peer {
     asks: HashSet<Cid>,
-    /// Questions it has answered in the negative, oldest first: they make room for others.
+    /// Requests that got a DONT_HAVE, oldest first. They are evicted if the peer's request limit is reached.
     idle: BTreeMap<u64, Cid>,
-    /// Requests that are sent when there is room.
+    /// Requests that wait until the peer is below its request limit.
     backlog: BTreeMap<u64, Cid>,
     n_idle: u64,
-    /// It let the last question pass: others come first.
+    /// Whether the last request to this peer timed out. If so, other peers are asked first.
     is_silent: bool,
 }
 
 impl Wants {
-    /// When [`Wants::look`] is due.
+    /// Returns the time at which [`Wants::look`] must be called next.
     pub(super) fn next_look(&self) -> Option<Instant> {
         self.timers.first().map(|(at, _)| *at)
     }
 
-    /// A block is wanted.
+    /// Starts to fetch a block. If the block is already wanted, only adds the `likely` providers.
     pub(super) fn wanted(&mut self, cid: Cid, likely: &[PeerId], now: Instant, out: &mut Vec<Effect>) {
         if let Some(wanted) = self.wants.get_mut(&cid) {
             for peer in likely {
@@ -157,12 +158,12 @@ impl Wants {
         self.begin(&cid, now, out);
     }
 
-    /// A block is not wanted any more.
+    /// Stops fetching a block and cancels its outstanding requests.
     pub(super) fn given_up(&mut self, cid: &Cid, now: Instant, out: &mut Vec<Effect>) {
         self.end(cid, None, now, out);
     }
 
-    /// A block came. Whether it was wanted.
+    /// Handles a block received from `peer`. Returns whether the block was wanted.
     pub(super) fn received(&mut self, peer: PeerId, cid: &Cid, now: Instant, out: &mut Vec<Effect>) -> bool {
         if !self.wants.contains_key(cid) {
             return false;
@@ -175,7 +176,7 @@ impl Wants {
         true
     }
 
-    /// A peer reports whether it has a block.
+    /// Handles a HAVE or DONT_HAVE response.
     pub(super) fn on_presence(
         &mut self,
         peer: PeerId,
@@ -205,12 +206,12 @@ impl Wants {
         }
     }
 
-    /// Whether a block that comes now was requested at some time.
+    /// Whether a block is wanted now or was wanted recently.
     pub(super) fn was_wanted(&self, cid: &Cid) -> bool {
         self.wants.contains_key(cid) || self.ended.known.contains(&self.ended.hasher.hash_one(cid))
     }
 
-    /// Reports it when all peers have denied it, once per round of questions.
+    /// Emits [`Effect::Missing`] if all peers responded with DONT_HAVE, at most once per broadcast round.
     fn check_missing(&mut self, cid: &Cid, out: &mut Vec<Effect>) {
         let Some(wanted) = self.wants.get_mut(cid) else { return };
         let is_denied = |ask: &Ask| matches!(ask.state, AskState::HasNot(_));
@@ -221,7 +222,7 @@ impl Wants {
         }
     }
 
-    /// A peer can be queried from now on.
+    /// Adds a peer, and sends it the wants that are being broadcast or have no outstanding request.
     pub(super) fn peer_up(&mut self, peer: PeerId, now: Instant, out: &mut Vec<Effect>) {
         if self.peers.contains_key(&peer) {
             return;
@@ -239,7 +240,7 @@ impl Wants {
         }
     }
 
-    /// A peer is gone, and with it the requests to it.
+    /// Removes a disconnected peer and reschedules the requests that were sent to it.
     pub(super) fn peer_down(&mut self, peer: &PeerId, now: Instant, out: &mut Vec<Effect>) {
         let Some(gone) = self.peers.remove(peer) else { return };
         if self.giver == Some(*peer) {
@@ -253,7 +254,7 @@ impl Wants {
         }
     }
 
-    /// Goes on with the wants whose time has come.
+    /// Advances all wants whose timer has expired.
     pub(super) fn look(&mut self, now: Instant, out: &mut Vec<Effect>) {
         while let Some((at, cid)) = self.timers.first().copied()
             && at <= now
@@ -265,7 +266,7 @@ impl Wants {
             for (peer, ask) in &mut wanted.asks {
                 let is_unanswered = match ask.state {
                     AskState::Open => true,
-                    // it reported the block, got a request for it, and sent none
+                    // The peer sent HAVE, but has not delivered the requested block.
                     AskState::Has => ask.want == Want::Block,
                     AskState::Late | AskState::HasNot(_) => false,
                 };
@@ -288,7 +289,7 @@ impl Wants {
         }
     }
 
-    /// Asks the first peer, or all if none stands out.
+    /// Sends the first request to the preferred peer, or broadcasts the want if no peer is preferred.
     fn begin(&mut self, cid: &Cid, now: Instant, out: &mut Vec<Effect>) {
         let Some(wanted) = self.wants.get(cid) else { return };
         let answers = |peer: &&PeerId| self.peers.get(*peer).is_some_and(|known| !known.is_silent);
@@ -298,10 +299,10 @@ impl Wants {
         }
     }
 
-    /// Asks all peers that were not queried yet.
+    /// Sends the want to all peers that have not been asked yet.
     fn widen(&mut self, cid: &Cid, now: Instant, out: &mut Vec<Effect>) {
         let Some(wanted) = self.wants.get_mut(cid) else { return };
-        // with no peer to ask, the first that connects is asked
+        // If no peer is connected, the first peer that connects is asked for the block.
         wanted.is_wide = !self.peers.is_empty();
         let mut others: Vec<PeerId> =
             self.peers.keys().filter(|peer| !wanted.asks.contains_key(*peer)).copied().collect();
@@ -312,7 +313,7 @@ impl Wants {
         self.check_missing(cid, out);
     }
 
-    /// Asks all peers, whatever they answered before.
+    /// Sends the want to all peers again, regardless of their earlier responses.
     fn repeat(&mut self, cid: &Cid, now: Instant, out: &mut Vec<Effect>) {
         let mut peers: Vec<PeerId> = self.peers.keys().copied().collect();
         peers.sort_unstable();
@@ -325,7 +326,7 @@ impl Wants {
         }
     }
 
-    /// Asks a peer for as much as its likelihood is worth.
+    /// Sends WANT_BLOCK to a likely provider or the first peer asked, and WANT_HAVE to any other peer.
     fn ask(&mut self, peer: PeerId, cid: &Cid, now: Instant, out: &mut Vec<Effect>) {
         let Some(wanted) = self.wants.get(cid) else { return };
         let is_first = wanted.asks.is_empty() && !wanted.is_wide;
@@ -341,7 +342,7 @@ impl Wants {
                 known.backlog.insert(number, *cid);
                 return;
             };
-            // the repetition brings it back
+            // The next rebroadcast restores the evicted request.
             known.asks.remove(&other);
             if let Some(wanted) = self.wants.get_mut(&other) {
                 wanted.asks.remove(&peer);
@@ -354,12 +355,12 @@ impl Wants {
         if let Some(Ask { state: AskState::HasNot(place), .. }) = wanted.asks.insert(peer, ask) {
             known.idle.remove(&place);
         }
-        // an original's numbers: counted down from the highest
+        // As in the Go implementation, priorities count down from the maximum.
         let priority = i32::MAX - i32::try_from(number % (1 << 30)).unwrap_or(0);
         out.push(Effect::Ask { peer, cid: *cid, want, priority });
     }
 
-    /// After an answer, or when there is none: asks the next peer that has the block, or all.
+    /// Unless a block request is in flight, asks the next peer that sent HAVE, or else broadcasts the want.
     fn go_on(&mut self, cid: &Cid, now: Instant, out: &mut Vec<Effect>) {
         let Some(wanted) = self.wants.get(cid) else { return };
         let has = |ask: &Ask| ask.want == Want::Have && ask.state == AskState::Has;
@@ -379,7 +380,7 @@ impl Wants {
         }
     }
 
-    /// Sends a peer the requests for which there was no room.
+    /// Sends requests from a peer's backlog while the peer's request limit allows it.
     fn advance(&mut self, peer: PeerId, now: Instant, out: &mut Vec<Effect>) {
         while let Some(known) = self.peers.get_mut(&peer)
             && (known.asks.len() < MAX_ASKS_PER_PEER || !known.idle.is_empty())

@@ -1,4 +1,4 @@
-//! Messages on a stream: each behind its length.
+//! Framing of bitswap messages: each message is prefixed with its length as a varint.
 
 use std::io;
 use std::sync::Arc;
@@ -13,23 +13,23 @@ use super::Stream;
 use crate::streams::Activity;
 use crate::{Admission, Permit, Quota};
 
-/// Bytes of messages that are read and not yet digested.
+/// Quotas for the bytes of messages that have been read but not yet processed.
 const TRUSTED_BYTES: Quota = Quota::each(4 * MAX_MESSAGE_BYTES);
 const UNTRUSTED_BYTES: Quota = Quota { per_peer: MAX_MESSAGE_BYTES, total: 4 * MAX_MESSAGE_BYTES };
 
-/// Messages up to this size are not counted, so a follower's wantlist never waits for other untrusted peers.
+/// Messages up to this size bypass the quotas, so a follower's wantlist never waits for other untrusted peers.
 const SMALL_MESSAGE_BYTES: usize = 4096;
 
-/// Longest wait for the rest of a message; the pause between two messages may be any.
+/// Timeout for reading a message after its first byte. There is no limit on the idle time between messages.
 const READ_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Longest wait for a peer to take a message; an original gives large ones two minutes.
+/// Timeout for writing a message. Go peers allow two minutes for large messages.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// What a stream is read through; messages that fit need one read.
+/// Size of the read buffer. A message that fits into the buffer needs only one read.
 const BUFFER_BYTES: usize = 4096;
 
-/// How much of one peer's messages may be in memory.
+/// Limits the memory that the unprocessed messages of one peer may use.
 #[derive(Clone)]
 pub(super) struct Allowance {
     pub(super) admission: Arc<Admission>,
@@ -37,18 +37,18 @@ pub(super) struct Allowance {
     pub(super) is_trusted: bool,
 }
 
-/// The part of an [`Allowance`] that a message takes until it is digested.
+/// The part of an [`Allowance`] that a message holds until it has been processed.
 pub(super) struct Budget {
     _permit: Option<Permit>,
 }
 
-/// The bytes that all readers of a swarm share.
+/// Creates the byte quotas that all bitswap readers of a swarm share.
 pub(super) fn admission() -> Arc<Admission> {
     Arc::new(Admission::new(TRUSTED_BYTES, UNTRUSTED_BYTES))
 }
 
 impl Allowance {
-    /// The allowance of a trusted peer that is alone.
+    /// Creates the allowance of a single trusted peer, for tests.
     #[cfg(test)]
     pub(super) fn new() -> Self {
         Self { admission: admission(), peer: PeerId::random(), is_trusted: true }
@@ -63,7 +63,7 @@ impl Allowance {
     }
 }
 
-/// Reads the messages of a stream.
+/// Reads length-prefixed messages from a stream.
 pub(super) struct Reader<R> {
     stream: BufReader<R>,
     allowance: Allowance,
@@ -77,7 +77,7 @@ impl<R: AsyncRead + Unpin> Reader<R> {
         Self { stream, allowance, timeout: READ_TIMEOUT, activity }
     }
 
-    /// The next message; `None` at the end of the stream.
+    /// Returns the next message, or `None` at the end of the stream.
     pub(super) async fn next(&mut self) -> io::Result<Option<(Vec<u8>, Budget)>> {
         let Some(first) = self.byte().await? else { return Ok(None) };
         let _transfer = self.activity.begin();
@@ -101,7 +101,7 @@ impl<R: AsyncRead + Unpin> Reader<R> {
                 break;
             }
             shift += 7;
-            // four bytes hold more than the limit
+            // A varint of more than four bytes always exceeds the message size limit.
             if shift > 21 {
                 length = usize::MAX;
                 break;
@@ -121,7 +121,7 @@ impl<R: AsyncRead + Unpin> Reader<R> {
     }
 }
 
-/// Writes a message that stands behind its length.
+/// Writes a message that already has its length prefix.
 pub(super) async fn write(stream: &mut Stream, message: &[u8]) -> io::Result<()> {
     let written = async {
         stream.write_all(message).await?;

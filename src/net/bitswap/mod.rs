@@ -1,4 +1,4 @@
-//! Bitswap: blocks for peers and from peers, protocols 1.0.0 to 1.2.0.
+//! Bitswap 1.0.0 to 1.2.0: fetches blocks from other peers and serves blocks to them.
 //!
 //! ```text
 //!   fetch_block ──▶ Worker ── fetch::Wants (pure): whom to ask ──▶ Outbox of a peer ──▶ one long-lived stream
@@ -7,13 +7,16 @@
 //!   streams of peers ──▶ one reader each ───────────┤
 //!                                                   └── wantlists ──▶ serve::Wantlist (pure) of the peer
 //!   blocks_stored ────────────────────────────────────────────────────▶     │ what to look up
-//!                       Blocks, on a blocking thread ◀── one answering task ┘──▶ answers on a stream of their own
+//!                       Blocks, on a blocking thread ◀── one response task ─┘──▶ responses on a separate stream
 //! ```
 //!
-//! Invariants: what a peer may make us remember is bounded (wants, bytes read and not yet digested, one message of
-//! answers at a time); a block counts only under the CID that its own bytes give; nothing waits for a tick: a want
-//! and an answer leave at once, and what comes while a message is being written goes into the next one; serving
-//! never dials. Not here: where blocks are stored, and what is in them.
+//! Invariants:
+//! - The memory that a peer can make us use is bounded: its wantlist, its unprocessed bytes, and one response message.
+//! - A block is accepted only under the CID computed from its bytes.
+//! - Wants and responses are sent immediately. Those that arise during a write are batched into the next message.
+//! - Serving blocks never dials a peer.
+//!
+//! This module neither stores nor interprets blocks.
 
 mod fetch;
 mod frames;
@@ -39,49 +42,49 @@ pub use self::stat::Stat;
 pub(super) use self::worker::start;
 use super::{Error, Network, Stream};
 
-/// What we speak, in order of preference. Only the first knows HAVE.
+/// Supported protocol ids, in order of preference. Only version 1.2.0 has HAVE and DONT_HAVE.
 const PROTOCOLS: [&str; 4] =
     ["/ipfs/bitswap/1.2.0", "/ipfs/bitswap/1.1.0", "/ipfs/bitswap/1.0.0", "/ipfs/bitswap"];
 
-/// Requests and messages that wait for the worker; filled by bursts of fetches.
+/// Capacity of the bitswap worker's event queue, which bursts of fetches can fill.
 const MAX_EVENTS: usize = 1024;
 
-/// Shortest digest that names a block, as in the original.
+/// Minimum digest length of a CID that can be fetched, as in the Go implementation.
 const MIN_DIGEST_BYTES: usize = 20;
 
-/// Hash code of CIDs that hold their block themselves.
+/// Multihash code of identity CIDs, which contain their block inline.
 const IDENTITY: u64 = 0;
 
-/// Where the blocks for others come from. Called on a blocking thread.
+/// The source of the blocks that are served to other peers. Bitswap calls it on a blocking thread.
 pub trait Blocks: Send + Sync {
-    /// A block, if we have it.
+    /// Returns a block, or `None` if it is not stored locally.
     fn block(&self, cid: &Cid) -> Option<Vec<u8>>;
 
-    /// Its size, if we have it.
+    /// Returns the size of a block in bytes, or `None` if it is not stored locally.
     fn size(&self, cid: &Cid) -> Option<usize> {
         self.block(cid).map(|block| block.len())
     }
 }
 
-/// The multihash of `data` by a function's code and the length of the digest; `None` if it cannot be computed.
+/// Computes the multihash of `data` for a hash code and digest length. Returns `None` if they are not supported.
 pub type Digest = fn(code: u64, len: u8, data: &[u8]) -> Option<Multihash<64>>;
 
-/// A block and where it is from.
+/// A fetched block and its sender.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Fetched {
-    /// Its bytes, which give its CID.
+    /// The bytes of the block, verified against its CID.
     pub block: Bytes,
-    /// The peer that sent it; `None` where the CID itself holds it.
+    /// The peer that sent the block, or `None` for an identity CID.
     pub from: Option<PeerId>,
 }
 
-/// How the swarm's two users differ.
+/// Bitswap settings that differ between the cluster's swarm and the embedded node's swarm.
 pub(super) struct Rules {
-    /// How blocks of others are named.
+    /// The hash function that computes the CIDs of received blocks.
     pub(super) digest: Digest,
-    /// A peer that sends unwanted blocks loses its connection.
+    /// Whether a peer that sends unsolicited blocks is disconnected and temporarily banned.
     pub(super) drops_liars: bool,
-    /// Served from the start.
+    /// The blocks to serve from startup, if any.
     pub(super) blocks: Option<Arc<dyn Blocks>>,
 }
 
@@ -91,13 +94,13 @@ impl Default for Rules {
     }
 }
 
-/// The functions of the library's table.
+/// The default [`Digest`], which supports the hash functions of `multihash_codetable`.
 fn listed(code: u64, len: u8, data: &[u8]) -> Option<Multihash<64>> {
     let hash = Code::try_from(code).ok()?.digest(data);
     Multihash::wrap(code, hash.digest().get(..usize::from(len))?).ok()
 }
 
-/// Bitswap, as [`Network`] sees it.
+/// The bitswap state that [`Network`] handles share with the bitswap tasks.
 pub(super) struct Bitswap {
     digest: Digest,
     drops_liars: bool,
@@ -107,48 +110,48 @@ pub(super) struct Bitswap {
     server: Arc<Server>,
 }
 
-/// What the worker learns.
+/// An input of the bitswap worker.
 enum Event {
     Fetch {
         cid: Cid,
         likely: Vec<PeerId>,
         asker: Asker,
     },
-    /// What we want, and who can be queried.
+    /// Requests the local wantlist and the connected bitswap peers.
     Stat {
         respond_to: oneshot::Sender<(Vec<Cid>, Vec<PeerId>)>,
     },
     Received(Received),
-    /// It does not speak bitswap, whatever it announced.
+    /// The peer rejected every bitswap protocol, although it announced one.
     Mute(PeerId),
 }
 
-/// Who waits for a block.
+/// A caller that waits for a block.
 struct Asker {
     respond_to: oneshot::Sender<Fetched>,
-    /// Notified when no peer is left that may have it.
+    /// Notified if no connected peer has the block.
     missing: Option<Arc<Notify>>,
 }
 
-/// A message's news for those who fetch.
+/// The blocks and HAVE or DONT_HAVE responses of one received message.
 struct Received {
     peer: PeerId,
     blocks: Vec<Named>,
-    /// Blocks whose name could not be computed, which no request is for.
+    /// Number of blocks whose CID could not be computed. They count as unsolicited.
     n_unnamed: usize,
     presences: Vec<(Cid, bool)>,
-    /// Its place among the bytes of the peer that are not digested yet.
+    /// Holds the message's share of the peer's byte quota until the message has been processed.
     _budget: frames::Budget,
 }
 
-/// A block under the CID that its bytes give; one without a prefix under either of two.
+/// A received block with its computed CID. A bitswap 1.0 block has no CID prefix, so `other` holds its CIDv1.
 struct Named {
     cid: Cid,
     other: Option<Cid>,
     data: Bytes,
 }
 
-/// CIDs whose future was dropped. The lock is taken for a moment by the caller that drops and by the worker.
+/// CIDs whose fetch future was dropped. The lock is held briefly by the dropping caller and by the worker.
 #[derive(Default)]
 struct GivenUp {
     cids: Mutex<Vec<Cid>>,
@@ -161,7 +164,7 @@ impl GivenUp {
     }
 }
 
-/// Signals the worker when the caller has stopped waiting.
+/// Guard that notifies the worker if the caller drops its fetch before the block arrives.
 struct Waiting<'a> {
     given_up: &'a GivenUp,
     cid: Cid,
@@ -174,7 +177,7 @@ impl Drop for Waiting<'_> {
         if self.is_done {
             return;
         }
-        // first of all: the worker sees by it who waits
+        // Close the channel first, because the worker uses it to detect which callers still wait.
         self.block.close();
         self.given_up.cids.lock().push(self.cid);
         self.given_up.wake.notify_one();
@@ -201,24 +204,24 @@ impl Bitswap {
 }
 
 impl Network {
-    /// From now on blocks are served from there. Once: later calls change nothing.
+    /// Starts to serve `blocks` to other peers. Only the first call takes effect.
     pub fn serve_blocks(&self, blocks: Arc<dyn Blocks>) {
         self.shared.bitswap.server.serve(blocks);
     }
 
-    /// Reports stored blocks: peers that wait for one get it. Never waits.
+    /// Reports newly stored blocks, so that they are sent to peers that want them. Does not wait.
     pub fn blocks_stored(&self, cids: &[Cid]) {
         self.shared.bitswap.server.stored(cids);
     }
 
-    /// Asks connected peers for a block, `likely` ones first, and those that connect later, until one sends it. Has no
-    /// time limit of its own: drop the future to give up.
+    /// Fetches a block from connected peers, asking the `likely` providers first. Peers that connect later are asked
+    /// too. There is no timeout: drop the future to cancel the fetch.
     pub async fn fetch_block(&self, cid: Cid, likely: &[PeerId]) -> Result<Bytes, Error> {
         self.fetch_block_from(cid, likely, None).await.map(|fetched| fetched.block)
     }
 
-    /// The same, and who sent it. `missing` is notified when all connected peers report that they have not got it, and
-    /// when there are none.
+    /// Like [`Network::fetch_block`], but also returns the sender. `missing` is notified if all connected peers respond
+    /// with DONT_HAVE, or if no peer is connected.
     pub async fn fetch_block_from(
         &self,
         cid: Cid,
@@ -242,12 +245,12 @@ impl Network {
     }
 }
 
-/// Whether we can recompute such a digest.
+/// Whether a block with this hash code and digest length can be verified.
 fn is_verifiable(digest: Digest, code: u64, size: u8) -> bool {
     usize::from(size) >= MIN_DIGEST_BYTES && code != IDENTITY && digest(code, size, &[]).is_some()
 }
 
-/// The CID that a block's own bytes give it, by the prefix it came with: version, codec, hash, length of the digest.
+/// Computes a block's CID from its bytes and its CID prefix (version, codec, hash code and digest length).
 fn name(digest: Digest, prefix: &[u8], data: &[u8]) -> Option<Cid> {
     let (version, rest) = unsigned_varint::decode::u64(prefix).ok()?;
     let (codec, rest) = unsigned_varint::decode::u64(rest).ok()?;
@@ -259,7 +262,7 @@ fn name(digest: Digest, prefix: &[u8], data: &[u8]) -> Option<Cid> {
     Cid::new(version.try_into().ok()?, codec, digest(code, size, data)?).ok()
 }
 
-/// What a CID is besides its digest.
+/// Encodes the prefix of a CID: version, codec, hash code and digest length.
 fn prefix(cid: &Cid) -> Vec<u8> {
     let mut prefix = Vec::with_capacity(8);
     for number in [u64::from(cid.version()), cid.codec(), cid.hash().code(), u64::from(cid.hash().size())] {

@@ -1,4 +1,4 @@
-//! What runs per peer: one task that sends it our wants, one that answers its own.
+//! The two bitswap tasks of each connected peer: one sends our wants, the other responds to the peer's wants.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, OnceLock};
@@ -16,36 +16,36 @@ use wire::bitswap_pb::{Builder, Entry, MAX_BLOCK_BYTES, Message, Want};
 use super::serve::{Item, Outcome, Wantlist};
 use super::{Blocks, Error, Network, PROTOCOLS, Stream, frames, prefix};
 
-/// Blocks of one message, about; the rest goes into the next one.
+/// Target size of the blocks in one response message. Further blocks go into the next message.
 const GOAL_BYTES: usize = 512 << 10;
 
-/// A block that would take a message beyond this size is sent in a message of its own.
+/// A block that would grow a message beyond this size is deferred to the next message.
 const MAX_SHARED_BYTES: usize = 2 << 20;
 
-/// A peer that asks whether we have a block this small gets it at once.
+/// A WANT_HAVE for a block up to this size gets the block itself instead of a HAVE.
 const MAX_REPLACED_BYTES: usize = 1024;
 
-/// Wants looked up in one go.
+/// Maximum number of wants that are looked up in one batch.
 const MAX_LOOK_UPS: usize = 256;
 
-/// Silence after which the stream for answers is closed.
+/// Idle time after which the response stream to a peer is closed.
 const ANSWER_IDLE: Duration = Duration::from_secs(30);
 
-/// Pauses before a stream that broke is opened again.
+/// Initial and maximum backoff before a broken stream is reopened.
 const FIRST_PAUSE: Duration = Duration::from_millis(250);
 const LONGEST_PAUSE: Duration = Duration::from_secs(30);
 
-/// The serving side.
+/// The bitswap server, which holds the block source and the wantlists of other peers.
 #[derive(Default)]
 pub(crate) struct Server {
     blocks: OnceLock<Arc<dyn Blocks>>,
-    /// Peers that want something or did. Taken for a moment by readers, by `stored` and by the worker.
+    /// The ledger of each connected peer that has sent wants. Readers, `stored` and the worker hold the lock briefly.
     ledgers: Mutex<HashMap<PeerId, Arc<Ledger>>>,
 }
 
-/// What one peer wants, and the task that answers it.
+/// The wantlist of one peer, and the controls of the task that responds to it.
 struct Ledger {
-    /// Taken for a moment by the peer's readers, by `stored` and by the answering task.
+    /// The peer's stream readers, `stored` and the response task hold this lock briefly.
     wantlist: Mutex<Wantlist>,
     wake: Notify,
     stop: CancellationToken,
@@ -57,7 +57,7 @@ impl Ledger {
     }
 }
 
-/// What a look-up found.
+/// The result of looking up a wanted block.
 enum Answer {
     Block(Vec<u8>),
     Has,
@@ -89,7 +89,7 @@ impl Server {
         }
     }
 
-    /// Takes in the wants of a peer, and begins to answer it if it is new.
+    /// Applies a wantlist message from a peer, and starts the peer's response task if it has none.
     pub(super) fn wanted(
         self: &Arc<Self>,
         peer: PeerId,
@@ -115,19 +115,19 @@ impl Server {
         if ledger.wantlist().apply(message) {
             ledger.wake.notify_one();
         }
-        // its last connection may have ended since it wrote this, and the worker have cleaned up already
+        // The peer may have disconnected after sending the message, and the worker may have cleaned up already.
         if is_new && !network.shared.streams.is_connected(&peer) {
             self.gone(&peer);
         }
     }
 
-    /// What a peer wants.
+    /// Returns the CIDs that a peer currently wants.
     pub(super) fn wantlist_of(&self, peer: &PeerId) -> Vec<Cid> {
         let ledger = self.ledgers().get(peer).cloned();
         ledger.map(|ledger| ledger.wantlist().cids()).unwrap_or_default()
     }
 
-    /// Forgets a peer that has no connection any more.
+    /// Removes the ledger of a disconnected peer and stops its response task.
     pub(super) fn gone(&self, peer: &PeerId) {
         if let Some(ledger) = self.ledgers().remove(peer) {
             ledger.stop.cancel();
@@ -147,7 +147,7 @@ async fn answer(server: Arc<Server>, ledger: Arc<Ledger>, peer: PeerId, network:
             let items = ledger.wantlist().take(MAX_LOOK_UPS);
             if items.is_empty() {
                 if tokio::time::timeout(ANSWER_IDLE, ledger.wake.notified()).await.is_err() {
-                    // closed when it is dropped: what was written is with the peer
+                    // Close the idle stream gracefully, because dropping an open stream resets it.
                     close(stream.take()).await;
                     ledger.wake.notified().await;
                 }
@@ -191,7 +191,7 @@ async fn close(stream: Option<(Stream, &'static str)>) {
     }
 }
 
-/// Looks up as much as goes into one message; the rest stays in the wantlist.
+/// Looks up as many wants as fit into one response message. The remaining wants are queued again.
 async fn look_up(server: &Server, ledger: &Ledger, items: Vec<Item>) -> Vec<(Cid, Answer)> {
     let found = match server.blocks.get().cloned() {
         None => items.iter().map(|item| (*item, Answer::HasNot)).collect(),
@@ -221,7 +221,7 @@ async fn look_up(server: &Server, ledger: &Ledger, items: Vec<Item>) -> Vec<(Cid
     answers
 }
 
-/// Reads from the front of `items` until a message is full.
+/// Reads blocks for a prefix of `items`, until one response message is full. Performs blocking I/O.
 fn read(blocks: &dyn Blocks, items: &[Item]) -> Vec<(Item, Answer)> {
     let mut answers = Vec::new();
     let mut n_bytes = 0;
@@ -260,7 +260,7 @@ fn read(blocks: &dyn Blocks, items: &[Item]) -> Vec<(Item, Answer)> {
     answers
 }
 
-/// Sends answers on the stream that is open, or on a new one if there is none or it broke.
+/// Sends responses on the existing stream. Opens a new stream if there is none or the write fails.
 async fn send(
     network: &Network,
     peer: PeerId,
@@ -291,26 +291,26 @@ fn encode(protocol: &str, answers: &[(Cid, Answer)]) -> Vec<u8> {
     builder.build()
 }
 
-/// Protocols whose blocks have no prefix.
+/// Whether the protocol is bitswap 1.0, whose blocks have no CID prefix.
 fn is_oldest(protocol: &str) -> bool {
     protocol == PROTOCOLS[2] || protocol == PROTOCOLS[3]
 }
 
-/// Our wants as one peer gets them.
+/// Outbox of the wantlist updates for one peer.
 #[derive(Default)]
 pub(super) struct Outbox {
-    /// Taken for a moment by the worker and by the peer's task.
+    /// The worker and the peer's sending task hold this lock briefly.
     lines: Mutex<Lines>,
     wake: Notify,
 }
 
 #[derive(Default)]
 struct Lines {
-    /// What was not sent yet; `None` is a CANCEL.
+    /// Wantlist changes that have not been sent yet. `None` stands for a CANCEL.
     news: HashMap<Cid, Option<(Want, i32)>>,
-    /// All that the peer should know.
+    /// The complete wantlist that the peer should have.
     all: HashMap<Cid, (Want, i32)>,
-    /// What it was sent and may remember: only that is cancelled.
+    /// Wants that were sent to the peer. Only these need a CANCEL.
     sent: HashSet<Cid>,
 }
 
@@ -338,7 +338,7 @@ impl Outbox {
         lines.sent.remove(cid);
     }
 
-    /// Sends what has changed since the last time.
+    /// Wakes the sending task, which sends the pending wantlist changes.
     pub(super) fn send(&self) {
         self.wake.notify_one();
     }
@@ -347,7 +347,7 @@ impl Outbox {
         self.lines.lock()
     }
 
-    /// The next message; `None` when there is nothing to send.
+    /// Builds the next wantlist message, or returns `None` if there is nothing to send.
     fn message(&self, protocol: &str, is_new_stream: bool) -> Option<Vec<u8>> {
         let mut lines: Vec<(Cid, Option<(Want, i32)>)> = {
             let mut lines = self.lines();
@@ -392,7 +392,7 @@ impl Outbox {
         !self.lines().news.is_empty()
     }
 
-    /// Whatever the peer knew it may have forgotten.
+    /// Queues the complete wantlist again, because the peer may have lost it when the stream broke.
     fn resend_all(&self) {
         let mut lines = self.lines();
         let Lines { news, all, .. } = &mut *lines;
@@ -402,10 +402,10 @@ impl Outbox {
     }
 }
 
-/// Sends a peer our wants until it is gone. Returns at once when it does not speak bitswap.
+/// Sends our wantlist updates to a peer until cancelled. Returns only if the peer does not support bitswap.
 pub(super) async fn send_wants(network: Network, peer: PeerId, outbox: Arc<Outbox>) {
     let mut pause = FIRST_PAUSE;
-    // nothing was sent yet: the list need not replace anything
+    // On the first stream, the peer has no earlier wantlist that a full wantlist would have to replace.
     let mut is_first = true;
     loop {
         while !outbox.has_news() {
@@ -431,7 +431,7 @@ pub(super) async fn send_wants(network: Network, peer: PeerId, outbox: Arc<Outbo
                 is_new_stream = false;
                 continue;
             }
-            // it never sends anything here; an end of reading is the end of the stream
+            // The peer never writes on this stream. Reading only detects that the stream has ended.
             let mut nothing = [0];
             tokio::select! {
                 () = outbox.wake.notified() => {}

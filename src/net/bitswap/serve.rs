@@ -1,20 +1,20 @@
-//! The wantlist of one peer, and which answers it gets.
+//! The wantlist that a remote peer has sent, and the order in which its wants are served.
 //!
-//! Pure: no block, no socket. A want is queued until it is looked up, in hand while that happens, and idle when the
-//! block was not there: then it waits for the block, for a CANCEL, or for the limit.
+//! This is a pure state machine without I/O. A want is queued, then in progress during its lookup, and then idle if the
+//! block was not found. An idle want stays until the block is stored, the peer cancels it, or it is evicted.
 
 use std::collections::{BTreeMap, HashMap};
 
 use cluster_compat::types::Cid;
 use wire::bitswap_pb::{Entry, MAX_CID_BYTES, Message, Part, Want};
 
-/// Wants of one peer that are remembered; an original keeps as many.
+/// Maximum number of wants stored for one peer, as in the Go implementation.
 pub(super) const MAX_WANTS: usize = 1024;
 
-/// Hash code of CIDs that hold their block themselves.
+/// Multihash code of identity CIDs, which contain their block inline.
 const IDENTITY: u64 = 0;
 
-/// A want to be looked up.
+/// A want whose block must be looked up.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Item {
     pub(super) cid: Cid,
@@ -22,23 +22,23 @@ pub(super) struct Item {
     pub(super) wants_dont_have: bool,
 }
 
-/// What came of a look-up.
+/// How a want was served after its lookup.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Outcome {
-    /// The block goes out.
+    /// The block is sent to the peer.
     Sent,
-    /// The peer gets a HAVE.
+    /// A HAVE is sent to the peer.
     Reported,
-    /// We do not have it.
+    /// The block is not stored locally.
     Missing,
 }
 
-/// The wants of one peer.
+/// The wantlist of one remote peer.
 #[derive(Debug, Default)]
 pub(super) struct Wantlist {
     wants: HashMap<Cid, Wanted>,
     queue: BTreeMap<u64, Cid>,
-    /// Oldest first: they make room for new ones.
+    /// Wants whose block was not found, oldest first. They are evicted if the wantlist is full.
     idle: BTreeMap<u64, Cid>,
     next: u64,
 }
@@ -48,14 +48,14 @@ struct Wanted {
     want: Want,
     wants_dont_have: bool,
     place: Place,
-    /// Key of its place in `queue` or `idle`; where it goes back to when it is in hand.
+    /// The want's key in `queue` or `idle`. A want keeps its key during a lookup, so it can return to its position.
     number: u64,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Place {
     Queued,
-    /// Someone looks for the block; `again` when the answer may be different already.
+    /// A lookup is in progress. `again` is set if its result may already be stale.
     InHand {
         again: bool,
     },
@@ -63,7 +63,7 @@ enum Place {
 }
 
 impl Wantlist {
-    /// Takes in the wantlist of a message. Whether there is something to look up.
+    /// Applies the wantlist entries of a message. Returns whether any want is queued for lookup.
     pub(super) fn apply(&mut self, message: &Message<'_>) -> bool {
         if message.is_full {
             self.wants.clear();
@@ -72,7 +72,7 @@ impl Wantlist {
         }
         for part in message.parts() {
             let Part::Entry(entry) = part else { continue };
-            // neither is ever answered, by originals too
+            // Oversized CIDs and identity CIDs get no response, as in the Go implementation.
             if entry.cid.len() > MAX_CID_BYTES {
                 continue;
             }
@@ -93,7 +93,7 @@ impl Wantlist {
         let number = self.next;
         self.next += 1;
         if let Some(wanted) = self.wants.get_mut(&cid) {
-            // a block that is wanted is not wanted less because someone else asks whether it is there
+            // A later WANT_HAVE does not downgrade a WANT_BLOCK for the same CID.
             if entry.want == Want::Block {
                 wanted.want = Want::Block;
             }
@@ -133,25 +133,25 @@ impl Wantlist {
         }
     }
 
-    /// All that is wanted.
+    /// Returns the CIDs of all wants.
     pub(super) fn cids(&self) -> Vec<Cid> {
         self.wants.keys().copied().collect()
     }
 
-    /// A block was stored. Whether that gives something to look up.
+    /// Requeues the want for a newly stored block, if there is one. Returns whether any want is queued for lookup.
     pub(super) fn stored(&mut self, cid: &Cid) -> bool {
         self.again(cid);
         !self.queue.is_empty()
     }
 
-    /// Whatever was not there may be there now.
+    /// Requeues all idle wants, because their blocks may be available now.
     pub(super) fn look_again(&mut self) {
         for (_, cid) in std::mem::take(&mut self.idle) {
             self.again(&cid);
         }
     }
 
-    /// The next wants to look up, in their order.
+    /// Dequeues up to `n_wants` wants in order and marks their lookup as in progress.
     pub(super) fn take(&mut self, n_wants: usize) -> Vec<Item> {
         let mut items = Vec::new();
         while items.len() < n_wants
@@ -165,7 +165,7 @@ impl Wantlist {
         items
     }
 
-    /// Wants that were taken and not looked up: they are next.
+    /// Returns wants that were dequeued but not looked up to their old positions in the queue.
     pub(super) fn put_back(&mut self, items: &[Item]) {
         for item in items {
             if let Some(wanted) = self.wants.get_mut(&item.cid)
@@ -177,10 +177,10 @@ impl Wantlist {
         }
     }
 
-    /// A want that was taken was looked up.
+    /// Records the outcome of the lookup of a dequeued want.
     pub(super) fn done(&mut self, cid: &Cid, outcome: Outcome) {
         let Some(wanted) = self.wants.get_mut(cid) else { return };
-        // cancelled and wanted again meanwhile: that is another want
+        // If the want was cancelled and added again during the lookup, this outcome does not apply to it.
         let Place::InHand { again } = wanted.place else { return };
         match outcome {
             Outcome::Sent => self.remove(cid),
@@ -212,7 +212,7 @@ mod tests {
         Entry { cid, priority: 1, is_cancelled: false, want, wants_dont_have: true }
     }
 
-    /// Applies wants and cancels.
+    /// Applies a wantlist message with the given wants and cancels.
     fn apply(wantlist: &mut Wantlist, is_full: bool, wants: &[(Cid, Want)], cancels: &[Cid]) -> bool {
         let mut builder = Builder::default();
         if is_full {
@@ -244,7 +244,7 @@ mod tests {
         assert_eq!(taken(&mut wantlist), [(b, Want::Have), (c, Want::Block)]);
         wantlist.done(&a, Outcome::Sent);
         wantlist.done(&b, Outcome::Missing);
-        // stored while we looked: the look-up may have come too early
+        // A block that is stored during its lookup is looked up again, because the first result may be stale.
         assert!(!wantlist.stored(&c));
         wantlist.done(&c, Outcome::Missing);
         assert_eq!(taken(&mut wantlist), [(c, Want::Block)]);
@@ -263,12 +263,12 @@ mod tests {
         apply(&mut wantlist, false, &[(a, Want::Have), (b, Want::Have)], &[]);
         assert!(apply(&mut wantlist, false, &[], &[a]));
         assert_eq!(taken(&mut wantlist), [(b, Want::Have)]);
-        // the block is wanted while the peer gets a HAVE
+        // A WANT_BLOCK arrives while the lookup for the WANT_HAVE is in progress.
         apply(&mut wantlist, false, &[(b, Want::Block)], &[]);
         wantlist.done(&b, Outcome::Reported);
         assert_eq!(taken(&mut wantlist), [(b, Want::Block)]);
         wantlist.done(&b, Outcome::Missing);
-        // not downgraded
+        // A later WANT_HAVE does not downgrade the WANT_BLOCK.
         apply(&mut wantlist, false, &[(b, Want::Have)], &[]);
         assert_eq!(taken(&mut wantlist), [(b, Want::Block)]);
         wantlist.done(&b, Outcome::Missing);
@@ -276,7 +276,7 @@ mod tests {
         assert!(wantlist.stored(&a) && wantlist.queue.len() == 1);
         wantlist.stored(&b);
         assert_eq!(taken(&mut wantlist), [(a, Want::Block)]);
-        // cancelled in hand: the answer finds no want
+        // A want that is cancelled during its lookup does not become idle.
         apply(&mut wantlist, false, &[], &[a]);
         wantlist.done(&a, Outcome::Missing);
         assert!(wantlist.wants.is_empty() && wantlist.idle.is_empty());
@@ -296,7 +296,7 @@ mod tests {
         assert_eq!(wantlist.wants.len(), MAX_WANTS);
         assert_eq!(taken(&mut wantlist), [(cid(9999), Want::Block)]);
         assert!(!wantlist.wants.contains_key(&cid(0)));
-        // wanted and cancelled over and over
+        // Repeatedly adding and cancelling a want does not grow the wantlist.
         for _ in 0..3000 {
             apply(&mut wantlist, false, &[(cid(7777), Want::Block)], &[cid(7777)]);
         }

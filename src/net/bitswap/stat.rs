@@ -1,4 +1,4 @@
-//! What was exchanged since the start: `bitswap/stat`.
+//! Bitswap statistics since startup, for the `bitswap/stat` endpoint.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -7,7 +7,7 @@ use tokio::sync::oneshot;
 
 use super::{Error, Event, Network};
 
-/// Counted by readers, by the worker and by those who answer.
+/// Bitswap counters, updated by the stream readers, the worker and the response tasks.
 #[derive(Default)]
 pub(super) struct Counters {
     messages_received: AtomicU64,
@@ -19,26 +19,26 @@ pub(super) struct Counters {
     data_sent: AtomicU64,
 }
 
-/// What was exchanged since the start.
+/// Bitswap statistics since startup.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Stat {
-    /// What we want now.
+    /// The CIDs that this peer currently wants.
     pub wantlist: Vec<Cid>,
-    /// Who can be queried.
+    /// The connected peers that support bitswap.
     pub peers: Vec<PeerId>,
-    /// Messages that came in.
+    /// Number of messages received.
     pub messages_received: u64,
-    /// Blocks in them.
+    /// Number of blocks received.
     pub blocks_received: u64,
-    /// Their bytes.
+    /// Total bytes of the received blocks.
     pub data_received: u64,
-    /// Blocks that came after their request had ended.
+    /// Number of blocks that were not wanted when they arrived, such as duplicates.
     pub dup_blocks_received: u64,
-    /// Their bytes.
+    /// Total bytes of the blocks that were not wanted when they arrived.
     pub dup_data_received: u64,
-    /// Blocks that went out.
+    /// Number of blocks sent.
     pub blocks_sent: u64,
-    /// Their bytes.
+    /// Total bytes of the sent blocks.
     pub data_sent: u64,
 }
 
@@ -65,12 +65,12 @@ impl Counters {
 }
 
 impl Network {
-    /// What a peer wants of us.
+    /// Returns the CIDs that a peer currently wants from this peer.
     pub fn wantlist_of(&self, peer: &PeerId) -> Vec<Cid> {
         self.shared.bitswap.server.wantlist_of(peer)
     }
 
-    /// What bitswap has exchanged since the start, and wants now.
+    /// Returns the bitswap statistics since startup and the current wantlist.
     pub async fn bitswap_stat(&self) -> Result<Stat, Error> {
         let bitswap = &self.shared.bitswap;
         let (respond_to, answer) = oneshot::channel();

@@ -1,4 +1,4 @@
-//! Blocks between networks of our own, and with peers that lie, keep silent, flood or leave.
+//! Bitswap tests between real peers, and against scripted peers that send bad blocks, stall, flood or disconnect.
 
 use std::collections::HashMap;
 use std::sync::{Mutex, RwLock};
@@ -14,7 +14,7 @@ use crate::testing::{RawPeer, TestPeer, within};
 
 const BITSWAP: &str = PROTOCOLS[0];
 
-/// Blocks in memory, and which were requested.
+/// An in-memory block source that records which blocks were read.
 #[derive(Default)]
 struct Shelf {
     blocks: RwLock<HashMap<Cid, Vec<u8>>>,
@@ -62,7 +62,7 @@ struct Line {
     wants_dont_have: bool,
 }
 
-/// Reads what our peer wants from a peer that is played by the test.
+/// Reads the messages that the peer under test sends to a scripted peer.
 struct Wantlists {
     streams: mpsc::Receiver<(PeerId, Stream)>,
     open: Option<Reader<Stream>>,
@@ -96,7 +96,7 @@ impl Wantlists {
         }
     }
 
-    /// The next line, of a message that has one.
+    /// Reads the next message and returns its only wantlist entry.
     async fn line(&mut self) -> Line {
         let (_, lines) = self.next().await;
         assert_eq!(lines.len(), 1, "{lines:?}");
@@ -109,7 +109,7 @@ async fn scripted(target: &TestPeer) -> (RawPeer, Wantlists) {
     (raw, Wantlists { streams, open: None })
 }
 
-/// Sends a message on a stream of its own, as originals do.
+/// Sends a message on a new stream, as Go peers do.
 async fn send_message(raw: &RawPeer, to: &TestPeer, message: Builder) {
     let mut stream = within("a stream", raw.open(to.id(), BITSWAP)).await.unwrap();
     stream.write_all(&message.build()).await.unwrap();
@@ -135,7 +135,7 @@ fn want(cid: &Cid, want: Want) -> Builder {
     message
 }
 
-/// Blocks and presences of the next answer.
+/// Reads the next response message and returns its blocks and presences.
 async fn answer(answers: &mut Wantlists) -> (Vec<Vec<u8>>, Vec<(Cid, bool)>) {
     let reader = match &mut answers.open {
         Some(reader) => reader,
@@ -191,7 +191,7 @@ async fn a_block_that_comes_later_is_sent_to_waiting_peers_and_to_many_waiting_h
     let unwanted = cid_of(b"given up");
     let likely = [a.id()];
     let early = async { tokio::join!(fetched(&b, cid, &likely), fetched(&b, cid, &[])) };
-    // connected after it began to want
+    // Peer `c` connects only after it has started to fetch the block.
     let late = async {
         let (block, ()) = tokio::join!(fetched(&c, cid, &[]), c.meets(&a, BITSWAP));
         block
@@ -201,7 +201,7 @@ async fn a_block_that_comes_later_is_sent_to_waiting_peers_and_to_many_waiting_h
             tokio::time::timeout(Duration::from_millis(50), b.network.fetch_block(unwanted, &[])).await;
         assert!(given_up.is_err());
         let expected = async {
-            // both peers have got a DONT_HAVE
+            // Wait until the block has been looked up in vain and `c` is connected.
             while shelf.read.lock().unwrap().iter().filter(|read| **read == cid).count() < 1 {
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
@@ -239,7 +239,7 @@ async fn a_peer_that_lies_is_not_believed_and_the_next_is_asked() {
         let line = to_liar.line().await;
         let expected = Line { cid, want: Want::Block, is_cancelled: false, wants_dont_have: true };
         assert_eq!(line, expected);
-        // other bytes under the wanted prefix, an unwanted block, and garbage
+        // The peer sends wrong bytes for the wanted CID, an unsolicited block, and a malformed message.
         send_message(&liar, &a, block(&cid, b"lie")).await;
         send_message(&liar, &a, block(&cid_of(b"spam"), b"spam")).await;
         let mut stream = liar.open(a.id(), BITSWAP).await.unwrap();
@@ -250,7 +250,7 @@ async fn a_peer_that_lies_is_not_believed_and_the_next_is_asked() {
         send_message(&honest, &a, presence(&cid, true)).await;
         assert_eq!(to_honest.line().await, expected);
         send_message(&honest, &a, block(&cid, b"truth")).await;
-        // a peer that did not send it does not remember it
+        // The peer that did not deliver the block receives a CANCEL.
         assert_eq!(
             to_liar.line().await,
             Line { cid, want: Want::Block, is_cancelled: true, wants_dont_have: false }
@@ -258,7 +258,7 @@ async fn a_peer_that_lies_is_not_believed_and_the_next_is_asked() {
     };
     let (block, ()) = tokio::join!(fetch, play);
     assert_eq!(block, &b"truth"[..]);
-    // who sent the last block is queried first
+    // The peer that sent the last block is asked first.
     let next = cid_of(b"next");
     let play = async {
         assert_eq!(to_honest.line().await.cid, next);
@@ -276,7 +276,7 @@ async fn a_silent_peer_costs_its_head_start_and_given_up_wants_are_cancelled() {
     let play = async {
         assert_eq!(to_silent.line().await.want, Want::Block);
         assert_eq!(to_other.line().await.want, Want::Have);
-        // small blocks come at once
+        // A peer may respond to a WANT_HAVE with the block itself if the block is small.
         send_message(&other, &a, block(&cid, b"block")).await;
         assert!(to_silent.line().await.is_cancelled);
     };
@@ -303,14 +303,14 @@ async fn a_connection_that_breaks_in_the_middle_is_made_good() {
     let likely = [first.id()];
     let play = async {
         assert_eq!(to_first.line().await.want, Want::Block);
-        // half a message, then the end
+        // The first peer sends half a message and disconnects.
         let mut stream = first.open(a.id(), BITSWAP).await.unwrap();
         stream.write_all(&block(&cid, b"block").build()[..10]).await.unwrap();
         stream.flush().await.unwrap();
         drop((first, to_first));
         let (second, mut to_second) = scripted(&a).await;
         assert_eq!(to_second.line().await.cid, cid);
-        // it drops the stream alone: the whole list comes again
+        // If only the stream is dropped, the full wantlist is sent again on a new stream.
         to_second.open = None;
         let (is_full, lines) = to_second.next().await;
         assert!(is_full && lines.len() == 1 && lines[0].cid == cid);
@@ -367,7 +367,7 @@ async fn questions_are_answered_as_originals_answer_them() {
     assert_eq!(answer(&mut answers).await, (vec![vec![2; 1025]], vec![]));
     send_message(&raw, &a, want(&missing, Want::Block)).await;
     assert_eq!(answer(&mut answers).await, (vec![], vec![(missing, false)]));
-    // without sendDontHave there is no answer until the block is stored
+    // Without `sendDontHave`, there is no response until the block is stored.
     let mut quiet = Builder::default();
     let later = cid_of(b"later");
     let bytes = later.to_bytes();
@@ -385,7 +385,7 @@ async fn questions_are_answered_as_originals_answer_them() {
     shelf.put(b"later");
     a.network.blocks_stored(&[later]);
     assert_eq!(answer(&mut answers).await, (vec![b"later".to_vec()], vec![]));
-    // blocks that do not fit into one message
+    // Blocks that do not fit into one message are split over several messages.
     let mut many = Builder::default();
     let cids: Vec<Cid> = (0..7).map(|i| shelf.put(&[i; 300 << 10])).collect();
     for cid in &cids {
@@ -437,7 +437,7 @@ async fn a_flood_of_wants_holds_up_no_other_peer() {
         send_message(&raw, &a, flood).await;
     }
     assert_eq!(fetched(&honest, cid, &[a.id()]).await, &b"block"[..]);
-    // it is still answered itself
+    // The flooding peer is still served too.
     send_message(&raw, &a, want(&cid, Want::Block)).await;
     let found = async {
         loop {

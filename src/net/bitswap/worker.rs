@@ -1,4 +1,4 @@
-//! The worker of those who fetch, and the readers of what peers send.
+//! The bitswap worker, which drives all fetches, and the tasks that read messages from inbound streams.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -18,16 +18,16 @@ use super::frames::{self, Allowance, Reader};
 use super::peer::{self, Outbox};
 use super::{Asker, Error, Event, Fetched, Named, Network, PROTOCOLS, Received, Stream, name};
 
-/// Streams of all peers that wait for their reader to be started.
+/// Capacity of the queue of inbound streams that wait for a reader task.
 const MAX_STREAMS: usize = 256;
 
-/// Events handled before anything is sent: a burst of wants leaves in one message.
+/// Maximum number of events handled before sending, so that a burst of wants is batched into one message.
 const MAX_BURST: usize = 256;
 
-/// The CIDs that a block without a prefix may have: codec dag-pb, hash SHA2-256, in the older and the newer form.
+/// The two CID prefixes that a bitswap 1.0 block may have: CIDv0 and CIDv1, both with dag-pb and SHA2-256.
 const OLD_PREFIXES: [[u8; 4]; 2] = [[0, 0x70, 0x12, 0x20], [1, 0x70, 0x12, 0x20]];
 
-/// The worker's end of what [`super::Bitswap`] sends.
+/// The receiving end of the event queue of [`super::Bitswap`].
 pub(crate) struct Inbox(mpsc::Receiver<Event>);
 
 impl Inbox {
@@ -36,7 +36,7 @@ impl Inbox {
     }
 }
 
-/// Begins to accept streams, to serve and to fetch.
+/// Registers the bitswap protocols and starts the worker and the accept loop.
 pub(crate) fn start(network: &Network, inbox: Inbox, tasks: &Tasks) -> Result<(), Error> {
     let streams = network.accept(&PROTOCOLS, MAX_STREAMS)?;
     let worker = Worker {
@@ -62,11 +62,11 @@ struct Worker {
     wants: Wants,
     waiting: HashMap<Cid, Vec<Asker>>,
     peers: HashMap<PeerId, Peer>,
-    /// Of the events that are being handled.
+    /// Effects of the current batch of events that have not been performed yet.
     effects: Vec<Effect>,
 }
 
-/// A peer that gets our wants.
+/// The outbox and the sending task of a connected bitswap peer.
 struct Peer {
     outbox: Arc<Outbox>,
     stop: CancellationToken,
@@ -95,7 +95,7 @@ impl Worker {
 
     fn on_event(&mut self, event: Event) {
         match event {
-            // given up before we came to it
+            // The caller cancelled the fetch while the event was queued.
             Event::Fetch { asker, .. } if asker.respond_to.is_closed() => {}
             Event::Fetch { cid, likely, asker } => {
                 self.waiting.entry(cid).or_default().push(asker);
@@ -114,7 +114,7 @@ impl Worker {
     fn on_received(&mut self, received: Received) {
         let now = Instant::now();
         let peer = received.peer;
-        // a peer that sends answers speaks bitswap, whether it announced it or not
+        // A peer that sends responses supports bitswap, even if it has not announced the protocol.
         self.greet(peer);
         let mut n_unasked = received.n_unnamed;
         for Named { cid, other, data } in received.blocks {
@@ -158,7 +158,7 @@ impl Worker {
         match event {
             Ok(PeerEvent::Connected(_)) | Err(broadcast::error::RecvError::Closed) => {}
             Ok(PeerEvent::Identified(peer)) => self.on_identified(peer),
-            // it may be back already
+            // The peer has reconnected since the event was emitted.
             Ok(PeerEvent::Disconnected(peer)) if self.network.shared.streams.is_connected(&peer) => {}
             Ok(PeerEvent::Disconnected(peer)) => {
                 self.network.shared.bitswap.server.gone(&peer);
@@ -187,9 +187,9 @@ impl Worker {
         }
     }
 
-    /// A peer can be queried.
+    /// Registers a connected bitswap peer and starts the task that sends it our wants.
     fn greet(&mut self, peer: PeerId) {
-        // its news may be older than its end
+        // The peer may have disconnected while its event was queued.
         if self.peers.contains_key(&peer) || !self.network.shared.streams.is_connected(&peer) {
             return;
         }
@@ -209,7 +209,7 @@ impl Worker {
         self.wants.peer_up(peer, Instant::now(), &mut self.effects);
     }
 
-    /// A peer cannot be queried any more.
+    /// Unregisters a peer and stops the task that sends it our wants.
     fn forget(&mut self, peer: PeerId) {
         if let Some(gone) = self.peers.remove(&peer) {
             gone.stop.cancel();
@@ -257,7 +257,7 @@ async fn until(at: Option<Instant>) {
     }
 }
 
-/// Starts a reader for each stream.
+/// Starts a reader task for each inbound bitswap stream.
 async fn accept(mut streams: mpsc::Receiver<(PeerId, Stream)>, network: Network, tasks: Tasks) {
     let stop = tasks.token();
     let admission = frames::admission();
@@ -288,7 +288,7 @@ async fn accept(mut streams: mpsc::Receiver<(PeerId, Stream)>, network: Network,
     }
 }
 
-/// Reads the messages of a stream to its end.
+/// Reads and dispatches the messages of a stream until the stream ends.
 async fn read(
     peer: PeerId,
     reader: &mut Reader<Stream>,
@@ -344,7 +344,8 @@ async fn read(
     Ok(())
 }
 
-/// A block of a message: by itself, unless it is nearly all of it.
+/// Copies a block out of its message, so that it does not keep the buffer alive. A block that fills the message shares
+/// it.
 fn owned(message: &Bytes, block: &[u8]) -> Bytes {
     if block.len() + 256 > message.len() { message.slice_ref(block) } else { Bytes::copy_from_slice(block) }
 }

@@ -1,13 +1,14 @@
-//! Finding peers on the local network by multicast DNS.
+//! Peer discovery on the local network through multicast DNS.
 //!
 //! ```text
 //!   224.0.0.251:5353, ff02::fb ──packets──▶ run ──Cmd::Found──▶ swarm
 //!             ▲                              │
-//!             └──── questions, answers ◀─────┘
+//!             └──── queries, responses ◀─────┘
 //! ```
 //!
-//! Peers of a cluster look for one service, IPFS peers for another; the library's own discovery knows the latter alone
-//! and answers on its own terms, so both are done here. Where the system has no multicast, or another program keeps the port, this ends with a warning and the peer goes on without.
+//! Cluster peers and IPFS peers use different mDNS service names. libp2p's implementation supports only the IPFS name,
+//! so this module implements both. If the mDNS port cannot be opened, discovery stops with a warning and the peer
+//! continues without it.
 
 mod packet;
 
@@ -36,28 +37,28 @@ const GROUP_V4: Ipv4Addr = Ipv4Addr::new(224, 0, 0, 251);
 
 const GROUP_V6: Ipv6Addr = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 0xfb);
 
-/// Pause between the first two questions; each pause after that is about twice as long.
+/// Interval between the first two mDNS queries. Each later interval is about twice the previous one.
 const FIRST_PAUSE: Duration = Duration::from_secs(4);
 
-/// Longest pause between two questions.
+/// Maximum interval between mDNS queries.
 const LAST_PAUSE: Duration = Duration::from_secs(60);
 
-/// Shortest pause between two answers, which all askers receive.
+/// Minimum interval between mDNS responses. A response is multicast, so one serves all querying peers.
 const ANSWER_PAUSE: Duration = Duration::from_millis(500);
 
-/// Largest packet, as the standard has it.
+/// Maximum size of an mDNS packet, according to RFC 6762.
 const MAX_PACKET_BYTES: usize = 9000;
 
-/// Where the kernel lists interfaces by number.
+/// The file in which Linux lists the IPv6 addresses and indexes of network interfaces.
 const INTERFACES_V6: &str = "/proc/net/if_inet6";
 
-/// Finds peers, and lets others find this one.
+/// The mDNS task, which queries for other peers and responds to their queries.
 pub(super) struct Mdns {
     service: Service,
     local_peer: PeerId,
     shared: Arc<Shared>,
     found: mpsc::Sender<Cmd>,
-    /// Drawn anew at each start.
+    /// The service instance name, chosen randomly at each start.
     instance: String,
     v4: Option<UdpSocket>,
     v6: Option<UdpSocket>,
@@ -67,7 +68,7 @@ pub(super) struct Mdns {
 }
 
 impl Mdns {
-    /// Nothing is sent yet.
+    /// Creates the discovery task without opening any socket.
     pub(super) fn new(
         service: Service,
         local_peer: PeerId,
@@ -88,7 +89,7 @@ impl Mdns {
         }
     }
 
-    /// Runs until `stop`.
+    /// Sends queries and handles packets until `stop` is cancelled.
     pub(super) async fn run(mut self, stop: CancellationToken) {
         match (socket(Domain::IPV4), socket(Domain::IPV6)) {
             (Err(e), Err(_)) => {
@@ -127,7 +128,7 @@ impl Mdns {
             Ok(n_bytes) => n_bytes,
             Err(e) => {
                 debug!(target: "mdns", "cannot receive: {e}");
-                // an interface that went away; the next attempt may find another
+                // The interface may have been removed. Sleep to avoid a busy loop on repeated errors.
                 return tokio::time::sleep(ANSWER_PAUSE).await;
             }
         };
@@ -137,7 +138,7 @@ impl Mdns {
                 for (peer, addrs) in found {
                     if peer != self.local_peer {
                         debug!(target: "mdns", %peer, ?addrs, "found a peer");
-                        // a swarm that is busy gets it next time
+                        // If the command queue is full, a later response reports the peer again.
                         let _ = self.found.try_send(Cmd::Found { peer, addrs });
                     }
                 }
@@ -163,7 +164,7 @@ impl Mdns {
         listening.iter().cloned().collect()
     }
 
-    /// Takes part on every interface that we listen on.
+    /// Joins the multicast group on each IPv4 listen address and each IPv6 interface, except for loopback.
     fn join(&mut self) {
         for ip in self.listening().iter().filter_map(addrs::ip) {
             if let (IpAddr::V4(ip), Some(socket)) = (ip, &self.v4)
@@ -183,7 +184,7 @@ impl Mdns {
         }
     }
 
-    /// Sends to every interface. One that cannot is not worth a word: there is a next time.
+    /// Sends a packet on every joined interface. Failures are logged at debug level only, because queries are repeated.
     async fn send(&self, packet: &[u8]) {
         if let Some(socket) = &self.v4 {
             for ip in &self.joined_v4 {
@@ -210,7 +211,7 @@ impl Mdns {
     }
 }
 
-/// A socket on the port that every responder of the machine shares.
+/// Opens a socket on the mDNS port, shared with the other mDNS responders on this machine.
 fn socket(domain: Domain) -> io::Result<UdpSocket> {
     let socket = Socket::new(domain, Type::DGRAM, Some(Protocol::UDP))?;
     socket.set_reuse_address(true)?;
@@ -237,7 +238,7 @@ async fn receive(socket: Option<&UdpSocket>, buffer: &mut [u8]) -> io::Result<us
     }
 }
 
-/// The numbers of interfaces with an IPv6 address, but for the loopback's.
+/// Parses [`INTERFACES_V6`] and returns the indexes of the interfaces that have a non-loopback IPv6 address.
 fn interfaces_v6(text: &str) -> HashSet<u32> {
     let number = |line: &str| {
         let mut fields = line.split_ascii_whitespace();
@@ -248,7 +249,7 @@ fn interfaces_v6(text: &str) -> HashSet<u32> {
     text.lines().filter_map(number).collect()
 }
 
-/// A name for this peer that no other peer has: 32 to 63 letters and digits.
+/// Returns a random service instance name of 32 to 63 letters and digits.
 fn instance() -> String {
     const LETTERS: &[u8] = b"abcdefghijklmnopqrstuvwxyz0123456789";
     let mut rng = rand::rng();

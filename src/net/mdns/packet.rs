@@ -1,4 +1,4 @@
-//! The packets: one question, one answer. Only their TXT records carry data.
+//! Encoding and decoding of mDNS queries and responses. Peer addresses are carried in TXT records.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -11,12 +11,12 @@ use libp2p::multiaddr::Protocol;
 
 use crate::addrs;
 
-/// Who is looked for.
+/// The mDNS service to discover.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Service {
-    /// Peers of a cluster.
+    /// The service of cluster peers.
     Cluster,
-    /// IPFS peers.
+    /// The service of IPFS peers.
     Node,
 }
 
@@ -29,33 +29,33 @@ impl Service {
     }
 }
 
-/// Before each address.
+/// Prefix of each address in a TXT record.
 const PREFIX: &str = "dnsaddr=";
 
-/// The port that a service must have; peers do not read it.
+/// Placeholder for the mandatory port of the SRV record. Peers ignore it.
 const UNUSED_PORT: u16 = 4001;
 
-/// How long an answer counts, in seconds.
+/// Time to live of the records in a response, in seconds.
 const TTL: u32 = 120;
 
-/// Longest string of a TXT record.
+/// Maximum length of one string in a TXT record.
 const MAX_TEXT_BYTES: usize = 255;
 
-/// Addresses sent in, and taken from, one packet. They keep an answer below the size of one frame.
+/// Maximum addresses written to or read from one packet. It keeps a response near the size of an Ethernet frame.
 const MAX_ADDRS: usize = 12;
 
-/// What came in.
+/// A decoded mDNS packet.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Packet {
-    /// A peer looks for others.
+    /// A query for our service.
     Question,
-    /// Peers, with their addresses.
+    /// A response that lists peers and their addresses.
     Peers(BTreeMap<PeerId, Vec<Multiaddr>>),
-    /// Of other services, or nothing readable.
+    /// A packet that is malformed or belongs to another service.
     Other,
 }
 
-/// Asks for peers.
+/// Encodes a query for the peers of a service.
 pub(super) fn question(service: Service) -> Vec<u8> {
     let Some(service) = name(service.name()) else { return Vec::new() };
     let mut message = Message::new(0, MessageType::Query, OpCode::Query);
@@ -63,7 +63,7 @@ pub(super) fn question(service: Service) -> Vec<u8> {
     message.to_vec().unwrap_or_default()
 }
 
-/// Announces the addresses of a peer. `None` without an address that is of use on the local network.
+/// Encodes a response with a peer's addresses. Returns `None` if no address is usable on the local network.
 pub(super) fn answer(
     service: Service,
     instance: &str,
@@ -90,7 +90,7 @@ pub(super) fn answer(
     message.add_additional(Record::from_rdata(full.clone(), TTL, RData::SRV(srv)));
     let txt = TXT::from_bytes(texts.iter().map(String::as_bytes).collect());
     message.add_additional(Record::from_rdata(full, TTL, RData::TXT(txt)));
-    // others insist on an address of the host, and do not read it
+    // Other implementations require an A or AAAA record, although they do not use its value.
     let ips: Vec<IpAddr> = fit.iter().filter_map(|addr| addrs::ip(addr)).collect();
     if let Some(IpAddr::V4(ip)) = ips.iter().find(|ip| ip.is_ipv4()) {
         message.add_additional(Record::from_rdata(host.clone(), TTL, RData::A(A(*ip))));
@@ -101,14 +101,14 @@ pub(super) fn answer(
     message.to_vec().ok()
 }
 
-/// Reads a packet, which may hold anything.
+/// Decodes an untrusted packet.
 pub(super) fn decode(service: Service, bytes: &[u8]) -> Packet {
     let (Ok(message), Some(service)) = (Message::from_vec(bytes), name(service.name())) else {
         return Packet::Other;
     };
     if message.metadata.message_type == MessageType::Query {
         let is_ours = |query: &Query| query.name() == &service && query.query_type() == RecordType::PTR;
-        // probes of others ask with an authority section
+        // A query with an authority section is a name probe, which needs no response from us.
         let is_asked = message.authorities.is_empty() && message.queries.iter().any(is_ours);
         return if is_asked { Packet::Question } else { Packet::Other };
     }
@@ -134,8 +134,8 @@ pub(super) fn decode(service: Service, bytes: &[u8]) -> Packet {
     if peers.is_empty() { Packet::Other } else { Packet::Peers(peers) }
 }
 
-/// Whether an address can be reached on the local network: an IP address, or a name that multicast resolves, and
-/// neither a relay nor what only browsers use.
+/// Whether an address is usable on the local network. It must have an IP address or a `.local` name, and must not use a
+/// relay or a browser transport.
 fn is_suitable(addr: &Multiaddr) -> bool {
     let is_local = match addr.iter().next() {
         Some(Protocol::Ip4(_) | Protocol::Ip6(_)) => true,

@@ -1,4 +1,4 @@
-//! Which metrics have stopped, and which of them deserve an alert now.
+//! Detects expired metrics and decides when to raise an alert for them.
 
 use std::collections::HashMap;
 
@@ -8,33 +8,34 @@ use cluster_compat::types::{Alert, PeerId};
 use super::peers::Peers;
 use super::window::{Window, is_expired};
 
-/// Failures of one metric after which it may alert again: 75 minutes of checks every 15 s.
+/// Number of failures after which an expired metric alerts again: 75 minutes with a check every 15 s.
 const N_FAILURES_UNTIL_AGAIN: u32 = 300;
 
-/// Alerts about untrusted peers in one round. The others come in later rounds.
+/// Maximum alerts about untrusted peers in one check. The remaining alerts are deferred to later checks.
 const MAX_UNTRUSTED_ALERTS: usize = 32;
 
-/// How often each metric of each peer was found expired since it was last good.
+/// Counts, per peer and metric name, the failed checks since the last valid sample.
 #[derive(Debug, Default)]
 pub(super) struct Checker {
     failures: HashMap<(PeerId, String), u32>,
 }
 
 impl Checker {
-    /// A good sample arrived: its next failure is news again.
+    /// Resets the failure count after a valid sample, so that the next expiry raises an alert.
     pub(super) fn reset(&mut self, peer: &PeerId, name: &str) {
         if !self.failures.is_empty() {
             self.failures.remove(&(*peer, name.to_owned()));
         }
     }
 
-    /// Forgets the failures of a peer.
+    /// Removes all failure counts of a peer.
     pub(super) fn forget(&mut self, peer: &PeerId) {
         self.failures.retain(|(failed, _), _| failed != peer);
     }
 
-    /// One round, trusted peers first. With `members` only theirs are looked at. `emit` takes an alert, or answers false when there is
-    /// no room: then the round ends, and the alert comes in the next.
+    /// Checks all metrics, those of trusted peers first. If `members` is given, other peers are skipped.
+    ///
+    /// `emit` returns false if it cannot accept an alert. The check then stops, and the next check retries the alert.
     pub(super) fn check(
         &mut self,
         peers: &Peers,
@@ -54,8 +55,8 @@ impl Checker {
             if !is_expired(window.latest(), now.unix_nanos()) || !window.is_received() {
                 continue;
             }
-            // with a fixed set of members every stored sample counts, and an invalid one fails too; without, one
-            // failure a round (Go: `monitor/metrics/checker.go`, CheckPeers and CheckAll)
+            // With a fixed membership, each stored sample counts as a failure, even an invalid one. Otherwise, a valid
+            // metric fails once per check. Go: `monitor/metrics/checker.go`, `CheckPeers` and `CheckAll`.
             let n_failures = match members {
                 Some(members) if members.contains(peer) => window.n_samples(),
                 Some(_) => 0,
@@ -69,7 +70,7 @@ impl Checker {
         }
     }
 
-    /// Counts a failure; false when an alert was due and could not be sent.
+    /// Counts a failure and emits an alert for the first one. Returns false if the alert could not be sent.
     fn fail(
         &mut self,
         name: &str,

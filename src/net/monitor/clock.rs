@@ -1,34 +1,34 @@
-//! Finds peers whose clock is off. A ping carries its expiry by the sender's clock, which shows the offset.
+//! Detects clock skew between peers from ping metrics, whose expiry time is set by the sender's clock.
 //!
-//! A peer pings every interval, and each ping is good for two. The interval shows in how their expiries follow each
-//! other, which no offset changes; what is left between expiry and arrival beyond two intervals is the offset.
+//! A ping expires two ping intervals after it is sent. The interval is the difference between consecutive expiry times,
+//! which skew does not affect. The skew is therefore `expiry - arrival - 2 * interval`.
 
 use std::collections::VecDeque;
 
 use cluster_compat::go::time::Duration;
 
-/// Pings that must agree. A peer that joins sends some out of turn; a lost one stretches the interval.
+/// Number of pings in one skew estimate. A joining peer sends extra pings, and a lost ping lengthens an interval.
 const N_PINGS: usize = 4;
 
-/// How much longer than the shortest an interval may be, for one to be a measure.
+/// Maximum ratio of the longest to the shortest ping interval for a usable skew estimate.
 const MAX_STRETCH: i64 = 3;
 
-/// An offset below this harms nothing, whatever the interval.
+/// Clock skew up to this many nanoseconds is ignored, regardless of the ping interval.
 const MIN_OFFSET: i64 = 10_000_000_000;
 
-/// Pause between two warnings about one peer.
+/// Minimum nanoseconds between two clock skew warnings about one peer.
 const LOG_EVERY: i64 = 3_600_000_000_000;
 
-/// What to log of a clock.
+/// A finding about a peer's clock that should be logged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Verdict {
-    /// It is ahead of ours by so much, or behind when negative.
+    /// The peer's clock is ahead of ours by this duration, or behind if the duration is negative.
     Off(Duration),
-    /// It was off, and is no more.
+    /// The peer's clock was skewed and is now in sync.
     Right,
 }
 
-/// The clock of one peer: arrival and expiry of its last pings, in Unix nanoseconds.
+/// Skew estimator for one peer. Holds the arrival and expiry times of the last pings, in Unix nanoseconds.
 #[derive(Debug, Default)]
 pub(super) struct Clock {
     pings: VecDeque<(i64, i64)>,
@@ -36,7 +36,7 @@ pub(super) struct Clock {
 }
 
 impl Clock {
-    /// A ping that arrived at `now`; the verdict, when it is news.
+    /// Records a ping that arrived at `now`. Returns a verdict if there is something new to log.
     pub(super) fn on_ping(&mut self, now: i64, expire: i64) -> Option<Verdict> {
         if self.pings.len() == N_PINGS {
             self.pings.pop_front();
@@ -53,12 +53,12 @@ impl Clock {
         Some(Verdict::Off(Duration(offset)))
     }
 
-    /// Zero for a clock that is right enough; `None` as long as that is not clear.
+    /// Estimates the clock skew. Returns zero if it is within the tolerance, and `None` if the pings are inconclusive.
     fn offset(&self) -> Option<i64> {
         let ((first_now, first_expire), (last_now, last_expire)) = (self.pings.front()?, self.pings.back()?);
         let (arrived, sent) =
             (last_now.saturating_sub(*first_now), last_expire.saturating_sub(*first_expire));
-        // pings that had waited somewhere come all at once, and old
+        // Delayed pings arrive in a burst and would look like a clock that is behind.
         if self.pings.len() < N_PINGS || sent <= 0 || arrived.saturating_mul(2) < sent {
             return None;
         }
@@ -71,7 +71,7 @@ impl Clock {
         let lifetime = longest.saturating_mul(2);
         let offsets =
             self.pings.iter().map(|(now, expire)| expire.saturating_sub(*now).saturating_sub(lifetime));
-        // a lost ping doubles the lifetime
+        // A lost ping doubles the estimated lifetime, so the tolerance is one lifetime.
         let tolerance = lifetime.max(MIN_OFFSET);
         let smallest = offsets.clone().min_by_key(|offset| offset.saturating_abs())?;
         let is_one_sided = offsets.clone().all(|offset| (offset < 0) == (smallest < 0));
@@ -90,7 +90,7 @@ mod tests {
     const SECOND: i64 = 1_000_000_000;
     const HOUR: i64 = 3600;
 
-    /// Verdicts in seconds over pings, each given as its arrival and the sender's time.
+    /// Feeds `(arrival, send time)` pairs to the estimator and returns `(time, skew)` for each verdict, all in seconds.
     fn verdicts(clock: &mut Clock, pings: impl IntoIterator<Item = (i64, i64)>) -> Vec<(i64, i64)> {
         let verdicts =
             pings.into_iter().map(|(now, sent)| (now, clock.on_ping(now * SECOND, (sent + 30) * SECOND)));
@@ -129,19 +129,19 @@ mod tests {
         for offset in [0, 20, -20] {
             assert_eq!(verdicts(&mut Clock::default(), every_15(HOUR, offset)), []);
         }
-        // a few at once while it joins
+        // A joining peer sends several pings at once.
         let joining =
             [(0, 0), (0, 0), (1, 1), (1, 1)].into_iter().chain((16..100).step_by(15).map(|now| (now, now)));
         assert_eq!(verdicts(&mut Clock::default(), joining), []);
-        // three of four lost
+        // Three of every four pings are lost.
         assert_eq!(verdicts(&mut Clock::default(), every_15(HOUR, 0).filter(|(now, _)| now % 60 == 0)), []);
-        // held up for an hour, then all at once
+        // Pings are delayed for an hour and then arrive in a burst.
         let late = (0..HOUR)
             .step_by(15)
             .map(|sent| (HOUR, sent))
             .chain((HOUR..2 * HOUR).step_by(15).map(|now| (now, now)));
         assert_eq!(verdicts(&mut Clock::default(), late), []);
-        // expiries that make no sense
+        // Extreme expiry times must not cause an overflow.
         for expire in [i64::MIN, i64::MAX, 0] {
             let mut clock = Clock::default();
             for now in 0..10 {

@@ -1,16 +1,16 @@
-//! Metrics that peers send about themselves: the newest of each, and alerts when one stops.
+//! The peer monitor: stores the latest metrics that peers publish, and raises an alert when a metric expires.
 //!
 //! ```text
-//!   publish ──┬─► windows (name, peer) ◄── gossip, if the signer is the peer it speaks of
+//!   publish ──┬─► windows (name, peer) ◄── gossip, if the metric is about its signer
 //!             └─► gossip         │
 //!                                └─► checker, every check_interval ─► alerts
 //! ```
 //!
-//! What is known of a peer lies in one table behind one lock; every question is a lookup. [`window`], [`peers`] and
-//! [`checker`] are pure: the time is an argument. Expiry is by the sender's clock; one that is off is named ([`clock`]).
+//! All metrics are in one table behind one lock. `window`, `peers` and `checker` are pure and take the time as an
+//! argument. Expiry times come from the sender's clock, so `clock` warns about peers whose clock is skewed.
 //!
-//! Absences: nothing is stored on disk; no peer gets a request; a metric that names another peer than its
-//! signer is dropped. Untrusted peers have quotas of their own in the table and among the alerts.
+//! The monitor stores nothing on disk and sends no requests. A metric about a peer other than its signer is dropped.
+//! Untrusted peers have separate quotas for stored metrics and for alerts.
 
 mod checker;
 mod clock;
@@ -37,44 +37,43 @@ use self::clock::{Clock, Verdict};
 use self::peers::Peers;
 use self::window::{Window, is_discarded};
 
-/// Name of the metric that makes a peer a member (Go: `monitor/metrics`, `cluster.go`).
+/// Name of the heartbeat metric. A peer with a valid ping counts as a member. Go: `monitor/metrics`, `cluster.go`.
 pub const PING: &str = "ping";
 
-/// Alerts that may wait to be handled (Go: `monitor/metrics/checker.go`, AlertChannelCap): the capacity for the
-/// channel given to [`MonitorArgs`].
+/// Capacity for the alert channel in [`MonitorArgs`]. Go: `monitor/metrics/checker.go`, `AlertChannelCap`.
 pub const ALERTS_CAPACITY: usize = 256;
 
-/// Untrusted peers whose metrics are kept, and that can therefore be members at the same time.
+/// Maximum number of untrusted peers whose metrics are stored, and therefore of untrusted members.
 pub const MAX_UNTRUSTED_PEERS: usize = 1024;
 
-/// Why the monitor could not start.
+/// An error in starting the monitor.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The topic could not be joined.
+    /// Subscribing to the metrics topic failed.
     #[error("joining the topic of metrics: {0}")]
     Network(#[from] crate::Error),
 }
 
-/// The fixed members of a cluster that has such (raft).
+/// Returns the members of a cluster whose consensus has an explicit membership (Raft).
 pub type Members = Arc<dyn Fn() -> Vec<PeerId> + Send + Sync>;
 
-/// What a monitor needs.
+/// Arguments of [`Monitor::start`].
 pub struct MonitorArgs {
-    /// Section `monitor.pubsubmon`.
+    /// The `monitor.pubsubmon` section of the configuration.
     pub config: Pubsubmon,
-    /// This peer.
+    /// The id of this peer.
     pub peer: PeerId,
-    /// The swarm; `None` keeps metrics to ourselves.
+    /// The swarm for gossiping metrics. If `None`, metrics stay local.
     pub network: Option<crate::Network>,
-    /// Takes alerts; of capacity [`ALERTS_CAPACITY`]. One that finds no room comes again with the next check.
+    /// The alert channel, of capacity [`ALERTS_CAPACITY`]. If it is full, the next check retries the alert.
     pub alerts: mpsc::Sender<Alert>,
-    /// The fixed members under raft, whose metrics alone count; `None` lets every peer count.
+    /// The Raft members, to which queries and alerts are restricted. If `None`, the metrics of all peers count.
     pub members: Option<Members>,
-    /// Runs the checks.
+    /// The task group that runs the periodic checks and the gossip reader.
     pub tasks: Tasks,
 }
 
-/// A handle on the monitor; clones share it.
+/// A cloneable handle to the monitor.
 #[derive(Clone)]
 pub struct Monitor {
     shared: Arc<Shared>,
@@ -85,7 +84,7 @@ struct Shared {
     network: Option<crate::Network>,
     alerts: mpsc::Sender<Alert>,
     members: Option<Members>,
-    /// Taken by everyone who asks, by every metric that arrives and by each check; never held over an await.
+    /// Locked by every query, incoming metric and check. The lock is never held across an await.
     known: Mutex<Known>,
 }
 
@@ -93,14 +92,14 @@ struct Shared {
 struct Known {
     peers: Peers,
     checker: Checker,
-    /// Of each peer that pings.
+    /// The clock skew estimator of each peer that sends pings.
     clocks: HashMap<PeerId, Clock>,
-    /// Whether a dropped metric was logged since the last check. One line is enough for a flood.
+    /// Whether a dropped metric of an untrusted peer was logged since the last check. This rate-limits the warning.
     has_warned: bool,
 }
 
 impl Monitor {
-    /// Joins the topic and starts the checks.
+    /// Subscribes to the metrics topic and starts the periodic expiry checks.
     pub fn start(args: MonitorArgs) -> Result<Self, Error> {
         let shared = Arc::new(Shared {
             peer: args.peer,
@@ -118,7 +117,7 @@ impl Monitor {
         Ok(Self { shared })
     }
 
-    /// Of each peer the newest metric of a name, unless that one is invalid or expired; sorted by peer id.
+    /// Returns each peer's latest metric called `name`, sorted by peer id. Invalid and expired metrics are left out.
     pub fn latest_valid(&self, name: &str) -> Vec<Metric> {
         let mut metrics = self.shared.lock().peers.latest_valid(name, Time::now().unix_nanos());
         if let Some(members) = &self.shared.members {
@@ -128,23 +127,23 @@ impl Monitor {
         metrics
     }
 
-    /// The newest metric of a name and peer, expired or not.
+    /// Returns a peer's latest metric called `name`, even if it has expired.
     pub fn latest_of(&self, name: &str, peer: &PeerId) -> Option<Metric> {
         self.shared.lock().peers.latest_of(name, peer).map(Window::latest).cloned()
     }
 
-    /// When the newest metric of a name came from each peer, expired or not: Unix nanoseconds of our clock.
+    /// Returns when each peer's latest metric called `name` arrived, in Unix nanoseconds, even if it has expired.
     pub fn last_received(&self, name: &str) -> Vec<(PeerId, i64)> {
         self.shared.lock().peers.last_received(name)
     }
 
-    /// Every name ever seen, sorted.
+    /// Returns the names of all known metrics, sorted.
     pub fn names(&self) -> Vec<String> {
         self.shared.lock().peers.names()
     }
 
-    /// Makes up a ping for a peer we have just met, so that it counts as a member until its own arrives or
-    /// `lifetime` is over. No alert is raised when it runs out.
+    /// Stores a synthetic ping for a newly met peer. The peer then counts as a member until its first real ping arrives
+    /// or `lifetime` ends. A synthetic ping raises no alert for a peer that has never sent a ping.
     pub fn assume_alive(&self, peer: PeerId, lifetime: std::time::Duration) {
         let lifetime = i64::try_from(lifetime.as_nanos()).unwrap_or(i64::MAX);
         let metric = Metric {
@@ -160,7 +159,7 @@ impl Monitor {
         self.shared.store(metric, false, Time::now());
     }
 
-    /// Forgets all metrics of a peer.
+    /// Removes all metrics of a peer.
     pub fn forget_peer(&self, peer: &PeerId) {
         let mut known = self.shared.lock();
         known.peers.forget(peer);
@@ -178,7 +177,7 @@ impl Shared {
         self.network.as_ref().is_none_or(|network| network.has_trusted_quota(peer))
     }
 
-    /// Whether to log that a metric of a peer was dropped.
+    /// Whether to log a dropped metric of `peer`. Untrusted peers share one warning per check interval.
     fn should_warn(&self, peer: &PeerId) -> bool {
         self.is_trusted(peer) || !std::mem::replace(&mut self.lock().has_warned, true)
     }

@@ -1,4 +1,4 @@
-//! The newest metrics of every peer, by name.
+//! The metrics table: the latest sample of each metric of each peer, with size quotas.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -7,23 +7,23 @@ use cluster_compat::types::{Metric, PeerId};
 use super::MAX_UNTRUSTED_PEERS;
 use super::window::{Window, is_discarded};
 
-/// Most pairs of name and trusted peer that are kept. A cluster of 1000 peers with a dozen metrics each stays far below.
+/// Maximum metrics of trusted peers. A cluster of 1000 peers with a dozen metrics each stays far below it.
 const N_WINDOWS_MAX: usize = 65_536;
 
-/// Bytes of metrics that are kept for one untrusted peer, and for all of them.
+/// Maximum bytes of stored metrics for one untrusted peer, and for all untrusted peers together.
 const MAX_UNTRUSTED_PEER_BYTES: usize = 64 << 10;
 const MAX_UNTRUSTED_BYTES: usize = 16 << 20;
 
-/// What a metric costs besides its name and value. It limits an untrusted peer to about 45 metrics.
+/// Bytes charged for each metric in addition to its name and value. This limits an untrusted peer to about 45 metrics.
 const OVERHEAD_BYTES: usize = 1024;
 
 /// Nanoseconds of silence after which an untrusted peer may be evicted to make space for another.
 const EVICTABLE_AFTER: i64 = 120_000_000_000;
 
-/// Longest name that is kept, in bytes.
+/// Maximum length of a metric's name, in bytes.
 const MAX_NAME_BYTES: usize = 1024;
 
-/// Longest value that is kept, in bytes. The longest real one, `ping`, lists the daemon's addresses.
+/// Maximum length of a metric's value, in bytes. The longest real value, `ping`, lists the daemon's addresses.
 const MAX_VALUE_BYTES: usize = 65_536;
 
 /// Why a metric was not stored.
@@ -45,17 +45,17 @@ pub(super) enum Refusal {
     UntrustedQuota,
 }
 
-/// All windows. Untrusted peers have quotas of their own, so they take nothing from trusted ones.
+/// The metrics of all peers. Untrusted peers have separate quotas, so they cannot displace trusted peers.
 #[derive(Debug, Default)]
 pub(super) struct Peers {
     by_name: BTreeMap<String, BTreeMap<PeerId, Window>>,
-    /// The windows of trusted peers, and the names that they have introduced.
+    /// Number of windows of trusted peers, plus the number of metric names that trusted peers have introduced.
     n_trusted_entries: usize,
     untrusted: HashMap<PeerId, Usage>,
     untrusted_bytes: usize,
 }
 
-/// What an untrusted peer has stored.
+/// The quota usage of one untrusted peer.
 #[derive(Debug, Default)]
 struct Usage {
     bytes_by_name: HashMap<String, usize>,
@@ -64,16 +64,16 @@ struct Usage {
 }
 
 impl Peers {
-    /// Stores a sample of a trusted peer; `is_received` is false for one we made up for the peer.
+    /// Stores a sample of a trusted peer. `is_received` is false for a synthetic sample.
     pub(super) fn add(&mut self, metric: Metric, is_received: bool) -> Result<(), Refusal> {
         let peer = checked_sender(&metric)?;
-        // A peer that has become trusted starts again, outside the quotas.
+        // If the peer was untrusted before, drop the metrics that were charged to its quota.
         self.forget_untrusted(&peer);
         if self.latest_of(&metric.name, &peer).is_none() {
             if self.n_trusted_entries >= N_WINDOWS_MAX {
                 return Err(Refusal::Full);
             }
-            // A name outlives its peers, so it counts as much as a window.
+            // A metric name stays after its peers are removed, so it is charged like a window.
             self.n_trusted_entries += 1 + usize::from(!self.by_name.contains_key(&metric.name));
         }
         self.insert(peer, metric, is_received);
@@ -84,7 +84,7 @@ impl Peers {
     pub(super) fn add_untrusted(&mut self, metric: Metric, is_received: bool) -> Result<(), Refusal> {
         let (peer, now) = (checked_sender(&metric)?, metric.received_at);
         let n_bytes = OVERHEAD_BYTES + metric.name.len() + metric.value.len();
-        // The ping makes a peer a member, so its other metrics leave a quarter of the quota for it.
+        // Membership depends on the ping metric, so a quarter of the peer's quota is reserved for it.
         let max_bytes = MAX_UNTRUSTED_PEER_BYTES / 4 * if metric.name == super::PING { 4 } else { 3 };
         let is_over_quota = |peers: &Self| {
             let (used, replaced) = peers.usage_of(&peer, &metric.name);
@@ -116,7 +116,7 @@ impl Peers {
         Ok(())
     }
 
-    /// The bytes of all metrics of an untrusted peer, and of one of them.
+    /// Returns the bytes used by all metrics of an untrusted peer, and by its metric called `name`.
     fn usage_of(&self, peer: &PeerId, name: &str) -> (usize, usize) {
         let Some(usage) = self.untrusted.get(peer) else { return (0, 0) };
         (usage.n_bytes, usage.bytes_by_name.get(name).copied().unwrap_or(0))
@@ -130,7 +130,7 @@ impl Peers {
         }
     }
 
-    /// Removes some windows of an untrusted peer, and the names that no other peer uses.
+    /// Removes the matching windows of an untrusted peer, and the metric names that become unused.
     fn remove_untrusted(&mut self, peer: &PeerId, is_removed: impl Fn(&Window) -> bool) {
         let Some(usage) = self.untrusted.get_mut(peer) else { return };
         usage.bytes_by_name.retain(|name, n_bytes| {
@@ -154,41 +154,41 @@ impl Peers {
         self.untrusted.remove(peer);
     }
 
-    /// Whether the metrics of a peer are stored as those of an untrusted one.
+    /// Whether a peer's metrics are charged to the quotas of untrusted peers.
     pub(super) fn is_untrusted(&self, peer: &PeerId) -> bool {
         self.untrusted.contains_key(peer)
     }
 
-    /// For each peer its newest sample, unless that one is invalid or expired; sorted by peer id.
+    /// Returns each peer's latest sample of a metric, sorted by peer id. Invalid and expired samples are left out.
     pub(super) fn latest_valid(&self, name: &str, now: i64) -> Vec<Metric> {
         let windows = self.by_name.get(name).into_iter().flat_map(BTreeMap::values);
         windows.map(Window::latest).filter(|metric| !is_discarded(metric, now)).cloned().collect()
     }
 
-    /// The newest sample of a peer, expired or not.
+    /// Returns the window of a peer's metric, even if the metric has expired.
     pub(super) fn latest_of(&self, name: &str, peer: &PeerId) -> Option<&Window> {
         self.by_name.get(name)?.get(peer)
     }
 
-    /// When the newest sample of each peer came.
+    /// Returns the arrival time of each peer's latest sample of a metric.
     pub(super) fn last_received(&self, name: &str) -> Vec<(PeerId, i64)> {
         let windows = self.by_name.get(name).into_iter().flatten();
         windows.map(|(peer, window)| (*peer, window.latest().received_at)).collect()
     }
 
-    /// Every window, by name and then by peer.
+    /// Iterates over all windows, ordered by metric name and then by peer.
     pub(super) fn windows(&self) -> impl Iterator<Item = (&str, &PeerId, &Window)> {
         self.by_name
             .iter()
             .flat_map(|(name, peers)| peers.iter().map(move |(peer, window)| (name.as_str(), peer, window)))
     }
 
-    /// Every name ever seen.
+    /// Returns the names of all known metrics, sorted.
     pub(super) fn names(&self) -> Vec<String> {
         self.by_name.keys().cloned().collect()
     }
 
-    /// Forgets the samples of a peer. The names of a trusted one stay.
+    /// Removes all samples of a peer. Metric names that a trusted peer has used stay listed.
     pub(super) fn forget(&mut self, peer: &PeerId) {
         self.forget_untrusted(peer);
         for windows in self.by_name.values_mut() {
@@ -199,7 +199,7 @@ impl Peers {
     }
 }
 
-/// The peer of a metric whose name and value are within the limits.
+/// Checks the size limits of a metric's name and value, and returns the metric's peer.
 fn checked_sender(metric: &Metric) -> Result<PeerId, Refusal> {
     if metric.name.len() > MAX_NAME_BYTES {
         return Err(Refusal::Name(metric.name.len()));

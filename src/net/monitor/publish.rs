@@ -1,4 +1,4 @@
-//! Metrics sent to the other peers by gossip, and received from them. (Go: `monitor/pubsubmon/pubsubmon.go`)
+//! Publishes and receives metrics through gossip. Go: `monitor/pubsubmon/pubsubmon.go`.
 
 use std::sync::Arc;
 
@@ -10,11 +10,11 @@ use tracing::{debug, error, warn};
 use super::window::is_discarded;
 use super::{Error, Monitor, Shared};
 
-/// The topic of all metrics (Go: `monitor/pubsubmon/pubsubmon.go`, PubsubTopic).
+/// The gossip topic of all metrics. Go: `monitor/pubsubmon/pubsubmon.go`, `PubsubTopic`.
 const TOPIC: &str = "monitor.metrics";
 
 impl Monitor {
-    /// Stores a metric of ours at once, and sends it to the other peers. An empty one is discarded.
+    /// Stores a local metric and publishes it to the other peers. An invalid or expired metric is discarded.
     pub fn publish(&self, metric: Metric) {
         let now = Time::now();
         if is_discarded(&metric, now.unix_nanos()) {
@@ -31,7 +31,7 @@ impl Monitor {
 }
 
 impl Monitor {
-    /// Takes back the metric of ours by a name: the others do not go by it any more, and raise no alert over it.
+    /// Withdraws a local metric by publishing an invalid sample that never expires, so that peers raise no alert.
     pub fn withdraw(&self, name: &str, peer: PeerId) {
         let metric = Metric { name: name.into(), peer: Some(peer), expire: i64::MAX, ..Metric::default() };
         debug!(target: "monitor", name, "withdraw metric");
@@ -43,10 +43,10 @@ impl Monitor {
     }
 }
 
-/// Starts to listen.
+/// Subscribes to the metrics topic and starts the task that stores received metrics.
 pub(super) fn subscribe(shared: &Arc<Shared>, tasks: &Tasks) -> Result<(), Error> {
     let Some(network) = &shared.network else { return Ok(()) };
-    // metrics of all peers of the swarm count: an untrusted peer has free space too
+    // Metrics are accepted from all peers, because pins can also be allocated to untrusted peers.
     let mut messages = network.subscribe(TOPIC, Arc::new(|_, _| true))?;
     let (shared, stop) = (Arc::clone(shared), tasks.token());
     tasks.spawn("monitor gossip", async move {
@@ -83,7 +83,7 @@ pub(super) fn on_message(shared: &Shared, message: &crate::Message) {
     shared.store(metric, true, Time::now());
 }
 
-/// As the reference prints the struct.
+/// Formats a metric as the Go implementation prints its struct.
 fn go_text(metric: &Metric) -> String {
     format!(
         "{{Name:{} Peer:{} Value:{} Expire:{} Valid:{} Weight:{} Partitionable:{} ReceivedAt:{}}}",

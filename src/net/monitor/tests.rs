@@ -1,4 +1,4 @@
-//! Samples, alerts and membership, with the time as an argument wherever it counts.
+//! Tests of metric storage, alerts and quotas.
 
 use std::time::Duration as Span;
 
@@ -30,7 +30,7 @@ fn shared(capacity: usize, members: Option<Members>) -> (Shared, mpsc::Receiver<
     (Shared { peer: peer(0), network: None, alerts, members, known: Mutex::default() }, alerted)
 }
 
-/// The alerts of one check, as name and number of the peer.
+/// Runs one check and returns its alerts as pairs of metric name and peer number.
 fn check(shared: &Shared, alerted: &mut mpsc::Receiver<Alert>, at: Time) -> Vec<(String, u8)> {
     shared.check(at);
     std::iter::from_fn(|| alerted.try_recv().ok())
@@ -173,7 +173,7 @@ fn metrics_of_invented_names_are_bounded() {
         n_stored += usize::from(peers.add(metric(&format!("m{i}"), 1, NOW), true).is_ok());
     }
     assert_eq!(n_stored, 32_768, "a name counts as much as its one window");
-    assert!(peers.add(metric("m1", 1, NOW), true).is_ok(), "what is known goes on");
+    assert!(peers.add(metric("m1", 1, NOW), true).is_ok(), "existing metrics can still be updated");
     assert!(peers.add(metric(&"n".repeat(2000), 1, NOW), true).is_err());
     assert!(peers.add(Metric { value: "v".repeat(70_000), ..metric("m1", 1, NOW) }, true).is_err());
 }

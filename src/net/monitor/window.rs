@@ -1,19 +1,19 @@
-//! What is known of one metric of one peer.
+//! The stored state of one metric of one peer.
 //!
-//! The reference keeps the last 25 samples. Only the newest is ever looked at; the number of the others matters to
-//! one rule alone (how fast alerts come back under raft), so the number is what we keep.
+//! The Go implementation keeps a window of the last 25 samples but reads only the latest. The number of samples affects
+//! only how soon alerts repeat under Raft, so we store the latest sample and a count.
 
 use cluster_compat::types::Metric;
 
-/// Samples the reference keeps of one metric of one peer.
+/// Number of samples that the Go implementation keeps for one metric of one peer.
 pub(super) const N_SAMPLES_MAX: u32 = 25;
 
-/// The newest sample, and how many came before.
+/// The latest sample of a metric, and the number of samples that Go's window would hold.
 #[derive(Debug, Clone)]
 pub(super) struct Window {
     latest: Metric,
     n_samples: u32,
-    /// Whether the peer itself ever sent one: no alert is raised over a sample that we made up for it.
+    /// Whether the peer itself has ever sent a sample. A window with only synthetic samples raises no alert.
     is_received: bool,
 }
 
@@ -41,7 +41,7 @@ impl Window {
     }
 }
 
-/// Whether a sample has run out at `now` (Unix nanoseconds), by the clock of its sender.
+/// Whether a sample has expired at `now` (Unix nanoseconds). The expiry time was set by the sender's clock.
 pub(super) fn is_expired(metric: &Metric, now: i64) -> bool {
     now > metric.expire
 }

@@ -1,4 +1,4 @@
-//! Calling another peer.
+//! The RPC client, which calls methods of other peers.
 
 use std::time::Duration;
 
@@ -17,20 +17,20 @@ use super::methods::{Call, Method};
 use super::{Error, MAX_HEAD_BYTES, PROTOCOL, TYPE_AUTHORIZATION, traced};
 use crate::Network;
 
-/// Replies of a streaming method; after an error there is nothing more. Dropping them cancels the call.
+/// The replies of a streaming call. The stream ends after an error. Dropping it cancels the call.
 pub type Replies = BoxStream<'static, Result<Bytes, Error>>;
 
-/// Longest reply of an untrusted peer: the status of the largest pin that can be replicated.
+/// Maximum size of a reply from an untrusted peer, enough for the status of the largest replicable pin.
 const MAX_UNTRUSTED_REPLY_BYTES: usize = 5 << 20;
 
-/// Calls other peers. Clones share the swarm.
+/// A cloneable RPC client.
 #[derive(Clone)]
 pub struct Client {
     network: Network,
 }
 
 impl Client {
-    /// Over a swarm.
+    /// Creates a client that opens its streams on `network`.
     pub const fn new(network: Network) -> Self {
         Self { network }
     }
@@ -40,7 +40,7 @@ impl Client {
         call.method().limited_to(if is_trusted { usize::MAX } else { MAX_UNTRUSTED_REPLY_BYTES })
     }
 
-    /// One argument, one reply, within `limit` where there is one. Dropping the future cancels the call.
+    /// Makes a unary call, with `limit` as an optional timeout. Dropping the future cancels the call.
     pub async fn call(
         &self,
         peer: PeerId,
@@ -63,7 +63,7 @@ impl Client {
         reply
     }
 
-    /// Any number of arguments and replies, both at once; arguments are taken as long as replies are requested.
+    /// Makes a bidirectional streaming call. Arguments are sent only while the reply stream is being polled.
     pub fn stream(&self, peer: PeerId, call: Call, arguments: BoxStream<'static, Bytes>) -> Replies {
         let (network, method) = (self.network.clone(), self.method_for(&peer, call));
         let mut span = traced::span(Kind::Client, call.method(), &peer);
@@ -91,7 +91,7 @@ fn service_id(method: &Method) -> ServiceId {
     ServiceId { service: method.service.into(), method: method.name.into() }
 }
 
-/// A stream to a peer, for one call.
+/// Opens the stream for one call.
 async fn open(network: &Network, peer: PeerId) -> Result<crate::Stream, Error> {
     match network.open(peer, &[PROTOCOL]).await {
         Ok((stream, _)) => Ok(stream),
@@ -100,7 +100,7 @@ async fn open(network: &Network, peer: PeerId) -> Result<crate::Stream, Error> {
     }
 }
 
-/// The write side stays open until the reply has come: the reference takes its end for a cancellation.
+/// Runs a unary call. The write side stays open until the reply arrives, because Go peers treat EOF as cancellation.
 pub(super) async fn unary<S: AsyncRead + AsyncWrite>(
     stream: S,
     method: &Method,
@@ -108,7 +108,7 @@ pub(super) async fn unary<S: AsyncRead + AsyncWrite>(
 ) -> Result<Bytes, Error> {
     let (reader, mut writer) = tokio::io::split(stream);
     let request = [&service_id(method).encode(), argument].concat();
-    // a server that refuses need not read on: its answer has the reason, the broken pipe does not
+    // A server that rejects the call may stop reading, so its response is preferred to a write error.
     let sent = async {
         writer.write_all(&request).await?;
         writer.flush().await
@@ -123,12 +123,12 @@ pub(super) async fn unary<S: AsyncRead + AsyncWrite>(
     if let (Err(Error::NoAnswer | Error::Broken(_)), Err(cause)) = (&reply, sent) {
         return Err(Error::Broken(cause.into()));
     }
-    // ends our side as it should, where the other has not yet
+    // Close the write side gracefully, without waiting.
     let _ = writer.shutdown().now_or_never();
     reply
 }
 
-/// The next reply; `None` where the stream ends instead. The head it has read is kept in `head` when it is dropped.
+/// Reads the next response header and reply, or `None` at EOF. Cancel-safe, because `head` keeps a header already read.
 async fn pair<R: AsyncRead + Unpin>(
     incoming: &mut Incoming<R>,
     head: &mut Option<Response>,
@@ -139,7 +139,7 @@ async fn pair<R: AsyncRead + Unpin>(
         Some(response) => response,
         None => {
             let Some(data) = incoming.value(MAX_HEAD_BYTES).await? else { return Ok(None) };
-            // all heads of a long list are alike as a rule
+            // Successful replies all have the same header, so comparing bytes avoids decoding it.
             let is_success = data.as_ref() == success;
             head.insert(if is_success { Response::default() } else { Response::decode(&data)? })
         }
@@ -160,14 +160,14 @@ async fn pair<R: AsyncRead + Unpin>(
 struct Streaming<S> {
     incoming: Incoming<ReadHalf<S>>,
     head: Option<Response>,
-    /// The head of each reply as the reference writes it, and we do.
+    /// The encoded header of a successful reply, which is identical for Go and Rust peers.
     success: Vec<u8>,
     method: Method,
-    /// Sends the name, the arguments and the end; `None` once that is done.
+    /// The future that sends the method name and the arguments, then closes. `None` once it has completed.
     sending: Option<BoxFuture<'static, (WriteHalf<S>, std::io::Result<()>)>>,
-    /// The other half of `incoming`, once everything is sent.
+    /// The write half of the stream, once sending has finished.
     writer: Option<WriteHalf<S>>,
-    /// Why it was not done to the end.
+    /// The error that interrupted sending, if any.
     unsent: Option<std::io::Error>,
 }
 
@@ -185,7 +185,7 @@ pub(super) fn streaming<S: Duplex>(
                 writer.write_all(&argument).await?;
                 writer.flush().await?;
             }
-            // the reference ends its side only after ours
+            // A Go server closes its side of the stream only after the client has closed its side.
             writer.shutdown().await
         };
         let sent = sent.await;
@@ -198,7 +198,7 @@ pub(super) fn streaming<S: Duplex>(
 }
 
 impl<S: Duplex> Streaming<S> {
-    /// The next reply, and the rest of the call where there may be more.
+    /// Returns the next reply, together with the call state if more replies may follow.
     async fn next(mut self) -> Option<(Result<Bytes, Error>, Option<Self>)> {
         loop {
             let next = pair(&mut self.incoming, &mut self.head, &self.success, &self.method);
@@ -210,7 +210,8 @@ impl<S: Duplex> Streaming<S> {
                     (writer, sent) = sending => {
                         self.sending = None;
                         self.writer = Some(writer);
-                        // who refuses need not read on: its answer has the reason
+                        // A server that rejects the call may stop reading, so its response is preferred to a write
+                        // error.
                         self.unsent = sent.err();
                         continue;
                     }
@@ -224,21 +225,21 @@ impl<S: Duplex> Streaming<S> {
         }
     }
 
-    /// Whether a stream that ended has ended well.
+    /// Decides whether the end of the reply stream means that the call succeeded.
     async fn verdict(self) -> Result<(), Error> {
         if let Some(cause) = self.unsent {
             return Err(Error::Broken(cause.into()));
         }
-        // an end before all arguments were taken is no success
+        // The call failed if the replies ended before all arguments were sent.
         let writer = self.writer.ok_or(Error::NoAnswer)?;
         let mut stream = self.incoming.into_reader().unsplit(writer);
         if stream.is_cut().await { Err(Error::NoAnswer) } else { Ok(()) }
     }
 }
 
-/// A stream to another peer. The end of one whose connection was lost looks like any other.
+/// A bidirectional stream that can tell a lost connection from a normal EOF.
 pub(super) trait Duplex: AsyncRead + AsyncWrite + Unpin + Send + 'static {
-    /// Whether it ended because of that.
+    /// Whether the stream ended because its connection was lost.
     fn is_cut(&mut self) -> impl Future<Output = bool> + Send;
 }
 

@@ -1,4 +1,4 @@
-//! Values in a stream of bytes.
+//! Splits a byte stream into msgpack values.
 
 use std::io;
 
@@ -6,30 +6,30 @@ use bytes::{Bytes, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 use wire::msgpack::Scanner;
 
-/// Room made for each read.
+/// Buffer space reserved for each read.
 const READ_BYTES: usize = 16 << 10;
 
-/// Why there is no value.
+/// An error in reading a value from a stream.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The stream broke.
+    /// Reading from the stream failed.
     #[error("{0}")]
     Io(#[from] io::Error),
     /// The stream ended inside a value.
     #[error("unexpected EOF")]
     Cut,
-    /// A value longer than any that is needed.
+    /// The value exceeds the size limit.
     #[error("a message of more than {max} bytes")]
     TooLong {
-        /// The limit of its place.
+        /// The size limit in bytes.
         max: usize,
     },
-    /// Not msgpack.
+    /// The bytes are not valid msgpack.
     #[error("{0}")]
     Malformed(wire::Error),
 }
 
-/// One direction of a stream, as values.
+/// Reads complete msgpack values from a stream.
 #[derive(Debug)]
 pub(super) struct Incoming<R> {
     reader: R,
@@ -42,12 +42,12 @@ impl<R: AsyncRead + Unpin> Incoming<R> {
         Self { reader, buffer: BytesMut::new(), scanner: Scanner::new() }
     }
 
-    /// The stream, without what was read ahead.
+    /// Returns the underlying reader and discards any buffered bytes.
     pub(super) fn into_reader(self) -> R {
         self.reader
     }
 
-    /// The next value; `None` where the stream ends instead. Nothing is lost when the future is dropped.
+    /// Reads the next value of at most `max` bytes, or returns `None` at EOF. This method is cancel-safe.
     pub(super) async fn value(&mut self, max: usize) -> Result<Option<Bytes>, Error> {
         loop {
             match self.scanner.scan(&self.buffer).map_err(Error::Malformed)? {

@@ -1,30 +1,31 @@
-//! The methods peers may call of each other (Go: `rpc_api.go`, `rpc_policy.go`): one table for serving,
-//! calling and tests.
+//! The table of RPC methods and their access policies, shared by the server and the client.
+//!
+//! Go: `rpc_api.go`, `rpc_policy.go`. `docs/protocols/README.md` describes the methods that only Rust peers have.
 
-/// Who may call a method.
+/// The access policy of an RPC method.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Policy {
-    /// Any peer of the swarm.
+    /// Any connected peer may call the method.
     Open,
-    /// Peers whose writes count here.
+    /// Only trusted peers may call the method.
     Trusted,
 }
 
-/// What travels.
+/// Whether an RPC method is unary or streaming.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
-    /// One argument, one reply; `zero` is the reply's zero value, sent with an error of the method itself.
+    /// The method takes one argument and returns one reply.
     Unary {
-        /// msgpack.
+        /// The msgpack encoding of the reply's zero value, which is sent if the method fails.
         zero: &'static [u8],
     },
-    /// Any number of arguments and replies.
+    /// The method takes any number of arguments and returns any number of replies.
     Streaming,
 }
 
-/// A method that peers call of each other.
+/// Identifies an RPC method that peers can call on each other.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-#[expect(missing_docs, reason = "the names are those of the table")]
+#[expect(missing_docs, reason = "the variants are named after the RPC methods")]
 pub enum Call {
     Id,
     IdStream,
@@ -55,42 +56,42 @@ pub enum Call {
     Holds,
 }
 
-/// A row of the table.
+/// The description of one RPC method.
 #[derive(Debug, Clone, Copy)]
 pub struct Method {
-    /// What it is called in here.
+    /// The local identifier of the method.
     pub call: Call,
-    /// Name on the wire.
+    /// The service name on the wire.
     pub service: &'static str,
-    /// Name on the wire.
+    /// The method name on the wire.
     pub name: &'static str,
-    /// Who may call it.
+    /// The peers that may call the method.
     pub policy: Policy,
-    /// What travels.
+    /// Whether the method is unary or streaming.
     pub kind: Kind,
-    /// Longest argument or reply that is read.
+    /// Maximum size of one argument or reply, in bytes.
     pub max_bytes: usize,
 }
 
-/// Longest message of most methods. The largest that are sent are blocks, of 2 MiB at most.
+/// Default size limit of an RPC message. The largest regular messages are blocks of up to 2 MiB.
 const MAX_BYTES: usize = 4 << 20;
 
-/// Longest message that carries a pin's name or metadata. Go peers have no limit, and may store larger pins than new
-/// ones may be.
+/// Size limit of an RPC message that carries a pin's name or metadata. Go peers have no limit, so their pins can be
+/// larger than the limit for new pins.
 const MAX_PIN_BYTES: usize = 128 << 20;
 
-/// Longest report of a garbage collection: it names every removed block, about 50 bytes each.
+/// Size limit of a garbage collection report, which lists every removed block in about 50 bytes.
 const MAX_GC_BYTES: usize = 256 << 20;
 
-/// The zero value of a record without fields, and of one whose empty fields are all left out.
+/// A unary method whose zero reply is an empty map.
 const EMPTY: Kind = Kind::Unary { zero: b"\x80" };
-/// Of a list.
+/// A unary method that returns a list, whose zero value is `nil`.
 const NIL: Kind = Kind::Unary { zero: b"\xc0" };
-/// Of a row about a CID.
+/// A unary method that returns a pin status, whose zero value has a `nil` CID.
 const ROW: Kind = Kind::Unary { zero: b"\x81\xa1c\xc0" };
-/// Of a garbage collection.
+/// A unary method that returns a garbage collection report, whose zero value has `nil` keys.
 const GC: Kind = Kind::Unary { zero: b"\x81\xa1k\xc0" };
-/// Of a repository's sizes.
+/// A unary method that returns repository statistics, whose zero value has a `StorageMax` of 0.
 const STAT: Kind = Kind::Unary { zero: b"\x81\xa1s\x00" };
 
 use Kind::Streaming;
@@ -116,7 +117,7 @@ static METHODS: [Method; 27] = [
     row(Call::LogUnpin, "Consensus", "LogUnpin", Trusted, EMPTY),
     row(Call::AddPeer, "Consensus", "AddPeer", Trusted, EMPTY),
     row(Call::RmPeer, "Consensus", "RmPeer", Trusted, EMPTY),
-    // between peers of this program alone; others answer that they cannot find it
+    // Only Rust peers have the remaining methods. Go peers respond that they cannot find the method.
     with_pins(row(Call::Why, "PinTracker", "Why", Trusted, EMPTY)),
     with_pins(row(Call::Activity, "PinTracker", "Activity", Trusted, EMPTY)),
     with_pins(row(Call::Orphans, "PinTracker", "Orphans", Trusted, Streaming)),
@@ -124,11 +125,11 @@ static METHODS: [Method; 27] = [
     row(Call::Directives, "Cluster", "Directives", Trusted, EMPTY),
     with_pins(row(Call::Moves, "Cluster", "Moves", Trusted, EMPTY)),
     with_pins(row(Call::Edit, "Cluster", "Edit", Trusted, EMPTY)),
-    // One bit about a pin of the pinset, which an untrusted peer needs for the handover rule.
+    // This method is open because untrusted peers need it for replica handover. It reveals one bit about a pin.
     row(Call::Holds, "PinTracker", "Holds", Open, EMPTY),
 ];
 
-/// Methods the reference has for itself alone: a call from elsewhere is refused.
+/// Methods that a Go peer calls only on itself. Remote calls to them get an authorization error.
 const CLOSED: [(&str, &[&str]); 5] = [
     (
         "Cluster",
@@ -171,8 +172,8 @@ const fn with_pins(method: Method) -> Method {
     Method { max_bytes: MAX_PIN_BYTES, ..method }
 }
 
-/// The calls that no peer may make, trusted or not. The daemon of a follower also holds its owner's content, which the
-/// cluster must neither list nor collect. `follows` is set for `ipfs-cluster-follow`.
+/// Returns the methods that this peer refuses even to trusted peers. A follower's IPFS daemon also holds its owner's
+/// content, which the cluster must neither list nor collect. `follows` is true for `ipfs-cluster-follow`.
 pub const fn closed_calls(follows: bool, follower_mode: bool) -> &'static [Call] {
     match (follows, follower_mode) {
         (true, _) => &[Call::Orphans, Call::RepoGcLocal, Call::LogPin, Call::LogUnpin],
@@ -181,7 +182,7 @@ pub const fn closed_calls(follows: bool, follower_mode: bool) -> &'static [Call]
     }
 }
 
-/// What is known under a name.
+/// The result of looking up a method by name.
 #[derive(Debug)]
 pub(super) enum Known {
     Method(&'static Method),
@@ -190,7 +191,7 @@ pub(super) enum Known {
     NoService,
 }
 
-/// Looks a name up, as it came over the wire.
+/// Looks up a method by its service and method names on the wire.
 pub(super) fn find(service: &str, name: &str) -> Known {
     if let Some(method) = METHODS.iter().find(|row| row.service == service && row.name == name) {
         return Known::Method(method);
@@ -202,27 +203,27 @@ pub(super) fn find(service: &str, name: &str) -> Known {
     }
 }
 
-/// The names of all methods, in the order of [`Call`].
+/// Returns the full names of all methods, in the order of [`Call`].
 pub fn method_names() -> Vec<String> {
     METHODS.iter().map(Method::full_name).collect()
 }
 
 impl Method {
-    /// The same method with messages of at most `max_bytes`.
+    /// Returns a copy of the method whose size limit is at most `max_bytes`.
     pub(super) fn limited_to(&self, max_bytes: usize) -> Self {
         Self { max_bytes: self.max_bytes.min(max_bytes), ..*self }
     }
 
-    /// `Service.Method`, as on the wire.
+    /// Returns the name in the form `Service.Method`.
     pub fn full_name(&self) -> String {
         format!("{}.{}", self.service, self.name)
     }
 }
 
 impl Call {
-    /// Its row.
+    /// Returns the description of the method.
     pub fn method(self) -> &'static Method {
-        // the rows stand in the order of the variants, which a test checks
+        // A test checks that the table is in the order of the enum variants.
         &METHODS[self as usize]
     }
 }

@@ -1,18 +1,19 @@
-//! Calls between peers, and who may make them. (Go: go-libp2p-gorpc)
+//! RPC between peers, compatible with go-libp2p-gorpc.
 //!
 //! ```text
-//!   cluster ── Client ──▶ net: one stream a call ──▶ the other peer
-//!   the other peer ──▶ net ──▶ Server: name → policy → argument ──▶ Handler (cluster::serve)
+//!   caller ── Client ──▶ one stream per call ──▶ remote peer
+//!   remote peer ──▶ stream ──▶ Server: name → policy → argument ──▶ Handler
 //! ```
 //!
-//! One stream carries one call: msgpack values one after another, with nothing around them. [`methods`] is the table
-//! of names, policies and kinds that both directions read; [`codec`] finds the values in the stream.
+//! Each call uses one stream, which carries consecutive msgpack values without other framing. [`methods`] lists the
+//! methods and their access policies. The server's [`Handler`] implements them.
 //!
-//! Invariants: every value has a longest length, and memory grows with the bytes that came, not with what a length
-//! claims; a caller has a share of concurrent calls, and untrusted callers never take those of trusted ones;
-//! a call whose caller
-//! has reset its stream is dropped; whether a caller is trusted is looked up at each call. Not here: what the methods do. A
-//! peer never calls itself: who would, asks itself directly.
+//! Invariants:
+//! - Every value has a size limit, and memory grows with the bytes received, not with a declared length.
+//! - Each caller has a quota of concurrent calls, and untrusted callers never use the quota of trusted callers.
+//! - A call is cancelled if the caller resets its stream.
+//! - The caller's trust is checked on every call.
+//! - A peer never calls itself through RPC. Local calls go directly to the implementation.
 
 mod client;
 mod codec;
@@ -28,59 +29,59 @@ pub use self::client::{Client, Replies};
 pub use self::methods::{Call, closed_calls, method_names};
 pub use self::server::{Arguments, Failure, Handler, Outcome, Outcomes, Server};
 
-/// Protocol id of the streams. (Go: `version/version.go`)
+/// Protocol id of the cluster's RPC. Go: `version/version.go`.
 pub const PROTOCOL: &str = "/ipfscluster/1.0/rpc";
 
-/// The argument of methods that take none.
+/// An empty msgpack map, which is the argument of methods without parameters.
 pub const NOTHING: &[u8] = b"\x80";
 
-/// Streams from all peers that wait to be taken in; taking one in is quick.
+/// Capacity of the queue of inbound RPC streams. The server dequeues them quickly.
 pub const MAX_WAITING: usize = 256;
 
-/// Longest service id or head of an answer, error text included.
+/// Maximum size of an encoded method name or response header, including its error text.
 const MAX_HEAD_BYTES: usize = 256 << 10;
 
-/// Values of `ErrType`. (Go: `go-libp2p-gorpc/errors.go`)
+/// Values of the `ErrType` field of a response header. Go: `go-libp2p-gorpc/errors.go`.
 const TYPE_SERVER: i64 = 1;
 const TYPE_AUTHORIZATION: i64 = 3;
 
-/// Why a call failed.
+/// An error of an RPC call.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The method itself failed there; the text is its own.
+    /// The remote method returned this error message.
     #[error("{0}")]
     Method(String),
-    /// The other peer could not make the call of what was sent.
+    /// The remote peer could not dispatch the call, for example because the method or argument is unknown.
     #[error("{0}")]
     Server(String),
-    /// The other peer does not let us.
+    /// The remote peer does not authorize this peer to call the method.
     #[error("{0}")]
     Authorization(String),
-    /// The other peer could not be reached.
+    /// The remote peer could not be dialled.
     #[error("failed to dial: {0}")]
     Dial(crate::Error),
-    /// No address of the other peer is known. (Go: `routing.ErrNotFound`)
+    /// No address of the remote peer is known. Go: `routing.ErrNotFound`.
     #[error("routing: not found")]
     Unknown,
-    /// There is no stream to the other peer.
+    /// A stream to the remote peer could not be opened.
     #[error("failed to open stream: {0}")]
     Open(crate::Error),
-    /// It did not answer in time.
+    /// The call timed out.
     #[error("context deadline exceeded")]
     Deadline(Duration),
-    /// It did not answer, and shows no other sign of life.
+    /// The remote peer has not responded and is not sending pings either.
     #[error("the peer neither answers nor pings")]
     Gone,
-    /// What it sent is no answer.
+    /// The stream failed, or the response is not a valid msgpack value within the size limit.
     #[error("{0}")]
     Broken(#[from] codec::Error),
-    /// What it answered is not what the method answers.
+    /// The response does not have the format that the method defines.
     #[error("{0}")]
     Reply(#[from] wire::Error),
-    /// A list without a sensible end.
+    /// A streamed response exceeded a limit. The fields are the unit and the limit.
     #[error("an answer of more than {1} {0}")]
     TooMuch(&'static str, usize),
-    /// The stream ended before the answer.
+    /// The stream ended before the response was complete.
     #[error("the stream ended before the answer")]
     NoAnswer,
 }
@@ -89,7 +90,7 @@ impl From<crate::Error> for Error {
     fn from(error: crate::Error) -> Self {
         match error {
             crate::Error::Dial { .. } => Self::Dial(error),
-            // the reference opens streams without waiting, and waits for the answer instead
+            // Go negotiates streams lazily, so it reports this case as a timeout of the call.
             crate::Error::OpenTimeout { limit, .. } => Self::Deadline(limit),
             other => Self::Open(other),
         }
@@ -97,7 +98,7 @@ impl From<crate::Error> for Error {
 }
 
 impl Error {
-    /// Whether the other peer refuses calls: then it has no place in the answer, and that is no failure.
+    /// Whether the remote peer denied authorization. Broadcasts skip such a peer instead of reporting a failure.
     pub fn is_refusal(&self) -> bool {
         matches!(self, Self::Authorization(_))
     }

@@ -1,4 +1,4 @@
-//! Answering: one task for each stream that another peer opens.
+//! The RPC server, which handles each inbound stream in its own task.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -24,38 +24,38 @@ use super::traced::Served;
 use super::{MAX_HEAD_BYTES, TYPE_AUTHORIZATION, TYPE_SERVER};
 use crate::{Admission, Quota};
 
-/// Calls that are worked on at once. The others wait, and the network limits how many can.
+/// Quotas of concurrent calls. Further calls wait, bounded by the network's stream limits.
 const TRUSTED_CALLS: Quota = Quota::each(64);
 const UNTRUSTED_CALLS: Quota = Quota { per_peer: 8, total: 64 };
 
-/// Longest method name or argument from an untrusted peer. The open methods take a peer id or a CID at most.
+/// Size limit of a method name or argument from an untrusted peer. Open methods take at most a peer id or a CID.
 const MAX_UNTRUSTED_BYTES: usize = 4096;
 
-/// Longest call of an untrusted peer, from its admission until it has read the response.
+/// Timeout for a call from an untrusted peer, measured from admission until the response is written.
 const UNTRUSTED_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// How long the name of a method, and its argument, may take to arrive.
+/// Timeout for receiving the method name, and again for the argument of a unary call.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// How long a caller may take none of its answer: one that gathers lists may have to wait for the slowest.
+/// Timeout for each write of a response. It is long because a caller that merges lists waits for its slowest peer.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// Pause between looks whether the caller still wants its answer.
+/// Interval between checks of whether the caller has reset the stream.
 const PROBE_EVERY: Duration = Duration::from_secs(2);
 
-/// Bytes of replies that are gathered before they are sent, where more replies are at hand.
+/// Streaming replies that are ready are batched up to this many bytes before they are written.
 const WRITE_BYTES: usize = 32 << 10;
 
-/// Longest that tasks of closed connections are waited for at the end.
+/// Time that running calls get to finish when the server stops.
 const LAST_CALLS: Duration = Duration::from_secs(2);
 
-/// Why a method has no reply.
+/// The failure of an RPC handler.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Failure {
-    /// It failed; the text is for the caller.
+    /// The method failed with this message, which is sent to the caller.
     #[error("{0}")]
     Method(String),
-    /// What came is not its argument.
+    /// The argument could not be decoded.
     #[error("msgpack decode error: {0}")]
     Argument(String),
 }
@@ -66,41 +66,41 @@ impl From<wire::Error> for Failure {
     }
 }
 
-/// A reply in msgpack, or why there is none.
+/// A msgpack-encoded reply, or the failure of the method.
 pub type Outcome = Result<Vec<u8>, Failure>;
 
-/// Replies of a streaming method; after a failure there is nothing more.
+/// The replies of a streaming method. The stream ends after a failure.
 pub type Outcomes = BoxStream<'static, Outcome>;
 
-/// Arguments of a streaming method; after a failure there is nothing more.
+/// The arguments of a streaming method. The stream ends after a failure.
 pub type Arguments = BoxStream<'static, Result<Bytes, Failure>>;
 
-/// What the methods do.
+/// The implementation of the RPC methods and of their access control.
 #[async_trait]
 pub trait Handler: Send + Sync + 'static {
-    /// Whether a peer may call what is for trusted peers.
+    /// Whether `peer` may call the methods that are restricted to trusted peers.
     fn is_trusted(&self, peer: &PeerId) -> bool;
-    /// Whether no peer may call it here.
+    /// Whether the method is disabled for all remote callers.
     fn is_closed(&self, call: Call) -> bool;
-    /// A unary method. Dropped when the caller has gone.
+    /// Runs a unary method. The future is dropped if the caller resets the stream or disconnects.
     async fn call(&self, call: Call, argument: Bytes) -> Outcome;
-    /// A streaming method.
+    /// Runs a streaming method.
     fn stream(&self, call: Call, arguments: Arguments) -> Outcomes;
 }
 
-/// Answers the streams that come, until stopped.
+/// Serves RPC calls from other peers.
 pub struct Server {
     handler: Arc<dyn Handler>,
     admission: Arc<Admission>,
 }
 
 impl Server {
-    /// With the methods of `handler`.
+    /// Creates a server that dispatches calls to `handler`.
     pub fn new(handler: Arc<dyn Handler>) -> Self {
         Self { handler, admission: Arc::new(Admission::new(TRUSTED_CALLS, UNTRUSTED_CALLS)) }
     }
 
-    /// Answers the streams of a swarm until `stop` fires; then calls get a moment to end.
+    /// Serves inbound streams until `stop` is cancelled, then waits briefly for running calls.
     pub async fn run(self, streams: mpsc::Receiver<(PeerId, crate::Stream)>, stop: CancellationToken) {
         self.serve(streams, crate::Stream::compat, stop).await;
     }
@@ -161,7 +161,7 @@ where
     }
 }
 
-/// Answers one call.
+/// Reads, authorizes and dispatches one call, and writes its response.
 pub(super) async fn answer<S>(stream: S, peer: PeerId, handler: &dyn Handler) -> Result<(), codec::Error>
 where
     S: AsyncRead + AsyncWrite + Send + 'static,
@@ -219,13 +219,13 @@ where
         }
     };
     match served {
-        // apart, so that calls that are not traced are no larger
+        // The traced future is boxed so that it does not enlarge the future of untraced calls.
         Some(served) => Box::pin(served.span.scope(answered)).await,
         None => answered.await,
     }
 }
 
-/// The body of an answer that has none.
+/// The msgpack `nil`, sent as the body of an error response.
 const NIL: &[u8] = b"\xc0";
 
 async fn in_time<T>(future: impl Future<Output = T>) -> Result<T, codec::Error> {
@@ -290,7 +290,7 @@ async fn streaming<S: AsyncRead + AsyncWrite + Send + 'static>(
     let mut outcomes = handler.stream(method.call, arguments.boxed());
     let success = Response { service: service.clone(), ..Response::default() }.encode();
     loop {
-        // what is at hand is sent together, and nothing waits for what is not
+        // Replies that are ready are batched. The batch is flushed before waiting for the next reply.
         let next = match futures::poll!(outcomes.next()) {
             Poll::Ready(next) => next,
             Poll::Pending => {
@@ -322,7 +322,7 @@ async fn streaming<S: AsyncRead + AsyncWrite + Send + 'static>(
 struct Outgoing<S> {
     writer: WriteHalf<S>,
     pending: Vec<u8>,
-    /// While calls are counted.
+    /// The statistics and span of the call, if tracing is enabled.
     served: Option<Arc<Served>>,
 }
 
@@ -359,7 +359,7 @@ impl<S: AsyncRead + AsyncWrite> Outgoing<S> {
         if let Some(served) = &self.served {
             served.sent(self.pending.len());
         }
-        // a long answer is taken piece by piece, and each may take its time
+        // The timeout applies to each chunk, so that a large response can be read slowly.
         for piece in self.pending.chunks(WRITE_BYTES) {
             tokio::time::timeout(WRITE_TIMEOUT, self.writer.write_all(piece)).await.map_err(late)??;
         }
@@ -368,8 +368,8 @@ impl<S: AsyncRead + AsyncWrite> Outgoing<S> {
         Ok(())
     }
 
-    /// Resolves when the caller has reset the stream, or is gone. Reading would not show that: there a reset looks like
-    /// the end of the caller's data.
+    /// Resolves when the caller has reset the stream or disconnected. It probes with empty writes, because a read
+    /// cannot distinguish a reset from a half-close.
     async fn refused(&mut self) -> std::io::Error {
         loop {
             tokio::time::sleep(PROBE_EVERY).await;
@@ -381,7 +381,7 @@ impl<S: AsyncRead + AsyncWrite> Outgoing<S> {
         }
     }
 
-    /// Sends what is left and ends our side.
+    /// Flushes the buffered response and closes the write side of the stream.
     async fn finish(mut self) -> Result<(), codec::Error> {
         self.flush().await?;
         let late = |_| std::io::Error::new(std::io::ErrorKind::TimedOut, "the stream does not close");

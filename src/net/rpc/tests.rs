@@ -1,4 +1,4 @@
-//! Both ends over memory, against what the reference was recorded to do.
+//! Tests of the RPC client and server, mostly over in-memory streams, against recordings of the Go implementation.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -19,7 +19,7 @@ use wire::msgpack::{Reader, Scanner, Writer};
 use super::server::answer;
 use super::*;
 
-/// A wait that is over long before a slow machine needs it.
+/// Timeout for test steps, generous enough for a slow machine.
 const LIMIT: Duration = Duration::from_secs(20);
 
 const IPFS_DOWN: &str = "could not get pinset from IPFS: Post \"http://127.0.0.1:1/api/v0/pin/ls?stream=true&type=recursive\": dial tcp 127.0.0.1:1: connect: connection refused";
@@ -102,7 +102,7 @@ impl Handler for Fake {
                 .boxed()
             }
             Call::IdStream => stream::iter([Ok(id)]).boxed(),
-            // every argument comes back
+            // `BlockStream` echoes its arguments.
             Call::BlockStream => arguments.map(|argument| argument.map(|bytes| bytes.to_vec())).boxed(),
             _ => async move {
                 match arguments.next().await {
@@ -156,8 +156,8 @@ async fn odd_requests_are_answered_as_recorded() {
         let values: Vec<Vec<u8>> = item["values"].as_array().unwrap().iter().map(bytes).collect();
         let mut expected: Vec<(Response, Vec<u8>)> =
             values.chunks(2).map(|pair| (Response::decode(&pair[0]).unwrap(), pair[1].clone())).collect();
-        // unlike the original: one reply to an unreadable name, an error that names a bad argument, and nothing
-        // written for a pin without a CID
+        // Deviations from Go: an unreadable method name gets only one response, a bad argument is reported as such, and
+        // a pin without a CID is rejected.
         expected.truncate(1);
         if title == "streaming, argument of a wrong type" {
             expected[0].0.error = "msgpack decode error".into();
@@ -177,7 +177,7 @@ async fn odd_requests_are_answered_as_recorded() {
         }
         let mut data = Vec::new();
         if values.is_empty() {
-            // nothing comes, and the stream stays open
+            // The server sends nothing and keeps the stream open.
             let read = tokio::time::timeout(Duration::from_millis(50), stream.read_to_end(&mut data)).await;
             assert!(read.is_err() && data.is_empty(), "{title}");
             continue;
@@ -243,7 +243,7 @@ async fn a_unary_call_keeps_its_side_open_until_the_reply() {
         );
         let more = tokio::time::timeout(Duration::from_millis(50), theirs.read(&mut request)).await;
         assert!(more.is_err(), "the caller ended its side");
-        // the body comes later than its head
+        // The response body arrives later than its header.
         theirs.write_all(b"\x80").await.unwrap();
         tokio::task::yield_now().await;
         theirs.write_all(b"\x81\xa1v\xa1x").await.unwrap();
@@ -271,7 +271,7 @@ async fn errors_of_a_stream_come_after_its_replies() {
     let replies: Vec<_> = tokio::time::timeout(LIMIT, replies.collect::<Vec<_>>()).await.unwrap();
     assert!(matches!(&replies[..], [Err(Error::Method(text))] if text == IPFS_DOWN));
 
-    // values that are no answer, an answer that is cut, and none at all
+    // The cases are a malformed header, a truncated body, and a missing body.
     for (sent, expected) in
         [(&b"\x01"[..], "record"), (b"\x80\xa3a", "unexpected EOF"), (b"\x80", "ended before")]
     {
@@ -294,7 +294,7 @@ async fn a_call_whose_caller_is_gone_is_dropped() {
         let row = call.method();
         let name = ServiceId { service: row.service.into(), method: row.name.into() }.encode();
         stream.write_all(&[&name[..], b"\x80"].concat()).await.unwrap();
-        // half-closing is no reason to stop
+        // A half-close must not cancel the call.
         stream.shutdown().await.unwrap();
         tokio::time::timeout(LIMIT, handler.started.notified()).await.unwrap();
         assert!(handler.released.notified().now_or_never().is_none());
@@ -317,7 +317,7 @@ async fn a_call_that_is_given_up_over_the_swarm_is_dropped() {
     let addr = callee.listen_addrs()[0].clone().with(libp2p::multiaddr::Protocol::P2p(peer));
     caller.add_addr(&addr).unwrap();
     let client = Client::new(caller);
-    // one that has half-closed its side, as streaming calls do, has no way left to report it
+    // This test uses a unary call, because a streaming call has half-closed its stream and cannot reset it.
     tokio::select! {
         _ = client.call(peer, Call::Id, vec![0x80], None) => panic!("nobody answers"),
         started = tokio::time::timeout(LIMIT, handler.started.notified()) => started.unwrap(),
@@ -392,7 +392,7 @@ async fn an_untrusted_caller_has_a_size_limit_and_a_deadline() {
     tasks.stop();
 }
 
-/// Bytes with a few of them changed, removed, doubled or cut off.
+/// Returns `data` with a few bytes changed, removed or inserted, or with its end truncated.
 fn mutated(data: &[u8], rng: &mut impl rand::RngExt) -> Vec<u8> {
     let mut data = data.to_vec();
     for _ in 0..rng.random_range(1..4) {
@@ -410,7 +410,7 @@ fn mutated(data: &[u8], rng: &mut impl rand::RngExt) -> Vec<u8> {
     data
 }
 
-/// A stream that gives some bytes, ends, and takes everything.
+/// Returns a stream that yields `data` and discards all writes.
 fn of(data: Vec<u8>) -> impl AsyncRead + AsyncWrite + Unpin + Send + 'static {
     tokio::io::join(std::io::Cursor::new(data), tokio::io::sink())
 }

@@ -1,4 +1,4 @@
-//! Calls as spans, and how many there were; nothing while tracing is off.
+//! Tracing spans and metrics of RPC calls. Nothing is recorded while tracing is disabled.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -11,7 +11,7 @@ use cluster_compat::types::PeerId;
 
 use super::methods::Method;
 
-/// The span of a call to or from a peer.
+/// Starts the span of an outbound or inbound call.
 pub(super) fn span(kind: Kind, method: &Method, peer: &PeerId) -> Span {
     if !trace::is_on() {
         return Span::default();
@@ -24,7 +24,7 @@ pub(super) fn span(kind: Kind, method: &Method, peer: &PeerId) -> Span {
     span
 }
 
-/// A call that is being answered; counted when it is dropped.
+/// Statistics of an inbound call, which are added to the metrics on drop.
 pub(super) struct Served {
     place: usize,
     began: Instant,
@@ -35,7 +35,7 @@ pub(super) struct Served {
 }
 
 impl Served {
-    /// Begins to count, if tracing is on.
+    /// Starts to record a call. Returns `None` if tracing is disabled.
     pub(super) fn begin(method: &Method, peer: &PeerId) -> Option<Arc<Self>> {
         trace::is_on().then(|| {
             Arc::new(Self {
@@ -49,19 +49,19 @@ impl Served {
         })
     }
 
-    /// So many bytes of arguments came.
+    /// Counts received argument bytes.
     pub(super) fn received(&self, n_bytes: usize) {
         self.received.fetch_add(n_bytes as u64, Ordering::Relaxed);
     }
 
-    /// So many bytes of answers went.
+    /// Counts sent response bytes.
     pub(super) fn sent(&self, n_bytes: usize) {
         self.sent.fetch_add(n_bytes as u64, Ordering::Relaxed);
     }
 
-    /// The answer is an error.
+    /// Marks the call as failed.
     pub(super) fn failed(&self, why: &str) {
-        // the first reason counts
+        // Only the first error is recorded.
         let _ = self.failure.set(why.to_owned());
     }
 }

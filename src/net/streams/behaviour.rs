@@ -1,4 +1,4 @@
-//! The swarm's side of raw streams: one handler per connection.
+//! The libp2p behaviour for raw streams, with one handler per connection.
 
 use std::collections::{HashSet, VecDeque};
 use std::convert::Infallible;
@@ -31,7 +31,7 @@ use super::{
     Stream, Streams,
 };
 
-/// Keeps [`Streams`] up to date about connections.
+/// Registers and unregisters connections in [`Streams`].
 pub(crate) struct Behaviour {
     streams: Arc<Streams>,
 }
@@ -44,7 +44,7 @@ impl Behaviour {
 
 impl Streams {
     fn handler(self: &Arc<Self>, connection: ConnectionId, peer: PeerId, addr: &Multiaddr) -> Handler {
-        // each wanted stream holds a place in the peer's share, so that they never fill this
+        // The channel has the size of the peer's outbound quota, because each open request holds one permit of it.
         let (requests, inbox) = mpsc::channel(self.max_outbound_per_peer);
         let mut state = self.write();
         let known = state.peers.entry(peer).or_insert_with(|| Peer {
@@ -118,7 +118,7 @@ impl NetworkBehaviour for Behaviour {
             FromSwarm::ConnectionClosed(ConnectionClosed { peer_id, connection_id, .. }) => {
                 self.streams.on_closed(&peer_id, connection_id);
             }
-            // another behaviour may have denied a connection that has its handler
+            // Another behaviour may deny a connection after its handler was created and registered here.
             FromSwarm::DialFailure(DialFailure { peer_id: Some(peer), connection_id, .. })
             | FromSwarm::ListenFailure(ListenFailure { peer_id: Some(peer), connection_id, .. }) => {
                 self.streams.on_closed(&peer, connection_id);
@@ -136,20 +136,20 @@ impl NetworkBehaviour for Behaviour {
     }
 }
 
-/// The streams of one connection that are not with their reader yet.
+/// Opens the outbound streams of one connection and delivers its inbound streams to their acceptors.
 pub(crate) struct Handler {
     peer: PeerId,
     streams: Arc<Streams>,
-    /// The other end of `inbox`, for the streams.
+    /// The sender of `inbox`, which is cloned into each [`Stream`].
     requests: mpsc::Sender<Request>,
     inbox: mpsc::Receiver<Request>,
     inbound: Arc<Semaphore>,
     activity: Arc<Activity>,
-    /// Per acceptor whose queue is full; all together no more than the peer's share.
+    /// Inbound streams whose acceptor queue is full, grouped by acceptor. The peer's quota bounds their number.
     waiting: Vec<Waiting>,
-    /// Streams without a reader; each keeps its place in the peer's share.
+    /// Dropped streams that are being read to their end. Each still counts against the peer's quota.
     draining: FuturesUnordered<BoxFuture<'static, ()>>,
-    /// What identify reported on this connection.
+    /// The protocols that the remote peer announced through identify on this connection.
     protocols: HashSet<StreamProtocol>,
 }
 
@@ -197,7 +197,7 @@ impl Handler {
 }
 
 impl Waiting {
-    /// Hands over what fits; ready when nothing is left.
+    /// Moves waiting streams into the acceptor's queue. Ready once no stream waits or the acceptor is closed.
     fn poll(&mut self, peer: PeerId, cx: &mut Context<'_>) -> Poll<()> {
         while !self.streams.is_empty() {
             if ready!(self.acceptor.poll_reserve(cx)).is_err() {
@@ -229,7 +229,7 @@ impl ConnectionHandler for Handler {
         self.waiting.retain_mut(|waiting| waiting.poll(self.peer, cx).is_pending());
         while let Poll::Ready(Some(request)) = self.inbox.poll_recv(cx) {
             match request {
-                // the caller may have given up
+                // The caller has stopped waiting for the stream.
                 Request::Open { answer, .. } if answer.respond_to.is_closed() => {}
                 Request::Open { protocols, answer } => {
                     let protocol =
@@ -237,7 +237,7 @@ impl ConnectionHandler for Handler {
                     return Poll::Ready(ConnectionHandlerEvent::OutboundSubstreamRequest { protocol });
                 }
                 Request::Drain(mut open) => self.draining.push(Box::pin(async move {
-                    // its errors are ends too
+                    // A read error also ends the drain.
                     let _ = futures::io::copy(&mut open.stream, &mut futures::io::sink()).await;
                 })),
                 Request::Answer { respond_to } => {
@@ -291,7 +291,7 @@ impl ConnectionHandler for Handler {
     }
 }
 
-/// The protocols that have an acceptor.
+/// The inbound upgrade, which offers the protocols that have an acceptor.
 pub(crate) struct Accepted(Arc<[&'static str]>);
 
 impl UpgradeInfo for Accepted {
@@ -313,7 +313,7 @@ impl InboundUpgrade<libp2p::Stream> for Accepted {
     }
 }
 
-/// The protocols of a request, in order of preference.
+/// The outbound upgrade, which proposes protocols in order of preference.
 pub(crate) struct Proposed(Vec<&'static str>);
 
 impl UpgradeInfo for Proposed {

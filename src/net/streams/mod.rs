@@ -1,17 +1,20 @@
-//! Raw streams for the protocols that speak request by request: calls between peers, bitswap.
+//! Raw libp2p streams for protocols that do their own framing, such as RPC and bitswap.
 //!
 //! ```text
-//!   open ──(no connection? Cmd::Dial, wait)──▶ requests of one connection ──▶ Handler ──▶ Stream
-//!   accept ◀── one bounded queue per acceptor ◀── at most a share per peer waits ◀── Handler
+//!   open ──(not connected? Cmd::Dial, wait)──▶ request queue of a connection ──▶ Handler ──▶ Stream
+//!   accept ◀── one bounded queue per acceptor ◀── waiting streams, limited per peer ◀── Handler
 //! ```
 //!
-//! [`Streams`] is what both ends share. The swarm's loop is passed for a dial only: a request goes straight to the
-//! task of its connection, and payload flows between that task and the holder of the [`Stream`].
+//! [`Streams`] is the registry that callers and connection handlers share. Only dials go through the swarm's event
+//! loop. Stream requests and payload go directly to the task of the connection.
 //!
-//! Invariants: no stream is lost because a reader was busy, it waits; a peer that has more than its share of streams
-//! gets further ones reset and no other peer notices; a full queue holds up no other protocol; an [`Network::open`]
-//! ends within its time limit whatever happens to dials and connections. Dropping a [`Stream`] that was not closed
-//! resets it. Untrusted peers have a smaller share, and a common limit on top of it.
+//! Invariants:
+//! - A busy acceptor causes backpressure: inbound streams wait and are not dropped.
+//! - Streams beyond a peer's quota are reset, without affecting other peers. Untrusted peers have a smaller quota, and
+//!   also share a common limit.
+//! - A full acceptor queue does not block other protocols.
+//! - [`Network::open`] returns within its timeout, regardless of what happens to dials and connections.
+//! - Dropping a [`Stream`] that was not closed resets it.
 
 mod behaviour;
 #[cfg(test)]
@@ -37,53 +40,53 @@ use self::transfer::{Transfer, is_long_lived};
 use super::admission::Pool;
 use super::{Error, Network, Permit, Quota, Trust};
 
-/// Streams that one peer may have open or waiting here: what an original opens to one peer at most.
+/// Maximum open or waiting inbound streams of one peer. A Go peer opens at most this many to one peer.
 const MAX_INBOUND_PER_PEER: usize = 512;
 
-/// Streams that an untrusted peer can always open. Each may buffer 256 KiB, and the connection limit assumes 1 MiB.
+/// Streams that an untrusted peer can always open. Each may buffer 256 KiB, and a connection is budgeted 1 MiB.
 const GUARANTEED_INBOUND: usize = 4;
 
-/// Further streams of untrusted peers, of all protocols together.
+/// Quota for the streams of untrusted peers beyond [`GUARANTEED_INBOUND`], across all protocols.
 const UNTRUSTED_INBOUND: Quota = Quota { per_peer: 60, total: 256 };
 
-/// Streams that we have open to one peer; more wait for their turn. An original resets the 257th, and its other
-/// protocols count too.
+/// Maximum outbound streams to one peer. Further requests wait. A Go peer resets streams beyond 256, and its limit also
+/// covers other protocols.
 const MAX_OUTBOUND_PER_PEER: usize = 192;
 
-/// Longest negotiation of a stream, beside the time a dial may take.
+/// Timeout for the protocol negotiation of a stream, in addition to the dial timeout.
 const NEGOTIATION_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Events that wait for a reader before it misses the oldest; a restart of a large cluster brings a few per peer.
+/// Capacity of the peer event channel. A restart of a large cluster produces a few events per peer.
 const MAX_EVENTS: usize = 1024;
 
-/// What happens to peers.
+/// A change in the connection state or the protocols of a peer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PeerEvent {
-    /// Its first connection stands.
+    /// The first connection to the peer was established.
     Connected(PeerId),
-    /// Its last connection ended.
+    /// The last connection to the peer was closed.
     Disconnected(PeerId),
-    /// It has announced its protocols, or a change of them.
+    /// The peer announced its supported protocols, or changed them.
     Identified(PeerId),
 }
 
-/// A stream to or from a peer. Closing it is half-closing: the other direction stays open. Dropping it resets it, but
-/// one that was half-closed cannot be reset: its connection goes on reading, so that the peer can finish.
+/// A bidirectional stream to a peer. Closing it closes only the write side. Dropping it resets it, unless it was
+/// closed: then the connection discards the remaining inbound data, so that the peer can finish writing.
 ///
-/// Reading ends in the same way when the peer closed its side, when it reset the stream and when the connection was
-/// lost: a protocol has to know from what it read whether that was all, or ask [`Stream::is_cut`].
+/// A read returns EOF if the peer closed its side, if it reset the stream, and if the connection was lost. A protocol
+/// must detect truncation from its own data, or call [`Stream::is_cut`].
 #[derive(Debug)]
 pub struct Stream {
-    /// Taken when the stream is dropped.
+    /// The underlying stream. It is `None` only during drop.
     inner: Option<Open>,
     requests: mpsc::Sender<Request>,
     is_closed: bool,
     is_read: bool,
-    /// Keeps its connection from being closed when there are too many.
+    /// Protects the stream's connection from being trimmed.
     _transfer: Option<Transfer>,
 }
 
-/// A stream and its place in the peer's share, which goes after it.
+/// A libp2p stream and its quota permits. The field order releases the permits after the stream is dropped.
 #[derive(Debug)]
 pub(super) struct Open {
     stream: libp2p::Stream,
@@ -91,7 +94,7 @@ pub(super) struct Open {
     _untrusted: Option<Permit>,
 }
 
-/// What the handles, the behaviour and the handlers share.
+/// The registry of acceptors and connections, shared by the network handles, the behaviour and its handlers.
 pub(super) struct Streams {
     local_peer: PeerId,
     open_timeout: Duration,
@@ -99,7 +102,7 @@ pub(super) struct Streams {
     max_outbound_per_peer: usize,
     pub(super) trust: OnceLock<Trust>,
     untrusted: Pool,
-    /// Taken for a moment by all of them, never over an await.
+    /// This lock is held briefly and never across an await.
     state: RwLock<State>,
     events: broadcast::Sender<PeerEvent>,
 }
@@ -107,12 +110,12 @@ pub(super) struct Streams {
 #[derive(Default)]
 struct State {
     acceptors: HashMap<&'static str, mpsc::Sender<(PeerId, Stream)>>,
-    /// The protocols of `acceptors`, ready for each connection to list.
+    /// The sorted keys of `acceptors`, cached for protocol negotiation.
     accepted: Arc<[&'static str]>,
     peers: HashMap<PeerId, Peer>,
 }
 
-/// A peer with a connection.
+/// The connections, protocols and stream quotas of a connected peer.
 struct Peer {
     links: Vec<Link>,
     protocols: HashSet<StreamProtocol>,
@@ -121,7 +124,7 @@ struct Peer {
     activity: Arc<Activity>,
 }
 
-/// The way to the handler of one connection.
+/// A handle for sending requests to the handler of one connection.
 #[derive(Clone)]
 pub(super) struct Link {
     connection: ConnectionId,
@@ -132,26 +135,26 @@ pub(super) struct Link {
 /// Requests to the handler of a connection.
 #[derive(Debug)]
 pub(super) enum Request {
-    /// A stream that someone waits for.
+    /// Opens an outbound stream.
     Open { protocols: Vec<&'static str>, answer: Answer },
-    /// Reading unwanted data to its end.
+    /// Reads and discards the remaining data of a dropped stream.
     Drain(Open),
-    /// An answer, if it still can.
+    /// A liveness probe, to which the handler responds while its connection is open.
     Answer { respond_to: oneshot::Sender<()> },
 }
 
-/// Where a negotiated stream, or the reason why there is none, goes.
+/// The response channel and the quota permit of an outbound stream that is being negotiated.
 #[derive(Debug)]
 pub(super) struct Answer {
     respond_to: oneshot::Sender<Result<(Stream, &'static str), Refusal>>,
     share: OwnedSemaphorePermit,
 }
 
-/// Why a connected peer does not give us a stream.
+/// The reason why a stream negotiation with a connected peer failed.
 #[derive(Debug)]
 pub(super) enum Refusal {
     Unsupported,
-    /// It was silent for so long.
+    /// The negotiation timed out after this duration.
     Silent(Duration),
     Failed(String),
 }
@@ -171,7 +174,7 @@ impl Streams {
         }
     }
 
-    /// With another share of streams for each peer.
+    /// Overrides the limit of inbound streams per peer.
     pub(super) const fn with_inbound(mut self, max_inbound_per_peer: usize) -> Self {
         self.max_inbound_per_peer = max_inbound_per_peer;
         self
@@ -181,9 +184,9 @@ impl Streams {
         self.trust.get().is_none_or(|is_trusted| is_trusted(peer))
     }
 
-    /// Reports events of peers to their subscribers.
+    /// Broadcasts a peer event to all subscribers.
     pub(super) fn emit(&self, event: PeerEvent) {
-        // no reader is no error
+        // Sending fails only if there is no subscriber.
         let _ = self.events.send(event);
     }
 
@@ -195,7 +198,7 @@ impl Streams {
         self.state.write()
     }
 
-    /// The best connection to a peer, and our share of streams to it.
+    /// Returns a connection to a peer, preferring a direct one, and the peer's outbound stream quota.
     pub(super) fn link(&self, peer: &PeerId) -> Option<(Link, Arc<Semaphore>)> {
         let state = self.read();
         let peer = state.peers.get(peer)?;
@@ -204,12 +207,12 @@ impl Streams {
         Some((link.clone(), Arc::clone(&peer.outbound)))
     }
 
-    /// What is exchanged with a peer; for one without a connection nothing is counted.
+    /// Returns the activity tracker of a peer. For a disconnected peer, returns a detached tracker.
     pub(super) fn activity(&self, peer: &PeerId) -> Arc<Activity> {
         self.read().peers.get(peer).map(|peer| Arc::clone(&peer.activity)).unwrap_or_default()
     }
 
-    /// Whether something is being exchanged with a peer.
+    /// Whether a transfer with a peer is in progress, or a block was exchanged recently.
     pub(super) fn is_busy(&self, peer: &PeerId, now: Instant) -> bool {
         self.read().peers.get(peer).is_some_and(|peer| peer.activity.is_busy(now))
     }
@@ -240,20 +243,20 @@ impl Streams {
         Ok(acceptor)
     }
 
-    /// A registry without our own restraint, for peers that misbehave.
+    /// Creates a registry with practically no outbound limit, for tests that simulate a misbehaving peer.
     #[cfg(test)]
     pub(super) fn unbounded(local_peer: PeerId) -> Self {
         Self { max_outbound_per_peer: 1 << 20, ..Self::new(local_peer, NEGOTIATION_TIMEOUT) }
     }
 
-    /// A stream by a connection that stands.
+    /// Opens a stream on an existing connection, for tests.
     #[cfg(test)]
     pub(super) async fn open_raw(&self, peer: &PeerId, protocol: &'static str) -> Option<Stream> {
         let (stream, _) = self.request(self.link(peer)?, &[protocol]).await?.ok()?;
         Some(stream)
     }
 
-    /// Asks the handler of a connection for a stream. `None` when the connection ended meanwhile.
+    /// Asks a connection's handler to open a stream. Returns `None` if the connection closes first.
     pub(super) async fn request(
         &self,
         (link, shares): (Link, Arc<Semaphore>),
@@ -268,8 +271,8 @@ impl Streams {
 }
 
 impl Network {
-    /// Opens a stream for one of `protocols`, in order of preference, and returns which one the peer took; dials it by
-    /// its known addresses if need be. Takes no longer than a dial and the negotiation may.
+    /// Opens a stream with the first of `protocols` that the peer supports, and returns the stream and that protocol.
+    /// Dials the peer if necessary. The timeout is the sum of the dial and negotiation timeouts.
     pub async fn open(
         &self,
         peer: PeerId,
@@ -278,7 +281,7 @@ impl Network {
         self.open_by(peer, protocols, true).await
     }
 
-    /// The same by the connections there are, without a dial.
+    /// Like [`Network::open`], but fails instead of dialling if the peer is not connected.
     pub(super) async fn open_connected(
         &self,
         peer: PeerId,
@@ -301,7 +304,7 @@ impl Network {
             |reason: String| Error::Open { peer, reason: format!("{}: {reason}", protocols.join(", ")) };
         let silent = |limit| Error::OpenTimeout { peer, protocols: protocols.join(", "), limit };
         let open = async {
-            // a connection may end just now, and another be there at once
+            // Retry once, because the chosen connection may close while another one is available.
             for _ in 0..2 {
                 let link = match streams.link(&peer) {
                     Some(link) => link,
@@ -330,9 +333,10 @@ impl Network {
         }
     }
 
-    /// Streams that others open for `protocols`, from now on. Connections that stand already learn of them late, so
-    /// call it before the first. One acceptor per protocol; at most `capacity` streams wait in its queue, and those
-    /// of each peer up to its share beside it.
+    /// Registers an acceptor for `protocols` and returns the queue of their inbound streams.
+    ///
+    /// Each protocol can have one acceptor. Register it early, because connected peers learn of new protocols with a
+    /// delay. The queue holds `capacity` streams. Further streams wait in their connections, up to each peer's quota.
     pub fn accept(
         &self,
         protocols: &[&'static str],
@@ -350,7 +354,7 @@ impl Network {
             .is_some_and(|peer| peer.protocols.iter().any(|known| known.as_ref() == protocol))
     }
 
-    /// Raw streams that are open or being opened, by who opened them: others, and this peer.
+    /// Returns the numbers of inbound and outbound raw streams that are open or being opened.
     pub fn n_streams(&self) -> (usize, usize) {
         let streams = &self.shared.streams;
         let taken = |max: usize, share: &Semaphore| max - share.available_permits();
@@ -361,7 +365,7 @@ impl Network {
         streams.read().peers.values().fold((0, 0), add)
     }
 
-    /// What happens to peers, from now on. A reader that is more than [`MAX_EVENTS`] behind misses the oldest.
+    /// Subscribes to peer events. A receiver that lags by more than `MAX_EVENTS` events misses the oldest ones.
     pub fn peer_events(&self) -> broadcast::Receiver<PeerEvent> {
         self.shared.streams.events.subscribe()
     }
@@ -379,8 +383,8 @@ impl Stream {
         Self { inner, requests, is_closed: false, is_read: false, _transfer: transfer }
     }
 
-    /// Whether the connection under the stream is gone, so that an end of reading may have come too early. Certain
-    /// when asked after reading has ended.
+    /// Whether the stream's connection is closed, in which case an EOF may mean truncated data. The result is reliable
+    /// once a read has returned EOF.
     pub async fn is_cut(&mut self) -> bool {
         let (respond_to, answer) = oneshot::channel();
         self.requests.send(Request::Answer { respond_to }).await.is_err() || answer.await.is_err()
@@ -396,12 +400,12 @@ impl Stream {
 
 impl Drop for Stream {
     fn drop(&mut self) {
-        // without a word from us the peer would wait for ever once our window is full
+        // A half-closed stream cannot be reset. Unless it is drained, the peer blocks once the window is full.
         if let Some(open) = self.inner.take()
             && self.is_closed
             && !self.is_read
         {
-            // fails when the connection is gone
+            // Sending fails if the connection is closed, and then there is nothing to drain.
             let _ = self.requests.try_send(Request::Drain(open));
         }
     }

@@ -1,4 +1,4 @@
-//! Streams between networks of our own, and one that keeps no limits.
+//! Tests of raw streams between real peers, and against peers that ignore the stream limits.
 
 use cluster_compat::types::Multiaddr;
 use futures::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -11,7 +11,7 @@ const ECHO: &str = "/test/echo/1";
 const SLOW: &str = "/test/slow/1";
 
 impl TestPeer {
-    /// Sends back what comes on [`ECHO`].
+    /// Starts an echo server for the [`ECHO`] protocol.
     fn echo(&self, capacity: usize) {
         let mut streams = self.network.accept(&[ECHO], capacity).unwrap();
         let tasks = self.tasks.clone();
@@ -62,7 +62,7 @@ async fn closing_resetting_and_losing_the_connection_are_seen_on_the_other_side(
     let (mut ours, _) = a.network.open(b.id(), &[ECHO]).await.unwrap();
     let (from, mut theirs) = within("the stream", streams.recv()).await.unwrap();
     assert_eq!(from, a.id());
-    // half a close
+    // After a half-close, data still flows in the other direction.
     ours.write_all(b"question").await.unwrap();
     ours.close().await.unwrap();
     let mut payload = Vec::new();
@@ -73,14 +73,14 @@ async fn closing_resetting_and_losing_the_connection_are_seen_on_the_other_side(
     let mut received = [0; 6];
     within("the answer", ours.read_exact(&mut received)).await.unwrap();
     assert_eq!(&received, b"answer");
-    // who leaves after half a close does not hold up the other side
+    // Dropping a half-closed stream does not block the writer on the other side.
     drop(ours);
     for _ in 0..64 {
         within("a write", theirs.write_all(&[0; 64 * 1024])).await.unwrap();
     }
     within("the close", theirs.close()).await.unwrap();
 
-    // a reset: they write against a wall
+    // Dropping an open stream resets it, so writes on the other side fail.
     let (ours, _) = a.network.open(b.id(), &[ECHO]).await.unwrap();
     let (_, mut theirs) = within("the stream", streams.recv()).await.unwrap();
     drop(ours);
@@ -96,9 +96,9 @@ async fn closing_resetting_and_losing_the_connection_are_seen_on_the_other_side(
     drop(theirs);
     let mut rest = Vec::new();
     let _ = within("the end", ours.read_to_end(&mut rest)).await;
-    assert!(within("what became of the connection", ours.is_cut()).await);
+    assert!(within("the connection probe", ours.is_cut()).await);
     let gone = async { while events.recv().await.unwrap() != PeerEvent::Disconnected(b.id()) {} };
-    within("the news", gone).await;
+    within("the disconnect event", gone).await;
 }
 
 #[tokio::test]
@@ -123,7 +123,7 @@ async fn what_cannot_be_opened_is_an_error_with_a_reason() {
     assert!(!b.network.speaks(&a.id(), ECHO));
     let error = b.network.accept(&[SLOW, ECHO], 1).unwrap_err();
     assert_eq!(error.to_string(), "streams for /test/echo/1 are accepted already");
-    // there is no listener
+    // Nothing listens on this address, so both concurrent dials fail.
     let nowhere = PeerId::random();
     let addr: Multiaddr = "/ip4/127.0.0.1/tcp/1".parse().unwrap();
     a.network.add_addr(&addr.with(Protocol::P2p(nowhere))).unwrap();
@@ -158,7 +158,7 @@ async fn a_peer_with_thousands_of_streams_pays_alone() {
     let opened: Vec<Stream> = opened.into_iter().flatten().collect();
     assert!(opened.len() >= MAX_INBOUND_PER_PEER);
 
-    // the hostile peer's streams fill its share and the slow queue; no other peer notices
+    // The hostile peer has filled its quota and the acceptor's queue, but other peers are still served.
     assert!(within("an echo", honest.is_echoed(target.id(), b"still there?")).await);
     let (mut ours, _) = within("a stream", honest.network.open(target.id(), &[SLOW])).await.unwrap();
     ours.write_all(b"me too").await.unwrap();
@@ -182,8 +182,8 @@ async fn a_peer_with_thousands_of_streams_pays_alone() {
         n_hostile += 1;
         kept.push(stream);
     }
-    assert!(slow.try_recv().is_err(), "more than its share");
-    // what it gives back it may use again
+    assert!(slow.try_recv().is_err(), "the peer exceeded its quota");
+    // After its streams are closed, the hostile peer can open new ones.
     kept.clear();
     drop(opened);
     let mut again = within("a stream", hostile.open(target.id(), SLOW)).await.unwrap();

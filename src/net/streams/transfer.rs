@@ -1,4 +1,4 @@
-//! Which peers exchange something: their connections are not the ones to close when there are too many.
+//! Tracks active transfers per peer, so that the connection manager does not trim busy connections.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -6,34 +6,34 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
-/// How long a peer that blocks went to or came from counts as busy: the next one may be on its way.
+/// How long a peer counts as busy after a block was exchanged with it, because more blocks may follow.
 const LINGER: Duration = Duration::from_secs(60);
 
-/// What is exchanged with one peer.
+/// The transfer activity of one peer.
 #[derive(Debug, Default)]
 pub(crate) struct Activity {
     n_transfers: AtomicUsize,
-    /// When the last block came or went. Taken for a moment.
+    /// The time at which a block was last sent or received. The lock is held briefly.
     moved_at: Mutex<Option<Instant>>,
 }
 
-/// One exchange, for as long as it lives.
+/// Guard that marks a peer as busy until it is dropped.
 #[derive(Debug)]
 pub(crate) struct Transfer(Arc<Activity>);
 
 impl Activity {
-    /// An exchange begins.
+    /// Starts a transfer, which lasts until the returned guard is dropped.
     pub(crate) fn begin(self: &Arc<Self>) -> Transfer {
         self.n_transfers.fetch_add(1, Ordering::Relaxed);
         Transfer(Arc::clone(self))
     }
 
-    /// A block came or went.
+    /// Records that a block was sent or received.
     pub(crate) fn moved(&self, now: Instant) {
         *self.moved_at.lock() = Some(now);
     }
 
-    /// Whether something is being exchanged.
+    /// Whether a transfer is in progress, or a block was exchanged within [`LINGER`].
     pub(crate) fn is_busy(&self, now: Instant) -> bool {
         let moved_at = *self.moved_at.lock();
         self.n_transfers.load(Ordering::Relaxed) > 0
@@ -47,7 +47,7 @@ impl Drop for Transfer {
     }
 }
 
-/// Whether streams of a protocol stay open without data: bitswap's do, and report each block instead.
+/// Whether a protocol keeps idle streams open. Bitswap does, so it reports activity per block instead of per stream.
 pub(super) fn is_long_lived(protocol: &str) -> bool {
     protocol.starts_with("/ipfs/bitswap")
 }

@@ -1,4 +1,4 @@
-//! Searches for providers and values, and announcements of our own, in both DHTs at once.
+//! Content routing queries: finds and publishes provider records and values in both DHTs concurrently.
 
 use std::collections::{HashMap, HashSet};
 
@@ -13,19 +13,19 @@ use super::Worker;
 use crate::dht::{Dht, Scope};
 use crate::{Contact, Error, addrs, dht};
 
-/// Searches at the same time; one more finds no peer.
+/// Maximum concurrent provider searches, and also value searches. Further searches return no results.
 const MAX_FINDS: usize = 128;
 
-/// Announcements at the same time; more are refused.
+/// Maximum concurrent announcements of provider records and values. Further announcements fail.
 const MAX_PROVIDES: usize = 64;
 
-/// Values that one search gives. (Go: kubo `name resolve`, `dht-record-count`)
+/// Number of received values at which a search stops. Go: Kubo `name resolve`, `dht-record-count`.
 const MAX_VALUES: usize = 16;
 
-/// Providers that one search gives.
+/// Maximum number of providers that one search returns.
 const MAX_PROVIDERS: usize = 100;
 
-/// The queries to the DHTs.
+/// The content routing operations in progress. Each operation has one query per DHT.
 #[derive(Default)]
 pub(super) struct Content {
     next: u64,
@@ -54,7 +54,7 @@ struct Provide {
 }
 
 impl Worker {
-    /// The DHTs that know peers.
+    /// Returns the DHTs whose routing table is not empty.
     fn scopes(&mut self) -> Vec<Scope> {
         let scopes = [Scope::Wan, Scope::Lan];
         scopes
@@ -63,7 +63,7 @@ impl Worker {
             .collect()
     }
 
-    /// Starts a search in each DHT that knows peers: its number, and how many queries it has.
+    /// Starts a query in each non-empty DHT. Returns the id of the search and its number of queries.
     fn search(&mut self, start: impl Fn(&mut Dht) -> QueryId) -> (u64, usize) {
         let number = self.content.next;
         self.content.next += 1;
@@ -101,7 +101,7 @@ impl Worker {
         });
     }
 
-    /// Starts an announcement in each DHT that knows peers; the answer comes when all queries have ended.
+    /// Starts an announcement in each non-empty DHT, and responds once all its queries have finished.
     fn announce_content(
         &mut self,
         respond_to: oneshot::Sender<Result<(), Error>>,
@@ -127,7 +127,7 @@ impl Worker {
         self.content.provides.insert(number, Provide { respond_to, n_queries, is_announced: false });
     }
 
-    /// Asks for the values of a key; no request is sent where no peer is known.
+    /// Starts a search for the values of a key. If both DHTs are empty, the search ends without results.
     pub(super) fn on_get_values(&mut self, key: &Key, found: mpsc::Sender<Vec<u8>>) {
         if self.content.gets.len() >= MAX_FINDS {
             debug!(target: "dht", "too many searches for values");
@@ -139,19 +139,19 @@ impl Worker {
         }
     }
 
-    /// A value that a peer sent.
+    /// Passes a value that a DHT query found to the caller.
     pub(super) fn on_value(&mut self, scope: Scope, id: QueryId, value: Vec<u8>) {
         let Some(number) = self.content.queries.get(&(scope, id)).copied() else { return };
         let Some(get) = self.content.gets.get_mut(&number) else { return };
         get.n_found += 1;
-        // a slow caller has enough of them, one that left needs no more
+        // Stop the query if the value limit is reached, or if the caller's channel is full or closed.
         let is_enough = get.n_found >= MAX_VALUES || get.found.try_send(value).is_err();
         if is_enough {
             self.finish(scope, id);
         }
     }
 
-    /// Providers that a peer sent.
+    /// Passes the providers that a DHT query found to the caller.
     pub(super) fn on_providers(&mut self, scope: Scope, id: QueryId, providers: HashSet<PeerId>) {
         let Some(number) = self.content.queries.get(&(scope, id)).copied() else { return };
         let local_peer = *self.swarm.local_peer_id();
@@ -162,7 +162,7 @@ impl Worker {
             }
             let addrs = if peer == local_peer { Vec::new() } else { self.addrs_received(scope, peer) };
             let Some(find) = self.content.finds.get_mut(&number) else { break };
-            // a slow caller has enough of them, one that left needs no more
+            // A full channel only drops this provider. A closed channel stops the query.
             if find.found.try_send(Contact { peer, addrs }).is_err() && find.found.is_closed() {
                 self.finish(scope, id);
                 break;
@@ -173,7 +173,7 @@ impl Worker {
         }
     }
 
-    /// The addresses of a peer that a query has received: it keeps them to itself, but for dials.
+    /// Returns the addresses that DHT queries found for a peer. libp2p exposes them only through its dial hook.
     fn addrs_received(&mut self, scope: Scope, peer: PeerId) -> Vec<Multiaddr> {
         let id = ConnectionId::new_unchecked(usize::MAX);
         let known = self.dht(scope).handle_pending_outbound_connection(id, Some(peer), &[], Endpoint::Dialer);
@@ -196,7 +196,7 @@ impl Worker {
         }
     }
 
-    /// A search or an announcement is over, in one of the DHTs.
+    /// Handles the end of one DHT's query, and completes the operation if that was its last query.
     pub(super) fn on_query_over(&mut self, scope: Scope, id: QueryId, is_ok: bool) {
         let Some(number) = self.content.queries.remove(&(scope, id)) else { return };
         if let Some(find) = self.content.finds.get_mut(&number) {
@@ -223,14 +223,14 @@ impl Worker {
         }
     }
 
-    /// A peer wants a value to be kept.
+    /// Handles an inbound request to store a DHT value.
     pub(super) fn on_put_by_other(&mut self, scope: Scope, record: Record) {
         if let Err(e) = kad::store::RecordStore::put(self.dht(scope).store_mut(), record) {
             debug!(target: "dht", "value not kept: {e}");
         }
     }
 
-    /// A peer announces that it has a block.
+    /// Handles an inbound provider record, keeping only the addresses that suit the DHT.
     pub(super) fn on_add_provider(&mut self, scope: Scope, mut record: ProviderRecord) {
         let provider = record.provider;
         let is_hidden = self.config.is_hidden;

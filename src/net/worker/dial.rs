@@ -1,4 +1,4 @@
-//! Whom to connect to, and how that went.
+//! Dialling, bootstrapping and periodic connection maintenance.
 
 use std::net::{IpAddr, SocketAddr};
 use std::time::Instant;
@@ -15,30 +15,30 @@ use crate::bootstrap::{LOOKS_PER_PRIORITY_ROUND, Round};
 use crate::peerstore::{RECENT_TTL, UNREACHABLE};
 use crate::{Error, addrs};
 
-/// Attempts under way beyond which a peer that is merely found has to wait until it is found again.
+/// Newly discovered peers are not dialled while this many dials are in progress.
 const MAX_DISCOVERED_DIALS: usize = 64;
 
-/// An attempt to connect to a peer, step by step.
+/// A connection attempt, which tries direct addresses, then relays, then a DHT lookup.
 #[derive(Debug, Default)]
 pub(super) struct Dial {
     next: Step,
-    /// Addresses that were known when it began.
+    /// Number of addresses that were known when the attempt began.
     n_known: usize,
-    /// Why the step before failed.
+    /// The error of the last dial before the DHT lookup.
     reason: String,
     waiting: Vec<oneshot::Sender<Result<(), Error>>>,
 }
 
 #[derive(Debug, Clone, Copy, Default)]
 enum Step {
-    /// By the addresses that are known.
+    /// Dial the known direct addresses.
     #[default]
     Direct,
-    /// Through a relay, from where a direct connection may come about.
+    /// Dial the known relayed addresses. Hole punching may then produce a direct connection.
     Relayed,
-    /// Ask the routing tables, if a caller waits.
+    /// Look the peer up in the DHTs, if a caller is waiting for the connection.
     Search,
-    /// By what they found.
+    /// Dial again if the DHT lookup found new addresses.
     Found,
     Over,
 }
@@ -70,7 +70,7 @@ impl Worker {
         let _ = respond_to.send(meant.len());
     }
 
-    /// Connects to a peer that was found, unless there is enough to do already.
+    /// Stores the addresses of a discovered peer and dials it, unless there are too many connections or dials.
     pub(super) fn on_discovered(&mut self, peer: PeerId, addrs: Vec<Multiaddr>) {
         {
             let now = Instant::now();
@@ -86,7 +86,7 @@ impl Worker {
         }
     }
 
-    /// Starts to connect to a peer, or joins the attempt that is under way. Returns whether one is under way then.
+    /// Starts a connection attempt, or joins the existing one. Returns whether an attempt is now in progress.
     pub(super) fn connect(
         &mut self,
         peer: PeerId,
@@ -100,7 +100,7 @@ impl Worker {
         self.dials.contains_key(&peer)
     }
 
-    /// Takes the next step towards a peer, after one that failed.
+    /// Runs the next step of a connection attempt. `reason` is the error of the previous step.
     pub(super) fn go_on(&mut self, peer: PeerId, mut reason: String) {
         while let Some(dial) = self.dials.get_mut(&peer) {
             let known = self.shared.peerstore().addrs(&peer, Instant::now());
@@ -146,7 +146,7 @@ impl Worker {
         }
     }
 
-    /// The routing tables have found what they can.
+    /// Continues a connection attempt after its DHT lookup has finished.
     pub(super) fn on_found(&mut self, peer: PeerId) {
         if self.swarm.is_connected(&peer) {
             self.end_dial(&peer, Ok(()));
@@ -163,7 +163,7 @@ impl Worker {
         }
     }
 
-    /// Starts a round that brings the number of connected peers up to `wanted`.
+    /// Starts a bootstrap round that raises the number of connected peers to `wanted`.
     pub(super) fn bootstrap(&mut self, wanted: usize, respond_to: Option<oneshot::Sender<Vec<PeerId>>>) {
         let missing = wanted.saturating_sub(self.swarm.connected_peers().count());
         let mut candidates = self.shared.peerstore().by_priority(Instant::now());
@@ -194,7 +194,7 @@ impl Worker {
         for id in self.excess(now) {
             self.swarm.close_connection(id);
         }
-        // a round that is still under way does the same work
+        // Do not start a bootstrap round while another one is in progress.
         if self.rounds.is_empty() && self.connections.len() < self.config.marks.low {
             self.bootstrap(self.config.marks.low, None);
         }
@@ -211,7 +211,7 @@ impl Worker {
         }
     }
 
-    /// Connections that are too many. Those that carry a transfer are not among them, nor those to peers that are kept.
+    /// Returns the connections to trim. Connections with a transfer and those to protected peers are exempt.
     fn excess(&self, now: Instant) -> Vec<ConnectionId> {
         if self.connections.len() <= self.config.marks.high {
             return Vec::new();
@@ -234,12 +234,12 @@ impl Worker {
         if is_connected {
             self.end_dial(&peer, Ok(()));
         } else if !self.is_searched(&peer) {
-            // while the routing tables are queried they dial too
+            // A DHT lookup makes its own dials, so failures during a lookup do not advance the attempt.
             self.go_on(peer, reason(error));
         }
     }
 
-    /// Answers those who wait, and goes on with the rounds.
+    /// Completes a connection attempt: responds to the waiting callers and advances the bootstrap rounds.
     pub(super) fn end_dial(&mut self, peer: &PeerId, result: Result<(), String>) {
         if let Some(dial) = self.dials.remove(peer) {
             if result.is_err() {
@@ -260,8 +260,8 @@ impl Worker {
     }
 }
 
-/// The causes of a failed dial, without the library's layers around them; clients read them, so they are worded as
-/// go-libp2p's where that is known.
+/// Formats the root causes of a failed dial. API clients see this text, so it follows go-libp2p's wording as far as
+/// possible.
 pub(crate) fn reason(error: &DialError) -> String {
     match error {
         DialError::NoAddresses => "no addresses".to_owned(),
@@ -269,7 +269,7 @@ pub(crate) fn reason(error: &DialError) -> String {
             let each =
                 failures.iter().map(|(addr, e)| format!("\n  * [{}] {}", nameless(addr), cause(addr, e)));
             let mut each: Vec<String> = each.collect();
-            // with and without the peer's id it is the same address
+            // An address may have been dialled both with and without its `/p2p` suffix.
             each.dedup();
             format!("all dials failed{}", each.concat())
         }

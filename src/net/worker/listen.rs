@@ -1,4 +1,4 @@
-//! The listen addresses of this peer, and those it announces.
+//! Binds the listen addresses and maintains the announced addresses.
 
 use std::collections::HashSet;
 use std::time::Duration;
@@ -12,11 +12,11 @@ use super::Worker;
 use crate::ports::check_free;
 use crate::{Error, addrs};
 
-/// Longest wait for the first address of each listener.
+/// Timeout for all listeners to report their first address.
 const LISTEN_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Worker {
-    /// Binds all listen addresses and waits until each has its address.
+    /// Binds all listen addresses and waits until each listener has reported an address.
     pub(crate) async fn listen(&mut self) -> Result<(), Error> {
         let configured = self.config.listen.clone();
         let mut usable = Vec::new();
@@ -27,14 +27,14 @@ impl Worker {
                 addrs::Listen::Quic if self.has_contacts => {
                     warn!(target: "node", "not listening on {addr}: private networks have no QUIC");
                 }
-                // among the defaults, for the original's sake
+                // The default configuration has such an address for compatibility with Go, so this is no warning.
                 addrs::Listen::Ignored => debug!(target: "cluster", "not listening on {addr}"),
                 addrs::Listen::Quic => {
                     warn!(target: "cluster", "not listening on {addr}: only TCP is supported");
                 }
             }
         }
-        // all before the first listener: ours would be in the way of the next check
+        // Check all ports before binding any, because our own listeners would fail later checks.
         for addr in &usable {
             check_free(addr)?;
         }
@@ -44,11 +44,11 @@ impl Worker {
                 Ok(id) => {
                     waiting.insert(id);
                 }
-                // a host without IPv6 still runs on the other address
+                // This is not fatal, so that a machine without IPv6 can still listen on IPv4.
                 Err(e) => error!(target: "cluster", "cannot listen on {addr}: {e}"),
             }
         }
-        // the embedded node may do without: it dials, and its blocks are served over those connections
+        // The embedded node may have no listen address. It then serves blocks over its outbound connections.
         let is_deaf = configured.is_empty() && self.has_contacts;
         if waiting.is_empty() && !is_deaf {
             let addrs = configured.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
@@ -74,14 +74,14 @@ impl Worker {
             }
             self.on_swarm_event(event);
         }
-        // one listener may have many addresses; those that are known come at once
+        // A wildcard listener reports one address per interface. Handle those that are already queued.
         while let Some(event) = self.swarm.select_next_some().now_or_never() {
             self.on_swarm_event(event);
         }
         Ok(())
     }
 
-    /// Updates the addresses for other peers and our own `id`.
+    /// Recomputes the addresses that are announced to other peers and shown by `id`.
     pub(super) fn announce(&mut self) {
         let detected = self.listening.iter().chain(&self.reach.confirmed);
         let announced = addrs::announced(detected, &self.config.announce, &self.config.no_announce);

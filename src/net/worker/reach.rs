@@ -1,8 +1,6 @@
-//! Whether other peers can reach this one, and what follows: the DHT's server or client mode, the announced addresses,
-//! the relay in use.
+//! NAT traversal: tracks whether this peer is publicly reachable, and manages relays, UPnP and the WAN DHT mode.
 //!
-//! Until another peer has confirmed an address, the peer takes itself for unreachable: it asks the internet's DHT and
-//! does not answer, and does not relay.
+//! Until AutoNAT confirms a public address, the WAN DHT stays in client mode and the relay service is disabled.
 
 use std::collections::{BTreeSet, HashMap};
 use std::io;
@@ -18,28 +16,28 @@ use super::Worker;
 use crate::addrs;
 use crate::addrs::Reach;
 
-/// What a relay speaks.
+/// Protocol id that identifies a peer as a circuit relay.
 const HOP_PROTOCOL: StreamProtocol = StreamProtocol::new("/libp2p/circuit/relay/0.2.0/hop");
 
-/// Relays used at the same time.
+/// Maximum number of relays on which this peer holds a reservation.
 const MAX_RELAYS: usize = 2;
 
-/// Connected relays remembered.
+/// Maximum number of connected relays that are tracked as candidates.
 const MAX_KNOWN_RELAYS: usize = 64;
 
-/// Confirmed addresses; a peer has few.
+/// Maximum number of confirmed external addresses.
 const MAX_CONFIRMED: usize = 16;
 
-/// What is known about our own reachability.
+/// The reachability of this peer and the state of its relays.
 #[derive(Debug, Default)]
 pub(super) struct Reachability {
-    /// Addresses that others reach us at, found out or opened on a gateway.
+    /// External addresses confirmed by AutoNAT, a UPnP gateway or a relay.
     pub(super) confirmed: BTreeSet<Multiaddr>,
-    /// No peer reaches us: relays are needed.
+    /// Whether AutoNAT found this peer unreachable, so that it needs relays.
     is_private: bool,
-    /// Connected peers that relay, and where they are.
+    /// The connected peers that offer a relay service, with one address each.
     relays: HashMap<PeerId, Multiaddr>,
-    /// Relays that we listen at.
+    /// The relay behind each relay listener.
     reservations: HashMap<ListenerId, PeerId>,
 }
 
@@ -57,7 +55,7 @@ impl Worker {
         }
     }
 
-    /// Peers reach us through relays alone.
+    /// Marks this peer as unreachable, stops announcing confirmed direct addresses, and looks for relays.
     pub(super) fn make_private(&mut self) {
         self.reach.is_private = true;
         self.reach.confirmed.retain(addrs::is_relayed);
@@ -94,7 +92,7 @@ impl Worker {
         }
     }
 
-    /// Another peer confirmed an address of ours, or a gateway or a relay gave us one.
+    /// Announces an external address that AutoNAT, a UPnP gateway or a relay has confirmed.
     pub(super) fn on_confirmed(&mut self, addr: &Multiaddr) {
         let addr = addrs::claimed_by(self.swarm.local_peer_id(), addr).unwrap_or_else(|| addr.clone());
         if self.reach.confirmed.len() < MAX_CONFIRMED && self.reach.confirmed.insert(addr) {
@@ -109,7 +107,7 @@ impl Worker {
         }
     }
 
-    /// Serves the internet, or stops to.
+    /// Enables or disables the services of a public peer: the WAN DHT server mode and the relay.
     pub(super) fn set_public(&mut self, is_public: bool) {
         let (mode, status) = if is_public {
             (kad::Mode::Server, relay::Status::Enable)
@@ -123,7 +121,7 @@ impl Worker {
         }
     }
 
-    /// Remembers which connected peers relay, at the best of their addresses.
+    /// Records whether an identified peer is a relay. A public address of the relay is preferred.
     pub(super) fn on_speaks(&mut self, peer: PeerId, protocols: &[StreamProtocol], plausible: &[Multiaddr]) {
         let direct = || plausible.iter().filter(|addr| !addrs::is_relayed(addr));
         let is_public = |addr: &&Multiaddr| addrs::ip(addr).map(addrs::reach) == Some(Reach::World);
@@ -142,7 +140,7 @@ impl Worker {
         self.reach.relays.remove(peer);
     }
 
-    /// An unreachable peer listens at relays.
+    /// If this peer is unreachable, makes reservations on up to [`MAX_RELAYS`] known relays.
     pub(super) fn find_relays(&mut self) {
         if !self.reach.is_private {
             return;
@@ -161,7 +159,7 @@ impl Worker {
         }
     }
 
-    /// Listens at a relay.
+    /// Requests a reservation on a relay by listening on its circuit address.
     pub(super) fn reserve(&mut self, relay: PeerId, addr: Multiaddr) {
         let addr = addr.with(Protocol::P2p(relay)).with(Protocol::P2pCircuit);
         match self.swarm.listen_on(addr.clone()) {
@@ -172,7 +170,7 @@ impl Worker {
         }
     }
 
-    /// A listener ended. After one at a relay another relay is looked for later.
+    /// Handles a closed listener. A lost relay reservation is replaced during a later maintenance tick.
     pub(super) fn on_listener_closed(
         &mut self,
         id: ListenerId,
@@ -182,7 +180,7 @@ impl Worker {
         match self.reach.reservations.remove(&id) {
             Some(relay) => {
                 debug!(target: "relay", %relay, ?reason, "no longer listening at a relay");
-                // it may have refused; it is remembered again when it is identified anew
+                // The relay may have refused the reservation. It becomes a candidate again on its next identify.
                 self.reach.relays.remove(&relay);
             }
             None => error!(target: "cluster", ?addrs, ?reason, "no longer listening"),

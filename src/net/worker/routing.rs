@@ -1,4 +1,4 @@
-//! The addresses of peers that have none: what the routing tables learn and find.
+//! Peer routing: maintains the DHT routing tables and looks up the addresses of peers.
 
 use std::collections::{HashMap, HashSet};
 use std::time::Instant;
@@ -13,10 +13,10 @@ use crate::dht;
 use crate::dht::{Dht, MAX_ADDRS_PER_PEER, Scope};
 use crate::peerstore::RECENT_TTL;
 
-/// Searches at the same time; one more is refused.
+/// Maximum number of concurrent DHT queries for peer addresses. Further lookups are refused.
 const MAX_SEARCHES: usize = 64;
 
-/// Searches under way.
+/// The peer lookups in progress.
 #[derive(Debug, Default)]
 pub(super) struct Searches {
     queries: HashMap<(Scope, QueryId), PeerId>,
@@ -29,7 +29,7 @@ impl Searches {
 }
 
 impl Worker {
-    /// Searches both tables for a peer, unless they are empty. [`Worker::on_found`] is called at the end.
+    /// Looks a peer up in the non-empty DHTs. If this returns true, [`Worker::on_found`] is called at the end.
     pub(super) fn look_up(&mut self, peer: PeerId) -> bool {
         if self.searches.n_of(&peer) > 0 {
             return true;
@@ -47,12 +47,12 @@ impl Worker {
         self.searches.n_of(&peer) > 0
     }
 
-    /// Whether a search for a peer is under way.
+    /// Whether a DHT lookup for a peer is in progress.
     pub(super) fn is_searched(&self, peer: &PeerId) -> bool {
         self.searches.n_of(peer) > 0
     }
 
-    /// Enters an identified peer into the tables whose protocol it serves.
+    /// Adds an identified peer to the routing table of each DHT whose protocol it supports.
     pub(super) fn on_routable(
         &mut self,
         peer: PeerId,
@@ -74,7 +74,7 @@ impl Worker {
                 debug!(target: "dht", %peer, "too many peers of one network in the routing table");
                 continue;
             }
-            // the table keeps earlier addresses, which must not pile up
+            // The routing table never drops old addresses, so reset the entry before it exceeds the limit.
             if n_addrs(dht, &peer) + addrs.len() > MAX_ADDRS_PER_PEER {
                 dht.remove_peer(&peer);
             }
@@ -89,7 +89,7 @@ impl Worker {
             kad::Event::OutboundQueryProgressed { id, result, step, .. } => {
                 self.on_progress(scope, id, result, step.last);
             }
-            // original peers push a provider record for each block of their DAG
+            // Only the embedded node stores records. Go cluster peers send one for each block of their CRDT DAG.
             kad::Event::InboundRequest { request: InboundRequest::AddProvider { record: Some(record) } }
                 if self.has_contacts =>
             {

@@ -1,4 +1,4 @@
-//! Peers that cannot be reached, in one process: what needs a switch that no configuration has.
+//! Tests of relays and connection trimming, which need worker settings that the configuration does not expose.
 
 use std::time::{Duration, Instant};
 
@@ -18,7 +18,7 @@ use crate::streams::Streams;
 use crate::testing::TestPeer;
 use crate::{MAX_COMMANDS, Network, NetworkArgs, OpenArgs, bitswap};
 
-/// A peer with a secret whose worker was changed before it runs.
+/// Starts a cluster peer with a secret, and applies `change` to its worker before the event loop runs.
 async fn start(change: impl FnOnce(&mut Worker)) -> TestPeer {
     let config = Cluster {
         listen_multiaddress: vec!["/ip4/127.0.0.1/tcp/0".parse().unwrap()],
@@ -73,7 +73,7 @@ async fn an_unreachable_peer_is_reached_through_a_relay_and_then_directly() {
     .await;
     hidden.network.add_addr(&full_addr(&relay)).unwrap();
     hidden.network.dial(relay_peer).await.unwrap();
-    // it finds the relay among its connected peers, listens there and announces that
+    // The unreachable peer finds the relay among its connections, makes a reservation and announces it.
     eventually("the peer announces an address at the relay", async || {
         hidden.network.listen_addrs().iter().any(is_through(relay_peer))
     })
@@ -85,12 +85,12 @@ async fn an_unreachable_peer_is_reached_through_a_relay_and_then_directly() {
     let at_relay = full_addr(&relay).with(Protocol::P2pCircuit).with(Protocol::P2p(hidden_peer));
     assert_eq!(caller.network.add_addr(&at_relay).unwrap(), hidden_peer);
     caller.network.dial(hidden_peer).await.unwrap();
-    // the peer that dialled the direct connection knows an address of the other that is not announced
+    // After hole punching, the dialling side knows a direct address that the other side never announced.
     let knows_direct = |peer: &TestPeer, other: &PeerId| {
         let known = peer.network.shared.peerstore().addrs(other, Instant::now());
         known.iter().any(|addr| !addrs::is_relayed(addr))
     };
-    eventually("a direct connection comes about", async || {
+    eventually("a direct connection is established", async || {
         knows_direct(&caller, &hidden_peer) || knows_direct(&hidden, &caller_peer)
     })
     .await
@@ -146,7 +146,7 @@ async fn a_connection_that_carries_something_or_leads_to_a_member_is_not_one_too
         peer.network.add_addr(&full_addr(&hub)).unwrap();
         kept.push(peer.network.local_peer());
     }
-    // each is busy before there are too many
+    // Start the transfers before the number of connections exceeds the high-water mark.
     let sent = caller.network.open(hub_peer, &[PROTOCOL]).await.unwrap();
     let received = streams.recv().await.unwrap();
     reader.network.dial(hub_peer).await.unwrap();
@@ -159,14 +159,14 @@ async fn a_connection_that_carries_something_or_leads_to_a_member_is_not_one_too
     idle.network.add_addr(&full_addr(&hub)).unwrap();
     idle.network.dial(hub_peer).await.unwrap();
     let idle_peer = idle.network.local_peer();
-    eventually("the idle one is closed", async || !idle.network.connected_peers().contains(&hub_peer))
+    eventually("the idle connection is closed", async || !idle.network.connected_peers().contains(&hub_peer))
         .await
         .unwrap();
-    eventually("the hub knows", async || !hub.network.connected_peers().contains(&idle_peer)).await.unwrap();
+    eventually("the hub sees the disconnect", async || !hub.network.connected_peers().contains(&idle_peer)).await.unwrap();
     tokio::time::sleep(Duration::from_secs(1)).await;
     kept.sort_unstable();
     assert_eq!(hub.network.connected_peers(), kept);
-    // a transfer that is over protects no connection
+    // Once its transfer has ended, a connection can be trimmed.
     drop((sent, received));
     let caller_peer = caller.network.local_peer();
     eventually("the caller is closed", async || !hub.network.connected_peers().contains(&caller_peer))
@@ -174,7 +174,7 @@ async fn a_connection_that_carries_something_or_leads_to_a_member_is_not_one_too
         .unwrap();
 }
 
-/// An embedded node's swarm that any peer may join.
+/// Starts the swarm of an embedded node without a secret.
 async fn start_open(change: impl FnOnce(&mut Worker)) -> TestPeer {
     let args = OpenArgs {
         keypair: Keypair::generate_ed25519(),
@@ -211,14 +211,14 @@ async fn a_kubo_that_reads_or_is_wanted_is_not_one_too_many() {
     assert_eq!(reader.rpc.call_raw("block/get", &[("arg", &cid)]).await.unwrap(), b"a block");
     let mut kept = vec![reader.peer, wanted.peer];
     kept.sort_unstable();
-    // each of these is one too many
+    // Each new idle connection exceeds the high-water mark and is trimmed.
     for _ in 0..3 {
         let idle = start_open(|_| {}).await;
         idle.network.add_addr(&full_addr(&hub)).unwrap();
         idle.network.dial(hub.network.local_peer()).await.unwrap();
-        eventually("the idle one is closed", async || idle.network.connected_peers().is_empty())
+        eventually("the idle connection is closed", async || idle.network.connected_peers().is_empty())
             .await
             .unwrap();
-        eventually("the hub knows", async || hub.network.connected_peers() == kept).await.unwrap();
+        eventually("the hub sees the disconnect", async || hub.network.connected_peers() == kept).await.unwrap();
     }
 }

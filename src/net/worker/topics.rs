@@ -1,4 +1,4 @@
-//! Gossip: subscriptions, messages out and in.
+//! Gossip subscriptions, publishing, and the validation and rate limiting of received messages.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -16,10 +16,10 @@ use crate::{MAX_MESSAGES, Message, Quota, Topic, Validator};
 /// Bytes of gossip that untrusted signers may send in one second. The rest is neither delivered nor forwarded.
 const UNTRUSTED_BYTES: Quota = Quota { per_peer: 64 << 10, total: 1 << 20 };
 
-/// A message counts as at least this long, which also limits the number of messages.
+/// Minimum size charged for a message, so that the byte limit also limits the number of messages.
 const MIN_MESSAGE_BYTES: usize = 512;
 
-/// What untrusted signers have sent in the current second.
+/// A fixed-window rate limiter for the gossip of untrusted signers, with a window of one second.
 pub(super) struct RateLimit {
     started_at: Instant,
     n_bytes: usize,
@@ -31,7 +31,7 @@ impl RateLimit {
         Self { started_at: now, n_bytes: 0, by_signer: HashMap::new() }
     }
 
-    /// Counts a message if it is within the limits.
+    /// Returns whether a message is within the rate limits, and charges it if so.
     fn admits(&mut self, signer: PeerId, n_bytes: usize, now: Instant) -> bool {
         if now.duration_since(self.started_at) >= Duration::from_secs(1) {
             *self = Self::new(now);
@@ -47,7 +47,7 @@ impl RateLimit {
     }
 }
 
-/// A subscribed topic, as the worker sees it.
+/// The worker's state for one subscribed topic.
 pub(super) struct Subscription {
     topic: Arc<Topic>,
     validator: Validator,

@@ -1,11 +1,11 @@
 //! msgpack in the dialect of ugorji/go's `MsgpackHandle`, which go-libp2p-gorpc uses.
 //!
-//! The reference writes strings and bytes alike as "raw" of the old msgpack specification, signed and unsigned
-//! integers in different forms, times as raw bytes, and leaves empty fields out of its maps. [`Writer`] does the
-//! same. [`Reader`] takes everything the reference's decoder takes: new-style strings and binaries, integers of any
-//! width, records as maps or arrays, `nil` for any zero value.
+//! The Go implementation writes strings, bytes and times as the "raw" type of the old msgpack specification, uses
+//! different forms for signed and unsigned integers, and omits empty fields. [`Writer`] does the same. [`Reader`]
+//! accepts everything that Go's decoder accepts: the newer string and binary types, integers of any width, structs as
+//! maps or arrays, and `nil` for any zero value.
 //!
-//! [`Scanner`] finds the end of one value in a stream of them; calls between peers have no other framing.
+//! [`Scanner`] finds the end of a value in a byte stream, because RPC has no other framing.
 
 mod read;
 mod write;
@@ -18,22 +18,22 @@ const NIL: u8 = 0xc0;
 const BIN32: u8 = 0xc6;
 const STR32: u8 = 0xdb;
 
-/// Finds the end of the first value of bytes that arrive piece by piece: no byte is looked at twice.
+/// Incrementally finds the end of a msgpack value while its bytes arrive, without rescanning completed parts.
 #[derive(Debug, Clone, Copy)]
 pub struct Scanner {
     at: usize,
-    /// Values that have yet to begin, those inside of others included.
+    /// Number of values, including nested ones, whose header has not been scanned yet.
     pending: u64,
 }
 
 impl Scanner {
-    /// At the start of a value.
+    /// Creates a scanner positioned at the start of a value.
     pub const fn new() -> Self {
         Self { at: 0, pending: 1 }
     }
 
-    /// The length of the value that `data` starts with; `None` when it is not complete yet: come again with the same
-    /// bytes and more behind them.
+    /// Returns the length of the first value in `data`, or `None` if the value is incomplete. After `None`, call this
+    /// method again with the same bytes followed by more.
     pub fn scan(&mut self, data: &[u8]) -> Result<Option<usize>, Error> {
         let mut reader = Reader::starting_at(data, self.at);
         while self.pending > 0 {
@@ -47,8 +47,8 @@ impl Scanner {
         Ok(Some(self.at))
     }
 
-    /// A lower bound for the length of the incomplete value in `data`, which includes the length that a long string
-    /// announces.
+    /// Returns a lower bound for the length of the incomplete value in `data`, including a long string's declared
+    /// length.
     pub fn min_len(&self, data: &[u8]) -> usize {
         let announced = match data.get(self.at..) {
             Some([STR32 | BIN32, a, b, c, d, ..]) => u32::from_be_bytes([*a, *b, *c, *d]),

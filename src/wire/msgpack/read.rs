@@ -1,4 +1,4 @@
-//! Reading values.
+//! The msgpack decoder.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -9,7 +9,7 @@ use cluster_compat::types::{Cid, Multiaddr, PeerId};
 use super::NIL;
 use crate::Error;
 
-/// The first bytes of a value, understood.
+/// The decoded header of a value, with its payload unless it is a list or a map.
 #[derive(Debug, Clone, Copy, PartialEq)]
 enum Head<'a> {
     Nil,
@@ -38,7 +38,7 @@ impl Head<'_> {
     }
 }
 
-/// Reads values one after another. Every method reads one whole value and turns `nil` into the zero value.
+/// Decodes consecutive msgpack values. Each method reads one complete value and treats `nil` as the zero value.
 #[derive(Debug, Clone)]
 pub struct Reader<'a> {
     data: &'a [u8],
@@ -46,29 +46,29 @@ pub struct Reader<'a> {
 }
 
 impl<'a> Reader<'a> {
-    /// From the first byte.
+    /// Creates a reader at the start of `data`.
     pub const fn new(data: &'a [u8]) -> Self {
         Self { data, at: 0 }
     }
 
-    /// In the middle, where a value starts.
+    /// Creates a reader at offset `at`, which must be the start of a value.
     pub(super) const fn starting_at(data: &'a [u8], at: usize) -> Self {
         Self { data, at }
     }
 
-    /// Bytes read so far.
+    /// Returns the number of bytes read so far.
     pub const fn at(&self) -> usize {
         self.at
     }
 
-    /// Takes a `nil` if it comes next.
+    /// Consumes the next value if it is `nil`, and returns whether it was.
     pub fn nil(&mut self) -> bool {
         let is_nil = self.data.get(self.at) == Some(&NIL);
         self.at += usize::from(is_nil);
         is_nil
     }
 
-    /// A bool.
+    /// Reads a boolean.
     pub fn bool(&mut self) -> Result<bool, Error> {
         let start = self.at;
         match self.head()? {
@@ -78,7 +78,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// A signed integer of any width, or a float without a fraction.
+    /// Reads a signed integer of any width, or a float without a fractional part.
     pub fn int(&mut self) -> Result<i64, Error> {
         let start = self.at;
         match self.head()? {
@@ -87,7 +87,7 @@ impl<'a> Reader<'a> {
             Head::Uint(value) => {
                 i64::try_from(value).map_err(|_| self.invalid(format!("{value} overflows int64")))
             }
-            // 2^63 as a float; below it every integral float converts exactly
+            // The bound is 2^63. Every integral float below it converts to `i64` exactly.
             Head::Float(value) if value.fract() == 0.0 && value.abs() < 9_223_372_036_854_775_808.0 => {
                 Ok(value as i64)
             }
@@ -95,7 +95,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// An unsigned integer of any width, or a float without a fraction.
+    /// Reads an unsigned integer of any width, or a float without a fractional part.
     pub fn uint(&mut self) -> Result<u64, Error> {
         let start = self.at;
         match self.head()? {
@@ -104,7 +104,7 @@ impl<'a> Reader<'a> {
             Head::Int(value) => {
                 u64::try_from(value).map_err(|_| self.invalid(format!("{value} is negative")))
             }
-            // 2^64 as a float
+            // The upper bound is 2^64.
             Head::Float(value)
                 if value.fract() == 0.0 && (0.0..18_446_744_073_709_551_616.0).contains(&value) =>
             {
@@ -114,7 +114,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// A float, or an integer.
+    /// Reads a float, or an integer as a float.
     pub fn float(&mut self) -> Result<f64, Error> {
         let start = self.at;
         match self.head()? {
@@ -126,7 +126,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Bytes in any form, even as a list of small integers; `None` is `nil`.
+    /// Reads a string, a binary value or a list of bytes. Returns `None` for `nil`.
     pub fn raw(&mut self) -> Result<Option<Cow<'a, [u8]>>, Error> {
         let start = self.at;
         match self.head()? {
@@ -144,12 +144,12 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Bytes; `nil` is empty.
+    /// Reads a byte string. Returns an empty vector for `nil`.
     pub fn bytes(&mut self) -> Result<Vec<u8>, Error> {
         Ok(self.raw()?.unwrap_or_default().into_owned())
     }
 
-    /// Text. Go strings hold any bytes; what is not UTF-8 becomes U+FFFD, as it does in the reference's JSON.
+    /// Reads a string. Go strings may hold invalid UTF-8, which is replaced by U+FFFD as in Go's JSON output.
     pub fn text(&mut self) -> Result<String, Error> {
         let start = self.at;
         match self.head()? {
@@ -159,7 +159,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// An instant in UTC, as raw bytes or as the timestamp extension.
+    /// Reads a UTC time, encoded as raw bytes or as the msgpack timestamp extension.
     pub fn time(&mut self) -> Result<Time, Error> {
         let start = self.at;
         let bytes = match self.head()? {
@@ -178,11 +178,11 @@ impl<'a> Reader<'a> {
             }
             _ => return Err(self.invalid(format!("a time of {} bytes", bytes.len()))),
         };
-        // as Go does, carry the nanoseconds that make whole seconds
+        // As in Go, excess nanoseconds are carried into the seconds.
         Ok(Time::from_unix(secs.saturating_add(i64::from(nanos / 1_000_000_000)), nanos % 1_000_000_000))
     }
 
-    /// A peer id; `nil` is none.
+    /// Reads a peer id. Returns `None` for `nil`.
     pub fn peer(&mut self) -> Result<Option<PeerId>, Error> {
         let Some(bytes) = self.raw()? else { return Ok(None) };
         PeerId::from_bytes(&bytes)
@@ -190,7 +190,7 @@ impl<'a> Reader<'a> {
             .map_err(|e| self.invalid(format!("peer id {}: {e}", hex(&bytes))))
     }
 
-    /// A CID; `nil` is none.
+    /// Reads a CID. Returns `None` for `nil`.
     pub fn cid(&mut self) -> Result<Option<Cid>, Error> {
         let Some(bytes) = self.raw()? else { return Ok(None) };
         let mut rest = &*bytes;
@@ -201,7 +201,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// A multiaddress; `nil` is none.
+    /// Reads a multiaddress. Returns `None` for `nil`.
     pub fn addr(&mut self) -> Result<Option<Multiaddr>, Error> {
         let Some(bytes) = self.raw()? else { return Ok(None) };
         if bytes.is_empty() {
@@ -212,7 +212,7 @@ impl<'a> Reader<'a> {
             .map_err(|e| self.invalid(format!("multiaddress {}: {e}", hex(&bytes))))
     }
 
-    /// A list read item by item; `nil` is `None`.
+    /// Reads a list, decoding each element with `item`. Returns `None` for `nil`.
     pub fn list<T>(
         &mut self,
         mut item: impl FnMut(&mut Self) -> Result<T, Error>,
@@ -223,7 +223,7 @@ impl<'a> Reader<'a> {
             Head::List(len) => len,
             other => return Err(mismatch(start, other, "a list")),
         };
-        // the claimed length is not trusted: every item takes a byte at least
+        // The declared length is untrusted, so it is capped by the remaining bytes before allocating.
         let mut items = Vec::with_capacity(len.min(self.left()).min(1024));
         for _ in 0..len {
             items.push(item(self)?);
@@ -231,17 +231,17 @@ impl<'a> Reader<'a> {
         Ok(Some(items))
     }
 
-    /// Peer ids; `nil` is `None`.
+    /// Reads a list of peer ids. Returns `None` for `nil`.
     pub fn peers(&mut self) -> Result<Option<Vec<PeerId>>, Error> {
         self.list(|r| r.peer()?.ok_or_else(|| r.invalid("an empty peer id in a list".into())))
     }
 
-    /// Multiaddresses; `nil` is `None`.
+    /// Reads a list of multiaddresses. Returns `None` for `nil`.
     pub fn addrs(&mut self) -> Result<Option<Vec<Multiaddr>>, Error> {
         self.list(|r| r.addr()?.ok_or_else(|| r.invalid("an empty multiaddress in a list".into())))
     }
 
-    /// A map whose values are read by `value`; `nil` is `None`.
+    /// Reads a map with string keys, decoding each value with `value`. Returns `None` for `nil`.
     pub fn map<T>(
         &mut self,
         mut value: impl FnMut(&mut Self) -> Result<T, Error>,
@@ -260,13 +260,13 @@ impl<'a> Reader<'a> {
         Ok(Some(map))
     }
 
-    /// Text by text; `nil` is `None`.
+    /// Reads a map from strings to strings. Returns `None` for `nil`.
     pub fn texts(&mut self) -> Result<Option<BTreeMap<String, String>>, Error> {
         self.map(Self::text)
     }
 
-    /// A Go struct: calls `field` with the position of each key in `keys`, then the reader stands at its value.
-    /// Unknown keys are skipped; a list is taken as the fields in order; `nil` has no fields.
+    /// Reads a Go struct. For each known key, calls `field` with the key's index in `keys` to read the value. Unknown
+    /// keys are skipped. A list is read as the fields in order, and `nil` as a struct without fields.
     pub fn record(
         &mut self,
         keys: &[&str],
@@ -298,7 +298,7 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
-    /// Passes over one value, however deep it is.
+    /// Skips one value, including all nested values, without recursion.
     pub fn skip(&mut self) -> Result<(), Error> {
         let mut pending: u64 = 1;
         while pending > 0 {
@@ -307,7 +307,7 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
-    /// Passes over a value but for what is inside of it; how many values that are.
+    /// Skips a value except for its nested values, and returns the number of directly nested values.
     pub(super) fn pass_head(&mut self) -> Result<u64, Error> {
         Ok(match self.head()? {
             Head::List(len) => len as u64,
@@ -316,7 +316,7 @@ impl<'a> Reader<'a> {
         })
     }
 
-    /// An [`Error::Invalid`] about the value just read.
+    /// Returns an [`Error::Invalid`] for the value that was just read.
     pub fn invalid(&self, reason: String) -> Error {
         Error::Invalid { at: self.at, reason }
     }
@@ -360,7 +360,7 @@ impl<'a> Reader<'a> {
         Ok(Head::Ext(kind, self.take(len)?))
     }
 
-    /// The head of the next value, and its payload where that is bytes. On an error the position is unspecified.
+    /// Reads the header and any byte payload of the next value. After an error, the reader's position is unspecified.
     fn head(&mut self) -> Result<Head<'a>, Error> {
         let [kind] = self.array()?;
         Ok(match kind {
@@ -402,7 +402,7 @@ fn mismatch(at: usize, found: Head<'_>, expected: &'static str) -> Error {
     Error::Mismatch { at, found: found.name(), expected }
 }
 
-/// At most 64 bytes of a value that is going into an error.
+/// Formats at most the first 64 bytes of a value as hexadecimal, for error messages.
 fn hex(bytes: &[u8]) -> String {
     if bytes.len() <= 64 { hex::encode(bytes) } else { format!("{}…", hex::encode(&bytes[..64])) }
 }

@@ -1,4 +1,4 @@
-//! The dialect, value by value, and recorded streams.
+//! Tests of the msgpack dialect with single values and recorded streams.
 
 use cluster_compat::go::time::Time;
 
@@ -68,7 +68,7 @@ fn what_gos_decoder_takes_is_taken() {
     assert_eq!(Reader::new(&[0x93, 1, 0xcc, 255, 3]).bytes(), Ok(vec![1, 255, 3]));
     assert_eq!(Reader::new(&hex::decode("cb4008000000000000").unwrap()).int(), Ok(3));
     let mut seen = Vec::new();
-    // an unknown key with a nested value, then a record given as a list with one field too many
+    // The cases are an unknown key with a nested value, a struct as a list, and such a list with an extra field.
     for form in ["82a17881a16191c0a16205", "92c005", "9301050a"] {
         let data = hex::decode(form).unwrap();
         let mut reader = Reader::new(&data);

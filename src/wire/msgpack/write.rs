@@ -1,4 +1,4 @@
-//! Writing values.
+//! The msgpack encoder.
 
 use std::collections::BTreeMap;
 
@@ -7,34 +7,34 @@ use cluster_compat::types::{Cid, Multiaddr, PeerId};
 
 use super::NIL;
 
-/// Writes values one after another.
+/// Encodes consecutive msgpack values into a buffer.
 #[derive(Debug, Default)]
 pub struct Writer {
     out: Vec<u8>,
 }
 
 impl Writer {
-    /// An empty output.
+    /// Creates a writer with an empty buffer.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// What was written.
+    /// Returns the encoded bytes.
     pub fn into_bytes(self) -> Vec<u8> {
         self.out
     }
 
-    /// The zero value of anything that has a length.
+    /// Writes `nil`.
     pub fn nil(&mut self) {
         self.out.push(NIL);
     }
 
-    /// A bool.
+    /// Writes a boolean.
     pub fn bool(&mut self, value: bool) {
         self.out.push(if value { 0xc3 } else { 0xc2 });
     }
 
-    /// A signed integer: positive ones are `d1` and up where they do not fit seven bits.
+    /// Writes a signed integer. As in Go, values above 127 use the signed formats (`d1` and up), not the unsigned ones.
     pub fn int(&mut self, value: i64) {
         if (-32..=127).contains(&value) {
             self.out.push(value as u8);
@@ -49,7 +49,7 @@ impl Writer {
         }
     }
 
-    /// An unsigned integer.
+    /// Writes an unsigned integer in the shortest format.
     pub fn uint(&mut self, value: u64) {
         if value < 128 {
             self.out.push(value as u8);
@@ -64,18 +64,18 @@ impl Writer {
         }
     }
 
-    /// A float.
+    /// Writes a 64-bit float.
     pub fn float(&mut self, value: f64) {
         self.head(0xcb, &value.to_be_bytes());
     }
 
-    /// Bytes or text. Go calls both raw; what exceeds 4 GiB cannot be sent at all.
+    /// Writes bytes or a string as the old "raw" type. The format cannot represent more than 4 GiB.
     pub fn raw(&mut self, value: &[u8]) {
         self.length(value.len(), 32, 0xa0, 0xda);
         self.out.extend_from_slice(value);
     }
 
-    /// An instant, always UTC; the zero time is `nil`.
+    /// Writes a time as raw bytes in the layout of a msgpack timestamp. The zero time is written as `nil`.
     pub fn time(&mut self, value: Time) {
         if value.is_zero() {
             return self.nil();
@@ -93,35 +93,35 @@ impl Writer {
         }
     }
 
-    /// The head of a list; `len` values follow.
+    /// Writes a list header. The caller must then write `len` values.
     pub fn list(&mut self, len: usize) {
         self.length(len, 16, 0x90, 0xdc);
     }
 
-    /// The head of a map; `len` pairs follow.
+    /// Writes a map header. The caller must then write `len` key-value pairs.
     pub fn map(&mut self, len: usize) {
         self.length(len, 16, 0x80, 0xde);
     }
 
-    /// A peer id.
+    /// Writes a peer id in binary form.
     pub fn peer(&mut self, peer: &PeerId) {
         self.raw(&peer.to_bytes());
     }
 
-    /// A CID.
+    /// Writes a CID in binary form.
     pub fn cid(&mut self, cid: &Cid) {
         self.raw(&cid.to_bytes());
     }
 
-    /// One value alone.
+    /// Encodes a single value with `write` and returns its bytes.
     pub fn one(write: impl FnOnce(&mut Self)) -> Vec<u8> {
-        // what most values that stand alone need
+        // This capacity avoids reallocation for most messages.
         let mut out = Self { out: Vec::with_capacity(256) };
         write(&mut out);
         out.into_bytes()
     }
 
-    /// A list of peer ids.
+    /// Writes a list of peer ids.
     pub fn peers(&mut self, peers: &[PeerId]) {
         self.list(peers.len());
         for peer in peers {
@@ -129,7 +129,7 @@ impl Writer {
         }
     }
 
-    /// A list of multiaddresses.
+    /// Writes a list of multiaddresses in binary form.
     pub fn addrs(&mut self, addrs: &[Multiaddr]) {
         self.list(addrs.len());
         for addr in addrs {
@@ -137,7 +137,7 @@ impl Writer {
         }
     }
 
-    /// Starts a record; end it with [`Record::end`].
+    /// Starts a Go struct. The caller must finish it with [`Record::end`].
     pub fn record(&mut self) -> Record<'_> {
         let start = self.out.len();
         self.out.push(0x80);
@@ -160,8 +160,8 @@ impl Writer {
     }
 }
 
-/// A Go struct on its way out: a map whose empty fields are left out. Fields go in the order of declaration.
-/// The named methods omit zero values; [`Record::field`] always writes.
+/// Encodes a Go struct as a map. Write the fields in Go's declaration order. The typed methods omit zero values, like
+/// Go's `omitempty`, while [`Record::field`] always writes its key.
 #[derive(Debug)]
 pub struct Record<'a> {
     out: &'a mut Writer,
@@ -170,84 +170,84 @@ pub struct Record<'a> {
 }
 
 impl Record<'_> {
-    /// Writes a key; the caller writes exactly one value.
+    /// Writes a key. The caller must then write exactly one value.
     pub fn field(&mut self, key: &str) -> &mut Writer {
         self.len += 1;
         self.out.raw(key.as_bytes());
         self.out
     }
 
-    /// Signed.
+    /// Writes a signed integer field unless it is zero.
     pub fn int(&mut self, key: &str, value: i64) {
         if value != 0 {
             self.field(key).int(value);
         }
     }
 
-    /// Unsigned.
+    /// Writes an unsigned integer field unless it is zero.
     pub fn uint(&mut self, key: &str, value: u64) {
         if value != 0 {
             self.field(key).uint(value);
         }
     }
 
-    /// Written when true.
+    /// Writes a boolean field if it is true.
     pub fn bool(&mut self, key: &str, value: bool) {
         if value {
             self.field(key).bool(true);
         }
     }
 
-    /// Text.
+    /// Writes a string field unless it is empty.
     pub fn text(&mut self, key: &str, value: &str) {
         if !value.is_empty() {
             self.field(key).raw(value.as_bytes());
         }
     }
 
-    /// Bytes.
+    /// Writes a byte string field unless it is empty.
     pub fn bytes(&mut self, key: &str, value: &[u8]) {
         if !value.is_empty() {
             self.field(key).raw(value);
         }
     }
 
-    /// An instant.
+    /// Writes a time field unless it is the zero time.
     pub fn time(&mut self, key: &str, value: Time) {
         if !value.is_zero() {
             self.field(key).time(value);
         }
     }
 
-    /// A peer id.
+    /// Writes a peer id field unless it is `None`.
     pub fn peer(&mut self, key: &str, value: Option<&PeerId>) {
         if let Some(peer) = value {
             self.field(key).peer(peer);
         }
     }
 
-    /// A CID.
+    /// Writes a CID field unless it is `None`.
     pub fn cid(&mut self, key: &str, value: Option<&Cid>) {
         if let Some(cid) = value {
             self.field(key).cid(cid);
         }
     }
 
-    /// Peer ids; an empty list is not nothing.
+    /// Writes a list of peer ids unless it is `None`. An empty list is written.
     pub fn peers(&mut self, key: &str, value: Option<&[PeerId]>) {
         if let Some(peers) = value {
             self.field(key).peers(peers);
         }
     }
 
-    /// Multiaddresses; an empty list is not nothing.
+    /// Writes a list of multiaddresses unless it is `None`. An empty list is written.
     pub fn addrs(&mut self, key: &str, value: Option<&[Multiaddr]>) {
         if let Some(addrs) = value {
             self.field(key).addrs(addrs);
         }
     }
 
-    /// Text by text; an empty map is not nothing.
+    /// Writes a string map unless it is `None`. An empty map is written.
     pub fn texts(&mut self, key: &str, value: Option<&BTreeMap<String, String>>) {
         if let Some(map) = value {
             let out = self.field(key);
@@ -259,12 +259,12 @@ impl Record<'_> {
         }
     }
 
-    /// Puts the number of fields into the head.
+    /// Finishes the struct by writing the number of fields into its map header.
     pub fn end(self) {
         if self.len < 16 {
             self.out.out[self.start] = 0x80 | self.len as u8;
         } else {
-            // no type has as many as 65536 fields
+            // No struct has 65,536 fields, so a 16-bit count is enough.
             let [high, low] = (self.len as u16).to_be_bytes();
             self.out.out.splice(self.start..=self.start, [0xde, high, low]);
         }

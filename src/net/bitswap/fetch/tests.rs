@@ -1,4 +1,4 @@
-//! Whom wants are sent to, and what becomes of them.
+//! Tests of bitswap request scheduling.
 
 use multihash_codetable::{Code, MultihashDigest as _};
 
@@ -14,8 +14,8 @@ fn peers<const N: usize>() -> [PeerId; N] {
     peers
 }
 
-/// The core, a clock, and its requests to peers since the last look: `B` for the block, `H` for having it, `-`
-/// for a CANCEL, `.` for an answer.
+/// Drives the scheduler with a simulated clock. `sent` shows each effect as one character: `B` for WANT_BLOCK, `H` for
+/// WANT_HAVE, `-` for CANCEL, and `.` for a want that the peer has satisfied.
 struct Play {
     wants: Wants,
     now: Instant,
@@ -83,7 +83,7 @@ fn the_likely_peer_has_a_head_start_and_the_giver_is_likely() {
     assert!(play.received(b, cid(1)) && !play.received(b, cid(1)));
     assert_eq!(play.sent(), [(a, '-'), (b, '.'), (c, '-')]);
     assert_eq!(play.wants(cid(2), &[]).sent(), [(b, 'B')]);
-    // it lacks the block: all other peers are asked at once
+    // After a DONT_HAVE from the first peer, all other peers are asked immediately.
     assert_eq!(play.on_presence(b, cid(2), false).sent(), [(a, 'H'), (c, 'H')]);
     assert_eq!(play.wants.next_look(), Some(play.now + HEAD_START));
     play.wants.given_up(&cid(2), play.now, &mut play.out);
@@ -99,12 +99,12 @@ fn of_those_that_have_it_one_after_the_other_is_asked() {
     assert_eq!(play.wants(cid(1), &[]).sent(), [(a, 'H'), (b, 'H'), (c, 'H')]);
     assert_eq!(play.on_presence(b, cid(1), true).sent(), [(b, 'B')]);
     assert_eq!(play.on_presence(c, cid(1), true).sent(), []);
-    // silent for a second, and there is another
+    // If the asked peer is silent for a second, the next peer that sent HAVE is asked.
     assert_eq!(play.after(PATIENCE).sent(), []);
     assert_eq!(play.after(PATIENCE).sent(), [(c, 'B')]);
     assert_eq!(play.on_presence(c, cid(1), false).sent(), []);
     assert_eq!(play.on_presence(a, cid(1), true).sent(), [(a, 'B')]);
-    // the late answer counts
+    // A block that arrives after the timeout is still accepted.
     assert!(play.received(b, cid(1)));
     assert_eq!(play.sent(), [(a, '-'), (b, '.'), (c, '-')]);
 }
@@ -118,7 +118,7 @@ fn a_silent_peer_comes_last_until_it_answers() {
     play.sent();
     assert_eq!(play.wants(cid(2), &[a]).sent(), [(b, 'B')]);
     play.on_presence(a, cid(2), true);
-    assert_eq!(play.sent(), [], "it was not asked");
+    assert_eq!(play.sent(), [], "a HAVE from a peer that was not asked is ignored");
     assert!(play.received(a, cid(2)));
     play.sent();
     assert_eq!(play.wants(cid(3), &[a]).sent(), [(a, 'B')]);
@@ -142,7 +142,7 @@ fn the_question_is_repeated_and_newcomers_are_asked() {
     play.wants.peer_down(&a, play.now, &mut play.out);
     assert_eq!(play.sent(), []);
     assert_eq!(play.after(REPEAT_EVERY).sent(), [(b, 'H'), (c, 'B')]);
-    // one that leaves while it is queried alone
+    // If the only asked peer disconnects, the want is broadcast.
     let mut play = Play::with(&[a, b]);
     assert_eq!(play.wants(cid(1), &[a]).sent(), [(a, 'B')]);
     play.wants.peer_down(&a, play.now, &mut play.out);
@@ -157,10 +157,10 @@ fn a_peer_is_asked_for_no_more_than_it_remembers() {
         play.wants(cid(n), &[a]);
     }
     assert_eq!(play.sent().len(), MAX_ASKS_PER_PEER);
-    // an answer makes room for the next in the line
+    // A received block frees a slot for the next request in the backlog.
     assert!(play.received(a, cid(5)));
     assert_eq!(play.sent(), [(a, '.'), (a, 'B')]);
-    // so does a block it has not got: that question is taken back
+    // A DONT_HAVE also frees a slot, because the denied request is cancelled.
     assert_eq!(play.on_presence(a, cid(6), false).sent(), [(a, '-'), (a, 'B')]);
     play.on_presence(a, cid(7), false);
     assert_eq!(play.sent(), [(a, '-'), (a, 'B')]);
@@ -168,7 +168,7 @@ fn a_peer_is_asked_for_no_more_than_it_remembers() {
     assert_eq!(play.wants(cid(9999), &[a]).sent(), [(a, '-'), (a, 'B')]);
     assert_eq!(play.wants.peers[&a].asks.len(), MAX_ASKS_PER_PEER);
     assert!(play.wants.peers[&a].backlog.is_empty());
-    // all of them are answered in the end
+    // Eventually every want can be satisfied, and no state is left.
     for _ in 0..4 {
         play.after(REPEAT_EVERY);
     }
