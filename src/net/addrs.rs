@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn listen_addresses_are_tcp_or_inert_or_refused() {
+    fn listen_addresses_are_classified_by_transport() {
         assert_eq!(listen_kind(&addrs(&["/ip4/0.0.0.0/tcp/9096"])[0]).unwrap(), Listen::Tcp);
         assert_eq!(listen_kind(&addrs(&["/ip4/0.0.0.0/udp/9096/quic"])[0]).unwrap(), Listen::Ignored);
         assert_eq!(listen_kind(&addrs(&["/ip4/0.0.0.0/udp/9096/quic-v1"])[0]).unwrap(), Listen::Quic);

@@ -132,8 +132,8 @@ enum Outcome {
 
 impl Negotiation {
     fn read(&mut self, bytes: &[u8]) -> Outcome {
-        let room = MAX_NEGOTIATION_BYTES - self.seen.len();
-        self.seen.extend_from_slice(&bytes[..bytes.len().min(room)]);
+        let remaining = MAX_NEGOTIATION_BYTES - self.seen.len();
+        self.seen.extend_from_slice(&bytes[..bytes.len().min(remaining)]);
         let mut rest = &self.seen[..];
         while let Ok((len, behind)) = unsigned_varint::decode::usize(rest) {
             let Some(line) = behind.get(..len) else { break };
@@ -287,7 +287,7 @@ mod tests {
     }
 
     #[test]
-    fn the_protocol_is_the_first_line_that_is_no_refusal() {
+    fn negotiated_protocol_is_found_after_rejections() {
         let bytes =
             [line("/multistream/1.0.0"), line("na"), line("/ipfs/id/1.0.0"), b"payload".to_vec()].concat();
         let mut at_once = Negotiation::default();
@@ -300,14 +300,14 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_negotiation_counts_for_no_protocol() {
+    fn invalid_negotiation_yields_no_protocol() {
         assert_eq!(Negotiation::default().read(&line("hello")), Outcome::Unclear);
         assert_eq!(Negotiation::default().read(&[0]), Outcome::Unclear);
         assert_eq!(Negotiation::default().read(&[0xff; 4096]), Outcome::Unclear);
     }
 
     #[test]
-    fn rates_are_measured_between_questions() {
+    fn rates_are_measured_between_reads() {
         let start = Instant::now();
         let traffic = Traffic::new(start);
         assert!(traffic.read(start).is_empty());

@@ -13,10 +13,10 @@ use tokio::sync::oneshot;
 pub(super) const FIRST_PEERS: usize = 3;
 
 /// Interval between checks of the number of connections.
-pub(super) const LOOK_EVERY: Duration = Duration::from_secs(30);
+pub(super) const MAINTENANCE_EVERY: Duration = Duration::from_secs(30);
 
 /// Number of connection checks (five minutes) between attempts to reconnect to a configured peer.
-pub(super) const LOOKS_PER_PRIORITY_ROUND: u64 = 10;
+pub(super) const TICKS_PER_PRIORITY_ROUND: u64 = 10;
 
 /// Maximum concurrent dials in one round, so that a large peerstore does not cause a dial storm.
 const MAX_DIALS: usize = 16;
@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn a_round_without_candidates_is_done_at_once() {
+    fn round_without_candidates_finishes_immediately() {
         let (tx, mut rx) = oneshot::channel();
         let mut round = Round::new(3, [], Some(tx));
         assert_eq!(round.next(), None);

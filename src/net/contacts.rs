@@ -71,7 +71,7 @@ impl Contacts {
         self.by_id.write().remove(&id);
     }
 
-    pub(super) fn answered(&self, id: ConnectionId, latency: Duration) {
+    pub(super) fn record_latency(&self, id: ConnectionId, latency: Duration) {
         if let Some(known) = self.by_id.write().get_mut(&id) {
             known.latency = Some(latency);
         }
@@ -93,9 +93,9 @@ impl Contacts {
     }
 
     /// Returns the ids of the connections that match a predicate.
-    pub(super) fn find(&self, is_meant: impl Fn(&Connection) -> bool) -> Vec<ConnectionId> {
+    pub(super) fn find(&self, matches: impl Fn(&Connection) -> bool) -> Vec<ConnectionId> {
         let by_id = self.by_id.read();
-        by_id.iter().filter(|(_, known)| is_meant(known)).map(|(id, _)| *id).collect()
+        by_id.iter().filter(|(_, known)| matches(known)).map(|(id, _)| *id).collect()
     }
 }
 
@@ -130,7 +130,7 @@ impl Network {
         // An address that is only a peer id is resolved through the DHTs.
         let peer = match (addr.iter().next(), addr.iter().nth(1)) {
             (Some(Protocol::P2p(peer)), None) => peer,
-            _ => self.know(addr, Some(super::peerstore::RECENT_TTL), None)?,
+            _ => self.store_addr(addr, Some(super::peerstore::RECENT_TTL), None)?,
         };
         self.dial(peer).await.map(|()| peer)
     }

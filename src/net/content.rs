@@ -36,7 +36,7 @@ const MAX_VALUES: usize = 4096;
 const VALUE_AGE: Duration = Duration::from_secs(48 * 60 * 60);
 
 /// Decides whether a DHT value is valid for its key and better than the stored value. Runs on the swarm's event loop.
-pub type Judge = fn(key: &[u8], value: &[u8], kept: Option<&[u8]>) -> bool;
+pub type Judge = fn(key: &[u8], value: &[u8], stored: Option<&[u8]>) -> bool;
 
 /// The local blocks and the value validator that the embedded node's DHTs use.
 #[derive(Clone)]
@@ -49,7 +49,7 @@ pub(super) struct Content {
 /// The record store of one DHT, which holds provider records and values.
 pub(super) struct Records {
     local_peer: PeerId,
-    ours: Option<Content>,
+    local_content: Option<Content>,
     values: HashMap<Key, Record>,
     by_key: HashMap<Key, Vec<(u64, ProviderRecord)>>,
     /// All provider records in insertion order, for evicting the oldest.
@@ -58,14 +58,14 @@ pub(super) struct Records {
 }
 
 impl Records {
-    /// Creates an empty store. Without `ours`, the store rejects all records.
-    pub(super) fn new(local_peer: PeerId, ours: Option<Content>) -> Self {
+    /// Creates an empty store. Without `local_content`, the store rejects all records.
+    pub(super) fn new(local_peer: PeerId, local_content: Option<Content>) -> Self {
         let (values, by_key) = (HashMap::new(), HashMap::new());
-        Self { local_peer, ours, values, by_key, ages: BTreeMap::new(), n_added: 0 }
+        Self { local_peer, local_content, values, by_key, ages: BTreeMap::new(), n_added: 0 }
     }
 
     fn has(&self, key: &Key) -> bool {
-        let Some(Content { blocks, .. }) = &self.ours else { return false };
+        let Some(Content { blocks, .. }) = &self.local_content else { return false };
         let Ok(hash) = Multihash::from_bytes(key.as_ref()) else { return false };
         blocks.size(&Cid::new_v1(RAW, hash)).is_some()
     }
@@ -81,14 +81,14 @@ impl RecordStore for Records {
 
     /// Stores a value if the validator prefers it to the stored value.
     fn put(&mut self, mut record: Record) -> store::Result<()> {
-        let Some(Content { judge, .. }) = &self.ours else { return Err(store::Error::MaxRecords) };
-        let kept = self.values.get(&record.key);
-        if kept.is_some_and(|kept| kept.value == record.value) {
+        let Some(Content { judge, .. }) = &self.local_content else { return Err(store::Error::MaxRecords) };
+        let stored = self.values.get(&record.key);
+        if stored.is_some_and(|stored| stored.value == record.value) {
             // Republishing the same value only renews its expiry.
-        } else if !judge(record.key.as_ref(), &record.value, kept.map(|kept| &kept.value[..])) {
+        } else if !judge(record.key.as_ref(), &record.value, stored.map(|stored| &stored.value[..])) {
             return Err(store::Error::ValueTooLarge);
         }
-        if kept.is_none() && self.values.len() >= MAX_VALUES {
+        if stored.is_none() && self.values.len() >= MAX_VALUES {
             let oldest = self.values.values().min_by_key(|record| record.expires);
             if let Some(key) = oldest.map(|record| record.key.clone()) {
                 self.values.remove(&key);
@@ -112,7 +112,7 @@ impl RecordStore for Records {
         if record.provider == self.local_peer {
             return Ok(());
         }
-        if self.ours.is_none() {
+        if self.local_content.is_none() {
             return Err(store::Error::MaxProvidedKeys);
         }
         self.remove_provider(&record.key, &record.provider);
@@ -137,8 +137,9 @@ impl RecordStore for Records {
 
     fn providers(&self, key: &Key) -> Vec<ProviderRecord> {
         let known = self.by_key.get(key).into_iter().flatten().map(|(_, record)| record.clone());
-        let ours = self.has(key).then(|| ProviderRecord::new(key.clone(), self.local_peer, Vec::new()));
-        ours.into_iter().chain(known).collect()
+        let local_content =
+            self.has(key).then(|| ProviderRecord::new(key.clone(), self.local_peer, Vec::new()));
+        local_content.into_iter().chain(known).collect()
     }
 
     fn provided(&self) -> Self::ProvidedIter<'_> {
@@ -216,12 +217,12 @@ mod tests {
 
     /// Returns content with one block and a validator that prefers higher values.
     fn content(block: Cid) -> Content {
-        let judge: Judge = |key, value, kept| key == b"key" && kept.is_none_or(|kept| kept < value);
+        let judge: Judge = |key, value, stored| key == b"key" && stored.is_none_or(|stored| stored < value);
         Content { blocks: Arc::new(One(block)), judge }
     }
 
     #[test]
-    fn the_best_value_of_a_key_is_kept() {
+    fn store_keeps_best_value_per_key() {
         let mut records = Records::new(PeerId::random(), Some(content(cid(1))));
         let key = Key::from(b"key".to_vec());
         let mut put = |key: &Key, value: u8| {
@@ -241,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn records_of_others_are_kept_up_to_the_bounds_and_our_blocks_are_answered_for() {
+    fn provider_records_are_bounded_and_include_local_blocks() {
         let (local, other) = (PeerId::random(), PeerId::random());
         let mut records = Records::new(local, Some(content(cid(1))));
         for _ in 0..2 {

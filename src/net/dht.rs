@@ -82,10 +82,10 @@ pub(super) fn behaviour(local_peer: PeerId, scope: Scope, records: Records, quer
 }
 
 /// Returns those `claimed` addresses of a peer, connected from `seen`, that may enter a routing table. An empty result
-/// keeps the peer out of the table. See [`is_fit`] for `is_hidden`.
+/// keeps the peer out of the table. See [`is_routable_addr`] for `is_loopback_only`.
 pub(super) fn routable(
     scope: Scope,
-    is_hidden: bool,
+    is_loopback_only: bool,
     claimed: &[Multiaddr],
     seen: &Multiaddr,
     ours: &[Multiaddr],
@@ -103,18 +103,18 @@ pub(super) fn routable(
     claimed
         .iter()
         .filter(|addr| !addrs::is_relayed(addr))
-        .filter(|addr| is_fit(scope, is_hidden, addr))
+        .filter(|addr| is_routable_addr(scope, is_loopback_only, addr))
         .cloned()
         .collect()
 }
 
-/// Whether an address is useful to the clients of a DHT. If this peer listens only on loopback (`is_hidden`), all its
+/// Whether an address is useful to the clients of a DHT. If this peer listens only on loopback (`is_loopback_only`), all its
 /// clients are on the same machine, so the LAN DHT also accepts loopback addresses.
-pub(super) fn is_fit(scope: Scope, is_hidden: bool, addr: &Multiaddr) -> bool {
+pub(super) fn is_routable_addr(scope: Scope, is_loopback_only: bool, addr: &Multiaddr) -> bool {
     match (scope, addrs::ip(addr).map(addrs::reach)) {
         (_, None) => false,
         (Scope::Wan, Some(reach)) => reach == Reach::World,
-        (Scope::Lan, Some(reach)) => reach != Reach::Host || is_hidden,
+        (Scope::Lan, Some(reach)) => reach != Reach::Host || is_loopback_only,
     }
 }
 
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn a_table_takes_peers_of_its_network_with_fitting_addresses() {
+    fn routing_table_accepts_only_addresses_in_its_scope() {
         let relayed = format!("/ip4/203.0.113.1/tcp/1/p2p/{}/p2p-circuit", PeerId::random());
         let claimed = addrs(&[
             "/ip4/127.0.0.1/tcp/1",
@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn one_network_cannot_fill_the_table_of_the_internet() {
+    fn wan_table_limits_peers_per_ip_prefix() {
         let mut known: Vec<Multiaddr> = Vec::new();
         for i in 1..10 {
             let new = addrs(&[&format!("/ip4/203.0.{i}.1/tcp/1")]);
@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_private_table_answers_from_the_start() {
+    fn only_lan_dht_starts_in_server_mode() {
         let mode = |scope| {
             let records = Records::new(PeerId::random(), None);
             behaviour(PeerId::random(), scope, records, Duration::from_secs(1)).mode()

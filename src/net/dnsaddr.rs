@@ -80,24 +80,24 @@ impl Network {
 
 /// Resolves the DNS names in an address. Returns the addresses that were found before the timeout.
 pub async fn resolve(name: &Multiaddr) -> Vec<Multiaddr> {
-    let noted = Noted::default();
+    let recorder = RecordingTransport::default();
     let options = DialOpts { role: Endpoint::Dialer, port_use: PortUse::New };
-    if let Ok(mut resolver) = dns::tokio::Transport::system(noted.clone())
+    if let Ok(mut resolver) = dns::tokio::Transport::system(recorder.clone())
         && let Ok(dial) = resolver.dial(name.clone(), options)
     {
         // The dial always fails or times out, because the stub transport only records addresses.
         let _ = tokio::time::timeout(TIMEOUT, dial).await;
     }
-    std::mem::take(&mut *noted.addrs.lock())
+    std::mem::take(&mut *recorder.addrs.lock())
 }
 
 /// A stub transport that records the addresses it is asked to dial. Each dial holds the lock briefly.
 #[derive(Debug, Clone, Default)]
-struct Noted {
+struct RecordingTransport {
     addrs: Arc<Mutex<Vec<Multiaddr>>>,
 }
 
-impl Transport for Noted {
+impl Transport for RecordingTransport {
     type Output = Infallible;
     type Error = std::io::Error;
     type ListenerUpgrade = Ready<Result<Infallible, Self::Error>>;
@@ -132,13 +132,13 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn what_needs_no_resolving_is_noted_as_it_is() {
+    async fn ip_address_resolves_to_itself() {
         let addr: Multiaddr = "/ip4/127.0.0.1/tcp/1".parse().unwrap();
         assert_eq!(resolve(&addr).await, [addr]);
     }
 
     #[tokio::test]
-    async fn a_name_of_this_machine_becomes_its_address() {
+    async fn localhost_resolves_to_loopback() {
         let resolved = resolve(&"/dns4/localhost/tcp/1".parse().unwrap()).await;
         assert_eq!(resolved, ["/ip4/127.0.0.1/tcp/1".parse::<Multiaddr>().unwrap()]);
     }

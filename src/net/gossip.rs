@@ -93,7 +93,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn message_ids_are_the_recorded_ones() {
+    fn message_ids_match_go_recordings() {
         let file: serde_json::Value =
             serde_json::from_str(include_str!("../../fixtures/wire/metrics.json")).unwrap();
         for item in file["items"].as_array().unwrap() {
@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn the_defaults_of_the_reference_are_accepted() {
+    fn go_default_settings_are_accepted() {
         let settings = GossipSettings {
             heartbeat_every: Duration::from_secs(10),
             degree_factor: 4,

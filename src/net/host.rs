@@ -29,7 +29,7 @@ use super::bandwidth::Traffic;
 use super::observed::Identify;
 use super::plan::CLUSTER_AGENT;
 use super::ports::check_free;
-use super::streams::{self, Refusal, Stream, Streams};
+use super::streams::{self, NegotiationError, Stream, Streams};
 use super::worker::reason;
 use super::{Error, addrs, transport};
 
@@ -149,13 +149,13 @@ impl Host {
         let link = self.streams.link(&peer).ok_or_else(|| failed("the connection was closed".into()))?;
         match self.streams.request(link, &[protocol]).await {
             Some(Ok((stream, _))) => Ok(stream),
-            Some(Err(Refusal::Unsupported)) => {
+            Some(Err(NegotiationError::Unsupported)) => {
                 Err(Error::Unsupported { peer, protocols: protocol.to_owned() })
             }
-            Some(Err(Refusal::Silent(limit))) => {
+            Some(Err(NegotiationError::Timeout(limit))) => {
                 Err(Error::OpenTimeout { peer, protocols: protocol.to_owned(), limit })
             }
-            Some(Err(Refusal::Failed(reason))) => Err(failed(reason)),
+            Some(Err(NegotiationError::Failed(reason))) => Err(failed(reason)),
             None => Err(failed("the connection was closed".into())),
         }
     }
@@ -303,7 +303,7 @@ mod tests {
     const ANY: &[&str] = &["/ip4/127.0.0.1/tcp/0"];
 
     #[tokio::test]
-    async fn a_stream_goes_from_host_to_host_and_half_closes() {
+    async fn stream_between_hosts_supports_half_close() {
         let tasks = Tasks::new();
         let (server, mut streams) = Host::serve(args(None, ANY, &tasks), HTTP, 1).await.unwrap();
         let client = Host::start(args(None, &[], &tasks)).await.unwrap();
@@ -326,7 +326,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_peer_has_its_share_of_streams_and_no_more() {
+    async fn streams_beyond_peer_limit_are_reset() {
         let tasks = Tasks::new();
         let (server, mut streams) = Host::serve(args(None, ANY, &tasks), HTTP, 1).await.unwrap();
         let client = Host::start(args(None, &[], &tasks)).await.unwrap();
@@ -352,7 +352,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn who_cannot_be_reached_is_named_with_the_reason() {
+    async fn connection_failures_report_their_cause() {
         let tasks = Tasks::new();
         let server = Host::start(args(None, ANY, &tasks)).await.unwrap();
         let client = Host::start(args(None, &[], &tasks)).await.unwrap();

@@ -37,11 +37,11 @@ mod limits;
 mod mdns;
 pub mod monitor;
 mod observed;
-mod other_clusters;
 mod peerstore;
 mod plan;
 pub mod ports;
 pub mod rpc;
+mod secret_mismatch;
 mod stats;
 mod streams;
 #[cfg(test)]
@@ -75,7 +75,7 @@ pub use self::dnsaddr::resolve;
 use self::mdns::Mdns;
 use self::peerstore::Peerstore;
 pub use self::plan::OpenArgs;
-use self::plan::{Known, Plan};
+use self::plan::{InitialAddr, Plan};
 pub use self::stats::{Limits, Opened, Stats};
 use self::streams::Streams;
 pub use self::streams::{PeerEvent, Stream};
@@ -294,7 +294,7 @@ enum Cmd {
         respond_to: oneshot::Sender<usize>,
     },
     /// Disconnects a misbehaving peer and bans it temporarily.
-    Shun {
+    Ban {
         peer: PeerId,
     },
     /// Exempts trusted peers from the connection limits.
@@ -388,18 +388,19 @@ impl Network {
         let (bitswap, of_bitswap) = Bitswap::new(std::mem::take(&mut plan.bitswap));
         let shared = Arc::new(Shared::new(Instant::now(), streams, bitswap));
         let network = Self { local_peer, commands, shared };
-        let mut nameless = Vec::new();
-        for Known { addr, ttl, priority, origin } in &plan.known {
-            match network.know(addr, *ttl, Some(*priority)) {
+        let mut without_peer_id = Vec::new();
+        for InitialAddr { addr, ttl, priority, origin } in &plan.known {
+            match network.store_addr(addr, *ttl, Some(*priority)) {
                 Ok(_) => {}
-                Err(Error::NoPeerId { addr }) if addrs::is_dns(&addr) => nameless.push(addr),
+                Err(Error::NoPeerId { addr }) if addrs::is_dns(&addr) => without_peer_id.push(addr),
                 // Users edit these address lists, so one invalid entry must not stop the peer.
                 Err(e) => error!(target: "pstoremgr", "error importing {origin}: {e}"),
             }
         }
         let (discovery, stop, tasks) = (plan.discovery, plan.tasks.token(), plan.tasks.clone());
-        let (dnsaddrs, nameless): (Vec<_>, Vec<_>) = nameless.into_iter().partition(addrs::is_dnsaddr);
-        let mut worker = Worker::new(plan, nameless, inbox, Arc::clone(&network.shared))?;
+        let (dnsaddrs, without_peer_id): (Vec<_>, Vec<_>) =
+            without_peer_id.into_iter().partition(addrs::is_dnsaddr);
+        let mut worker = Worker::new(plan, without_peer_id, inbox, Arc::clone(&network.shared))?;
         // Bitswap must be registered before the first connection, on which identify announces it.
         bitswap::start(&network, of_bitswap, &tasks)?;
         worker.listen().await?;
@@ -438,7 +439,7 @@ impl Network {
 
     /// Stores an address that ends in `/p2p/<id>` without expiry, unless it is our own. Returns the peer id.
     pub fn add_addr(&self, addr: &Multiaddr) -> Result<PeerId, Error> {
-        self.know(addr, None, None)
+        self.store_addr(addr, None, None)
     }
 
     /// Removes all addresses of a peer from the peerstore. Existing connections stay open.
@@ -527,7 +528,12 @@ impl Network {
         self.shared.traffic.read(Instant::now())
     }
 
-    fn know(&self, addr: &Multiaddr, ttl: Option<Duration>, priority: Option<u32>) -> Result<PeerId, Error> {
+    fn store_addr(
+        &self,
+        addr: &Multiaddr,
+        ttl: Option<Duration>,
+        priority: Option<u32>,
+    ) -> Result<PeerId, Error> {
         let Some((peer, addr)) = addrs::split_peer(addr) else {
             return Err(Error::NoPeerId { addr: addr.clone() });
         };
@@ -542,8 +548,8 @@ impl Network {
     }
 
     /// Disconnects a misbehaving peer and bans it temporarily.
-    fn shun(&self, peer: PeerId) {
-        if let Err(e) = self.command(Cmd::Shun { peer }) {
+    fn ban(&self, peer: PeerId) {
+        if let Err(e) = self.command(Cmd::Ban { peer }) {
             warn!(target: "swarm2", %peer, "not shunned: {e}");
         }
     }

@@ -28,7 +28,7 @@ const MEBIBYTE: u64 = 1 << 20;
 
 /// The watermarks and the grace period of the connection manager.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Marks {
+pub(super) struct Watermarks {
     /// Trimming starts above this number of connections.
     pub(super) high: usize,
     /// Trimming stops at this number of connections.
@@ -46,7 +46,7 @@ pub(super) struct Resources {
 
 impl Resources {
     /// Returns the effective limits, which [`hard_limits`] enforces and the metrics report.
-    pub(super) fn limits(self, marks: Marks) -> Limits {
+    pub(super) fn limits(self, marks: Watermarks) -> Limits {
         let floor = floor(marks);
         Limits {
             max_connections: self.max_connections,
@@ -93,7 +93,7 @@ impl Resources {
 
 /// Returns the hard limits that the swarm checks before it establishes a connection. The inbound limit is kept above
 /// the high-water mark, so that the connection manager trims connections before new ones are refused.
-pub(super) fn hard_limits(marks: Marks, resources: Resources) -> ConnectionLimits {
+pub(super) fn hard_limits(marks: Watermarks, resources: Resources) -> ConnectionLimits {
     let limits = resources.limits(marks);
     ConnectionLimits::default()
         .with_max_pending_incoming(Some(MAX_PENDING_INCOMING))
@@ -103,7 +103,7 @@ pub(super) fn hard_limits(marks: Marks, resources: Resources) -> ConnectionLimit
 }
 
 /// Returns the lowest allowed inbound limit: twice the high-water mark, and at least [`MIN_INCOMING`].
-fn floor(marks: Marks) -> u32 {
+fn floor(marks: Watermarks) -> u32 {
     u32::try_from(marks.high.saturating_mul(2)).unwrap_or(u32::MAX).max(MIN_INCOMING)
 }
 
@@ -143,15 +143,15 @@ impl Connections {
     /// Returns the connections to trim now, oldest first.
     pub(super) fn excess(
         &self,
-        marks: Marks,
-        is_kept: impl Fn(&PeerId) -> bool,
+        marks: Watermarks,
+        is_protected: impl Fn(&PeerId) -> bool,
         now: Instant,
     ) -> Vec<ConnectionId> {
         if self.by_id.len() <= marks.high {
             return Vec::new();
         }
         let is_spared =
-            |peer: &PeerId, since: Instant| now.duration_since(since) < marks.grace || is_kept(peer);
+            |peer: &PeerId, since: Instant| now.duration_since(since) < marks.grace || is_protected(peer);
         let mut candidates: Vec<(Instant, ConnectionId)> = self
             .by_id
             .iter()
@@ -169,7 +169,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn resources_are_resolved_and_give_way_to_the_marks() {
+    fn limits_are_derived_from_resource_config() {
         let off =
             config::ResourceManager { enabled: false, memory_limit_bytes: 1, file_descriptors_limit: 1 };
         assert_eq!(Resources::new(&off), Resources { max_connections: None, max_incoming: None });
@@ -186,20 +186,20 @@ mod tests {
     }
 
     #[test]
-    fn the_oldest_unprotected_connections_go_first() {
+    fn oldest_unprotected_connections_are_trimmed_first() {
         let start = Instant::now();
         let peers: Vec<PeerId> = (0..6).map(|_| PeerId::random()).collect();
         let mut connections = Connections::default();
         for (i, peer) in peers.iter().enumerate() {
             connections.opened(ConnectionId::new_unchecked(i), *peer, start + Duration::from_secs(i as u64));
         }
-        let marks = Marks { high: 5, low: 3, grace: Duration::from_secs(10) };
-        let is_kept = |peer: &PeerId| *peer == peers[0];
-        let excess = |now| connections.excess(marks, is_kept, now);
+        let marks = Watermarks { high: 5, low: 3, grace: Duration::from_secs(10) };
+        let is_protected = |peer: &PeerId| *peer == peers[0];
+        let excess = |now| connections.excess(marks, is_protected, now);
         assert!(excess(start + Duration::from_secs(10)).is_empty());
         let ids = [1, 2, 3].map(ConnectionId::new_unchecked);
         assert_eq!(excess(start + Duration::from_secs(60)), ids);
         connections.closed(ConnectionId::new_unchecked(5));
-        assert!(connections.excess(marks, is_kept, start + Duration::from_secs(60)).is_empty());
+        assert!(connections.excess(marks, is_protected, start + Duration::from_secs(60)).is_empty());
     }
 }

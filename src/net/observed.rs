@@ -104,7 +104,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn made_up_addresses_are_let_through_up_to_the_bound() {
+    fn observed_addresses_are_bounded() {
         let config = identify::Config::new(String::new(), Keypair::generate_ed25519().public());
         let mut identify = Identify::new(config);
         let addr = |port: usize| format!("/ip4/203.0.113.1/tcp/{port}").parse::<Multiaddr>().unwrap();

@@ -30,11 +30,11 @@ pub(super) const UNREACHABLE: u32 = 9999;
 /// The addresses and dial priorities of other peers.
 #[derive(Debug, Default)]
 pub(super) struct Peerstore {
-    peers: HashMap<PeerId, Known>,
+    peers: HashMap<PeerId, PeerRecord>,
 }
 
 #[derive(Debug, Default)]
-struct Known {
+struct PeerRecord {
     /// The peer's addresses with their expiry times. `None` means that the address never expires.
     addrs: Vec<(Multiaddr, Option<Instant>)>,
     /// Dial priority. Peers with lower values are dialled first.
@@ -42,7 +42,7 @@ struct Known {
     is_connected: bool,
 }
 
-impl Known {
+impl PeerRecord {
     fn is_valid(&self, until: Option<Instant>, now: Instant) -> bool {
         self.is_connected || until.is_none_or(|until| until > now)
     }
@@ -62,7 +62,7 @@ impl Peerstore {
     /// Stores an address (without `/p2p`) or extends its expiry. A `ttl` of `None` means no expiry. If the store is
     /// full, the entry that expires first is evicted.
     pub(super) fn add(&mut self, peer: PeerId, addr: Multiaddr, ttl: Option<Duration>, now: Instant) {
-        if self.peers.len() >= MAX_PEERS && !self.peers.contains_key(&peer) && !self.make_room() {
+        if self.peers.len() >= MAX_PEERS && !self.peers.contains_key(&peer) && !self.evict_peer() {
             return;
         }
         let until = ttl.map(|ttl| now + ttl);
@@ -72,19 +72,19 @@ impl Peerstore {
         } else if known.addrs.len() < MAX_ADDRS_PER_PEER {
             known.addrs.push((addr, until));
         } else {
-            let passing = known.addrs.iter_mut().filter(|(_, until)| until.is_some());
-            if let Some(first) = passing.min_by_key(|(_, until)| *until) {
+            let expiring = known.addrs.iter_mut().filter(|(_, until)| until.is_some());
+            if let Some(first) = expiring.min_by_key(|(_, until)| *until) {
                 *first = (addr, until);
             }
         }
     }
 
     /// Evicts the disconnected peer whose addresses expire first. Returns false if no peer can be evicted.
-    fn make_room(&mut self) -> bool {
-        let until = |known: &Known| known.addrs.iter().map(|(_, until)| *until).max_by(last);
-        let passing = self.peers.iter().filter(|(_, known)| !known.is_connected);
-        let passing = passing.filter_map(|(peer, known)| Some((until(known)??, *peer)));
-        let Some((_, peer)) = passing.min_by_key(|(until, _)| *until) else { return false };
+    fn evict_peer(&mut self) -> bool {
+        let until = |known: &PeerRecord| known.addrs.iter().map(|(_, until)| *until).max_by(last);
+        let expiring = self.peers.iter().filter(|(_, known)| !known.is_connected);
+        let expiring = expiring.filter_map(|(peer, known)| Some((until(known)??, *peer)));
+        let Some((_, peer)) = expiring.min_by_key(|(until, _)| *until) else { return false };
         self.peers.remove(&peer).is_some()
     }
 
@@ -132,7 +132,7 @@ impl Peerstore {
 
     /// Returns the peers that have valid addresses, sorted by priority and then by id.
     pub(super) fn by_priority(&self, now: Instant) -> Vec<PeerId> {
-        let has_addrs = |known: &Known| known.addrs.iter().any(|(_, until)| known.is_valid(*until, now));
+        let has_addrs = |known: &PeerRecord| known.addrs.iter().any(|(_, until)| known.is_valid(*until, now));
         let mut peers: Vec<(u32, PeerId)> = self
             .peers
             .iter()
@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn addresses_count_until_their_time_or_while_connected() {
+    fn addresses_expire_unless_peer_is_connected() {
         let (peer, now) = (PeerId::random(), Instant::now());
         let mut store = Peerstore::default();
         store.add(peer, addr("/ip4/10.0.0.1/tcp/1"), Some(FILE_TTL), now);
@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn saved_lines_go_by_priority_and_prefer_names() {
+    fn saved_addresses_are_ordered_by_priority_and_prefer_dns() {
         let (first, second, now) = (PeerId::random(), PeerId::random(), Instant::now());
         let mut store = Peerstore::default();
         store.add(second, addr("/ip4/10.0.0.2/tcp/1"), None, now);
@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn many_peers_cannot_push_out_those_that_count() {
+    fn permanent_and_connected_peers_are_not_evicted() {
         let (wanted, connected, now) = (PeerId::random(), PeerId::random(), Instant::now());
         let mut store = Peerstore::default();
         store.add(wanted, addr("/ip4/10.0.0.1/tcp/1"), None, now);

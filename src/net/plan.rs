@@ -10,9 +10,9 @@ use libp2p::identity::Keypair;
 use tracing::warn;
 
 use super::bitswap::{self, Blocks, Digest};
-use super::bootstrap::LOOK_EVERY;
+use super::bootstrap::MAINTENANCE_EVERY;
 use super::content::{Content, Judge};
-use super::limits::{Marks, Resources};
+use super::limits::{Resources, Watermarks};
 use super::mdns::Service;
 use super::{NetworkArgs, addrs, peerstore};
 
@@ -26,7 +26,7 @@ const NODE_AGENT: &str = concat!("ipfs-cluster-rs/", env!("CARGO_PKG_VERSION"), 
 const NODE_PROTOCOL_VERSION: &str = "ipfs/0.1.0";
 
 /// Connection manager settings of the embedded node. Go: Kubo `config/init.go`.
-const NODE_MARKS: Marks = Marks { high: 96, low: 32, grace: Duration::from_secs(20) };
+const NODE_MARKS: Watermarks = Watermarks { high: 96, low: 32, grace: Duration::from_secs(20) };
 
 /// The embedded node's timeout for a dial, and again for its handshake. Go's `DialTimeout` is 15 s for both together.
 const NODE_DIAL_TIMEOUT: Duration = Duration::from_secs(10);
@@ -60,7 +60,7 @@ pub struct OpenArgs {
 }
 
 /// A peer address that is added to the peerstore at startup.
-pub(super) struct Known {
+pub(super) struct InitialAddr {
     pub(super) addr: Multiaddr,
     /// Time to live of the address. `None` means that it never expires.
     pub(super) ttl: Option<Duration>,
@@ -79,7 +79,7 @@ pub(super) struct Plan {
     pub(super) gossip: Option<GossipSettings>,
     /// The content that the DHTs serve. If `None`, they store no provider records or values.
     pub(super) content: Option<Content>,
-    pub(super) bitswap: bitswap::Rules,
+    pub(super) bitswap: bitswap::Options,
     /// Timeout of a DHT query.
     pub(super) query_timeout: Duration,
     pub(super) settings: Settings,
@@ -89,7 +89,7 @@ pub(super) struct Plan {
     /// Timeout for connecting, and again for the handshake.
     pub(super) dial_timeout: Duration,
     pub(super) discovery: Option<Service>,
-    pub(super) known: Vec<Known>,
+    pub(super) known: Vec<InitialAddr>,
     pub(super) tasks: base::task::Tasks,
 }
 
@@ -97,14 +97,14 @@ pub(super) struct Plan {
 pub(super) struct Settings {
     pub(super) listen: Vec<Multiaddr>,
     /// Whether the swarm listens only on loopback, in which case the LAN DHT accepts loopback addresses.
-    pub(super) is_hidden: bool,
+    pub(super) is_loopback_only: bool,
     /// Whether the QUIC transport is enabled for listening and dialling.
     pub(super) has_quic: bool,
     pub(super) announce: Vec<Multiaddr>,
     pub(super) no_announce: Vec<Multiaddr>,
-    pub(super) marks: Marks,
+    pub(super) marks: Watermarks,
     /// Interval between checks of the number of connections.
-    pub(super) look_every: Duration,
+    pub(super) maintenance_every: Duration,
     pub(super) has_peer_addresses: bool,
     pub(super) priority_peers: HashSet<PeerId>,
 }
@@ -127,8 +127,12 @@ impl Plan {
         if args.secret.is_none() {
             warn!(target: "cluster", "the cluster has no secret: any libp2p peer can connect");
         }
-        let known =
-            |addr: &Multiaddr, ttl, priority, origin| Known { addr: addr.clone(), ttl, priority, origin };
+        let known = |addr: &Multiaddr, ttl, priority, origin| InitialAddr {
+            addr: addr.clone(),
+            ttl,
+            priority,
+            origin,
+        };
         let from_file = (1..).zip(&args.peerstore).map(|(priority, addr)| {
             known(addr, Some(peerstore::FILE_TTL), priority, "peer from the peerstore file")
         });
@@ -144,7 +148,7 @@ impl Plan {
             protocol_version: "",
             gossip: Some(GossipSettings::from(config)),
             content: None,
-            bitswap: bitswap::Rules::default(),
+            bitswap: bitswap::Options::default(),
             query_timeout: SHORT_QUERY,
             settings: Settings::from(config),
             resources: Resources::new(&config.resource_manager),
@@ -158,17 +162,17 @@ impl Plan {
 
     /// Returns the configuration of the embedded node's swarm.
     pub(super) fn of_node(args: OpenArgs) -> Self {
-        let known = |addr| Known { addr, ttl: None, priority: 0, origin: "the bootstrap list" };
+        let known = |addr| InitialAddr { addr, ttl: None, priority: 0, origin: "the bootstrap list" };
         let discovers = args.mdns && !is_local(&args.listen);
         let settings = Settings {
             // For a node that listens only on loopback, the local machine is its LAN.
-            is_hidden: is_local(&args.listen),
+            is_loopback_only: is_local(&args.listen),
             listen: args.listen,
             has_quic: args.secret.is_none(),
             announce: Vec::new(),
             no_announce: Vec::new(),
             marks: NODE_MARKS,
-            look_every: LOOK_EVERY,
+            maintenance_every: MAINTENANCE_EVERY,
             has_peer_addresses: !args.bootstrap.is_empty(),
             priority_peers: args
                 .bootstrap
@@ -184,7 +188,11 @@ impl Plan {
             protocol_version: NODE_PROTOCOL_VERSION,
             gossip: None,
             content: Some(Content { blocks: Arc::clone(&args.blocks), judge: args.judge }),
-            bitswap: bitswap::Rules { digest: args.digest, drops_liars: true, blocks: Some(args.blocks) },
+            bitswap: bitswap::Options {
+                digest: args.digest,
+                bans_unsolicited: true,
+                blocks: Some(args.blocks),
+            },
             query_timeout: LONG_QUERY,
             settings,
             resources: Resources::of_node(),
@@ -208,16 +216,16 @@ impl From<&config::Cluster> for Settings {
             config.peer_addresses.iter().filter_map(addrs::split_peer).map(|(peer, _)| peer).collect();
         Self {
             listen: config.listen_multiaddress.clone(),
-            is_hidden: false,
+            is_loopback_only: false,
             has_quic: false,
             announce: config.announce_multiaddress.clone(),
             no_announce: config.no_announce_multiaddress.clone(),
-            marks: Marks {
+            marks: Watermarks {
                 high: usize::try_from(manager.high_water).unwrap_or(usize::MAX),
                 low: usize::try_from(manager.low_water).unwrap_or(0),
                 grace: manager.grace_period.to_std(),
             },
-            look_every: LOOK_EVERY,
+            maintenance_every: MAINTENANCE_EVERY,
             has_peer_addresses: !config.peer_addresses.is_empty(),
             priority_peers,
         }

@@ -89,17 +89,17 @@ mod tests {
     }
 
     #[test]
-    fn a_taken_port_is_moved_for_all_that_share_it() {
+    fn port_in_use_is_replaced_in_all_addresses() {
         let other = UdpSocket::bind("127.0.0.1:0").unwrap();
-        let taken = other.local_addr().unwrap().port();
+        let in_use = other.local_addr().unwrap().port();
         let own = addrs(&[
-            format!("/ip4/127.0.0.1/tcp/{taken}"),
+            format!("/ip4/127.0.0.1/tcp/{in_use}"),
             "/ip4/127.0.0.1/tcp/0".into(),
-            format!("/ip4/127.0.0.1/udp/{taken}/quic-v1"),
+            format!("/ip4/127.0.0.1/udp/{in_use}/quic-v1"),
         ]);
         let free = moved(&own).unwrap();
         let new = port(&free[0]).unwrap();
-        assert_ne!(new, taken);
+        assert_ne!(new, in_use);
         assert_eq!(
             free,
             addrs(&[

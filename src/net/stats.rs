@@ -162,7 +162,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_connection_is_counted_by_what_carries_it() {
+    fn connections_are_labelled_by_transport_and_ip_version() {
         let addrs = [
             ("/ip4/1.2.3.4/tcp/1", (0, 0)),
             ("/ip6/::1/tcp/1/ws", (1, 1)),

@@ -16,21 +16,19 @@ use std::time::Duration;
 
 use futures::future::{BoxFuture, Either};
 use futures::{AsyncRead, AsyncWrite, FutureExt as _};
-use libp2p::core::ConnectedPoint;
-use libp2p::core::Endpoint;
 use libp2p::core::muxing::StreamMuxerBox;
 use libp2p::core::transport::Boxed;
 use libp2p::core::transport::timeout::TransportTimeout;
 use libp2p::core::upgrade::{InboundConnectionUpgrade, OutboundConnectionUpgrade};
+use libp2p::core::{ConnectedPoint, Endpoint};
 use libp2p::identity::Keypair;
 use libp2p::pnet::{PnetConfig, PnetError, PreSharedKey};
 use libp2p::{PeerId, Transport, dns, noise, quic, relay, tcp, tls, websocket, yamux};
-
 use multistream_select::{Negotiated, NegotiationError, Version, dialer_select_proto, listener_select_proto};
 
 use super::Error;
 use super::bandwidth::{Counted, Traffic};
-use super::other_clusters::OtherClusters;
+use super::secret_mismatch::SecretMismatchLog;
 
 /// Handshake timeout of an inbound connection, as in Go. A peer with a different secret stalls until it expires.
 const ACCEPT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -87,13 +85,13 @@ pub(super) fn build(args: Args<'_>) -> Result<Connected, Error> {
         muxer,
         dial_timeout,
         traffic,
-        other_clusters: (!has_quic).then(Arc::default),
+        mismatch_log: (!has_quic).then(Arc::default),
     };
     // The DNS transport must come last, because it claims every address that contains a host name.
     let relayed = relayed.map(|socket, _| erased(socket));
     let sockets = relayed.or_transport(web_sockets()?).map(|socket, _| either(socket));
     if !has_quic {
-        let sockets = sockets.or_transport(named(plain()?)?).map(|socket, _| either(socket));
+        let sockets = sockets.or_transport(with_dns(plain()?)?).map(|socket, _| either(socket));
         return Ok(handshake.over(sockets.boxed()));
     }
     // DNS wraps both QUIC and TCP, because a name may resolve to either.
@@ -101,9 +99,11 @@ pub(super) fn build(args: Args<'_>) -> Result<Connected, Error> {
     let on_udp = quic::tokio::Transport::new(quic_config(keypair, dial_timeout))
         .map(move |(peer, muxer), _| (peer, StreamMuxerBox::new(Counted::new(muxer, Arc::clone(&traffic)))));
     let any =
-        named(on_udp.or_transport(handshake.clone().over(plain()?)).map(|connected, _| match connected {
-            Either::Left(connected) | Either::Right(connected) => connected,
-        }))?;
+        with_dns(on_udp.or_transport(handshake.clone().over(plain()?)).map(
+            |connected, _| match connected {
+                Either::Left(connected) | Either::Right(connected) => connected,
+            },
+        ))?;
     let all = handshake.over(sockets.boxed()).or_transport(any);
     Ok(all
         .map(|connected, _| match connected {
@@ -137,7 +137,7 @@ fn either(socket: Either<Socket, Socket>) -> Socket {
 }
 
 /// Wraps a transport with DNS resolution.
-fn named<T: Transport + Send + Unpin + 'static>(inner: T) -> Result<dns::tokio::Transport<T>, Error>
+fn with_dns<T: Transport + Send + Unpin + 'static>(inner: T) -> Result<dns::tokio::Transport<T>, Error>
 where
     T::Error: Send,
     T::Dial: Send,
@@ -151,7 +151,7 @@ fn sockets() -> tcp::tokio::Transport {
 
 /// Builds the WebSocket transport. DNS is resolved beneath it, because the HTTP upgrade and TLS need the host name.
 fn web_sockets() -> Result<Boxed<Socket>, Error> {
-    let mut over = websocket::Config::new(named(sockets())?);
+    let mut over = websocket::Config::new(with_dns(sockets())?);
     over.set_max_data_size(MAX_WS_MESSAGE_BYTES);
     Ok(over.map(|socket, _| erased(socket)).boxed())
 }
@@ -172,17 +172,17 @@ struct Handshake {
     dial_timeout: Duration,
     traffic: Arc<Traffic>,
     /// Warns about secret mismatches. `None` on the public IPFS network, where incompatible peers are normal.
-    other_clusters: Option<Arc<OtherClusters>>,
+    mismatch_log: Option<Arc<SecretMismatchLog>>,
 }
 
 /// The reason why a connection handshake failed.
 #[derive(Debug, thiserror::Error)]
-enum Refusal {
+enum HandshakeError {
     #[error("the handshake of the private network failed: {0}")]
     Secret(PnetError),
     /// The security negotiation received garbage or timed out, which suggests a different cluster secret.
     #[error("{0}")]
-    OtherCluster(&'static str),
+    SecretMismatch(&'static str),
     #[error("no security protocol in common")]
     NoSecurity,
     #[error("the {protocol} handshake failed: {reason}")]
@@ -211,13 +211,13 @@ impl Handshake {
         self,
         socket: Socket,
         endpoint: ConnectedPoint,
-    ) -> Result<(PeerId, StreamMuxerBox), Refusal> {
+    ) -> Result<(PeerId, StreamMuxerBox), HandshakeError> {
         let limit = if endpoint.is_dialer() { self.dial_timeout } else { ACCEPT_TIMEOUT };
         let deadline = tokio::time::Instant::now() + limit;
-        let (other_clusters, is_private) = (self.other_clusters.clone(), self.secret.is_some());
+        let (mismatch_log, is_private) = (self.mismatch_log.clone(), self.secret.is_some());
         let result = self.run_until(deadline, socket, endpoint.clone()).await;
-        if let (Err(Refusal::OtherCluster(_)), Some(other_clusters)) = (&result, other_clusters) {
-            other_clusters.log(&endpoint, is_private);
+        if let (Err(HandshakeError::SecretMismatch(_)), Some(mismatch_log)) = (&result, mismatch_log) {
+            mismatch_log.log(&endpoint, is_private);
         }
         result
     }
@@ -227,21 +227,21 @@ impl Handshake {
         deadline: tokio::time::Instant,
         socket: Socket,
         endpoint: ConnectedPoint,
-    ) -> Result<(PeerId, StreamMuxerBox), Refusal> {
+    ) -> Result<(PeerId, StreamMuxerBox), HandshakeError> {
         let refusal =
-            Refusal::OtherCluster(if self.secret.is_some() { OTHER_SECRET } else { UNKNOWN_SECRET });
+            HandshakeError::SecretMismatch(if self.secret.is_some() { OTHER_SECRET } else { UNKNOWN_SECRET });
         let socket = match self.secret {
             // A remote that sends nothing is probably a port scanner, so it is not reported as a secret mismatch.
             Some(secret) => within(deadline, secret.handshake(socket).boxed())
                 .await?
                 .map(erased)
-                .map_err(Refusal::Secret)?,
+                .map_err(HandshakeError::Secret)?,
             None => socket,
         };
         let role = role(&endpoint);
-        let (protocol, socket) = match within(deadline, agree(role, socket, SECURITY)).await {
+        let (protocol, socket) = match within(deadline, negotiate(role, socket, SECURITY)).await {
             Ok(Ok(agreed)) => agreed,
-            Ok(Err(NegotiationError::Failed)) => return Err(Refusal::NoSecurity),
+            Ok(Err(NegotiationError::Failed)) => return Err(HandshakeError::NoSecurity),
             Ok(Err(NegotiationError::ProtocolError(_))) | Err(_) => return Err(refusal),
         };
         let security = protocol;
@@ -251,13 +251,14 @@ impl Handshake {
             secure(role, self.tls, socket, protocol)
         };
         let (peer, socket) = within(deadline, secured).await??;
-        let (protocol, socket) =
-            within(deadline, agree(role, socket, &[YAMUX])).await?.map_err(|_| Refusal::NoMuxer)?;
+        let (protocol, socket) = within(deadline, negotiate(role, socket, &[YAMUX]))
+            .await?
+            .map_err(|_| HandshakeError::NoMuxer)?;
         let muxer = match role {
             Endpoint::Dialer => self.muxer.upgrade_outbound(socket, protocol).await,
             Endpoint::Listener => self.muxer.upgrade_inbound(socket, protocol).await,
         };
-        let muxer = muxer.map_err(|_| Refusal::NoMuxer)?;
+        let muxer = muxer.map_err(|_| HandshakeError::NoMuxer)?;
         self.traffic.counts.upgraded(&endpoint, security);
         Ok((peer, StreamMuxerBox::new(Counted::new(muxer, self.traffic))))
     }
@@ -272,7 +273,7 @@ const fn role(endpoint: &ConnectedPoint) -> Endpoint {
 }
 
 /// Negotiates one of `protocols`. A dialer proposes them in order and does not await confirmation of the last.
-fn agree(
+fn negotiate(
     role: Endpoint,
     socket: Socket,
     protocols: &[&'static str],
@@ -289,7 +290,7 @@ fn secure<U, C, E>(
     upgrade: U,
     socket: Negotiated<Socket>,
     protocol: &'static str,
-) -> BoxFuture<'static, Result<(PeerId, Socket), Refusal>>
+) -> BoxFuture<'static, Result<(PeerId, Socket), HandshakeError>>
 where
     U: InboundConnectionUpgrade<Negotiated<Socket>, Output = (PeerId, C), Error = E, Info = &'static str>
         + OutboundConnectionUpgrade<Negotiated<Socket>, Output = (PeerId, C), Error = E>,
@@ -300,7 +301,7 @@ where
 {
     let done = move |secured: Result<(PeerId, C), E>| match secured {
         Ok((peer, socket)) => Ok((peer, erased(socket))),
-        Err(e) => Err(Refusal::Security { protocol, reason: e.to_string() }),
+        Err(e) => Err(HandshakeError::Security { protocol, reason: e.to_string() }),
     };
     match role {
         Endpoint::Dialer => upgrade.upgrade_outbound(socket, protocol).map(done).boxed(),
@@ -308,6 +309,9 @@ where
     }
 }
 
-async fn within<T>(deadline: tokio::time::Instant, work: impl Future<Output = T>) -> Result<T, Refusal> {
-    tokio::time::timeout_at(deadline, work).await.map_err(|_| Refusal::TooSlow)
+async fn within<T>(
+    deadline: tokio::time::Instant,
+    work: impl Future<Output = T>,
+) -> Result<T, HandshakeError> {
+    tokio::time::timeout_at(deadline, work).await.map_err(|_| HandshakeError::TooSlow)
 }

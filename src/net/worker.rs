@@ -3,7 +3,7 @@
 mod content;
 mod dial;
 mod listen;
-mod reach;
+mod reachability;
 mod routing;
 #[cfg(test)]
 mod tests;
@@ -26,7 +26,7 @@ use tracing::{debug, warn};
 use self::content::Content;
 use self::dial::Dial;
 pub(super) use self::dial::reason;
-use self::reach::Reachability;
+use self::reachability::Reachability;
 use self::routing::Searches;
 use self::topics::{RateLimit, Subscription};
 use super::behaviour::{Behaviour, BehaviourEvent};
@@ -44,10 +44,10 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 const MAX_NEGOTIATING: usize = 1024;
 
 /// Duration of the ban of a misbehaving peer.
-const SHUN_FOR: Duration = Duration::from_secs(10 * 60);
+const BAN_DURATION: Duration = Duration::from_secs(10 * 60);
 
 /// Maximum number of banned peers. Further misbehaving peers are only disconnected.
-const MAX_SHUNNED: usize = 1024;
+const MAX_BANNED: usize = 1024;
 
 /// Owns the libp2p swarm and runs its event loop.
 pub(super) struct Worker {
@@ -56,7 +56,7 @@ pub(super) struct Worker {
     shared: Arc<Shared>,
     config: Settings,
     /// DNS addresses without a peer id. They are resolved on each dial.
-    nameless: Vec<Multiaddr>,
+    without_peer_id: Vec<Multiaddr>,
     listening: BTreeSet<Multiaddr>,
     subscriptions: HashMap<TopicHash, Subscription>,
     untrusted_gossip: RateLimit,
@@ -72,15 +72,15 @@ pub(super) struct Worker {
     /// Whether this is the embedded node's swarm, which records connection details and stores DHT records.
     has_contacts: bool,
     reach: Reachability,
-    looks: u64,
+    n_ticks: u64,
     /// Banned peers and the end of each ban. New connections of a banned peer are closed immediately.
-    shunned: HashMap<PeerId, Instant>,
+    banned: HashMap<PeerId, Instant>,
 }
 
 impl Worker {
     pub(super) fn new(
         plan: Plan,
-        nameless: Vec<Multiaddr>,
+        without_peer_id: Vec<Multiaddr>,
         commands: mpsc::Receiver<Cmd>,
         shared: Arc<Shared>,
     ) -> Result<Self, Error> {
@@ -105,7 +105,7 @@ impl Worker {
             commands,
             shared,
             config: plan.settings,
-            nameless,
+            without_peer_id,
             listening: BTreeSet::new(),
             subscriptions: HashMap::new(),
             untrusted_gossip: RateLimit::new(Instant::now()),
@@ -118,23 +118,23 @@ impl Worker {
             content: Content::default(),
             has_contacts: plan.content.is_some(),
             reach: Reachability::default(),
-            looks: 0,
-            shunned: HashMap::new(),
+            n_ticks: 0,
+            banned: HashMap::new(),
         })
     }
 
     pub(super) async fn run(mut self, stop: CancellationToken) {
-        let every = self.config.look_every;
-        let mut look = tokio::time::interval_at(tokio::time::Instant::now() + every, every);
+        let every = self.config.maintenance_every;
+        let mut maintenance = tokio::time::interval_at(tokio::time::Instant::now() + every, every);
         self.bootstrap(FIRST_PEERS, None);
-        self.dial_nameless();
+        self.dial_addrs_without_id();
         loop {
             tokio::select! {
                 biased;
                 () = stop.cancelled() => break,
                 Some(cmd) = self.commands.recv() => self.on_cmd(cmd),
                 event = self.swarm.select_next_some() => self.on_swarm_event(event),
-                _ = look.tick() => self.on_look(),
+                _ = maintenance.tick() => self.on_maintenance_tick(),
             }
         }
     }
@@ -147,7 +147,7 @@ impl Worker {
             Cmd::Found { peer, addrs } => self.on_discovered(peer, addrs),
             Cmd::Dial { peer, respond_to } => self.on_dial(peer, respond_to),
             Cmd::Disconnect { peer, addr, respond_to } => self.on_disconnect(peer, addr.as_ref(), respond_to),
-            Cmd::Shun { peer } => self.on_shun(peer),
+            Cmd::Ban { peer } => self.on_ban(peer),
             Cmd::Reserve { peers } => {
                 peers.iter().for_each(|peer| self.swarm.behaviour_mut().limits.bypass_peer_id(peer));
             }
@@ -182,7 +182,7 @@ impl Worker {
                 result: Ok(latency),
                 ..
             })) => {
-                self.shared.contacts.answered(connection, latency);
+                self.shared.contacts.record_latency(connection, latency);
             }
             SwarmEvent::Behaviour(BehaviourEvent::Ping(ping::Event {
                 connection,
@@ -249,16 +249,16 @@ impl Worker {
             self.shared.streams.emit(PeerEvent::Connected(peer));
         }
         self.end_dial(&peer, Ok(()));
-        if self.shunned.get(&peer).is_some_and(|until| now < *until) {
+        if self.banned.get(&peer).is_some_and(|until| now < *until) {
             self.swarm.close_connection(connection);
         }
     }
 
-    fn on_shun(&mut self, peer: PeerId) {
+    fn on_ban(&mut self, peer: PeerId) {
         let now = Instant::now();
-        self.shunned.retain(|_, until| now < *until);
-        if self.shunned.len() < MAX_SHUNNED {
-            self.shunned.insert(peer, now + SHUN_FOR);
+        self.banned.retain(|_, until| now < *until);
+        if self.banned.len() < MAX_BANNED {
+            self.banned.insert(peer, now + BAN_DURATION);
         }
         // An error only means that the peer is not connected.
         let _ = self.swarm.disconnect_peer_id(peer);
@@ -275,7 +275,7 @@ impl Worker {
         self.shared.protected.lock().remove(&peer);
         self.shared.connected.write().remove(&peer);
         self.shared.streams.emit(PeerEvent::Disconnected(peer));
-        self.on_relay_gone(&peer);
+        self.remove_relay(&peer);
         for subscription in self.subscriptions.values_mut() {
             subscription.left(&peer);
         }
@@ -295,7 +295,7 @@ impl Worker {
         self.on_routable(peer, &info.protocols, &claimed, &seen);
         let plausible: Vec<Multiaddr> =
             claimed.into_iter().filter(|addr| addrs::is_plausible(addr, &seen)).collect();
-        self.on_speaks(peer, &info.protocols, &plausible);
+        self.track_relay(peer, &info.protocols, &plausible);
         let mut store = self.shared.peerstore();
         for addr in plausible {
             store.add(peer, addr, Some(RECENT_TTL), now);

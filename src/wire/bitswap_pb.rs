@@ -360,7 +360,7 @@ mod tests {
     }
 
     #[test]
-    fn every_field_survives_both_ways() {
+    fn every_field_survives_a_round_trip() {
         let cid = hex::decode("01701220").unwrap().into_iter().chain([7; 32]).collect::<Vec<_>>();
         let mut builder = Builder::default();
         assert!(builder.is_empty());
@@ -396,7 +396,7 @@ mod tests {
     }
 
     #[test]
-    fn messages_that_name_no_cid_are_errors() {
+    fn messages_without_valid_cid_are_rejected() {
         for (message, word) in [
             ("0a020a00", "0 bytes are no CID"),
             ("0a070a050a03017012", "3 bytes are no CID"),
@@ -411,7 +411,7 @@ mod tests {
     }
 
     #[test]
-    fn damaged_messages_are_errors_or_other_messages() {
+    fn mutated_messages_are_rejected_or_round_trip() {
         let mut random = StdRng::seed_from_u64(0x6b17);
         let mut seeds: Vec<Vec<u8>> = recorded().into_iter().map(|(frame, _)| frame).collect();
         let mut all = Builder::default();

@@ -94,7 +94,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn service_ids_are_read_in_every_form_the_reference_takes() {
+    fn service_ids_decode_in_every_form_go_accepts() {
         let version = ServiceId { service: "Cluster".into(), method: "Version".into() };
         for form in [
             "82a44e616d65a7436c7573746572a64d6574686f64a756657273696f6e",
@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn the_head_of_a_refusal_is_the_references() {
+    fn authorization_error_header_matches_go() {
         let form = concat!(
             "83a75365727669636582a44e616d65a7436c7573746572a64d6574686f64a55065657273a54572726f72da0036636c69656e7420646f65",
             "73206e6f742068617665207065726d697373696f6e7320746f2063616c6c20436c75737465722e5065657273a74572725479706503"

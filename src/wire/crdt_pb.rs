@@ -270,7 +270,7 @@ mod tests {
         let block = encode_node(&[], &Delta { elements, tombstones: vec![], priority: 1 });
         let first = node_cid(&block);
         assert_eq!(first.to_string(), "bafybeichkobqq3enzvdvmf33zehps5gxgvij3nwzhhmpsgsiq7qfdf7uxi");
-        let id = crate::key::spell(&first.hash().to_bytes());
+        let id = crate::key::encode_key(&first.hash().to_bytes());
         let tombstones = vec![Element { key, id: &id, value: b"" }];
         let block = encode_node(&[first], &Delta { elements: vec![], tombstones, priority: 2 });
         assert_eq!(
@@ -280,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn recorded_broadcasts_read_and_come_out_the_same() {
+    fn recorded_broadcasts_survive_a_round_trip() {
         let recorded: Value = serde_json::from_str(include_str!("../../fixtures/crdt/heads.json")).unwrap();
         for message in recorded.as_array().unwrap() {
             let data = hex::decode(message["data"].as_str().unwrap()).unwrap();
@@ -292,14 +292,14 @@ mod tests {
     }
 
     #[test]
-    fn a_bare_cid_is_taken_for_one_head() {
+    fn bare_cid_decodes_as_single_head() {
         let cid = node_cid(b"x");
         assert_eq!(decode_heads(&cid.to_bytes()).unwrap(), [cid]);
         assert!(decode_heads(&hex::decode("0a020a00").unwrap()).is_err());
     }
 
     #[test]
-    fn blocks_that_are_no_strict_dag_pb_are_refused() {
+    fn non_canonical_dag_pb_is_rejected() {
         let link = "122a0a2401701220b0cf9bf94afe6ebff0a45951c37fae540b24783eb1e837957371baf2dc9b96c312001800";
         let good = hex::decode(format!("{link}0a00")).unwrap();
         assert_eq!(decode_node(&good).unwrap().links.len(), 1);

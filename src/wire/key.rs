@@ -7,26 +7,26 @@ use data_encoding::BASE32_NOPAD;
 use super::pin_pb::parse_cid;
 
 /// Encodes bytes as `/` followed by upper-case base32 without padding.
-pub fn spell(bytes: &[u8]) -> String {
+pub fn encode_key(bytes: &[u8]) -> String {
     let mut text = String::with_capacity(1 + BASE32_NOPAD.encode_len(bytes.len()));
     text.push('/');
     BASE32_NOPAD.encode_append(bytes, &mut text);
     text
 }
 
-/// Reverses [`spell`]. Returns `None` if the text is not in that format.
-pub fn unspell(text: &[u8]) -> Option<Vec<u8>> {
+/// Reverses [`encode_key`]. Returns `None` if the text is not in that format.
+pub fn decode_key(text: &[u8]) -> Option<Vec<u8>> {
     BASE32_NOPAD.decode(text.strip_prefix(b"/")?).ok()
 }
 
 /// Returns the CRDT key of a pinned CID.
 pub fn of_cid(cid: &Cid) -> String {
-    spell(&cid.to_bytes())
+    encode_key(&cid.to_bytes())
 }
 
 /// Parses the CID in a CRDT key.
 pub fn to_cid(key: &[u8]) -> Option<Cid> {
-    parse_cid(&unspell(key)?)
+    parse_cid(&decode_key(key)?)
 }
 
 #[cfg(test)]
@@ -45,11 +45,11 @@ mod tests {
     }
 
     #[test]
-    fn spelling_survives_both_ways_for_every_length() {
+    fn keys_of_every_length_survive_a_round_trip() {
         for length in 0..70usize {
             let bytes: Vec<u8> = (0..length).map(|i| (i * 37 + length) as u8).collect();
-            assert_eq!(unspell(spell(&bytes).as_bytes()), Some(bytes));
+            assert_eq!(decode_key(encode_key(&bytes).as_bytes()), Some(bytes));
         }
-        assert_eq!(unspell(b"/AB"), None, "bits left over");
+        assert_eq!(decode_key(b"/AB"), None, "bits left over");
     }
 }

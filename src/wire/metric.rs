@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn the_prefix_of_old_peers_and_bytes_behind_are_ignored() {
+    fn legacy_prefix_and_trailing_bytes_are_ignored() {
         let data = hex::decode(concat!(
             "85a16ea470696e67a170da00260024080112202f32b61523ab09a84d78de966a2fbe08ba6b1bcb88295b525fd12f6739a82425",
             "a176b17b22706565725f6e616d65223a2261227da165d317979d05324dac00a164c3"

@@ -83,7 +83,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn questions_and_rows_survive_a_round_trip() {
+    fn requests_and_replies_survive_a_round_trip() {
         let cid = parse_cid("QmZULkCELmmk5XNfCgTnCyFgAVxBRBXyDHGGMVoLFLiXEN").unwrap();
         for wanted in [Wanted::default(), Wanted { removes: true, cid: Some(cid) }] {
             assert_eq!(decode_wanted(&encode_wanted(&wanted)).unwrap(), wanted);

@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn empty_lists_are_not_nothing() {
+    fn empty_lists_are_distinct_from_nil() {
         let form = concat!(
             "89a2726effa27278ffa16ea16ea16d81a161a162a163da00221220c3c4733ec8affd06cf9e9ff50ffc6bcd2ec85a6170004bb709669c31",
             "de94391aa17402a16190a164ffa169a81d6f34546553f100"

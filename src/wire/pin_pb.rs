@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn pins_are_stored_as_the_reference_stores_them() {
+    fn stored_pins_match_go_recordings() {
         let mut n_pins = 0;
         for item in recorded() {
             let text = |name: &str| item[name].as_str().unwrap().to_owned();
@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn old_metadata_is_read_under_the_sorted_one() {
+    fn sorted_metadata_overrides_legacy_metadata() {
         // The options have the legacy metadata {a: 1, b: 1} in field 6 and the sorted metadata {b: 2} in field 10.
         let value = hex::decode("321a3206 0a0161120131 3206 0a0162120131 5206 0a0162120132".replace(' ', ""))
             .unwrap();

@@ -33,7 +33,7 @@ fn values(item: &Value, side: &str) -> Vec<Vec<u8>> {
 }
 
 /// Decodes the argument or reply of a method and encodes it again.
-fn again(method: &str, is_reply: bool, data: &[u8], callee: PeerId) -> Vec<u8> {
+fn reencode(method: &str, is_reply: bool, data: &[u8], callee: PeerId) -> Vec<u8> {
     let cid = |r: &mut Reader<'_>| Writer::one(|out| out.cid(&r.cid().unwrap().unwrap()));
     let peer = |r: &mut Reader<'_>| Writer::one(|out| out.peer(&r.peer().unwrap().unwrap()));
     let mut reader = Reader::new(data);
@@ -78,7 +78,7 @@ fn again(method: &str, is_reply: bool, data: &[u8], callee: PeerId) -> Vec<u8> {
 }
 
 /// Removes the empty error field that the Go implementation writes in each status of a listing.
-fn tidied(method: &str, data: &[u8]) -> Vec<u8> {
+fn without_empty_error(method: &str, data: &[u8]) -> Vec<u8> {
     let mut data = data.to_vec();
     if matches!(method, "PinTracker.StatusAll" | "Cluster.RecoverAllLocal")
         && let Some(at) = data.windows(3).rposition(|window| window == b"\xa1e\xa0")
@@ -103,7 +103,7 @@ fn recorded_arguments_and_replies_are_read_and_written_back() {
                 continue;
             }
             for argument in &request[1..] {
-                let written = again(method, false, argument, callee);
+                let written = reencode(method, false, argument, callee);
                 assert_eq!(hex::encode(written), hex::encode(argument), "{title}");
             }
             for pair in values(&item, "response").chunks(2) {
@@ -112,8 +112,12 @@ fn recorded_arguments_and_replies_are_read_and_written_back() {
                 assert_eq!(head.error, item["error"].as_str().unwrap_or_default(), "{title}");
                 assert_eq!(hex::encode(head.encode()), hex::encode(&pair[0]), "{title}");
                 if head.error.is_empty() {
-                    let written = again(method, true, &pair[1], callee);
-                    assert_eq!(hex::encode(written), hex::encode(tidied(method, &pair[1])), "{title}");
+                    let written = reencode(method, true, &pair[1], callee);
+                    assert_eq!(
+                        hex::encode(written),
+                        hex::encode(without_empty_error(method, &pair[1])),
+                        "{title}"
+                    );
                 }
             }
         }
@@ -121,7 +125,7 @@ fn recorded_arguments_and_replies_are_read_and_written_back() {
 }
 
 #[test]
-fn recorded_replies_decode_as_in_the_reference() {
+fn recorded_replies_decode_as_in_go() {
     let Recording { callee, items } = recording(include_str!("../../fixtures/wire/rpc-calls.json"));
     for item in items {
         let (title, method) = (item["title"].as_str().unwrap(), item["method"].as_str().unwrap());
@@ -164,7 +168,7 @@ fn recorded_replies_decode_as_in_the_reference() {
 }
 
 #[test]
-fn no_peer_answers_for_another() {
+fn replies_are_attributed_to_their_sender() {
     let named = parse_peer_id("12D3KooWCzcBPSRVQGSdgtpVwPo1HaNKATUrMcRdcYmZbNpp7pqi").unwrap();
     let answering = PeerId::random();
     let data = hex::decode("81a16bc0").unwrap();

@@ -80,7 +80,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn answers_survive_a_round_trip() {
+    fn replies_survive_a_round_trip() {
         let peer = PeerId::random();
         let row = PinInfo {
             cid: parse_cid("QmZULkCELmmk5XNfCgTnCyFgAVxBRBXyDHGGMVoLFLiXEN").unwrap(),

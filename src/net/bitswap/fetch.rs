@@ -15,19 +15,19 @@ use cluster_compat::types::{Cid, PeerId};
 use wire::bitswap_pb::Want;
 
 /// Maximum outstanding requests to one peer. Go peers keep a wantlist of the same size for each peer.
-pub(super) const MAX_ASKS_PER_PEER: usize = 1024;
+pub(super) const MAX_REQUESTS_PER_PEER: usize = 1024;
 
 /// Delay before a want is broadcast, during which only the first peer is asked: a few intercontinental round trips.
 const HEAD_START: Duration = Duration::from_millis(400);
 
 /// Time after which a peer that has not responded to a block request is treated as not having the block.
-const ASK_TIMEOUT: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Block request timeout if another peer has sent HAVE. It is also the interval between timer checks of a want.
-const PATIENCE: Duration = Duration::from_secs(1);
+const FAILOVER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Interval between rebroadcasts of a want. Each rebroadcast costs one wantlist entry per peer.
-const REPEAT_EVERY: Duration = Duration::from_secs(15);
+const REBROADCAST_EVERY: Duration = Duration::from_secs(15);
 
 /// Maximum number of likely providers of one block. Further ones are treated like any other peer.
 const MAX_LIKELY: usize = 16;
@@ -39,7 +39,7 @@ const MAX_ENDED: usize = 1 << 16;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Effect {
     /// Send a want to a peer.
-    Ask { peer: PeerId, cid: Cid, want: Want, priority: i32 },
+    Request { peer: PeerId, cid: Cid, want: Want, priority: i32 },
     /// Send a CANCEL to a peer.
     Cancel { peer: PeerId, cid: Cid },
     /// Remove the want from the outbox of the peer that sent the block. That peer needs no CANCEL.
@@ -51,12 +51,12 @@ pub(super) enum Effect {
 /// The blocks that this peer wants, and the state of the requests for them.
 #[derive(Debug, Default)]
 pub(super) struct Wants {
-    wants: HashMap<Cid, Wanted>,
+    wants: HashMap<Cid, WantState>,
     peers: HashMap<PeerId, Peer>,
     timers: BTreeSet<(Instant, Cid)>,
     n_wants: u64,
     /// The peer that sent the last block.
-    giver: Option<PeerId>,
+    last_sender: Option<PeerId>,
     ended: Ended,
 }
 
@@ -84,52 +84,52 @@ impl Ended {
 }
 
 #[derive(Debug)]
-struct Wanted {
+struct WantState {
     likely: Vec<PeerId>,
     /// Sequence number of the want. Older wants have lower numbers.
     number: u64,
-    asks: HashMap<PeerId, Ask>,
-    is_wide: bool,
+    requests: HashMap<PeerId, Request>,
+    is_broadcast: bool,
     /// Whether [`Effect::Missing`] was emitted in the current broadcast round.
     is_missing: bool,
-    look_at: Instant,
-    repeat_at: Instant,
+    check_at: Instant,
+    rebroadcast_at: Instant,
 }
 
 #[derive(Debug, Clone, Copy)]
-struct Ask {
+struct Request {
     want: Want,
-    state: AskState,
+    state: RequestState,
     at: Instant,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum AskState {
+enum RequestState {
     /// The peer has not responded yet.
     Open,
     /// The request timed out, but a late response is still accepted.
     Late,
     /// The peer responded with HAVE.
-    Has,
-    /// The peer responded with DONT_HAVE. The number is the request's key in [`Peer::idle`].
-    HasNot(u64),
+    Have,
+    /// The peer responded with DONT_HAVE. The number is the request's key in [`Peer::denied`].
+    DontHave(u64),
 }
 
 #[derive(Debug, Default)]
 struct Peer {
-    asks: HashSet<Cid>,
+    requests: HashSet<Cid>,
     /// Requests that got a DONT_HAVE, oldest first. They are evicted if the peer's request limit is reached.
-    idle: BTreeMap<u64, Cid>,
+    denied: BTreeMap<u64, Cid>,
     /// Requests that wait until the peer is below its request limit.
     backlog: BTreeMap<u64, Cid>,
-    n_idle: u64,
+    n_denied: u64,
     /// Whether the last request to this peer timed out. If so, other peers are asked first.
     is_silent: bool,
 }
 
 impl Wants {
-    /// Returns the time at which [`Wants::look`] must be called next.
-    pub(super) fn next_look(&self) -> Option<Instant> {
+    /// Returns the time at which [`Wants::on_timer`] must be called next.
+    pub(super) fn next_deadline(&self) -> Option<Instant> {
         self.timers.first().map(|(at, _)| *at)
     }
 
@@ -143,23 +143,23 @@ impl Wants {
             }
             return;
         }
-        let wanted = Wanted {
+        let wanted = WantState {
             likely: likely.iter().take(MAX_LIKELY).copied().collect(),
             number: self.n_wants,
-            asks: HashMap::new(),
-            is_wide: false,
+            requests: HashMap::new(),
+            is_broadcast: false,
             is_missing: false,
-            look_at: now + HEAD_START,
-            repeat_at: now + REPEAT_EVERY,
+            check_at: now + HEAD_START,
+            rebroadcast_at: now + REBROADCAST_EVERY,
         };
         self.n_wants += 1;
-        self.timers.insert((wanted.look_at, cid));
+        self.timers.insert((wanted.check_at, cid));
         self.wants.insert(cid, wanted);
         self.begin(&cid, now, out);
     }
 
     /// Stops fetching a block and cancels its outstanding requests.
-    pub(super) fn given_up(&mut self, cid: &Cid, now: Instant, out: &mut Vec<Effect>) {
+    pub(super) fn cancelled(&mut self, cid: &Cid, now: Instant, out: &mut Vec<Effect>) {
         self.end(cid, None, now, out);
     }
 
@@ -168,7 +168,7 @@ impl Wants {
         if !self.wants.contains_key(cid) {
             return false;
         }
-        self.giver = Some(peer);
+        self.last_sender = Some(peer);
         if let Some(known) = self.peers.get_mut(&peer) {
             known.is_silent = false;
         }
@@ -186,22 +186,22 @@ impl Wants {
         out: &mut Vec<Effect>,
     ) {
         let Some(wanted) = self.wants.get_mut(cid) else { return };
-        let Some(ask) = wanted.asks.get_mut(&peer) else { return };
+        let Some(ask) = wanted.requests.get_mut(&peer) else { return };
         let Some(known) = self.peers.get_mut(&peer) else { return };
         known.is_silent = false;
-        if let AskState::HasNot(number) = ask.state {
-            known.idle.remove(&number);
+        if let RequestState::DontHave(number) = ask.state {
+            known.denied.remove(&number);
         }
         if has {
-            ask.state = AskState::Has;
+            ask.state = RequestState::Have;
         } else {
-            ask.state = AskState::HasNot(known.n_idle);
-            known.idle.insert(known.n_idle, *cid);
-            known.n_idle += 1;
+            ask.state = RequestState::DontHave(known.n_denied);
+            known.denied.insert(known.n_denied, *cid);
+            known.n_denied += 1;
         }
-        self.go_on(cid, now, out);
+        self.advance_want(cid, now, out);
         if !has {
-            self.advance(peer, now, out);
+            self.drain_backlog(peer, now, out);
             self.check_missing(cid, out);
         }
     }
@@ -214,8 +214,8 @@ impl Wants {
     /// Emits [`Effect::Missing`] if all peers responded with DONT_HAVE, at most once per broadcast round.
     fn check_missing(&mut self, cid: &Cid, out: &mut Vec<Effect>) {
         let Some(wanted) = self.wants.get_mut(cid) else { return };
-        let is_denied = |ask: &Ask| matches!(ask.state, AskState::HasNot(_));
-        let is_missing = wanted.asks.len() >= self.peers.len() && wanted.asks.values().all(is_denied);
+        let is_denied = |ask: &Request| matches!(ask.state, RequestState::DontHave(_));
+        let is_missing = wanted.requests.len() >= self.peers.len() && wanted.requests.values().all(is_denied);
         if is_missing && !wanted.is_missing {
             wanted.is_missing = true;
             out.push(Effect::Missing { cid: *cid });
@@ -231,7 +231,7 @@ impl Wants {
         let mut waiting: Vec<(u64, Cid)> = self
             .wants
             .iter()
-            .filter(|(_, wanted)| wanted.is_wide || wanted.asks.is_empty())
+            .filter(|(_, wanted)| wanted.is_broadcast || wanted.requests.is_empty())
             .map(|(cid, wanted)| (wanted.number, *cid))
             .collect();
         waiting.sort_unstable_by_key(|(number, _)| *number);
@@ -242,49 +242,49 @@ impl Wants {
 
     /// Removes a disconnected peer and reschedules the requests that were sent to it.
     pub(super) fn peer_down(&mut self, peer: &PeerId, now: Instant, out: &mut Vec<Effect>) {
-        let Some(gone) = self.peers.remove(peer) else { return };
-        if self.giver == Some(*peer) {
-            self.giver = None;
+        let Some(removed) = self.peers.remove(peer) else { return };
+        if self.last_sender == Some(*peer) {
+            self.last_sender = None;
         }
-        for cid in gone.asks {
+        for cid in removed.requests {
             if let Some(wanted) = self.wants.get_mut(&cid) {
-                wanted.asks.remove(peer);
-                self.go_on(&cid, now, out);
+                wanted.requests.remove(peer);
+                self.advance_want(&cid, now, out);
             }
         }
     }
 
     /// Advances all wants whose timer has expired.
-    pub(super) fn look(&mut self, now: Instant, out: &mut Vec<Effect>) {
+    pub(super) fn on_timer(&mut self, now: Instant, out: &mut Vec<Effect>) {
         while let Some((at, cid)) = self.timers.first().copied()
             && at <= now
         {
             self.timers.pop_first();
             let Some(wanted) = self.wants.get_mut(&cid) else { continue };
-            wanted.look_at = now + PATIENCE;
-            self.timers.insert((wanted.look_at, cid));
-            for (peer, ask) in &mut wanted.asks {
+            wanted.check_at = now + FAILOVER_TIMEOUT;
+            self.timers.insert((wanted.check_at, cid));
+            for (peer, ask) in &mut wanted.requests {
                 let is_unanswered = match ask.state {
-                    AskState::Open => true,
+                    RequestState::Open => true,
                     // The peer sent HAVE, but has not delivered the requested block.
-                    AskState::Has => ask.want == Want::Block,
-                    AskState::Late | AskState::HasNot(_) => false,
+                    RequestState::Have => ask.want == Want::Block,
+                    RequestState::Late | RequestState::DontHave(_) => false,
                 };
-                if is_unanswered && now >= ask.at + ASK_TIMEOUT {
-                    ask.state = AskState::Late;
+                if is_unanswered && now >= ask.at + REQUEST_TIMEOUT {
+                    ask.state = RequestState::Late;
                     if let Some(known) = self.peers.get_mut(peer) {
                         known.is_silent = true;
                     }
                 }
             }
-            if !wanted.is_wide {
-                self.widen(&cid, now, out);
-            } else if now >= wanted.repeat_at {
-                wanted.repeat_at = now + REPEAT_EVERY;
+            if !wanted.is_broadcast {
+                self.broadcast(&cid, now, out);
+            } else if now >= wanted.rebroadcast_at {
+                wanted.rebroadcast_at = now + REBROADCAST_EVERY;
                 wanted.is_missing = false;
-                self.repeat(&cid, now, out);
+                self.rebroadcast(&cid, now, out);
             } else {
-                self.go_on(&cid, now, out);
+                self.advance_want(&cid, now, out);
             }
         }
     }
@@ -293,19 +293,19 @@ impl Wants {
     fn begin(&mut self, cid: &Cid, now: Instant, out: &mut Vec<Effect>) {
         let Some(wanted) = self.wants.get(cid) else { return };
         let answers = |peer: &&PeerId| self.peers.get(*peer).is_some_and(|known| !known.is_silent);
-        match wanted.likely.iter().chain(&self.giver).find(answers).copied() {
+        match wanted.likely.iter().chain(&self.last_sender).find(answers).copied() {
             Some(peer) => self.ask_for(peer, cid, Want::Block, now, out),
-            None => self.widen(cid, now, out),
+            None => self.broadcast(cid, now, out),
         }
     }
 
     /// Sends the want to all peers that have not been asked yet.
-    fn widen(&mut self, cid: &Cid, now: Instant, out: &mut Vec<Effect>) {
+    fn broadcast(&mut self, cid: &Cid, now: Instant, out: &mut Vec<Effect>) {
         let Some(wanted) = self.wants.get_mut(cid) else { return };
         // If no peer is connected, the first peer that connects is asked for the block.
-        wanted.is_wide = !self.peers.is_empty();
+        wanted.is_broadcast = !self.peers.is_empty();
         let mut others: Vec<PeerId> =
-            self.peers.keys().filter(|peer| !wanted.asks.contains_key(*peer)).copied().collect();
+            self.peers.keys().filter(|peer| !wanted.requests.contains_key(*peer)).copied().collect();
         others.sort_unstable();
         for peer in others {
             self.ask(peer, cid, now, out);
@@ -314,11 +314,11 @@ impl Wants {
     }
 
     /// Sends the want to all peers again, regardless of their earlier responses.
-    fn repeat(&mut self, cid: &Cid, now: Instant, out: &mut Vec<Effect>) {
+    fn rebroadcast(&mut self, cid: &Cid, now: Instant, out: &mut Vec<Effect>) {
         let mut peers: Vec<PeerId> = self.peers.keys().copied().collect();
         peers.sort_unstable();
         for peer in peers {
-            let want = self.wants.get(cid).and_then(|wanted| wanted.asks.get(&peer)).map(|ask| ask.want);
+            let want = self.wants.get(cid).and_then(|wanted| wanted.requests.get(&peer)).map(|ask| ask.want);
             match want {
                 Some(want) => self.ask_for(peer, cid, want, now, out),
                 None => self.ask(peer, cid, now, out),
@@ -329,7 +329,7 @@ impl Wants {
     /// Sends WANT_BLOCK to a likely provider or the first peer asked, and WANT_HAVE to any other peer.
     fn ask(&mut self, peer: PeerId, cid: &Cid, now: Instant, out: &mut Vec<Effect>) {
         let Some(wanted) = self.wants.get(cid) else { return };
-        let is_first = wanted.asks.is_empty() && !wanted.is_wide;
+        let is_first = wanted.requests.is_empty() && !wanted.is_broadcast;
         let want = if is_first || wanted.likely.contains(&peer) { Want::Block } else { Want::Have };
         self.ask_for(peer, cid, want, now, out);
     }
@@ -337,72 +337,74 @@ impl Wants {
     fn ask_for(&mut self, peer: PeerId, cid: &Cid, want: Want, now: Instant, out: &mut Vec<Effect>) {
         let Some(known) = self.peers.get_mut(&peer) else { return };
         let Some(number) = self.wants.get(cid).map(|wanted| wanted.number) else { return };
-        if !known.asks.contains(cid) && known.asks.len() >= MAX_ASKS_PER_PEER {
-            let Some((_, other)) = known.idle.pop_first() else {
+        if !known.requests.contains(cid) && known.requests.len() >= MAX_REQUESTS_PER_PEER {
+            let Some((_, other)) = known.denied.pop_first() else {
                 known.backlog.insert(number, *cid);
                 return;
             };
             // The next rebroadcast restores the evicted request.
-            known.asks.remove(&other);
+            known.requests.remove(&other);
             if let Some(wanted) = self.wants.get_mut(&other) {
-                wanted.asks.remove(&peer);
+                wanted.requests.remove(&peer);
             }
             out.push(Effect::Cancel { peer, cid: other });
         }
-        known.asks.insert(*cid);
+        known.requests.insert(*cid);
         let Some(wanted) = self.wants.get_mut(cid) else { return };
-        let ask = Ask { want, state: AskState::Open, at: now };
-        if let Some(Ask { state: AskState::HasNot(place), .. }) = wanted.asks.insert(peer, ask) {
-            known.idle.remove(&place);
+        let ask = Request { want, state: RequestState::Open, at: now };
+        if let Some(Request { state: RequestState::DontHave(place), .. }) = wanted.requests.insert(peer, ask)
+        {
+            known.denied.remove(&place);
         }
         // As in the Go implementation, priorities count down from the maximum.
         let priority = i32::MAX - i32::try_from(number % (1 << 30)).unwrap_or(0);
-        out.push(Effect::Ask { peer, cid: *cid, want, priority });
+        out.push(Effect::Request { peer, cid: *cid, want, priority });
     }
 
     /// Unless a block request is in flight, asks the next peer that sent HAVE, or else broadcasts the want.
-    fn go_on(&mut self, cid: &Cid, now: Instant, out: &mut Vec<Effect>) {
+    fn advance_want(&mut self, cid: &Cid, now: Instant, out: &mut Vec<Effect>) {
         let Some(wanted) = self.wants.get(cid) else { return };
-        let has = |ask: &Ask| ask.want == Want::Have && ask.state == AskState::Has;
-        let next = wanted.asks.iter().filter(|(_, ask)| has(ask)).min_by_key(|(peer, ask)| (ask.at, **peer));
-        let patience = if next.is_some() { PATIENCE } else { ASK_TIMEOUT };
-        let is_running = |ask: &Ask| {
-            let may_answer = matches!(ask.state, AskState::Open | AskState::Has);
-            ask.want == Want::Block && may_answer && now < ask.at + patience
+        let has = |ask: &Request| ask.want == Want::Have && ask.state == RequestState::Have;
+        let next =
+            wanted.requests.iter().filter(|(_, ask)| has(ask)).min_by_key(|(peer, ask)| (ask.at, **peer));
+        let timeout = if next.is_some() { FAILOVER_TIMEOUT } else { REQUEST_TIMEOUT };
+        let is_running = |ask: &Request| {
+            let may_answer = matches!(ask.state, RequestState::Open | RequestState::Have);
+            ask.want == Want::Block && may_answer && now < ask.at + timeout
         };
-        if wanted.asks.values().any(is_running) {
+        if wanted.requests.values().any(is_running) {
             return;
         }
         if let Some((peer, _)) = next {
             self.ask_for(*peer, cid, Want::Block, now, out);
-        } else if !wanted.is_wide {
-            self.widen(cid, now, out);
+        } else if !wanted.is_broadcast {
+            self.broadcast(cid, now, out);
         }
     }
 
     /// Sends requests from a peer's backlog while the peer's request limit allows it.
-    fn advance(&mut self, peer: PeerId, now: Instant, out: &mut Vec<Effect>) {
+    fn drain_backlog(&mut self, peer: PeerId, now: Instant, out: &mut Vec<Effect>) {
         while let Some(known) = self.peers.get_mut(&peer)
-            && (known.asks.len() < MAX_ASKS_PER_PEER || !known.idle.is_empty())
+            && (known.requests.len() < MAX_REQUESTS_PER_PEER || !known.denied.is_empty())
             && let Some((_, cid)) = known.backlog.pop_first()
         {
             self.ask(peer, &cid, now, out);
         }
     }
 
-    fn end(&mut self, cid: &Cid, giver: Option<PeerId>, now: Instant, out: &mut Vec<Effect>) {
+    fn end(&mut self, cid: &Cid, last_sender: Option<PeerId>, now: Instant, out: &mut Vec<Effect>) {
         let Some(wanted) = self.wants.remove(cid) else { return };
         self.ended.add(cid);
-        self.timers.remove(&(wanted.look_at, *cid));
-        let mut asks: Vec<(PeerId, Ask)> = wanted.asks.into_iter().collect();
-        asks.sort_unstable_by_key(|(peer, _)| *peer);
-        for (peer, ask) in &asks {
+        self.timers.remove(&(wanted.check_at, *cid));
+        let mut requests: Vec<(PeerId, Request)> = wanted.requests.into_iter().collect();
+        requests.sort_unstable_by_key(|(peer, _)| *peer);
+        for (peer, ask) in &requests {
             let Some(known) = self.peers.get_mut(peer) else { continue };
-            known.asks.remove(cid);
-            if let AskState::HasNot(place) = ask.state {
-                known.idle.remove(&place);
+            known.requests.remove(cid);
+            if let RequestState::DontHave(place) = ask.state {
+                known.denied.remove(&place);
             }
-            out.push(if giver == Some(*peer) {
+            out.push(if last_sender == Some(*peer) {
                 Effect::Forget { peer: *peer, cid: *cid }
             } else {
                 Effect::Cancel { peer: *peer, cid: *cid }
@@ -411,8 +413,8 @@ impl Wants {
         for known in self.peers.values_mut() {
             known.backlog.remove(&wanted.number);
         }
-        for (peer, _) in asks {
-            self.advance(peer, now, out);
+        for (peer, _) in requests {
+            self.drain_backlog(peer, now, out);
         }
     }
 }

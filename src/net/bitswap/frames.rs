@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn messages_are_cut_at_their_lengths() {
+    async fn messages_are_split_by_length_prefix() {
         let long = [&[0x80, 0x02][..], &[7; 256]].concat();
         let stream = [&[2, 10, 0, 0][..], &long, &[1, 9]].concat();
         assert_eq!(read(&stream).await.unwrap(), [vec![10, 0], vec![], vec![7; 256], vec![9]]);
@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_peer_that_announces_much_and_sends_nothing_is_held_to_its_allowance_and_time() {
+    async fn stalled_message_times_out_and_releases_quota() {
         let allowance = Allowance::new();
         let head = [0x80, 0x80, 0x80, 0x02];
         let stalled = |n_head| {

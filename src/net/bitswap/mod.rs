@@ -79,23 +79,23 @@ pub struct Fetched {
 }
 
 /// Bitswap settings that differ between the cluster's swarm and the embedded node's swarm.
-pub(super) struct Rules {
+pub(super) struct Options {
     /// The hash function that computes the CIDs of received blocks.
     pub(super) digest: Digest,
     /// Whether a peer that sends unsolicited blocks is disconnected and temporarily banned.
-    pub(super) drops_liars: bool,
+    pub(super) bans_unsolicited: bool,
     /// The blocks to serve from startup, if any.
     pub(super) blocks: Option<Arc<dyn Blocks>>,
 }
 
-impl Default for Rules {
+impl Default for Options {
     fn default() -> Self {
-        Self { digest: listed, drops_liars: false, blocks: None }
+        Self { digest: default_digest, bans_unsolicited: false, blocks: None }
     }
 }
 
 /// The default [`Digest`], which supports the hash functions of `multihash_codetable`.
-fn listed(code: u64, len: u8, data: &[u8]) -> Option<Multihash<64>> {
+fn default_digest(code: u64, len: u8, data: &[u8]) -> Option<Multihash<64>> {
     let hash = Code::try_from(code).ok()?.digest(data);
     Multihash::wrap(code, hash.digest().get(..usize::from(len))?).ok()
 }
@@ -103,10 +103,10 @@ fn listed(code: u64, len: u8, data: &[u8]) -> Option<Multihash<64>> {
 /// The bitswap state that [`Network`] handles share with the bitswap tasks.
 pub(super) struct Bitswap {
     digest: Digest,
-    drops_liars: bool,
+    bans_unsolicited: bool,
     counters: Counters,
     events: mpsc::Sender<Event>,
-    given_up: Arc<GivenUp>,
+    cancelled: Arc<CancelledFetches>,
     server: Arc<Server>,
 }
 
@@ -115,7 +115,7 @@ enum Event {
     Fetch {
         cid: Cid,
         likely: Vec<PeerId>,
-        asker: Asker,
+        waiter: Waiter,
     },
     /// Requests the local wantlist and the connected bitswap peers.
     Stat {
@@ -123,11 +123,11 @@ enum Event {
     },
     Received(Received),
     /// The peer rejected every bitswap protocol, although it announced one.
-    Mute(PeerId),
+    Unsupported(PeerId),
 }
 
 /// A caller that waits for a block.
-struct Asker {
+struct Waiter {
     respond_to: oneshot::Sender<Fetched>,
     /// Notified if no connected peer has the block.
     missing: Option<Arc<Notify>>,
@@ -136,16 +136,16 @@ struct Asker {
 /// The blocks and HAVE or DONT_HAVE responses of one received message.
 struct Received {
     peer: PeerId,
-    blocks: Vec<Named>,
+    blocks: Vec<ReceivedBlock>,
     /// Number of blocks whose CID could not be computed. They count as unsolicited.
-    n_unnamed: usize,
+    n_unverifiable: usize,
     presences: Vec<(Cid, bool)>,
     /// Holds the message's share of the peer's byte quota until the message has been processed.
     _budget: frames::Budget,
 }
 
 /// A received block with its computed CID. A bitswap 1.0 block has no CID prefix, so `other` holds its CIDv1.
-struct Named {
+struct ReceivedBlock {
     cid: Cid,
     other: Option<Cid>,
     data: Bytes,
@@ -153,39 +153,39 @@ struct Named {
 
 /// CIDs whose fetch future was dropped. The lock is held briefly by the dropping caller and by the worker.
 #[derive(Default)]
-struct GivenUp {
+struct CancelledFetches {
     cids: Mutex<Vec<Cid>>,
     wake: Notify,
 }
 
-impl GivenUp {
+impl CancelledFetches {
     fn take(&self) -> Vec<Cid> {
         std::mem::take(&mut self.cids.lock())
     }
 }
 
 /// Guard that notifies the worker if the caller drops its fetch before the block arrives.
-struct Waiting<'a> {
-    given_up: &'a GivenUp,
+struct FetchGuard<'a> {
+    cancelled: &'a CancelledFetches,
     cid: Cid,
     block: oneshot::Receiver<Fetched>,
     is_done: bool,
 }
 
-impl Drop for Waiting<'_> {
+impl Drop for FetchGuard<'_> {
     fn drop(&mut self) {
         if self.is_done {
             return;
         }
         // Close the channel first, because the worker uses it to detect which callers still wait.
         self.block.close();
-        self.given_up.cids.lock().push(self.cid);
-        self.given_up.wake.notify_one();
+        self.cancelled.cids.lock().push(self.cid);
+        self.cancelled.wake.notify_one();
     }
 }
 
 impl Bitswap {
-    pub(super) fn new(rules: Rules) -> (Self, worker::Inbox) {
+    pub(super) fn new(rules: Options) -> (Self, worker::Inbox) {
         let (events, inbox) = mpsc::channel(MAX_EVENTS);
         let server = Arc::<Server>::default();
         if let Some(blocks) = rules.blocks {
@@ -193,10 +193,10 @@ impl Bitswap {
         }
         let bitswap = Self {
             digest: rules.digest,
-            drops_liars: rules.drops_liars,
+            bans_unsolicited: rules.bans_unsolicited,
             counters: Counters::default(),
             events,
-            given_up: Arc::default(),
+            cancelled: Arc::default(),
             server,
         };
         (bitswap, worker::Inbox::new(inbox))
@@ -236,9 +236,9 @@ impl Network {
             return Err(Error::Unverifiable { cid, code: cid.hash().code() });
         }
         let (respond_to, block) = oneshot::channel();
-        let event = Event::Fetch { cid, likely: likely.to_vec(), asker: Asker { respond_to, missing } };
+        let event = Event::Fetch { cid, likely: likely.to_vec(), waiter: Waiter { respond_to, missing } };
         bitswap.events.send(event).await.map_err(|_| Error::Stopped)?;
-        let mut waiting = Waiting { given_up: &bitswap.given_up, cid, block, is_done: false };
+        let mut waiting = FetchGuard { cancelled: &bitswap.cancelled, cid, block, is_done: false };
         let block = (&mut waiting.block).await;
         waiting.is_done = true;
         block.map_err(|_| Error::Stopped)
@@ -251,7 +251,7 @@ fn is_verifiable(digest: Digest, code: u64, size: u8) -> bool {
 }
 
 /// Computes a block's CID from its bytes and its CID prefix (version, codec, hash code and digest length).
-fn name(digest: Digest, prefix: &[u8], data: &[u8]) -> Option<Cid> {
+fn compute_cid(digest: Digest, prefix: &[u8], data: &[u8]) -> Option<Cid> {
     let (version, rest) = unsigned_varint::decode::u64(prefix).ok()?;
     let (codec, rest) = unsigned_varint::decode::u64(rest).ok()?;
     let (code, rest) = unsigned_varint::decode::u64(rest).ok()?;

@@ -17,7 +17,7 @@ use super::serve::{Item, Outcome, Wantlist};
 use super::{Blocks, Error, Network, PROTOCOLS, Stream, frames, prefix};
 
 /// Target size of the blocks in one response message. Further blocks go into the next message.
-const GOAL_BYTES: usize = 512 << 10;
+const TARGET_MESSAGE_BYTES: usize = 512 << 10;
 
 /// A block that would grow a message beyond this size is deferred to the next message.
 const MAX_SHARED_BYTES: usize = 2 << 20;
@@ -29,11 +29,11 @@ const MAX_REPLACED_BYTES: usize = 1024;
 const MAX_LOOK_UPS: usize = 256;
 
 /// Idle time after which the response stream to a peer is closed.
-const ANSWER_IDLE: Duration = Duration::from_secs(30);
+const RESPONSE_IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Initial and maximum backoff before a broken stream is reopened.
-const FIRST_PAUSE: Duration = Duration::from_millis(250);
-const LONGEST_PAUSE: Duration = Duration::from_secs(30);
+const FIRST_BACKOFF: Duration = Duration::from_millis(250);
+const MAX_BACKOFF: Duration = Duration::from_secs(30);
 
 /// The bitswap server, which holds the block source and the wantlists of other peers.
 #[derive(Default)]
@@ -58,10 +58,10 @@ impl Ledger {
 }
 
 /// The result of looking up a wanted block.
-enum Answer {
+enum Response {
     Block(Vec<u8>),
-    Has,
-    HasNot,
+    Have,
+    DontHave,
 }
 
 impl Server {
@@ -71,7 +71,7 @@ impl Server {
             return;
         }
         for ledger in self.ledgers().values() {
-            ledger.wantlist().look_again();
+            ledger.wantlist().requeue_idle();
             ledger.wake.notify_one();
         }
     }
@@ -109,7 +109,7 @@ impl Server {
         if is_new {
             tasks.spawn(
                 "bitswap answers",
-                answer(Arc::clone(self), Arc::clone(&ledger), peer, network.clone()),
+                respond(Arc::clone(self), Arc::clone(&ledger), peer, network.clone()),
             );
         }
         if ledger.wantlist().apply(message) {
@@ -117,7 +117,7 @@ impl Server {
         }
         // The peer may have disconnected after sending the message, and the worker may have cleaned up already.
         if is_new && !network.shared.streams.is_connected(&peer) {
-            self.gone(&peer);
+            self.remove_peer(&peer);
         }
     }
 
@@ -128,7 +128,7 @@ impl Server {
     }
 
     /// Removes the ledger of a disconnected peer and stops its response task.
-    pub(super) fn gone(&self, peer: &PeerId) {
+    pub(super) fn remove_peer(&self, peer: &PeerId) {
         if let Some(ledger) = self.ledgers().remove(peer) {
             ledger.stop.cancel();
         }
@@ -139,37 +139,37 @@ impl Server {
     }
 }
 
-async fn answer(server: Arc<Server>, ledger: Arc<Ledger>, peer: PeerId, network: Network) {
+async fn respond(server: Arc<Server>, ledger: Arc<Ledger>, peer: PeerId, network: Network) {
     let stop = ledger.stop.clone();
-    let answers = async {
+    let responses = async {
         let mut stream = None;
         loop {
             let items = ledger.wantlist().take(MAX_LOOK_UPS);
             if items.is_empty() {
-                if tokio::time::timeout(ANSWER_IDLE, ledger.wake.notified()).await.is_err() {
+                if tokio::time::timeout(RESPONSE_IDLE_TIMEOUT, ledger.wake.notified()).await.is_err() {
                     // Close the idle stream gracefully, because dropping an open stream resets it.
                     close(stream.take()).await;
                     ledger.wake.notified().await;
                 }
                 continue;
             }
-            let answers = look_up(&server, &ledger, items).await;
-            if answers.is_empty() {
+            let responses = look_up(&server, &ledger, items).await;
+            if responses.is_empty() {
                 continue;
             }
             let activity = network.shared.streams.activity(&peer);
-            let has_blocks = answers.iter().any(|(_, answer)| matches!(answer, Answer::Block(_)));
+            let has_blocks = responses.iter().any(|(_, response)| matches!(response, Response::Block(_)));
             let _transfer = has_blocks.then(|| activity.begin());
-            match send(&network, peer, &mut stream, &answers).await {
+            match send(&network, peer, &mut stream, &responses).await {
                 Ok(()) => {
-                    let blocks = answers.iter().filter_map(|(_, answer)| match answer {
-                        Answer::Block(block) => Some(block.len()),
-                        Answer::Has | Answer::HasNot => None,
+                    let blocks = responses.iter().filter_map(|(_, response)| match response {
+                        Response::Block(block) => Some(block.len()),
+                        Response::Have | Response::DontHave => None,
                     });
                     let (n_blocks, n_bytes) = blocks.fold((0, 0), |(n, bytes), len| (n + 1, bytes + len));
                     network.shared.bitswap.counters.sent(n_blocks, n_bytes);
                     if has_blocks {
-                        activity.moved(Instant::now());
+                        activity.record_block(Instant::now());
                     }
                 }
                 Err(e) => {
@@ -181,83 +181,83 @@ async fn answer(server: Arc<Server>, ledger: Arc<Ledger>, peer: PeerId, network:
     };
     tokio::select! {
         () = stop.cancelled() => {}
-        () = answers => {}
+        () = responses => {}
     }
 }
 
 async fn close(stream: Option<(Stream, &'static str)>) {
     if let Some((mut stream, _)) = stream {
-        let _ = tokio::time::timeout(ANSWER_IDLE, futures::AsyncWriteExt::close(&mut stream)).await;
+        let _ = tokio::time::timeout(RESPONSE_IDLE_TIMEOUT, futures::AsyncWriteExt::close(&mut stream)).await;
     }
 }
 
 /// Looks up as many wants as fit into one response message. The remaining wants are queued again.
-async fn look_up(server: &Server, ledger: &Ledger, items: Vec<Item>) -> Vec<(Cid, Answer)> {
+async fn look_up(server: &Server, ledger: &Ledger, items: Vec<Item>) -> Vec<(Cid, Response)> {
     let found = match server.blocks.get().cloned() {
-        None => items.iter().map(|item| (*item, Answer::HasNot)).collect(),
+        None => items.iter().map(|item| (*item, Response::DontHave)).collect(),
         Some(blocks) => {
             let looked_up = items.clone();
             let found = tokio::task::spawn_blocking(move || read(&*blocks, &looked_up)).await;
             found.unwrap_or_else(|e| {
                 error!(target: "bitswap", "cannot look up blocks: {e}");
-                items.iter().map(|item| (*item, Answer::HasNot)).collect()
+                items.iter().map(|item| (*item, Response::DontHave)).collect()
             })
         }
     };
-    let mut answers = Vec::new();
+    let mut responses = Vec::new();
     let mut wantlist = ledger.wantlist();
     wantlist.put_back(&items[found.len()..]);
-    for (item, answer) in found {
-        let outcome = match answer {
-            Answer::Block(_) => Outcome::Sent,
-            Answer::Has => Outcome::Reported,
-            Answer::HasNot => Outcome::Missing,
+    for (item, response) in found {
+        let outcome = match response {
+            Response::Block(_) => Outcome::Sent,
+            Response::Have => Outcome::Reported,
+            Response::DontHave => Outcome::Missing,
         };
         wantlist.done(&item.cid, outcome);
         if outcome != Outcome::Missing || item.wants_dont_have {
-            answers.push((item.cid, answer));
+            responses.push((item.cid, response));
         }
     }
-    answers
+    responses
 }
 
 /// Reads blocks for a prefix of `items`, until one response message is full. Performs blocking I/O.
-fn read(blocks: &dyn Blocks, items: &[Item]) -> Vec<(Item, Answer)> {
-    let mut answers = Vec::new();
+fn read(blocks: &dyn Blocks, items: &[Item]) -> Vec<(Item, Response)> {
+    let mut responses = Vec::new();
     let mut n_bytes = 0;
     for item in items {
-        if n_bytes >= GOAL_BYTES {
+        if n_bytes >= TARGET_MESSAGE_BYTES {
             break;
         }
         let wants_block = match item.want {
             Want::Block => true,
             Want::Have => match blocks.size(&item.cid) {
                 None => {
-                    answers.push((*item, Answer::HasNot));
+                    responses.push((*item, Response::DontHave));
                     continue;
                 }
                 Some(size) => size <= MAX_REPLACED_BYTES,
             },
         };
-        let answer = if wants_block {
+        let response = if wants_block {
             match blocks.block(&item.cid) {
-                None => Answer::HasNot,
+                None => Response::DontHave,
                 Some(block) if block.len() > MAX_BLOCK_BYTES => {
                     warn!(target: "bitswap", cid = %item.cid, n_bytes = block.len(), "block too large to be sent");
-                    Answer::HasNot
+                    Response::DontHave
                 }
-                Some(block) if !answers.is_empty() && n_bytes + block.len() > MAX_SHARED_BYTES => break,
+                Some(block) if !responses.is_empty() && n_bytes + block.len() > MAX_SHARED_BYTES => break,
                 Some(block) => {
                     n_bytes += block.len();
-                    Answer::Block(block)
+                    Response::Block(block)
                 }
             }
         } else {
-            Answer::Has
+            Response::Have
         };
-        answers.push((*item, answer));
+        responses.push((*item, response));
     }
-    answers
+    responses
 }
 
 /// Sends responses on the existing stream. Opens a new stream if there is none or the write fails.
@@ -265,34 +265,34 @@ async fn send(
     network: &Network,
     peer: PeerId,
     stream: &mut Option<(Stream, &'static str)>,
-    answers: &[(Cid, Answer)],
+    responses: &[(Cid, Response)],
 ) -> Result<(), Error> {
     let broken = |e: std::io::Error| Error::Open { peer, reason: e.to_string() };
     if let Some((open, protocol)) = stream
-        && frames::write(open, &encode(protocol, answers)).await.is_ok()
+        && frames::write(open, &encode(protocol, responses)).await.is_ok()
     {
         return Ok(());
     }
     let (open, protocol) = stream.insert(network.open_connected(peer, &PROTOCOLS).await?);
-    frames::write(open, &encode(protocol, answers)).await.map_err(broken)
+    frames::write(open, &encode(protocol, responses)).await.map_err(broken)
 }
 
-fn encode(protocol: &str, answers: &[(Cid, Answer)]) -> Vec<u8> {
+fn encode(protocol: &str, responses: &[(Cid, Response)]) -> Vec<u8> {
     let mut builder = Builder::default();
-    for (cid, answer) in answers {
-        match answer {
-            Answer::Block(block) if is_oldest(protocol) => builder.old_block(block),
-            Answer::Block(block) => builder.block(&prefix(cid), block),
-            Answer::Has | Answer::HasNot if protocol != PROTOCOLS[0] => {}
-            Answer::Has => builder.presence(&cid.to_bytes(), true),
-            Answer::HasNot => builder.presence(&cid.to_bytes(), false),
+    for (cid, response) in responses {
+        match response {
+            Response::Block(block) if is_v1_0(protocol) => builder.old_block(block),
+            Response::Block(block) => builder.block(&prefix(cid), block),
+            Response::Have | Response::DontHave if protocol != PROTOCOLS[0] => {}
+            Response::Have => builder.presence(&cid.to_bytes(), true),
+            Response::DontHave => builder.presence(&cid.to_bytes(), false),
         }
     }
     builder.build()
 }
 
 /// Whether the protocol is bitswap 1.0, whose blocks have no CID prefix.
-fn is_oldest(protocol: &str) -> bool {
+fn is_v1_0(protocol: &str) -> bool {
     protocol == PROTOCOLS[2] || protocol == PROTOCOLS[3]
 }
 
@@ -300,14 +300,14 @@ fn is_oldest(protocol: &str) -> bool {
 #[derive(Default)]
 pub(super) struct Outbox {
     /// The worker and the peer's sending task hold this lock briefly.
-    lines: Mutex<Lines>,
+    lines: Mutex<OutboxState>,
     wake: Notify,
 }
 
 #[derive(Default)]
-struct Lines {
+struct OutboxState {
     /// Wantlist changes that have not been sent yet. `None` stands for a CANCEL.
-    news: HashMap<Cid, Option<(Want, i32)>>,
+    pending: HashMap<Cid, Option<(Want, i32)>>,
     /// The complete wantlist that the peer should have.
     all: HashMap<Cid, (Want, i32)>,
     /// Wants that were sent to the peer. Only these need a CANCEL.
@@ -317,7 +317,7 @@ struct Lines {
 impl Outbox {
     pub(super) fn ask(&self, cid: Cid, want: Want, priority: i32) {
         let mut lines = self.lines();
-        lines.news.insert(cid, Some((want, priority)));
+        lines.pending.insert(cid, Some((want, priority)));
         lines.all.insert(cid, (want, priority));
     }
 
@@ -325,16 +325,16 @@ impl Outbox {
         let mut lines = self.lines();
         lines.all.remove(cid);
         if lines.sent.contains(cid) {
-            lines.news.insert(*cid, None);
+            lines.pending.insert(*cid, None);
         } else {
-            lines.news.remove(cid);
+            lines.pending.remove(cid);
         }
     }
 
     pub(super) fn forget(&self, cid: &Cid) {
         let mut lines = self.lines();
         lines.all.remove(cid);
-        lines.news.remove(cid);
+        lines.pending.remove(cid);
         lines.sent.remove(cid);
     }
 
@@ -343,7 +343,7 @@ impl Outbox {
         self.wake.notify_one();
     }
 
-    fn lines(&self) -> MutexGuard<'_, Lines> {
+    fn lines(&self) -> MutexGuard<'_, OutboxState> {
         self.lines.lock()
     }
 
@@ -351,19 +351,19 @@ impl Outbox {
     fn message(&self, protocol: &str, is_new_stream: bool) -> Option<Vec<u8>> {
         let mut lines: Vec<(Cid, Option<(Want, i32)>)> = {
             let mut lines = self.lines();
-            let Lines { news, all, sent } = &mut *lines;
-            let news = std::mem::take(news);
+            let OutboxState { pending, all, sent } = &mut *lines;
+            let pending = std::mem::take(pending);
             if is_new_stream {
                 *sent = all.keys().copied().collect();
                 all.iter().map(|(cid, line)| (*cid, Some(*line))).collect()
             } else {
-                for (cid, line) in &news {
+                for (cid, line) in &pending {
                     match line {
                         Some(_) => sent.insert(*cid),
                         None => sent.remove(cid),
                     };
                 }
-                news.into_iter().collect()
+                pending.into_iter().collect()
             }
         };
         if lines.is_empty() {
@@ -388,27 +388,27 @@ impl Outbox {
         Some(builder.build())
     }
 
-    fn has_news(&self) -> bool {
-        !self.lines().news.is_empty()
+    fn has_pending(&self) -> bool {
+        !self.lines().pending.is_empty()
     }
 
     /// Queues the complete wantlist again, because the peer may have lost it when the stream broke.
     fn resend_all(&self) {
         let mut lines = self.lines();
-        let Lines { news, all, .. } = &mut *lines;
+        let OutboxState { pending, all, .. } = &mut *lines;
         for (cid, line) in all.iter() {
-            news.entry(*cid).or_insert(Some(*line));
+            pending.entry(*cid).or_insert(Some(*line));
         }
     }
 }
 
 /// Sends our wantlist updates to a peer until cancelled. Returns only if the peer does not support bitswap.
 pub(super) async fn send_wants(network: Network, peer: PeerId, outbox: Arc<Outbox>) {
-    let mut pause = FIRST_PAUSE;
+    let mut backoff = FIRST_BACKOFF;
     // On the first stream, the peer has no earlier wantlist that a full wantlist would have to replace.
     let mut is_first = true;
     loop {
-        while !outbox.has_news() {
+        while !outbox.has_pending() {
             outbox.wake.notified().await;
         }
         let (mut stream, protocol) = match network.open_connected(peer, &PROTOCOLS).await {
@@ -416,8 +416,8 @@ pub(super) async fn send_wants(network: Network, peer: PeerId, outbox: Arc<Outbo
             Err(Error::Unsupported { .. }) => return,
             Err(e) => {
                 debug!(target: "bitswap", %peer, "cannot send what we want: {e}");
-                tokio::time::sleep(pause).await;
-                pause = LONGEST_PAUSE.min(pause * 2);
+                tokio::time::sleep(backoff).await;
+                backoff = MAX_BACKOFF.min(backoff * 2);
                 continue;
             }
         };
@@ -444,10 +444,10 @@ pub(super) async fn send_wants(network: Network, peer: PeerId, outbox: Arc<Outbo
         };
         debug!(target: "bitswap", %peer, "the stream for our wants broke: {end}");
         outbox.resend_all();
-        if opened_at.elapsed() > LONGEST_PAUSE {
-            pause = FIRST_PAUSE;
+        if opened_at.elapsed() > MAX_BACKOFF {
+            backoff = FIRST_BACKOFF;
         }
-        tokio::time::sleep(pause).await;
-        pause = LONGEST_PAUSE.min(pause * 2);
+        tokio::time::sleep(backoff).await;
+        backoff = MAX_BACKOFF.min(backoff * 2);
     }
 }

@@ -36,7 +36,7 @@ pub(super) enum Outcome {
 /// The wantlist of one remote peer.
 #[derive(Debug, Default)]
 pub(super) struct Wantlist {
-    wants: HashMap<Cid, Wanted>,
+    wants: HashMap<Cid, WantState>,
     queue: BTreeMap<u64, Cid>,
     /// Wants whose block was not found, oldest first. They are evicted if the wantlist is full.
     idle: BTreeMap<u64, Cid>,
@@ -44,19 +44,19 @@ pub(super) struct Wantlist {
 }
 
 #[derive(Debug, Clone, Copy)]
-struct Wanted {
+struct WantState {
     want: Want,
     wants_dont_have: bool,
-    place: Place,
+    stage: Stage,
     /// The want's key in `queue` or `idle`. A want keeps its key during a lookup, so it can return to its position.
     number: u64,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Place {
+enum Stage {
     Queued,
     /// A lookup is in progress. `again` is set if its result may already be stale.
-    InHand {
+    InProgress {
         again: bool,
     },
     Idle,
@@ -105,21 +105,25 @@ impl Wantlist {
             let Some((_, oldest)) = self.idle.pop_first() else { return };
             self.wants.remove(&oldest);
         }
-        let wanted =
-            Wanted { want: entry.want, wants_dont_have: entry.wants_dont_have, place: Place::Queued, number };
+        let wanted = WantState {
+            want: entry.want,
+            wants_dont_have: entry.wants_dont_have,
+            stage: Stage::Queued,
+            number,
+        };
         self.wants.insert(cid, wanted);
         self.queue.insert(number, cid);
     }
 
     fn again(&mut self, cid: &Cid) {
         let Some(wanted) = self.wants.get_mut(cid) else { return };
-        match &mut wanted.place {
-            Place::Queued => {}
-            Place::InHand { again } => *again = true,
-            Place::Idle => {
+        match &mut wanted.stage {
+            Stage::Queued => {}
+            Stage::InProgress { again } => *again = true,
+            Stage::Idle => {
                 self.idle.remove(&wanted.number);
                 wanted.number = self.next;
-                wanted.place = Place::Queued;
+                wanted.stage = Stage::Queued;
                 self.queue.insert(self.next, *cid);
                 self.next += 1;
             }
@@ -145,7 +149,7 @@ impl Wantlist {
     }
 
     /// Requeues all idle wants, because their blocks may be available now.
-    pub(super) fn look_again(&mut self) {
+    pub(super) fn requeue_idle(&mut self) {
         for (_, cid) in std::mem::take(&mut self.idle) {
             self.again(&cid);
         }
@@ -158,7 +162,7 @@ impl Wantlist {
             && let Some((_, cid)) = self.queue.pop_first()
         {
             if let Some(wanted) = self.wants.get_mut(&cid) {
-                wanted.place = Place::InHand { again: false };
+                wanted.stage = Stage::InProgress { again: false };
                 items.push(Item { cid, want: wanted.want, wants_dont_have: wanted.wants_dont_have });
             }
         }
@@ -169,9 +173,9 @@ impl Wantlist {
     pub(super) fn put_back(&mut self, items: &[Item]) {
         for item in items {
             if let Some(wanted) = self.wants.get_mut(&item.cid)
-                && matches!(wanted.place, Place::InHand { .. })
+                && matches!(wanted.stage, Stage::InProgress { .. })
             {
-                wanted.place = Place::Queued;
+                wanted.stage = Stage::Queued;
                 self.queue.insert(wanted.number, item.cid);
             }
         }
@@ -181,16 +185,16 @@ impl Wantlist {
     pub(super) fn done(&mut self, cid: &Cid, outcome: Outcome) {
         let Some(wanted) = self.wants.get_mut(cid) else { return };
         // If the want was cancelled and added again during the lookup, this outcome does not apply to it.
-        let Place::InHand { again } = wanted.place else { return };
+        let Stage::InProgress { again } = wanted.stage else { return };
         match outcome {
             Outcome::Sent => self.remove(cid),
             Outcome::Reported if !again => self.remove(cid),
             Outcome::Missing if !again => {
-                wanted.place = Place::Idle;
+                wanted.stage = Stage::Idle;
                 self.idle.insert(wanted.number, *cid);
             }
             Outcome::Reported | Outcome::Missing => {
-                wanted.place = Place::Queued;
+                wanted.stage = Stage::Queued;
                 self.queue.insert(wanted.number, *cid);
             }
         }
@@ -229,7 +233,7 @@ mod tests {
         wantlist.apply(&Message::decode(&frame[start..]).unwrap())
     }
 
-    fn taken(wantlist: &mut Wantlist) -> Vec<(Cid, Want)> {
+    fn dequeue_all(wantlist: &mut Wantlist) -> Vec<(Cid, Want)> {
         wantlist.take(usize::MAX).into_iter().map(|item| (item.cid, item.want)).collect()
     }
 
@@ -241,17 +245,17 @@ mod tests {
         assert_eq!(wantlist.take(1)[0].cid, a);
         let rest = wantlist.take(2);
         wantlist.put_back(&rest);
-        assert_eq!(taken(&mut wantlist), [(b, Want::Have), (c, Want::Block)]);
+        assert_eq!(dequeue_all(&mut wantlist), [(b, Want::Have), (c, Want::Block)]);
         wantlist.done(&a, Outcome::Sent);
         wantlist.done(&b, Outcome::Missing);
         // A block that is stored during its lookup is looked up again, because the first result may be stale.
         assert!(!wantlist.stored(&c));
         wantlist.done(&c, Outcome::Missing);
-        assert_eq!(taken(&mut wantlist), [(c, Want::Block)]);
+        assert_eq!(dequeue_all(&mut wantlist), [(c, Want::Block)]);
         wantlist.done(&c, Outcome::Sent);
         assert!(!wantlist.stored(&a) && !wantlist.stored(&c));
         assert!(wantlist.stored(&b));
-        assert_eq!(taken(&mut wantlist), [(b, Want::Have)]);
+        assert_eq!(dequeue_all(&mut wantlist), [(b, Want::Have)]);
         wantlist.done(&b, Outcome::Reported);
         assert!(wantlist.wants.is_empty() && wantlist.idle.is_empty() && wantlist.queue.is_empty());
     }
@@ -262,20 +266,20 @@ mod tests {
         let [a, b] = [cid(1), cid(2)];
         apply(&mut wantlist, false, &[(a, Want::Have), (b, Want::Have)], &[]);
         assert!(apply(&mut wantlist, false, &[], &[a]));
-        assert_eq!(taken(&mut wantlist), [(b, Want::Have)]);
+        assert_eq!(dequeue_all(&mut wantlist), [(b, Want::Have)]);
         // A WANT_BLOCK arrives while the lookup for the WANT_HAVE is in progress.
         apply(&mut wantlist, false, &[(b, Want::Block)], &[]);
         wantlist.done(&b, Outcome::Reported);
-        assert_eq!(taken(&mut wantlist), [(b, Want::Block)]);
+        assert_eq!(dequeue_all(&mut wantlist), [(b, Want::Block)]);
         wantlist.done(&b, Outcome::Missing);
         // A later WANT_HAVE does not downgrade the WANT_BLOCK.
         apply(&mut wantlist, false, &[(b, Want::Have)], &[]);
-        assert_eq!(taken(&mut wantlist), [(b, Want::Block)]);
+        assert_eq!(dequeue_all(&mut wantlist), [(b, Want::Block)]);
         wantlist.done(&b, Outcome::Missing);
         apply(&mut wantlist, true, &[(a, Want::Block)], &[]);
         assert!(wantlist.stored(&a) && wantlist.queue.len() == 1);
         wantlist.stored(&b);
-        assert_eq!(taken(&mut wantlist), [(a, Want::Block)]);
+        assert_eq!(dequeue_all(&mut wantlist), [(a, Want::Block)]);
         // A want that is cancelled during its lookup does not become idle.
         apply(&mut wantlist, false, &[], &[a]);
         wantlist.done(&a, Outcome::Missing);
@@ -283,30 +287,30 @@ mod tests {
     }
 
     #[test]
-    fn a_flood_of_wants_is_cut_and_idle_ones_make_room() {
+    fn full_wantlist_evicts_idle_wants() {
         let mut wantlist = Wantlist::default();
         let flood: Vec<(Cid, Want)> = (0..5000).map(|n| (cid(n), Want::Block)).collect();
         apply(&mut wantlist, false, &flood, &[]);
         assert_eq!(wantlist.wants.len(), MAX_WANTS);
-        for (cid, _) in taken(&mut wantlist) {
+        for (cid, _) in dequeue_all(&mut wantlist) {
             wantlist.done(&cid, Outcome::Missing);
         }
         assert_eq!(wantlist.idle.len(), MAX_WANTS);
         apply(&mut wantlist, false, &[(cid(9999), Want::Block)], &[]);
         assert_eq!(wantlist.wants.len(), MAX_WANTS);
-        assert_eq!(taken(&mut wantlist), [(cid(9999), Want::Block)]);
+        assert_eq!(dequeue_all(&mut wantlist), [(cid(9999), Want::Block)]);
         assert!(!wantlist.wants.contains_key(&cid(0)));
         // Repeatedly adding and cancelling a want does not grow the wantlist.
         for _ in 0..3000 {
             apply(&mut wantlist, false, &[(cid(7777), Want::Block)], &[cid(7777)]);
         }
         assert!(wantlist.queue.is_empty() && wantlist.wants.len() <= MAX_WANTS);
-        wantlist.look_again();
+        wantlist.requeue_idle();
         assert_eq!(wantlist.queue.len() + 1, wantlist.wants.len());
     }
 
     #[test]
-    fn identity_and_oversize_cids_are_passed_over() {
+    fn identity_and_oversized_cids_are_ignored() {
         let mut wantlist = Wantlist::default();
         let identity = hex::decode("01550004abababab").unwrap();
         let long = [&[1, 0x55, 0, 0x80, 2][..], &[7; 256]].concat();

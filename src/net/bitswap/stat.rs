@@ -53,7 +53,7 @@ impl Counters {
         add(&self.data_received, n_bytes);
     }
 
-    pub(super) fn received_in_vain(&self, n_bytes: usize) {
+    pub(super) fn received_duplicate(&self, n_bytes: usize) {
         add(&self.dup_blocks_received, 1);
         add(&self.dup_data_received, n_bytes);
     }

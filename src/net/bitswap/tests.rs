@@ -16,12 +16,12 @@ const BITSWAP: &str = PROTOCOLS[0];
 
 /// An in-memory block source that records which blocks were read.
 #[derive(Default)]
-struct Shelf {
+struct MemoryBlocks {
     blocks: RwLock<HashMap<Cid, Vec<u8>>>,
     read: Mutex<Vec<Cid>>,
 }
 
-impl Blocks for Shelf {
+impl Blocks for MemoryBlocks {
     fn block(&self, cid: &Cid) -> Option<Vec<u8>> {
         self.read.lock().unwrap().push(*cid);
         self.blocks.read().unwrap().get(cid).cloned()
@@ -32,7 +32,7 @@ impl Blocks for Shelf {
     }
 }
 
-impl Shelf {
+impl MemoryBlocks {
     fn put(&self, data: &[u8]) -> Cid {
         let cid = cid_of(data);
         self.blocks.write().unwrap().insert(cid, data.to_vec());
@@ -44,10 +44,10 @@ fn cid_of(data: &[u8]) -> Cid {
     Cid::new_v1(0x70, Code::Sha2_256.digest(data))
 }
 
-async fn peer() -> (TestPeer, Arc<Shelf>) {
-    let (peer, shelf) = (TestPeer::start().await, Arc::new(Shelf::default()));
-    peer.network.serve_blocks(Arc::clone(&shelf) as Arc<dyn Blocks>);
-    (peer, shelf)
+async fn peer() -> (TestPeer, Arc<MemoryBlocks>) {
+    let (peer, store) = (TestPeer::start().await, Arc::new(MemoryBlocks::default()));
+    peer.network.serve_blocks(Arc::clone(&store) as Arc<dyn Blocks>);
+    (peer, store)
 }
 
 async fn fetched(peer: &TestPeer, cid: Cid, likely: &[PeerId]) -> Bytes {
@@ -149,7 +149,7 @@ async fn answer(answers: &mut Wantlists) -> (Vec<Vec<u8>>, Vec<(Cid, bool)>) {
     for part in Message::decode(&bytes).unwrap().parts() {
         match part {
             Part::Block { prefix, data } => {
-                assert_eq!(name(super::listed, prefix, data), Some(cid_of(data)));
+                assert_eq!(compute_cid(super::default_digest, prefix, data), Some(cid_of(data)));
                 blocks.push(data.to_vec());
             }
             Part::Presence { cid, has } => presences.push((Cid::try_from(cid).unwrap(), has)),
@@ -160,32 +160,32 @@ async fn answer(answers: &mut Wantlists) -> (Vec<Vec<u8>>, Vec<(Cid, bool)>) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_chain_of_blocks_is_fetched_one_after_another_and_many_at_once() {
-    let ((a, shelf), (b, _)) = (peer().await, peer().await);
+async fn blocks_are_fetched_sequentially_and_concurrently() {
+    let ((a, store), (b, _)) = (peer().await, peer().await);
     b.meets(&a, BITSWAP).await;
     let n_blocks = std::env::var("BITSWAP_CHAIN").ok().and_then(|n| n.parse().ok()).unwrap_or(500);
-    let chain: Vec<Cid> = (0..n_blocks).map(|i: u32| shelf.put(format!("{i:0400}").as_bytes())).collect();
+    let chain: Vec<Cid> = (0..n_blocks).map(|i: u32| store.put(format!("{i:0400}").as_bytes())).collect();
     let began = Instant::now();
     for (i, cid) in chain.iter().enumerate() {
         assert_eq!(fetched(&b, *cid, &[a.id()]).await, format!("{i:0400}").as_bytes());
     }
     println!("{n_blocks} blocks one after another: {:?}", began.elapsed());
     let blocks: Vec<Vec<u8>> = (0..400u32).map(|i| [&i.to_be_bytes()[..], &[7; 9000]].concat()).collect();
-    let cids: Vec<Cid> = blocks.iter().map(|block| shelf.put(block)).collect();
+    let cids: Vec<Cid> = blocks.iter().map(|block| store.put(block)).collect();
     let began = Instant::now();
     let all = futures::future::join_all(cids.iter().map(|cid| fetched(&b, *cid, &[]))).await;
     assert_eq!(all, blocks);
     println!("{} blocks at once: {:?}", blocks.len(), began.elapsed());
     let large = vec![9; MAX_TEST_BLOCK];
-    let cid = shelf.put(&large);
+    let cid = store.put(&large);
     assert_eq!(fetched(&b, cid, &[]).await, large);
 }
 
 const MAX_TEST_BLOCK: usize = wire::bitswap_pb::MAX_BLOCK_BYTES;
 
 #[tokio::test]
-async fn a_block_that_comes_later_is_sent_to_waiting_peers_and_to_many_waiting_here() {
-    let ((a, shelf), (b, _), (c, _)) = (peer().await, peer().await, peer().await);
+async fn block_stored_later_reaches_all_waiters() {
+    let ((a, store), (b, _), (c, _)) = (peer().await, peer().await, peer().await);
     b.meets(&a, BITSWAP).await;
     let cid = cid_of(b"later");
     let unwanted = cid_of(b"given up");
@@ -196,27 +196,27 @@ async fn a_block_that_comes_later_is_sent_to_waiting_peers_and_to_many_waiting_h
         let (block, ()) = tokio::join!(fetched(&c, cid, &[]), c.meets(&a, BITSWAP));
         block
     };
-    let store = async {
-        let given_up =
+    let store_later = async {
+        let cancelled =
             tokio::time::timeout(Duration::from_millis(50), b.network.fetch_block(unwanted, &[])).await;
-        assert!(given_up.is_err());
+        assert!(cancelled.is_err());
         let expected = async {
             // Wait until the block has been looked up in vain and `c` is connected.
-            while shelf.read.lock().unwrap().iter().filter(|read| **read == cid).count() < 1 {
+            while store.read.lock().unwrap().iter().filter(|read| **read == cid).count() < 1 {
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
             c.wait_for_peer(a.id(), BITSWAP).await;
         };
         within("the question", expected).await;
-        shelf.put(b"later");
+        store.put(b"later");
         a.network.blocks_stored(&[cid]);
     };
-    let ((one, two), three, ()) = tokio::join!(early, late, store);
+    let ((one, two), three, ()) = tokio::join!(early, late, store_later);
     assert!([one, two, three].iter().all(|block| block == &b"later"[..]));
 }
 
 #[tokio::test]
-async fn blocks_that_need_no_peer_or_cannot_be_checked_are_not_asked_for() {
+async fn identity_and_unverifiable_cids_are_not_requested() {
     let (a, _) = peer().await;
     let identity: Cid = Cid::try_from(&hex::decode("01550003616263").unwrap()[..]).unwrap();
     assert_eq!(fetched(&a, identity, &[]).await, &b"abc"[..]);
@@ -228,14 +228,14 @@ async fn blocks_that_need_no_peer_or_cannot_be_checked_are_not_asked_for() {
 }
 
 #[tokio::test]
-async fn a_peer_that_lies_is_not_believed_and_the_next_is_asked() {
+async fn wrong_block_is_ignored_and_next_peer_is_asked() {
     let (a, _) = peer().await;
     let (liar, mut to_liar) = scripted(&a).await;
     let (honest, mut to_honest) = scripted(&a).await;
     let cid = cid_of(b"truth");
     let likely = [liar.id()];
     let fetch = fetched(&a, cid, &likely);
-    let play = async {
+    let script = async {
         let line = to_liar.line().await;
         let expected = Line { cid, want: Want::Block, is_cancelled: false, wants_dont_have: true };
         assert_eq!(line, expected);
@@ -256,24 +256,24 @@ async fn a_peer_that_lies_is_not_believed_and_the_next_is_asked() {
             Line { cid, want: Want::Block, is_cancelled: true, wants_dont_have: false }
         );
     };
-    let (block, ()) = tokio::join!(fetch, play);
+    let (block, ()) = tokio::join!(fetch, script);
     assert_eq!(block, &b"truth"[..]);
     // The peer that sent the last block is asked first.
     let next = cid_of(b"next");
-    let play = async {
+    let script = async {
         assert_eq!(to_honest.line().await.cid, next);
         send_message(&honest, &a, self::block(&next, b"next")).await;
     };
-    assert_eq!(tokio::join!(fetched(&a, next, &[]), play).0, &b"next"[..]);
+    assert_eq!(tokio::join!(fetched(&a, next, &[]), script).0, &b"next"[..]);
 }
 
 #[tokio::test]
-async fn a_silent_peer_costs_its_head_start_and_given_up_wants_are_cancelled() {
+async fn silent_peer_triggers_broadcast_and_dropped_fetch_sends_cancel() {
     let (a, _) = peer().await;
     let (silent, mut to_silent) = scripted(&a).await;
     let (other, mut to_other) = scripted(&a).await;
     let cid = cid_of(b"block");
-    let play = async {
+    let script = async {
         assert_eq!(to_silent.line().await.want, Want::Block);
         assert_eq!(to_other.line().await.want, Want::Have);
         // A peer may respond to a WANT_HAVE with the block itself if the block is small.
@@ -281,7 +281,7 @@ async fn a_silent_peer_costs_its_head_start_and_given_up_wants_are_cancelled() {
         assert!(to_silent.line().await.is_cancelled);
     };
     let likely = [silent.id()];
-    tokio::join!(fetched(&a, cid, &likely), play);
+    tokio::join!(fetched(&a, cid, &likely), script);
     let nowhere = cid_of(b"nowhere");
     {
         let likely = [other.id()];
@@ -296,12 +296,12 @@ async fn a_silent_peer_costs_its_head_start_and_given_up_wants_are_cancelled() {
 }
 
 #[tokio::test]
-async fn a_connection_that_breaks_in_the_middle_is_made_good() {
+async fn fetch_survives_broken_connection_and_stream() {
     let (a, _) = peer().await;
     let (first, mut to_first) = scripted(&a).await;
     let cid = cid_of(b"block");
     let likely = [first.id()];
-    let play = async {
+    let script = async {
         assert_eq!(to_first.line().await.want, Want::Block);
         // The first peer sends half a message and disconnects.
         let mut stream = first.open(a.id(), BITSWAP).await.unwrap();
@@ -317,17 +317,17 @@ async fn a_connection_that_breaks_in_the_middle_is_made_good() {
         send_message(&second, &a, block(&cid, b"block")).await;
         (second, to_second)
     };
-    assert_eq!(tokio::join!(fetched(&a, cid, &likely), play).0, &b"block"[..]);
+    assert_eq!(tokio::join!(fetched(&a, cid, &likely), script).0, &b"block"[..]);
 }
 
 #[tokio::test]
-async fn no_peer_is_asked_for_more_than_it_remembers() {
+async fn outstanding_requests_stay_within_peer_limit() {
     let (a, _) = peer().await;
     let (other, mut to_other) = scripted(&a).await;
     let blocks: Vec<Vec<u8>> = (0..3000u32).map(|i| i.to_be_bytes().to_vec()).collect();
     let by_cid: HashMap<Cid, &Vec<u8>> = blocks.iter().map(|block| (cid_of(block), block)).collect();
     let all = futures::future::join_all(by_cid.keys().map(|cid| fetched(&a, *cid, &[])));
-    let play = async {
+    let script = async {
         let mut open = std::collections::HashSet::new();
         let mut n_answered = 0;
         while n_answered < blocks.len() {
@@ -339,7 +339,7 @@ async fn no_peer_is_asked_for_more_than_it_remembers() {
                     open.insert(line.cid)
                 };
             }
-            assert!(open.len() <= fetch::MAX_ASKS_PER_PEER, "{} at once", open.len());
+            assert!(open.len() <= fetch::MAX_REQUESTS_PER_PEER, "{} at once", open.len());
             let mut message = Builder::default();
             for cid in open.drain() {
                 message.block(&prefix(&cid), by_cid[&cid]);
@@ -348,16 +348,16 @@ async fn no_peer_is_asked_for_more_than_it_remembers() {
             send_message(&other, &a, message).await;
         }
     };
-    let (all, ()) = tokio::join!(all, play);
+    let (all, ()) = tokio::join!(all, script);
     assert_eq!(all.len(), blocks.len());
 }
 
 #[tokio::test]
-async fn questions_are_answered_as_originals_answer_them() {
-    let (a, shelf) = peer().await;
+async fn responses_to_wants_match_go() {
+    let (a, store) = peer().await;
     let (raw, mut answers) = scripted(&a).await;
-    let small = shelf.put(&[1; 1024]);
-    let large = shelf.put(&[2; 1025]);
+    let small = store.put(&[1; 1024]);
+    let large = store.put(&[2; 1025]);
     let missing = cid_of(b"missing");
     send_message(&raw, &a, want(&small, Want::Have)).await;
     assert_eq!(answer(&mut answers).await, (vec![vec![1; 1024]], vec![]));
@@ -379,15 +379,15 @@ async fn questions_are_answered_as_originals_answer_them() {
         wants_dont_have: false,
     });
     send_message(&raw, &a, quiet).await;
-    shelf.put(b"missing");
+    store.put(b"missing");
     a.network.blocks_stored(&[missing]);
     assert_eq!(answer(&mut answers).await, (vec![b"missing".to_vec()], vec![]));
-    shelf.put(b"later");
+    store.put(b"later");
     a.network.blocks_stored(&[later]);
     assert_eq!(answer(&mut answers).await, (vec![b"later".to_vec()], vec![]));
     // Blocks that do not fit into one message are split over several messages.
     let mut many = Builder::default();
-    let cids: Vec<Cid> = (0..7).map(|i| shelf.put(&[i; 300 << 10])).collect();
+    let cids: Vec<Cid> = (0..7).map(|i| store.put(&[i; 300 << 10])).collect();
     for cid in &cids {
         let bytes = cid.to_bytes();
         let entry = Entry {
@@ -408,10 +408,10 @@ async fn questions_are_answered_as_originals_answer_them() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_flood_of_wants_holds_up_no_other_peer() {
-    let ((a, shelf), (honest, _)) = (peer().await, peer().await);
+async fn want_flood_does_not_block_other_peers() {
+    let ((a, store), (honest, _)) = (peer().await, peer().await);
     honest.meets(&a, BITSWAP).await;
-    let cid = shelf.put(b"block");
+    let cid = store.put(b"block");
     let (raw, mut answers) = scripted(&a).await;
     for round in 0..5u32 {
         let mut flood = Builder::default();

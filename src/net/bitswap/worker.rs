@@ -16,7 +16,9 @@ use super::super::PeerEvent;
 use super::fetch::{Effect, Wants};
 use super::frames::{self, Allowance, Reader};
 use super::peer::{self, Outbox};
-use super::{Asker, Error, Event, Fetched, Named, Network, PROTOCOLS, Received, Stream, name};
+use super::{
+    Error, Event, Fetched, Network, PROTOCOLS, Received, ReceivedBlock, Stream, Waiter, compute_cid,
+};
 
 /// Capacity of the queue of inbound streams that wait for a reader task.
 const MAX_STREAMS: usize = 256;
@@ -60,7 +62,7 @@ struct Worker {
     inbox: mpsc::Receiver<Event>,
     peer_events: broadcast::Receiver<PeerEvent>,
     wants: Wants,
-    waiting: HashMap<Cid, Vec<Asker>>,
+    waiting: HashMap<Cid, Vec<Waiter>>,
     peers: HashMap<PeerId, Peer>,
     /// Effects of the current batch of events that have not been performed yet.
     effects: Vec<Effect>,
@@ -74,15 +76,15 @@ struct Peer {
 
 impl Worker {
     async fn run(mut self, stop: CancellationToken) {
-        let given_up = Arc::clone(&self.network.shared.bitswap.given_up);
+        let cancelled = Arc::clone(&self.network.shared.bitswap.cancelled);
         loop {
-            let next_look = self.wants.next_look();
+            let next_deadline = self.wants.next_deadline();
             tokio::select! {
                 biased;
                 () = stop.cancelled() => break,
                 event = self.peer_events.recv() => self.on_peer_event(event),
-                () = given_up.wake.notified() => self.on_given_up(given_up.take()),
-                () = until(next_look) => self.wants.look(Instant::now(), &mut self.effects),
+                () = cancelled.wake.notified() => self.on_cancelled(cancelled.take()),
+                () = until(next_deadline) => self.wants.on_timer(Instant::now(), &mut self.effects),
                 Some(event) = self.inbox.recv() => self.on_event(event),
             }
             for _ in 1..MAX_BURST {
@@ -96,9 +98,9 @@ impl Worker {
     fn on_event(&mut self, event: Event) {
         match event {
             // The caller cancelled the fetch while the event was queued.
-            Event::Fetch { asker, .. } if asker.respond_to.is_closed() => {}
-            Event::Fetch { cid, likely, asker } => {
-                self.waiting.entry(cid).or_default().push(asker);
+            Event::Fetch { waiter, .. } if waiter.respond_to.is_closed() => {}
+            Event::Fetch { cid, likely, waiter } => {
+                self.waiting.entry(cid).or_default().push(waiter);
                 self.wants.wanted(cid, &likely, Instant::now(), &mut self.effects);
             }
             Event::Stat { respond_to } => {
@@ -107,7 +109,7 @@ impl Worker {
                 let _ = respond_to.send((self.waiting.keys().copied().collect(), peers));
             }
             Event::Received(received) => self.on_received(received),
-            Event::Mute(peer) => self.forget(peer),
+            Event::Unsupported(peer) => self.forget(peer),
         }
     }
 
@@ -115,27 +117,27 @@ impl Worker {
         let now = Instant::now();
         let peer = received.peer;
         // A peer that sends responses supports bitswap, even if it has not announced the protocol.
-        self.greet(peer);
-        let mut n_unasked = received.n_unnamed;
-        for Named { cid, other, data } in received.blocks {
+        self.add_peer(peer);
+        let mut n_unasked = received.n_unverifiable;
+        for ReceivedBlock { cid, other, data } in received.blocks {
             let mut is_wanted = false;
             for cid in [Some(cid), other].into_iter().flatten() {
                 if self.wants.received(peer, &cid, now, &mut self.effects) {
                     is_wanted = true;
-                    for asker in self.waiting.remove(&cid).unwrap_or_default() {
-                        let _ = asker.respond_to.send(Fetched { block: data.clone(), from: Some(peer) });
+                    for waiter in self.waiting.remove(&cid).unwrap_or_default() {
+                        let _ = waiter.respond_to.send(Fetched { block: data.clone(), from: Some(peer) });
                     }
                 }
             }
             if !is_wanted {
-                self.network.shared.bitswap.counters.received_in_vain(data.len());
+                self.network.shared.bitswap.counters.received_duplicate(data.len());
                 let was_wanted = |cid: &Cid| self.wants.was_wanted(cid);
                 n_unasked += usize::from(!was_wanted(&cid) && !other.as_ref().is_some_and(was_wanted));
             }
         }
-        if n_unasked > 0 && self.network.shared.bitswap.drops_liars {
+        if n_unasked > 0 && self.network.shared.bitswap.bans_unsolicited {
             warn!(target: "bitswap", %peer, n_unasked, "dropping a peer that sends blocks nobody asked for");
-            self.network.shun(peer);
+            self.network.ban(peer);
             return;
         }
         for (cid, has) in received.presences {
@@ -143,13 +145,13 @@ impl Worker {
         }
     }
 
-    fn on_given_up(&mut self, cids: Vec<Cid>) {
+    fn on_cancelled(&mut self, cids: Vec<Cid>) {
         for cid in cids {
             let Some(waiting) = self.waiting.get_mut(&cid) else { continue };
-            waiting.retain(|asker| !asker.respond_to.is_closed());
+            waiting.retain(|waiter| !waiter.respond_to.is_closed());
             if waiting.is_empty() {
                 self.waiting.remove(&cid);
-                self.wants.given_up(&cid, Instant::now(), &mut self.effects);
+                self.wants.cancelled(&cid, Instant::now(), &mut self.effects);
             }
         }
     }
@@ -161,7 +163,7 @@ impl Worker {
             // The peer has reconnected since the event was emitted.
             Ok(PeerEvent::Disconnected(peer)) if self.network.shared.streams.is_connected(&peer) => {}
             Ok(PeerEvent::Disconnected(peer)) => {
-                self.network.shared.bitswap.server.gone(&peer);
+                self.network.shared.bitswap.server.remove_peer(&peer);
                 self.forget(peer);
             }
             Err(broadcast::error::RecvError::Lagged(n_missed)) => {
@@ -169,7 +171,7 @@ impl Worker {
                 let connected = self.network.connected_peers();
                 let known: Vec<PeerId> = self.peers.keys().copied().collect();
                 for peer in known.into_iter().filter(|peer| !connected.contains(peer)) {
-                    self.network.shared.bitswap.server.gone(&peer);
+                    self.network.shared.bitswap.server.remove_peer(&peer);
                     self.forget(peer);
                 }
                 for peer in connected {
@@ -181,14 +183,14 @@ impl Worker {
 
     fn on_identified(&mut self, peer: PeerId) {
         if PROTOCOLS.iter().any(|protocol| self.network.speaks(&peer, protocol)) {
-            self.greet(peer);
+            self.add_peer(peer);
         } else {
             self.forget(peer);
         }
     }
 
     /// Registers a connected bitswap peer and starts the task that sends it our wants.
-    fn greet(&mut self, peer: PeerId) {
+    fn add_peer(&mut self, peer: PeerId) {
         // The peer may have disconnected while its event was queued.
         if self.peers.contains_key(&peer) || !self.network.shared.streams.is_connected(&peer) {
             return;
@@ -201,7 +203,7 @@ impl Worker {
             tokio::select! {
                 () = until.cancelled() => {}
                 () = sending => {
-                    let _ = events.send(Event::Mute(peer)).await;
+                    let _ = events.send(Event::Unsupported(peer)).await;
                 }
             }
         });
@@ -211,8 +213,8 @@ impl Worker {
 
     /// Unregisters a peer and stops the task that sends it our wants.
     fn forget(&mut self, peer: PeerId) {
-        if let Some(gone) = self.peers.remove(&peer) {
-            gone.stop.cancel();
+        if let Some(removed) = self.peers.remove(&peer) {
+            removed.stop.cancel();
             self.wants.peer_down(&peer, Instant::now(), &mut self.effects);
         }
     }
@@ -221,10 +223,12 @@ impl Worker {
         let mut changed: Vec<PeerId> = Vec::new();
         for effect in self.effects.drain(..) {
             let peer = match effect {
-                Effect::Ask { peer, .. } | Effect::Cancel { peer, .. } | Effect::Forget { peer, .. } => peer,
+                Effect::Request { peer, .. } | Effect::Cancel { peer, .. } | Effect::Forget { peer, .. } => {
+                    peer
+                }
                 Effect::Missing { cid } => {
                     for missing in
-                        self.waiting.get(&cid).into_iter().flatten().flat_map(|asker| &asker.missing)
+                        self.waiting.get(&cid).into_iter().flatten().flat_map(|waiter| &waiter.missing)
                     {
                         missing.notify_one();
                     }
@@ -233,7 +237,7 @@ impl Worker {
             };
             let Some(known) = self.peers.get(&peer) else { continue };
             match effect {
-                Effect::Ask { cid, want, priority, .. } => known.outbox.ask(cid, want, priority),
+                Effect::Request { cid, want, priority, .. } => known.outbox.ask(cid, want, priority),
                 Effect::Cancel { cid, .. } => known.outbox.cancel(&cid),
                 Effect::Forget { cid, .. } => known.outbox.forget(&cid),
                 Effect::Missing { .. } => {}
@@ -299,26 +303,29 @@ async fn read(
     while let Some((bytes, budget)) = reader.next().await? {
         let bytes = Bytes::from(bytes);
         let message = Message::decode(&bytes).map_err(std::io::Error::other)?;
-        let (mut blocks, mut n_unnamed, mut n_data_bytes) = (Vec::new(), 0, 0);
+        let (mut blocks, mut n_unverifiable, mut n_data_bytes) = (Vec::new(), 0, 0);
         let (mut presences, mut has_wants) = (Vec::new(), message.is_full);
         for part in message.parts() {
             match part {
                 Part::Entry(_) => has_wants = true,
                 Part::Block { prefix, data } => {
                     n_data_bytes += data.len();
-                    match name(bitswap.digest, prefix, data) {
-                        Some(cid) => blocks.push(Named { cid, other: None, data: owned(&bytes, data) }),
-                        None => n_unnamed += 1,
+                    match compute_cid(bitswap.digest, prefix, data) {
+                        Some(cid) => {
+                            blocks.push(ReceivedBlock { cid, other: None, data: owned(&bytes, data) })
+                        }
+                        None => n_unverifiable += 1,
                     }
                 }
                 Part::OldBlock(data) => {
                     n_data_bytes += data.len();
-                    let mut names = OLD_PREFIXES.iter().map(|prefix| name(bitswap.digest, prefix, data));
+                    let mut names =
+                        OLD_PREFIXES.iter().map(|prefix| compute_cid(bitswap.digest, prefix, data));
                     match (names.next().flatten(), names.next().flatten()) {
                         (Some(cid), other) => {
-                            blocks.push(Named { cid, other, data: owned(&bytes, data) });
+                            blocks.push(ReceivedBlock { cid, other, data: owned(&bytes, data) });
                         }
-                        _ => n_unnamed += 1,
+                        _ => n_unverifiable += 1,
                     }
                 }
                 Part::Presence { cid, has } => {
@@ -329,14 +336,14 @@ async fn read(
         if has_wants {
             bitswap.server.wanted(peer, &message, network, tasks);
         }
-        bitswap.counters.received(blocks.len() + n_unnamed, n_data_bytes);
+        bitswap.counters.received(blocks.len() + n_unverifiable, n_data_bytes);
         if n_data_bytes > 0 {
-            network.shared.streams.activity(&peer).moved(Instant::now());
+            network.shared.streams.activity(&peer).record_block(Instant::now());
         }
-        if blocks.is_empty() && presences.is_empty() && n_unnamed == 0 {
+        if blocks.is_empty() && presences.is_empty() && n_unverifiable == 0 {
             continue;
         }
-        let received = Received { peer, blocks, n_unnamed, presences, _budget: budget };
+        let received = Received { peer, blocks, n_unverifiable, presences, _budget: budget };
         if bitswap.events.send(Event::Received(received)).await.is_err() {
             return Ok(());
         }

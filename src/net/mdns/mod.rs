@@ -38,13 +38,13 @@ const GROUP_V4: Ipv4Addr = Ipv4Addr::new(224, 0, 0, 251);
 const GROUP_V6: Ipv6Addr = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 0xfb);
 
 /// Interval between the first two mDNS queries. Each later interval is about twice the previous one.
-const FIRST_PAUSE: Duration = Duration::from_secs(4);
+const FIRST_QUERY_INTERVAL: Duration = Duration::from_secs(4);
 
 /// Maximum interval between mDNS queries.
-const LAST_PAUSE: Duration = Duration::from_secs(60);
+const MAX_QUERY_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Minimum interval between mDNS responses. A response is multicast, so one serves all querying peers.
-const ANSWER_PAUSE: Duration = Duration::from_millis(500);
+const MIN_RESPONSE_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Maximum size of an mDNS packet, according to RFC 6762.
 const MAX_PACKET_BYTES: usize = 9000;
@@ -64,7 +64,7 @@ pub(super) struct Mdns {
     v6: Option<UdpSocket>,
     joined_v4: HashSet<Ipv4Addr>,
     joined_v6: HashSet<u32>,
-    answered_at: Option<Instant>,
+    responded_at: Option<Instant>,
 }
 
 impl Mdns {
@@ -85,7 +85,7 @@ impl Mdns {
             v6: None,
             joined_v4: HashSet::new(),
             joined_v6: HashSet::new(),
-            answered_at: None,
+            responded_at: None,
         }
     }
 
@@ -103,19 +103,19 @@ impl Mdns {
             warn!(target: "cluster", "no interface takes part in multicast yet: mDNS discovery finds nobody");
         }
         let (mut from_v4, mut from_v6) = (vec![0; MAX_PACKET_BYTES], vec![0; MAX_PACKET_BYTES]);
-        let mut pause = FIRST_PAUSE;
+        let mut pause = FIRST_QUERY_INTERVAL;
         let ask = tokio::time::sleep(Duration::ZERO);
         tokio::pin!(ask);
-        self.send_answer().await;
+        self.send_response().await;
         loop {
             tokio::select! {
                 biased;
                 () = stop.cancelled() => break,
                 () = &mut ask => {
                     self.join();
-                    self.send(&packet::question(self.service)).await;
+                    self.send(&packet::encode_query(self.service)).await;
                     ask.as_mut().reset(Instant::now() + pause);
-                    pause = pause.mul_f64(rand::rng().random_range(1.5..2.5)).min(LAST_PAUSE);
+                    pause = pause.mul_f64(rand::rng().random_range(1.5..2.5)).min(MAX_QUERY_INTERVAL);
                 }
                 received = receive(self.v4.as_ref(), &mut from_v4) => self.on_packet(received, &from_v4).await,
                 received = receive(self.v6.as_ref(), &mut from_v6) => self.on_packet(received, &from_v6).await,
@@ -129,11 +129,11 @@ impl Mdns {
             Err(e) => {
                 debug!(target: "mdns", "cannot receive: {e}");
                 // The interface may have been removed. Sleep to avoid a busy loop on repeated errors.
-                return tokio::time::sleep(ANSWER_PAUSE).await;
+                return tokio::time::sleep(MIN_RESPONSE_INTERVAL).await;
             }
         };
         match packet::decode(self.service, &buffer[..n_bytes]) {
-            Packet::Question => self.send_answer().await,
+            Packet::Question => self.send_response().await,
             Packet::Peers(found) => {
                 for (peer, addrs) in found {
                     if peer != self.local_peer {
@@ -147,13 +147,13 @@ impl Mdns {
         }
     }
 
-    async fn send_answer(&mut self) {
+    async fn send_response(&mut self) {
         let now = Instant::now();
-        if self.answered_at.is_some_and(|at| now.duration_since(at) < ANSWER_PAUSE) {
+        if self.responded_at.is_some_and(|at| now.duration_since(at) < MIN_RESPONSE_INTERVAL) {
             return;
         }
-        self.answered_at = Some(now);
-        match packet::answer(self.service, &self.instance, &self.local_peer, &self.listening()) {
+        self.responded_at = Some(now);
+        match packet::encode_response(self.service, &self.instance, &self.local_peer, &self.listening()) {
             Some(answer) => self.send(&answer).await,
             None => debug!(target: "mdns", "no address to answer with"),
         }
@@ -262,7 +262,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn interfaces_are_read_but_for_the_loopback() {
+    fn interface_list_excludes_loopback() {
         let text = "fe8000000000000000fc00fffe000001 04 40 20 80     eth0\n\
                     fd000000000000000000000000000002 0a 40 00 82     eth1\n\
                     00000000000000000000000000000001 01 80 10 80       lo\nnonsense\n";
@@ -270,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn instances_are_drawn_within_the_length_of_a_label() {
+    fn instance_names_fit_in_dns_label() {
         for _ in 0..100 {
             let name = instance();
             assert!((32..64).contains(&name.len()) && name.bytes().all(|byte| byte.is_ascii_alphanumeric()));

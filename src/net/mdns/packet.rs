@@ -56,7 +56,7 @@ pub(super) enum Packet {
 }
 
 /// Encodes a query for the peers of a service.
-pub(super) fn question(service: Service) -> Vec<u8> {
+pub(super) fn encode_query(service: Service) -> Vec<u8> {
     let Some(service) = name(service.name()) else { return Vec::new() };
     let mut message = Message::new(0, MessageType::Query, OpCode::Query);
     message.add_query(Query::query(service, RecordType::PTR));
@@ -64,7 +64,7 @@ pub(super) fn question(service: Service) -> Vec<u8> {
 }
 
 /// Encodes a response with a peer's addresses. Returns `None` if no address is usable on the local network.
-pub(super) fn answer(
+pub(super) fn encode_response(
     service: Service,
     instance: &str,
     peer: &PeerId,
@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_carries_the_addresses_of_the_local_network() {
+    fn response_contains_only_local_network_addresses() {
         let peer = PeerId::random();
         let relayed = format!("/ip4/10.0.0.1/tcp/1/p2p/{peer}/p2p-circuit");
         let listening = addrs(&[
@@ -184,11 +184,11 @@ mod tests {
             "/dns4/box.local/tcp/9096",
             &relayed,
         ]);
-        let packet = answer(Service::Node, "abc", &peer, &listening).unwrap();
+        let packet = encode_response(Service::Node, "abc", &peer, &listening).unwrap();
         let announced =
             addrs(&["/ip4/10.0.0.7/tcp/9096", "/ip6/fd00::2/tcp/9096", "/dns4/box.local/tcp/9096"]);
         assert_eq!(decode(Service::Node, &packet), Packet::Peers([(peer, announced)].into()));
-        assert!(answer(Service::Node, "abc", &peer, &listening[3..4]).is_none());
+        assert!(encode_response(Service::Node, "abc", &peer, &listening[3..4]).is_none());
     }
 
     #[test]
@@ -197,15 +197,15 @@ mod tests {
             .map(|i| format!("/ip6/2001:db8:1234:5678:9abc:def0:1234:{i}/tcp/9096").parse().unwrap())
             .collect();
         assert!(
-            answer(Service::Cluster, &"a".repeat(63), &PeerId::random(), &listening).unwrap().len()
+            encode_response(Service::Cluster, &"a".repeat(63), &PeerId::random(), &listening).unwrap().len()
                 < 1500 + 200
         );
     }
 
     #[test]
-    fn a_question_is_recognised_and_those_for_others_are_not() {
-        assert_eq!(decode(Service::Cluster, &question(Service::Cluster)), Packet::Question);
-        assert_eq!(decode(Service::Node, &question(Service::Cluster)), Packet::Other);
+    fn only_queries_for_own_service_are_recognised() {
+        assert_eq!(decode(Service::Cluster, &encode_query(Service::Cluster)), Packet::Question);
+        assert_eq!(decode(Service::Node, &encode_query(Service::Cluster)), Packet::Other);
         let other = Query::query(name("_p2p._udp.local.").unwrap(), RecordType::PTR);
         let mut message = Message::new(0, MessageType::Query, OpCode::Query);
         message.add_query(other);
@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn addresses_of_other_services_and_odd_ones_are_passed_over() {
+    fn foreign_and_malformed_addresses_are_ignored() {
         let mut message = Message::new(0, MessageType::Response, OpCode::Query);
         let text = format!("dnsaddr=/ip4/10.0.0.1/tcp/1/p2p/{}", PeerId::random());
         let strange = ["", "dnsaddr=", "dnsaddr=/ip4/10.0.0.1/tcp/1", "dnsaddr=/nonsense", "\u{fffd}"];
@@ -233,9 +233,9 @@ mod tests {
     }
 
     #[test]
-    fn no_packet_does_harm() {
+    fn mutated_packets_do_not_panic() {
         let mut rng = StdRng::seed_from_u64(1);
-        let packet = answer(
+        let packet = encode_response(
             Service::Node,
             "abc",
             &PeerId::random(),

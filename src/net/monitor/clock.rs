@@ -23,9 +23,9 @@ const LOG_EVERY: i64 = 3_600_000_000_000;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Verdict {
     /// The peer's clock is ahead of ours by this duration, or behind if the duration is negative.
-    Off(Duration),
+    Skewed(Duration),
     /// The peer's clock was skewed and is now in sync.
-    Right,
+    InSync,
 }
 
 /// Skew estimator for one peer. Holds the arrival and expiry times of the last pings, in Unix nanoseconds.
@@ -44,13 +44,13 @@ impl Clock {
         self.pings.push_back((now, expire));
         let offset = self.offset()?;
         if offset == 0 {
-            return self.logged_at.take().map(|_| Verdict::Right);
+            return self.logged_at.take().map(|_| Verdict::InSync);
         }
         if self.logged_at.is_some_and(|logged| now.saturating_sub(logged) < LOG_EVERY) {
             return None;
         }
         self.logged_at = Some(now);
-        Some(Verdict::Off(Duration(offset)))
+        Some(Verdict::Skewed(Duration(offset)))
     }
 
     /// Estimates the clock skew. Returns zero if it is within the tolerance, and `None` if the pings are inconclusive.
@@ -96,8 +96,8 @@ mod tests {
             pings.into_iter().map(|(now, sent)| (now, clock.on_ping(now * SECOND, (sent + 30) * SECOND)));
         verdicts
             .filter_map(|(now, verdict)| match verdict? {
-                Verdict::Off(offset) => Some((now, offset.0 / SECOND)),
-                Verdict::Right => Some((now, 0)),
+                Verdict::Skewed(offset) => Some((now, offset.0 / SECOND)),
+                Verdict::InSync => Some((now, 0)),
             })
             .collect()
     }
@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_that_is_off_is_logged_once_an_hour_with_its_offset() {
+    fn clock_skew_is_logged_once_per_hour() {
         for offset in [HOUR, -HOUR, 100, -100] {
             let logged = verdicts(&mut Clock::default(), every_15(2 * HOUR, offset));
             assert_eq!(logged, [(45, offset), (45 + HOUR, offset)]);
@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_that_is_set_right_is_logged_once() {
+    fn corrected_clock_is_logged_once() {
         let mut clock = Clock::default();
         assert_eq!(verdicts(&mut clock, every_15(60, -HOUR)), [(45, -HOUR)]);
         let right = (100..400).step_by(15).map(|now| (now, now));
@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn lost_late_and_additional_pings_and_small_offsets_are_no_fault_of_a_clock() {
+    fn irregular_pings_and_small_offsets_are_not_reported_as_skew() {
         for offset in [0, 20, -20] {
             assert_eq!(verdicts(&mut Clock::default(), every_15(HOUR, offset)), []);
         }

@@ -85,11 +85,11 @@ struct Shared {
     alerts: mpsc::Sender<Alert>,
     members: Option<Members>,
     /// Locked by every query, incoming metric and check. The lock is never held across an await.
-    known: Mutex<Known>,
+    state: Mutex<State>,
 }
 
 #[derive(Default)]
-struct Known {
+struct State {
     peers: Peers,
     checker: Checker,
     /// The clock skew estimator of each peer that sends pings.
@@ -106,7 +106,7 @@ impl Monitor {
             network: args.network,
             alerts: args.alerts,
             members: args.members,
-            known: Mutex::default(),
+            state: Mutex::default(),
         });
         publish::subscribe(&shared, &args.tasks)?;
         let checked = Arc::clone(&shared);
@@ -161,16 +161,16 @@ impl Monitor {
 
     /// Removes all metrics of a peer.
     pub fn forget_peer(&self, peer: &PeerId) {
-        let mut known = self.shared.lock();
-        known.peers.forget(peer);
-        known.checker.forget(peer);
-        known.clocks.remove(peer);
+        let mut state = self.shared.lock();
+        state.peers.forget(peer);
+        state.checker.forget(peer);
+        state.clocks.remove(peer);
     }
 }
 
 impl Shared {
-    fn lock(&self) -> MutexGuard<'_, Known> {
-        self.known.lock()
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock()
     }
 
     fn is_trusted(&self, peer: &PeerId) -> bool {
@@ -190,22 +190,22 @@ impl Shared {
         let (name, expire) = (metric.name.clone(), metric.expire);
         let is_good = !is_discarded(&metric, metric.received_at);
         let add = if self.is_trusted(&peer) { Peers::add } else { Peers::add_untrusted };
-        let mut known = self.lock();
-        if let Err(refusal) = add(&mut known.peers, metric, is_received) {
-            drop(known);
+        let mut state = self.lock();
+        if let Err(refusal) = add(&mut state.peers, metric, is_received) {
+            drop(state);
             if self.should_warn(&peer) {
                 warn!(target: "monitor", %peer, name, "{refusal}");
             }
             return;
         }
         if is_good {
-            known.checker.reset(&peer, &name);
+            state.checker.reset(&peer, &name);
         }
         if name != PING || !is_received || peer == self.peer {
             return;
         }
-        let verdict = known.clocks.entry(peer).or_default().on_ping(now.unix_nanos(), expire);
-        drop(known);
+        let verdict = state.clocks.entry(peer).or_default().on_ping(now.unix_nanos(), expire);
+        drop(state);
         if let Some(verdict) = verdict {
             log_clock(&peer, verdict);
         }
@@ -213,10 +213,10 @@ impl Shared {
 
     fn check(&self, now: Time) {
         let members = self.members.as_ref().map(|members| members());
-        let known = &mut *self.lock();
-        known.has_warned = false;
-        known.clocks.retain(|peer, _| known.peers.latest_of(PING, peer).is_some());
-        known.checker.check(&known.peers, members.as_deref(), now, |alert| {
+        let state = &mut *self.lock();
+        state.has_warned = false;
+        state.clocks.retain(|peer, _| state.peers.latest_of(PING, peer).is_some());
+        state.checker.check(&state.peers, members.as_deref(), now, |alert| {
             match self.alerts.try_send(alert) {
                 Ok(()) => true,
                 Err(TrySendError::Full(_)) => {
@@ -234,15 +234,15 @@ impl Shared {
 
 fn log_clock(peer: &PeerId, verdict: Verdict) {
     match verdict {
-        Verdict::Off(by) if by.0 < 0 => warn!(
+        Verdict::Skewed(by) if by.0 < 0 => warn!(
             target: "monitor",
             "the clock of {peer} is about {} behind ours: its metrics have expired when they arrive, and it is no member",
             Duration(by.0.saturating_abs())
         ),
-        Verdict::Off(by) => warn!(
+        Verdict::Skewed(by) => warn!(
             target: "monitor",
             "the clock of {peer} is about {by} ahead of ours: were it gone, it would be a member for so much longer"
         ),
-        Verdict::Right => info!(target: "monitor", "the clock of {peer} agrees with ours again"),
+        Verdict::InSync => info!(target: "monitor", "the clock of {peer} agrees with ours again"),
     }
 }

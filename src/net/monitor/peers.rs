@@ -28,7 +28,7 @@ const MAX_VALUE_BYTES: usize = 65_536;
 
 /// Why a metric was not stored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub(super) enum Refusal {
+pub(super) enum Rejection {
     #[error("metric without a peer")]
     NoPeer,
     #[error("metric name of {0} bytes is longer than {MAX_NAME_BYTES}")]
@@ -65,13 +65,13 @@ struct Usage {
 
 impl Peers {
     /// Stores a sample of a trusted peer. `is_received` is false for a synthetic sample.
-    pub(super) fn add(&mut self, metric: Metric, is_received: bool) -> Result<(), Refusal> {
+    pub(super) fn add(&mut self, metric: Metric, is_received: bool) -> Result<(), Rejection> {
         let peer = checked_sender(&metric)?;
         // If the peer was untrusted before, drop the metrics that were charged to its quota.
         self.forget_untrusted(&peer);
         if self.latest_of(&metric.name, &peer).is_none() {
             if self.n_trusted_entries >= N_WINDOWS_MAX {
-                return Err(Refusal::Full);
+                return Err(Rejection::Full);
             }
             // A metric name stays after its peers are removed, so it is charged like a window.
             self.n_trusted_entries += 1 + usize::from(!self.by_name.contains_key(&metric.name));
@@ -81,7 +81,7 @@ impl Peers {
     }
 
     /// Stores a sample of an untrusted peer if it fits into the quotas.
-    pub(super) fn add_untrusted(&mut self, metric: Metric, is_received: bool) -> Result<(), Refusal> {
+    pub(super) fn add_untrusted(&mut self, metric: Metric, is_received: bool) -> Result<(), Rejection> {
         let (peer, now) = (checked_sender(&metric)?, metric.received_at);
         let n_bytes = OVERHEAD_BYTES + metric.name.len() + metric.value.len();
         // Membership depends on the ping metric, so a quarter of the peer's quota is reserved for it.
@@ -93,7 +93,7 @@ impl Peers {
         if is_over_quota(self) {
             self.remove_untrusted(&peer, |window| is_discarded(window.latest(), now));
             if is_over_quota(self) {
-                return Err(Refusal::PeerQuota);
+                return Err(Rejection::PeerQuota);
             }
         }
         let (_, replaced) = self.usage_of(&peer, &metric.name);
@@ -105,7 +105,7 @@ impl Peers {
                 Some((at, silent)) if now.saturating_sub(at) >= EVICTABLE_AFTER => {
                     self.forget_untrusted(&silent)
                 }
-                _ => return Err(Refusal::UntrustedQuota),
+                _ => return Err(Rejection::UntrustedQuota),
             }
         }
         let usage = self.untrusted.entry(peer).or_default();
@@ -200,12 +200,12 @@ impl Peers {
 }
 
 /// Checks the size limits of a metric's name and value, and returns the metric's peer.
-fn checked_sender(metric: &Metric) -> Result<PeerId, Refusal> {
+fn checked_sender(metric: &Metric) -> Result<PeerId, Rejection> {
     if metric.name.len() > MAX_NAME_BYTES {
-        return Err(Refusal::Name(metric.name.len()));
+        return Err(Rejection::Name(metric.name.len()));
     }
     if metric.value.len() > MAX_VALUE_BYTES {
-        return Err(Refusal::Value(metric.value.len()));
+        return Err(Rejection::Value(metric.value.len()));
     }
-    metric.peer.ok_or(Refusal::NoPeer)
+    metric.peer.ok_or(Rejection::NoPeer)
 }

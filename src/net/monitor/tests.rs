@@ -27,7 +27,7 @@ fn metric(name: &str, n: u8, expires: Time) -> Metric {
 
 fn shared(capacity: usize, members: Option<Members>) -> (Shared, mpsc::Receiver<Alert>) {
     let (alerts, alerted) = mpsc::channel(capacity);
-    (Shared { peer: peer(0), network: None, alerts, members, known: Mutex::default() }, alerted)
+    (Shared { peer: peer(0), network: None, alerts, members, state: Mutex::default() }, alerted)
 }
 
 /// Runs one check and returns its alerts as pairs of metric name and peer number.
@@ -47,7 +47,7 @@ fn alerts(expected: &[(&str, u8)]) -> Vec<(String, u8)> {
 }
 
 #[test]
-fn a_metric_that_stops_alerts_once_and_again_when_it_stops_again() {
+fn metric_alerts_once_per_expiry() {
     let (shared, mut alerted) = shared(256, None);
     shared.store(metric("ping", 1, later(30)), true, NOW);
     shared.store(metric("freespace", 1, later(30)), true, NOW);
@@ -79,7 +79,7 @@ fn under_raft_only_members_alert_and_every_stored_sample_counts() {
 }
 
 #[test]
-fn an_alert_without_room_comes_with_the_next_check() {
+fn alert_is_retried_if_channel_is_full() {
     let (shared, mut alerted) = shared(1, None);
     shared.store(metric("ping", 1, NOW), true, NOW);
     shared.store(metric("ping", 2, NOW), true, NOW);
@@ -89,21 +89,21 @@ fn an_alert_without_room_comes_with_the_next_check() {
 }
 
 #[test]
-fn an_expired_or_invalid_arrival_does_not_stop_an_alert_and_is_never_the_latest() {
+fn expired_or_invalid_sample_does_not_reset_failures() {
     let (shared, mut alerted) = shared(256, None);
     shared.store(metric("ping", 1, NOW), true, NOW);
     assert_eq!(check(&shared, &mut alerted, later(1)), alerts(&[("ping", 1)]));
     shared.store(metric("ping", 1, later(1)), true, later(2));
     assert_eq!(check(&shared, &mut alerted, later(3)), alerts(&[]));
     shared.store(Metric { valid: false, ..metric("late", 1, later(90)) }, true, later(2));
-    let known = shared.lock();
-    assert!(known.peers.latest_valid("ping", later(3).unix_nanos()).is_empty());
-    assert!(known.peers.latest_valid("late", later(3).unix_nanos()).is_empty());
-    assert_eq!(known.peers.names(), ["late", "ping"]);
+    let state = shared.lock();
+    assert!(state.peers.latest_valid("ping", later(3).unix_nanos()).is_empty());
+    assert!(state.peers.latest_valid("late", later(3).unix_nanos()).is_empty());
+    assert_eq!(state.peers.names(), ["late", "ping"]);
 }
 
 #[test]
-fn the_latest_are_sorted_by_peer_and_stamped_with_our_time() {
+fn latest_metrics_are_sorted_by_peer_and_have_arrival_time() {
     let (shared, _alerted) = shared(256, None);
     for n in [3, 1, 2] {
         shared.store(metric("freespace", n, later(30)), true, later(i64::from(n)));
@@ -124,7 +124,7 @@ fn monitor() -> (Monitor, mpsc::Receiver<Alert>, Tasks) {
 }
 
 #[tokio::test]
-async fn what_is_published_is_known_at_once_and_what_is_invalid_is_not() {
+async fn publish_stores_only_valid_metrics() {
     let (monitor, _alerted, tasks) = monitor();
     let expires = Time::now().add(Duration::from_secs(30));
     monitor.publish(Metric { valid: false, ..metric("freespace", 1, expires) });
@@ -139,7 +139,7 @@ async fn what_is_published_is_known_at_once_and_what_is_invalid_is_not() {
 }
 
 #[tokio::test]
-async fn a_peer_we_just_met_counts_and_never_alerts_until_it_spoke() {
+async fn synthetic_ping_is_valid_but_never_alerts() {
     let (monitor, mut alerted, tasks) = monitor();
     monitor.assume_alive(peer(2), Span::from_secs(30));
     assert_eq!(monitor.latest_valid(PING).len(), 1);
@@ -151,7 +151,7 @@ async fn a_peer_we_just_met_counts_and_never_alerts_until_it_spoke() {
 }
 
 #[test]
-fn a_metric_is_believed_from_its_own_peer_alone() {
+fn metric_signed_by_another_peer_is_dropped() {
     let (shared, _alerted) = shared(256, None);
     let expires = Time::now().add(Duration::from_secs(30));
     let data = wire::metric::encode(&metric("ping", 1, expires));
@@ -184,7 +184,7 @@ fn metric_of(peer: PeerId, name: &str, at: Time) -> Metric {
 }
 
 #[test]
-fn an_untrusted_peer_has_a_quota_in_which_its_ping_fits_and_expired_metrics_make_space() {
+fn untrusted_quota_reserves_ping_and_evicts_expired_metrics() {
     let mut peers = Peers::default();
     let mut add = |name: &str, at| peers.add_untrusted(metric_of(peer(1), name, at), true).is_ok();
     assert_eq!((0..1000).filter(|n| add(&format!("old{n}"), NOW)).count(), 47);
@@ -194,7 +194,7 @@ fn an_untrusted_peer_has_a_quota_in_which_its_ping_fits_and_expired_metrics_make
 }
 
 #[test]
-fn any_number_of_untrusted_peers_leaves_space_for_trusted_ones_and_is_evicted_when_silent() {
+fn untrusted_peers_are_bounded_and_evicted_when_silent() {
     for (n_bytes, n_expected) in [(0, MAX_UNTRUSTED_PEERS), (60_000, 274)] {
         let mut peers = Peers::default();
         let ping = |at| Metric { value: "v".repeat(n_bytes), ..metric_of(PeerId::random(), PING, at) };

@@ -115,7 +115,7 @@ pub(super) async fn unary<S: AsyncRead + AsyncWrite>(
     };
     let sent = sent.await;
     let mut incoming = Incoming::new(reader);
-    let reply = match pair(&mut incoming, &mut None, &[], method).await {
+    let reply = match read_reply(&mut incoming, &mut None, &[], method).await {
         Ok(Some(reply)) => Ok(reply),
         Ok(None) => Err(Error::NoAnswer),
         Err(error) => Err(error),
@@ -129,7 +129,7 @@ pub(super) async fn unary<S: AsyncRead + AsyncWrite>(
 }
 
 /// Reads the next response header and reply, or `None` at EOF. Cancel-safe, because `head` keeps a header already read.
-async fn pair<R: AsyncRead + Unpin>(
+async fn read_reply<R: AsyncRead + Unpin>(
     incoming: &mut Incoming<R>,
     head: &mut Option<Response>,
     success: &[u8],
@@ -201,7 +201,7 @@ impl<S: Duplex> Streaming<S> {
     /// Returns the next reply, together with the call state if more replies may follow.
     async fn next(mut self) -> Option<(Result<Bytes, Error>, Option<Self>)> {
         loop {
-            let next = pair(&mut self.incoming, &mut self.head, &self.success, &self.method);
+            let next = read_reply(&mut self.incoming, &mut self.head, &self.success, &self.method);
             let reply = match &mut self.sending {
                 None => next.await,
                 Some(sending) => tokio::select! {
@@ -219,14 +219,14 @@ impl<S: Duplex> Streaming<S> {
             };
             return match reply {
                 Ok(Some(reply)) => Some((Ok(reply), Some(self))),
-                Ok(None) => self.verdict().await.err().map(|error| (Err(error), None)),
+                Ok(None) => self.check_complete().await.err().map(|error| (Err(error), None)),
                 Err(error) => Some((Err(error), None)),
             };
         }
     }
 
     /// Decides whether the end of the reply stream means that the call succeeded.
-    async fn verdict(self) -> Result<(), Error> {
+    async fn check_complete(self) -> Result<(), Error> {
         if let Some(cause) = self.unsent {
             return Err(Error::Broken(cause.into()));
         }

@@ -71,7 +71,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn values_come_out_however_they_were_cut() {
+    async fn values_are_read_across_any_chunk_boundary() {
         let values: [&[u8]; 4] = [b"\x80", b"\xa3abc", b"\x92\x01\x91\xc0", b"\xda\x00\x04wxyz"];
         let all = values.concat();
         for size in 1..all.len() {
@@ -87,7 +87,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn long_cut_and_foreign_values_are_distinguished() {
+    async fn oversized_truncated_and_malformed_values_have_distinct_errors() {
         let mut endless = Incoming::new(tokio::io::repeat(0x91));
         assert!(matches!(endless.value(1 << 16).await, Err(Error::TooLong { max: 65536 })));
         assert!(matches!(Incoming::new(&b"\xa3abc"[..]).value(3).await, Err(Error::TooLong { max: 3 })));

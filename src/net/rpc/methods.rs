@@ -184,7 +184,7 @@ pub const fn closed_calls(follows: bool, follower_mode: bool) -> &'static [Call]
 
 /// The result of looking up a method by name.
 #[derive(Debug)]
-pub(super) enum Known {
+pub(super) enum Lookup {
     Method(&'static Method),
     Closed,
     NoMethod,
@@ -192,14 +192,14 @@ pub(super) enum Known {
 }
 
 /// Looks up a method by its service and method names on the wire.
-pub(super) fn find(service: &str, name: &str) -> Known {
+pub(super) fn find(service: &str, name: &str) -> Lookup {
     if let Some(method) = METHODS.iter().find(|row| row.service == service && row.name == name) {
-        return Known::Method(method);
+        return Lookup::Method(method);
     }
     match CLOSED.iter().find(|(known, _)| *known == service) {
-        None => Known::NoService,
-        Some((_, names)) if names.contains(&name) => Known::Closed,
-        Some(_) => Known::NoMethod,
+        None => Lookup::NoService,
+        Some((_, names)) if names.contains(&name) => Lookup::Closed,
+        Some(_) => Lookup::NoMethod,
     }
 }
 
@@ -233,13 +233,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rows_stand_in_the_order_of_the_calls() {
+    fn method_table_is_in_variant_order() {
         for (index, row) in METHODS.iter().enumerate() {
             assert_eq!(row.call as usize, index);
-            assert!(matches!(find(row.service, row.name), Known::Method(found) if found.call == row.call));
+            assert!(matches!(find(row.service, row.name), Lookup::Method(found) if found.call == row.call));
         }
-        assert!(matches!(find("Cluster", "Pin"), Known::Closed));
-        assert!(matches!(find("Cluster", "y"), Known::NoMethod));
-        assert!(matches!(find("X", "Y"), Known::NoService));
+        assert!(matches!(find("Cluster", "Pin"), Lookup::Closed));
+        assert!(matches!(find("Cluster", "y"), Lookup::NoMethod));
+        assert!(matches!(find("X", "Y"), Lookup::NoService));
     }
 }

@@ -19,7 +19,7 @@ use tracing::{debug, error};
 use wire::call::{Response, ServiceId};
 
 use super::codec::{self, Incoming};
-use super::methods::{self, Call, Kind, Known, Method, Policy};
+use super::methods::{self, Call, Kind, Lookup, Method, Policy};
 use super::traced::Served;
 use super::{MAX_HEAD_BYTES, TYPE_AUTHORIZATION, TYPE_SERVER};
 use crate::{Admission, Quota};
@@ -47,7 +47,7 @@ const PROBE_EVERY: Duration = Duration::from_secs(2);
 const WRITE_BYTES: usize = 32 << 10;
 
 /// Time that running calls get to finish when the server stops.
-const LAST_CALLS: Duration = Duration::from_secs(2);
+const SHUTDOWN_GRACE: Duration = Duration::from_secs(2);
 
 /// The failure of an RPC handler.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -122,7 +122,7 @@ impl Server {
                 stream = streams.recv() => {
                     let Some((peer, stream)) = stream else { break };
                     let (handler, admission) = (Arc::clone(&self.handler), Arc::clone(&self.admission));
-                    calls.spawn(admit_and_answer(open(stream), peer, handler, admission));
+                    calls.spawn(admit_and_serve(open(stream), peer, handler, admission));
                 }
             }
         }
@@ -131,7 +131,7 @@ impl Server {
                 on_end(ended)
             }
         };
-        let _ = tokio::time::timeout(LAST_CALLS, all).await;
+        let _ = tokio::time::timeout(SHUTDOWN_GRACE, all).await;
     }
 }
 
@@ -143,7 +143,7 @@ fn on_end(ended: Result<(), tokio::task::JoinError>) {
     }
 }
 
-async fn admit_and_answer<S>(stream: S, peer: PeerId, handler: Arc<dyn Handler>, admission: Arc<Admission>)
+async fn admit_and_serve<S>(stream: S, peer: PeerId, handler: Arc<dyn Handler>, admission: Arc<Admission>)
 where
     S: AsyncRead + AsyncWrite + Send + 'static,
 {
@@ -151,7 +151,7 @@ where
     let Some(_permit) = admission.admit(peer, is_trusted, 1).await else { return };
     let answered = tokio::select! {
         biased;
-        answered = answer(stream, peer, &*handler) => answered,
+        answered = serve_call(stream, peer, &*handler) => answered,
         () = tokio::time::sleep(UNTRUSTED_TIMEOUT), if !is_trusted => {
             Err(std::io::Error::from(std::io::ErrorKind::TimedOut).into())
         }
@@ -162,7 +162,7 @@ where
 }
 
 /// Reads, authorizes and dispatches one call, and writes its response.
-pub(super) async fn answer<S>(stream: S, peer: PeerId, handler: &dyn Handler) -> Result<(), codec::Error>
+pub(super) async fn serve_call<S>(stream: S, peer: PeerId, handler: &dyn Handler) -> Result<(), codec::Error>
 where
     S: AsyncRead + AsyncWrite + Send + 'static,
 {
@@ -170,7 +170,7 @@ where
     let (mut incoming, mut outgoing) =
         (Incoming::new(reader), Outgoing { writer, pending: Vec::new(), served: None });
     let max_bytes = if handler.is_trusted(&peer) { usize::MAX } else { MAX_UNTRUSTED_BYTES };
-    let named = in_time(incoming.value(MAX_HEAD_BYTES.min(max_bytes))).await?;
+    let named = with_request_timeout(incoming.value(MAX_HEAD_BYTES.min(max_bytes))).await?;
     let service = match named {
         Ok(Some(data)) => ServiceId::decode(&data).map_err(|e| e.to_string()),
         Ok(None) => Err("EOF".to_owned()),
@@ -185,23 +185,23 @@ where
         }
     };
     let method = match methods::find(&service.service, &service.method) {
-        Known::NoService => {
+        Lookup::NoService => {
             let text = format!("rpc: can't find service {}", service.service);
             outgoing.service_error(service, text);
             return outgoing.finish().await;
         }
-        Known::NoMethod => {
+        Lookup::NoMethod => {
             let text = format!("rpc: can't find method {}", service.method);
             outgoing.service_error(service, text);
             return outgoing.finish().await;
         }
-        Known::Method(method)
+        Lookup::Method(method)
             if !handler.is_closed(method.call)
                 && (method.policy == Policy::Open || handler.is_trusted(&peer)) =>
         {
             method
         }
-        Known::Method(_) | Known::Closed => {
+        Lookup::Method(_) | Lookup::Closed => {
             let error =
                 format!("client does not have permissions to call {}.{}", service.service, service.method);
             debug!(target: "p2p-gorpc", %peer, "{error}");
@@ -228,7 +228,7 @@ where
 /// The msgpack `nil`, sent as the body of an error response.
 const NIL: &[u8] = b"\xc0";
 
-async fn in_time<T>(future: impl Future<Output = T>) -> Result<T, codec::Error> {
+async fn with_request_timeout<T>(future: impl Future<Output = T>) -> Result<T, codec::Error> {
     let late = |_| std::io::Error::new(std::io::ErrorKind::TimedOut, "the request does not arrive");
     Ok(tokio::time::timeout(REQUEST_TIMEOUT, future).await.map_err(late)?)
 }
@@ -241,7 +241,7 @@ async fn unary<S: AsyncRead + AsyncWrite>(
     zero: &[u8],
     handler: &dyn Handler,
 ) -> Result<(), codec::Error> {
-    let outcome = match in_time(incoming.value(method.max_bytes)).await? {
+    let outcome = match with_request_timeout(incoming.value(method.max_bytes)).await? {
         Ok(Some(argument)) => {
             if let Some(served) = &outgoing.served {
                 served.received(argument.len());
@@ -249,7 +249,7 @@ async fn unary<S: AsyncRead + AsyncWrite>(
             tokio::select! {
                 biased;
                 outcome = handler.call(method.call, argument) => outcome,
-                cause = outgoing.refused() => return Err(cause.into()),
+                cause = outgoing.wait_for_reset() => return Err(cause.into()),
             }
         }
         Ok(None) => {
@@ -298,7 +298,7 @@ async fn streaming<S: AsyncRead + AsyncWrite + Send + 'static>(
                 tokio::select! {
                     biased;
                     next = outcomes.next() => next,
-                    cause = outgoing.refused() => return Err(cause.into()),
+                    cause = outgoing.wait_for_reset() => return Err(cause.into()),
                 }
             }
         };
@@ -370,7 +370,7 @@ impl<S: AsyncRead + AsyncWrite> Outgoing<S> {
 
     /// Resolves when the caller has reset the stream or disconnected. It probes with empty writes, because a read
     /// cannot distinguish a reset from a half-close.
-    async fn refused(&mut self) -> std::io::Error {
+    async fn wait_for_reset(&mut self) -> std::io::Error {
         loop {
             tokio::time::sleep(PROBE_EVERY).await;
             let probe =

@@ -16,7 +16,7 @@ use tokio_util::sync::CancellationToken;
 use wire::call::{Response, ServiceId};
 use wire::msgpack::{Reader, Scanner, Writer};
 
-use super::server::answer;
+use super::server::serve_call;
 use super::*;
 
 /// Timeout for test steps, generous enough for a slow machine.
@@ -143,13 +143,13 @@ fn serve(handler: Arc<Fake>) -> DuplexStream {
     let (ours, theirs) = tokio::io::duplex(1 << 16);
     let tasks = Tasks::new();
     tasks.spawn("answer", async move {
-        let _ = answer(theirs, PeerId::random(), &*handler).await;
+        let _ = serve_call(theirs, PeerId::random(), &*handler).await;
     });
     ours
 }
 
 #[tokio::test]
-async fn odd_requests_are_answered_as_recorded() {
+async fn unusual_requests_get_recorded_responses() {
     let items = raw();
     for item in &items {
         let title = item["title"].as_str().unwrap();
@@ -203,7 +203,7 @@ async fn odd_requests_are_answered_as_recorded() {
 }
 
 #[tokio::test]
-async fn peers_that_are_not_trusted_may_call_what_is_open() {
+async fn untrusted_peers_may_call_only_open_methods() {
     let handler =
         Arc::new(Fake { trusts_none: true, id: wire::id::encode(&Id::default()), ..Fake::default() });
     for (call, is_open) in
@@ -223,7 +223,7 @@ async fn peers_that_are_not_trusted_may_call_what_is_open() {
 }
 
 #[tokio::test]
-async fn no_peer_may_call_what_is_closed() {
+async fn closed_methods_are_refused_to_all_peers() {
     let reply = client::unary(serve(Arc::new(Fake::default())), Call::RepoGcLocal.method(), &[0x80]).await;
     let error = reply.unwrap_err();
     assert!(error.is_refusal(), "{error}");
@@ -286,7 +286,7 @@ async fn errors_of_a_stream_come_after_its_replies() {
 }
 
 #[tokio::test]
-async fn a_call_whose_caller_is_gone_is_dropped() {
+async fn call_is_cancelled_when_caller_disconnects() {
     let handler = Arc::new(Fake::default());
     handler.hangs.store(true, Ordering::SeqCst);
     for call in [Call::Id, Call::Peers] {
@@ -304,7 +304,7 @@ async fn a_call_whose_caller_is_gone_is_dropped() {
 }
 
 #[tokio::test]
-async fn a_call_that_is_given_up_over_the_swarm_is_dropped() {
+async fn dropping_client_future_cancels_remote_call() {
     let handler = Arc::new(Fake::default());
     handler.hangs.store(true, Ordering::SeqCst);
     let tasks = Tasks::new();
@@ -346,7 +346,7 @@ async fn network(tasks: &Tasks) -> crate::Network {
 }
 
 #[tokio::test]
-async fn one_callers_flood_leaves_others_their_answers() {
+async fn call_flood_does_not_starve_other_callers() {
     let handler = Arc::new(Fake::default());
     handler.hangs.store(true, Ordering::SeqCst);
     let (tx, rx) = mpsc::channel(8);
@@ -422,7 +422,7 @@ impl<R: AsyncRead + Unpin + Send + 'static> client::Duplex for tokio::io::Join<R
 }
 
 #[tokio::test]
-async fn hostile_requests_and_answers_end_in_an_error_or_an_answer() {
+async fn mutated_requests_and_responses_always_terminate() {
     let seed = 0x5eed;
     let mut rng = <rand::rngs::StdRng as rand::SeedableRng>::seed_from_u64(seed);
     let items = raw();
@@ -432,7 +432,7 @@ async fn hostile_requests_and_answers_end_in_an_error_or_an_answer() {
             for item in &items {
                 let sent: Vec<u8> = item["sent"].as_array().unwrap().iter().flat_map(bytes).collect();
                 let values: Vec<u8> = item["values"].as_array().unwrap().iter().flat_map(bytes).collect();
-                let _ = answer(of(mutated(&sent, &mut rng)), PeerId::random(), &*handler).await;
+                let _ = serve_call(of(mutated(&sent, &mut rng)), PeerId::random(), &*handler).await;
                 let reply = mutated(&values, &mut rng);
                 let call = if round % 2 == 0 { Call::Id } else { Call::Status };
                 let _ = client::unary(of(reply.clone()), call.method(), &[0x80]).await;

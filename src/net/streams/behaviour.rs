@@ -27,8 +27,8 @@ use tracing::debug;
 
 use super::super::addrs;
 use super::{
-    Activity, Answer, GUARANTEED_INBOUND, Link, NEGOTIATION_TIMEOUT, Peer, PeerEvent, Refusal, Request,
-    Stream, Streams,
+    Activity, GUARANTEED_INBOUND, Link, NEGOTIATION_TIMEOUT, NegotiationError, Peer, PeerEvent, PendingOpen,
+    Request, Stream, Streams,
 };
 
 /// Registers and unregisters connections in [`Streams`].
@@ -219,13 +219,16 @@ impl ConnectionHandler for Handler {
     type InboundProtocol = Accepted;
     type OutboundProtocol = Proposed;
     type InboundOpenInfo = ();
-    type OutboundOpenInfo = Answer;
+    type OutboundOpenInfo = PendingOpen;
 
     fn listen_protocol(&self) -> SubstreamProtocol<Accepted> {
         SubstreamProtocol::new(Accepted(Arc::clone(&self.streams.read().accepted)), ())
     }
 
-    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<ConnectionHandlerEvent<Proposed, Answer, Infallible>> {
+    fn poll(
+        &mut self,
+        cx: &mut Context<'_>,
+    ) -> Poll<ConnectionHandlerEvent<Proposed, PendingOpen, Infallible>> {
         self.waiting.retain_mut(|waiting| waiting.poll(self.peer, cx).is_pending());
         while let Poll::Ready(Some(request)) = self.inbox.poll_recv(cx) {
             match request {
@@ -240,7 +243,7 @@ impl ConnectionHandler for Handler {
                     // A read error also ends the drain.
                     let _ = futures::io::copy(&mut open.stream, &mut futures::io::sink()).await;
                 })),
-                Request::Answer { respond_to } => {
+                Request::Probe { respond_to } => {
                     let _ = respond_to.send(());
                 }
             }
@@ -253,7 +256,7 @@ impl ConnectionHandler for Handler {
         match event {}
     }
 
-    fn on_connection_event(&mut self, event: ConnectionEvent<'_, Accepted, Proposed, (), Answer>) {
+    fn on_connection_event(&mut self, event: ConnectionEvent<'_, Accepted, Proposed, (), PendingOpen>) {
         match event {
             ConnectionEvent::FullyNegotiatedInbound(FullyNegotiatedInbound {
                 protocol: (stream, protocol),
@@ -261,7 +264,7 @@ impl ConnectionHandler for Handler {
             }) => self.on_inbound(stream, protocol),
             ConnectionEvent::FullyNegotiatedOutbound(FullyNegotiatedOutbound {
                 protocol: (inner, protocol),
-                info: Answer { respond_to, share },
+                info: PendingOpen { respond_to, share },
             }) => {
                 let stream =
                     Stream::new((inner, protocol), (share, None), self.requests.clone(), &self.activity);
@@ -269,9 +272,9 @@ impl ConnectionHandler for Handler {
             }
             ConnectionEvent::DialUpgradeError(DialUpgradeError { info, error }) => {
                 let _ = info.respond_to.send(Err(match error {
-                    StreamUpgradeError::NegotiationFailed => Refusal::Unsupported,
-                    StreamUpgradeError::Timeout => Refusal::Silent(NEGOTIATION_TIMEOUT),
-                    StreamUpgradeError::Io(e) => Refusal::Failed(e.to_string()),
+                    StreamUpgradeError::NegotiationFailed => NegotiationError::Unsupported,
+                    StreamUpgradeError::Timeout => NegotiationError::Timeout(NEGOTIATION_TIMEOUT),
+                    StreamUpgradeError::Io(e) => NegotiationError::Failed(e.to_string()),
                     StreamUpgradeError::Apply(never) => match never {},
                 }));
             }

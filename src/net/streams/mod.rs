@@ -136,26 +136,26 @@ pub(super) struct Link {
 #[derive(Debug)]
 pub(super) enum Request {
     /// Opens an outbound stream.
-    Open { protocols: Vec<&'static str>, answer: Answer },
+    Open { protocols: Vec<&'static str>, answer: PendingOpen },
     /// Reads and discards the remaining data of a dropped stream.
     Drain(Open),
     /// A liveness probe, to which the handler responds while its connection is open.
-    Answer { respond_to: oneshot::Sender<()> },
+    Probe { respond_to: oneshot::Sender<()> },
 }
 
 /// The response channel and the quota permit of an outbound stream that is being negotiated.
 #[derive(Debug)]
-pub(super) struct Answer {
-    respond_to: oneshot::Sender<Result<(Stream, &'static str), Refusal>>,
+pub(super) struct PendingOpen {
+    respond_to: oneshot::Sender<Result<(Stream, &'static str), NegotiationError>>,
     share: OwnedSemaphorePermit,
 }
 
 /// The reason why a stream negotiation with a connected peer failed.
 #[derive(Debug)]
-pub(super) enum Refusal {
+pub(super) enum NegotiationError {
     Unsupported,
     /// The negotiation timed out after this duration.
-    Silent(Duration),
+    Timeout(Duration),
     Failed(String),
 }
 
@@ -202,8 +202,8 @@ impl Streams {
     pub(super) fn link(&self, peer: &PeerId) -> Option<(Link, Arc<Semaphore>)> {
         let state = self.read();
         let peer = state.peers.get(peer)?;
-        let standing = || peer.links.iter().filter(|link| !link.requests.is_closed());
-        let link = standing().find(|link| !link.is_relayed).or_else(|| standing().next())?;
+        let open_links = || peer.links.iter().filter(|link| !link.requests.is_closed());
+        let link = open_links().find(|link| !link.is_relayed).or_else(|| open_links().next())?;
         Some((link.clone(), Arc::clone(&peer.outbound)))
     }
 
@@ -261,10 +261,10 @@ impl Streams {
         &self,
         (link, shares): (Link, Arc<Semaphore>),
         protocols: &[&'static str],
-    ) -> Option<Result<(Stream, &'static str), Refusal>> {
+    ) -> Option<Result<(Stream, &'static str), NegotiationError>> {
         let share = shares.acquire_owned().await.ok()?;
         let (respond_to, opened) = oneshot::channel();
-        let answer = Answer { respond_to, share };
+        let answer = PendingOpen { respond_to, share };
         link.requests.send(Request::Open { protocols: protocols.to_vec(), answer }).await.ok()?;
         opened.await.ok()
     }
@@ -317,11 +317,11 @@ impl Network {
                 };
                 match streams.request(link, protocols).await {
                     Some(Ok(opened)) => return Ok(opened),
-                    Some(Err(Refusal::Unsupported)) => {
+                    Some(Err(NegotiationError::Unsupported)) => {
                         return Err(Error::Unsupported { peer, protocols: protocols.join(", ") });
                     }
-                    Some(Err(Refusal::Silent(limit))) => return Err(silent(limit)),
-                    Some(Err(Refusal::Failed(reason))) => return Err(failed(reason)),
+                    Some(Err(NegotiationError::Timeout(limit))) => return Err(silent(limit)),
+                    Some(Err(NegotiationError::Failed(reason))) => return Err(failed(reason)),
                     None => {}
                 }
             }
@@ -357,10 +357,10 @@ impl Network {
     /// Returns the numbers of inbound and outbound raw streams that are open or being opened.
     pub fn n_streams(&self) -> (usize, usize) {
         let streams = &self.shared.streams;
-        let taken = |max: usize, share: &Semaphore| max - share.available_permits();
+        let in_use = |max: usize, share: &Semaphore| max - share.available_permits();
         let add = |(inbound, outbound): (usize, usize), peer: &Peer| {
-            let of_others = taken(streams.max_inbound_per_peer, &peer.inbound);
-            (inbound + of_others, outbound + taken(streams.max_outbound_per_peer, &peer.outbound))
+            let of_others = in_use(streams.max_inbound_per_peer, &peer.inbound);
+            (inbound + of_others, outbound + in_use(streams.max_outbound_per_peer, &peer.outbound))
         };
         streams.read().peers.values().fold((0, 0), add)
     }
@@ -387,7 +387,7 @@ impl Stream {
     /// once a read has returned EOF.
     pub async fn is_cut(&mut self) -> bool {
         let (respond_to, answer) = oneshot::channel();
-        self.requests.send(Request::Answer { respond_to }).await.is_err() || answer.await.is_err()
+        self.requests.send(Request::Probe { respond_to }).await.is_err() || answer.await.is_err()
     }
 
     fn inner(&mut self) -> io::Result<Pin<&mut libp2p::Stream>> {

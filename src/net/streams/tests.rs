@@ -102,7 +102,7 @@ async fn closing_resetting_and_losing_the_connection_are_seen_on_the_other_side(
 }
 
 #[tokio::test]
-async fn what_cannot_be_opened_is_an_error_with_a_reason() {
+async fn open_failures_report_their_cause() {
     let (a, b) = (TestPeer::start().await, TestPeer::start().await);
     let mut events = a.network.peer_events();
     b.echo(4);
@@ -147,7 +147,7 @@ async fn a_protocol_is_accepted_again_when_its_acceptor_left() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_peer_with_thousands_of_streams_pays_alone() {
+async fn stream_flood_does_not_affect_other_peers() {
     let (honest, target) = (TestPeer::start().await, TestPeer::start().await);
     honest.knows(&target);
     target.echo(4);

@@ -14,7 +14,7 @@ const LINGER: Duration = Duration::from_secs(60);
 pub(crate) struct Activity {
     n_transfers: AtomicUsize,
     /// The time at which a block was last sent or received. The lock is held briefly.
-    moved_at: Mutex<Option<Instant>>,
+    last_block_at: Mutex<Option<Instant>>,
 }
 
 /// Guard that marks a peer as busy until it is dropped.
@@ -29,15 +29,15 @@ impl Activity {
     }
 
     /// Records that a block was sent or received.
-    pub(crate) fn moved(&self, now: Instant) {
-        *self.moved_at.lock() = Some(now);
+    pub(crate) fn record_block(&self, now: Instant) {
+        *self.last_block_at.lock() = Some(now);
     }
 
     /// Whether a transfer is in progress, or a block was exchanged within [`LINGER`].
     pub(crate) fn is_busy(&self, now: Instant) -> bool {
-        let moved_at = *self.moved_at.lock();
+        let last_block_at = *self.last_block_at.lock();
         self.n_transfers.load(Ordering::Relaxed) > 0
-            || moved_at.is_some_and(|at| now.saturating_duration_since(at) < LINGER)
+            || last_block_at.is_some_and(|at| now.saturating_duration_since(at) < LINGER)
     }
 }
 
@@ -57,14 +57,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_peer_is_busy_during_a_transfer_and_a_while_after_a_block() {
+    fn peer_is_busy_during_transfer_and_after_recent_block() {
         let (activity, now) = (Arc::<Activity>::default(), Instant::now());
         assert!(!activity.is_busy(now));
         let transfers = [activity.begin(), activity.begin()];
         assert!(activity.is_busy(now));
         drop(transfers);
         assert!(!activity.is_busy(now));
-        activity.moved(now);
+        activity.record_block(now);
         assert!(activity.is_busy(now + LINGER / 2) && !activity.is_busy(now + LINGER));
     }
 }

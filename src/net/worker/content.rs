@@ -197,7 +197,7 @@ impl Worker {
     }
 
     /// Handles the end of one DHT's query, and completes the operation if that was its last query.
-    pub(super) fn on_query_over(&mut self, scope: Scope, id: QueryId, is_ok: bool) {
+    pub(super) fn on_query_finished(&mut self, scope: Scope, id: QueryId, is_ok: bool) {
         let Some(number) = self.content.queries.remove(&(scope, id)) else { return };
         if let Some(find) = self.content.finds.get_mut(&number) {
             find.n_queries -= 1;
@@ -224,7 +224,7 @@ impl Worker {
     }
 
     /// Handles an inbound request to store a DHT value.
-    pub(super) fn on_put_by_other(&mut self, scope: Scope, record: Record) {
+    pub(super) fn on_put_record(&mut self, scope: Scope, record: Record) {
         if let Err(e) = kad::store::RecordStore::put(self.dht(scope).store_mut(), record) {
             debug!(target: "dht", "value not kept: {e}");
         }
@@ -233,8 +233,8 @@ impl Worker {
     /// Handles an inbound provider record, keeping only the addresses that suit the DHT.
     pub(super) fn on_add_provider(&mut self, scope: Scope, mut record: ProviderRecord) {
         let provider = record.provider;
-        let is_hidden = self.config.is_hidden;
-        record.addresses.retain(|addr| dht::is_fit(scope, is_hidden, addr));
+        let is_loopback_only = self.config.is_loopback_only;
+        record.addresses.retain(|addr| dht::is_routable_addr(scope, is_loopback_only, addr));
         record.addresses.truncate(dht::MAX_ADDRS_PER_PEER);
         if record.addresses.is_empty() {
             return;

@@ -11,7 +11,7 @@ use tokio::sync::oneshot;
 use tracing::{debug, warn};
 
 use super::Worker;
-use crate::bootstrap::{LOOKS_PER_PRIORITY_ROUND, Round};
+use crate::bootstrap::{Round, TICKS_PER_PRIORITY_ROUND};
 use crate::peerstore::{RECENT_TTL, UNREACHABLE};
 use crate::{Error, addrs};
 
@@ -79,9 +79,9 @@ impl Worker {
                 store.add(peer, addr, Some(RECENT_TTL), now);
             }
         }
-        let has_room =
+        let has_capacity =
             self.connections.len() < self.config.marks.high && self.dials.len() < MAX_DISCOVERED_DIALS;
-        if has_room && peer != *self.swarm.local_peer_id() && !self.swarm.is_connected(&peer) {
+        if has_capacity && peer != *self.swarm.local_peer_id() && !self.swarm.is_connected(&peer) {
             self.connect(peer, None);
         }
     }
@@ -95,13 +95,13 @@ impl Worker {
         let is_new = !self.dials.contains_key(&peer);
         self.dials.entry(peer).or_default().waiting.extend(respond_to);
         if is_new {
-            self.go_on(peer, "no addresses are known".to_owned());
+            self.advance_dial(peer, "no addresses are known".to_owned());
         }
         self.dials.contains_key(&peer)
     }
 
     /// Runs the next step of a connection attempt. `reason` is the error of the previous step.
-    pub(super) fn go_on(&mut self, peer: PeerId, mut reason: String) {
+    pub(super) fn advance_dial(&mut self, peer: PeerId, mut reason: String) {
         while let Some(dial) = self.dials.get_mut(&peer) {
             let known = self.shared.peerstore().addrs(&peer, Instant::now());
             let (relayed, direct): (Vec<_>, Vec<_>) = known.iter().cloned().partition(addrs::is_relayed);
@@ -151,12 +151,12 @@ impl Worker {
         if self.swarm.is_connected(&peer) {
             self.end_dial(&peer, Ok(()));
         } else {
-            self.go_on(peer, String::new());
+            self.advance_dial(peer, String::new());
         }
     }
 
-    pub(super) fn dial_nameless(&mut self) {
-        for addr in &self.nameless {
+    pub(super) fn dial_addrs_without_id(&mut self) {
+        for addr in &self.without_peer_id {
             if let Err(e) = self.swarm.dial(addr.clone()) {
                 warn!(target: "pstoremgr", "cannot dial {addr}: {}", reason(&e));
             }
@@ -187,9 +187,9 @@ impl Worker {
         self.rounds = rounds;
     }
 
-    pub(super) fn on_look(&mut self) {
+    pub(super) fn on_maintenance_tick(&mut self) {
         let now = Instant::now();
-        self.looks += 1;
+        self.n_ticks += 1;
         self.shared.peerstore().expire(now);
         for id in self.excess(now) {
             self.swarm.close_connection(id);
@@ -198,7 +198,7 @@ impl Worker {
         if self.rounds.is_empty() && self.connections.len() < self.config.marks.low {
             self.bootstrap(self.config.marks.low, None);
         }
-        if self.config.has_peer_addresses && self.looks.is_multiple_of(LOOKS_PER_PRIORITY_ROUND) {
+        if self.config.has_peer_addresses && self.n_ticks.is_multiple_of(TICKS_PER_PRIORITY_ROUND) {
             let is_reached = self.config.priority_peers.iter().any(|peer| self.swarm.is_connected(peer));
             if !is_reached {
                 self.rounds.push(Round::new(1, self.config.priority_peers.iter().copied(), None));
@@ -207,7 +207,7 @@ impl Worker {
         }
         self.find_relays();
         if self.connections.len() == 0 {
-            self.dial_nameless();
+            self.dial_addrs_without_id();
         }
     }
 
@@ -216,12 +216,12 @@ impl Worker {
         if self.connections.len() <= self.config.marks.high {
             return Vec::new();
         }
-        let mut kept = self.shared.protected.lock().clone();
+        let mut protected = self.shared.protected.lock().clone();
         if let Some(members) = self.shared.members.get() {
-            kept.extend(members());
+            protected.extend(members());
         }
-        let is_kept = |peer: &PeerId| kept.contains(peer) || self.shared.streams.is_busy(peer, now);
-        self.connections.excess(self.config.marks, is_kept, now)
+        let is_protected = |peer: &PeerId| protected.contains(peer) || self.shared.streams.is_busy(peer, now);
+        self.connections.excess(self.config.marks, is_protected, now)
     }
 
     pub(super) fn on_dial_failed(&mut self, peer: Option<PeerId>, error: &DialError) {
@@ -235,7 +235,7 @@ impl Worker {
             self.end_dial(&peer, Ok(()));
         } else if !self.is_searched(&peer) {
             // A DHT lookup makes its own dials, so failures during a lookup do not advance the attempt.
-            self.go_on(peer, reason(error));
+            self.advance_dial(peer, reason(error));
         }
     }
 
@@ -266,8 +266,9 @@ pub(crate) fn reason(error: &DialError) -> String {
     match error {
         DialError::NoAddresses => "no addresses".to_owned(),
         DialError::Transport(failures) => {
-            let each =
-                failures.iter().map(|(addr, e)| format!("\n  * [{}] {}", nameless(addr), cause(addr, e)));
+            let each = failures
+                .iter()
+                .map(|(addr, e)| format!("\n  * [{}] {}", without_peer_id(addr), cause(addr, e)));
             let mut each: Vec<String> = each.collect();
             // An address may have been dialled both with and without its `/p2p` suffix.
             each.dedup();
@@ -277,7 +278,7 @@ pub(crate) fn reason(error: &DialError) -> String {
     }
 }
 
-fn nameless(addr: &Multiaddr) -> Multiaddr {
+fn without_peer_id(addr: &Multiaddr) -> Multiaddr {
     addrs::split_peer(addr).map_or_else(|| addr.clone(), |(_, addr)| addr)
 }
 

@@ -49,8 +49,8 @@ impl Worker {
             }
         }
         // The embedded node may have no listen address. It then serves blocks over its outbound connections.
-        let is_deaf = configured.is_empty() && self.has_contacts;
-        if waiting.is_empty() && !is_deaf {
+        let is_dial_only = configured.is_empty() && self.has_contacts;
+        if waiting.is_empty() && !is_dial_only {
             let addrs = configured.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
             return Err(Error::NoListenAddress { addrs });
         }
@@ -85,9 +85,9 @@ impl Worker {
     pub(super) fn announce(&mut self) {
         let detected = self.listening.iter().chain(&self.reach.confirmed);
         let announced = addrs::announced(detected, &self.config.announce, &self.config.no_announce);
-        let gone: Vec<Multiaddr> =
+        let expired: Vec<Multiaddr> =
             self.swarm.external_addresses().filter(|addr| !announced.contains(addr)).cloned().collect();
-        for addr in &gone {
+        for addr in &expired {
             self.swarm.remove_external_address(addr);
         }
         for addr in &announced {

@@ -65,12 +65,12 @@ impl Worker {
             if !protocols.contains(&scope.protocol()) {
                 continue;
             }
-            let addrs = dht::routable(scope, self.config.is_hidden, claimed, seen, &ours);
+            let addrs = dht::routable(scope, self.config.is_loopback_only, claimed, seen, &ours);
             if addrs.is_empty() {
                 continue;
             }
             let dht = self.dht(scope);
-            if scope == Scope::Wan && !has_room(dht, &peer, &addrs) {
+            if scope == Scope::Wan && !has_capacity(dht, &peer, &addrs) {
                 debug!(target: "dht", %peer, "too many peers of one network in the routing table");
                 continue;
             }
@@ -98,7 +98,7 @@ impl Worker {
             kad::Event::InboundRequest {
                 request: InboundRequest::PutRecord { record: Some(record), .. },
             } if self.has_contacts => {
-                self.on_put_by_other(scope, record);
+                self.on_put_record(scope, record);
             }
             _ => {}
         }
@@ -112,7 +112,7 @@ impl Worker {
                     self.on_providers(scope, id, providers);
                 }
                 if is_last {
-                    self.on_query_over(scope, id, true);
+                    self.on_query_finished(scope, id, true);
                 }
                 return;
             }
@@ -121,12 +121,12 @@ impl Worker {
                     self.on_value(scope, id, found.record.value);
                 }
                 if is_last {
-                    self.on_query_over(scope, id, true);
+                    self.on_query_finished(scope, id, true);
                 }
                 return;
             }
-            QueryResult::PutRecord(result) => return self.on_query_over(scope, id, result.is_ok()),
-            QueryResult::StartProviding(result) => return self.on_query_over(scope, id, result.is_ok()),
+            QueryResult::PutRecord(result) => return self.on_query_finished(scope, id, result.is_ok()),
+            QueryResult::StartProviding(result) => return self.on_query_finished(scope, id, result.is_ok()),
             _ => return,
         };
         let Some(peer) = self.searches.queries.get(&(scope, id)).copied() else { return };
@@ -162,7 +162,7 @@ fn n_addrs(dht: &mut Dht, peer: &PeerId) -> usize {
     bucket.iter().find(|entry| entry.node.key.preimage() == peer).map_or(0, |entry| entry.node.value.len())
 }
 
-fn has_room(dht: &mut Dht, peer: &PeerId, addrs: &[Multiaddr]) -> bool {
+fn has_capacity(dht: &mut Dht, peer: &PeerId, addrs: &[Multiaddr]) -> bool {
     let mut known = HashSet::new();
     for bucket in dht.kbuckets() {
         for entry in bucket.iter() {

@@ -13,7 +13,7 @@ use test_support::kubo;
 
 use super::*;
 use crate::bitswap::{Bitswap, Blocks};
-use crate::limits::Marks;
+use crate::limits::Watermarks;
 use crate::streams::Streams;
 use crate::testing::TestPeer;
 use crate::{MAX_COMMANDS, Network, NetworkArgs, OpenArgs, bitswap};
@@ -103,7 +103,7 @@ async fn an_unreachable_peer_is_reached_through_a_relay_and_then_directly() {
 }
 
 #[tokio::test]
-async fn a_peer_that_is_not_reachable_relays_for_no_peer() {
+async fn unreachable_peer_does_not_relay() {
     let no_relay = start(|_| {}).await;
     let hidden = start(Worker::make_private).await;
     hidden.network.add_addr(&full_addr(&no_relay)).unwrap();
@@ -126,11 +126,11 @@ impl Blocks for Everything {
 }
 
 #[tokio::test]
-async fn a_connection_that_carries_something_or_leads_to_a_member_is_not_one_too_many() {
+async fn busy_and_protected_connections_are_not_trimmed() {
     const PROTOCOL: &str = "/test/transfer";
     let hub = start(|worker| {
-        worker.config.marks = Marks { high: 3, low: 0, grace: Duration::ZERO };
-        worker.config.look_every = Duration::from_millis(200);
+        worker.config.marks = Watermarks { high: 3, low: 0, grace: Duration::ZERO };
+        worker.config.maintenance_every = Duration::from_millis(200);
     })
     .await;
     let mut streams = hub.network.accept(&[PROTOCOL], 1).unwrap();
@@ -162,7 +162,9 @@ async fn a_connection_that_carries_something_or_leads_to_a_member_is_not_one_too
     eventually("the idle connection is closed", async || !idle.network.connected_peers().contains(&hub_peer))
         .await
         .unwrap();
-    eventually("the hub sees the disconnect", async || !hub.network.connected_peers().contains(&idle_peer)).await.unwrap();
+    eventually("the hub sees the disconnect", async || !hub.network.connected_peers().contains(&idle_peer))
+        .await
+        .unwrap();
     tokio::time::sleep(Duration::from_secs(1)).await;
     kept.sort_unstable();
     assert_eq!(hub.network.connected_peers(), kept);
@@ -191,11 +193,11 @@ async fn start_open(change: impl FnOnce(&mut Worker)) -> TestPeer {
 }
 
 #[tokio::test]
-async fn a_kubo_that_reads_or_is_wanted_is_not_one_too_many() {
+async fn busy_and_protected_kubo_connections_are_not_trimmed() {
     let Some(program) = kubo::program() else { return };
     let hub = start_open(|worker| {
-        worker.config.marks = Marks { high: 2, low: 0, grace: Duration::ZERO };
-        worker.config.look_every = Duration::from_millis(200);
+        worker.config.marks = Watermarks { high: 2, low: 0, grace: Duration::ZERO };
+        worker.config.maintenance_every = Duration::from_millis(200);
     })
     .await;
     let addr = full_addr(&hub).to_string();
@@ -219,6 +221,8 @@ async fn a_kubo_that_reads_or_is_wanted_is_not_one_too_many() {
         eventually("the idle connection is closed", async || idle.network.connected_peers().is_empty())
             .await
             .unwrap();
-        eventually("the hub sees the disconnect", async || hub.network.connected_peers() == kept).await.unwrap();
+        eventually("the hub sees the disconnect", async || hub.network.connected_peers() == kept)
+            .await
+            .unwrap();
     }
 }

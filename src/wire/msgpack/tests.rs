@@ -15,7 +15,7 @@ fn check(write: impl FnOnce(&mut Writer), expected: &str) {
 }
 
 #[test]
-fn numbers_take_gos_forms() {
+fn integers_are_encoded_as_in_go() {
     for (value, expected) in [
         (0, "00"),
         (127, "7f"),
@@ -59,7 +59,7 @@ fn times_take_the_shortest_of_three_forms() {
 }
 
 #[test]
-fn what_gos_decoder_takes_is_taken() {
+fn reader_accepts_every_form_go_accepts() {
     let time = Time::from_unix(1_700_000_000, 0);
     for form in ["d6ff6553f100", "c70cff00000000000000006553f100", "c4046553f100"] {
         assert_eq!(Reader::new(&hex::decode(form).unwrap()).time(), Ok(time), "{form}");
@@ -89,7 +89,7 @@ fn what_gos_decoder_takes_is_taken() {
 }
 
 #[test]
-fn wrong_values_are_named() {
+fn errors_describe_invalid_values() {
     for (form, message) in [
         ("a0", "msgpack: value before byte 1: CID : "),
         ("c3", "msgpack: byte 0 starts a bool, expected a string"),
@@ -108,7 +108,7 @@ fn wrong_values_are_named() {
 }
 
 #[test]
-fn lengths_are_not_believed() {
+fn declared_lengths_are_not_trusted() {
     for form in ["ddffffffff", "dfffffffff", "dbffffffff", "c9ffffffff00"] {
         let data = hex::decode(form).unwrap();
         assert!(Reader::new(&data).peers().is_err());
@@ -120,7 +120,7 @@ fn lengths_are_not_believed() {
 }
 
 #[test]
-fn a_stream_of_values_falls_apart_as_the_reference_sent_it() {
+fn scanner_splits_recorded_streams_into_values() {
     let file: serde_json::Value =
         serde_json::from_str(include_str!("../../../fixtures/wire/rpc-calls.json")).unwrap();
     for item in file["items"].as_array().unwrap() {

@@ -122,7 +122,12 @@ impl Worker {
     }
 
     /// Records whether an identified peer is a relay. A public address of the relay is preferred.
-    pub(super) fn on_speaks(&mut self, peer: PeerId, protocols: &[StreamProtocol], plausible: &[Multiaddr]) {
+    pub(super) fn track_relay(
+        &mut self,
+        peer: PeerId,
+        protocols: &[StreamProtocol],
+        plausible: &[Multiaddr],
+    ) {
         let direct = || plausible.iter().filter(|addr| !addrs::is_relayed(addr));
         let is_public = |addr: &&Multiaddr| addrs::ip(addr).map(addrs::reach) == Some(Reach::World);
         let best = direct().find(is_public).or_else(|| direct().next());
@@ -132,11 +137,11 @@ impl Worker {
                 self.find_relays();
             }
             Some(_) => {}
-            None => self.on_relay_gone(&peer),
+            None => self.remove_relay(&peer),
         }
     }
 
-    pub(super) fn on_relay_gone(&mut self, peer: &PeerId) {
+    pub(super) fn remove_relay(&mut self, peer: &PeerId) {
         self.reach.relays.remove(peer);
     }
 

@@ -10,18 +10,18 @@ use parking_lot::Mutex;
 use tracing::warn;
 
 /// Minimum interval between warnings about one remote address. Such a peer redials every 30 seconds.
-const SILENCE: Duration = Duration::from_secs(10 * 60);
+const WARNING_INTERVAL: Duration = Duration::from_secs(10 * 60);
 
 /// Maximum number of tracked remote addresses. Further addresses are not logged until older entries expire.
 const MAX_REMOTES: usize = 256;
 
 /// The time of the last warning for each remote address. A failed handshake holds the lock briefly.
 #[derive(Debug, Default)]
-pub(super) struct OtherClusters {
+pub(super) struct SecretMismatchLog {
     logged: Mutex<HashMap<Multiaddr, Instant>>,
 }
 
-impl OtherClusters {
+impl SecretMismatchLog {
     /// Warns that a remote peer probably has a different cluster secret, unless this was logged recently.
     pub(super) fn log(&self, endpoint: &ConnectedPoint, is_private: bool) {
         let remote = endpoint.get_remote_address();
@@ -38,11 +38,11 @@ impl OtherClusters {
 
     fn is_new(&self, remote: Multiaddr, now: Instant) -> bool {
         let mut logged = self.logged.lock();
-        if logged.get(&remote).is_some_and(|at| now.duration_since(*at) < SILENCE) {
+        if logged.get(&remote).is_some_and(|at| now.duration_since(*at) < WARNING_INTERVAL) {
             return false;
         }
         if logged.len() >= MAX_REMOTES {
-            logged.retain(|_, at| now.duration_since(*at) < SILENCE);
+            logged.retain(|_, at| now.duration_since(*at) < WARNING_INTERVAL);
         }
         if logged.len() >= MAX_REMOTES {
             return false;
@@ -65,21 +65,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_remote_is_logged_once_in_a_while_whatever_its_port() {
-        let (other_clusters, start) = (OtherClusters::default(), Instant::now());
+    fn warnings_are_rate_limited_regardless_of_port() {
+        let (mismatch_log, start) = (SecretMismatchLog::default(), Instant::now());
         let from = |port: u16| key(&format!("/ip4/192.0.2.1/tcp/{port}").parse().unwrap(), true);
-        assert!(other_clusters.is_new(from(1), start));
-        assert!(!other_clusters.is_new(from(2), start + SILENCE / 2));
-        assert!(other_clusters.is_new(from(3), start + SILENCE));
+        assert!(mismatch_log.is_new(from(1), start));
+        assert!(!mismatch_log.is_new(from(2), start + WARNING_INTERVAL / 2));
+        assert!(mismatch_log.is_new(from(3), start + WARNING_INTERVAL));
     }
 
     #[test]
-    fn a_flood_of_remotes_is_not_remembered_beyond_the_limit() {
-        let (other_clusters, start) = (OtherClusters::default(), Instant::now());
+    fn tracked_remotes_are_bounded() {
+        let (mismatch_log, start) = (SecretMismatchLog::default(), Instant::now());
         let remote =
             |i: usize| format!("/ip4/192.0.{}.{}/tcp/1", i / 256, i % 256).parse::<Multiaddr>().unwrap();
-        let n_logged = (0..2 * MAX_REMOTES).filter(|i| other_clusters.is_new(remote(*i), start)).count();
+        let n_logged = (0..2 * MAX_REMOTES).filter(|i| mismatch_log.is_new(remote(*i), start)).count();
         assert_eq!(n_logged, MAX_REMOTES);
-        assert!(other_clusters.is_new(remote(3 * MAX_REMOTES), start + SILENCE));
+        assert!(mismatch_log.is_new(remote(3 * MAX_REMOTES), start + WARNING_INTERVAL));
     }
 }
