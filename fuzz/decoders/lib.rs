@@ -176,8 +176,8 @@ fn all_calls(data: &[u8]) {
 }
 
 fn all_keys(data: &[u8]) {
-    if let Some(bytes) = key::unspell(data) {
-        assert_eq!(key::spell(&bytes).as_bytes(), data);
+    if let Some(bytes) = key::decode_key(data) {
+        assert_eq!(key::encode_key(&bytes).as_bytes(), data);
     }
     let _ = key::to_cid(data);
     if let Ok(text) = std::str::from_utf8(data) {

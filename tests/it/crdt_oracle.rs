@@ -55,7 +55,7 @@ fn history(seed: u64) -> Value {
         for _ in 0..[0, 0, 0, 1, 1, 2][rng.below(6)] {
             let Some(at) = (!generated.is_empty()).then(|| rng.below(generated.len())) else { continue };
             if let Some(key) = generated[at].keys.first() {
-                tombstones.push((key.clone(), key::spell(&generated[at].cid.hash().to_bytes())));
+                tombstones.push((key.clone(), key::encode_key(&generated[at].cid.hash().to_bytes())));
             }
         }
         let delta = Delta {

@@ -9,7 +9,7 @@ use std::ops::ControlFlow;
 use store::{KvRead, Table, blocks};
 use wire::crdt_pb;
 use wire::crdt_pb::Element;
-use wire::key::spell;
+use wire::key::encode_key;
 
 use super::{Error, Row, causal_context, keys};
 pub use crate::protocol::set_pb::Add;
@@ -51,7 +51,7 @@ impl<'a> AddRef<'a> {
 
     /// Returns the id by which tombstones refer to this add.
     pub(super) fn id(&self) -> String {
-        spell(&self.node)
+        encode_key(&self.node)
     }
 
     /// Returns the sort key that decides between adds of the same key. The greatest rank wins.
@@ -95,7 +95,7 @@ pub(super) fn read<'a>(
     let Some(node) = keys::node_of_pair(&pair[prefix_len..]) else { return Ok(None) };
     if let Some(block) = blocks::get(view, node)? {
         let decoded = crdt_pb::decode_node(block.data);
-        let delta = decoded.map_err(|e| Error::Damaged(format!("node {}: {e}", spell(node))))?.delta;
+        let delta = decoded.map_err(|e| Error::Damaged(format!("node {}: {e}", encode_key(node))))?.delta;
         let elements = delta.elements.iter().filter(|element| keys::clean(element.key) == key);
         let element = elements.max_by_key(|element| element.value).copied().unwrap_or_default();
         return Ok(Some(AddRef::of_element(node, delta.priority, &element)));
@@ -105,7 +105,7 @@ pub(super) fn read<'a>(
     }
     match Row::read(key, view)? {
         Some(row) if row.add == node => Ok(Some(AddRef::of_row(&row))),
-        _ => Err(Error::MissingBlock(spell(node))),
+        _ => Err(Error::MissingBlock(encode_key(node))),
     }
 }
 

@@ -23,7 +23,7 @@ use cluster_compat::types::Cid;
 use store::{KvRead, Table, blocks};
 use wire::crdt_pb;
 use wire::crdt_pb::Node;
-use wire::key::{spell, unspell};
+use wire::key::{decode_key, encode_key};
 
 use super::{Effects, Error, causal_context, keys};
 
@@ -91,7 +91,7 @@ pub(super) fn is_checkpoint_node(node: &Node<'_>) -> bool {
 /// Returns the previous heads that the top node of a checkpoint lists in its marker tombstones.
 pub(super) fn covered_heads(node: &Node<'_>) -> Vec<Cid> {
     let marks = node.delta.tombstones.iter().filter(|tombstone| tombstone.key == MARKER_KEY);
-    marks.filter_map(|mark| crdt_pb::cid_of_multihash(&unspell(mark.id.as_bytes())?)).collect()
+    marks.filter_map(|mark| crdt_pb::cid_of_multihash(&decode_key(mark.id.as_bytes())?)).collect()
 }
 
 /// Returns the parents of a node as Rust peers see them: its links and, for a checkpoint's top node, the previous
@@ -154,11 +154,11 @@ pub(super) fn aliases(key: &str, view: &dyn KvRead) -> Result<Vec<String>, Error
         let prefix = [POSITION, &checkpoint].concat();
         let from = [&prefix, key.as_bytes()].concat();
         if let Some(chunk) = view.get(Table::Meta, &from)? {
-            found.push(spell(chunk));
+            found.push(encode_key(chunk));
             continue;
         }
         view.scan(Table::Meta, &prefix, Some(&from), &mut |_, chunk| {
-            found.push(spell(chunk));
+            found.push(encode_key(chunk));
             ControlFlow::Break(())
         })?;
     }

@@ -6,7 +6,7 @@ use std::ops::ControlFlow;
 use cluster_compat::types::Cid;
 use store::{KvRead, blocks};
 use wire::crdt_pb::{Delta, Element, MAX_VALUE_BYTES};
-use wire::key::spell;
+use wire::key::encode_key;
 
 use super::adds::{self, AddRef};
 use super::checkpoint::{Checkpoint, MARKER_KEY, aliases, index_chunk};
@@ -38,7 +38,7 @@ pub(super) struct CheckpointBuilder {
 
 /// Derives the name for a series of chunks from the current first head. The name is not a valid node id.
 pub(super) fn checkpoint_name(head: &Cid) -> String {
-    format!("/ROOT-{}", &spell(&blocks::key(head))[1..])
+    format!("/ROOT-{}", &encode_key(&blocks::key(head))[1..])
 }
 
 impl State {
@@ -88,7 +88,8 @@ impl State {
             }
         }
         checkpoint_builder.chunks.extend(writer.finish(effects));
-        let covered_heads: Vec<_> = self.heads.list().iter().map(|head| spell(&blocks::key(head))).collect();
+        let covered_heads: Vec<_> =
+            self.heads.list().iter().map(|head| encode_key(&blocks::key(head))).collect();
         let height = self.make_top(checkpoint_builder.chunks, &covered_heads, effects);
         Ok(Checkpoint::record(height, view, effects)?)
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use serde_json::Value;
 use state::Pinset;
-use wire::key::spell;
+use wire::key::encode_key;
 
 use super::super::SetReads;
 use super::tests::{Replica, cid, replay};
@@ -132,14 +132,14 @@ fn go_rows(replica: &Replica) -> BTreeMap<String, String> {
     let mut rows = BTreeMap::from([("/c/crdt_version".to_owned(), "02".to_owned())]);
     let mut put = |key: String, value: &[u8]| rows.insert(key, hex::encode(value));
     for (multihash, row) in replica.rows(Table::Blocks) {
-        let name = spell(&multihash);
+        let name = encode_key(&multihash);
         put(format!("/c/b/blocks{name}"), &row[1..]);
         if row[0] == 1 {
             put(format!("/c/b{name}"), b"");
         }
     }
     for (head, height) in replica.state.heads().heights() {
-        put(format!("/c/h{}", spell(&head.hash().to_bytes())), &uvarint(height));
+        put(format!("/c/h{}", encode_key(&head.hash().to_bytes())), &uvarint(height));
     }
     for (place, table) in [("s", Table::Adds), ("t", Table::Tombs)] {
         for pair in replica.pairs(table) {

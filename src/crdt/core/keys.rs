@@ -6,7 +6,7 @@
 
 use std::borrow::Cow;
 
-use wire::key::{spell, unspell};
+use wire::key::{decode_key, encode_key};
 
 /// Tag of a key or id that is stored as the bytes of its decoded base32.
 const PACKED: u8 = 1;
@@ -41,7 +41,7 @@ fn is_clean(key: &str) -> bool {
 }
 
 fn pack(text: &str, out: &mut Vec<u8>) {
-    match unspell(text.as_bytes()) {
+    match decode_key(text.as_bytes()) {
         Some(bytes) => {
             out.push(PACKED);
             out.extend_from_slice(&bytes);
@@ -96,7 +96,7 @@ pub fn node_of_pair(packed_id: &[u8]) -> Option<&[u8]> {
 /// Decodes a packed id or key back to text.
 pub fn id_of_pair(packed_id: &[u8]) -> Option<String> {
     match packed_id {
-        [PACKED, bytes @ ..] => Some(spell(bytes)),
+        [PACKED, bytes @ ..] => Some(encode_key(bytes)),
         [_, text @ ..] => String::from_utf8(text.to_vec()).ok(),
         [] => None,
     }

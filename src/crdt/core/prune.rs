@@ -14,7 +14,7 @@ use std::ops::ControlFlow;
 use cluster_compat::types::Cid;
 use store::{KvRead, Table, blocks};
 use wire::crdt_pb::{Delta, Element};
-use wire::key::spell;
+use wire::key::encode_key;
 
 use super::adds::{self, AddRef};
 use super::damage::DagDamage;
@@ -130,7 +130,7 @@ impl State {
             }
             for node in removed {
                 if adds::is_live(key, node, view)? {
-                    dead.push((key, spell(node)));
+                    dead.push((key, encode_key(node)));
                 }
             }
         }

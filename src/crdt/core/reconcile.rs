@@ -18,7 +18,7 @@ use std::ops::ControlFlow;
 use cluster_compat::types::Cid;
 use store::{KvRead, Table, blocks};
 use wire::crdt_pb;
-use wire::key::{spell, unspell};
+use wire::key::{decode_key, encode_key};
 
 use super::checkpoint::{self, Checkpoint};
 use super::checkpoint_builder::{CHUNK_HEIGHTS, ChunkWriter, checkpoint_name};
@@ -272,7 +272,7 @@ impl Reconciling {
         view: &dyn KvRead,
         effects: &mut Effects,
     ) -> Result<(), Error> {
-        let id = spell(node);
+        let id = encode_key(node);
         let decoded = crdt_pb::decode_node(block).map_err(|e| Error::Damaged(format!("node {id}: {e}")))?;
         for parent in checkpoint::parents(&decoded) {
             enqueue(&blocks::key(&parent), checkpoint, view, effects)?;
@@ -321,7 +321,7 @@ fn mark_missed_chunks(
             if view.has(Table::Tombs, &keys::pair(&keys::pair_prefix(key), &id))? {
                 continue;
             }
-            let block = blocks::get(view, &unspell(id.as_bytes()).unwrap_or_default())?;
+            let block = blocks::get(view, &decode_key(id.as_bytes()).unwrap_or_default())?;
             let Some(block) = block else { continue };
             let keys = keys_by_chunk.entry(id.clone()).or_insert_with(|| {
                 let elements =

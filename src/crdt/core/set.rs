@@ -11,7 +11,7 @@ use std::collections::{HashMap, HashSet};
 
 use store::{KvRead, Table};
 use wire::crdt_pb::{Delta, Element, Node};
-use wire::key::spell;
+use wire::key::encode_key;
 
 use super::{Change, Effects, Error, Row, adds, causal_context, checkpoint, conditional_add, keys};
 
@@ -253,7 +253,7 @@ pub(super) fn merge_checkpoint_node(
     }
     let Some(last) = delta.elements.last() else { return Ok(()) };
     checkpoint::index_chunk(mark.id, delta.priority, last.key, multihash, effects);
-    let id = spell(multihash);
+    let id = encode_key(multihash);
     let mut dead = Vec::new();
     for element in &delta.elements {
         if view.has(Table::Tombs, &keys::pair(&keys::pair_prefix(element.key), &id))? {

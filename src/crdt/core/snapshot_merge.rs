@@ -396,7 +396,7 @@ fn join(
     let winner = adds::best(&live);
     if !is_plain || before.is_some() {
         let is_dead = |id: &str| -> Result<bool, Error> {
-            let Some(node) = wire::key::unspell(id.as_bytes()) else { return Ok(false) };
+            let Some(node) = wire::key::decode_key(id.as_bytes()) else { return Ok(false) };
             Ok(!live.iter().any(|add| add.node == node)
                 && (adds::is_dead(key, id, view)? || causal_context::is_in_snapshot(&node, view)?))
         };

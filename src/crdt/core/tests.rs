@@ -6,7 +6,7 @@ use std::ops::ControlFlow;
 use cluster_compat::types::Cid;
 use serde_json::Value;
 use store::{Kv, Mem, kv};
-use wire::key::spell;
+use wire::key::encode_key;
 
 use super::*;
 
@@ -103,7 +103,7 @@ impl Replica {
             for (key, row) in self.rows(Table::Values) {
                 let row = Row::parse(&row).unwrap();
                 if !row.add.is_empty() {
-                    pairs.push(format!("{}{}", String::from_utf8(key).unwrap(), spell(row.add)));
+                    pairs.push(format!("{}{}", String::from_utf8(key).unwrap(), encode_key(row.add)));
                 }
             }
         }
@@ -153,7 +153,7 @@ impl Replica {
             .rows(Table::Blocks)
             .iter()
             .filter(|(_, row)| row[0] == 1)
-            .map(|(key, _)| spell(key)[1..].to_owned())
+            .map(|(key, _)| encode_key(key)[1..].to_owned())
             .collect();
         processed.sort();
         serde_json::json!({
@@ -169,7 +169,7 @@ impl Replica {
 
 /// Returns the name of a DAG node in a Go peer's datastore.
 fn name(cid: &Cid) -> String {
-    spell(&cid.hash().to_bytes())[1..].to_owned()
+    encode_key(&cid.hash().to_bytes())[1..].to_owned()
 }
 
 pub(super) fn cid(text: &Value) -> Cid {

@@ -205,7 +205,7 @@ fn prefixes_of_cids(text: &str) -> Vec<Vec<u8>> {
     let bound = |digit: &str| {
         let n_missing = CID_V0_DIGITS.checked_sub(begin.len())?;
         let text = format!("{begin}{}", digit.repeat(n_missing));
-        multibase::Base::Base58Btc.decode(text).ok().map(|bytes| key::spell(&bytes).into_bytes())
+        multibase::Base::Base58Btc.decode(text).ok().map(|bytes| key::encode_key(&bytes).into_bytes())
     };
     if !begin.starts_with('Q') {
         return Vec::new();

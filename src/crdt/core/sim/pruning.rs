@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use store::kv;
-use wire::key::unspell;
+use wire::key::decode_key;
 
 use super::super::prune::{self, Plan};
 use super::*;
@@ -34,7 +34,7 @@ impl World {
             for cid in &replica.made[n_created..] {
                 let block = blocks::load(&replica.kv, cid).unwrap().unwrap();
                 for tombstone in crdt_pb::decode_node(&block).unwrap().delta.tombstones {
-                    let known = merged.iter().cloned().chain(unspell(tombstone.id.as_bytes()));
+                    let known = merged.iter().cloned().chain(decode_key(tombstone.id.as_bytes()));
                     oracle.deletes.push((tombstone.key.to_owned(), known.collect()));
                 }
             }
