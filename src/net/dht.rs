@@ -108,8 +108,8 @@ pub(super) fn routable(
         .collect()
 }
 
-/// Whether an address is useful to the clients of a DHT. If this peer listens only on loopback (`is_loopback_only`), all its
-/// clients are on the same machine, so the LAN DHT also accepts loopback addresses.
+/// Whether an address is useful to the clients of a DHT. If this peer listens only on loopback, all its clients are on
+/// the same machine, so the LAN DHT also accepts loopback addresses.
 pub(super) fn is_routable_addr(scope: Scope, is_loopback_only: bool, addr: &Multiaddr) -> bool {
     match (scope, addrs::ip(addr).map(addrs::reach)) {
         (_, None) => false,
