@@ -1,4 +1,4 @@
-//! What this node announces to the DHTs. (Go: kubo `config/provide.go`, `Provide.Strategy`)
+//! Selects the blocks that the node announces to the DHTs. Go: Kubo `config/provide.go`, `Provide.Strategy`.
 
 use std::collections::HashSet;
 
@@ -12,15 +12,15 @@ use super::repo::{PinKind, Repo};
 use super::walk::Fingerprint;
 use super::{Error, gc, unixfs};
 
-/// CIDs of one page.
+/// Number of CIDs in one page of a DAG traversal.
 const PAGE: usize = 1024;
 
-/// All that is to be announced, page by page. Blocks.
+/// Returns pages of all CIDs that the provide strategy announces. Performs blocking I/O.
 pub(super) fn all(repo: &Repo, strategy: ProvideStrategy) -> Box<dyn Iterator<Item = Vec<Cid>> + Send> {
     let pins = Pins { repo: repo.clone(), after: None };
     let files = || strategy.has_files.then(|| repo.files().ok().flatten()).flatten();
     if strategy.has_all {
-        // roots first: they are what others look for
+        // Pin roots are announced first, because other nodes usually search for roots.
         let roots = pins.map(|page| page.into_iter().map(|(root, _)| root).collect());
         return Box::new(roots.chain(Blocks { repo: repo.clone(), after: None }));
     }
@@ -47,7 +47,7 @@ pub(super) fn all(repo: &Repo, strategy: ProvideStrategy) -> Box<dyn Iterator<It
     }))
 }
 
-/// What is to be announced of something new besides its root. Blocks.
+/// Returns pages of the CIDs to announce for a newly added DAG, in addition to its root. Performs blocking I/O.
 pub(super) fn beneath(
     repo: &Repo,
     strategy: ProvideStrategy,
@@ -57,7 +57,7 @@ pub(super) fn beneath(
     Box::new(Walk::new(repo.clone(), has_more.then_some(root), strategy.is_by_entity))
 }
 
-/// Pages of pins.
+/// Iterator over pages of the repository's pins.
 struct Pins {
     repo: Repo,
     after: Option<Cid>,
@@ -73,7 +73,7 @@ impl Iterator for Pins {
     }
 }
 
-/// Pages of all blocks.
+/// Iterator over pages of the CIDs of all stored blocks.
 struct Blocks {
     repo: Repo,
     after: Option<Vec<u8>>,
@@ -96,15 +96,15 @@ fn readable<T>(page: Result<Vec<T>, Error>) -> Vec<T> {
     })
 }
 
-/// Pages of what hangs together and is here, each block once.
+/// Depth-first traversal of locally stored DAGs that yields pages of distinct CIDs.
 struct Walk {
     repo: Repo,
     todo: Vec<Cid>,
-    /// Without what they lead to.
+    /// Directly pinned CIDs, which are announced without following their links.
     alone: Vec<Cid>,
-    /// The ends of multihashes; two that are alike cost an announcement.
+    /// 64-bit multihash suffixes of visited blocks. A collision skips an announcement.
     seen: HashSet<u64>,
-    /// Files and directories, and not their parts.
+    /// Whether to announce only files and directories, and not the chunks of files.
     is_by_entity: bool,
 }
 

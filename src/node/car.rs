@@ -1,4 +1,4 @@
-//! CAR version 1, written: a DAG or a part of it, block by block. (<https://ipld.io/specs/transport/car/carv1/>)
+//! Streaming CARv1 export of all or part of a DAG. See <https://ipld.io/specs/transport/car/carv1/>.
 
 use std::ops::Range;
 
@@ -14,46 +14,45 @@ use super::source::{Source, compute};
 use super::walk::{Fingerprint, LinkList, Visited};
 use super::{Error, repo};
 
-/// How much is wanted of what a block leads to.
+/// How much of the DAG below a block is exported.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(super) enum Reach {
-    /// Everything.
+    /// The whole DAG.
     All,
-    /// The block alone.
+    /// Only the block itself.
     Block,
-    /// What it takes to read one entry: the nodes of a file from its first to its last wanted byte, or all names of a
-    /// directory.
+    /// The blocks needed to read one UnixFS entity: the given byte range of a file, or all entry names of a directory.
     Entity(Range<u64>),
 }
 
-/// What goes into a CAR.
+/// Specification of the contents of a CAR export.
 #[derive(Debug, Clone)]
 pub(super) struct Wanted {
-    /// What its header names.
+    /// Root CID in the CAR header.
     pub(super) root: Cid,
-    /// Blocks that come first: those of the way to the rest.
+    /// Blocks read while resolving the request's path. They are written first.
     pub(super) way: Vec<Cid>,
-    /// Where the rest begins, if there is one.
+    /// The DAG to write after the path's blocks, and how much of it.
     pub(super) rest: Option<(Cid, Reach)>,
-    /// Leave out what is missing.
+    /// Whether missing blocks are skipped instead of failing the export.
     pub(super) skips: bool,
-    /// Write blocks that their CIDs hold too, as Kubo's `dag/export` does and its gateway does not.
+    /// Whether blocks of identity CIDs are written. Kubo's `dag/export` writes them, and its gateway does not.
     pub(super) repeats_inline: bool,
-    /// Write a block as often as it is reached.
+    /// Whether a block is written every time that the traversal reaches it.
     pub(super) repeats: bool,
-    /// Most distinct blocks.
+    /// Maximum number of distinct blocks in the export.
     pub(super) max_blocks: usize,
 }
 
-/// Blocks on their way into a CAR, depth first.
+/// Depth-first traversal that yields the blocks of a CAR export.
 pub(super) struct Walk {
     source: Source,
-    /// The blocks of the way and the beginning of the rest, which are not yet in `pending`.
+    /// Starting points not visited yet: the blocks of the path, then the root of the target DAG.
     starts: std::vec::IntoIter<(Cid, Reach)>,
     pending: LinkList<Reach>,
-    /// The blocks that were reached.
+    /// Blocks that the traversal has reached.
     seen: Visited,
-    /// Those with links, together with how much of them was wanted.
+    /// Pairs of block and scope whose links have been followed.
     followed: Visited,
     wanted: Wanted,
 }
@@ -66,7 +65,7 @@ impl Walk {
         Self { source, starts, pending: LinkList::new(), seen, followed, wanted }
     }
 
-    /// The next block; `None` at the end.
+    /// Returns the next block to write, or `None` at the end of the export.
     pub(super) async fn next(&mut self) -> Result<Option<(Cid, Bytes)>, Error> {
         while let Some((cid, reach, is_new)) = self.pop().await? {
             let block = match self.source.block(cid).await {
@@ -83,7 +82,7 @@ impl Walk {
         Ok(None)
     }
 
-    /// Whether the first `n_blocks` blocks can be had; those without links are not read.
+    /// Returns whether the first `n_blocks` blocks of the export are available. Local raw blocks are not read.
     pub(super) async fn is_here(&mut self, n_blocks: usize) -> bool {
         for _ in 0..n_blocks {
             let Ok(next) = self.pop().await else { return false };
@@ -102,7 +101,8 @@ impl Walk {
         true
     }
 
-    /// Takes the next block that has something new; and whether the block itself is to be written.
+    /// Pops the next block that must be written or whose links must be followed. The flag is true if it must be
+    /// written.
     async fn pop(&mut self) -> Result<Option<(Cid, Reach, bool)>, Error> {
         loop {
             let next = self.pending.pop()?.map(|(link, reach)| (link.cid, reach));
@@ -111,7 +111,7 @@ impl Walk {
                 return Ok(Some((cid, reach, true)));
             }
             let is_new = self.seen.insert(Fingerprint::of(&cid), ())?;
-            // a block of the way may be the one where the rest begins
+            // A block that was written as part of the path may also be the target, whose links must still be followed.
             let may_lead_on = cid.codec() != ipld::RAW
                 && reach != Reach::Block
                 && self.followed.insert(fingerprint(&cid, &reach), ())?;
@@ -122,7 +122,7 @@ impl Walk {
         }
     }
 
-    /// Puts what a block leads to before everything else that is to come.
+    /// Pushes the links of a block that are in scope onto the traversal stack.
     async fn follow(&mut self, cid: Cid, block: Bytes, reach: Reach) -> Result<(), Error> {
         if cid.codec() == ipld::RAW {
             return Ok(());
@@ -136,7 +136,8 @@ impl Walk {
     }
 }
 
-/// Stands for a CID and a reach. One walk wants either everything or entities.
+/// Hashes a CID together with its byte range. The scope's kind is omitted, because a traversal never mixes `All` and
+/// `Entity`.
 fn fingerprint(cid: &Cid, reach: &Reach) -> Fingerprint {
     let mut hasher = Sha256::new_with_prefix(cid.to_bytes());
     if let Reach::Entity(range) = reach {
@@ -146,7 +147,7 @@ fn fingerprint(cid: &Cid, reach: &Reach) -> Fingerprint {
     Fingerprint::from_hasher(hasher)
 }
 
-/// What belongs to an entry besides a block of it. What is no UnixFS is one block.
+/// Returns the links of a block that belong to the same UnixFS entity. A block that is not UnixFS has none.
 fn entity(cid: Cid, block: &[u8], range: &Range<u64>) -> Result<LinkList<Reach>, String> {
     let mut next = LinkList::new();
     if cid.codec() != ipld::DAG_PB {
@@ -156,7 +157,7 @@ fn entity(cid: Cid, block: &[u8], range: &Range<u64>) -> Result<LinkList<Reach>,
     let mut start = unixfs.data.len() as u64;
     let mut sizes = unixfs.block_sizes.iter();
     pb::each_link(block, |link| match unixfs.kind {
-        // what has no name but its place in the tree is a part of the directory
+        // A HAMT link whose name is only the bucket prefix points to another shard of the same directory.
         Kind::Hamt if link.name.len() == ipld::hamt::prefix_len(unixfs.fanout) => {
             next.push(&link, Reach::Entity(0..u64::MAX))
         }
@@ -175,7 +176,7 @@ fn entity(cid: Cid, block: &[u8], range: &Range<u64>) -> Result<LinkList<Reach>,
     Ok(next)
 }
 
-/// Writes a CAR, as blocks come.
+/// Streams a CAR file, writing each block as soon as it is available.
 pub(super) fn write(
     source: Source,
     wanted: Wanted,

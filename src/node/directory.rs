@@ -1,4 +1,4 @@
-//! Reads directories, plain or sharded, one node at a time. The format of shards is in [`ipld::hamt`].
+//! Reads plain and sharded UnixFS directories, one DAG node at a time. The shard format is in [`ipld::hamt`].
 
 use std::collections::HashSet;
 
@@ -12,18 +12,18 @@ use super::source::{Source, compute};
 use super::walk::{Fingerprint, LinkList, MAX_LINK_BYTES};
 use super::{Error, unixfs};
 
-/// Shards of a directory that are remembered in order to detect repetitions. A directory may have millions.
+/// Maximum number of shards remembered to detect repeated shards. A directory may have millions of shards.
 const MAX_REMEMBERED_SHARDS: usize = 16_384;
 
-/// The result of looking for a name in a dag-pb node.
+/// Result of looking up a name in a dag-pb node.
 pub(super) enum Child {
     Found(Box<PbLink>),
     Missing,
-    /// The node is a file, whose links have no names.
+    /// The DAG node is a file, whose links have no names.
     InFile,
 }
 
-/// Looks for a name in a directory, or among the links of any other dag-pb node.
+/// Looks up a name in a directory, or among the links of any other dag-pb node.
 pub(super) async fn child(source: &Source, mut cid: Cid, name: &str) -> Result<Child, Error> {
     let mut lookup = Lookup::new(name.as_bytes());
     let mut is_shard = false;
@@ -40,7 +40,7 @@ pub(super) async fn child(source: &Source, mut cid: Cid, name: &str) -> Result<C
             };
             Ok(Some((found.map_err(Error::message)?, lookup)))
         });
-        // The lookup ends when it has used all bits of the name's hash.
+        // The loop terminates, because each shard consumes bits of the name's hash.
         match step.await? {
             None => return Ok(Child::InFile),
             Some((None, _)) => return Ok(Child::Missing),
@@ -50,29 +50,31 @@ pub(super) async fn child(source: &Source, mut cid: Cid, name: &str) -> Result<C
     }
 }
 
-/// What a pending link of a directory leads to.
+/// What a pending link of a directory points to.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Target {
-    /// An entry, with the size of its DAG.
+    /// A directory entry, with the cumulative size of its DAG.
     Entry(u64),
     Shard,
 }
 
-/// The entries of a directory in the order of its nodes. A directory may be larger than memory.
+/// Streams the entries of a directory in DAG order, so that the directory may be larger than memory.
 pub(super) struct Entries {
     source: Source,
     pending: LinkList<Target>,
-    /// A valid directory has each shard once. With repetitions, a few blocks would list billions of entries.
+    /// Shards already read. A valid directory has each shard once; with repeated shards, a few blocks could list
+    /// billions of entries.
     shards: HashSet<Fingerprint>,
 }
 
 impl Entries {
-    /// Opens a directory; `None` if the node is something else.
+    /// Opens a directory. Returns `None` if the DAG node is not a directory.
     pub(super) async fn open(source: &Source, cid: Cid) -> Result<Option<Self>, Error> {
         Self::open_within(source, cid, MAX_LINK_BYTES).await
     }
 
-    /// The same, with the memory that the directories above it have left.
+    /// Like [`Self::open`], but limits the memory for pending links to `max_bytes`, the budget left by parent
+    /// directories.
     pub(super) async fn open_within(
         source: &Source,
         cid: Cid,
@@ -87,7 +89,7 @@ impl Entries {
         Ok(is_directory.then_some(entries))
     }
 
-    /// The next entry; `None` at the end.
+    /// Returns the next directory entry, or `None` after the last.
     pub(super) async fn next(&mut self) -> Result<Option<PbLink>, Error> {
         tokio::task::coop::consume_budget().await;
         while let Some((mut link, target)) = self.pending.pop()? {
@@ -111,7 +113,7 @@ impl Entries {
         Ok(None)
     }
 
-    /// All remaining entries in the order of their names.
+    /// Reads all remaining directory entries and returns them sorted by name.
     pub(super) async fn sorted(
         mut self,
     ) -> Result<impl Iterator<Item = Result<PbLink, Error>> + use<>, Error> {
@@ -128,17 +130,17 @@ impl Entries {
         Ok(sorted.await?.into_links().map(|link| link.map(|(link, ())| link)))
     }
 
-    /// The names of the entries in the nodes that have been read.
+    /// Returns the names of the pending entries whose DAG nodes have already been read.
     pub(super) fn known_names(&self) -> impl Iterator<Item = &[u8]> {
         self.pending.names().filter(|(_, target)| **target != Target::Shard).map(|(name, _)| name)
     }
 
-    /// The memory that is left for directories below this one.
+    /// Returns the memory budget that remains for subdirectories.
     pub(super) fn unused_bytes(&self) -> usize {
         self.pending.unused_bytes().saturating_sub(self.shards.capacity() * size_of::<Fingerprint>())
     }
 
-    /// Queues the links of a node and returns its kind; `None` if it is no part of a directory.
+    /// Queues the links of a DAG node and returns its UnixFS kind, or `None` if it is neither a directory nor a shard.
     async fn read(&mut self, cid: Cid) -> Result<Option<Kind>, Error> {
         unixfs::check_codec(&cid)?;
         let decoded = self.source.decode(cid, |block| {

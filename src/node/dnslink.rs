@@ -1,7 +1,8 @@
-//! DNSLink: the content that a domain leads to. (<https://dnslink.org>; Go: boxo `namesys/dns_resolver.go`, its messages)
+//! DNSLink: resolves domains to content paths. See <https://dnslink.org>. Go: boxo `namesys/dns_resolver.go`, also for
+//! the error messages.
 //!
-//! Domains of the configuration need no DNS. What DNS answers is kept for its time to live, and that a domain leads
-//! nowhere for [`NOTHING_AGE`]: a gateway asks for the `Host` of each request.
+//! Domains listed in the configuration are resolved without DNS. DNS responses are cached for their TTL. Failed lookups
+//! are cached for [`NEGATIVE_TTL`], because the gateway looks up the `Host` of every request.
 
 use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
@@ -18,32 +19,32 @@ use super::path::text::parse;
 
 pub(super) const UNRESOLVED: &str = "could not resolve name";
 
-/// Longest answer of DNS.
+/// Timeout of one DNS query.
 const DNS_LIMIT: Duration = Duration::from_secs(10);
-/// The same where the question is only whether a domain is a website.
+/// Shorter DNS timeout for checking whether a request's `Host` has a DNSLink record.
 const HOST_LIMIT: Duration = Duration::from_secs(3);
-/// How long it is remembered that a domain leads nowhere.
+/// How long a failed DNSLink lookup is cached.
 const NOTHING_AGE: Duration = Duration::from_secs(30);
-/// Domains that are remembered; clients choose them.
+/// Maximum number of cached domains. The cache must be bounded, because clients choose the domains.
 const MAX_KNOWN: usize = 1024;
-/// Longest domain name, in text.
+/// Maximum length of a domain name in text form.
 const MAX_DOMAIN_BYTES: usize = 253;
-/// Longest label of one.
+/// Maximum length of one label of a domain name.
 const MAX_LABEL_BYTES: usize = 63;
 
-/// Where a name leads.
+/// The path to which an IPNS name or a domain resolves.
 #[derive(Debug, Clone)]
 pub(super) struct Followed {
     pub(super) path: String,
-    /// How long one may rely on it.
+    /// How long the resolved path may be cached.
     pub(super) fresh: Duration,
 }
 
-/// Where domains lead. Clones share what they know.
+/// Caching DNSLink resolver. Clones share the cache.
 #[derive(Clone)]
 pub(super) struct DnsLinks {
     configured: Arc<BTreeMap<String, String>>,
-    /// What DNS answered. Taken for a moment.
+    /// Cached lookup results by domain. The lock is never held across an await.
     known: Arc<Mutex<HashMap<String, Known>>>,
 }
 
@@ -53,17 +54,17 @@ struct Known {
 }
 
 impl DnsLinks {
-    /// With domains that need no DNS, and their paths.
+    /// Creates a resolver. `configured` maps domains to paths and takes precedence over DNS.
     pub(super) fn new(configured: &BTreeMap<String, String>) -> Self {
         let configured = configured.iter().map(|(domain, path)| (normal(domain), path.clone()));
         Self { configured: Arc::new(configured.collect()), known: Arc::default() }
     }
 
-    /// The path that a domain leads to.
+    /// Resolves a domain to a content path.
     pub(super) async fn resolve(&self, domain: &str) -> Result<Followed, Error> {
         let domain = normal(domain);
         if let Some(path) = self.configured.get(&domain) {
-            // it may change with the next start
+            // A configured path may change at the next restart, so clients must not cache it.
             return Ok(Followed { path: path.clone(), fresh: Duration::ZERO });
         }
         if let Some(known) = self.recall(&domain) {
@@ -74,7 +75,7 @@ impl DnsLinks {
         link
     }
 
-    /// Whether a domain leads anywhere.
+    /// Returns whether a domain has a DNSLink, either configured or in DNS.
     pub(super) async fn has(&self, domain: &str) -> bool {
         let domain = normal(domain);
         if self.configured.contains_key(&domain) {
@@ -117,7 +118,7 @@ fn normal(domain: &str) -> String {
     domain.trim_end_matches('.').to_ascii_lowercase()
 }
 
-/// Whether a name may stand in the public DNS: it has several labels, and is no address.
+/// Returns whether a host name could be in the public DNS: it has several valid labels and is not an IP address.
 fn may_be_public(domain: &str) -> bool {
     let is_label = |label: &str| {
         (1..=MAX_LABEL_BYTES).contains(&label.len())
@@ -129,7 +130,7 @@ fn may_be_public(domain: &str) -> bool {
         && domain.split('.').all(is_label)
 }
 
-/// Asks DNS for the TXT records of a domain.
+/// Queries DNS for the DNSLink TXT record of a domain.
 async fn look_up(domain: &str) -> Result<Followed, Error> {
     let fqdn = format!("{domain}.");
     let failed = |cause: &str| {
@@ -176,7 +177,7 @@ mod tests {
         let links = DnsLinks::new(&configured.into_iter().collect());
         assert!(links.has("docs.example.org").await);
         assert_eq!(links.resolve("docs.EXAMPLE.org.").await.unwrap().path, "/ipfs/bafkqaaa");
-        // these need no query
+        // These hosts are rejected without a DNS query.
         for host in ["127.0.0.1", "::1", "", "machine", "a..b", "a b.example", &"a.".repeat(200)] {
             assert!(!links.has(host).await, "{host}");
         }

@@ -1,14 +1,17 @@
-//! Blocks that are not here: bitswap sessions, and a search for providers when no connected peer has them.
+//! Fetches missing blocks through Bitswap sessions, and searches for providers if no connected peer has a block.
 //!
 //! ```text
-//!   Session::block ─ room (bytes in flight) ─▶ bitswap, those who had the last blocks first ─▶ writer ─▶ on disk
-//!                        │ no peer has it, or nothing for a while
-//!                        └─▶ one search at a time per session: DHT ─▶ dial providers ─▶ bitswap asks them by itself
+//!   Session::block ─ in-flight byte budget ─▶ Bitswap, most recent senders first ─▶ batch writer ─▶ disk
+//!                        │ no connected peer has the block, or the session stalls
+//!                        └─▶ one provider search per session: DHT ─▶ dial providers ─▶ Bitswap asks the new peers
 //! ```
 //!
-//! Invariants: a block is returned when its bytes gave its CID and it is stored; what is in flight is bounded by the
-//! bytes it is expected to have, so that small blocks come by thousands and large ones by dozens; dropping a future
-//! takes back its want. There is no time limit here: the caller has one.
+//! Invariants:
+//! - A block is returned only after it has been verified against its CID and stored.
+//! - Requests in flight are bounded by their estimated size, so thousands of small blocks or dozens of large blocks are
+//!   fetched concurrently.
+//! - Dropping a fetch future cancels its Bitswap want.
+//! - Fetches have no timeout. The caller must apply one.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -29,51 +32,51 @@ use super::Error;
 use super::source::Remote;
 use super::swarm::Swarm;
 
-/// Kibibytes that wanted blocks are expected to take, all sessions together.
+/// Budget for the estimated size of all requested blocks, shared by all sessions.
 const MAX_IN_FLIGHT_KIB: usize = 64 << 10;
 
-/// What a block is expected to take before a session has seen any: the chunk of a file.
+/// Block size estimate of a session that has not received a block yet: the default chunk size of files.
 const FIRST_GUESS_KIB: u32 = 256;
 
-/// The least a block is expected to take: what a want costs here and there.
+/// Lower bound of the block size estimate, which accounts for the overhead of a want on both peers.
 const LEAST_KIB: u32 = 8;
 
-/// The most, the largest block that bitswap carries.
+/// Upper bound of the block size estimate: the largest block that Bitswap transfers.
 const MOST_KIB: u32 = 2048;
 
-/// Silence of a session after which the DHTs are queried. (Go: boxo `ProviderSearchDelay`)
+/// Time without a received block after which a session searches the DHTs. Go: boxo `ProviderSearchDelay`.
 const SEARCH_AFTER: Duration = Duration::from_secs(1);
 
-/// Pauses between two searches of one session.
+/// Initial delay of the exponential backoff between two provider searches of a session.
 const FIRST_PAUSE: Duration = Duration::from_secs(10);
 const LONGEST_PAUSE: Duration = Duration::from_secs(120);
 
-/// Searches of all sessions at the same time.
+/// Maximum number of concurrent provider searches across all sessions.
 const MAX_SEARCHES: usize = 16;
 
-/// Providers dialled at the same time by one search.
+/// Maximum number of providers that one search dials concurrently.
 const MAX_DIALS: usize = 4;
 
-/// Providers that one search brings; more add little.
+/// Number of connected providers at which a search stops, because more add little.
 const ENOUGH_PROVIDERS: usize = 10;
 
-/// Peers a session remembers: who had the last blocks.
+/// Number of peers that a session remembers as recent senders of blocks.
 const MAX_LIKELY: usize = 8;
 
-/// Blocks that wait to be written.
+/// Capacity of the queue of fetched blocks that wait to be written.
 const MAX_UNWRITTEN: usize = 1024;
 
-/// Blocks, and bytes of them, written in one go.
+/// Maximum number of fetched blocks in one write batch.
 const MAX_BATCH: usize = 512;
 const MAX_BATCH_BYTES: usize = 8 << 20;
 
-/// Batches being written: while one is synced the next goes in.
+/// Maximum number of concurrent write batches. With two, one batch is submitted while the other is synced.
 const MAX_WRITES: usize = 2;
 
-/// Stores blocks; they are on disk when it returns. Called on a blocking thread.
+/// Callback that stores blocks durably before it returns. It runs on a blocking thread.
 pub(super) type Keep = Arc<dyn Fn(&[Block]) -> Result<(), Error> + Send + Sync>;
 
-/// Gets blocks from others. Clones share it.
+/// Fetches blocks from other IPFS nodes. Clones share the limits and the writer.
 #[derive(Clone)]
 pub(super) struct Fetcher {
     inner: Arc<Inner>,
@@ -91,7 +94,7 @@ struct Write {
     respond_to: oneshot::Sender<Result<(), Error>>,
 }
 
-/// Blocks of one piece of work, most likely of one DAG. Clones share what it has learned.
+/// A group of related fetches, usually of one DAG. Clones share the block size estimate and the recent senders.
 #[derive(Clone)]
 pub(super) struct Session {
     inner: Arc<Inner>,
@@ -99,16 +102,16 @@ pub(super) struct Session {
 }
 
 struct State {
-    /// Who had the last blocks, the last first. Taken for a moment by each block.
+    /// Peers that recently sent a block, most recent first. The lock is never held across an await.
     likely: Mutex<VecDeque<PeerId>>,
-    /// When the last block came, or the session began. As `likely`.
+    /// When the last block arrived, or the session started. The lock is never held across an await.
     active_at: Mutex<Instant>,
     expected_kib: AtomicU32,
     turn: Semaphore,
 }
 
 impl Fetcher {
-    /// A fetcher that stores what it gets by `keep`.
+    /// Starts a fetcher that stores fetched blocks through the given callback.
     pub(super) fn start(swarm: Swarm, keep: Keep, tasks: &Tasks) -> Self {
         let (writes, inbox) = mpsc::channel(MAX_UNWRITTEN);
         let writer = Writer { swarm: swarm.clone(), keep, inbox };
@@ -117,7 +120,7 @@ impl Fetcher {
         Self { inner: Arc::new(Inner { swarm, room, searches, writes }) }
     }
 
-    /// A new piece of work.
+    /// Starts a new fetch session.
     pub(super) fn session(&self) -> Session {
         let state = State {
             likely: Mutex::default(),
@@ -130,12 +133,13 @@ impl Fetcher {
 }
 
 impl State {
-    /// A block came.
+    /// Updates the session's activity time, size estimate and recent senders after a block has arrived.
     fn learn(&self, from: Option<PeerId>, n_bytes: usize) {
         *self.active_at.lock() = Instant::now();
         let kib = u32::try_from(n_bytes.div_ceil(1024)).unwrap_or(MOST_KIB);
         let old = self.expected_kib.load(Ordering::Relaxed);
-        // up at once, down slowly: large blocks must not come by thousands
+        // The size estimate rises immediately and decays slowly, so that large blocks are not requested by the
+        // thousand.
         let new = if kib > old { kib } else { old - (old - kib).div_ceil(8) };
         self.expected_kib.store(new.clamp(LEAST_KIB, MOST_KIB), Ordering::Relaxed);
         let Some(from) = from else { return };
@@ -162,7 +166,7 @@ impl Remote for Session {
         };
         let fetched = fetched.map_err(|e| Error::message(e.to_string()))?;
         self.state.learn(fetched.from, fetched.block.len());
-        // the CID itself held it
+        // A block without a sender was inlined in its CID and does not need to be stored.
         if fetched.from.is_some() {
             let (respond_to, written) = oneshot::channel();
             let block = Block { cid, data: fetched.block.clone(), is_spare: false };
@@ -175,7 +179,7 @@ impl Remote for Session {
 }
 
 impl Session {
-    /// Looks for peers that have a block, again and again, whenever the session gets nowhere. Ends when the swarm does.
+    /// Searches for providers of a block, with backoff, whenever the session stalls. Returns only when the swarm stops.
     async fn search(&self, cid: &Cid, missing: &Notify) {
         let mut pause = FIRST_PAUSE;
         loop {
@@ -184,7 +188,7 @@ impl Session {
                 () = tokio::time::sleep(SEARCH_AFTER) => {}
             }
             let Ok(_turn) = self.state.turn.acquire().await else { return };
-            // what was found for another block may have this one too
+            // While the session is receiving blocks, a provider found for another block may have this block too.
             let idle = self.state.active_at.lock().elapsed();
             if idle < SEARCH_AFTER {
                 tokio::time::sleep(SEARCH_AFTER - idle).await;
@@ -195,13 +199,13 @@ impl Session {
                 return;
             }
             drop(searching);
-            // those that were reached are queried meanwhile
+            // During the backoff, Bitswap asks the newly connected providers for the block.
             tokio::time::sleep(pause).await;
             pause = LONGEST_PAUSE.min(pause * 2);
         }
     }
 
-    /// Connects to providers of a block as they are found.
+    /// Searches the DHTs for providers of a block and dials them as they are found.
     async fn find(&self, cid: &Cid) -> Result<(), Error> {
         let swarm = &self.inner.swarm;
         let mut found = swarm.find_providers(cid).await.map_err(|_| Error::Stopped)?;
@@ -225,7 +229,7 @@ impl Session {
     }
 }
 
-/// Writes what was fetched, much at a time.
+/// Task that writes fetched blocks to the repository in batches.
 struct Writer {
     swarm: Swarm,
     keep: Keep,
@@ -249,7 +253,7 @@ impl Writer {
         }
     }
 
-    /// A write and what waits behind it.
+    /// Builds a batch from `first` and the writes that are already queued.
     fn batch(&mut self, first: Write) -> Vec<Write> {
         let mut n_bytes = first.block.data.len();
         let mut batch = vec![first];
@@ -273,7 +277,7 @@ async fn write(swarm: Swarm, keep: Keep, batch: Vec<Write>) {
         swarm.stored(&cids);
     }
     for respond_to in askers {
-        // the caller may have given up
+        // The send fails if the caller has cancelled the fetch, which is not an error.
         let _ = respond_to.send(kept.clone());
     }
 }

@@ -1,17 +1,18 @@
-//! Files over HTTP, read only, as browsers and download tools ask for them, and blocks, CARs and records for clients
-//! that verify what they get. (<https://specs.ipfs.tech/http-gateways/>; Go: boxo `gateway`)
+//! Read-only HTTP gateway. It serves files to browsers and download tools, and serves blocks, CARs and IPNS records to
+//! clients that verify content. See <https://specs.ipfs.tech/http-gateways/>. Go: boxo `gateway`.
 //!
 //! ```text
 //!   request ─ host ─ format ─ path ─┬─ file, listing        UnixFS
-//!              │               │    ├─ block, preview       documents of JSON and CBOR, blocks
+//!              │               │    ├─ block, preview       JSON and CBOR documents, raw blocks
 //!              └ redirect      │    └─ car, tar, record
-//!                              └ website: `_redirects`, where a path leads nowhere
+//!                              └ website: `_redirects` rules, if the path does not exist
 //! ```
 //!
-//! - An answer begins within [`answer::TIMEOUT`], and breaks off where the next piece takes longer.
-//! - `no_fetch` and `Cache-Control: only-if-cached` never ask another node for a block or a record.
-//! - Content of one origin cannot act for that of another: rules and pages of websites count in subdomains and under
-//!   domains alone.
+//! Invariants:
+//! - A response starts within [`response::TIMEOUT`], and is aborted if a later chunk takes longer than that.
+//! - With `no_fetch` or `Cache-Control: only-if-cached`, no other IPFS node is asked for a block or an IPNS record.
+//! - Content cannot act on behalf of another web origin: a website's redirect rules and error pages apply only on its
+//!   own subdomain or DNSLink domain.
 
 mod answer;
 mod block;
@@ -55,27 +56,27 @@ use super::source::Source;
 use super::unixfs::{self, EntryKind};
 use super::{Core, Error, ipns, names, tar};
 
-/// Longest wait for names where only what is here counts: a domain's record may have to be requested.
+/// Timeout for resolving the path of an `only-if-cached` request, which may still need a DNS lookup.
 const CACHED_TIMEOUT: Duration = Duration::from_secs(1);
-/// Blocks that are looked for before an answer from what is here begins.
+/// Maximum number of blocks checked for local presence before an `only-if-cached` response starts.
 const MAX_CHECKED: usize = 10_000;
-/// Longest query of a URL.
+/// Maximum length of a URL's query string.
 const MAX_QUERY_BYTES: usize = 16 << 10;
 const IMMUTABLE: HeaderValue = HeaderValue::from_static("public, max-age=29030400, immutable");
 const X_IPFS_PATH: HeaderName = HeaderName::from_static("x-ipfs-path");
 const X_IPFS_ROOTS: HeaderName = HeaderName::from_static("x-ipfs-roots");
-/// What stays as it is in `X-Ipfs-Path`.
+/// Characters that are percent-encoded in the `X-Ipfs-Path` header.
 const PLAIN: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~').remove(b'/');
 
-/// The gateway of a node.
+/// State shared by the requests to one gateway listener.
 struct Gateway {
     core: Arc<Core>,
     hosts: Hosts,
-    /// Room for connections that are inside of others.
+    /// Limits the number of concurrent `CONNECT` tunnels.
     tunnels: Arc<Semaphore>,
 }
 
-/// Serves files.
+/// Returns the HTTP handler of the gateway.
 pub(super) fn handler(core: Arc<Core>) -> Handler {
     let hosts = Hosts::new(core.config.known_gateways(), !core.config.no_dnslink);
     let tunnels = Arc::new(Semaphore::new(tunnel::MAX_TUNNELS));
@@ -102,12 +103,12 @@ fn serving(gateway: Arc<Gateway>) -> Handler {
     })
 }
 
-/// One request for content, parsed.
+/// A parsed gateway request for content.
 struct ContentRequest<'a> {
-    /// The path of the content.
+    /// The content path as text, such as `/ipfs/CID/a`.
     text: String,
     path: Path,
-    /// The path of the URL, which is shorter in an origin of its own.
+    /// The decoded URL path. On a subdomain or DNSLink domain, it lacks the namespace and root of the content path.
     place: &'a str,
     origin: Origin,
     raw_query: &'a str,
@@ -127,14 +128,14 @@ impl ContentRequest<'_> {
         matches!(self.origin, Origin::Website(_))
     }
 
-    /// Whether the path goes on behind its root.
+    /// Returns whether the content path has segments after its root.
     fn is_below_root(&self) -> bool {
         match &self.path {
             Path::Immutable { segments, .. } | Path::Mutable { segments, .. } => !segments.is_empty(),
         }
     }
 
-    /// What a link to other content begins with.
+    /// Returns the URL prefix for links to other content on this gateway.
     fn gateway(&self) -> String {
         match &self.origin {
             Origin::Shared => String::new(),
@@ -142,14 +143,15 @@ impl ContentRequest<'_> {
         }
     }
 
-    /// The same place as a directory: links of its pages begin there.
+    /// Returns the request URL with a trailing slash, so that relative links resolve inside the directory.
     fn with_slash(&self) -> String {
-        // two slashes would begin the name of a host
+        // Extra slashes are trimmed, because a URL that starts with `//` names a host.
         let place = headers::escape(&format!("/{}/", self.place.trim_matches('/')));
         if self.raw_query.is_empty() { place } else { format!("{place}?{}", self.raw_query) }
     }
 
-    /// Where the same answer is for those who name its form in the URL: caches need not look at `Accept`.
+    /// Returns the `Content-Location`: the same URL with an explicit `format` parameter, so that caches can ignore
+    /// `Accept`.
     fn location(&self) -> Option<HeaderValue> {
         let format = self.format.filter(|format| self.query.get("format") != format.word())?;
         let mut query = self.query.clone();
@@ -157,7 +159,7 @@ impl ContentRequest<'_> {
         if format == Format::Car {
             self.car.name_in(&mut query);
         }
-        // two slashes would begin the name of a host
+        // Extra slashes are trimmed, because a URL that starts with `//` names a host.
         let place = headers::escape(self.place.trim_start_matches('/'));
         HeaderValue::try_from(format!("/{place}?{}", query.encode())).ok()
     }
@@ -250,7 +252,7 @@ impl Gateway {
             let found = find(&source, request).await?;
             return respond(source, found, request).await;
         }
-        // what is not here is never waited for
+        // An `only-if-cached` request fails instead of waiting for missing content.
         match tokio::time::timeout(CACHED_TIMEOUT, find(&source, request)).await {
             Ok(Ok(Found::Content(resolved))) if !is_here(&source, &resolved, request).await => Err(missing()),
             Ok(Ok(found)) => respond(source, found, request).await,
@@ -260,16 +262,16 @@ impl Gateway {
     }
 }
 
-/// What a path leads to.
+/// Outcome of resolving the content path of a request.
 enum Found {
     Content(Resolved),
-    /// The effect of a website's rules.
+    /// A response produced by the website's `_redirects` rules.
     Answer(Response),
-    /// Nothing, which the blocks of the way prove to who wants a CAR. The root of the way.
+    /// The path of a CAR request does not exist below this root. The blocks read during resolution prove the absence.
     Nowhere(super::Cid),
 }
 
-/// Follows a path, and the rules of its website where it leads nowhere.
+/// Resolves the request's path, and applies the website's `_redirects` rules if the path does not exist.
 async fn find(source: &Source, request: &ContentRequest<'_>) -> Result<Found, Refusal> {
     let failed = |cause: &Error| Refusal::unresolved(&request.text, cause);
     let (path, fresh) = path::follow(source, request.path.clone()).await.map_err(|cause| failed(&cause))?;
@@ -297,7 +299,7 @@ async fn find(source: &Source, request: &ContentRequest<'_>) -> Result<Found, Re
     Err(failed(&cause))
 }
 
-/// The answer to what was found.
+/// Builds the response for a resolved request, including its caching headers.
 async fn respond(source: Source, found: Found, request: &ContentRequest<'_>) -> Result<Response, Refusal> {
     let way = source.noted();
     let source = source.silent();
@@ -338,7 +340,7 @@ async fn respond(source: Source, found: Found, request: &ContentRequest<'_>) -> 
     Ok(response)
 }
 
-/// What names an answer: the first of them, unless the answer is a page with a name of its own.
+/// Returns the entity tags that the response may have. The first is the default; a directory listing has the second.
 fn etags(
     resolved: &Resolved,
     own: Option<Format>,
@@ -358,7 +360,7 @@ fn etags(
     })
 }
 
-/// The response for a client whose cached copy is current, with how long it may keep it.
+/// Builds the 304 Not Modified response, with its `ETag` and `Cache-Control` headers.
 fn unchanged(etag: &str, resolved: &Resolved, request: &ContentRequest<'_>) -> Response {
     let mut response = respond::empty(StatusCode::NOT_MODIFIED);
     let headers = response.headers_mut();
@@ -378,7 +380,7 @@ fn unchanged(etag: &str, resolved: &Resolved, request: &ContentRequest<'_>) -> R
     response
 }
 
-/// A file or a directory.
+/// Serves a UnixFS file, directory or symbolic link.
 async fn files(
     source: &Source,
     resolved: &Resolved,
@@ -405,7 +407,7 @@ async fn files(
     }
 }
 
-/// A file or a directory with all that is in it.
+/// Serves a file or a directory tree as a tar archive.
 async fn archive(
     source: Source,
     resolved: &Resolved,
@@ -421,7 +423,7 @@ async fn archive(
     Ok(response)
 }
 
-/// Whether a client wants what is here and nothing else. (RFC 9111, 5.2.1.7)
+/// Returns whether the request has `Cache-Control: only-if-cached`. See RFC 9111, section 5.2.1.7.
 fn wants_cached(headers: &HeaderMap) -> bool {
     let directives = headers.get_all(CACHE_CONTROL).into_iter().filter_map(|value| value.to_str().ok());
     directives
@@ -429,7 +431,7 @@ fn wants_cached(headers: &HeaderMap) -> bool {
         .any(|word| word.trim().eq_ignore_ascii_case("only-if-cached"))
 }
 
-/// Whether an answer can be given from what is here.
+/// Returns whether the blocks for a response are stored locally. Checks at most [`MAX_CHECKED`] blocks.
 async fn is_here(source: &Source, resolved: &Resolved, request: &ContentRequest<'_>) -> bool {
     let wanted = match request.format {
         Some(Format::Car) => request.car.wanted(Vec::new(), resolved.cid, u64::MAX),
@@ -443,7 +445,7 @@ async fn is_here(source: &Source, resolved: &Resolved, request: &ContentRequest<
     Walk::new(source.silent(), wanted).is_here(MAX_CHECKED).await
 }
 
-/// Whether a client can verify an answer by the path alone.
+/// Returns whether a request is trustless, which means that the client can verify the response from the path alone.
 fn can_be_verified(path: &Path, format: Option<Format>) -> bool {
     match (path, format) {
         (Path::Immutable { .. }, Some(Format::Car)) => true,
@@ -455,7 +457,7 @@ fn can_be_verified(path: &Path, format: Option<Format>) -> bool {
     }
 }
 
-/// The path of `?uri=ipfs://…`, which browsers send that have the gateway as a handler of the protocol.
+/// Converts `?uri=ipfs://…` to a gateway path. Browsers send this query if the gateway is their protocol handler.
 fn of_protocol(place: &str, query: &Query) -> Result<Option<String>, Refusal> {
     let uri = query.get("uri");
     if uri.is_empty() || !matches!(place, "/ipfs/" | "/ipns/" | "/ipfs" | "/ipns") {
@@ -472,7 +474,7 @@ fn of_protocol(place: &str, query: &Query) -> Result<Option<String>, Refusal> {
     Ok(Some(format!("/{scheme}/{}{query}", path.trim_start_matches('/'))))
 }
 
-/// The answer to a path that is not where it belongs.
+/// Redirects a non-canonical content path, and rejects the registration of a service worker for a whole namespace.
 fn misplaced(text: &str, origin: &Origin, head: &Parts) -> Result<Option<Response>, Refusal> {
     let mut segments = text.split('/').skip(1);
     let (namespace, root) = (segments.next().unwrap_or_default(), segments.next().unwrap_or_default());
@@ -489,7 +491,7 @@ fn misplaced(text: &str, origin: &Origin, head: &Parts) -> Result<Option<Respons
         let place = format!("/{root}{}{query}", headers::escape(&rest));
         return moved(StatusCode::MOVED_PERMANENTLY, &place).map(Some);
     }
-    // one name has one place, and a subdomain has no capitals
+    // An IPNS name has one canonical URL, in lower-case base 36, because subdomains are case-insensitive.
     let peer = names::peer_of(root).filter(|_| namespace == "ipns");
     let name = peer.map(|peer| multibase::encode(Base::Base36Lower, ipns::name_cid(&peer).to_bytes()));
     match name.filter(|name| name != root) {

@@ -1,7 +1,7 @@
-//! Garbage collection: mark what pins and the mutable files reach, then sweep the rest.
+//! Mark-and-sweep garbage collection. Pins and the mutable file system (MFS) are the roots.
 //!
-//! Adding and pinning go on meanwhile; what they need is spared ([`super::lease`]). Nothing is removed while a pinned
-//! DAG cannot be walked whole: what hangs below the missing block could not be distinguished from garbage.
+//! Adding and pinning continue during a collection, and leases protect their blocks (see [`super::lease`]). If a block
+//! of a pinned DAG is missing, nothing is removed, because the blocks below it could not be distinguished from garbage.
 
 use std::collections::HashSet;
 
@@ -14,11 +14,11 @@ use super::lease::key;
 use super::repo::{PinKind, Repo};
 use super::walk::Fingerprint;
 
-/// Blocks that are marked together.
+/// Number of blocks marked per acquisition of the lease lock.
 const CHUNK: usize = 64;
 
-/// Removes what no pin holds. `removed` gets each block as a CID of raw bytes, as Kubo names it, and returns whether
-/// the caller still listens; the collection goes on either way. Blocks.
+/// Removes all unreachable blocks. Calls `removed` for each with a CID of the raw codec, as Kubo reports it. Performs
+/// blocking I/O.
 pub(super) fn collect(repo: &Repo, mut removed: impl FnMut(Cid)) -> Result<(), Error> {
     let began = repo.leases().collect().ok_or(Error::Collecting)?;
     mark(repo, &began.roots)?;
@@ -39,28 +39,29 @@ pub(super) fn collect(repo: &Repo, mut removed: impl FnMut(Cid)) -> Result<(), E
         }
     }
     drop(began.end);
-    // the blocks are gone either way, and their place is room for others
+    // If hole punching fails, the blocks are still removed and the database reuses their space.
     if let Err(cause) = repo.give_back() {
         warn!(target: "node", "the disk does not get the place of removed blocks: {cause}");
     }
     Ok(())
 }
 
-/// Keeps a DAG from the running collection, as much of it as is here: it is about to be reached. Blocks.
+/// Marks the local blocks of a DAG that is about to become reachable, if a collection is running. Performs blocking
+/// I/O.
 pub(super) fn spare(repo: &Repo, root: Cid) -> Result<(), Error> {
-    // with no collection everything is marked
+    // If no collection is running, every block counts as marked.
     match repo.leases().is_marked(&key(&root)) {
         true => Ok(()),
         false => walk(repo, root, &mut HashSet::new(), false),
     }
 }
 
-/// A block as the collection and `refs/local` name it.
+/// Converts a block's storage key to the raw-codec CID that garbage collection and `refs/local` report.
 pub(super) fn raw_cid(key: &[u8]) -> Option<Cid> {
     Multihash::from_bytes(key).ok().map(|hash| Cid::new_v1(ipld::RAW, hash))
 }
 
-/// Marks what pins reach, and as much of the walked roots as is here.
+/// Marks the blocks reachable from pins, and the local blocks reachable from the MFS root and the leased `roots`.
 fn mark(repo: &Repo, roots: &[Cid]) -> Result<(), Error> {
     let mut seen = HashSet::new();
     for pin in repo.pins() {
@@ -70,14 +71,14 @@ fn mark(repo: &Repo, roots: &[Cid]) -> Result<(), Error> {
             PinKind::Recursive => walk(repo, cid, &mut seen, true)?,
         }
     }
-    // as much of the mutable files as is here, like Kubo
+    // MFS and leased DAGs may be incomplete, so their missing blocks are ignored. Kubo treats MFS the same way.
     for root in repo.files()?.iter().chain(roots) {
         walk(repo, *root, &mut seen, false)?;
     }
     Ok(())
 }
 
-/// Marks everything beneath `root` that was not walked before.
+/// Marks all blocks reachable from `root` that are not in `seen`. A missing block is an error if `is_complete` is set.
 fn walk(repo: &Repo, root: Cid, seen: &mut HashSet<Fingerprint>, is_whole: bool) -> Result<(), Error> {
     let mut todo = Vec::from_iter(seen.insert(Fingerprint::of(&root)).then_some(root));
     while !todo.is_empty() {
@@ -91,7 +92,7 @@ fn walk(repo: &Repo, root: Cid, seen: &mut HashSet<Fingerprint>, is_whole: bool)
                         todo.extend(seen.insert(Fingerprint::of(&link.cid)).then_some(link.cid));
                         Ok(())
                     });
-                    // a block of a format that is not known has no links that could be followed
+                    // A block that cannot be decoded is treated as a leaf, because its links cannot be followed.
                     if let Err(cause) = decoded {
                         warn!(target: "node", %cid, "a pinned block cannot be read: {cause}");
                     }

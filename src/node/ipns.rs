@@ -1,8 +1,8 @@
-//! Records of names: what a key signs about where its name leads. (<https://specs.ipfs.tech/ipns/ipns-record/>)
+//! IPNS records, in which a key signs the path that its name resolves to. See
+//! <https://specs.ipfs.tech/ipns/ipns-record/>.
 //!
-//! A record is believed when its version 2 signature is that of the name's key, what stands beside the signed data
-//! agrees with it, and its time is not over. Records are untrusted: sizes are bounded, and nothing is taken from a
-//! record before it was checked.
+//! A record is valid if its V2 signature was made by the name's key, its unsigned fields match the signed data, and it
+//! has not expired. Records are untrusted input: their size is bounded, and no field is used before verification.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -13,14 +13,14 @@ use ipld::{LIBP2P_KEY, Value};
 use libp2p::identity::{Keypair, PublicKey};
 use prost::Message as _;
 
-/// Largest record that is read. (spec, "Record Size Limit")
+/// Maximum size of an IPNS record. See "Record Size Limit" in the specification.
 pub(super) const MAX_BYTES: usize = 10 << 10;
-/// What the data is signed with in front.
+/// Prefix that is prepended to a record's data before signing.
 const SIGNED_WITH: &[u8] = b"ipns-signature:";
-/// What the keys of records begin with in the DHTs.
+/// Prefix of the DHT keys of IPNS records.
 const PREFIX: &[u8] = b"/ipns/";
 
-/// The message on the wire.
+/// Protobuf wire format of an IPNS record.
 #[derive(Clone, PartialEq, prost::Message)]
 struct Entry {
     #[prost(bytes = "vec", optional, tag = "1")]
@@ -43,39 +43,39 @@ struct Entry {
     data: Option<Vec<u8>>,
 }
 
-/// The content of a record.
+/// The decoded content of an IPNS record.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Record {
-    /// The path it leads to.
+    /// The content path that the name resolves to.
     pub(super) value: String,
     pub(super) sequence: u64,
-    /// When it ends, as it is written.
+    /// Expiry time of the record, in the RFC 3339 text that was signed.
     pub(super) until: String,
-    /// How long it may be kept without asking again.
+    /// How long a resolver may cache the record.
     pub(super) ttl: Duration,
 }
 
 impl Record {
-    /// How long it goes on from `now`.
+    /// Returns the time from `now` until the record expires.
     pub(super) fn left(&self, now: SystemTime) -> Duration {
         let end = Time::parse_rfc3339(&self.until).map_or(0, Time::unix_nanos);
         let end = Duration::from_nanos(u64::try_from(end).unwrap_or(0));
         end.saturating_sub(now.duration_since(UNIX_EPOCH).unwrap_or_default())
     }
 
-    /// How long one may rely on it from `now` without asking again. (Go: boxo `namesys`, `calculateBestTTL`)
+    /// Returns the record's TTL, capped by its remaining lifetime. Go: boxo `namesys`, `calculateBestTTL`.
     pub(super) fn fresh(&self, now: SystemTime) -> Duration {
         self.ttl.min(self.left(now))
     }
 
-    /// Whether it is the later one of two records of a name.
+    /// Returns whether this record supersedes `other`, comparing the sequence number and then the expiry time.
     fn is_after(&self, other: &Self) -> bool {
         let end = |record: &Self| Time::parse_rfc3339(&record.until).map_or(0, Time::unix_nanos);
         (self.sequence, end(self)) > (other.sequence, end(other))
     }
 }
 
-/// A record that was believed, as its key signed it.
+/// A verified IPNS record together with its signed bytes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Signed {
     pub(super) record: Record,
@@ -83,13 +83,13 @@ pub(super) struct Signed {
 }
 
 impl Signed {
-    /// Reads a record of a name, if it is believed at `now`.
+    /// Decodes an IPNS record and verifies that it is valid for `name` at `now`.
     pub(super) fn read(name: &PeerId, bytes: Vec<u8>, now: SystemTime) -> Result<Self, String> {
         Ok(Self { record: verify(name, &bytes, now)?, bytes })
     }
 }
 
-/// Whether a value that a DHT is to keep is a record of its key's name, and later than the one that is kept.
+/// DHT validator: returns whether `value` is a valid IPNS record for `key` and supersedes the stored record.
 pub(super) fn is_better(key: &[u8], value: &[u8], kept: Option<&[u8]>) -> bool {
     let name = key.strip_prefix(PREFIX).and_then(|name| PeerId::from_bytes(name).ok());
     let now = SystemTime::now();
@@ -98,7 +98,7 @@ pub(super) fn is_better(key: &[u8], value: &[u8], kept: Option<&[u8]>) -> bool {
     kept.is_none_or(|kept| record.is_after(&kept))
 }
 
-/// Writes a record and signs it.
+/// Encodes and signs an IPNS record.
 pub(super) fn sign(record: &Record, key: &Keypair) -> Result<Vec<u8>, String> {
     let ttl = u64::try_from(record.ttl.as_nanos()).unwrap_or(u64::MAX);
     let data = ipld::encode_cbor(&Value::Map(vec![
@@ -109,7 +109,7 @@ pub(super) fn sign(record: &Record, key: &Keypair) -> Result<Vec<u8>, String> {
         (b"TTL".to_vec(), Value::Int(i128::from(ttl))),
     ]));
     let failed = |cause: libp2p::identity::SigningError| cause.to_string();
-    // for readers of before 2021, as Kubo writes it
+    // Like Kubo, the node also writes a V1 signature for clients from before 2021.
     let old = [record.value.as_bytes(), record.until.as_bytes(), b"0"].concat();
     let public = key.public();
     let is_inline = public.to_peer_id().as_ref().code() == IDENTITY;
@@ -127,7 +127,7 @@ pub(super) fn sign(record: &Record, key: &Keypair) -> Result<Vec<u8>, String> {
     Ok(entry.encode_to_vec())
 }
 
-/// Reads a record of a name, if it is believed at `now`.
+/// Verifies that an encoded IPNS record is valid for `name` at `now`, and returns its content.
 pub(super) fn verify(name: &PeerId, bytes: &[u8], now: SystemTime) -> Result<Record, String> {
     if bytes.len() > MAX_BYTES {
         return Err(format!("the record has {} bytes, at most {MAX_BYTES} are allowed", bytes.len()));
@@ -150,7 +150,7 @@ pub(super) fn verify(name: &PeerId, bytes: &[u8], now: SystemTime) -> Result<Rec
     };
     let (value, until) = (bytes_of("Value")?, bytes_of("Validity")?);
     let (sequence, ttl) = (number_of("Sequence")?, number_of("TTL")?);
-    // what stands outside is not signed, and must not differ
+    // The protobuf fields outside `data` are not covered by the V2 signature, so they must match the signed data.
     let differs = entry.value.is_some_and(|outside| outside != value)
         || entry.validity.is_some_and(|outside| outside != until)
         || entry.sequence.is_some_and(|outside| outside != sequence)
@@ -184,12 +184,12 @@ fn public_key(name: &PeerId, sent: Option<&[u8]>) -> Result<PublicKey, String> {
     }
 }
 
-/// What the DHTs know a name's record by.
+/// Returns the DHT key of a name's IPNS record.
 pub(super) fn routing_key(name: &PeerId) -> Vec<u8> {
     [PREFIX, name.to_bytes().as_slice()].concat()
 }
 
-/// A name as a CID.
+/// Converts an IPNS name to a CID with the `libp2p-key` codec.
 pub(super) fn name_cid(name: &PeerId) -> Cid {
     Cid::new_v1(LIBP2P_KEY, *name.as_ref())
 }
@@ -221,7 +221,7 @@ mod tests {
         for at in 0..bytes.len() {
             let mut bad = bytes.clone();
             bad[at] ^= 1;
-            // the old signature has no readers
+            // The V1 signature is not verified, so a record that is corrupted there is still accepted.
             if let Ok(read) = verify(&name, &bad, now()) {
                 assert_eq!(read, record(), "byte {at}");
             }

@@ -1,13 +1,14 @@
-//! What a collection must spare: blocks that are being added, and DAGs that are being pinned.
+//! Leases protect blocks that are being added and DAGs that are being pinned from concurrent garbage collection.
 //!
-//! Every transaction of the repository has a number, and every block carries that of the last one that put it. A
-//! [`Lease`] remembers the number at which its work began. A collection removes only blocks that were put before it
-//! began itself, and before the oldest lease that was held then. A block that is there already and is put again under
-//! a lease gets a new number.
+//! Every repository transaction has a sequence number, and every block stores the number of the last transaction that
+//! wrote it. A [`Lease`] records the sequence number at which it was acquired. A collection removes only blocks written
+//! before its *horizon*, which is the start of the collection or of the oldest lease held at that time. Putting an
+//! existing block again under a lease updates the block's sequence number.
 //!
-//! Walks that find their blocks here put none. So a lease may name the root it walks: a collection marks what can be
-//! reached from it, and while one runs each block a walk looks at is marked first ([`Leases::mark`]). Marking waits
-//! while a removal is being written, so that what a walk finds after marking it stays.
+//! A traversal that finds its blocks locally writes nothing, so a lease may also name a root CID. A collection marks
+//! all blocks reachable from leased roots. While a collection runs, a pin traversal marks each block before reading it
+//! ([`Leases::mark`]). Marking waits for any sweep transaction in progress, so a block that is found after it was
+//! marked will not be removed.
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
@@ -16,16 +17,16 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use cluster_compat::types::Cid;
 use parking_lot::{Mutex, MutexGuard};
 
-/// Who is adding, and the marks of a running collection.
+/// Registry of the active leases and of the marks of the running garbage collection.
 pub(super) struct Leases {
     inner: Arc<Inner>,
 }
 
 struct Inner {
-    /// The last transaction's number.
+    /// Sequence number of the most recent repository transaction.
     sequence: AtomicU64,
-    /// Taken by leases as they come and go, by walks for each block while a collection runs, and by the writing thread
-    /// while it removes blocks. Never held over an await.
+    /// Locked to acquire or release a lease, to mark blocks, and by the writer thread for a whole sweep transaction.
+    /// Never held across an await.
     state: Mutex<State>,
 }
 
@@ -46,36 +47,36 @@ struct Collection {
     began: u64,
 }
 
-/// Spares what is put while it is held.
+/// Guard that protects all blocks written during its lifetime from garbage collection.
 pub(super) struct Lease {
     inner: Arc<Inner>,
     id: u64,
 }
 
-/// What a collection begins with.
+/// The state of the leases at the start of a garbage collection.
 pub(super) struct Began {
-    /// Blocks put from this transaction on are spared.
+    /// Blocks written at or after this sequence number are not collected.
     pub(super) horizon: u64,
-    /// Roots that are being walked.
+    /// Roots of the DAGs that leases protect.
     pub(super) roots: Vec<Cid>,
-    /// Ends the collection when it goes.
+    /// Guard that ends the collection when it is dropped.
     pub(super) end: End,
 }
 
-/// Ends a collection.
+/// Guard that ends the running garbage collection when it is dropped.
 pub(super) struct End {
     inner: Arc<Inner>,
 }
 
-/// Marks while a removal is written.
+/// Lock guard that freezes the marks during a sweep transaction.
 pub(super) struct Sweeping<'a>(MutexGuard<'a, State>);
 
-/// What a block is stored under.
+/// Returns the storage key of a block, which is its multihash.
 pub(super) fn key(cid: &Cid) -> Vec<u8> {
     cid.hash().to_bytes()
 }
 
-/// A block as marks know it. Two blocks with the same mark are both kept, which does no harm.
+/// Returns the 64-bit suffix of a multihash that serves as its mark. A collision only keeps a garbage block.
 fn mark_of(key: &[u8]) -> u64 {
     key.last_chunk::<8>().map_or(0, |bytes| u64::from_le_bytes(*bytes))
 }
@@ -86,12 +87,12 @@ impl Leases {
         Self { inner: Arc::new(inner) }
     }
 
-    /// The number of the next transaction; called by the writing thread alone.
+    /// Allocates the sequence number of the next transaction. Only the writer thread calls this.
     pub(super) fn next_sequence(&self) -> u64 {
         self.inner.sequence.fetch_add(1, Ordering::SeqCst) + 1
     }
 
-    /// Holds what is put from now on, and what is beneath `root`.
+    /// Acquires a lease that protects all blocks written from now on, and the DAG below `root`.
     pub(super) fn hold(&self, root: Option<Cid>) -> Lease {
         let mut state = self.inner.state.lock();
         let id = state.next;
@@ -101,7 +102,7 @@ impl Leases {
         Lease { inner: Arc::clone(&self.inner), id }
     }
 
-    /// Blocks put before this may be removed although they are put again now: they need a new number.
+    /// Returns the sequence number below which an existing block must be rewritten by a put to be safe from collection.
     pub(super) fn spared_from(&self) -> u64 {
         let state = self.inner.state.lock();
         let leases = state.leases.values().map(|leases| leases.from).max().unwrap_or(0);
@@ -109,7 +110,7 @@ impl Leases {
         leases.max(began)
     }
 
-    /// Begins a collection; `None` while another one runs.
+    /// Starts a garbage collection. Returns `None` if one is already running.
     pub(super) fn collect(&self) -> Option<Began> {
         let mut state = self.inner.state.lock();
         if state.collection.is_some() {
@@ -122,32 +123,32 @@ impl Leases {
         Some(Began { horizon, roots, end: End { inner: Arc::clone(&self.inner) } })
     }
 
-    /// Marks blocks for the running collection, if there is one.
+    /// Marks blocks as live for the running garbage collection, if there is one.
     pub(super) fn mark<'c>(&self, cids: impl IntoIterator<Item = &'c Cid>) {
         if let Some(collection) = &mut self.inner.state.lock().collection {
             collection.marks.extend(cids.into_iter().map(|cid| mark_of(&key(cid))));
         }
     }
 
-    /// Whether a block is marked.
+    /// Returns whether a block is marked as live.
     pub(super) fn is_marked(&self, key: &[u8]) -> bool {
         is_marked(&self.inner.state.lock(), key)
     }
 
-    /// Keeps marks as they are while a removal is written.
+    /// Locks the marks for the duration of a sweep transaction.
     pub(super) fn sweeping(&self) -> Sweeping<'_> {
         Sweeping(self.inner.state.lock())
     }
 }
 
 impl Sweeping<'_> {
-    /// Whether a block is marked.
+    /// Returns whether a block is marked as live.
     pub(super) fn is_marked(&self, key: &[u8]) -> bool {
         is_marked(&self.0, key)
     }
 }
 
-/// Everything is, while nothing is collected.
+/// Returns whether a block is marked. If no collection is running, every block counts as marked.
 fn is_marked(state: &State, key: &[u8]) -> bool {
     state.collection.as_ref().is_none_or(|collection| collection.marks.contains(&mark_of(key)))
 }

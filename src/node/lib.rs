@@ -1,19 +1,33 @@
-//! The embedded IPFS node: a small daemon that speaks Kubo's RPC.
+//! The embedded IPFS node: a small IPFS daemon that implements Kubo's RPC API and HTTP gateway.
+//!
+//! The rest of the program treats the node like any Kubo daemon. The cluster peer's connector and proxy call it through
+//! a Unix socket.
 //!
 //! ```text
-//!   rpc ── table of endpoints ──┬─ pins    walks with progress ─┐
-//!   gateway                     ├─ unixfs  cat, get, ls        ─┼─▶ source: local first, then the network
-//!                               ├─ gc      marks, then sweeps   │         │              │
-//!                               └─ adder   files to blocks      │       repo           fetch ─ swarm
-//!                                          └────────────────────┴─────────┘
+//!   rpc ─────┬─▶ pins, mfs, unixfs, path ─▶ source ─┬─▶ repo ◀─ gc (honours leases)
+//!   gateway ─┘                                      ├─▶ fetch ─▶ swarm (Bitswap, DHTs)
+//!                                                   └─▶ names ─▶ swarm, DNS
 //! ```
 //!
-//! To the rest of the program it is a Kubo: the peer's connector and proxy speak to it over a Unix socket as
-//! to any daemon. What it promises:
-//! - What is answered is on disk: a block before `block/put` answers, a pin before `pin/add` does.
-//! - A collection never removes what is pinned, being added, or being pinned ([`lease`]).
-//! - Memory is bounded: bodies stream, walks keep a bounded frontier. Marks of a collection take 8 bytes a block.
-//! - No CID and no block makes it panic; the storage limit refuses what is new with Kubo's message.
+//! # Map
+//!
+//! - Repository: `repo` stores blocks and pins in LMDB. One writer thread applies all changes with group commit.
+//! - Pins: `pins` fetches a whole DAG and then records the pin. `mfs` is the mutable file system.
+//! - Garbage collection: `gc` marks and sweeps concurrently with other work, which `lease` protects.
+//! - Fetching: `source` reads a block from the repository or through `fetch`, which runs Bitswap sessions and provider
+//!   searches on the `swarm`. `providers` announces local blocks to the DHTs.
+//! - RPC: `rpc` dispatches Kubo's `/api/v0` endpoints from one table.
+//! - Gateway: `gateway` serves files, blocks and CARs over read-only HTTP.
+//! - Names: `names` manages keys and publishes and resolves `ipns` records. `dnslink` resolves domains.
+//!
+//! # Invariants
+//!
+//! - Acknowledged writes are durable: a block is on disk before `block/put` responds, and a pin before `pin/add` does.
+//! - Garbage collection never removes a block that is pinned, being added, or being pinned (see `lease`).
+//! - Blocks and IPNS records from the network are verified before they are used.
+//! - Request bodies and responses are streamed, and the DAG traversals of a request have memory limits (see `walk`). A
+//!   garbage collection needs an 8-byte mark and a 16-byte fingerprint per reachable block.
+//! - No CID or block causes a panic. At the storage limit, new blocks are rejected with Kubo's error message.
 
 mod announced;
 mod car;
@@ -66,16 +80,16 @@ use self::rpc::Access;
 use self::source::Source;
 use self::swarm::{Swarm, SwarmArgs};
 
-/// The socket of the RPC, in the configuration folder.
+/// File name of the RPC's Unix socket in the configuration directory.
 const SOCKET: &str = "node-socket";
-/// Who the node is, in its own folder.
+/// File name of the node's libp2p identity in the node's directory.
 const IDENTITY: &str = "identity.json";
-/// The empty directory of UnixFS, which every repository of Kubo's holds and pins.
+/// Block of the empty UnixFS directory, which every new Kubo repository stores and pins.
 const EMPTY_DIRECTORY: &[u8] = &[0x0a, 2, 8, 1];
-/// Largest head of a request; paths stand in the query.
+/// Maximum size of a request line and headers. The limit is high because RPC arguments are sent in the query string.
 const MAX_HEADER_BYTES: usize = 1 << 20;
 
-/// Why the node failed. The texts are Kubo's where it has one.
+/// An error of the embedded node. Messages match Kubo's if Kubo has the same error.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum Error {
     /// The node could not be started.
@@ -87,37 +101,37 @@ pub enum Error {
     /// The database cannot be read.
     #[error("{0}")]
     Store(Arc<store::Error>),
-    /// A change could not be written; nothing of it is there.
+    /// A write transaction failed and none of its changes were stored.
     #[error("{0}")]
     Write(String),
-    /// The storage limit. (Go: `core/corerepo/gc.go`)
+    /// The storage limit is reached or the disk is full. Go: Kubo `core/corerepo/gc.go`.
     #[error("maximum storage limit exceeded. Try to unpin some files")]
     Full,
-    /// (Go: boxo `pinning/pinner`)
+    /// The CID to unpin has no pin of its own. Go: boxo `pinning/pinner`.
     #[error("not pinned or pinned indirectly")]
     NotPinned,
-    /// A direct pin of what is pinned recursively.
+    /// A direct pin was requested for a CID that is pinned recursively.
     #[error("{0} already pinned recursively")]
     PinnedRecursively(Cid),
-    /// An unpin that is not recursive, of a recursive pin.
+    /// A non-recursive unpin was requested for a CID that is pinned recursively.
     #[error("{0} is pinned recursively")]
     IsPinnedRecursively(Cid),
-    /// An update from what has no recursive pin.
+    /// The source of a pin update is not pinned recursively.
     #[error("'from' cid was not recursively pinned already")]
     UpdateFrom,
-    /// An update to what has one.
+    /// The target of a pin update is already pinned recursively.
     #[error("'to' cid was already recursively pinned")]
     UpdateTo,
-    /// A block that is not here, and is not fetched.
+    /// A block is not stored locally, and fetching is disabled.
     #[error("block was not found locally (offline): ipld: could not find {0}")]
     NotFound(Cid),
-    /// A text that is no path. (Go: boxo `path`)
+    /// A string is not a valid content path. Go: boxo `path`.
     #[error("invalid path {0}")]
     BadPath(String),
-    /// A path that leads nowhere, with the message of boxo's resolver.
+    /// A content path does not exist. The message matches that of boxo's resolver.
     #[error("{0}")]
     NoPath(String),
-    /// A second collection at the same time.
+    /// A garbage collection was requested while another was running.
     #[error("garbage collection is already running")]
     Collecting,
     /// Any other error, with its message.
@@ -137,19 +151,19 @@ impl Error {
     }
 }
 
-/// What a node is started with.
+/// Arguments of [`Node::start`].
 pub struct NodeArgs {
-    /// Its section.
+    /// The `ipfs_connector.embedded` section of the configuration.
     pub config: Embedded,
-    /// The configuration folder: the socket lies in it, and the node's own folder beneath it.
+    /// The configuration directory, which contains the RPC socket and, by default, the node's own directory.
     pub folder: PathBuf,
-    /// An identity to take instead of the one in its folder.
+    /// Key pair to use instead of the identity stored in the node's directory.
     pub keypair: Option<Keypair>,
-    /// Whether it is the whole program: then its callers may stop it.
+    /// Whether the node runs without a cluster peer. Only then may RPC clients shut it down.
     pub is_alone: bool,
 }
 
-/// What all calls work on.
+/// State of the node that all RPC and gateway requests share.
 struct Core {
     config: Embedded,
     repo: Repo,
@@ -159,18 +173,19 @@ struct Core {
     files: Mfs,
     names: Names,
     tasks: Tasks,
-    /// Fires when a caller asks the node to stop.
+    /// Cancelled when an RPC client asks the node to shut down.
     stop_requested: CancellationToken,
     is_alone: bool,
 }
 
 impl Core {
-    /// Blocks for a piece of work, with or without the network.
+    /// Returns a block source for one request. An offline source does not ask other IPFS nodes.
     fn source(&self, is_offline: bool) -> Source {
         self.source_with(is_offline, is_offline)
     }
 
-    /// The same for a browser: where no peer can be queried for the record of a name, the one that is kept here counts.
+    /// Returns a block source for a gateway request. Without connected peers, it resolves names from local IPNS
+    /// records.
     fn source_for_browsers(&self, is_offline: bool) -> Source {
         self.source_with(is_offline, is_offline || self.swarm.connections().is_empty())
     }
@@ -180,22 +195,22 @@ impl Core {
         Source::new(self.repo.clone(), session, Some((self.names.clone(), has_offline_names)))
     }
 
-    /// Where other nodes reach this one.
+    /// Returns the addresses at which other IPFS nodes can reach this node.
     fn addrs(&self) -> Vec<Multiaddr> {
         self.swarm.addrs()
     }
 
-    /// What it speaks.
+    /// Returns the libp2p protocols that the node supports.
     fn protocols(&self) -> Vec<String> {
         self.swarm.protocols()
     }
 
-    /// Announces a DAG that we have.
+    /// Queues the roots of local DAGs for announcement to the DHTs.
     fn provide(&self, cids: &[Cid]) {
         self.swarm.provide(cids);
     }
 
-    /// Wakes those who wait for blocks.
+    /// Notifies Bitswap that blocks were stored, so that pending wants for them are served.
     fn stored(&self, cids: &[Cid]) {
         self.swarm.stored(cids);
     }
@@ -209,7 +224,7 @@ impl Core {
     }
 }
 
-/// A node at work.
+/// A running embedded IPFS node.
 pub struct Node {
     core: Arc<Core>,
     socket: Multiaddr,
@@ -219,7 +234,7 @@ pub struct Node {
 }
 
 impl Node {
-    /// Starts a node: opens its repository, serves its RPC.
+    /// Opens the repository, starts the swarm, and serves the RPC and the gateway.
     pub async fn start(args: NodeArgs) -> Result<Self, Error> {
         let NodeArgs { mut config, folder, keypair, is_alone } = args;
         let place = config.path(&folder);
@@ -236,7 +251,7 @@ impl Node {
         let gateway_listeners = listen::gateways(&config.gateway_listen_multiaddress).await?;
         let apis: Vec<_> = api_listeners.iter().map(Listener::local_addr).collect();
         let gateways: Vec<_> = gateway_listeners.iter().map(Listener::local_addr).collect();
-        // callers of the RPC learn where it is
+        // The `config` RPC reports the addresses that were actually bound.
         config.api_listen_multiaddress.clone_from(&apis);
         config.gateway_listen_multiaddress.clone_from(&gateways);
         let tasks = Tasks::new();
@@ -290,43 +305,43 @@ impl Node {
         Ok(Self { core, socket, apis, gateways, serving })
     }
 
-    /// Where the peer of this process reaches it.
+    /// Returns the address of the Unix socket through which the cluster peer calls the RPC.
     pub fn socket(&self) -> &Multiaddr {
         &self.socket
     }
 
-    /// Where its RPC listens over TCP, with the ports that the system chose.
+    /// Returns the TCP addresses of the RPC, with the ports that were actually bound.
     pub fn apis(&self) -> &[Multiaddr] {
         &self.apis
     }
 
-    /// Where other nodes reach it.
+    /// Returns the addresses at which other IPFS nodes can reach this node.
     pub fn addrs(&self) -> Vec<Multiaddr> {
         self.core.addrs()
     }
 
-    /// Where it serves files over HTTP.
+    /// Returns the addresses of the HTTP gateway.
     pub fn gateways(&self) -> &[Multiaddr] {
         &self.gateways
     }
 
-    /// Its peer id.
+    /// Returns the peer ID of the node.
     pub fn peer(&self) -> cluster_compat::types::PeerId {
         self.core.keypair.public().to_peer_id()
     }
 
-    /// Blocks and bytes that it stores.
+    /// Returns the number of stored blocks and their total size in bytes.
     pub fn stat(&self) -> (u64, u64) {
         let stat = self.core.repo.stat();
         (stat.n_objects, stat.n_bytes)
     }
 
-    /// Resolves when a caller of the RPC has requested a stop.
+    /// Waits until an RPC client requests a shutdown.
     pub async fn asked_to_stop(&self) {
         self.core.stop_requested.cancelled().await;
     }
 
-    /// Resolves with the name of a task that panicked.
+    /// Waits until one of the node's tasks panics, and returns the task's name.
     pub async fn panicked(&self) -> String {
         tokio::select! {
             name = self.core.tasks.panicked() => name,
@@ -334,7 +349,7 @@ impl Node {
         }
     }
 
-    /// Stops it: no more calls, then the rest; the repository closes with the last task.
+    /// Stops the HTTP servers and then the background tasks. The repository closes when the last task ends.
     pub async fn stop(self) {
         self.serving.stop();
         self.serving.join(GRACE).await;
@@ -343,7 +358,7 @@ impl Node {
     }
 }
 
-/// Opens the repository; a new one holds the empty directory, pinned, as Kubo's do.
+/// Opens the repository. Like Kubo, it stores and pins the empty directory in a new repository.
 fn open(folder: &Path, max_bytes: u64) -> Result<Repo, Error> {
     let repo = Repo::open(folder, max_bytes)?;
     let is_new = repo.stat().n_objects == 0 && repo.pins_after(None)?.is_empty();
@@ -352,7 +367,7 @@ fn open(folder: &Path, max_bytes: u64) -> Result<Repo, Error> {
             .map_err(|cause| Error::Start(cause.to_string()))?;
         let block = Block { cid, data: Bytes::from_static(EMPTY_DIRECTORY), is_spare: false };
         let pin = Pin { kind: PinKind::Recursive, name: String::new() };
-        // a node that has no room for it can still make some
+        // A node without free space must still start, so that space can be freed.
         if let Err(cause) = repo.put(&[block]).and_then(|()| repo.set_pin(cid, pin)) {
             warn!(target: "node", "the empty directory is not stored: {cause}");
         }
@@ -360,7 +375,7 @@ fn open(folder: &Path, max_bytes: u64) -> Result<Repo, Error> {
     Ok(repo)
 }
 
-/// What is announced to the DHTs.
+/// Returns the callback that lists the CIDs to announce under the provide strategy.
 fn announced(repo: Repo, strategy: ProvideStrategy) -> providers::Announced {
     Arc::new(move |root| match root {
         Some(root) => announced::beneath(&repo, strategy, root),
@@ -368,26 +383,26 @@ fn announced(repo: Repo, strategy: ProvideStrategy) -> providers::Announced {
     })
 }
 
-/// The identity in the node's folder, made when there is none.
+/// Loads the key pair from the node's directory, generating it on first use.
 fn identity(folder: &Path) -> Result<Keypair, Error> {
     let path = folder.join(IDENTITY);
     let failed = |cause: cluster_compat::config::Error| Error::Start(cause.to_string());
     if !path.exists() {
         Identity::generate().and_then(|identity| identity.save(&path)).map_err(failed)?;
     }
-    // no variables: those of the peer are not the node's
+    // Environment variables are ignored, because they override the cluster peer's identity and not the node's.
     let (identity, _) = Identity::load(&path, &path, &Env::default()).map_err(failed)?;
     Ok(identity.keypair)
 }
 
-/// The address of the RPC's socket in a configuration folder; `None` where the folder's name is no UTF-8.
+/// Returns the address of the RPC socket in a configuration directory, or `None` if the path is not valid UTF-8.
 pub fn socket_address(folder: &Path) -> Option<Multiaddr> {
     let path = folder.join(SOCKET);
-    // a multiaddress begins its path with a slash of its own
+    // The multiaddress encoding adds its own leading slash to the path.
     path.to_str().map(|text| Multiaddr::from(Protocol::Unix(text.trim_start_matches('/').into())))
 }
 
-/// Binds the socket. No other program runs in this folder, so one that is left has no owner.
+/// Binds the RPC socket. An existing socket file is stale, because only one process uses a configuration directory.
 async fn bind_socket(folder: &Path) -> Result<(Multiaddr, Listener), Error> {
     let path = folder.join(SOCKET);
     let addr =
@@ -404,7 +419,8 @@ async fn bind_socket(folder: &Path) -> Result<(Multiaddr, Listener), Error> {
     Ok((addr, listener))
 }
 
-/// Web pages that may call the RPC at an address: its own. (Go: `core/corehttp/commands.go`)
+/// Returns the web origins that may call the RPC at `addr`: loopback hosts on its port. Go: Kubo
+/// `core/corehttp/commands.go`.
 fn origins(addr: &Multiaddr) -> Vec<String> {
     let port = net::ports::port(addr).unwrap_or_default();
     ["localhost", "127.0.0.1", "[::1]"]
@@ -413,7 +429,7 @@ fn origins(addr: &Multiaddr) -> Vec<String> {
         .collect()
 }
 
-/// Runs work that blocks.
+/// Runs a job on Tokio's blocking thread pool.
 async fn blocking<R: Send + 'static>(
     job: impl FnOnce() -> Result<R, Error> + Send + 'static,
 ) -> Result<R, Error> {

@@ -1,5 +1,6 @@
-//! Where a node listens. A port that another program has, Kubo above all, keeps no node from its work: swarm and gateway
-//! take the next free one, and log it. The RPC does not: programs have its address from the configuration.
+//! Chooses the node's listen addresses. If another program such as Kubo uses a configured port, the swarm and the
+//! gateway move to the next free port and log it. The RPC fails instead, because clients read its address from the
+//! configuration.
 
 use cluster_compat::http::Error as HttpError;
 use cluster_compat::http::listen::Listener;
@@ -9,17 +10,17 @@ use tracing::info;
 
 use super::Error;
 
-/// How often another port is tried for the gateway. Each try fails only where another program takes the port at that moment.
+/// Maximum number of attempts to bind the gateway. A retry fails only if another program takes the free port first.
 const TRIES: usize = 20;
 
-/// Where the swarm listens.
+/// Returns the swarm's listen addresses, with ports that are in use replaced by free ports.
 pub(super) fn swarm(configured: &[Multiaddr]) -> Vec<Multiaddr> {
     let Some(free) = ports::moved(configured) else { return configured.to_vec() };
     log_taken("swarm", configured, &free);
     free
 }
 
-/// Sockets for the gateway.
+/// Binds the gateway's listeners, falling back to free ports.
 pub(super) async fn gateways(configured: &[Multiaddr]) -> Result<Vec<Listener>, Error> {
     let mut listeners = Vec::new();
     for addr in configured {
@@ -48,7 +49,7 @@ async fn gateway(configured: &Multiaddr) -> Result<Listener, Error> {
     Err(Error::Start(format!("{configured}: there is no free port")))
 }
 
-/// Sockets for the RPC.
+/// Binds the RPC's listeners at exactly the configured addresses.
 pub(super) async fn apis(configured: &[Multiaddr]) -> Result<Vec<Listener>, Error> {
     let mut listeners = Vec::new();
     for addr in configured {

@@ -1,8 +1,8 @@
-//! Mutable files: a directory tree whose root the repository keeps, `files/*` of the RPC.
+//! The mutable file system (MFS) behind the `files/*` RPC: a UnixFS directory tree whose root is in the repository.
 //!
-//! The tree is made of blocks as any other; a change writes the directories from the place it is at up to the root,
-//! then the root. Invariants: changes come one after another; what a change answered is on disk; a collection keeps
-//! what the tree reaches. Texts are boxo's (`mfs`).
+//! An edit is copy-on-write: it rewrites each directory from the changed entry up to the root, and then stores the new
+//! root CID. Edits are serialized and durable before they return. Garbage collection keeps the blocks that the tree
+//! reaches. Error messages match boxo's `mfs` package.
 
 use std::sync::Arc;
 
@@ -21,7 +21,7 @@ use super::lease::Lease;
 use super::source::Source;
 use super::{EMPTY_DIRECTORY, Error, blocking, gc, unixfs};
 
-/// Most memory for the entries of all directories on the path of a change, which are rewritten as a whole. About
+/// Memory limit for the entries of all directories on the path of an edit, which are rewritten completely. About
 /// 400,000 entries fit.
 const MAX_ENTRY_BYTES: usize = 64 << 20;
 
@@ -29,7 +29,7 @@ const MISSING: &str = "file does not exist";
 const EXISTS: &str = "file already exists";
 const HAS_ENTRY: &str = "directory already has entry by that name";
 
-/// Which CIDs new nodes get.
+/// CID version and hash function of newly written DAG nodes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Form {
     pub(super) version: i64,
@@ -37,22 +37,22 @@ pub(super) struct Form {
 }
 
 impl Form {
-    /// That of a node.
+    /// Returns the CID version and hash function of an existing CID.
     pub(super) fn of(cid: &Cid) -> Self {
         let version = if cid.version() == cid::Version::V0 { 0 } else { 1 };
         Self { version, hash: hash_label(cid.hash().code()) }
     }
 }
 
-/// Something in the tree, or on its way there.
+/// A file or directory that is linked, or about to be linked, into the MFS tree.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Item {
     pub(super) cid: Cid,
-    /// Bytes of the DAG.
+    /// Cumulative size of the DAG in bytes.
     pub(super) tsize: u64,
 }
 
-/// A directory that is being changed.
+/// An MFS directory loaded into memory for editing.
 struct Directory {
     cid: Cid,
     entries: Vec<DirectoryEntry>,
@@ -60,13 +60,13 @@ struct Directory {
     mtime: Option<(i64, u32)>,
 }
 
-/// The tree. Clones share it.
+/// Handle that serializes edits of the MFS tree. Clones share the lock.
 #[derive(Clone)]
 pub(super) struct Mfs {
     turn: Arc<Semaphore>,
 }
 
-/// A change: no other call changes the tree meanwhile, and nothing that it puts is collected.
+/// An exclusive edit of the MFS tree. Its lease protects the blocks that it writes from garbage collection.
 pub(super) struct Edit {
     source: Source,
     _turn: OwnedSemaphorePermit,
@@ -78,7 +78,8 @@ impl Mfs {
         Self { turn: Arc::new(Semaphore::new(1)) }
     }
 
-    /// Begins a change, after those before it. `kept` is a DAG that goes into the tree.
+    /// Waits for earlier edits and starts a new one. `protected` is an existing DAG that the edit will link into the
+    /// tree.
     pub(super) async fn edit(&self, source: Source, kept: Option<Cid>) -> Result<Edit, Error> {
         let turn = Arc::clone(&self.turn).acquire_owned().await.map_err(|_| Error::Stopped)?;
         let lease = source.repo().leases().hold(kept);
@@ -90,25 +91,25 @@ impl Mfs {
     }
 }
 
-/// The names of a path.
+/// Splits a path into its non-empty segments.
 pub(super) fn names(path: &str) -> Vec<&str> {
     path.split('/').filter(|name| !name.is_empty()).collect()
 }
 
-/// The root; of a tree that was never changed the empty directory.
+/// Returns the root CID of the MFS tree, which is the empty directory until the first edit.
 pub(super) async fn root(source: &Source) -> Result<Cid, Error> {
     let repo = source.repo().clone();
     let root = blocking(move || repo.files()).await?;
     Ok(root.unwrap_or_else(empty_directory))
 }
 
-/// The empty directory as CIDv0; every repository has its block.
+/// Returns the CIDv0 of the empty directory, whose block is stored when a repository is created.
 fn empty_directory() -> Cid {
     let hash = Code::Sha2_256.digest(EMPTY_DIRECTORY);
     Cid::new_v0(hash).unwrap_or_else(|_| Cid::new_v1(DAG_PB, hash))
 }
 
-/// What stands at a path.
+/// Resolves an MFS path to a CID.
 pub(super) async fn lookup(source: &Source, path: &str) -> Result<Cid, Error> {
     let names = names(path);
     let mut cid = root(source).await?;
@@ -121,12 +122,12 @@ pub(super) async fn lookup(source: &Source, path: &str) -> Result<Cid, Error> {
     Ok(cid)
 }
 
-/// Whether an error means that there is nothing at a path.
+/// Returns whether an error means that an MFS path does not exist.
 pub(super) fn is_missing(cause: &Error) -> bool {
     matches!(cause, Error::Message(text) if text == MISSING)
 }
 
-/// Whether a node is a directory.
+/// Returns whether a DAG node is a UnixFS directory.
 pub(super) async fn is_directory(source: &Source, cid: Cid) -> Result<bool, Error> {
     if cid.codec() == RAW {
         return Ok(false);
@@ -135,7 +136,7 @@ pub(super) async fn is_directory(source: &Source, cid: Cid) -> Result<bool, Erro
     Ok(matches!(unixfs.kind, Kind::Directory | Kind::Hamt))
 }
 
-/// The entry of a directory.
+/// Looks up an entry of a directory by name.
 pub(super) async fn child(source: &Source, cid: Cid, name: &str) -> Result<Option<Cid>, Error> {
     check_codec(&cid)?;
     Ok(match directory::child(source, cid, name).await? {
@@ -153,7 +154,7 @@ fn check_codec(cid: &Cid) -> Result<(), Error> {
     if cid.codec() == DAG_PB { Ok(()) } else { Err(Error::message("unrecognized node type in cache node")) }
 }
 
-/// A node with the bytes of its DAG.
+/// Returns a CID together with the cumulative size of its DAG.
 pub(super) async fn item(source: &Source, cid: Cid) -> Result<Item, Error> {
     if cid.codec() == RAW {
         return Ok(Item { cid, tsize: source.size(cid).await? });
@@ -163,7 +164,7 @@ pub(super) async fn item(source: &Source, cid: Cid) -> Result<Item, Error> {
 }
 
 impl Directory {
-    /// Reads all entries, and adds the memory that they take to `n_bytes`.
+    /// Reads all entries of a directory, and adds their memory use to `n_bytes`.
     async fn read(source: &Source, cid: Cid, n_bytes: &mut usize) -> Result<Self, Error> {
         let UnixFs { mode, mtime, .. } = read(source, cid).await?;
         let listed = Entries::open(source, cid).await?;
@@ -189,7 +190,7 @@ impl Directory {
         }
     }
 
-    /// Its nodes, the root last.
+    /// Encodes the directory and appends its blocks to `out`, with the root block last.
     fn write(self, form: &Form, out: &mut Vec<Block>) -> Result<Item, Error> {
         let mut nodes = adder::directory_of(self.entries, form.version, &form.hash)
             .map_err(|cause| Error::message(cause.to_string()))?;
@@ -207,7 +208,7 @@ impl Directory {
     }
 }
 
-/// A node with another mode or time.
+/// Re-encodes a UnixFS block with a different mode and modification time.
 fn with_meta(block: &Block, mode: Option<u32>, mtime: Option<(i64, u32)>) -> Result<Block, Error> {
     let mut node = Node::decode(&block.data).map_err(Error::message)?;
     let data = node.data.as_deref().unwrap_or_default();
@@ -215,7 +216,7 @@ fn with_meta(block: &Block, mode: Option<u32>, mtime: Option<(i64, u32)>) -> Res
     dag_pb(&block.cid, &node)
 }
 
-/// A node as a block whose CID is of the form of `like`.
+/// Encodes a dag-pb node as a block with the same CID version and hash function as `like`.
 fn dag_pb(like: &Cid, node: &Node) -> Result<Block, Error> {
     let data = Bytes::from(node.encode());
     let (code, len) = (like.hash().code(), like.hash().size());
@@ -229,17 +230,17 @@ fn dag_pb(like: &Cid, node: &Node) -> Result<Block, Error> {
 }
 
 impl Edit {
-    /// Where its blocks come from.
+    /// Returns the block source of this edit.
     pub(super) fn source(&self) -> &Source {
         &self.source
     }
 
-    /// Puts something at a path, in place of what is there, or takes away what is there. The directories above exist.
+    /// Creates or replaces the entry at `path`, or removes it if `item` is `None`. The parent directory must exist.
     pub(super) async fn set(&self, path: &str, item: Option<Item>) -> Result<(), Error> {
         self.put(path, item, Vec::new()).await
     }
 
-    /// The same, with blocks beneath it that were made for it.
+    /// Like [`Self::set`], but also stores `blocks`, which are the newly created blocks of `item`.
     async fn put(&self, path: &str, item: Option<Item>, mut blocks: Vec<Block>) -> Result<(), Error> {
         let names = names(path);
         let Some((name, above)) = names.split_last() else {
@@ -279,7 +280,7 @@ impl Edit {
         .await
     }
 
-    /// Puts something where nothing is. (Go: `PutNode`)
+    /// Creates the entry at `path`, and fails if it already exists. Go: boxo `mfs`, `PutNode`.
     pub(super) async fn create(&self, path: &str, item: Item) -> Result<(), Error> {
         let (above, name) = path.rsplit_once('/').unwrap_or(("", path));
         if name.is_empty() {
@@ -292,7 +293,7 @@ impl Edit {
         self.set(path, Some(item)).await
     }
 
-    /// A directory that has to be there.
+    /// Resolves an MFS path, and fails unless it is a directory.
     async fn directory(&self, path: &str) -> Result<Cid, Error> {
         let cid = lookup(&self.source, path).await?;
         if !is_directory(&self.source, cid).await? {
@@ -301,7 +302,7 @@ impl Edit {
         Ok(cid)
     }
 
-    /// Makes a directory. `form` of none is that of the root. (Go: `Mkdir`)
+    /// Creates a directory. The CID format defaults to that of the MFS root. Go: boxo `mfs`, `Mkdir`.
     pub(super) async fn mkdir(&self, path: &str, parents: bool, form: Option<Form>) -> Result<(), Error> {
         let names = names(path);
         let mut cid = root(&self.source).await?;
@@ -326,7 +327,7 @@ impl Edit {
             let is_fine = parents && is_directory(&self.source, cid).await?;
             return if is_fine { Ok(()) } else { Err(Error::message(EXISTS)) };
         }
-        // the new ones, the innermost first
+        // The missing directories are built from the innermost to the outermost.
         let mut blocks = Vec::new();
         let empty = || Directory { cid, entries: Vec::new(), mode: None, mtime: None };
         let mut item = empty().write(&form, &mut blocks)?;
@@ -338,7 +339,7 @@ impl Edit {
         self.put(&names[..=n_there].join("/"), Some(item), blocks).await
     }
 
-    /// Moves something. (Go: `Mv`)
+    /// Moves a file or directory. Go: boxo `mfs`, `Mv`.
     pub(super) async fn rename(&self, from: &str, to: &str) -> Result<(), Error> {
         let (from_dir, from_name) = from.rsplit_once('/').unwrap_or(("", from));
         let (mut to_dir, mut to_name) = to.rsplit_once('/').unwrap_or(("", to));
@@ -369,7 +370,7 @@ impl Edit {
         self.set(from, None).await
     }
 
-    /// Changes mode or time of what stands at a path.
+    /// Changes the mode or modification time of the entry at `path`.
     pub(super) async fn annotate(
         &self,
         path: &str,
@@ -380,7 +381,7 @@ impl Edit {
         let (mut mode, mut mtime) = (None, None);
         let block = if cid.codec() == RAW {
             change(&mut mode, &mut mtime);
-            // a raw block has no place for them; the node around it is of the first form, as in Kubo
+            // A raw block cannot hold metadata, so its content is wrapped in a CIDv0 dag-pb node, as in Kubo.
             let like = empty_directory();
             let node = Node { links: Vec::new(), data: Some(UnixFs::file(&block)) };
             blocking(move || with_meta(&dag_pb(&like, &node)?, mode, mtime)).await?
@@ -394,7 +395,7 @@ impl Edit {
         self.put(path, Some(item), vec![block]).await
     }
 
-    /// Gives a directory CIDs of another form.
+    /// Re-encodes a directory with a different CID version or hash function.
     pub(super) async fn reform(&self, path: &str, form: &Form) -> Result<(), Error> {
         let cid = lookup(&self.source, path).await?;
         if !is_directory(&self.source, cid).await? {

@@ -1,8 +1,8 @@
-//! Names: the keys they belong to, publishing and following them.
+//! IPNS names: the keystore, and publishing and resolving records.
 //!
-//! Keys lie in the node's folder under `keystore`, one file each, as in Kubo: `key_` and the name in base32 (Go: kubo
-//! `keystore`). The node's own key is called `self`. The record that was published last for each of our keys is kept in
-//! the repository and published again before it ends.
+//! Keys are stored in `keystore` in the node's directory. As in Kubo, each key is a file named `key_` plus the key's
+//! name in base32. The node's own key is called `self`. The repository holds the last published record of each key, and
+//! a background task republishes it before it expires.
 
 use std::collections::{HashMap, HashSet};
 use std::io::Write as _;
@@ -27,27 +27,27 @@ use super::repo::Repo;
 use super::swarm::Swarm;
 use super::{Error, blocking};
 
-/// The node's own key.
+/// Name of the node's own key.
 pub(super) const SELF: &str = "self";
-/// (Go: boxo `ipns`, `DefaultRecordLifetime` and `DefaultRecordTTL`)
+/// Default lifetime of an IPNS record. Go: boxo `ipns`, `DefaultRecordLifetime` (and `DefaultRecordTTL` for the TTL).
 pub(super) const LIFETIME: Duration = Duration::from_secs(48 * 3600);
 pub(super) const TTL: Duration = Duration::from_secs(5 * 60);
-/// Pause between publishing all names again. (Go: kubo `Ipns.RepublishPeriod`)
+/// Maximum interval between two publications of an IPNS record. Go: Kubo `Ipns.RepublishPeriod`.
 const REPUBLISH_EVERY: Duration = Duration::from_secs(4 * 3600);
-/// The same where records end sooner.
+/// Minimum interval between two publications of an IPNS record with a short lifetime.
 const SHORTEST_PAUSE: Duration = Duration::from_secs(1);
-/// Pause before names are published that could not be.
+/// Delay before a failed republication of an IPNS record is retried.
 const RETRY_EVERY: Duration = Duration::from_secs(30);
-/// Names that lead to names. (Go: boxo `namesys`, `DefaultDepthLimit`)
+/// Maximum length of a chain of names that resolve to other names. Go: boxo `namesys`, `DefaultDepthLimit`.
 const MAX_DEPTH: usize = 32;
-/// Longest search for the records of a name. (Go: boxo `namesys`, `DefaultResolverDhtTimeout`)
+/// Timeout of a DHT search for the records of a name. Go: boxo `namesys`, `DefaultResolverDhtTimeout`.
 const SEARCH_LIMIT: Duration = Duration::from_secs(60);
-/// How long a search goes on for a newer record once there is one.
+/// How long a DHT search waits for a newer record after it has found the first valid record.
 const NEWER_WAIT: Duration = Duration::from_secs(5);
-/// Longest name of a key in bytes: a file is called by it.
+/// Maximum length of a key's name in bytes, which keeps the encoded file name within file system limits.
 const MAX_KEY_NAME: usize = 120;
 
-/// Keys and names. Clones share them.
+/// The keystore, and the publisher and resolver of names. Clones share their state.
 #[derive(Clone)]
 pub(super) struct Names {
     keystore: PathBuf,
@@ -55,15 +55,15 @@ pub(super) struct Names {
     repo: Repo,
     swarm: Swarm,
     links: DnsLinks,
-    /// When a name was announced to the DHTs last. Taken for a moment.
+    /// When each name was last published to the DHTs. The lock is never held across an await.
     published: Arc<Mutex<HashMap<PeerId, Instant>>>,
-    /// Keys that came from elsewhere. Taken for a moment.
+    /// Names whose keys were imported since the node started. The lock is never held across an await.
     imported: Arc<Mutex<HashSet<PeerId>>>,
-    /// A name was published, whose turn may come soon.
+    /// Wakes the republish task after a publication, because the new record may be due sooner than the others.
     changed: Arc<Notify>,
 }
 
-/// A record to sign.
+/// Contents of an IPNS record that is about to be signed.
 struct Publication {
     value: String,
     sequence: u64,
@@ -71,25 +71,25 @@ struct Publication {
     lifetime: Duration,
 }
 
-/// What a name is published with.
+/// Arguments of [`Names::publish`].
 pub(super) struct Publishing {
-    /// The path it leads to.
+    /// The content path that the name will resolve to.
     pub(super) value: String,
     pub(super) lifetime: Duration,
     pub(super) ttl: Duration,
-    /// A number higher than that of the record before.
+    /// Explicit sequence number, which must be higher than that of the current record.
     pub(super) sequence: Option<u64>,
-    /// Whether it is enough that the record is kept here.
+    /// Whether publishing succeeds without DHT peers, in which case the record is only stored locally.
     pub(super) may_stay_here: bool,
 }
 
-/// One file of the key store.
+/// Returns the name of a key's file in the keystore.
 fn file_name(name: &str) -> String {
     format!("key_{}", Base::Base32Lower.encode(name))
 }
 
 impl Names {
-    /// The keys of a node.
+    /// Creates the name service for the node whose data is in the given directory.
     pub(super) fn new(
         folder: &FilePath,
         keypair: Keypair,
@@ -101,17 +101,17 @@ impl Names {
         Self { keystore: folder.join("keystore"), keypair, repo, swarm, links, published, imported, changed }
     }
 
-    /// Where domains lead.
+    /// Returns the DNSLink resolver.
     pub(super) fn links(&self) -> &DnsLinks {
         &self.links
     }
 
-    /// Notes that a key comes from elsewhere, where its name may have been published.
+    /// Records that a key was imported, so the DHTs may have a record for its name that another node published.
     pub(super) fn came_from_elsewhere(&self, key: &Keypair) {
         self.imported.lock().insert(key.public().to_peer_id());
     }
 
-    /// The key of a name.
+    /// Loads a key by its name in the keystore.
     pub(super) async fn key(&self, name: &str) -> Result<Option<Keypair>, Error> {
         if name == SELF {
             return Ok(Some(self.keypair.clone()));
@@ -125,7 +125,7 @@ impl Names {
         read.await?.map(|bytes| parse(&bytes)).transpose()
     }
 
-    /// The key of a name or of the peer ID that a text is. (Go: kubo `keylookup`)
+    /// Loads a key by its name or by its peer ID. Go: Kubo `keylookup`.
     pub(super) async fn key_of(&self, text: &str) -> Result<Keypair, Error> {
         if let Some(key) = self.key(text).await? {
             return Ok(key);
@@ -140,7 +140,7 @@ impl Names {
         Err(Error::message("no key by the given name was found"))
     }
 
-    /// All keys: the node's own, then the others by their names.
+    /// Lists all keys: `self` first, and then the others sorted by name.
     pub(super) async fn all(&self) -> Result<Vec<(String, Keypair)>, Error> {
         let keystore = self.keystore.clone();
         let mut others = blocking(move || {
@@ -155,7 +155,7 @@ impl Names {
                 let name =
                     file.file_name().to_str().and_then(|name| name.strip_prefix("key_")).map(str::to_owned);
                 let name = name.and_then(|name| Base::Base32Lower.decode(name).ok());
-                // other files are not ours to judge
+                // Files whose names are not encoded key names are ignored.
                 let Some(Ok(name)) = name.map(String::from_utf8) else { continue };
                 let bytes = std::fs::read(file.path()).map_err(|cause| Error::message(cause.to_string()))?;
                 keys.push((name, parse(&bytes)?));
@@ -168,7 +168,7 @@ impl Names {
         Ok(others)
     }
 
-    /// Stores a key under a new name; it is on disk when this returns.
+    /// Stores a key durably under a name that is not in use.
     pub(super) async fn store(&self, name: &str, key: &Keypair) -> Result<(), Error> {
         if name.is_empty() {
             return Err(Error::message("key name must be at least one character"));
@@ -187,7 +187,7 @@ impl Names {
             .await
     }
 
-    /// Gives a key another name; whether another key had it.
+    /// Renames a key. Returns the key and whether it replaced an existing key.
     pub(super) async fn rename(
         &self,
         from: &str,
@@ -218,7 +218,7 @@ impl Names {
         Ok((key, replaces))
     }
 
-    /// Removes keys, all of them or none.
+    /// Removes keys. If any name is `self` or unknown, no key is removed.
     pub(super) async fn remove(&self, names: &[String]) -> Result<Vec<(String, Keypair)>, Error> {
         let mut keys = Vec::with_capacity(names.len());
         for name in names {
@@ -240,7 +240,7 @@ impl Names {
         Ok(keys)
     }
 
-    /// Signs a new record of a key's name, keeps it and publishes it to the DHTs.
+    /// Signs a new IPNS record with `key`, stores it, and publishes it to the DHTs.
     pub(super) async fn publish(&self, key: &Keypair, args: Publishing) -> Result<(), Error> {
         let Publishing { value, lifetime, ttl, sequence, may_stay_here } = args;
         let before = self.latest(&key.public().to_peer_id()).await?;
@@ -253,7 +253,7 @@ impl Names {
             }
             (Some(wanted), _) => wanted,
             (None, None) => 0,
-            // another number only where the value is another
+            // The sequence number is incremented only if the value changes.
             (None, Some(before)) => before.sequence + u64::from(before.value != value),
         };
         let published = self.sign_and_publish(key, Publication { value, sequence, ttl, lifetime }).await?;
@@ -264,7 +264,7 @@ impl Names {
         }
     }
 
-    /// Signs a record and keeps it, then publishes it to the DHTs; the inner result is theirs.
+    /// Signs, stores and publishes a record. The inner result is the outcome of publishing to the DHTs.
     async fn sign_and_publish(
         &self,
         key: &Keypair,
@@ -285,16 +285,16 @@ impl Names {
         Ok(published)
     }
 
-    /// The record that was published here last, ended or not.
+    /// Returns the locally stored record of a name, even if it has expired.
     async fn kept(&self, name: &PeerId) -> Result<Option<Record>, Error> {
         let (repo, row) = (self.repo.clone(), name.to_bytes());
         let bytes = blocking(move || repo.name_record(&row)).await?;
-        // one that has ended has a number all the same
+        // Verifying at the Unix epoch accepts an expired record, whose sequence number still matters.
         Ok(bytes.and_then(|bytes| ipns::verify(name, &bytes, UNIX_EPOCH).ok()))
     }
 
-    /// The latest record of a key of ours, ended or not: what is published next has to beat it. A key that was never used
-    /// here, or came from elsewhere, may have one in the DHTs.
+    /// Returns the latest record, expired or not, that the next publication of a local key must supersede. The DHTs are
+    /// searched too if the key was imported or has no local record.
     async fn latest(&self, name: &PeerId) -> Result<Option<Record>, Error> {
         let kept = self.kept(name).await?;
         let may_have_another = kept.is_none() || self.imported.lock().contains(name);
@@ -305,7 +305,7 @@ impl Names {
         Ok(found.into_iter().chain(kept).max_by_key(|record| record.sequence))
     }
 
-    /// Where a name leads in one step.
+    /// Resolves an IPNS name or a DNSLink domain by one step. The result may be another name.
     pub(super) async fn step(&self, name: &str, is_offline: bool) -> Result<Followed, Error> {
         match peer_of(name) {
             Some(peer) => self.lookup(&peer, is_offline).await,
@@ -313,7 +313,7 @@ impl Names {
         }
     }
 
-    /// Where a name leads in the end; `depth` bounds the names in between.
+    /// Resolves a name recursively, through at most [`MAX_DEPTH`] names. The result has the shortest TTL of the chain.
     pub(super) async fn resolve(&self, name: &str, is_offline: bool) -> Result<Followed, Error> {
         let (mut name, mut rest, mut fresh) = (name.to_owned(), String::new(), Duration::MAX);
         for _ in 0..MAX_DEPTH {
@@ -335,7 +335,7 @@ impl Names {
         Ok(Followed { fresh: found.fresh(SystemTime::now()), path: found.value })
     }
 
-    /// The record of a name that counts now.
+    /// Returns the newest unexpired record of a name. If `is_offline` is set, only the local record is considered.
     pub(super) async fn record(&self, name: &PeerId, is_offline: bool) -> Result<Signed, Error> {
         let now = SystemTime::now();
         let (repo, row) = (self.repo.clone(), name.to_bytes());
@@ -345,7 +345,7 @@ impl Names {
         best.ok_or_else(|| Error::message(UNRESOLVED))
     }
 
-    /// Keeps a record that another node signed, and gives it to the DHTs.
+    /// Verifies and stores an already signed IPNS record, and publishes it to the DHTs.
     pub(super) async fn put_record(
         &self,
         name: &PeerId,
@@ -369,7 +369,7 @@ impl Names {
         }
     }
 
-    /// The best of the records that the DHTs have. Where no peer is known, there is no answer, as in Kubo.
+    /// Returns the newest record among the DHT results and `local`. As in Kubo, a node without peers finds nothing.
     async fn search(
         &self,
         name: &PeerId,
@@ -400,7 +400,7 @@ impl Names {
         })
     }
 
-    /// Publishes all names again before they end, and after each start, until `stop`.
+    /// Republishes the records of all local keys at startup and before they expire, until `stop` is cancelled.
     pub(super) async fn republish(self, stop: CancellationToken) {
         loop {
             let pause = self.republish_due().await.unwrap_or_else(|cause| {
@@ -415,7 +415,7 @@ impl Names {
         }
     }
 
-    /// Publishes the names whose turn it is; gives the time until the next one.
+    /// Republishes the records that are due, and returns the time until the next record is due.
     async fn republish_due(&self) -> Result<Duration, Error> {
         let mut next = REPUBLISH_EVERY;
         for (key_name, key) in self.all().await? {
@@ -423,12 +423,12 @@ impl Names {
             let Some(record) = self.kept(&name).await? else { continue };
             let (repo, row, left) = (self.repo.clone(), name.to_bytes(), record.left(SystemTime::now()));
             let lifetime = blocking(move || repo.name_lifetime(&row)).await?;
-            // where it was not kept, a late end stays
+            // If no lifetime was stored, republishing must not shorten a record that expires later than the default.
             let lifetime = lifetime.unwrap_or_else(|| LIFETIME.max(left));
             let every = REPUBLISH_EVERY.min(lifetime / 3).max(SHORTEST_PAUSE);
             let published = self.published.lock().get(&name).copied();
             let due = published.map_or(Duration::ZERO, |at| every.saturating_sub(at.elapsed()));
-            // where no peer is known the record is good enough for this node until it comes to its end
+            // Without connected peers, a record is renewed only after half of its lifetime has passed.
             let is_alone = self.swarm.connections().is_empty() && left > lifetime / 2;
             if is_alone || !due.is_zero() {
                 next = next.min(if is_alone { RETRY_EVERY.min(every) } else { due });
@@ -448,7 +448,7 @@ impl Names {
     }
 }
 
-/// The peer that a name is: a peer ID, or the CID of a key.
+/// Parses an IPNS name, which is either a peer ID or a CID with the `libp2p-key` codec.
 pub(super) fn peer_of(text: &str) -> Option<PeerId> {
     cluster_compat::types::check_id_length(text).ok()?;
     let of_cid = || {
@@ -458,12 +458,12 @@ pub(super) fn peer_of(text: &str) -> Option<PeerId> {
     text.parse().ok().or_else(of_cid)
 }
 
-/// The libp2p protobuf of a private key. The error is Go's with its cause.
+/// Decodes a private key from its libp2p protobuf encoding.
 pub(super) fn parse(bytes: &[u8]) -> Result<Keypair, Error> {
     Keypair::from_protobuf_encoding(bytes).map_err(|cause| Error::message(cause.to_string()))
 }
 
-/// Writes a file of the key store, whole or not at all.
+/// Writes a keystore file atomically and durably.
 fn write(keystore: &FilePath, file: &str, bytes: &[u8]) -> std::io::Result<()> {
     use std::os::unix::fs::DirBuilderExt as _;
     std::fs::DirBuilder::new().recursive(true).mode(0o700).create(keystore)?;

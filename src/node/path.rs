@@ -1,4 +1,4 @@
-//! What paths lead to. Texts of errors are boxo's.
+//! Resolves content paths to blocks. Error messages match boxo's.
 
 pub(super) mod text;
 
@@ -13,24 +13,24 @@ use super::Error;
 use super::directory::{self, Child};
 use super::source::Source;
 
-/// What a path leads to.
+/// Result of resolving a content path.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Resolved {
     pub(super) namespace: Namespace,
-    /// The last block.
+    /// CID of the last block on the path.
     pub(super) cid: Cid,
-    /// Its CID as it is written, where `cid` stands for a longer one.
+    /// The original bytes of the last CID, if it is too long for [`Cid`] and `cid` is a substitute.
     pub(super) long_cid: Option<LongCid>,
-    /// The way within it.
+    /// Path segments that remain to be resolved inside the last block.
     pub(super) remainder: Vec<String>,
-    /// The root, and what each step leads to: `cid` is the last of them.
+    /// The root CID and the CID of each link that was followed. The last element is `cid`.
     pub(super) roots: Vec<Cid>,
-    /// How long this is so, where a name was followed.
+    /// How long the result may be cached, if the path starts with an IPNS name or a domain.
     pub(super) fresh: Option<Duration>,
 }
 
 impl Resolved {
-    /// The CID of the last block.
+    /// Returns the CID of the last block as text.
     pub(super) fn cid_text(&self) -> String {
         match &self.long_cid {
             None => self.cid.to_string(),
@@ -38,7 +38,7 @@ impl Resolved {
         }
     }
 
-    /// As a path again.
+    /// Formats the result as an immutable content path.
     pub(super) fn to_path(&self) -> String {
         let mut text = format!("/{}/{}", self.namespace.word(), self.cid_text());
         for segment in &self.remainder {
@@ -49,7 +49,7 @@ impl Resolved {
     }
 }
 
-/// Follows the name at the beginning of a path; with how long that is so.
+/// Resolves the name at the start of a mutable path. Returns the immutable path and how long it may be cached.
 pub(super) async fn follow(source: &Source, path: Path) -> Result<(Path, Option<Duration>), Error> {
     let Path::Mutable { name, segments } = path else { return Ok((path, None)) };
     let found = source.follow(&name).await?;
@@ -61,7 +61,7 @@ pub(super) async fn follow(source: &Source, path: Path) -> Result<(Path, Option<
     Ok((parse(&text)?, Some(found.fresh)))
 }
 
-/// Follows a path.
+/// Resolves a content path to its last block.
 pub(super) async fn resolve(source: &Source, path: &Path) -> Result<Resolved, Error> {
     let followed;
     let (path, fresh) = match path {
@@ -115,9 +115,9 @@ pub(super) async fn resolve(source: &Source, path: &Path) -> Result<Resolved, Er
 }
 
 enum Found {
-    /// With the CID as it is written, where ours stands for a longer one, and the number of segments that lead to it.
+    /// A link: its CID, its original bytes if it is too long for [`Cid`], and the number of path segments consumed.
     Link(Cid, Option<LongCid>, usize),
-    /// Something in the block.
+    /// The path ends at a value inside the block.
     Value,
 }
 
@@ -125,7 +125,7 @@ fn no_link(name: &str, cid: Cid) -> Error {
     Error::NoPath(format!("no link named {} under {cid}", quote(name)))
 }
 
-/// Why there is no way on. (Go: `go-ipld-prime`, its messages)
+/// Builds the error for a path segment that cannot be resolved in a value. Messages match `go-ipld-prime`.
 fn no_step(place: &Value, segment: &str, cid: Cid) -> Error {
     let kind = place.kind();
     match place {
@@ -145,7 +145,7 @@ fn wrong_kind(node: &str, kind: &str) -> Error {
     ))
 }
 
-/// Follows segments through the data model of one block until a link or the end.
+/// Follows path segments through the IPLD value of one block, until it reaches a link or the end of the path.
 fn within(cid: Cid, block: &[u8], segments: &[String]) -> Result<Found, Error> {
     let value = ipld::value(&cid, block).map_err(Error::message)?;
     let mut place = &value;
@@ -160,7 +160,7 @@ fn within(cid: Cid, block: &[u8], segments: &[String]) -> Result<Found, Error> {
     Ok(Found::Value)
 }
 
-/// The value that the remainder of a path leads to.
+/// Returns the nested IPLD value that the remaining path segments select.
 pub(super) fn value_at<'a>(value: &'a Value, remainder: &[String]) -> Result<&'a Value, Error> {
     let mut place = value;
     for segment in remainder {

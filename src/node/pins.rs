@@ -1,4 +1,4 @@
-//! Walks: everything beneath a root, got where it is missing, with progress.
+//! Pinning: traverses a DAG, fetches its missing blocks, and reports progress.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -15,16 +15,16 @@ use super::source::{Source, compute};
 use super::walk::{Fingerprint, LinkList, MAX_VISITED, Visited};
 use super::{Error, blocking};
 
-/// Blocks looked at together.
+/// Maximum number of blocks looked up in the repository in one batch.
 const CHUNK: usize = 64;
-/// Bytes of blocks after which the rest of a chunk is left for later.
+/// Number of bytes read after which the remaining blocks of a lookup batch are postponed.
 const MAX_CHUNK_BYTES: usize = 4 << 20;
-/// Most memory for the pending links of a pin. Its walk follows many nodes at once, so it needs more than others.
+/// Memory limit for the pending links of a pin. It exceeds the usual limit, because pinning expands many nodes at once.
 const MAX_PENDING_BYTES: usize = 512 << 20;
-/// Blocks of one walk requested at a time; the fetcher bounds the bytes of all walks together.
+/// Maximum number of concurrent fetches for one pin. The fetcher separately limits the bytes of all fetches.
 const MAX_WANTS: usize = 512;
 
-/// How far a walk is.
+/// Progress counters of a pin's DAG traversal.
 #[derive(Default)]
 pub(super) struct Progress {
     n_nodes: AtomicU64,
@@ -32,7 +32,7 @@ pub(super) struct Progress {
 }
 
 impl Progress {
-    /// Nodes and bytes so far.
+    /// Returns the number of DAG nodes and bytes processed so far.
     pub(super) fn get(&self) -> (u64, u64) {
         (self.n_nodes.load(Ordering::Relaxed), self.n_bytes.load(Ordering::Relaxed))
     }
@@ -43,12 +43,12 @@ impl Progress {
     }
 }
 
-/// What a step of a walk has found out about a block.
+/// Result of looking up or fetching one block during a pin's traversal.
 enum Found {
-    /// Its size and its links.
+    /// The block is stored locally, with this size and these links.
     Block(u64, LinkList<()>),
     Missing,
-    /// It was not looked at.
+    /// The block was not looked up, because the batch had reached its size limit.
     Postponed,
 }
 
@@ -58,15 +58,15 @@ impl Found {
     }
 }
 
-/// A step of a walk that is over.
+/// Result of one repository lookup batch or one network fetch.
 struct Step {
     blocks: Vec<(Cid, Found)>,
-    /// Whether it looked in the repository, and did not fetch.
+    /// True for a repository lookup, and false for a network fetch.
     was_local: bool,
 }
 
-/// Gets everything beneath `root`. Depth first, so that what waits stays small; what is missing is requested while the
-/// rest is looked for, so that one slow block holds up none but those beneath it.
+/// Fetches all missing blocks of the DAG at `root`. The traversal is depth first, which keeps the frontier small.
+/// Fetches run concurrently with local lookups, so a slow block delays only its own descendants.
 pub(super) async fn walk(source: &Source, root: Cid, progress: &Progress) -> Result<(), Error> {
     let mut seen = Visited::with_limit(MAX_VISITED);
     let mut todo = LinkList::with_limit(MAX_PENDING_BYTES);
@@ -75,7 +75,7 @@ pub(super) async fn walk(source: &Source, root: Cid, progress: &Progress) -> Res
     let mut steps: FuturesUnordered<BoxFuture<'_, Result<Step, Error>>> = FuturesUnordered::new();
     let mut is_looking = false;
     loop {
-        // one look at a time: a later one finds more to do together
+        // Only one local lookup runs at a time, so that pending links accumulate into larger batches.
         if !is_looking && todo.len() > 0 && steps.len() + CHUNK <= MAX_WANTS {
             let mut chunk = Vec::new();
             while chunk.len() < CHUNK
@@ -116,7 +116,7 @@ async fn fetch(source: &Source, cid: Cid) -> Result<Step, Error> {
     Ok(Step { blocks: vec![(cid, found)], was_local: false })
 }
 
-/// Looks for blocks in the repository. Leaves need not be read.
+/// Marks blocks for garbage collection as live and looks them up in the repository. Raw leaves are not read.
 async fn look(source: &Source, cids: Vec<Cid>) -> Result<Step, Error> {
     let repo = source.repo().clone();
     blocking(move || {
@@ -140,7 +140,7 @@ async fn look(source: &Source, cids: Vec<Cid>) -> Result<Step, Error> {
     .await
 }
 
-/// Pins a CID: gets what is missing, then writes the pin. Texts are boxo's.
+/// Fetches the missing blocks of a pin and then stores the pin. Error messages match boxo's.
 pub(super) async fn pin(source: &Source, cid: Cid, pin: Pin, progress: Arc<Progress>) -> Result<(), Error> {
     let _lease = source.repo().leases().hold(Some(cid));
     let result = async {
@@ -154,7 +154,7 @@ pub(super) async fn pin(source: &Source, cid: Cid, pin: Pin, progress: Arc<Progr
     result.await.map_err(|cause| Error::message(format!("pin: {cause}")))
 }
 
-/// Pins `to` like `from`, which may go.
+/// Pins `to` recursively with the name of the pin of `from`, and removes that pin if `unpins` is set.
 pub(super) async fn update(source: &Source, from: Cid, to: Cid, unpins: bool) -> Result<(), Error> {
     let repo = source.repo().clone();
     let (is_from, is_to) = blocking(move || Ok((repo.pin_of(&from)?, repo.pin_of(&to)?))).await?;
@@ -174,7 +174,8 @@ pub(super) async fn update(source: &Source, from: Cid, to: Cid, unpins: bool) ->
     blocking(move || repo.update_pin(from, to, unpins)).await
 }
 
-/// Every recursive pin above one of `wanted`: pairs of the wanted CID and the root of a pin.
+/// Finds indirect pins. Returns each CID of `wanted` that a recursive pin reaches, paired with the root of one such
+/// pin.
 pub(super) fn above(repo: &super::repo::Repo, wanted: &HashSet<Cid>) -> Result<Vec<(Cid, Cid)>, Error> {
     let mut found: Vec<(Cid, Cid)> = Vec::new();
     let mut left: HashSet<Cid> = wanted.clone();
@@ -195,7 +196,8 @@ pub(super) fn above(repo: &super::repo::Repo, wanted: &HashSet<Cid>) -> Result<V
     Ok(found)
 }
 
-/// Visits everything beneath `root` that is here and not in `seen`; `root` itself is not visited.
+/// Visits the descendants of `root` that are not in `seen`, using only local blocks. A missing non-raw block is an
+/// error.
 pub(super) fn below(
     repo: &super::repo::Repo,
     root: Cid,

@@ -1,5 +1,5 @@
-//! The key of a private network: `swarm.key` in the node's folder or in the configuration's, as Kubo reads it. (Go:
-//! go-libp2p `core/pnet/codec.go`)
+//! Loads the pre-shared key of a private IPFS network from `swarm.key` in the node's directory or the configuration
+//! directory. The format is Kubo's. Go: go-libp2p `core/pnet/codec.go`.
 
 use std::path::Path;
 
@@ -13,10 +13,10 @@ use super::Error;
 
 const FILE: &str = "swarm.key";
 const HEADER: &str = "/key/swarm/psk/1.0.0/";
-/// Largest file that is a key.
+/// Maximum size of a `swarm.key` file.
 const MAX_BYTES: usize = 4096;
 
-/// The key in the first of `folders` that has one; `None` where there is none, which is an open network.
+/// Loads `swarm.key` from the first directory that has it. `None` means that the node joins the public network.
 pub(super) fn key(folders: &[&Path]) -> Result<Option<[u8; 32]>, Error> {
     for path in folders.iter().map(|folder| folder.join(FILE)) {
         let failed = |cause: &str| {
@@ -35,7 +35,7 @@ pub(super) fn key(folders: &[&Path]) -> Result<Option<[u8; 32]>, Error> {
     Ok(None)
 }
 
-/// A line, without its end, and the rest.
+/// Splits off the first line, and returns it without its terminator, together with the remaining bytes.
 fn line(bytes: &[u8]) -> Result<(&[u8], &[u8]), String> {
     let end = bytes.iter().position(|byte| *byte == b'\n').ok_or("EOF")?;
     Ok((bytes[..end].trim_ascii_end(), &bytes[end + 1..]))

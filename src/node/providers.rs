@@ -1,8 +1,8 @@
-//! Announces to the DHTs what the node has: new blocks when they come, all that is kept again before records expire.
+//! Publishes provider records to the DHTs: for new blocks promptly, and for all provided blocks before records expire.
 //!
-//! One announcement asks up to twenty peers of each DHT, so there are only a few at a time, and what waits is bounded:
-//! beyond that the oldest are left to the next round. New roots go first, what is beneath them follows. Where no peer is
-//! connected, everything waits.
+//! One announcement contacts up to twenty peers in each DHT, so only a few run concurrently. The queues are bounded,
+//! and CIDs dropped on overflow wait for the next reprovide round. New roots take priority over their descendants.
+//! Announcements pause while no DHT peer is connected.
 
 use std::collections::{HashSet, VecDeque};
 use std::sync::Arc;
@@ -19,28 +19,28 @@ use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, warn};
 
-/// CIDs that wait for their turn, about 100 bytes each.
+/// Capacity of each announcement queue. A queued CID takes about 100 bytes.
 const MAX_WAITING: usize = 65_536;
 
-/// Announcements at the same time.
+/// Maximum number of concurrent announcements.
 const MAX_RUNNING: usize = 16;
 
-/// Pause before all that is kept is announced again; records are kept for two days. (Go: Kubo, `Provide.DHT.Interval`)
+/// Interval between reprovide rounds. Provider records expire after two days. Go: Kubo `Provide.DHT.Interval`.
 const AGAIN_EVERY: Duration = Duration::from_secs(22 * 60 * 60);
 
-/// Pause before the next attempt when no peer is connected.
+/// Delay before announcements are retried if no DHT peer is connected or the network is busy.
 const RETRY_EVERY: Duration = Duration::from_secs(10);
 
-/// New roots whose blocks wait to be announced; more are left to the next round.
+/// Maximum number of new roots whose descendants await announcement. Others wait for the next reprovide round.
 const MAX_NEW_ROOTS: usize = 4096;
 
-/// Pages of CIDs. They are read on a blocking thread.
+/// Iterator over pages of CIDs. It must be advanced on a blocking thread.
 pub(super) type Pages = Box<dyn Iterator<Item = Vec<Cid>> + Send>;
 
-/// What is kept: beneath a root, or all.
+/// Callback that lists the CIDs to announce: those below the given root, or all of them for `None`.
 pub(super) type Announced = Arc<dyn Fn(Option<Cid>) -> Pages + Send + Sync>;
 
-/// What waits to be announced. Clones share it.
+/// Handle for queueing DHT announcements. Clones share the queues.
 #[derive(Clone)]
 pub(super) struct Announcer {
     shared: Arc<Shared>,
@@ -48,20 +48,20 @@ pub(super) struct Announcer {
 
 #[derive(Default)]
 struct Shared {
-    /// Taken for a moment by callers that add and by the worker.
+    /// The announcement queues, locked briefly by producers and the worker and never across an await.
     waiting: Mutex<Waiting>,
     wake: Notify,
     again: Notify,
-    /// Roots have come.
+    /// Signals that new roots were queued.
     grown: Notify,
 }
 
 #[derive(Default)]
 struct Waiting {
-    /// Asked for one by one: they go before the rest.
+    /// Explicitly provided CIDs, which are announced before those in `queue`.
     first: VecDeque<Cid>,
     queue: VecDeque<Cid>,
-    /// What is beneath them is to be announced.
+    /// New roots whose descendants have not been queued yet.
     roots: VecDeque<Cid>,
     known: HashSet<Cid>,
     n_lost: usize,
@@ -103,7 +103,7 @@ impl Waiting {
 }
 
 impl Announcer {
-    /// Announces what is added, and all of `announced` again and again.
+    /// Starts the task that announces queued CIDs, and the task that periodically queues all provided CIDs.
     pub(super) fn start(network: Network, announced: Announced, tasks: &Tasks) -> Self {
         let announcer = Self { shared: Arc::default() };
         let worker = Worker { network, shared: Arc::clone(&announcer.shared) };
@@ -113,7 +113,7 @@ impl Announcer {
         announcer
     }
 
-    /// Announces blocks when their turn comes. Never waits.
+    /// Queues new roots, and later their descendants, for announcement. Returns immediately.
     pub(super) fn add(&self, cids: &[Cid]) {
         let mut waiting = self.shared.waiting.lock();
         for cid in cids {
@@ -124,16 +124,16 @@ impl Announcer {
         self.shared.grown.notify_one();
     }
 
-    /// Announces all that is kept, now.
+    /// Requests an immediate reprovide round.
     pub(super) fn again(&self) {
         self.shared.again.notify_one();
     }
 }
 
-/// Goes through all that is kept, now and then, and through what is beneath new roots.
+/// Queues all provided CIDs periodically, and the descendants of new roots in between.
 async fn again(shared: &Shared, announced: Announced) {
     loop {
-        // a peer that has just started has announced nothing for longer than it knows
+        // The first round starts immediately, because the time of the last round before a restart is unknown.
         queue(shared, &announced, None).await;
         let next = tokio::time::Instant::now() + AGAIN_EVERY;
         loop {
@@ -154,7 +154,7 @@ async fn queue_new(shared: &Shared, announced: &Announced) {
     }
 }
 
-/// Queues what is beneath a root, or all, no faster than it is announced.
+/// Queues the CIDs below `root`, or all provided CIDs. For backpressure, it pauses while the queue is over half full.
 fn queue<'a>(shared: &'a Shared, announced: &'a Announced, root: Option<Cid>) -> BoxFuture<'a, ()> {
     async move {
         let mut pages = announced(root);
@@ -168,7 +168,7 @@ fn queue<'a>(shared: &'a Shared, announced: &'a Announced, root: Option<Cid>) ->
             shared.wake.notify_one();
             while shared.waiting.lock().queue.len() > MAX_WAITING / 2 {
                 tokio::time::sleep(RETRY_EVERY).await;
-                // a long round does not hold up what is new
+                // New DAGs are queued during a long reprovide round, so that the round does not delay them.
                 if root.is_none() {
                     queue_new(shared, announced).await;
                 }

@@ -1,17 +1,19 @@
-//! Blocks and pins on disk.
+//! The repository, which stores the node's blocks and pins on disk.
 //!
 //! ```text
-//!   get, size ──▶ snapshot of the database
-//!   put, pins ──▶ queue ──▶ one writing thread: what has queued up meanwhile is one transaction, one sync
-//!   sweep     ──▶   "       so a block that is put again and a block that is swept never cross
+//!   get, size ──▶ read snapshot of the database
+//!   put, pins ──▶ queue ──▶ one writer thread (group commit: one transaction and one sync for all queued changes)
+//!   sweep     ──▶ the same queue, so putting a block again cannot race with sweeping it
 //! ```
 //!
-//! - What [`Repo::put`], [`Repo::set_pin`] and [`Repo::remove_pin`] answer is on disk.
-//! - A block is stored once, by its multihash; CIDs that hold their block themselves are never stored.
-//! - Number and sum of blocks are counted in the transaction that changes them.
-//! - Every row of [`Table::Sizes`] has the time at which its block was put last: collections spare what was put under a
-//!   lease ([`super::lease`]).
-//! - Calls block: use `spawn_blocking`.
+//! Invariants:
+//! - [`Repo::put`], [`Repo::set_pin`] and [`Repo::remove_pin`] are durable when they return.
+//! - A block is stored once, keyed by its multihash. Blocks of identity CIDs are never stored.
+//! - The block count and total size are updated in the same transaction as the blocks.
+//! - Each row of [`Table::Sizes`] has the sequence number of the last transaction that wrote the block. Garbage
+//!   collection uses it to skip blocks written under a lease (see [`super::lease`]).
+//!
+//! The methods perform blocking I/O, so async code must call them through `spawn_blocking`.
 
 mod writer;
 
@@ -35,55 +37,55 @@ use self::writer::{room_bytes, run};
 use super::Error;
 use super::lease::{Leases, key};
 
-/// Changes that wait for the writing thread; filled by many clients at once.
+/// Capacity of the writer thread's queue of changes, which concurrent clients fill.
 const MAX_QUEUED: usize = 256;
-/// Bytes of blocks in one transaction, unless one change alone has more.
+/// Total block size at which the writer stops adding changes to a transaction.
 const MAX_BATCH_BYTES: usize = 16 << 20;
-/// Changes in one transaction.
+/// Maximum number of changes in one transaction.
 const MAX_BATCH: usize = 256;
-/// Address space for the database, which is no limit on blocks: `storage_max_bytes` is.
+/// Minimum address space mapped for the database. The storage limit is `storage_max_bytes`, not this value.
 const MAP_SIZE_BYTES: u64 = 1 << 40;
-/// Bytes that stay free on the disk.
+/// Free disk space below which the repository rejects new blocks.
 const DISK_RESERVE_BYTES: u64 = 64 << 20;
-/// Rows read at a time by walks over a whole table.
+/// Number of rows per page when a whole table is scanned.
 const PAGE: usize = 1024;
 
 const N_OBJECTS: &[u8] = store::meta::NODE_BLOCK_COUNT;
 const N_BYTES: &[u8] = store::meta::NODE_BLOCK_BYTES;
 const SEQUENCE: &[u8] = store::meta::NODE_SEQUENCE;
 const FILES: &[u8] = store::meta::NODE_MFS_ROOT;
-/// Before the multihash of a name.
+/// Key prefix of IPNS records, followed by the multihash of the name.
 const NAMES: &[u8] = store::meta::NODE_IPNS_RECORD_PREFIX;
-/// The same, for how long its records last.
+/// Key prefix of the lifetimes of IPNS records, followed by the multihash of the name.
 const LIFETIMES: &[u8] = store::meta::NODE_IPNS_LIFETIME_PREFIX;
 
-/// How much of a DAG a pin holds.
+/// How much of a DAG a pin protects from garbage collection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum PinKind {
-    /// The block alone.
+    /// Only the root block.
     Direct,
-    /// All of it.
+    /// The whole DAG.
     Recursive,
 }
 
-/// A pin.
+/// The kind and name of a stored pin.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Pin {
     pub(super) kind: PinKind,
     pub(super) name: String,
 }
 
-/// Key and value.
+/// The key and value of a database row.
 type Row = (Vec<u8>, Vec<u8>);
 
-/// What is stored.
+/// Number and total size of the stored blocks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(super) struct Stat {
     pub(super) n_objects: u64,
     pub(super) n_bytes: u64,
 }
 
-/// Blocks and pins of the node. Clones share them; the database closes with the last one.
+/// Handle to the node's block and pin store. The database closes when the last clone is dropped.
 #[derive(Clone)]
 pub(super) struct Repo {
     inner: Arc<Inner>,
@@ -93,12 +95,12 @@ struct Inner {
     db: Db,
     shared: Arc<Shared>,
     folder: PathBuf,
-    /// `None` only while it is dropped. The lock is held for the moment of a clone.
+    /// Sender of the writer's queue, which is `None` only during drop. The lock is held only to clone the sender.
     jobs: Mutex<Option<SyncSender<Job>>>,
     writer: Mutex<Option<JoinHandle<()>>>,
 }
 
-/// What the writing thread shares with readers.
+/// State that the writer thread shares with the repository handles.
 struct Shared {
     leases: Leases,
     max_bytes: u64,
@@ -107,7 +109,7 @@ struct Shared {
     n_bytes: AtomicU64,
 }
 
-/// One change and where its outcome goes.
+/// A change for the writer thread, and the channel for its result.
 struct Job {
     change: Change,
     done: SyncSender<Result<Outcome, Error>>,
@@ -115,7 +117,7 @@ struct Job {
 
 enum Change {
     Put(Vec<Block>),
-    /// Removes blocks that are not marked and were put before the horizon.
+    /// Removes the listed blocks if they are unmarked and were written before the horizon.
     Sweep {
         keys: Vec<Vec<u8>>,
         horizon: u64,
@@ -126,15 +128,15 @@ enum Change {
         cid: Cid,
         recursive: bool,
     },
-    /// Rows beside blocks and pins.
+    /// Writes rows of the metadata table, such as the MFS root and IPNS records.
     Meta(Vec<Row>),
 }
 
-/// A pin to write.
+/// A request to store a pin.
 struct Pinning {
     cid: Cid,
     pin: Pin,
-    /// Only if this is pinned recursively; the pin takes its name.
+    /// Source of a pin update. It must be pinned recursively, and the new pin inherits its name.
     like: Option<Cid>,
     unpin: Option<Cid>,
 }
@@ -146,7 +148,7 @@ enum Outcome {
 }
 
 impl Repo {
-    /// Opens or makes the repository in `folder`. A process opens a folder once.
+    /// Opens or creates the repository in a directory. A process must not have the same directory open twice.
     pub(super) fn open(folder: &Path, max_bytes: u64) -> Result<Self, Error> {
         let db = Db::open_direct(&folder.join("blocks"), MAP_SIZE_BYTES.max(max_bytes.saturating_mul(2)))
             .map_err(|cause| cause.set_by("ipfs_connector.embedded.folder", "CLUSTER_EMBEDDED_FOLDER"))?;
@@ -181,35 +183,35 @@ impl Repo {
         Ok(Self { inner: Arc::new(inner) })
     }
 
-    /// Where it lies.
+    /// Returns the directory of the repository.
     pub(super) fn folder(&self) -> &Path {
         &self.inner.folder
     }
 
-    /// Most bytes of blocks.
+    /// Returns the configured limit on the total size of blocks.
     pub(super) fn max_bytes(&self) -> u64 {
         self.inner.shared.max_bytes
     }
 
-    /// Most bytes of blocks that the disk has room for, within the limit.
+    /// Returns the effective storage limit: the configured limit, or less if the disk has too little free space.
     pub(super) fn capacity_bytes(&self) -> u64 {
         let room = room_bytes(&self.inner.db, &self.inner.folder).saturating_sub(DISK_RESERVE_BYTES);
         self.max_bytes().min(self.stat().n_bytes.saturating_add(room))
     }
 
-    /// Gives the place of removed blocks back to the file system.
+    /// Returns the disk space of removed blocks to the file system by punching holes in the database file.
     pub(super) fn give_back(&self) -> Result<(), Error> {
         let n_bytes = self.inner.db.punch_holes()?;
         debug!(target: "node", n_bytes, "the file system has the place of removed blocks");
         Ok(())
     }
 
-    /// Who is adding, and what a collection must spare.
+    /// Returns the registry of leases, which protect blocks from garbage collection.
     pub(super) fn leases(&self) -> &Leases {
         &self.inner.shared.leases
     }
 
-    /// A block.
+    /// Reads a block. The block of an identity CID is taken from the CID itself.
     pub(super) fn get(&self, cid: &Cid) -> Result<Option<Bytes>, Error> {
         if let Some(block) = inline(cid) {
             return Ok(Some(block));
@@ -217,7 +219,7 @@ impl Repo {
         self.read(|view| Ok(view.get(Table::Blocks, &key(cid))?.map(Bytes::copy_from_slice)))
     }
 
-    /// The size of a block, without reading it.
+    /// Returns the size of a block without reading the block.
     pub(super) fn size(&self, cid: &Cid) -> Result<Option<u64>, Error> {
         if let Some(block) = inline(cid) {
             return Ok(Some(block.len() as u64));
@@ -225,7 +227,7 @@ impl Repo {
         self.read(|view| Ok(view.get(Table::Sizes, &key(cid))?.map(u64_of)))
     }
 
-    /// Stores blocks; they are on disk when it returns. Who named them has checked them.
+    /// Stores blocks durably. The caller must have verified them against their CIDs.
     pub(super) fn put(&self, blocks: &[Block]) -> Result<(), Error> {
         let missing = self.missing(blocks)?;
         if missing.is_empty() {
@@ -234,7 +236,8 @@ impl Repo {
         self.change(Change::Put(missing)).map(drop)
     }
 
-    /// Those of `blocks` that must go through the writer: new ones, and old ones a collection might take.
+    /// Selects the blocks that must be written: new blocks, and existing blocks whose sequence number must be
+    /// refreshed.
     fn missing(&self, blocks: &[Block]) -> Result<Vec<Block>, Error> {
         let spared_from = self.leases().spared_from();
         self.read(|view| {
@@ -250,12 +253,12 @@ impl Repo {
         })
     }
 
-    /// Removes blocks, pinned or not.
+    /// Removes blocks, even if they are pinned.
     pub(super) fn remove(&self, cids: &[Cid]) -> Result<(), Error> {
         self.change(Change::Remove(cids.to_vec())).map(drop)
     }
 
-    /// Removes those of `keys` that are garbage for the running collection; returns which.
+    /// Removes the blocks in `keys` that the running collection considers garbage, and returns their keys.
     pub(super) fn sweep(&self, keys: Vec<Vec<u8>>, horizon: u64) -> Result<Vec<Vec<u8>>, Error> {
         match self.change(Change::Sweep { keys, horizon })? {
             Outcome::Removed(keys) => Ok(keys),
@@ -263,7 +266,7 @@ impl Repo {
         }
     }
 
-    /// What is stored.
+    /// Returns the number and total size of the stored blocks.
     pub(super) fn stat(&self) -> Stat {
         let shared = &self.inner.shared;
         Stat {
@@ -272,12 +275,12 @@ impl Repo {
         }
     }
 
-    /// How a CID itself is pinned.
+    /// Returns the direct or recursive pin of a CID. Indirect pins are not considered.
     pub(super) fn pin_of(&self, cid: &Cid) -> Result<Option<Pin>, Error> {
         self.read(|view| view.get(Table::Pins, &cid.to_bytes())?.map(pin_of).transpose())
     }
 
-    /// The pins after a CID, a page of them.
+    /// Returns one page of pins, starting after the given CID.
     pub(super) fn pins_after(&self, after: Option<&Cid>) -> Result<Vec<(Cid, Pin)>, Error> {
         let after = after.map(Cid::to_bytes);
         let mut pins = Vec::new();
@@ -288,7 +291,7 @@ impl Repo {
         Ok(pins)
     }
 
-    /// All pins, read a page at a time; an error is the last item.
+    /// Iterates over all pins, reading one page at a time. The iterator ends after an error.
     pub(super) fn pins(&self) -> impl Iterator<Item = Result<(Cid, Pin), Error>> {
         let (mut after, mut page, mut has_failed) = (None, Vec::new().into_iter(), false);
         std::iter::from_fn(move || {
@@ -312,13 +315,13 @@ impl Repo {
         })
     }
 
-    /// Pins a CID whose blocks are here, in place of its pin before.
+    /// Stores the pin of a CID, replacing any previous pin. The caller must have stored the blocks.
     pub(super) fn set_pin(&self, cid: Cid, pin: Pin) -> Result<(), Error> {
         let pinning = Pinning { cid, pin, like: None, unpin: None };
         self.change(Change::Pin(Box::new(pinning))).map(drop)
     }
 
-    /// Pins a CID like another one, which may go.
+    /// Pins `to` with the name of the recursive pin of `from`, and atomically removes that pin if `unpins` is set.
     pub(super) fn update_pin(&self, from: Cid, to: Cid, unpins: bool) -> Result<(), Error> {
         let pin = Pin { kind: PinKind::Recursive, name: String::new() };
         let unpin = unpins.then_some(from);
@@ -326,36 +329,36 @@ impl Repo {
         self.change(Change::Pin(Box::new(pinning))).map(drop)
     }
 
-    /// Takes a pin away.
+    /// Removes a pin. Removing a recursive pin requires `recursive`.
     pub(super) fn remove_pin(&self, cid: Cid, recursive: bool) -> Result<(), Error> {
         self.change(Change::Unpin { cid, recursive }).map(drop)
     }
 
-    /// The root of the mutable files, once there was one.
+    /// Returns the root CID of the mutable file system, or `None` if it was never edited.
     pub(super) fn files(&self) -> Result<Option<Cid>, Error> {
         let row = self.read(|view| Ok(view.get(Table::Meta, FILES)?.map(<[u8]>::to_vec)))?;
         row.map(|row| Cid::try_from(&row[..]).map_err(|cause| damaged(Table::Meta, &cause.to_string())))
             .transpose()
     }
 
-    /// Puts another root in its place.
+    /// Replaces the root CID of the mutable file system.
     pub(super) fn set_files(&self, root: Cid) -> Result<(), Error> {
         self.change(Change::Meta(vec![(FILES.to_vec(), root.to_bytes())])).map(drop)
     }
 
-    /// The record of a name, once there was one.
+    /// Returns the stored IPNS record of a name.
     pub(super) fn name_record(&self, name: &[u8]) -> Result<Option<Vec<u8>>, Error> {
         let key = [NAMES, name].concat();
         self.read(|view| Ok(view.get(Table::Meta, &key)?.map(<[u8]>::to_vec)))
     }
 
-    /// How long the records of a name are to last, where that was kept.
+    /// Returns the lifetime with which the IPNS record of a name is republished, if one was stored.
     pub(super) fn name_lifetime(&self, name: &[u8]) -> Result<Option<Duration>, Error> {
         let key = [LIFETIMES, name].concat();
         self.read(|view| Ok(view.get(Table::Meta, &key)?.map(|row| Duration::from_nanos(u64_of(row)))))
     }
 
-    /// Puts the record of a name in place of the one before.
+    /// Replaces the stored IPNS record of a name and its lifetime.
     pub(super) fn set_name_record(
         &self,
         name: &[u8],
@@ -367,7 +370,7 @@ impl Repo {
         self.change(Change::Meta(rows)).map(drop)
     }
 
-    /// Multihashes after one, with the sizes of their blocks: a page of them.
+    /// Returns one page of the multihashes and sizes of stored blocks, starting after the given multihash.
     pub(super) fn blocks_after(&self, after: Option<&[u8]>) -> Result<Vec<(Vec<u8>, u64)>, Error> {
         Ok(self.page(Table::Sizes, after)?.into_iter().map(|(key, row)| (key, u64_of(&row))).collect())
     }
@@ -397,7 +400,7 @@ impl Repo {
 
 impl Drop for Inner {
     fn drop(&mut self) {
-        // the queue ends, then the thread, then the database closes
+        // Closing the queue ends the writer thread, which must exit before the database closes.
         self.jobs.get_mut().take();
         if let Some(writer) = self.writer.get_mut().take()
             && writer.thread().id() != std::thread::current().id()
@@ -417,7 +420,7 @@ impl net::Blocks for Repo {
     }
 }
 
-/// The block that a CID holds itself.
+/// Returns the block that is inlined in an identity CID, or `None` for any other CID.
 pub(super) fn inline(cid: &Cid) -> Option<Bytes> {
     (cid.hash().code() == IDENTITY).then(|| Bytes::copy_from_slice(cid.hash().digest()))
 }
@@ -426,7 +429,7 @@ fn u64_of(row: &[u8]) -> u64 {
     row.first_chunk::<8>().map_or(0, |bytes| u64::from_be_bytes(*bytes))
 }
 
-/// When a block was put last.
+/// Extracts the sequence number of a block's last write from its row in [`Table::Sizes`].
 fn sequence_of(row: &[u8]) -> u64 {
     row.get(8..).map_or(0, u64_of)
 }

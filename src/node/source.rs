@@ -1,4 +1,4 @@
-//! Where blocks come from: this repository, then the network.
+//! Reads blocks from the local repository, falling back to the network.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use super::names::Names;
 use super::repo::Repo;
 use super::{Error, blocking};
 
-/// Largest input that is decoded, hashed or compressed on a thread of the runtime.
+/// Size of the largest input that is decoded, hashed or compressed directly on an async runtime thread.
 const MAX_INLINE_BYTES: usize = 32 << 10;
 
 /// Runs CPU work on an input of `n_bytes`, on a blocking thread unless the input is small.
@@ -27,51 +27,52 @@ pub(super) async fn compute<R: Send + 'static>(
     job()
 }
 
-/// Where a block is looked for that is not in the repository.
+/// Fetches blocks that are not in the local repository.
 #[async_trait::async_trait]
 pub(super) trait Remote: Send + Sync {
-    /// Gets a block, checked and stored. Waits without limit.
+    /// Fetches, verifies and stores a block. There is no timeout.
     async fn block(&self, cid: Cid) -> Result<Bytes, Error>;
 }
 
-/// Gives blocks for one piece of work.
+/// Provides the blocks and resolves the names for one request.
 #[derive(Clone)]
 pub(super) struct Source {
     repo: Repo,
     remote: Option<Arc<dyn Remote>>,
-    /// Who follows names, and whether the network is left alone.
+    /// The name resolver, and whether it is restricted to local IPNS records.
     names: Option<(Names, bool)>,
-    /// Blocks that were looked at, for those who ask for the way. Taken for a moment.
+    /// CIDs requested so far, if recording is enabled. The lock is never held across an await.
     way: Option<Arc<Mutex<Vec<Cid>>>>,
-    /// Blocks that the caller's CIDs hold; stored only when they are pinned. Taken for a moment.
+    /// Blocks inlined in the request's long identity CIDs, which are stored only if they are pinned. The lock is never
+    /// held across an await.
     known: Arc<Mutex<Vec<Block>>>,
-    /// One large block is decoded at a time, because decoding can take many times the size of a block.
+    /// Allows one large block to be decoded at a time, because decoding can use many times the block's size in memory.
     decoding: Arc<Semaphore>,
 }
 
 impl Source {
-    /// Blocks of the repository, and those `remote` gets.
+    /// Creates a block source. Without `remote`, it serves only local blocks.
     pub(super) fn new(repo: Repo, remote: Option<Arc<dyn Remote>>, names: Option<(Names, bool)>) -> Self {
         Self { repo, remote, names, way: None, known: Arc::default(), decoding: Arc::new(Semaphore::new(1)) }
     }
 
-    /// The same blocks; from now on it is noted which.
+    /// Returns a clone of the source that records the CID of each requested block.
     pub(super) fn noting(&self) -> Self {
         Self { way: Some(Arc::default()), ..self.clone() }
     }
 
-    /// The same blocks; from now on nothing is noted.
+    /// Returns a clone of the source that does not record requested blocks.
     pub(super) fn silent(&self) -> Self {
         Self { way: None, ..self.clone() }
     }
 
-    /// The blocks that were noted, in their order.
+    /// Returns the recorded CIDs in the order in which they were requested.
     pub(super) fn noted(&self) -> Vec<Cid> {
         let way = self.way.as_ref().map(|way| way.lock().clone());
         way.unwrap_or_default()
     }
 
-    /// Takes a block that is nowhere but in a CID.
+    /// Registers a block that is inlined in a long identity CID and is not in the repository.
     pub(super) fn know(&self, block: Block) {
         self.known.lock().push(block);
     }
@@ -81,7 +82,7 @@ impl Source {
         known.iter().find(|block| block.cid == *cid).cloned()
     }
 
-    /// The path that a name leads to.
+    /// Resolves an IPNS name or a DNSLink domain to a content path.
     pub(super) async fn follow(&self, name: &str) -> Result<Followed, Error> {
         match &self.names {
             Some((names, is_offline)) => names.resolve(name, *is_offline).await,
@@ -89,12 +90,11 @@ impl Source {
         }
     }
 
-    /// The repository.
     pub(super) fn repo(&self) -> &Repo {
         &self.repo
     }
 
-    /// A block.
+    /// Returns a block, fetching it if it is not stored locally.
     pub(super) async fn block(&self, cid: Cid) -> Result<Bytes, Error> {
         if let Some(way) = &self.way {
             way.lock().push(cid);
@@ -109,7 +109,7 @@ impl Source {
         }
     }
 
-    /// Gets a block and decodes it without holding up the runtime.
+    /// Loads a block and decodes it. A large block is decoded on a blocking thread.
     pub(super) async fn decode<R: Send + 'static>(
         &self,
         cid: Cid,
@@ -127,7 +127,7 @@ impl Source {
         .await
     }
 
-    /// A block that is not here, and will be.
+    /// Fetches a block that is missing from the repository, and stores it.
     pub(super) async fn fetch(&self, cid: Cid) -> Result<Bytes, Error> {
         if let Some(block) = self.known(&cid) {
             let (repo, data) = (self.repo.clone(), block.data.clone());
@@ -140,7 +140,7 @@ impl Source {
         }
     }
 
-    /// The size of a block, which is got if it is not here.
+    /// Returns the size of a block, fetching the block if it is not stored locally.
     pub(super) async fn size(&self, cid: Cid) -> Result<u64, Error> {
         let repo = self.repo.clone();
         match blocking(move || repo.size(&cid)).await? {

@@ -1,4 +1,4 @@
-//! The node's own swarm: an instance of `net` that any IPFS peer may join, and what the RPC asks of it.
+//! The node's libp2p swarm: a `net` instance that is open to all IPFS peers, and the operations that the node uses.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -14,10 +14,10 @@ use tokio::sync::{Notify, mpsc};
 use super::ipns;
 use super::providers::{Announced, Announcer};
 
-/// What is echoed. (Go: `go-libp2p/p2p/protocol/ping`)
+/// Protocol ID of libp2p ping. Go: `go-libp2p/p2p/protocol/ping`.
 const PING: &str = "/ipfs/ping/1.0.0";
 
-/// What the node answers to. (The WAN's DHT only where the internet reaches it: peers send them to each other.)
+/// Protocols that the node reports. The WAN DHT is omitted, because only a publicly reachable node serves it.
 const PROTOCOLS: &[&str] = &[
     "/ipfs/bitswap",
     "/ipfs/bitswap/1.0.0",
@@ -32,33 +32,33 @@ const PROTOCOLS: &[&str] = &[
     "/libp2p/dcutr",
 ];
 
-/// Bytes of one echo.
+/// Payload size of one ping.
 const PING_BYTES: usize = 32;
 
-/// Longest wait for one echo. (Go: Kubo `ping.go`, `kPingTimeout`)
+/// Timeout of one ping. Go: Kubo `ping.go`, `kPingTimeout`.
 const PING_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// What [`Swarm::start`] needs.
+/// Arguments of [`Swarm::start`].
 pub(super) struct SwarmArgs {
-    /// Who the node is.
+    /// The node's libp2p identity.
     pub(super) keypair: Keypair,
-    /// Key of the private network.
+    /// Pre-shared key of the private network, if there is one.
     pub(super) secret: Option<[u8; 32]>,
-    /// Where others reach it.
+    /// Addresses on which the swarm listens.
     pub(super) listen: Vec<Multiaddr>,
-    /// First peers.
+    /// Addresses of the bootstrap peers.
     pub(super) bootstrap: Vec<Multiaddr>,
-    /// Find peers on the local network.
+    /// Whether to discover peers on the local network through mDNS.
     pub(super) mdns: bool,
-    /// What is served.
+    /// The block store that Bitswap serves to other peers.
     pub(super) blocks: Arc<dyn Blocks>,
-    /// What is announced to the DHTs again and again.
+    /// Lists the CIDs to announce to the DHTs.
     pub(super) announced: Announced,
-    /// Owner of its tasks.
+    /// Task set that owns the swarm's background tasks.
     pub(super) tasks: Tasks,
 }
 
-/// The swarm, from outside. Clones share it.
+/// Handle to the node's swarm. Clones refer to the same swarm.
 #[derive(Clone)]
 pub(super) struct Swarm {
     network: Network,
@@ -66,7 +66,7 @@ pub(super) struct Swarm {
 }
 
 impl Swarm {
-    /// Listens; everything else happens in the background.
+    /// Starts listening. Bootstrapping and announcements continue in the background.
     pub(super) async fn start(args: SwarmArgs) -> Result<Self, net::Error> {
         let SwarmArgs { keypair, secret, listen, bootstrap, mdns, blocks, announced, tasks } = args;
         let network = Network::start_open(OpenArgs {
@@ -85,48 +85,47 @@ impl Swarm {
         Ok(Self { network, announcer })
     }
 
-    /// Its peer id.
     pub(super) const fn local_peer(&self) -> PeerId {
         self.network.local_peer()
     }
 
-    /// The announced addresses, without `/p2p`.
+    /// Returns the addresses that the node advertises, without the `/p2p` suffix.
     pub(super) fn addrs(&self) -> Vec<Multiaddr> {
         self.network.listen_addrs()
     }
 
-    /// What it speaks.
+    /// Returns the libp2p protocols that the node reports as supported.
     #[expect(clippy::unused_self, reason = "what it speaks may come to depend on who reaches it")]
     pub(super) fn protocols(&self) -> Vec<String> {
         PROTOCOLS.iter().map(|protocol| (*protocol).to_owned()).collect()
     }
 
-    /// Where the sockets are.
+    /// Returns the local addresses of the listening sockets.
     pub(super) fn sockets(&self) -> Vec<Multiaddr> {
         self.network.sockets()
     }
 
-    /// All connections.
+    /// Returns all open connections to peers.
     pub(super) fn connections(&self) -> Vec<Connection> {
         self.network.connections()
     }
 
-    /// The known addresses of all peers.
+    /// Returns the known addresses of all peers.
     pub(super) fn known_peers(&self) -> Vec<Contact> {
         self.network.known_peers()
     }
 
-    /// Whether a peer has a connection.
+    /// Returns whether the node has an open connection to a peer.
     pub(super) fn is_connected(&self, peer: &PeerId) -> bool {
         self.network.connected_peers().binary_search(peer).is_ok()
     }
 
-    /// Connects to a peer; where only its id is given the DHTs are searched.
+    /// Connects to a peer. If the address has only a peer ID, the peer is looked up in the DHTs.
     pub(super) async fn connect(&self, addr: &Multiaddr) -> Result<PeerId, net::Error> {
         self.network.connect(addr).await
     }
 
-    /// Spares the connections to a peer when there are too many: a caller has requested them.
+    /// Protects the connections to an explicitly requested peer from being closed when there are too many.
     pub(super) fn keep(&self, peer: PeerId) {
         self.network.protect([peer]);
     }
@@ -136,7 +135,7 @@ impl Swarm {
         self.network.dial_at(contact).await
     }
 
-    /// Ends the connections to a peer, or the one at an address; gives their number.
+    /// Closes all connections to a peer, or only those at `addr`. Returns the number of closed connections.
     pub(super) async fn disconnect(
         &self,
         peer: PeerId,
@@ -145,48 +144,49 @@ impl Swarm {
         self.network.disconnect(peer, addr).await
     }
 
-    /// A stream on which a peer echoes.
+    /// Opens a ping stream to a peer.
     pub(super) async fn pinger(&self, peer: PeerId) -> Result<Pinger, net::Error> {
         let (stream, _) = self.network.open(peer, &[PING]).await?;
         Ok(Pinger { stream })
     }
 
-    /// Peers that have a block, as they are found. Its end is the end of the search.
+    /// Searches the DHTs for providers of a block. The channel yields them as they are found and closes when the search
+    /// ends.
     pub(super) async fn find_providers(&self, cid: &Cid) -> Result<mpsc::Receiver<Contact>, net::Error> {
         self.network.find_providers(cid).await
     }
 
-    /// Announces blocks to the DHTs, when their turn comes.
+    /// Queues CIDs for announcement to the DHTs.
     pub(super) fn provide(&self, cids: &[Cid]) {
         self.announcer.add(cids);
     }
 
-    /// Announces a block to the DHTs now.
+    /// Announces a block to the DHTs immediately, bypassing the queue.
     pub(super) async fn provide_now(&self, cid: &Cid) -> Result<(), net::Error> {
         self.network.provide(cid).await
     }
 
-    /// Puts a value into the DHTs.
+    /// Publishes a record to the DHTs.
     pub(super) async fn put_value(&self, key: Vec<u8>, value: Vec<u8>) -> Result<(), net::Error> {
         self.network.put_value(key, value).await
     }
 
-    /// The values of a key, as peers send them.
+    /// Searches the DHTs for the records of a key. The channel yields them as peers respond.
     pub(super) async fn get_values(&self, key: Vec<u8>) -> Result<mpsc::Receiver<Vec<u8>>, net::Error> {
         self.network.get_values(key).await
     }
 
-    /// Announces all that is kept to the DHTs again.
+    /// Starts a reprovide round, which announces all provided blocks to the DHTs again.
     pub(super) fn reprovide(&self) {
         self.announcer.again();
     }
 
-    /// Blocks are here now: peers that wait for them get them.
+    /// Notifies Bitswap that blocks were stored, so that it sends them to the peers that want them.
     pub(super) fn stored(&self, cids: &[Cid]) {
         self.network.blocks_stored(cids);
     }
 
-    /// A block from any peer that has it; see [`Network::fetch_block_from`].
+    /// Fetches a block from any connected peer that has it; see [`Network::fetch_block_from`].
     pub(super) async fn fetch(
         &self,
         cid: Cid,
@@ -196,29 +196,29 @@ impl Swarm {
         self.network.fetch_block_from(cid, likely, Some(missing)).await
     }
 
-    /// What bitswap has exchanged.
+    /// Returns Bitswap's wantlist, peers and traffic counters.
     pub(super) async fn bitswap_stat(&self) -> Result<net::Stat, net::Error> {
         self.network.bitswap_stat().await
     }
 
-    /// What a peer wants of us.
+    /// Returns the CIDs that a peer has requested from this node.
     pub(super) fn wantlist_of(&self, peer: &PeerId) -> Vec<Cid> {
         self.network.wantlist_of(peer)
     }
 
-    /// Traffic by protocol.
+    /// Returns the traffic statistics for each protocol.
     pub(super) fn bandwidth(&self) -> Bandwidths {
         self.network.bandwidth()
     }
 }
 
-/// A stream on which a peer echoes.
+/// An open libp2p ping stream to a peer.
 pub(super) struct Pinger {
     stream: net::Stream,
 }
 
 impl Pinger {
-    /// How long an echo takes.
+    /// Sends one ping and returns the round-trip time.
     pub(super) async fn ping(&mut self) -> std::io::Result<Duration> {
         let mut sent = [0; PING_BYTES];
         rand::rng().fill_bytes(&mut sent);

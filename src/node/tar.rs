@@ -1,4 +1,4 @@
-//! A tree as a tar archive: POSIX headers, with a PAX record in front where a header cannot hold a value.
+//! Streams a UnixFS tree as a tar archive. Headers are POSIX ustar, with PAX records for values that do not fit.
 
 mod paths;
 
@@ -14,19 +14,19 @@ use super::source::Source;
 use super::unixfs::{self, Entry, EntryKind};
 use super::walk::MAX_LINK_BYTES;
 
-/// Archives are made of blocks of this size.
+/// Size of a tar block. Headers and file contents are padded to a multiple of this size.
 const BLOCK: usize = 512;
-/// Largest number in twelve octal digits less one.
+/// Largest value of a 12-byte numeric tar field, which holds eleven octal digits and a terminator.
 const MAX_OCTAL: u64 = 0o77_777_777_777;
-/// Deepest tree that is packed.
+/// Maximum directory nesting depth of a tar archive.
 const MAX_DEPTH: usize = 1024;
-/// Longest path of an entry, and longest target of a symbolic link.
+/// Maximum length of an entry's path and of a symbolic link's target.
 const MAX_PATH_BYTES: usize = 64 << 10;
-/// Bytes of a name that an error shows.
+/// Maximum number of bytes of a file name quoted in an error message.
 const MAX_SHOWN_BYTES: usize = 255;
 
-/// Packs what stands at `entry` under `name`, or under its CID if `name` is no file name. `now` is the time of files
-/// without one.
+/// Streams `entry` as a tar archive whose root is called `name`, or by its CID if `name` is not a valid file name.
+/// `now` is the modification time for entries that have none.
 pub(super) fn pack(
     source: Source,
     entry: Entry,
@@ -53,29 +53,29 @@ pub(super) fn pack(
     })
 }
 
-/// A directory that is being packed.
+/// A directory whose entries are being written to the archive.
 struct OpenDirectory {
     cid: Cid,
     entries: Entries,
-    /// The path of its parent: the number of bytes that both paths share, and the rest. A whole path for each level
-    /// would take quadratic memory.
+    /// The parent's path, stored as the length of the prefix shared with this directory's path and the remaining bytes.
+    /// Storing a full path for each level would take quadratic memory.
     parent_path: (usize, Vec<u8>),
 }
 
 struct State {
     source: Source,
-    /// The first entry and its name, until it is packed.
+    /// CID and name of the root entry, until it has been written.
     root: Option<(Cid, Vec<u8>)>,
-    /// The innermost directory is the last one.
+    /// Stack of the directories being written, with the innermost last.
     open: Vec<OpenDirectory>,
-    /// The path of the innermost directory.
+    /// Path of the innermost open directory.
     path: Vec<u8>,
     symlinks: Symlinks,
-    /// The file being packed.
+    /// Content stream of the file that is being written.
     body: Option<BoxStream<'static, Result<Bytes, Error>>>,
-    /// Bytes that it still has, by its header.
+    /// Bytes of the current file that its tar header declares and that have not been written yet.
     left: u64,
-    /// Zeros behind it.
+    /// Number of zero bytes that pad the current file to a whole tar block.
     padding: usize,
     is_done: bool,
     now: i64,
@@ -91,7 +91,7 @@ impl State {
             }
             self.body = None;
             if self.left > 0 {
-                // the next header would be taken for the rest of the file
+                // The archive must fail here, because an extractor would read the next header as file content.
                 return Err(Error::message(format!("a file has {} bytes less than it says", self.left)));
             }
             if self.padding > 0 {
@@ -118,7 +118,7 @@ impl State {
         Ok(Some(Bytes::from(header)))
     }
 
-    /// The CID and the path of the next entry, depth first.
+    /// Returns the CID and path of the next archive entry in depth-first order.
     async fn next_entry(&mut self) -> Result<Option<(Cid, Vec<u8>)>, Error> {
         while let Some(directory) = self.open.last_mut() {
             if let Some(link) = directory.entries.next().await? {
@@ -133,7 +133,7 @@ impl State {
         Ok(self.root.take())
     }
 
-    /// Checks an entry against the limits and against the symbolic links before it.
+    /// Checks an entry against the length and depth limits, and against earlier symbolic links.
     fn check(&mut self, entry: &Entry, path: &[u8]) -> Result<(), String> {
         let target = match &entry.kind {
             EntryKind::Symlink(target) => Some(&target[..]),
@@ -147,19 +147,20 @@ impl State {
         if target.is_some_and(|target| target.contains(&0)) {
             return Err("its target has a NUL byte".into());
         }
-        // Names with `..` or `/` make the two depths differ.
+        // The stack depth and the path depth can differ, because entry names may contain `..` or `/`.
         if entry.kind == EntryKind::Directory && self.open.len().max(paths::depth(path)) >= MAX_DEPTH {
             return Err(format!("the tree is nested too deep, the limit is {MAX_DEPTH} levels"));
         }
         self.symlinks.admit(path, target)
     }
 
-    /// Makes a directory the innermost one.
+    /// Opens a directory and pushes it onto the stack of open directories.
     async fn enter(&mut self, cid: Cid, path: Vec<u8>) -> Result<(), Error> {
         let max_bytes = self.open.last().map_or(MAX_LINK_BYTES, |parent| parent.entries.unused_bytes());
         let entries = Entries::open_within(&self.source, cid, max_bytes).await?;
         let entries = entries.ok_or_else(|| Error::message(format!("{cid} is no directory")))?;
-        // Checking now lets a bad name in the root directory fail the request before the response begins.
+        // Checking the names now lets an invalid name in the root directory fail the request before the response
+        // starts.
         let depth = paths::depth(&path);
         for name in entries.known_names() {
             paths::check_name(name, depth).map_err(|why| bad_name(&cid, name, why))?;
@@ -176,12 +177,12 @@ fn bad_name(directory: &Cid, name: &[u8], why: &str) -> Error {
     Error::message(format!("the entry {:?} of {directory} cannot be packed: {why}", shown(name)))
 }
 
-/// The end of a name, for an error.
+/// Returns the last [`MAX_SHOWN_BYTES`] bytes of a name for use in an error message.
 fn shown(name: &[u8]) -> std::borrow::Cow<'_, str> {
     String::from_utf8_lossy(&name[name.len().saturating_sub(MAX_SHOWN_BYTES)..])
 }
 
-/// The header of an entry, with the record in front of it that it may need.
+/// Encodes the tar header of an entry, preceded by a PAX extended header if necessary.
 fn header(entry: &Entry, name: &[u8], now: i64) -> Vec<u8> {
     let (kind, mode, size, target) = match &entry.kind {
         EntryKind::Directory => (b'5', 0o755, 0, &[][..]),
@@ -190,7 +191,7 @@ fn header(entry: &Entry, name: &[u8], now: i64) -> Vec<u8> {
     };
     let mut records = Vec::new();
     let mut record = |key: &str, value: &[u8]| {
-        // a record begins with its own length
+        // A PAX record starts with its total length, which includes the digits of the length itself.
         let rest = key.len() + value.len() + 3;
         let mut len = rest + rest.to_string().len();
         if rest + len.to_string().len() != len {
@@ -227,7 +228,7 @@ fn ustar(name: &[u8], kind: u8, mode: u32, size: u64, target: &[u8], mtime: i64)
         let len = bytes.len().min(width);
         header[at..at + len].copy_from_slice(&bytes[..len]);
     };
-    // An extractor that ignores PAX records sees the name cut off, which must not turn `..x` into `..`.
+    // An extractor that ignores PAX records sees a truncated name, and truncation must not turn `..x` into `..`.
     put(0, 100, name);
     if name.len() > 100 && name[..100].ends_with(b"..") {
         put(99, 1, b"_");
@@ -256,7 +257,7 @@ mod tests {
     #[tokio::test]
     async fn a_file_that_is_shorter_than_declared_ends_the_archive() {
         let (_folder, repo) = testing::repo();
-        // a file with the bytes "hello", whose header claims 1000
+        // The file contains the five bytes "hello", but its UnixFS metadata declares 1000 bytes.
         let file = testing::named(ipld::DAG_PB, b"\x0a\x0c\x08\x02\x12\x05hello\x18\xe8\x07");
         repo.put(std::slice::from_ref(&file)).unwrap();
         let source = Source::new(repo, None, None);

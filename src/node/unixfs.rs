@@ -1,4 +1,4 @@
-//! UnixFS nodes: what they are, and the bytes of files.
+//! Reads the metadata of UnixFS nodes and streams the content of files.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -15,26 +15,27 @@ use super::Error;
 use super::source::{Source, compute};
 use super::walk::LinkList;
 
-/// Blocks of a file that are fetched ahead.
+/// Number of blocks of a file that are fetched ahead of the reader.
 const AHEAD: usize = 8;
-/// Deepest DAG of a file that is followed.
+/// Maximum depth of the DAG of a file.
 const MAX_DEPTH: usize = 128;
-/// Most consecutive blocks of a file without content. A few blocks that link each other repeatedly can have billions.
+/// Maximum number of consecutive blocks of a file without content. Through repeated links, a small DAG can have
+/// billions.
 const MAX_EMPTY_BLOCKS: usize = 1024;
 
-/// What stands at a CID.
+/// Metadata of a UnixFS file, directory or symbolic link.
 #[derive(Debug, Clone)]
 pub(super) struct Entry {
     pub(super) cid: Cid,
     pub(super) kind: EntryKind,
     pub(super) size: u64,
-    /// Of a directory the size of its DAG, of others that of their content.
+    /// Cumulative DAG size for a directory, and content size for a file or symbolic link.
     pub(super) total: u64,
     pub(super) mode: Option<u32>,
     pub(super) mtime: Option<(i64, u32)>,
 }
 
-/// What an entry is.
+/// Type of a UnixFS entry. A symbolic link carries its target.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum EntryKind {
     File,
@@ -42,7 +43,7 @@ pub(super) enum EntryKind {
     Symlink(Vec<u8>),
 }
 
-/// Looks at a CID. Other formats than files are Kubo's error.
+/// Reads the UnixFS metadata of a CID. Fails with Kubo's error message if the block is not UnixFS.
 pub(super) async fn stat(source: &Source, cid: Cid) -> Result<Entry, Error> {
     if cid.codec() == RAW {
         let size = source.size(cid).await?;
@@ -63,18 +64,18 @@ pub(super) async fn stat(source: &Source, cid: Cid) -> Result<Entry, Error> {
     entry.await
 }
 
-/// Refuses a CID that cannot name a UnixFS node.
+/// Rejects a CID whose codec is not dag-pb.
 pub(super) fn check_codec(cid: &Cid) -> Result<(), Error> {
     if cid.codec() == DAG_PB { Ok(()) } else { Err(Error::message("unrecognized node type")) }
 }
 
-/// The UnixFS message of a dag-pb block.
+/// Decodes the UnixFS message in a dag-pb block.
 pub(super) fn message(block: &[u8]) -> Result<UnixFs, Error> {
     let data = pb::read(block, |_| Ok(())).map_err(Error::message)?;
     UnixFs::decode(data.unwrap_or_default()).map_err(Error::message)
 }
 
-/// The number of links of a dag-pb block, and the size of its DAG according to them.
+/// Returns the number of links of a dag-pb block, and the cumulative DAG size that the links declare.
 pub(super) fn measure(block: &[u8]) -> Result<(usize, u64), Error> {
     let (mut n_links, mut tsize) = (0, block.len() as u64);
     let counted = pb::read(block, |link| {
@@ -86,8 +87,8 @@ pub(super) fn measure(block: &[u8]) -> Result<(usize, u64), Error> {
     Ok((n_links, tsize))
 }
 
-/// Bytes of a file, as blocks come. Reads nothing outside of `range`, and never gives more bytes than `range` has,
-/// whatever sizes the nodes state.
+/// Streams a byte range of a file. Blocks outside of `range` are not read, and the stream is never longer than `range`,
+/// even if the DAG nodes declare wrong sizes.
 pub(super) fn bytes(
     source: Source,
     cid: Cid,
@@ -108,7 +109,7 @@ pub(super) fn bytes(
     )
 }
 
-/// Where a node is in its file.
+/// Byte offset and depth of a DAG node within its file.
 #[derive(Clone, Copy)]
 struct Position {
     start: u64,
@@ -120,7 +121,7 @@ struct FileReader {
     range: Range<u64>,
     n_bytes_left: u64,
     pending: LinkList<Position>,
-    /// The nodes that come before the pending ones, and their blocks.
+    /// DAG nodes being prefetched, in the same order as `blocks`. They precede the nodes in `pending`.
     ahead: VecDeque<(Cid, Position)>,
     blocks: FuturesOrdered<BoxFuture<'static, Result<Bytes, Error>>>,
 }
@@ -157,12 +158,13 @@ impl FileReader {
         self.blocks.push_back(Box::pin(async move { source.block(cid).await }));
     }
 
-    /// Puts the children of a node before everything else, and returns the bytes of the node itself.
+    /// Schedules the children of a DAG node to be read next, and returns the file bytes stored in the node itself.
     async fn descend(&mut self, cid: Cid, position: Position, block: Bytes) -> Result<Bytes, Error> {
         let range = self.range.clone();
         let (data, children) = compute(block.len(), move || open(&cid, position, &block, &range)).await?;
         if children.len() > 0 {
-            // Blocks that were fetched ahead are in the repository. Holding them would take memory at every level.
+            // Prefetched blocks are dropped and read again later, because holding them would take memory at every
+            // level.
             self.blocks = FuturesOrdered::new();
             while let Some((cid, position)) = self.ahead.pop_back() {
                 self.pending.push_cid(&cid, position)?;
@@ -173,7 +175,7 @@ impl FileReader {
     }
 }
 
-/// Bytes of a node itself, and those of its children that lie in `range`.
+/// Decodes a file node into its own bytes and the links to the children that overlap `range`.
 fn open(
     cid: &Cid,
     position: Position,
@@ -203,7 +205,7 @@ fn open(
     Ok((Bytes::from(unixfs.data), children))
 }
 
-/// What of `data`, which begins at `start`, lies in `range`.
+/// Returns the part of `data` that overlaps `range`, given that `data` starts at file offset `start`.
 fn cut(data: &Bytes, start: u64, range: &Range<u64>) -> Bytes {
     let len = data.len() as u64;
     let from = range.start.saturating_sub(start).min(len);

@@ -1,6 +1,6 @@
-//! The bounded state of a walk over a DAG: the links that are pending, and the blocks that were visited.
+//! Memory-bounded state for DAG traversals: the pending links and the set of visited blocks.
 //!
-//! A decoded link takes 150 bytes and can come from 8 bytes of a block, so lists keep links in their binary form.
+//! A decoded link takes 150 bytes but can come from only 8 bytes of a block, so lists keep links in binary form.
 
 use std::collections::HashMap;
 
@@ -10,18 +10,18 @@ use sha2::{Digest as _, Sha256};
 
 use super::Error;
 
-/// Most memory for the links that one request holds. About a million links fit.
+/// Memory limit for the pending links of one request. About a million links fit.
 pub(super) const MAX_LINK_BYTES: usize = 64 << 20;
-/// Most distinct blocks that one RPC request remembers: 12 TiB in chunks of the default size.
+/// Maximum number of distinct blocks that one RPC request tracks: 12 TiB in chunks of the default size.
 pub(super) const MAX_VISITED: usize = 50_000_000;
 
-/// Links, each with a value of the walk's own. It is a list or a stack.
+/// A compact, memory-limited list or stack of DAG links, each with an associated value.
 pub(super) struct LinkList<T> {
-    /// The CID and the name of each link.
+    /// The concatenated CID and name bytes of all links.
     bytes: Vec<u8>,
     items: Vec<Item<T>>,
     max_bytes: usize,
-    /// The most memory that it has taken. Popping returns none.
+    /// Peak memory use of the list. Popping a link does not release memory.
     peak_bytes: usize,
 }
 
@@ -33,17 +33,17 @@ struct Item<T> {
 }
 
 impl<T> LinkList<T> {
-    /// An empty list with the usual limit.
+    /// Creates an empty list that is limited to [`MAX_LINK_BYTES`].
     pub(super) fn new() -> Self {
         Self::with_limit(MAX_LINK_BYTES)
     }
 
-    /// An empty list with another limit, which is far below 4 GiB.
+    /// Creates an empty list with a custom memory limit, which must be below 4 GiB because offsets are 32 bits.
     pub(super) fn with_limit(max_bytes: usize) -> Self {
         Self { bytes: Vec::new(), items: Vec::new(), max_bytes, peak_bytes: 0 }
     }
 
-    /// The links of a block, without their names.
+    /// Decodes the links of a block into a list, omitting their names.
     pub(super) fn of_block(cid: &Cid, block: &[u8], value: T) -> Result<Self, Error>
     where
         T: Clone,
@@ -58,12 +58,12 @@ impl<T> LinkList<T> {
         self.items.len()
     }
 
-    /// The part of the limit that was never used.
+    /// Returns the part of the memory limit that the list has never used.
     pub(super) fn unused_bytes(&self) -> usize {
         self.max_bytes.saturating_sub(self.peak_bytes)
     }
 
-    /// Appends the CID and the name of a link. The error names the limit.
+    /// Appends the CID and name of a link. Fails if the list would exceed its memory limit.
     pub(super) fn push(&mut self, link: &PbLink, value: T) -> Result<(), String> {
         match &link.long_cid {
             Some(long) => self.push_bytes(long, &link.name, value),
@@ -81,7 +81,7 @@ impl<T> LinkList<T> {
         let (name_start, end) = (start + cid.len(), start + cid.len() + name.len());
         let n_bytes = end + (self.items.len() + 1) * size_of::<Item<T>>();
         if n_bytes > self.max_bytes {
-            // A nested list has what its parents left of the usual limit.
+            // A subdirectory's list has only the remainder of its parents' budget, so the error reports the full limit.
             let limit = self.max_bytes.max(MAX_LINK_BYTES) >> 20;
             return Err(format!(
                 "the DAG is too wide: its links exceed the limit of {limit} MiB for one request"
@@ -94,7 +94,7 @@ impl<T> LinkList<T> {
         Ok(())
     }
 
-    /// Pushes the links of a node so that its first link is popped first.
+    /// Pushes the links of a DAG node in reverse order, so that its first link is popped first.
     pub(super) fn push_reversed(&mut self, links: Self) -> Result<(), Error> {
         for item in links.items.into_iter().rev() {
             let (cid, name) = (item.cid(&links.bytes), item.name(&links.bytes));
@@ -103,7 +103,7 @@ impl<T> LinkList<T> {
         Ok(())
     }
 
-    /// Takes the link that was pushed last.
+    /// Removes and returns the most recently pushed link.
     pub(super) fn pop(&mut self) -> Result<Option<(PbLink, T)>, Error> {
         let Some(item) = self.items.pop() else { return Ok(None) };
         let link = item.link(&self.bytes)?;
@@ -111,18 +111,18 @@ impl<T> LinkList<T> {
         Ok(Some((link, item.value)))
     }
 
-    /// The name and the value of each link.
+    /// Iterates over the name and associated value of each link.
     pub(super) fn names(&self) -> impl Iterator<Item = (&[u8], &T)> {
         self.items.iter().map(|item| (item.name(&self.bytes), &item.value))
     }
 
-    /// The links in their order.
+    /// Consumes the list and yields its links in order.
     pub(super) fn into_links(self) -> impl Iterator<Item = Result<(PbLink, T), Error>> {
         let bytes = self.bytes;
         self.items.into_iter().map(move |item| Ok((item.link(&bytes)?, item.value)))
     }
 
-    /// Sorts a list by name; equal names keep their order. It is then no stack any more.
+    /// Sorts the links by name, stably. After sorting, the list must not be used as a stack.
     pub(super) fn sort_by_name(&mut self) {
         self.items.sort_by_key(|item| item.name(&self.bytes));
     }
@@ -143,7 +143,7 @@ impl<T> Item<T> {
     }
 }
 
-/// A hash that stands for a CID, at a sixth of its size. No collision can be crafted.
+/// The first 128 bits of a SHA-256 hash, used as a collision-resistant substitute for a CID at a sixth of its size.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) struct Fingerprint([u8; 16]);
 
@@ -152,13 +152,13 @@ impl Fingerprint {
         Self::from_hasher(Sha256::new_with_prefix(cid.to_bytes()))
     }
 
-    /// The fingerprint of everything that was hashed.
+    /// Creates a fingerprint from the data that was fed into `hasher`.
     pub(super) fn from_hasher(hasher: Sha256) -> Self {
         Self(hasher.finalize().first_chunk().copied().unwrap_or_default())
     }
 }
 
-/// The blocks that a walk has visited, each with a value of the walk's own.
+/// A size-limited map from the blocks that a traversal has visited to an associated value.
 pub(super) struct Visited<T = ()> {
     blocks: HashMap<Fingerprint, T>,
     limit: usize,
@@ -177,7 +177,7 @@ impl<T: Copy> Visited<T> {
         self.blocks.get(&block).copied()
     }
 
-    /// Records a block, and returns whether it is new.
+    /// Records a block as visited, and returns whether it is new. Fails if a new block would exceed the limit.
     pub(super) fn insert(&mut self, block: Fingerprint, value: T) -> Result<bool, Error> {
         if self.blocks.len() >= self.limit && !self.blocks.contains_key(&block) {
             let limit = self.limit;

@@ -1,4 +1,4 @@
-//! Answers that are no content, and bodies that are: errors with their status, redirects, streams with a limit.
+//! Building blocks of gateway responses: errors, redirects, CORS headers, and streaming bodies with a timeout.
 
 use std::time::Duration;
 
@@ -18,10 +18,10 @@ use tracing::debug;
 use super::pages;
 use crate::Error;
 
-/// Longest wait for what an answer begins with, and then for each next piece of it. (Kubo: `Gateway.RetrievalTimeout`)
+/// Timeout for the start of a response, and then for each further chunk. Go: Kubo `Gateway.RetrievalTimeout`.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// What pages of other origins may do. (Go: boxo `gateway/headers.go`)
+/// CORS headers of every gateway response. Go: boxo `gateway/headers.go`.
 const SHARED: [(HeaderName, &str); 4] = [
     (ACCESS_CONTROL_ALLOW_HEADERS, "Content-Type, Range, User-Agent, X-Requested-With"),
     (ACCESS_CONTROL_ALLOW_METHODS, "GET, HEAD, OPTIONS"),
@@ -32,12 +32,12 @@ const SHARED: [(HeaderName, &str); 4] = [
     ),
 ];
 
-/// Why a request gets no content.
+/// A failed gateway request, with its HTTP status and message.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Refusal {
     pub(super) status: StatusCode,
     pub(super) message: String,
-    /// A block is not here, and no other node got a request for it.
+    /// Whether the request failed because a block is not stored locally and fetching was disabled.
     pub(super) is_missing: bool,
 }
 
@@ -46,7 +46,7 @@ impl Refusal {
         Self { status, message: message.into(), is_missing: false }
     }
 
-    /// Of a path that cannot be followed.
+    /// Creates the error for a path that cannot be resolved.
     pub(super) fn unresolved(path: &str, cause: &Error) -> Self {
         let refusal = Self::from(cause);
         match cause {
@@ -55,7 +55,7 @@ impl Refusal {
         }
     }
 
-    /// As a page for browsers, as a line for others.
+    /// Renders the error as an HTML page for browsers, or as a line of plain text for other clients.
     pub(super) fn into_response(self, shows_pages: bool) -> Response {
         let Self { status, message, .. } = self;
         if !shows_pages {
@@ -85,7 +85,7 @@ impl From<Error> for Refusal {
     }
 }
 
-/// A line of text.
+/// Builds a plain-text response of one line.
 pub(super) fn text_response(status: StatusCode, message: &str) -> Response {
     let mut response = Response::new(Body::whole(format!("{message}\n")));
     *response.status_mut() = status;
@@ -95,7 +95,7 @@ pub(super) fn text_response(status: StatusCode, message: &str) -> Response {
     response
 }
 
-/// What is elsewhere. `place` is escaped.
+/// Builds a redirect. The location must already be URL-escaped.
 pub(super) fn moved(status: StatusCode, place: &str) -> Result<Response, Refusal> {
     let mut response = respond::empty(status);
     let place = HeaderValue::from_str(place);
@@ -104,7 +104,7 @@ pub(super) fn moved(status: StatusCode, place: &str) -> Result<Response, Refusal
     Ok(response)
 }
 
-/// The head of an answer, with the length of its body.
+/// Strips the body from a response to a `HEAD` request, and keeps the body's length in `Content-Length`.
 pub(super) fn without_body(response: Response) -> Response {
     let (mut head, body) = response.into_parts();
     if let Some(length) = body.size_hint().exact()
@@ -115,14 +115,14 @@ pub(super) fn without_body(response: Response) -> Response {
     Response::from_parts(head, Body::empty())
 }
 
-/// Lets pages of other origins read an answer.
+/// Adds the CORS headers that let pages of any origin read a response.
 pub(super) fn share(headers: &mut HeaderMap) {
     for (name, value) in SHARED {
         headers.insert(name, HeaderValue::from_static(value));
     }
 }
 
-/// A body whose first `n_pieces` are there, so that what cannot begin is no broken answer.
+/// Awaits the first `n_pieces` chunks before building a body, so that an early failure gets an error status.
 pub(super) async fn begun(
     pieces: impl Stream<Item = Result<Bytes, Error>> + Send + 'static,
     n_pieces: usize,
@@ -137,7 +137,7 @@ pub(super) async fn begun(
     Ok(body(stream::iter(first).chain(pieces).boxed()))
 }
 
-/// A body that breaks off where the next piece is not found in time. Only time that the client waits counts.
+/// Builds a body that aborts if the next chunk is not available in time. Time spent on a slow client does not count.
 fn body(pieces: BoxStream<'static, Result<Bytes, Error>>) -> Body {
     Body::frames(stream::try_unfold(pieces, |mut pieces| async move {
         let piece = tokio::time::timeout(TIMEOUT, pieces.next()).await;

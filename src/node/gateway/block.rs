@@ -1,5 +1,5 @@
-//! Single blocks: as they are (`?format=raw`), and documents of JSON and CBOR. No block is written anew in another
-//! codec: a client would have nothing to verify it by. (<https://specs.ipfs.tech/ipips/ipip-0524/>)
+//! Serves single blocks, either raw (`?format=raw`) or as JSON and CBOR documents. Blocks are never converted to
+//! another codec, because the client could not verify the result. See <https://specs.ipfs.tech/ipips/ipip-0524/>.
 
 use cluster_compat::http::respond::{Body, Response};
 use http::StatusCode;
@@ -15,7 +15,7 @@ use super::{ContentRequest, listing, pages, preview};
 use crate::path::Resolved;
 use crate::source::Source;
 
-/// The block at the end of a path.
+/// Serves the last block of a path as raw bytes.
 pub(super) async fn raw(
     source: &Source,
     resolved: &Resolved,
@@ -24,7 +24,7 @@ pub(super) async fn raw(
     serve(source, resolved, request, Format::Raw).await
 }
 
-/// What a document is served as; an error where a client wants another codec.
+/// Returns the format in which a document is served. Fails if the client requests a codec other than the block's.
 pub(super) fn form_of(own: Option<Format>, request: &ContentRequest<'_>) -> Result<Format, Refusal> {
     let wanted = request.format.or(own).unwrap_or(Format::Raw);
     let is_own = own.is_some_and(|own| {
@@ -43,7 +43,7 @@ pub(super) fn form_of(own: Option<Format>, request: &ContentRequest<'_>) -> Resu
     Err(Refusal::new(StatusCode::NOT_ACCEPTABLE, message))
 }
 
-/// Whether a document is shown as a page: browsers cannot show these.
+/// Returns whether a document is rendered as an HTML preview. Browsers cannot display DAG-JSON or DAG-CBOR.
 pub(super) fn is_shown(own: Option<Format>, request: &ContentRequest<'_>) -> bool {
     request.format.is_none()
         && matches!(own, Some(Format::DagJson | Format::DagCbor))
@@ -51,7 +51,7 @@ pub(super) fn is_shown(own: Option<Format>, request: &ContentRequest<'_>) -> boo
         && request.query.get("download") != "true"
 }
 
-/// A document of JSON or CBOR.
+/// Serves a JSON or CBOR document, or its HTML preview.
 pub(super) async fn document(
     source: &Source,
     resolved: &Resolved,
@@ -96,7 +96,7 @@ async fn serve(
     let Some(part) = Part::of(request.headers, &headers::etag(&resolved.cid, Some(form)), size) else {
         return Ok(ranges::beyond(size));
     };
-    // a block is in memory: its places fit
+    // The block is in memory, so its offsets fit in `usize`.
     let piece = block.slice(part.range.start as usize..part.range.end as usize);
     let mut response = part.into_response(Body::whole(piece));
     let (extension, disposition) = match form {
@@ -108,7 +108,7 @@ async fn serve(
     Ok(response)
 }
 
-/// Sets the type of a response, and the name under which it is saved.
+/// Sets the `Content-Type` and `Content-Disposition` of a response. The `filename` parameter overrides `name`.
 pub(super) fn attach(
     response: &mut Response,
     form: Format,

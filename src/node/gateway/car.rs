@@ -1,4 +1,4 @@
-//! `?format=car`: what of a DAG is wanted. (<https://specs.ipfs.tech/http-gateways/trustless-gateway/>)
+//! CAR responses (`?format=car`). See <https://specs.ipfs.tech/http-gateways/trustless-gateway/>.
 
 use std::ops::Range;
 
@@ -17,17 +17,17 @@ use crate::path::Resolved;
 use crate::source::Source;
 use crate::{Error, unixfs};
 
-/// The CID that holds nothing: the root of a CAR whose path leads nowhere. (Go: boxo `gateway`, `emptyRoot`)
+/// The empty identity CID, used as the root of a CAR whose path does not exist. Go: boxo `gateway`, `emptyRoot`.
 const NOWHERE: &str = "bafkqaaa";
 
-/// Most distinct blocks of a CAR without duplicates: 850 GiB in chunks of the default size.
+/// Maximum number of distinct blocks in a CAR without duplicates: 850 GiB in chunks of the default size.
 const MAX_BLOCKS: usize = 3_500_000;
 
-/// What a request for a CAR asks for.
+/// Parameters of a CAR request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Options {
     scope: Scope,
-    /// The first and the last byte of a file; negative ones count from its end.
+    /// The `entity-bytes` range: offsets of the first and last byte. Negative offsets count from the end of the file.
     bytes: (i64, Option<i64>),
     repeats: bool,
 }
@@ -46,12 +46,13 @@ impl Default for Options {
 }
 
 impl Options {
-    /// What it takes to read what stands at a CID.
+    /// Returns the export specification for the whole UnixFS entity at `cid`.
     pub(super) fn whole_entity(&self, cid: Cid) -> Wanted {
         Self { scope: Scope::Entity, ..self.clone() }.wanted(Vec::new(), cid, u64::MAX)
     }
 
-    /// The parameters of the query, and those of the `Accept` header that it does not have. The error is for the client.
+    /// Parses CAR parameters from the query, falling back to the `Accept` header. The error is a message for the
+    /// client.
     pub(super) fn of(query: &Query, headers: &HeaderMap) -> Result<Self, String> {
         let accept = headers.get(ACCEPT).and_then(|value| value.to_str().ok()).unwrap_or_default();
         let accepted = accept.split(',').find(|kind| kind.contains("application/vnd.ipld.car"));
@@ -95,7 +96,7 @@ impl Options {
         Ok(Self { scope, bytes, repeats })
     }
 
-    /// The blocks of it: those of the way, then those of what the way leads to, a file of `size` bytes perhaps.
+    /// Returns the export specification for a path's blocks and its target `end`. `size` is the target's file size.
     pub(super) fn wanted(&self, way: Vec<Cid>, end: Cid, size: u64) -> Wanted {
         let reach = match self.scope {
             Scope::All => Reach::All,
@@ -114,7 +115,7 @@ impl Options {
         }
     }
 
-    /// Whether the size of the file matters.
+    /// Returns whether the byte range has a negative offset, which requires the file size to resolve.
     pub(super) fn needs_size(&self) -> bool {
         self.scope == Scope::Entity && (self.bytes.0 < 0 || self.bytes.1.is_some_and(|to| to < 0))
     }
@@ -128,20 +129,20 @@ impl Options {
         place(from)..to.map_or(u64::MAX, |to| place(to).saturating_add(1))
     }
 
-    /// Names the answer: the same blocks come by the same way with the same parameters.
+    /// Returns a weak entity tag derived from the path, the path's blocks and the CAR parameters.
     pub(super) fn etag(&self, path: &str, way: &[Cid], root: Cid) -> String {
         let digest = Sha256::digest(format!("{path}\0{way:?}\0{self:?}"));
         format!("W/\"{root}.car.{}\"", hex::encode(&digest[..8]))
     }
 
-    /// Writes the parameters of the `Accept` header into a query that does not have them.
+    /// Adds the `dups` parameter from the `Accept` header to a query that lacks it.
     pub(super) fn name_in(&self, query: &mut Query) {
         if self.repeats && !query.contains("car-dups") {
             query.set("car-dups", "y");
         }
     }
 
-    /// What is sent.
+    /// Returns the `Content-Type` of the CAR response.
     fn content_type(&self) -> &'static str {
         if self.repeats {
             "application/vnd.ipld.car; version=1; order=dfs; dups=y"
@@ -151,7 +152,7 @@ impl Options {
     }
 }
 
-/// Serves the blocks of the way to a place, and those that are wanted of it.
+/// Serves a CAR with the blocks of the path, followed by the requested blocks of its target.
 pub(super) async fn serve(
     source: Source,
     way: Vec<Cid>,
@@ -166,7 +167,7 @@ pub(super) async fn serve(
     respond(source, wanted, request, resolved.roots.first().unwrap_or(&resolved.cid)).await
 }
 
-/// Serves the blocks of a way from `root` that leads nowhere: they prove it.
+/// Serves a CAR with the blocks that prove that a path does not exist below `root`.
 pub(super) async fn nowhere(
     source: Source,
     root: Cid,
@@ -190,7 +191,7 @@ pub(super) async fn nowhere(
     Ok(response)
 }
 
-/// The answer, named by where it begins and where it leads.
+/// Builds the CAR response. The download is named after the root CID and the last path segment.
 async fn respond(
     source: Source,
     wanted: Wanted,
@@ -201,7 +202,7 @@ async fn respond(
         "" => root.to_string(),
         last => format!("{root}_{last}"),
     };
-    // the header alone does not depend on the blocks
+    // The first chunk is only the CAR header, so a second chunk is awaited to detect a missing first block.
     let mut response = Response::new(begun(write(source, wanted), 2).await?);
     block::attach(&mut response, Format::Car, request, Disposition::Attachment, &format!("{name}.car"));
     let headers = response.headers_mut();
@@ -210,12 +211,12 @@ async fn respond(
     Ok(response)
 }
 
-/// `from:to`, where `*` is the end.
+/// Parses an `entity-bytes` range of the form `from:to`, in which `*` means the end of the file.
 fn range(text: &str) -> Option<(i64, Option<i64>)> {
     let (from, to) = text.split_once(':')?;
     let from: i64 = from.parse().ok()?;
     let to: Option<i64> = if to == "*" { None } else { Some(to.parse().ok()?) };
-    // both ends are counted from the same side, or the length is unknown
+    // Without the file size, two offsets can be compared only if they count from the same end.
     let is_backwards = to.is_some_and(|to| (from >= 0) == (to >= 0) && from > to);
     (!is_backwards).then_some((from, to))
 }

@@ -1,4 +1,4 @@
-//! Files, or the parts of them that are requested.
+//! Serves UnixFS files and byte ranges of them.
 
 use cluster_compat::http::respond::{Body, Response};
 use futures::TryStreamExt as _;
@@ -12,7 +12,7 @@ use crate::source::Source;
 use crate::unixfs;
 use crate::unixfs::Entry;
 
-/// Serves a file; its path gives `name`, its content `etag`.
+/// Serves a file. The extension of `name` determines the media type, unless the `filename` parameter overrides it.
 pub(super) async fn serve(
     source: &Source,
     entry: &Entry,
@@ -27,7 +27,7 @@ pub(super) async fn serve(
     let name = if filename.is_empty() { name } else { filename };
     let kind = match headers::type_by_name(name) {
         Some(kind) => Some(kind),
-        // the beginning may be on no peer, and is not fetched
+        // The start of the file is not fetched just to sniff its type, because it may be unavailable on the network.
         None if part.range.start > 0 => None,
         None => Some(type_of(source, entry).await?),
     };
@@ -51,7 +51,7 @@ pub(super) async fn serve(
     Ok(response)
 }
 
-/// The type of a file whose name does not give it.
+/// Detects the media type of a file from its first bytes.
 async fn type_of(source: &Source, entry: &Entry) -> Result<String, Refusal> {
     let n_bytes = entry.size.min(headers::SNIFFED_BYTES);
     let pieces = unixfs::bytes(source.clone(), entry.cid, 0..n_bytes);

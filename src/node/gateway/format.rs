@@ -1,5 +1,5 @@
-//! In what form content is wanted: `?format=`, or the `Accept` header.
-//! (<https://specs.ipfs.tech/http-gateways/path-gateway/>)
+//! Content negotiation through `?format=` or the `Accept` header. See
+//! <https://specs.ipfs.tech/http-gateways/path-gateway/>.
 
 use cluster_compat::go::query::Query;
 use http::StatusCode;
@@ -7,7 +7,7 @@ use http::header::{ACCEPT, HeaderMap};
 
 use super::answer::Refusal;
 
-/// A form that a client names. Without one, files and pages are served.
+/// An explicitly requested response format. Without one, the gateway serves files and HTML pages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Format {
     Raw,
@@ -20,7 +20,7 @@ pub(super) enum Format {
     Record,
 }
 
-/// Each with its word in a query and its media type.
+/// Each response format with its `?format=` value and its media type.
 const ALL: [(Format, &str, &str); 8] = [
     (Format::Raw, "raw", "application/vnd.ipld.raw"),
     (Format::Car, "car", "application/vnd.ipld.car"),
@@ -33,7 +33,7 @@ const ALL: [(Format, &str, &str); 8] = [
 ];
 
 impl Format {
-    /// The query has the last word, then the first media type of the header that is one of ours.
+    /// Returns the requested format. The query takes precedence over the first supported media type in `Accept`.
     pub(super) fn of(query: &Query, headers: &HeaderMap) -> Result<Option<Self>, Refusal> {
         let wanted = query.get("format");
         if !wanted.is_empty() {
@@ -57,17 +57,16 @@ impl Format {
         ALL.iter().find(|(format, ..)| *format == self).map_or(("", ""), |(_, word, kind)| (*word, *kind))
     }
 
-    /// The word of a query.
+    /// Returns the `?format=` value that selects this format.
     pub(super) fn word(self) -> &'static str {
         self.row().0
     }
 
-    /// The media type.
     pub(super) fn content_type(self) -> &'static str {
         self.row().1
     }
 
-    /// The form that blocks of a codec have by themselves: documents. Others are files or a part of one.
+    /// Returns the document format of a JSON or CBOR codec, or `None` for any other codec.
     pub(super) fn of_codec(codec: u64) -> Option<Self> {
         match codec {
             ipld::JSON => Some(Self::Json),
@@ -79,7 +78,7 @@ impl Format {
     }
 }
 
-/// The media types that a client accepts, without their parameters.
+/// Returns the media types in the `Accept` header, without their parameters.
 fn accepted(headers: &HeaderMap) -> impl Iterator<Item = String> {
     let lines = headers.get_all(ACCEPT).into_iter().filter_map(|value| value.to_str().ok());
     lines.flat_map(|line| line.split(',')).map(|kind| {
@@ -88,7 +87,7 @@ fn accepted(headers: &HeaderMap) -> impl Iterator<Item = String> {
     })
 }
 
-/// Whether a client is a browser that shows pages.
+/// Returns whether the client accepts HTML, as a browser does.
 pub(super) fn shows_pages(headers: &HeaderMap) -> bool {
     accepted(headers).any(|kind| kind == "text/html")
 }

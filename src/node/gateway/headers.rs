@@ -1,4 +1,4 @@
-//! What is served, by what name, and for how long: `Content-Disposition`, `Content-Type`, `ETag`, `Cache-Control`.
+//! Values of the response headers `Content-Disposition`, `Content-Type`, `ETag` and `Cache-Control`.
 
 use std::time::Duration;
 
@@ -8,17 +8,17 @@ use http::HeaderValue;
 
 use super::format::Format;
 
-/// Bytes at the beginning of a file that decide its type. (Go: `mimetype`, its default)
+/// Number of leading bytes of a file used to detect its media type. Go: the default of `mimetype`.
 pub(super) const SNIFFED_BYTES: u64 = 3072;
 
 const BINARY: &str = "application/octet-stream";
 
-/// A path as a URL has it.
+/// Percent-encodes a path for use in a URL.
 pub(super) fn escape(path: &str) -> String {
     escape_path(path.as_bytes())
 }
 
-/// Names a block, or the file that begins with it, in a form.
+/// Returns the entity tag of a block or file in the given response format.
 pub(super) fn etag(cid: &Cid, form: Option<Format>) -> String {
     let kind = form.map(|form| form.content_type().rsplit(['/', '.']).next().unwrap_or_default());
     match (form, kind) {
@@ -28,15 +28,15 @@ pub(super) fn etag(cid: &Cid, form: Option<Format>) -> String {
     }
 }
 
-/// How long an answer may be kept, and how long it may still be shown while a new one is got; the header is left out where
-/// that is unknown.
+/// Builds a `Cache-Control` value with `max-age` and optionally `stale-while-revalidate`. Returns `None` if the maximum
+/// age is unknown or zero.
 pub(super) fn age(fresh: Option<Duration>, stale: Option<Duration>) -> Option<HeaderValue> {
     let secs = fresh.map(|fresh| fresh.as_secs()).filter(|secs| *secs > 0)?;
     let stale = stale.map(|stale| format!(", stale-while-revalidate={}", stale.as_secs()));
     HeaderValue::try_from(format!("public, max-age={secs}{}", stale.unwrap_or_default())).ok()
 }
 
-/// Whether a browser shows a file or saves it.
+/// Whether a browser displays a file or downloads it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Disposition {
     Inline,
@@ -44,12 +44,12 @@ pub(super) enum Disposition {
 }
 
 impl Disposition {
-    /// As `download` asks for.
+    /// Returns the disposition that the `download` query parameter requests.
     pub(super) fn of(query: &Query) -> Self {
         if query.get("download") == "true" { Self::Attachment } else { Self::Inline }
     }
 
-    /// The header for a name: once in ASCII, and once whole.
+    /// Builds the `Content-Disposition` value, with the file name in both ASCII and UTF-8.
     pub(super) fn header(self, name: &str) -> Option<HeaderValue> {
         let word = match self {
             Self::Inline => "inline",
@@ -61,25 +61,25 @@ impl Disposition {
     }
 }
 
-/// The name of a file that its path gives; a CID or a domain alone is none.
+/// Returns the file name of a content path, or an empty string if the path ends at its root CID or domain.
 pub(super) fn name_of(path: &str) -> &str {
     path.split('/').filter(|segment| !segment.is_empty()).skip(2).last().unwrap_or_default()
 }
 
-/// The type that a name gives.
+/// Guesses the media type from the extension of a file name.
 pub(super) fn type_by_name(name: &str) -> Option<String> {
     let known = mime_guess::from_path(name).first_raw()?;
     Some(match known {
         "application/javascript" => "text/javascript; charset=utf-8".to_owned(),
         "application/vnd.curl.car" => "application/vnd.ipld.car".to_owned(),
-        // a page declares its own encoding
+        // No charset is added for HTML, because an HTML page declares its own encoding.
         "text/html" => known.to_owned(),
         text if text.starts_with("text/") => format!("{text}; charset=utf-8"),
         other => other.to_owned(),
     })
 }
 
-/// The type that the first bytes give. `is_whole`: there are no others.
+/// Guesses the media type from the first bytes of a file. `is_complete` is true if `bytes` is the entire file.
 pub(super) fn type_by_content(bytes: &[u8], is_whole: bool) -> String {
     match infer::get(bytes).map(|known| known.mime_type()) {
         Some("text/xml") => return "text/xml; charset=utf-8".into(),
@@ -89,7 +89,7 @@ pub(super) fn type_by_content(bytes: &[u8], is_whole: bool) -> String {
     }
     let text = match std::str::from_utf8(bytes) {
         Ok(text) => text,
-        // the last character may be cut
+        // The sample may end in the middle of a UTF-8 character.
         Err(cause) if !is_whole && cause.error_len().is_none() => {
             std::str::from_utf8(&bytes[..cause.valid_up_to()]).unwrap_or_default()
         }

@@ -1,6 +1,6 @@
-//! The `Host` of a request: which content its path means.
-//! (<https://specs.ipfs.tech/http-gateways/subdomain-gateway/>, <https://specs.ipfs.tech/http-gateways/dnslink-gateway/>;
-//! Go: boxo `gateway/hostname.go`)
+//! Maps the `Host` header and URL path of a request to a content path. See
+//! <https://specs.ipfs.tech/http-gateways/subdomain-gateway/> and
+//! <https://specs.ipfs.tech/http-gateways/dnslink-gateway/>. Go: boxo `gateway/hostname.go`.
 //!
 //! ```text
 //!   127.0.0.1:9098/ipfs/CID/a          path            /ipfs/CID/a
@@ -27,45 +27,45 @@ use crate::dnslink::DnsLinks;
 use crate::ipns;
 use crate::names::peer_of;
 
-/// Longest label in DNS. (RFC 1034, 3.1)
+/// Maximum length of a DNS label. See RFC 1034, section 3.1.
 const MAX_LABEL: usize = 63;
-/// Longest `Host`. A domain has at most 253 bytes; links on pages repeat the host.
+/// Maximum length of the `Host` header. A domain has at most 253 bytes, and generated pages repeat the host in links.
 const MAX_HOST_BYTES: usize = 512;
-/// What subdomains may stand for; the last two as in Kubo.
+/// Namespaces allowed in subdomains. `p2p` and `ipld` are accepted because Kubo accepts them.
 const NAMESPACES: [&str; 4] = ["ipfs", "ipns", "p2p", "ipld"];
 
-/// Where content is served, as far as its pages are concerned.
+/// The web origin in which content is served.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Origin {
-    /// Beside all other content.
+    /// A path gateway, on which all content shares one origin.
     Shared,
-    /// Alone, in a subdomain of this host.
+    /// An isolated origin in a subdomain of the given gateway host.
     Subdomain(String),
-    /// Alone, as the website of this host.
+    /// An isolated origin as the DNSLink website of the given host.
     Website(String),
 }
 
-/// What a request asks for.
+/// Result of routing a request by its host and path.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Route {
     Content {
-        /// The path of the content.
+        /// The content path, such as `/ipfs/CID/a`.
         path: String,
         origin: Origin,
-        /// Whether files are served, or only what clients verify.
+        /// Whether deserialized responses such as files are allowed. If false, only trustless requests are served.
         has_files: bool,
     },
-    /// The place of the same content in an origin of its own.
+    /// Redirect to this URL, which serves the same content in an isolated origin.
     Moved(String),
-    /// Nothing is served there.
+    /// The gateway serves nothing at this host and path.
     Missing,
 }
 
-/// The names under which the gateway is known.
+/// The configured gateway host names and their settings.
 #[derive(Debug, Clone)]
 pub(super) struct Hosts {
     known: BTreeMap<String, PublicGateway>,
-    /// Whether other names may be websites.
+    /// Whether hosts that are not configured may be DNSLink websites.
     has_websites: bool,
 }
 
@@ -74,7 +74,7 @@ impl Hosts {
         Self { known, has_websites }
     }
 
-    /// Finds out what a request means. `path` is decoded.
+    /// Routes a request by its host and its percent-decoded `path`.
     pub(super) async fn route(&self, links: &DnsLinks, head: &Parts, path: &str) -> Result<Route, Refusal> {
         let host = host_of(head);
         check_host(&host).map_err(|message| Refusal::new(StatusCode::BAD_REQUEST, message))?;
@@ -105,7 +105,8 @@ impl Hosts {
         Ok(Route::Content { path: path.to_owned(), origin: Origin::Shared, has_files: true })
     }
 
-    /// The gateway of a name, with or without its port; `*` stands for a label or a part of one.
+    /// Finds the gateway settings for a host, with or without its port. In a pattern, `*` matches all or part of a
+    /// label.
     fn find(&self, host: &str) -> Option<&PublicGateway> {
         let host = host.to_ascii_lowercase();
         let name = without_port(&host);
@@ -116,10 +117,10 @@ impl Hosts {
         })
     }
 
-    /// Takes `ROOT.NAMESPACE.GATEWAY` apart.
+    /// Splits a host of the form `ROOT.NAMESPACE.GATEWAY` into its parts.
     fn subdomain<'a>(&'a self, host: &'a str) -> Option<Subdomain<'a>> {
         let dots: Vec<usize> = host.match_indices('.').map(|(at, _)| at).collect();
-        // the shortest name of a gateway first, as a domain in front of it has dots too
+        // The shortest gateway name is tried first, because the root may be a domain that contains dots too.
         dots.windows(2).rev().find_map(|pair| {
             let (namespace, above) = (&host[pair[0] + 1..pair[1]], &host[pair[1] + 1..]);
             let gateway = self.find(above).filter(|_| NAMESPACES.contains(&namespace))?;
@@ -128,11 +129,11 @@ impl Hosts {
     }
 }
 
-/// A name below that of a gateway.
+/// A parsed host of the form `ROOT.NAMESPACE.GATEWAY`.
 struct Subdomain<'a> {
     root: &'a str,
     namespace: &'a str,
-    /// The gateway's name as the client has it, with its port.
+    /// The gateway's host name as the client sent it, including the port.
     above: &'a str,
     gateway: &'a PublicGateway,
 }
@@ -146,7 +147,7 @@ impl Subdomain<'_> {
         let mut root = root.to_owned();
         if let Ok(cid) = parse_cid(&root) {
             let is_key = matches!(namespace, "ipns" | "p2p");
-            // one content has one origin
+            // A non-canonical CID is redirected, so that each piece of content has exactly one origin.
             if label(&root, &cid)? != root || (is_key && cid.codec() != LIBP2P_KEY) {
                 let path = format!("/{namespace}/{root}{path}");
                 let place = own_place(links, head, above, &path, gateway.inline_dnslink).await?;
@@ -154,7 +155,7 @@ impl Subdomain<'_> {
             }
         } else if namespace == "ipns" && is_inlined(&root) {
             let domain = spread(&root);
-            // an error names the domain that was most likely meant
+            // If neither form has a DNSLink, the decoded domain is used, so that the error names the likelier domain.
             if links.has(&domain).await || !links.has(&root).await {
                 root = domain;
             }
@@ -167,7 +168,7 @@ impl Subdomain<'_> {
     }
 }
 
-/// The name that a client requested; a proxy in front of the gateway may have kept it apart.
+/// Returns the host that the client requested, preferring the `X-Forwarded-Host` header of a reverse proxy.
 fn host_of(head: &Parts) -> String {
     let text = |name: &str| {
         let value = head.headers.get(name).and_then(|value| value.to_str().ok());
@@ -177,7 +178,7 @@ fn host_of(head: &Parts) -> String {
     text("x-forwarded-host").or_else(requested).unwrap_or_default()
 }
 
-/// Refuses a host that is too long, or that would lead to another host in a URL, as `localhost:@example.com` does.
+/// Rejects a host that is too long, or that would point to another host inside a URL, like `localhost:@example.com`.
 fn check_host(host: &str) -> Result<(), String> {
     if host.len() > MAX_HOST_BYTES {
         return Err(format!("the host has {} bytes, the limit is {MAX_HOST_BYTES}", host.len()));
@@ -188,7 +189,7 @@ fn check_host(host: &str) -> Result<(), String> {
     Ok(())
 }
 
-/// A host without its port, and an address of IPv6 without its brackets.
+/// Strips the port from a host, and the brackets from an IPv6 address.
 fn without_port(host: &str) -> &str {
     match host.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
         Some((address, _)) => address,
@@ -196,7 +197,7 @@ fn without_port(host: &str) -> &str {
     }
 }
 
-/// Whether paths like this one are content at a gateway.
+/// Returns whether `path` is under one of the gateway's configured path prefixes.
 fn serves(gateway: &PublicGateway, path: &str) -> bool {
     gateway.paths.iter().any(|prefix| {
         let rest = path.strip_prefix(prefix.trim_end_matches('/'));
@@ -204,7 +205,7 @@ fn serves(gateway: &PublicGateway, path: &str) -> bool {
     })
 }
 
-/// Whether a name is one of a pattern's, label by label.
+/// Returns whether a host name matches a wildcard pattern, label by label.
 fn matches(pattern: &str, name: &str) -> bool {
     let is_like = |(pattern, label): (&str, &str)| match pattern.split_once('*') {
         None => pattern == label,
@@ -220,7 +221,7 @@ fn is_https(headers: &HeaderMap) -> bool {
     headers.get("x-forwarded-proto").is_some_and(|proto| proto.as_bytes().eq_ignore_ascii_case(b"https"))
 }
 
-/// The URL of what stands at `path` in an origin of its own; `None` where there is none for it.
+/// Returns the subdomain URL for a content path, or `None` if the path cannot be served from a subdomain.
 async fn own_place(
     links: &DnsLinks,
     head: &Parts,
@@ -248,7 +249,7 @@ async fn own_place(
             let cid = Cid::new_v1(cid.codec(), *cid.hash());
             label(&cid.to_string(), &cid)?
         }
-        // its error is more exact than that of an unknown name
+        // An invalid CID is not redirected, because the path parser gives a more precise error than an unknown host.
         None if namespace != "ipns" => return Ok(None),
         None => {
             let domain = match is_inlined(root) {
@@ -269,7 +270,7 @@ async fn own_place(
     Ok(Some(format!("{scheme}://{}.{namespace}.{host}/{rest}{query}", path_escape(&root))))
 }
 
-/// The text of a CID as a label of DNS: in base 36 where it is too long otherwise.
+/// Returns a CID as a DNS label, re-encoded in base 36 if `text` is too long.
 fn label(text: &str, cid: &Cid) -> Result<String, Refusal> {
     if text.len() <= MAX_LABEL {
         return Ok(text.to_owned());
@@ -282,12 +283,12 @@ fn label(text: &str, cid: &Cid) -> Result<String, Refusal> {
     Err(Refusal::new(StatusCode::BAD_REQUEST, message))
 }
 
-/// Whether a label may stand for a domain.
+/// Returns whether a DNS label may be an inlined DNSLink domain.
 fn is_inlined(root: &str) -> bool {
     !root.contains('.') && root.contains('-')
 }
 
-/// `my-v--long-example-com` for `my.v-long.example.com`: certificates are for one level of subdomains.
+/// Encodes `my.v-long.example.com` as `my-v--long-example-com`, because a wildcard certificate covers only one label.
 fn inline(domain: &str) -> Result<String, Refusal> {
     let label = domain.replace('-', "--").replace('.', "-");
     if label.len() <= MAX_LABEL {
@@ -298,9 +299,9 @@ fn inline(domain: &str) -> Result<String, Refusal> {
     Err(Refusal::new(StatusCode::BAD_REQUEST, message))
 }
 
-/// The domain that such a label stands for.
+/// Decodes an inlined DNSLink label into its domain.
 fn spread(label: &str) -> String {
-    // no label has this character
+    // `@` is a safe placeholder, because it cannot occur in a DNS label.
     label.replace("--", "@").replace('-', ".").replace('@', "-")
 }
 

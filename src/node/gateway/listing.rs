@@ -1,4 +1,4 @@
-//! Directories: their `index.html`, or a page with their names.
+//! Serves a directory as its `index.html` or as a generated HTML listing.
 
 use std::fmt::Write as _;
 use std::time::Duration;
@@ -18,29 +18,29 @@ use crate::source::Source;
 use crate::unixfs::{Entry, EntryKind};
 use crate::{Error, path, unixfs};
 
-/// Names of a directory that are shown; more make a page too long to read.
+/// Maximum number of entries in a directory listing, which keeps the page readable.
 const MAX_LISTED: usize = 10_000;
-/// Most bytes of the rows of a page. Each row repeats the path of the directory.
+/// Maximum total size of the HTML rows of a listing. Each row repeats the path of the directory.
 const MAX_ROWS_BYTES: usize = 8 << 20;
-/// How long a page that lists a directory is good for; its looks may change.
+/// `max-age` of a directory listing. Listings are not immutable, because their layout can change between versions.
 const LISTING_AGE: Duration = Duration::from_secs(604_800);
-/// How long such a page may still be shown while a new one is got.
+/// `stale-while-revalidate` period of a directory listing.
 const STALE_AGE: Duration = Duration::from_secs(2_678_400);
-/// Characters of a CID at each end that are shown.
+/// Number of characters shown at each end of an abbreviated CID.
 const SHORT: usize = 4;
 
-/// Names the page of a directory.
+/// Returns the entity tag of a directory listing.
 pub(super) fn etag(cid: &Cid) -> String {
     format!("\"DirIndex-{}_CID-{cid}\"", *pages::LOOKS)
 }
 
-/// How long such a page may be kept.
+/// Returns the `Cache-Control` value for a generated page.
 pub(super) fn caching(resolved: &Resolved, request: &ContentRequest<'_>) -> Option<HeaderValue> {
     let fresh = if request.is_mutable() { resolved.fresh } else { Some(LISTING_AGE) };
     headers::age(fresh, Some(STALE_AGE))
 }
 
-/// Serves a directory.
+/// Serves a directory's `index.html` if it has one, and a listing otherwise.
 pub(super) async fn serve(
     source: &Source,
     entry: &Entry,
@@ -59,7 +59,7 @@ pub(super) async fn serve(
                 let message = "index.html could not be read: not a file";
                 return Err(Refusal::new(StatusCode::UNPROCESSABLE_ENTITY, message));
             }
-            // the directory names its page, as a change of either changes its CID
+            // The directory's CID is a valid entity tag for `index.html`, because it changes whenever the file does.
             let etag = headers::etag(&entry.cid, None);
             return file::serve(source, &index, request, "index.html", &etag).await;
         }
@@ -94,7 +94,7 @@ async fn page(source: &Source, entry: &Entry, request: &ContentRequest<'_>) -> R
             if has_more {
                 break;
             }
-            // No path can reach a longer name.
+            // Names longer than the path limit are truncated, because no request can reach them anyway.
             if link.name.len() > path::MAX_PATH_BYTES {
                 link.name = [&link.name[..path::MAX_PATH_BYTES], "\u{2026}".as_bytes()].concat();
             }
@@ -103,7 +103,7 @@ async fn page(source: &Source, entry: &Entry, request: &ContentRequest<'_>) -> R
             rows.push((link.name, row));
         }
     }
-    // those of a large directory come in the order of their hashes
+    // A sharded directory yields its entries in hash order, so the rows are sorted by name.
     rows.sort_by(|one, other| one.0.cmp(&other.0));
     let mut body = format!(
         "<h1>Index of {}</h1>\n<p><code translate=\"no\">{}</code> &middot; {}</p>\n<table>\n\
@@ -130,14 +130,14 @@ async fn page(source: &Source, entry: &Entry, request: &ContentRequest<'_>) -> R
     Ok(pages::page(&request.text, &body))
 }
 
-/// The row of an entry. `here` is the directory's URL, escaped for HTML.
+/// Renders the table row of a directory entry. `here` is the directory's URL, escaped for HTML.
 fn row(link: &PbLink, here: &str, request: &ContentRequest<'_>) -> String {
     let name = String::from_utf8_lossy(&link.name);
     let cid = link
         .long_cid
         .as_deref()
         .map_or_else(|| link.cid.to_string(), |long| multibase::encode(multibase::Base::Base32Lower, long));
-    // the name is escaped twice, as on Kubo's pages
+    // The file name is escaped twice, as in Kubo's directory listings.
     let filename = format!("?filename={}", query::escape(&headers::escape(&name)));
     format!(
         "<tr><td><a href=\"{here}{}\">{}</a></td><td>{}</td><td>{}</td></tr>\n",
@@ -148,7 +148,7 @@ fn row(link: &PbLink, here: &str, request: &ContentRequest<'_>) -> String {
     )
 }
 
-/// Both ends of a CID.
+/// Abbreviates a CID to its first and last characters.
 fn short(cid: &str) -> String {
     match (cid.get(..SHORT), cid.len().checked_sub(SHORT).and_then(|at| cid.get(at..))) {
         (Some(begin), Some(end)) if cid.len() > 2 * SHORT => format!("{begin}\u{2026}{end}"),
@@ -156,7 +156,7 @@ fn short(cid: &str) -> String {
     }
 }
 
-/// Whether a block may be a file or a directory.
+/// Returns whether the codec of a CID allows it to be a UnixFS file or directory.
 pub(super) fn may_be(cid: &Cid) -> bool {
     matches!(cid.codec(), ipld::RAW | ipld::DAG_PB)
 }

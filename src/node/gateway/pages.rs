@@ -1,6 +1,7 @@
-//! The pages that the gateway makes itself: what they have in common.
+//! Shared parts of the HTML pages that the gateway generates.
 //!
-//! Names and texts are untrusted: each is escaped where it is written, and a page can load nothing and run nothing.
+//! Names and messages are untrusted, so they are escaped on output. The content security policy also prevents a page
+//! from loading resources or running scripts.
 
 use std::fmt::Write as _;
 use std::sync::LazyLock;
@@ -14,17 +15,17 @@ use sha2::{Digest as _, Sha256};
 use super::ContentRequest;
 
 const STYLE: &str = include_str!("page.css");
-/// Bytes of HTML after which the steps of a path get no more links: each link repeats the path before it.
+/// Size of the breadcrumb HTML after which path segments are no longer linked. Each link repeats the preceding path.
 const MAX_LINKED_BYTES: usize = 1 << 20;
-/// What makes the pages what they are.
+/// The source files that determine the appearance of generated pages.
 const SOURCES: [&str; 4] =
     [STYLE, include_str!("pages.rs"), include_str!("listing.rs"), include_str!("preview.rs")];
 
-/// Names the looks of the pages: those of another version are not the same page.
+/// Hash of [`SOURCES`] for entity tags, so that a new version of the page layout invalidates cached pages.
 pub(super) static LOOKS: LazyLock<String> =
     LazyLock::new(|| hex::encode(&Sha256::digest(SOURCES.concat())[..6]));
 
-/// A text in HTML, in an attribute too.
+/// Escapes text for use in HTML content or attribute values.
 pub(super) fn escape(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for char in text.chars() {
@@ -34,7 +35,7 @@ pub(super) fn escape(text: &str) -> String {
             '>' => out.push_str("&gt;"),
             '"' => out.push_str("&#34;"),
             '\'' => out.push_str("&#39;"),
-            // what turns the text behind it around, or cannot be seen
+            // Control characters are invisible and bidirectional overrides can spoof a name, so both are replaced.
             '\0'..='\x08' | '\x0b'..='\x1f' | '\x7f' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}' => {
                 out.push('\u{fffd}');
             }
@@ -44,7 +45,7 @@ pub(super) fn escape(text: &str) -> String {
     out
 }
 
-/// A page around its `body`, which is HTML.
+/// Wraps the HTML fragment `body` in a complete page.
 pub(super) fn page(title: &str, body: &str) -> String {
     format!(
         "<!DOCTYPE html>\n<html lang=\"en\">\n<head>\n<meta charset=\"utf-8\">\n\
@@ -54,13 +55,13 @@ pub(super) fn page(title: &str, body: &str) -> String {
     )
 }
 
-/// What went wrong.
+/// Renders an HTML error page.
 pub(super) fn error(status: StatusCode, message: &str) -> String {
     let title = status.to_string();
     page(&title, &format!("<h1>{}</h1>\n<p>{}</p>\n", escape(&title), escape(message)))
 }
 
-/// An answer with a page.
+/// Builds the response for a generated HTML page, with a restrictive content security policy.
 pub(super) fn response(page: String) -> Response {
     let mut response = Response::new(Body::whole(page));
     let headers = response.headers_mut();
@@ -71,12 +72,12 @@ pub(super) fn response(page: String) -> Response {
     response
 }
 
-/// The steps of a path, each a link to its place.
+/// Renders the content path as breadcrumbs, with a link for each segment.
 pub(super) fn steps(request: &ContentRequest<'_>) -> String {
     let gateway = escape(&request.gateway());
     let mut segments = request.text.split('/').filter(|segment| !segment.is_empty());
     let mut out = format!("/{}", segments.next().unwrap_or_default());
-    // a website has no other content beside its own
+    // On a DNSLink website, URLs omit the namespace and the root of the content path.
     let mut place = if request.is_website() { String::new() } else { out.clone() };
     for (at, segment) in segments.enumerate() {
         if out.len() > MAX_LINKED_BYTES {
@@ -92,7 +93,8 @@ pub(super) fn steps(request: &ContentRequest<'_>) -> String {
     out
 }
 
-/// A link to a CID, wherever the page is, with `query` behind it.
+/// Renders a link to a CID with `query` appended. A DNSLink website serves no other CIDs, so it links to
+/// `cid.ipfs.tech`.
 pub(super) fn link(request: &ContentRequest<'_>, cid: &str, query: &str, text: &str) -> String {
     let text = escape(text);
     if request.is_website() {

@@ -1,4 +1,4 @@
-//! Documents of DAG-JSON and DAG-CBOR as a page, with links that can be followed.
+//! HTML previews of DAG-JSON and DAG-CBOR documents, with clickable links.
 
 use std::fmt::Write as _;
 
@@ -11,19 +11,19 @@ use ipld::Value;
 use super::format::Format;
 use super::{ContentRequest, pages};
 
-/// Values that are shown; a small block can have a million of them.
+/// Maximum number of values in a preview. Even a small block can contain a million values.
 const MAX_SHOWN: usize = 5_000;
-/// Bytes of a text that are shown.
+/// Maximum number of bytes of a text value that a preview shows.
 const MAX_TEXT_BYTES: usize = 4_096;
-/// Bytes of a byte string that are shown.
+/// Maximum number of bytes of a byte string that a preview shows.
 const MAX_BYTES: usize = 96;
 
-/// Names the page of a document.
+/// Returns the entity tag of a document's preview.
 pub(super) fn etag(cid: &Cid) -> String {
     format!("\"DagIndex-{}_CID-{cid}\"", *pages::LOOKS)
 }
 
-/// The page of a document, from the size of its block and the result of decoding it.
+/// Renders the preview of a document, given the size of its block and the result of decoding it.
 pub(super) fn page(
     cid: &Cid,
     form: Format,
@@ -54,7 +54,7 @@ pub(super) fn page(
     pages::page(&request.text, &body)
 }
 
-/// Writes a value. Decoders bound how deep it is.
+/// Renders an IPLD value recursively. The decoders limit the nesting depth, which bounds the recursion.
 fn show(out: &mut String, value: &Value, left: &mut usize, request: &ContentRequest<'_>) {
     let Some(rest) = left.checked_sub(1) else { return };
     *left = rest;
@@ -104,7 +104,7 @@ fn show(out: &mut String, value: &Value, left: &mut usize, request: &ContentRequ
     }
 }
 
-/// The beginning of a text.
+/// Truncates a text value to [`MAX_TEXT_BYTES`] and marks the truncation with an ellipsis.
 fn cut(text: &[u8]) -> String {
     let begin = String::from_utf8_lossy(&text[..text.len().min(MAX_TEXT_BYTES)]);
     if text.len() > MAX_TEXT_BYTES { format!("{begin}\u{2026}") } else { begin.into_owned() }

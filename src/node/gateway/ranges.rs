@@ -1,4 +1,4 @@
-//! A part of what is served, where a client asks for one. (RFC 9110, 13 and 14)
+//! Conditional requests and range requests. See RFC 9110, sections 13 and 14.
 
 use std::ops::Range;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -12,17 +12,17 @@ use http::header::{
 
 use super::answer::text_response;
 
-/// The bytes that are served.
+/// The byte range of a file or block that a response contains.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Part {
     pub(super) range: Range<u64>,
-    /// Of how many.
+    /// Total size of the file or block.
     size: u64,
     is_whole: bool,
 }
 
 impl Part {
-    /// Those that a request asks for; `None` where there are none of them.
+    /// Returns the byte range that a request selects, or `None` if the range is not satisfiable.
     pub(super) fn of(headers: &HeaderMap, etag: &str, size: u64) -> Option<Self> {
         let whole = Self { range: 0..size, size, is_whole: true };
         let range = headers.get(RANGE).and_then(|value| value.to_str().ok());
@@ -34,7 +34,7 @@ impl Part {
         }
     }
 
-    /// An answer with its bytes.
+    /// Builds the response for this byte range: 206 for a range request, and 200 otherwise.
     pub(super) fn into_response(self, body: Body) -> Response {
         let mut response = Response::new(body);
         let headers = response.headers_mut();
@@ -52,7 +52,7 @@ impl Part {
     }
 }
 
-/// The answer to a request for bytes behind the last one.
+/// Builds the 416 response for a range that starts after the last byte.
 pub(super) fn beyond(size: u64) -> Response {
     let message = format!("invalid range: there are {size} bytes");
     let mut response = text_response(StatusCode::RANGE_NOT_SATISFIABLE, &message);
@@ -62,13 +62,13 @@ pub(super) fn beyond(size: u64) -> Response {
     response
 }
 
-/// Whether the rest of what a client has is the rest of what we have: what it holds may be an older version. Dates are
-/// too coarse to decide. (RFC 9110, 13.1.5)
+/// Returns whether the `If-Range` header is absent or matches a strong `etag`. Dates never match, because they are too
+/// coarse to prove that the client's partial copy is current. See RFC 9110, section 13.1.5.
 fn is_still(headers: &HeaderMap, etag: &str) -> bool {
     headers.get(IF_RANGE).is_none_or(|known| known.as_bytes() == etag.as_bytes() && !etag.starts_with("W/"))
 }
 
-/// The first range that there is; `None` where the whole is answered instead, an error where no range is there.
+/// Returns the first satisfiable range of a `Range` header, `None` if it is malformed, or an error if no range fits.
 fn range_of(text: &str, size: u64) -> Result<Option<Range<u64>>, ()> {
     let Some(specs) = text.strip_prefix("bytes=") else { return Ok(None) };
     for spec in specs.split(',') {
@@ -86,7 +86,7 @@ fn range_of(text: &str, size: u64) -> Result<Option<Range<u64>>, ()> {
     Err(())
 }
 
-/// The one of `etags` that a client has already.
+/// Returns the entity tag in `etags` that matches the `If-None-Match` header, if any.
 pub(super) fn known<'a>(headers: &HeaderMap, etags: &'a [String]) -> Option<&'a String> {
     let known = headers.get_all(IF_NONE_MATCH).into_iter().filter_map(|value| value.to_str().ok());
     let mut known = known.flat_map(|line| line.split(',')).map(str::trim);
@@ -94,7 +94,7 @@ pub(super) fn known<'a>(headers: &HeaderMap, etags: &'a [String]) -> Option<&'a 
     known.find_map(|known| etags.iter().find(|etag| known == "*" || strong(known) == strong(etag)))
 }
 
-/// Whether a client has what was changed at `mtime`, in seconds. Its tags count before its dates.
+/// Evaluates `If-Modified-Since` against `mtime` in Unix seconds. Returns false if the request has `If-None-Match`.
 pub(super) fn is_unchanged(headers: &HeaderMap, mtime: Option<i64>) -> bool {
     let since = headers.get(IF_MODIFIED_SINCE).and_then(|value| value.to_str().ok());
     let since = since.and_then(|text| httpdate::parse_http_date(text).ok());
@@ -104,13 +104,13 @@ pub(super) fn is_unchanged(headers: &HeaderMap, mtime: Option<i64>) -> bool {
     }
 }
 
-/// A time as headers have it. Times of files before 1970 or after the year 9999 is left out.
+/// Formats a modification time as an HTTP date. Returns `None` for times up to the Unix epoch or after the year 9999.
 pub(super) fn date(mtime: Option<i64>) -> Option<HeaderValue> {
     time_of(mtime).and_then(|time| HeaderValue::try_from(httpdate::fmt_http_date(time)).ok())
 }
 
 fn time_of(mtime: Option<i64>) -> Option<SystemTime> {
-    /// The end of the year 9999, as far as dates of headers go.
+    /// The last second of the year 9999, which is the latest valid HTTP date.
     const LAST: u64 = 253_402_300_799;
     let secs = mtime.and_then(|secs| u64::try_from(secs).ok()).filter(|secs| (1..=LAST).contains(secs))?;
     UNIX_EPOCH.checked_add(Duration::from_secs(secs))

@@ -1,4 +1,4 @@
-//! `?format=ipns-record`: the record of a name, for clients that verify it.
+//! Serves signed IPNS records (`?format=ipns-record`) to clients that verify them.
 
 use std::time::SystemTime;
 
@@ -16,7 +16,7 @@ use crate::names;
 use crate::names::Names;
 use crate::path::Path;
 
-/// Serves the record that counts now.
+/// Serves the current IPNS record of the requested name.
 pub(super) async fn serve(
     names: &Names,
     is_offline: bool,

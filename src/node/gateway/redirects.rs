@@ -1,17 +1,17 @@
-//! `_redirects`: what a website answers for paths that lead nowhere.
-//! (<https://specs.ipfs.tech/http-gateways/web-redirects-file/>; error messages of `go-ipfs-redirects-file`)
+//! Parses and applies a website's `_redirects` file, whose rules handle paths that do not exist. See
+//! <https://specs.ipfs.tech/http-gateways/web-redirects-file/>. Error messages match `go-ipfs-redirects-file`.
 
 use super::headers;
 use crate::path::MAX_PATH_BYTES;
 
-/// Largest file that is read.
+/// Maximum size of a `_redirects` file.
 pub(super) const MAX_BYTES: usize = 65_536;
-/// Longest result of a rule: the longest path, percent-encoded, and a URL in front of it.
+/// Maximum length of a rule's expanded target, enough for the longest percent-encoded path and a URL prefix.
 const MAX_TARGET_BYTES: usize = 4 * MAX_PATH_BYTES;
 const STATUSES: [u16; 9] = [200, 301, 302, 303, 307, 308, 404, 410, 451];
 const SCHEMES: [&str; 4] = ["http", "https", "ipfs", "ipns"];
 
-/// One line of the file.
+/// One rule (line) of a `_redirects` file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Rule {
     from: String,
@@ -19,7 +19,7 @@ pub(super) struct Rule {
     pub(super) status: u16,
 }
 
-/// Reads the file.
+/// Parses a `_redirects` file.
 pub(super) fn parse(bytes: &[u8]) -> Result<Vec<Rule>, String> {
     if bytes.len() > MAX_BYTES {
         return Err(format!("redirects file size cannot exceed {MAX_BYTES} bytes"));
@@ -66,7 +66,7 @@ fn rule(line: &str) -> Result<Rule, String> {
 }
 
 impl Rule {
-    /// Where a path leads by this rule, if it matches. A redirect is a URL, all else a path of the website.
+    /// Returns the rule's target if `path` matches. The target is a URL for a 3xx status, and a website path otherwise.
     pub(super) fn apply(&self, path: &str) -> Option<Result<String, String>> {
         let mut captured: Vec<(&str, &str)> = Vec::new();
         let mut rest = Some(path.trim_end_matches('/'));
@@ -92,7 +92,7 @@ impl Rule {
         rest.is_none().then(|| self.fill(&captured))
     }
 
-    /// Puts what was captured in its places, each once: a captured text is no pattern.
+    /// Substitutes the captured segments into the target in one pass, so that captured text is never expanded again.
     fn fill(&self, captured: &[(&str, &str)]) -> Result<String, String> {
         let is_url = (300..400).contains(&self.status);
         let (mut out, mut rest) = (String::new(), self.to.as_str());

@@ -1,5 +1,5 @@
-//! `CONNECT`: browsers that have the gateway as their proxy ask for a connection to a name, and get one to the gateway
-//! itself. (Go: kubo `core/corehttp/corehttp.go`)
+//! `CONNECT` tunnels for browsers that use the gateway as an HTTP proxy. Whichever host the browser requests, the
+//! tunnel ends at the gateway itself. Go: Kubo `core/corehttp/corehttp.go`.
 
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
@@ -14,10 +14,10 @@ use tracing::debug;
 use super::answer::text_response;
 use super::{Gateway, serving};
 
-/// Connections of this kind at a time.
+/// Maximum number of concurrent `CONNECT` tunnels.
 pub(super) const MAX_TUNNELS: usize = 256;
 
-/// Answers what comes through the connection that a request becomes.
+/// Accepts a `CONNECT` request and serves gateway requests on the upgraded connection.
 pub(super) fn open(gateway: &Arc<Gateway>, mut request: Request, peer: PeerAddr) -> Response {
     let Ok(room) = Arc::clone(&gateway.tunnels).try_acquire_owned() else {
         let message = format!("there are {MAX_TUNNELS} connections of this kind");
@@ -37,7 +37,7 @@ pub(super) fn open(gateway: &Arc<Gateway>, mut request: Request, peer: PeerAddr)
                 Err(cause) => debug!(target: "gateway", "no tunnel: {cause}"),
             }
         };
-        // a panic ends this connection and nothing else
+        // A panic is caught so that it closes only this tunnel.
         if AssertUnwindSafe(serve).catch_unwind().await.is_err() {
             tracing::error!(target: "gateway", "panic serving a request through a tunnel");
         }

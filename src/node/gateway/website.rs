@@ -1,4 +1,4 @@
-//! Websites: content in an origin of its own, whose `_redirects` maps paths that lead nowhere.
+//! Applies `_redirects` rules to missing paths of websites, which are content served in an isolated origin.
 
 use cluster_compat::go::query::Query;
 use cluster_compat::http::respond::{Body, Response};
@@ -15,17 +15,17 @@ use crate::source::Source;
 use crate::unixfs::EntryKind;
 use crate::{Error, blocking, path, unixfs};
 
-/// What no header of a redirect can have.
+/// Characters that are percent-encoded in the `Location` header of a redirect.
 const UNSAFE: &AsciiSet = &CONTROLS.add(b' ').add(b'"').add(b'<').add(b'>');
 
-/// What is served instead.
+/// What a `_redirects` rule serves in place of a missing path.
 pub(super) enum Instead {
-    /// Another path of the website.
+    /// A rewrite to another path of the same website.
     Path(Path),
     Answer(Response),
 }
 
-/// Applies the rules of the website at the root of `path`, which leads nowhere; `None` where no rule fits.
+/// Applies the `_redirects` file at the root of the missing `path`. Returns `None` if no rule matches.
 pub(super) async fn instead(
     source: &Source,
     path: &Path,
@@ -45,7 +45,7 @@ pub(super) async fn instead(
     }))
 }
 
-/// The status and the target of the first rule that matches a path.
+/// Returns the status and target of the first `_redirects` rule that matches a path.
 async fn target(source: &Source, website: &Path, here: String) -> Result<Option<(u16, String)>, Refusal> {
     let rules = rules(source, website).await?;
     let found = blocking(move || {
@@ -55,7 +55,7 @@ async fn target(source: &Source, website: &Path, here: String) -> Result<Option<
     Ok(found.await?)
 }
 
-/// A path of the same website.
+/// Converts a rule's target to a content path under the website's root.
 fn within(website: &Path, to: &str) -> Result<Path, Error> {
     let to = to.split(['?', '#']).next().unwrap_or_default();
     path::check_limits(to)?;
@@ -77,13 +77,13 @@ async fn rules(source: &Source, website: &Path) -> Result<Vec<Rule>, Refusal> {
     if file.kind != EntryKind::File {
         return Err(wrong("_redirects is not a file"));
     }
-    // one byte more shows that it is too large
+    // One byte beyond the limit is read, so that the parser can detect an oversized file.
     let n_bytes = file.size.min(redirects::MAX_BYTES as u64 + 1);
     let pieces: Vec<_> = unixfs::bytes(source.clone(), file.cid, 0..n_bytes).try_collect().await?;
     redirects::parse(&pieces.concat()).map_err(|cause| wrong(&format!("could not parse _redirects: {cause}")))
 }
 
-/// A redirect that keeps the parameters of the request.
+/// Builds a redirect that preserves the query parameters of the request.
 fn redirect(status: u16, to: &str, request: &ContentRequest<'_>) -> Result<Response, Refusal> {
     let mut place = to.to_owned();
     if !request.raw_query.is_empty() {
@@ -100,7 +100,7 @@ fn redirect(status: u16, to: &str, request: &ContentRequest<'_>) -> Result<Respo
     moved(status, &utf8_percent_encode(&place, UNSAFE).to_string())
 }
 
-/// The website's own page for an error.
+/// Serves the website's custom error page with the given status.
 async fn page(
     source: &Source,
     path: &Path,

@@ -1,4 +1,4 @@
-//! Paths as text: `/ipfs/CID/a/b`.
+//! Parses and formats content paths such as `/ipfs/CID/a/b`.
 
 use cluster_compat::go::path::ContentPath;
 use cluster_compat::types::{Block, Cid, parse_cid};
@@ -6,17 +6,17 @@ use ipld::LongCid;
 
 use crate::Error;
 
-/// Longest path, twice that of Linux.
+/// Maximum length of a content path, which is twice Linux's `PATH_MAX`.
 pub(crate) const MAX_PATH_BYTES: usize = 8192;
-/// Most segments of a path. Each costs a block read and an entry in `X-Ipfs-Roots`.
+/// Maximum number of segments in a path. Each segment costs a block read and an entry in `X-Ipfs-Roots`.
 const MAX_SEGMENTS: usize = 1024;
 
-/// How a path is read, by its first component.
+/// The first component of an immutable path, which determines how its segments are interpreted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Namespace {
-    /// Files.
+    /// Segments are the names of UnixFS directory entries.
     Ipfs,
-    /// The data model.
+    /// Segments are keys and indexes in the IPLD data model.
     Ipld,
 }
 
@@ -29,17 +29,17 @@ impl Namespace {
     }
 }
 
-/// A path that was parsed.
+/// A parsed content path.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Path {
     Immutable {
         namespace: Namespace,
         root: Cid,
-        /// The root's block and its CID, where that holds it and is longer than ours.
+        /// The block and original bytes of the root CID, if it is an identity CID that is too long for [`Cid`].
         inlined: Option<Box<(Block, LongCid)>>,
         segments: Vec<String>,
     },
-    /// Something that has to be resolved first: its name and the rest.
+    /// An `/ipns/` path, whose name must be resolved before its segments.
     Mutable { name: String, segments: Vec<String> },
 }
 
@@ -59,7 +59,7 @@ impl std::fmt::Display for Path {
     }
 }
 
-/// Refuses a path that is too long or too deep.
+/// Rejects a path that is too long or has too many segments.
 pub(crate) fn check_limits(text: &str) -> Result<(), Error> {
     if text.len() > MAX_PATH_BYTES {
         return Err(Error::BadPath(format!("of {} bytes: the limit is {MAX_PATH_BYTES} bytes", text.len())));
@@ -73,7 +73,8 @@ pub(crate) fn check_limits(text: &str) -> Result<(), Error> {
     Ok(())
 }
 
-/// Parses a path, or a CID alone; the error is that of the text as it came. (Go: `cmdutils.PathOrCidPath`)
+/// Parses a content path, in which `/ipfs/` is optional. Errors quote the original text. Go: Kubo
+/// `cmdutils.PathOrCidPath`.
 pub(crate) fn parse(text: &str) -> Result<Path, Error> {
     check_limits(text)?;
     strict(text).or_else(|cause| strict(&format!("/ipfs/{text}")).map_err(|_| cause))

@@ -1,4 +1,4 @@
-//! What a repository keeps, and what it refuses.
+//! Tests of block storage, pins and the storage limit.
 
 use super::super::testing::{block, named, repo};
 use super::*;
@@ -13,7 +13,7 @@ fn a_block_is_stored_once_and_counted_once() {
     let one = block(b"hello");
     repo.put(&[one.clone(), one.clone()]).unwrap();
     repo.put(std::slice::from_ref(&one)).unwrap();
-    // the same bytes under another codec are the same block
+    // Blocks are keyed by multihash, so the same bytes under another codec are the same block.
     let other = named(ipld::DAG_PB, b"hello");
     repo.put(std::slice::from_ref(&other)).unwrap();
     assert_eq!(repo.stat(), Stat { n_objects: 1, n_bytes: 5 });
@@ -60,7 +60,7 @@ fn what_exceeds_the_storage_limit_is_refused_whole_with_kubos_message() {
     let refused = repo.put(&[block(&[3; 30]), large.clone()]).unwrap_err();
     assert_eq!(refused.to_string(), "maximum storage limit exceeded. Try to unpin some files");
     assert_eq!(repo.stat(), Stat { n_objects: 1, n_bytes: 60 });
-    // what is there already may be put again
+    // Putting an existing block again needs no space and succeeds.
     repo.put(std::slice::from_ref(&small)).unwrap();
     repo.remove(&[small.cid]).unwrap();
     repo.put(&[large]).unwrap();

@@ -1,4 +1,4 @@
-//! The thread that writes: changes that wait together share a transaction.
+//! The repository's writer thread, which applies queued changes with group commit.
 
 use std::path::Path;
 use std::sync::atomic::Ordering;
@@ -14,7 +14,7 @@ use super::{
     Pinning, Row, SEQUENCE, Shared, Stat, key, pin_of, pin_row, sequence_of, size_row, u64_of,
 };
 
-/// The writing thread: takes what has queued up, writes it in one transaction, answers.
+/// Main loop of the writer thread: commits the queued changes in batches until the queue is closed.
 pub(super) fn run(db: &Db, shared: &Shared, queue: &Receiver<Job>) {
     while let Ok(first) = queue.recv() {
         let mut n_bytes = first.change.n_bytes();
@@ -39,13 +39,14 @@ impl Change {
     }
 }
 
-/// Writes a batch. A change that is refused leaves the others alone; a failure of the database fails all.
+/// Commits a batch and reports each result. A rejected change does not affect the others; a database error fails all.
 fn commit(db: &Db, shared: &Shared, batch: Vec<Job>) {
     let has_blocks = batch.iter().any(|job| matches!(job.change, Change::Put(_)));
     let has_room = !has_blocks || room_bytes(db, &shared.folder) > DISK_RESERVE_BYTES;
     let mut written = write_all(db, shared, &batch, has_room);
     if has_blocks && matches!(written, Err(store::Error::DiskFull(_))) {
-        // there is room, but not in one piece: what stores nothing, and perhaps frees some, goes on
+        // The blocks did not fit despite the reported free space. The retry rejects new blocks, so that the other
+        // changes, which may free space, still commit.
         written = write_all(db, shared, &batch, false);
     }
     match written {
@@ -53,7 +54,7 @@ fn commit(db: &Db, shared: &Shared, batch: Vec<Job>) {
             shared.n_objects.store(stat.n_objects, Ordering::Relaxed);
             shared.n_bytes.store(stat.n_bytes, Ordering::Relaxed);
             for (job, outcome) in batch.into_iter().zip(outcomes) {
-                // an asker who left is no error
+                // The send fails if the caller has stopped waiting, which is not an error.
                 let _ = job.done.send(outcome);
             }
         }
@@ -68,9 +69,9 @@ fn commit(db: &Db, shared: &Shared, batch: Vec<Job>) {
 
 type Written = Result<(Vec<Result<Outcome, Error>>, Stat), store::Error>;
 
-/// One transaction of all changes.
+/// Applies all changes of a batch in one transaction.
 fn write_all(db: &Db, shared: &Shared, batch: &[Job], has_room: bool) -> Written {
-    // marks and sweeps shut each other out until the removal is on disk
+    // The marks stay locked until a sweep is committed, so that no block is marked while it is being removed.
     let mut sweeping =
         batch.iter().any(|job| matches!(job.change, Change::Sweep { .. })).then(|| shared.leases.sweeping());
     write(db, |transaction| {
@@ -106,19 +107,20 @@ fn write_all(db: &Db, shared: &Shared, batch: &[Job], has_room: bool) -> Written
     })
 }
 
-/// Bytes that blocks may still take: on the disk, and in the database's own file.
+/// Returns the space available for blocks: free disk space plus the free pages in the database file.
 pub(super) fn room_bytes(db: &Db, folder: &Path) -> u64 {
     match rustix::fs::statvfs(folder) {
         Ok(stat) => {
             let on_disk = stat.f_bavail.saturating_mul(stat.f_frsize);
             on_disk.saturating_add(db.free_bytes().unwrap_or(0))
         }
-        // where the disk does not report its space, a write shows it
+        // If the file system does not report its free space, a full disk shows up as a failed write.
         Err(_) => u64::MAX,
     }
 }
 
-/// One transaction on its way. The outer error is the database's, the inner one the change's.
+/// An open write transaction. Its methods return database failures as the outer error and rejections as the inner
+/// error.
 struct Batch<'t> {
     transaction: &'t mut dyn KvWrite,
     sequence: u64,
@@ -131,7 +133,7 @@ type Changed = Result<Result<Outcome, Error>, store::Error>;
 
 impl Batch<'_> {
     fn put(&mut self, blocks: &[Block]) -> Changed {
-        // nothing of a refused change may stay behind, so its size is known before the first write
+        // The size is checked before the first write, because a rejected change must not leave any blocks behind.
         let mut new_bytes = 0;
         for block in blocks {
             if !self.transaction.has(Table::Sizes, &key(&block.cid))? {

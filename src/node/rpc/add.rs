@@ -1,4 +1,4 @@
-//! `add`: files to blocks through the importer, whose host is this node.
+//! The `add` endpoint, which imports uploaded files into the node's repository.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use super::call::{Call, Files};
 use super::host::NodeHost;
 use super::mfs;
 
-/// Options of Kubo's that this node does not serve: adding without them would make other content than was requested.
+/// Kubo options that this node rejects, because ignoring them would produce different content than was requested.
 const UNSERVED: [&str; 9] = [
     "nocopy",
     "preserve-mode",
@@ -32,10 +32,11 @@ const UNSERVED: [&str; 9] = [
     "fscache",
 ];
 
-/// Bytes of a block that stands in its CID. (Go: boxo `verifcid`, `DefaultMaxIdentityDigestSize`, and what a CID holds here)
+/// Maximum size of a block inlined in an identity CID, which is the digest capacity of [`Cid`]. Go has a similar limit:
+/// boxo `verifcid`, `DefaultMaxIdentityDigestSize`.
 const MAX_INLINE: i64 = 64;
 const DEFAULT_INLINE: i64 = 32;
-/// Links of one node that stays below the size of a block that others take.
+/// Upper bound of `max-file-links`, which keeps a DAG node below the block size that other IPFS nodes accept.
 const MAX_FILE_LINKS: usize = 8192;
 
 #[derive(Serialize)]
@@ -54,7 +55,7 @@ fn is_zero(number: &u64) -> bool {
     *number == 0
 }
 
-/// `add`.
+/// Handles the `add` endpoint.
 pub(super) async fn add(core: Arc<Core>, call: Call) -> Result<Answer, Failure> {
     let unserved = UNSERVED.into_iter().find(|name| call.has(name) && call.maybe(name) != Some(false));
     if let Some(name) = unserved.filter(|name| !call.text(name).is_empty() || call.is(name)) {
@@ -81,7 +82,7 @@ pub(super) async fn add(core: Arc<Core>, call: Call) -> Result<Answer, Failure> 
         return Err(Failure::new(format!("unrecognized hash function: {hash:?}")));
     }
     if !hash.is_empty() && hash != "sha2-256" {
-        // other hashes are of version 1, which means raw leaves
+        // Any hash function other than SHA2-256 requires CIDv1, which enables raw leaves by default.
         match call.number("cid-version") {
             Some(0) => return Err(Failure::new("CIDv0 only supports sha2-256")),
             None => params.cid_version = 1,
@@ -152,15 +153,15 @@ pub(super) async fn add(core: Arc<Core>, call: Call) -> Result<Answer, Failure> 
             .await
             .map_err(|cause| Failure::new(format!("to-files: {cause}")))
     });
-    // what was refused goes behind what was added
+    // An error from `to-files` is reported after the events of the added files.
     let end = end.filter_map(|done| futures::future::ready(done.err().map(Err)));
     Ok(Answer::many(events.chain(end)))
 }
 
-/// Top-level entries that were added. Never held over an await.
+/// Names and CIDs of the top-level entries that were added. The lock is never held across an await.
 type Roots = Arc<Mutex<Vec<(String, Cid)>>>;
 
-/// An event, and whether it is about a file.
+/// Converts importer output to an RPC event, and also returns whether the event is about a file.
 fn event_of(output: AddedOutput, hash: String, wraps: bool, paths: &Paths) -> (Event, bool) {
     let mut is_file = hash.is_empty();
     let name = match &hash[..] {
@@ -175,8 +176,8 @@ fn event_of(output: AddedOutput, hash: String, wraps: bool, paths: &Paths) -> (E
     (Event { name, hash, bytes: output.bytes, size }, is_file)
 }
 
-/// Paths of the files that were read and are not reported yet; the importer's progress lacks their first component.
-/// Never held over an await.
+/// Full paths of the uploaded files that have not been reported yet. They are needed because the importer's progress
+/// events omit the first path component. The lock is never held across an await.
 #[derive(Clone, Default)]
 struct Paths(Arc<Mutex<VecDeque<String>>>);
 
@@ -192,7 +193,7 @@ impl Paths {
         paths.iter().find(|path| below(path) == name).cloned().unwrap_or(name)
     }
 
-    /// Forgets a file and those before it; whether it was one.
+    /// Removes a path and all earlier paths from the queue. Returns whether the path was that of a queued file.
     fn is_done(&self, name: &str) -> bool {
         let mut paths = self.0.lock();
         match paths.iter().position(|path| path == name) {
@@ -205,7 +206,7 @@ impl Paths {
     }
 }
 
-/// An upload that reports which files it has given.
+/// Wrapper of an upload that records the path of each file as the importer reads it.
 struct Followed {
     files: Files,
     paths: Paths,

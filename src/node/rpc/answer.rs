@@ -1,4 +1,4 @@
-//! Answers as `go-ipfs-cmds` frames them: chunks, a head with their type, failures in the trailer.
+//! RPC responses in the framing of `go-ipfs-cmds`: chunked bodies, with late failures reported in a trailer.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -24,65 +24,65 @@ const EXPOSED: HeaderValue = HeaderValue::from_static("X-Stream-Output, X-Chunke
 const X_CHUNKED_OUTPUT: HeaderName = HeaderName::from_static("x-chunked-output");
 const X_STREAM_OUTPUT: HeaderName = HeaderName::from_static("x-stream-output");
 const X_CONTENT_LENGTH: HeaderName = HeaderName::from_static("x-content-length");
-/// Largest chunk of a stream of bytes. (Go: `http/responseemitter.go` copies by 4096; larger ones cost less)
+/// Maximum chunk size of a byte stream. Go's `http/responseemitter.go` uses 4096 bytes, but larger chunks are cheaper.
 const MAX_CHUNK: usize = 64 << 10;
 
-/// Bytes of a document that are collected before its response begins. Until then a failure has its own status.
+/// Number of bytes of a JSON document buffered before the response starts. Until then, a failure gets an error status.
 const MAX_COLLECTED_BYTES: usize = 4 << 20;
 
-/// Documents, each with its line feed, or the failure that ends them.
+/// Stream of the chunks of a response body, which ends at the first failure.
 pub(crate) type Lines = BoxStream<'static, Result<Bytes, Failure>>;
 
-/// What an endpoint answers.
+/// The output of an RPC endpoint, before HTTP framing.
 pub(crate) enum Answer {
-    /// One document.
+    /// A single JSON document.
     One(Bytes),
-    /// One document that is too long to hold, in pieces.
+    /// A single JSON document that is too large to buffer and is streamed in chunks.
     Long(Lines),
-    /// Text of some type, in one piece.
+    /// A media type and a complete text body.
     Text(&'static str, String),
-    /// Documents as they come.
+    /// A stream of newline-delimited JSON documents.
     Many(Lines),
-    /// Bytes as they come: their type, their number if it is known.
+    /// A media type, the total length if it is known, and a stream of bytes.
     Bytes(&'static str, Option<u64>, Lines),
     Failure(Failure),
 }
 
-/// Why a call failed.
+/// The error of a failed RPC call.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Failure {
     message: String,
     kind: FailureKind,
 }
 
-/// How a failure is sent.
+/// Determines the HTTP status and body format of an RPC failure.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum FailureKind {
-    /// A document and 500.
+    /// Status 500 with a JSON error document.
     Server,
-    /// A document and 400. (Go: `cmds.ErrClient`)
+    /// Status 400 with a JSON error document. Go: `cmds.ErrClient`.
     Client,
-    /// Plain text and 400: the request itself was wrong.
+    /// Status 400 with plain text, for a malformed request.
     Request,
 }
 
 impl Failure {
-    /// Kubo's message.
+    /// Creates a failure with status 500, which Kubo uses for most errors.
     pub(crate) fn new(message: impl Into<String>) -> Self {
         Self { message: message.into(), kind: FailureKind::Server }
     }
 
-    /// Of a request that makes no sense.
+    /// Creates the failure for a malformed request.
     pub(crate) fn request(message: impl Into<String>) -> Self {
         Self { message: message.into(), kind: FailureKind::Request }
     }
 
-    /// Of options that contradict each other.
+    /// Creates the failure for options that contradict each other.
     pub(crate) fn client(message: impl Into<String>) -> Self {
         Self { message: message.into(), kind: FailureKind::Client }
     }
 
-    /// The call's own limit.
+    /// Creates the failure for a call that exceeded its `timeout` option.
     pub(crate) fn deadline() -> Self {
         Self::new("context deadline exceeded")
     }
@@ -100,14 +100,14 @@ impl From<Error> for Failure {
     }
 }
 
-/// A document with its line feed.
+/// Encodes a value as JSON followed by a newline.
 pub(crate) fn line<T: Serialize + ?Sized>(value: &T) -> Bytes {
     let mut text = json::to_vec(value);
     text.push(b'\n');
     text.into()
 }
 
-/// The pieces of a JSON array or object: its members, each already encoded, with commas between them.
+/// Streams a JSON array or object: `opening`, the already encoded members separated by commas, and `closing`.
 pub(crate) fn enclosed(
     opening: impl Into<Bytes>,
     members: impl Stream<Item = Result<Vec<u8>, Failure>> + Send + 'static,
@@ -121,12 +121,13 @@ pub(crate) fn enclosed(
 }
 
 impl Answer {
-    /// One document.
+    /// Creates a response with a single JSON document.
     pub(crate) fn one<T: Serialize + ?Sized>(value: &T) -> Self {
         Self::One(line(value))
     }
 
-    /// One document of any length. A long one is streamed, and a late failure is then in the trailer.
+    /// Creates a response with one JSON document of any size. A large document is streamed, with failures in the
+    /// trailer.
     pub(crate) async fn document(mut pieces: Lines) -> Result<Self, Failure> {
         let mut collected = Vec::new();
         while let Some(piece) = pieces.next().await {
@@ -138,12 +139,13 @@ impl Answer {
         Ok(Self::One(collected.into()))
     }
 
-    /// Documents as they come.
+    /// Creates a response that streams newline-delimited JSON documents.
     pub(crate) fn many<T: Serialize>(items: impl Stream<Item = Result<T, Failure>> + Send + 'static) -> Self {
         Self::Many(items.map(|item| item.map(|item| line(&item))).boxed())
     }
 
-    /// Frames it. A failure before the first byte is the answer, a later one is in the trailer.
+    /// Builds the HTTP response. A failure before the first chunk sets the status; a later failure is sent in the
+    /// trailer.
     pub(super) async fn into_response(self, deadline: Option<Instant>) -> Response {
         match self {
             Self::Failure(failure) => failed(&failure),
@@ -191,7 +193,7 @@ fn split(piece: Result<Bytes, Failure>) -> Vec<Result<Bytes, Failure>> {
     }
 }
 
-/// Waits for the first piece, within the limit.
+/// Applies the deadline to a stream and awaits its first chunk, so that an early failure can set the status.
 async fn begun(lines: Lines, deadline: Option<Instant>) -> Result<Lines, Failure> {
     let mut lines = match deadline {
         Some(deadline) => {
@@ -206,7 +208,7 @@ async fn begun(lines: Lines, deadline: Option<Instant>) -> Result<Lines, Failure
     }
 }
 
-/// Pieces until a limit, then a failure.
+/// Stream adapter that ends with a failure if it is still waiting for a chunk after the deadline.
 struct Limited {
     lines: Lines,
     limit: Pin<Box<tokio::time::Sleep>>,
@@ -230,7 +232,7 @@ impl Stream for Limited {
     }
 }
 
-/// Chunks, and the trailer of a failure.
+/// Converts chunks to HTTP data frames, and a failure to an `X-Stream-Error` trailer.
 fn frames(lines: Lines) -> impl Stream<Item = Result<Frame<Bytes>, BodyError>> + Send + 'static {
     lines.scan(false, |has_failed, line| {
         let frame = match line {
@@ -278,7 +280,7 @@ fn failed(failure: &Failure) -> Response {
     response
 }
 
-/// What Go's `http.Error` sends.
+/// Builds a plain-text error response like Go's `http.Error`.
 pub(crate) fn plain(status: StatusCode, message: &str) -> Response {
     let mut response = Response::new(Body::whole(format!("{message}\n")));
     *response.status_mut() = status;
@@ -289,7 +291,7 @@ pub(crate) fn plain(status: StatusCode, message: &str) -> Response {
     response
 }
 
-/// The head of an answer to OPTIONS.
+/// Sets the headers of a response to an `OPTIONS` request.
 pub(super) fn options(response: &mut Response, is_preflight: bool) {
     let headers = response.headers_mut();
     if is_preflight {
@@ -301,7 +303,7 @@ pub(super) fn options(response: &mut Response, is_preflight: bool) {
     }
 }
 
-/// Kubo's answer to a limit that it cannot read: an empty one.
+/// Builds the empty 200 response that Kubo sends if the `timeout` option cannot be parsed.
 pub(super) fn empty() -> Response {
     let mut response = respond::empty(StatusCode::OK);
     response.headers_mut().insert(SERVER, server());

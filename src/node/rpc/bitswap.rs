@@ -1,4 +1,4 @@
-//! What was exchanged: `bitswap/*`, `stats/*`. (Go: Kubo `core/commands/{bitswap,stat}.go`)
+//! Traffic statistics: the `bitswap/*` and `stats/*` endpoints. Go: Kubo `core/commands/{bitswap,stat}.go`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use super::answer::{Answer, Failure};
 use super::call::Call;
 use super::swarm::peer_id;
 
-/// The shortest pause between two lines of `stats/bw`.
+/// Minimum polling interval of `stats/bw`.
 const LEAST_INTERVAL: Duration = Duration::from_millis(10);
 
 fn links(cids: &[Cid]) -> Vec<Link> {
@@ -46,7 +46,7 @@ struct Stat {
     data_sent: u64,
 }
 
-/// `bitswap/stat`, `stats/bitswap`.
+/// Handles `bitswap/stat` and `stats/bitswap`.
 pub(super) async fn stat(core: Arc<Core>, _call: Call) -> Result<Answer, Failure> {
     let stat = core.swarm.bitswap_stat().await.map_err(|e| Failure::new(e.to_string()))?;
     Ok(Answer::one(&Stat {
@@ -68,7 +68,7 @@ struct Keys {
     keys: Option<Vec<Link>>,
 }
 
-/// `bitswap/wantlist`.
+/// Handles the `bitswap/wantlist` endpoint.
 pub(super) async fn wantlist(core: Arc<Core>, call: Call) -> Result<Answer, Failure> {
     let keys = match call.has("peer").then(|| peer_id(call.text("peer"))).transpose()? {
         Some(peer) if peer != core.swarm.local_peer() => {
@@ -108,7 +108,7 @@ fn rates(swarm: &Swarm, protocol: Option<&str>) -> Rates {
     rates
 }
 
-/// `stats/bw`.
+/// Handles the `stats/bw` endpoint.
 pub(super) async fn bandwidth(core: Arc<Core>, call: Call) -> Result<Answer, Failure> {
     if call.has("peer") && call.has("proto") {
         return Err(Failure::new("please only specify peer OR protocol"));

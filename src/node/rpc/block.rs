@@ -1,4 +1,4 @@
-//! `block/*`.
+//! The `block/*` endpoints, which read, write and remove single blocks.
 
 use std::sync::Arc;
 
@@ -18,14 +18,14 @@ use super::answer::{Answer, Failure};
 use super::call::{Call, Encoder, Files, content, failed};
 use super::pin::root_of;
 
-/// Largest block that others can get. (Go: `cmdutils.SoftBlockLimit`)
+/// Size of the largest block that peers can exchange. Go: Kubo `cmdutils.SoftBlockLimit`.
 const SOFT_LIMIT: usize = 2 << 20;
-/// Largest block at all: its maker has to cut what is larger.
+/// Size of the largest block accepted even with `allow-big-block`. Clients must split larger data into chunks.
 pub(super) const HARD_LIMIT: usize = 64 << 20;
-/// (Go: `cmdutils.CheckBlockSize`)
+/// Error message for a block above [`SOFT_LIMIT`]. Go: Kubo `cmdutils.CheckBlockSize`.
 const TOO_BIG: &str = "produced block is over 2MiB: big blocks can't be exchanged with other peers. consider using \
                        UnixFS for automatic chunking of bigger files, or pass --allow-big-block to override";
-/// Blocks of one call that are written at a time.
+/// Maximum number of blocks that one `block/put` call writes concurrently.
 const MAX_WRITING: usize = 4;
 
 #[derive(Serialize)]
@@ -36,7 +36,7 @@ struct Stat {
     size: u64,
 }
 
-/// `block/get`.
+/// Handles the `block/get` endpoint.
 pub(super) async fn get(core: Arc<Core>, mut call: Call) -> Result<Answer, Failure> {
     let source = core.source(call.is_offline());
     let arg = call.take_args().await?.into_iter().next().unwrap_or_default();
@@ -46,7 +46,7 @@ pub(super) async fn get(core: Arc<Core>, mut call: Call) -> Result<Answer, Failu
     Ok(Answer::Bytes("application/vnd.ipld.raw", length, stream::iter([Ok(block)]).boxed()))
 }
 
-/// `block/stat`.
+/// Handles the `block/stat` endpoint.
 pub(super) async fn stat(core: Arc<Core>, mut call: Call) -> Result<Answer, Failure> {
     let source = core.source(call.is_offline());
     let encoder = call.encoder()?;
@@ -56,10 +56,10 @@ pub(super) async fn stat(core: Arc<Core>, mut call: Call) -> Result<Answer, Fail
     Ok(Answer::one(&Stat { key: encoder.text(&cid), size }))
 }
 
-/// How blocks of a call are named.
+/// Options of `block/put` that determine the CID of a block.
 #[derive(Clone, Copy)]
 struct Naming {
-    /// Version 0 where the old `format=v0` asks for it.
+    /// Whether the deprecated `format=v0` option requested CIDv0.
     is_v0: bool,
     codec: u64,
     hash: u64,
@@ -125,15 +125,15 @@ impl Naming {
     }
 }
 
-/// The size check of what is made here.
+/// Rejects a new block above [`SOFT_LIMIT`], unless the call allows big blocks.
 pub(super) fn check_size(call_allows: bool, size: usize) -> Result<(), Error> {
     if !call_allows && size > SOFT_LIMIT { Err(Error::message(TOO_BIG)) } else { Ok(()) }
 }
 
-/// `block/put`: each block is answered when it is on disk. Those that come meanwhile wait for the disk together.
+/// Handles `block/put`. Each block is acknowledged once it is durable, and concurrent writes share a disk sync.
 pub(super) async fn put(core: Arc<Core>, call: Call) -> Result<Answer, Failure> {
     let pins = call.is("pin");
-    // a pin needs what came before
+    // Pinned blocks are written one at a time, because a block's pin needs the earlier blocks that it links to.
     let n_writing = if pins { 1 } else { MAX_WRITING };
     let put = Arc::new(Put {
         naming: Naming::of(&call)?,
@@ -179,7 +179,7 @@ impl Put {
     }
 }
 
-/// The next file of a form, whole.
+/// Reads the next file of a multipart body into memory.
 pub(super) async fn next_file(files: &mut Files, limit: usize) -> Result<Option<Bytes>, Failure> {
     let Some(entry) = files.next_entry().await.map_err(failed)? else { return Ok(None) };
     if entry.kind != EntryKind::File {
@@ -199,7 +199,7 @@ struct Removed {
     error: String,
 }
 
-/// `block/rm`.
+/// Handles the `block/rm` endpoint.
 pub(super) async fn rm(core: Arc<Core>, call: Call) -> Result<Answer, Failure> {
     let source = core.source(call.is_offline());
     let (encoder, force, quiet) = (call.encoder()?, call.is("force"), call.is("quiet"));
@@ -216,7 +216,7 @@ pub(super) async fn rm(core: Arc<Core>, call: Call) -> Result<Answer, Failure> {
     Ok(Answer::many(rows.filter_map(|row| futures::future::ready(row.transpose()))))
 }
 
-/// Removes a block that no pin holds.
+/// Removes a block, unless it is pinned directly, recursively or indirectly.
 async fn remove(source: Source, cid: Cid, force: bool) -> Result<(), Error> {
     let repo = source.repo().clone();
     blocking(move || {

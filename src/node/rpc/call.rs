@@ -1,4 +1,4 @@
-//! A request that has found its endpoint: arguments, options, body. Texts are those of `go-ipfs-cmds`.
+//! Parses the arguments, options and body of an RPC request. Error messages match `go-ipfs-cmds`.
 
 use std::time::Duration;
 
@@ -17,25 +17,25 @@ use tokio::time::Instant;
 use super::answer::Failure;
 use super::table::{ArgKind, Endpoint, GLOBAL, Kind, Opt};
 
-/// Largest document that is read from a body as an argument.
+/// Maximum total size of the arguments read from a request body.
 const MAX_BODY_ARG: usize = 1 << 20;
 
-/// A request.
+/// A parsed RPC request.
 pub(crate) struct Call {
-    /// Arguments in their order.
+    /// The positional arguments.
     pub args: Vec<String>,
     options: Vec<(&'static str, String)>,
     pub(crate) headers: HeaderMap,
     pub body: RequestBody,
-    /// When it has to be answered.
+    /// Deadline of the call, derived from its `timeout` option.
     pub deadline: Option<Instant>,
 }
 
-/// The files of a request.
+/// The files in the multipart body of a request.
 pub(crate) type Files = Multipart<RequestBody>;
 
 impl Call {
-    /// Reads a request; the error is the text of a 400.
+    /// Parses a request for an endpoint. The error is the message for a 400 response.
     pub(super) fn parse(endpoint: &Endpoint, arg: Option<&str>, request: Request) -> Result<Self, String> {
         let query = Query::parse(request.uri().query().unwrap_or_default());
         let (head, body) = request.into_parts();
@@ -64,37 +64,37 @@ impl Call {
         Ok(Self { args, options, headers: head.headers, body, deadline: None })
     }
 
-    /// The value of an option, or its default.
+    /// Returns the value of an option, its default, or an empty string if it has neither.
     pub(crate) fn text(&self, name: &str) -> &str {
         self.options.iter().find(|(known, _)| *known == name).map_or("", |(_, value)| value.as_str())
     }
 
-    /// Whether an option was given.
+    /// Returns whether an option was given or has a default.
     pub(crate) fn has(&self, name: &str) -> bool {
         self.options.iter().any(|(known, _)| *known == name)
     }
 
-    /// A switch; `None` where it was not given and has no default.
+    /// Returns a boolean option, or `None` if it was not given and has no default.
     pub(crate) fn maybe(&self, name: &str) -> Option<bool> {
         self.options.iter().find(|(known, _)| *known == name).and_then(|(_, value)| parse_switch(value))
     }
 
-    /// A switch that is off unless it is on.
+    /// Returns a boolean option, or false if it was not given and has no default.
     pub(crate) fn is(&self, name: &str) -> bool {
         self.maybe(name).unwrap_or(false)
     }
 
-    /// A number.
+    /// Returns an integer option.
     pub(crate) fn number(&self, name: &str) -> Option<i64> {
         self.options.iter().find(|(known, _)| *known == name).and_then(|(_, value)| parse_int(value))
     }
 
-    /// Whether only what is here shall be looked at.
+    /// Returns whether the call must use only local data.
     pub(crate) fn is_offline(&self) -> bool {
         self.is("offline")
     }
 
-    /// The limit that the caller sets, if it can be read.
+    /// Returns the `timeout` option, or an error if it is not a valid duration.
     pub(super) fn timeout(&self) -> Result<Option<Duration>, ()> {
         if !self.has("timeout") {
             return Ok(None);
@@ -103,7 +103,7 @@ impl Call {
         Ok(Some(limit.to_std()))
     }
 
-    /// How CIDs are written.
+    /// Returns the CID encoder that the `cid-base` and `upgrade-cidv0-in-output` options select.
     pub(crate) fn encoder(&self) -> Result<Encoder, Failure> {
         let name = self.text("cid-base");
         if name.is_empty() {
@@ -115,13 +115,14 @@ impl Call {
         Ok(Encoder { base: Some((base, upgrades)) })
     }
 
-    /// The files of the body.
+    /// Opens the multipart body of the request.
     pub(crate) fn files(self) -> Result<Files, Failure> {
         let (files, _) = Multipart::new(&self.headers, self.body).map_err(Failure::request)?;
         Ok(files)
     }
 
-    /// The first file of the body, which is `what` and has so many bytes at most; empty where there is none.
+    /// Reads the first file of the body, or no bytes if it has none. `what` names the file in the error for exceeding
+    /// `limit`.
     pub(super) async fn file(self, what: &str, limit: usize) -> Result<Bytes, Failure> {
         let mut files = self.files()?;
         while let Some(entry) = files.next_entry().await.map_err(failed)? {
@@ -132,7 +133,7 @@ impl Call {
         Ok(Bytes::new())
     }
 
-    /// Arguments, and those that stand in the body, one a line.
+    /// Takes the positional arguments. If the URL has none, they are read from the body, one per line.
     pub(crate) async fn take_args(&mut self) -> Result<Vec<String>, Failure> {
         let mut args = std::mem::take(&mut self.args);
         let is_form = self.headers.get(CONTENT_TYPE).is_some();
@@ -152,7 +153,7 @@ impl Call {
     }
 }
 
-/// The content of the part that was begun; `refusal` is the error of one with more than `limit` bytes.
+/// Reads the current part of a multipart body. If it exceeds `limit` bytes, the callback supplies the error message.
 pub(super) async fn content(
     files: &mut Files,
     limit: usize,
@@ -168,12 +169,12 @@ pub(super) async fn content(
     Ok(data.freeze())
 }
 
-/// A form that cannot be read on.
+/// Converts an error from reading a multipart body to an RPC failure.
 pub(super) fn failed(cause: api::Error) -> Failure {
     Failure::new(cause.message)
 }
 
-/// Names of the bases CIDs may be written in. (Go: `go-multibase`)
+/// Names of the supported multibase encodings for CIDs. Go: `go-multibase`.
 const BASES: [(&str, Base); 12] = [
     ("base2", Base::Base2),
     ("base8", Base::Base8),
@@ -189,7 +190,7 @@ const BASES: [(&str, Base); 12] = [
     ("base64url", Base::Base64Url),
 ];
 
-/// The base of a name or of its letter.
+/// Looks up a multibase encoding by its name or its prefix character.
 pub(super) fn base(name: &str) -> Option<Base> {
     let letter = || {
         let mut chars = name.chars();
@@ -199,15 +200,15 @@ pub(super) fn base(name: &str) -> Option<Base> {
     BASES.iter().find(|(known, _)| *known == name).map(|(_, base)| *base).or_else(letter)
 }
 
-/// Writes CIDs as the caller wants them.
+/// Formats CIDs in the multibase encoding that the caller requested.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Encoder {
-    /// The base, and whether CIDs of version 0 become version 1.
+    /// The requested encoding, and whether CIDv0 is upgraded to CIDv1.
     base: Option<(Base, bool)>,
 }
 
 impl Encoder {
-    /// The CID of a link, which may stand for a longer one.
+    /// Formats the CID of a link. `long` has the original bytes if the CID is too long for [`Cid`].
     pub(crate) fn link(self, cid: &Cid, long: Option<&[u8]>) -> String {
         match long {
             None => self.text(cid),
@@ -215,7 +216,7 @@ impl Encoder {
         }
     }
 
-    /// A CID as text.
+    /// Formats a CID as text.
     pub(crate) fn text(self, cid: &Cid) -> String {
         match self.base {
             None => cid.to_string(),
@@ -237,7 +238,7 @@ fn parse_int(text: &str) -> Option<i64> {
     Some(sign * number)
 }
 
-/// The options of a query under their first names, and the defaults of the others.
+/// Validates the options in a query, keys them by canonical name, and adds the defaults of absent options.
 fn options(endpoint: &Endpoint, query: &Query) -> Result<Vec<(&'static str, String)>, String> {
     let mut found: Vec<(&'static str, String)> = Vec::new();
     for (key, _) in query.iter() {

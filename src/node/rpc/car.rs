@@ -1,4 +1,4 @@
-//! `dag/export` and `dag/import`: DAGs as CAR files.
+//! The `dag/export` and `dag/import` endpoints, which transfer DAGs as CAR files.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -25,20 +25,20 @@ use super::call::{Call, Files, failed};
 use super::pin::root_of;
 use super::refs::async_rows;
 
-/// Longest header or section. (Go: `go-car/v2`, `DefaultMaxAllowedSectionSize`)
+/// Maximum size of a CAR header or section. Go: `go-car/v2`, `DefaultMaxAllowedSectionSize`.
 const MAX_SECTION_BYTES: u64 = 8 << 20;
-/// Bytes of blocks that are written together.
+/// Total size of imported blocks at which a batch is written to the repository.
 const BATCH_BYTES: usize = 8 << 20;
-/// What a block of a batch takes besides its bytes.
+/// Estimated memory overhead of each block in an import batch.
 const BLOCK_OVERHEAD_BYTES: usize = 256;
-/// Most roots of all files of one import.
+/// Maximum number of roots across all CAR files of one import.
 const MAX_ROOTS: usize = 100_000;
-/// What a CAR of version 2 begins with.
+/// The magic bytes at the start of a CARv2 file.
 const V2_PRAGMA: [u8; 11] = [0x0a, 0xa1, 0x67, b'v', b'e', b'r', b's', b'i', b'o', b'n', 0x02];
-/// Length of the header of version 2 behind it.
+/// Length of the CARv2 header that follows the magic bytes.
 const V2_HEADER: u64 = 40;
 
-/// `dag/export`.
+/// Handles the `dag/export` endpoint.
 pub(super) async fn export(core: Arc<Core>, call: Call) -> Result<Answer, Failure> {
     let is_local = call.is("local-only");
     let source = core.source(call.is_offline() || is_local);
@@ -80,7 +80,7 @@ struct Stats {
     n_bytes: u64,
 }
 
-/// `dag/import`.
+/// Handles the `dag/import` endpoint.
 pub(super) async fn import(core: Arc<Core>, call: Call) -> Result<Answer, Failure> {
     let (pins_roots, is_local) = (call.maybe("pin-roots"), call.is("local-only"));
     if is_local && pins_roots == Some(true) {
@@ -126,7 +126,7 @@ pub(super) async fn import(core: Arc<Core>, call: Call) -> Result<Answer, Failur
     Ok(Answer::many(rows))
 }
 
-/// Imports one CAR; gives its roots.
+/// Imports one CAR file and returns its roots.
 async fn one(
     reader: &mut Reader,
     source: &Source,
@@ -187,7 +187,7 @@ fn check_roots(n_roots: usize) -> Result<(), String> {
     }
 }
 
-/// The roots that a header of version 1 names.
+/// Parses a CARv1 header and returns its roots.
 fn roots_of(header: &[u8]) -> Result<Vec<Cid>, String> {
     let value = ipld::decode_cbor(header, true).map_err(|cause| format!("invalid header: {cause}"))?;
     if value.step("version") != Some(&Value::Int(1)) {
@@ -203,11 +203,11 @@ fn roots_of(header: &[u8]) -> Result<Vec<Cid>, String> {
     Ok(roots)
 }
 
-/// The files of a form, read as CARs.
+/// Streaming parser for the CAR files in a multipart body.
 struct Reader {
     files: Files,
     rest: BytesMut,
-    /// Bytes of the blocks of version 2; an index may follow them.
+    /// Remaining bytes of the data payload of a CARv2 file. An index may follow the payload.
     left: Option<u64>,
 }
 
@@ -223,7 +223,7 @@ impl Reader {
         }
     }
 
-    /// Reads until there are `len` bytes, or the end.
+    /// Reads until `len` bytes are buffered. Returns false if the file ends first.
     async fn fill(&mut self, len: usize) -> Result<bool, Failure> {
         while self.rest.len() < len {
             let Some(piece) = self.files.read().await.map_err(failed)? else { return Ok(false) };
@@ -232,7 +232,7 @@ impl Reader {
         Ok(true)
     }
 
-    /// The length of the next section; `None` at the end.
+    /// Reads the length prefix of the next CAR section. Returns `None` at the end of the file.
     async fn length(&mut self) -> Result<Option<usize>, Failure> {
         for n in 1..=10 {
             if !self.fill(n).await? {
@@ -259,13 +259,13 @@ impl Reader {
         if !self.fill(len).await? {
             return Err(Failure::new("unexpected EOF"));
         }
-        // This is a copy, because a slice would keep the whole buffer alive for as long as its block waits.
+        // The bytes are copied, because a slice would keep the whole read buffer alive until its block is written.
         let taken = Bytes::copy_from_slice(&self.rest[..len]);
         self.rest.advance(len);
         Ok(taken)
     }
 
-    /// Notes that bytes are read, which must be bytes of blocks.
+    /// Deducts `len` from the remaining CARv2 payload, and fails if the payload is too short.
     fn count(&mut self, len: usize) -> Result<(), Failure> {
         if let Some(left) = &mut self.left {
             let rest = left.checked_sub(len as u64);
@@ -274,7 +274,7 @@ impl Reader {
         Ok(())
     }
 
-    /// The roots that the header names. Of version 2 only the part of version 1 is read.
+    /// Reads the CAR header and returns its roots. For CARv2, it skips ahead to the embedded CARv1 payload.
     async fn header(&mut self) -> Result<Vec<Cid>, Failure> {
         if self.fill(V2_PRAGMA.len()).await? && self.rest.starts_with(&V2_PRAGMA) {
             self.take(V2_PRAGMA.len()).await?;
@@ -301,7 +301,7 @@ impl Reader {
         Ok(compute(length, move || roots_of(&header).map_err(Error::message)).await?)
     }
 
-    /// The next block; `None` at the end.
+    /// Reads the next block of the CAR file. Returns `None` after the last block.
     async fn block(&mut self) -> Result<Option<Block>, Failure> {
         loop {
             if self.left == Some(0) {
@@ -309,7 +309,7 @@ impl Reader {
             }
             let Some(length) = self.length().await? else { return Ok(None) };
             if length == 0 {
-                // zeros at the end are padding
+                // A section of length zero is padding at the end of the file.
                 return Ok(None);
             }
             let section = self.take(length).await?;

@@ -1,4 +1,4 @@
-//! `dag/get`, `dag/put`, `dag/resolve`, `dag/stat`.
+//! The `dag/get`, `dag/put`, `dag/resolve` and `dag/stat` endpoints.
 
 use std::sync::Arc;
 
@@ -19,12 +19,12 @@ use super::block::{HARD_LIMIT, check_size, next_file};
 use super::call::Call;
 use super::refs::async_rows;
 
-/// A codec by its name.
+/// Looks up a multicodec code by its name.
 fn codec(name: &str) -> Result<u64, Failure> {
     names::codec_code(name).ok_or_else(|| Failure::new(format!("unknown multicodec: {name:?}")))
 }
 
-/// `dag/get`.
+/// Handles the `dag/get` endpoint.
 pub(super) async fn get(core: Arc<Core>, mut call: Call) -> Result<Answer, Failure> {
     let codec = codec(call.text("output-codec"))?;
     let source = core.source(call.is_offline());
@@ -44,7 +44,7 @@ struct Put {
     cid: Link,
 }
 
-/// `dag/put`.
+/// Handles the `dag/put` endpoint.
 pub(super) async fn put(core: Arc<Core>, call: Call) -> Result<Answer, Failure> {
     let (input, store) = (codec(call.text("input-codec"))?, codec(call.text("store-codec"))?);
     let hash_name = match call.text("hash") {
@@ -86,7 +86,7 @@ pub(super) async fn put(core: Arc<Core>, call: Call) -> Result<Answer, Failure> 
 }
 
 fn decode(codec: u64, data: &[u8]) -> Result<ipld::Value, Error> {
-    // the codecs' names are all that a value needs; a CID of any hash will do
+    // The decoder uses only the codec of the CID, so the hash can be a placeholder.
     let cid = Cid::new_v1(codec, multihash::Multihash::default());
     ipld::value(&cid, data).map_err(Error::message)
 }
@@ -99,7 +99,7 @@ struct Resolved {
     rem_path: String,
 }
 
-/// `dag/resolve`.
+/// Handles the `dag/resolve` endpoint.
 pub(super) async fn resolve(core: Arc<Core>, mut call: Call) -> Result<Answer, Failure> {
     let source = core.source(call.is_offline());
     let arg = call.take_args().await?.into_iter().next().unwrap_or_default();
@@ -140,15 +140,15 @@ fn is_none(number: &f32) -> bool {
     *number == 0.0
 }
 
-/// A number without a fraction has no point.
+/// Serializes a whole number without a decimal point, as Go does.
 fn write_ratio<S: serde::Serializer>(ratio: &f32, out: S) -> Result<S::Ok, S::Error> {
     if ratio.fract() == 0.0 { out.serialize_u64(*ratio as u64) } else { out.serialize_f32(*ratio) }
 }
 
-/// Blocks between two lines of progress: one line for each would cost more than the walk.
+/// Number of blocks between two progress lines of `dag/stat`. A line per block would cost more than the traversal.
 const PROGRESS_BLOCKS: u64 = 256;
 
-/// `dag/stat`.
+/// Handles the `dag/stat` endpoint.
 pub(super) async fn stat(core: Arc<Core>, mut call: Call) -> Result<Answer, Failure> {
     let source = core.source(call.is_offline());
     let (encoder, shows_progress) = (call.encoder()?, call.is("progress"));

@@ -1,4 +1,4 @@
-//! `cat`, `get`, `ls`.
+//! The `cat`, `get` and `ls` endpoints, which read UnixFS files and directories.
 
 use std::io::Write as _;
 use std::sync::Arc;
@@ -23,10 +23,10 @@ use super::super::{Core, Error, path, tar};
 use super::answer::{Answer, Failure, enclosed};
 use super::call::{Call, Encoder};
 
-/// Entries of one directory that are looked at together.
+/// Number of directory entries whose metadata is fetched concurrently.
 const AHEAD: usize = 16;
 
-/// What a path leads to: a whole block.
+/// Resolves a content path to a UnixFS entry. Fails if the path ends inside a block.
 async fn entry(source: &Source, text: &str) -> Result<Entry, Failure> {
     let resolved = path::resolve(source, &path::parse(text)?).await?;
     if !resolved.remainder.is_empty() {
@@ -35,7 +35,7 @@ async fn entry(source: &Source, text: &str) -> Result<Entry, Failure> {
     Ok(unixfs::stat(source, resolved.cid).await?)
 }
 
-/// `cat`.
+/// Handles the `cat` endpoint.
 pub(super) async fn cat(core: Arc<Core>, mut call: Call) -> Result<Answer, Failure> {
     let source = core.source(call.is_offline());
     let offset = call.number("offset").unwrap_or(0);
@@ -57,7 +57,7 @@ pub(super) async fn cat(core: Arc<Core>, mut call: Call) -> Result<Answer, Failu
         match entry.kind {
             EntryKind::File => {}
             EntryKind::Directory => return Err(Failure::new("this dag node is a directory")),
-            // its text is its content
+            // The content of a symbolic link is its target path.
             EntryKind::Symlink(_) => {}
         }
         if offset > entry.size {
@@ -68,7 +68,8 @@ pub(super) async fn cat(core: Arc<Core>, mut call: Call) -> Result<Answer, Failu
         let len = (entry.size - start).min(left);
         left -= len;
         length += len;
-        // A link's target can fill a block, so it is read again when its turn comes.
+        // The target of a symbolic link can be as large as a block, so it is read again later instead of kept in
+        // memory.
         files.push((entry.cid, entry.kind == EntryKind::File, start..start + len));
     }
     let pieces = stream::iter(files)
@@ -84,12 +85,11 @@ pub(super) async fn cat(core: Arc<Core>, mut call: Call) -> Result<Answer, Failu
             stream::once(target).boxed()
         })
         .map(|piece| piece.map_err(Failure::from));
-    // an empty file has a head too
     let pieces = pieces.chain(stream::iter([]));
     Ok(Answer::Bytes("text/plain", Some(length), pieces.boxed()))
 }
 
-/// `get`: a tar archive, or a file or archive packed.
+/// Handles `get`, which returns a tar archive, a gzipped tar archive, or a single gzipped file.
 pub(super) async fn get(core: Arc<Core>, mut call: Call) -> Result<Answer, Failure> {
     let source = core.source(call.is_offline());
     let (archives, compresses) = (call.is("archive"), call.is("compress"));
@@ -119,7 +119,7 @@ pub(super) async fn get(core: Arc<Core>, mut call: Call) -> Result<Answer, Failu
     Ok(Answer::Bytes("application/gzip", Some(size), gzip(pieces, level).boxed()))
 }
 
-/// Packs a stream piece by piece.
+/// Compresses a byte stream incrementally with gzip.
 fn gzip(
     pieces: impl Stream<Item = Result<Bytes, Failure>> + Send + Unpin + 'static,
     level: Compression,
@@ -163,7 +163,7 @@ struct LsLink {
     hash: String,
     #[serde(rename = "Size")]
     size: u64,
-    /// 0 not known, 1 directory, 2 file, 4 link. (unixfs types)
+    /// UnixFS type code: 0 for unknown, 1 for a directory, 2 for a file, 4 for a symbolic link.
     #[serde(rename = "Type")]
     kind: i32,
     #[serde(rename = "Target")]
@@ -174,7 +174,7 @@ struct LsLink {
     mod_time: Time,
 }
 
-/// `ls`.
+/// Handles the `ls` endpoint.
 pub(super) async fn ls(core: Arc<Core>, mut call: Call) -> Result<Answer, Failure> {
     let source = core.source(call.is_offline());
     let resolves = call.is("resolve-type") || call.is("size");
@@ -197,7 +197,7 @@ pub(super) async fn ls(core: Arc<Core>, mut call: Call) -> Result<Answer, Failur
     Answer::document(text(r#"{"Objects":["#).chain(objects).chain(text("]}\n")).boxed()).await
 }
 
-/// The rows for one argument of `ls`.
+/// Streams the output rows for one path argument of `ls`.
 fn rows_of(
     source: Source,
     path: String,
@@ -213,10 +213,10 @@ fn rows_of(
     rows.err_into().boxed()
 }
 
-/// Links as they are read.
+/// Stream of the links of a directory or file.
 pub(super) type Links = BoxStream<'static, Result<PbLink, Error>>;
 
-/// The entries of a directory; those of a file are its parts, without names.
+/// Streams the entries of a directory, or the unnamed links to the chunks of a file.
 async fn links_of(source: &Source, text: &str, sorts: bool) -> Result<Links, Error> {
     let cid = path::resolve(source, &path::parse(text)?).await?.cid;
     Ok(match Entries::open(source, cid).await? {
@@ -243,7 +243,7 @@ async fn links_of(source: &Source, text: &str, sorts: bool) -> Result<Links, Err
     })
 }
 
-/// Links, each with what it leads to if `resolves` is set.
+/// Pairs each link with the UnixFS metadata of its target if `resolves` is set.
 pub(super) fn with_entries(
     source: Source,
     links: Links,

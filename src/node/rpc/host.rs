@@ -1,4 +1,4 @@
-//! Where `add` and `files/write` put the blocks and pins of an import.
+//! Connects the UnixFS importer to the node's repository, for `add` and `files/write`.
 
 use std::sync::Arc;
 
@@ -12,21 +12,21 @@ use super::super::lease::Lease;
 use super::super::repo::{Pin, PinKind};
 use super::super::{Core, blocking};
 
-/// Bytes of blocks that are written together: one sync for many.
+/// Total size up to which queued blocks are merged into one write, so that they share a disk sync.
 const WRITE_BYTES: usize = 8 << 20;
 
-/// This node as the importer's host: blocks go to its repository.
+/// Importer backend that stores blocks and pins in the node's repository.
 pub(super) struct NodeHost {
     core: Arc<Core>,
     peer: PeerId,
     name: String,
     only_hash: bool,
-    /// Spares what is added until it is pinned.
+    /// Protects the imported blocks from garbage collection until they are pinned.
     _lease: Lease,
 }
 
 impl NodeHost {
-    /// A host whose pins get a name. With `only_hash` it stores no blocks.
+    /// Creates an importer backend whose pins are called `name`. With `only_hash`, it stores no blocks.
     pub(super) fn new(core: Arc<Core>, name: String, only_hash: bool) -> Self {
         let (peer, lease) = (core.keypair.public().to_peer_id(), core.repo.leases().hold(None));
         Self { peer, name, only_hash, _lease: lease, core }
@@ -81,7 +81,7 @@ impl Host for NodeHost {
         Ok(blocking(move || repo.pin_of(&cid)).await.map_err(failed)?.is_some())
     }
 
-    /// Only imports that are spread over shards pin before they end; this node makes none.
+    /// Does nothing. Only sharded imports create pins that may need a rollback, and the node never shards.
     fn take_back(&self, _cids: Vec<Cid>) -> oneshot::Receiver<()> {
         let (done, end) = oneshot::channel();
         let _ = done.send(());

@@ -1,5 +1,5 @@
-//! `files/*`: the mutable files. Every change is written before it is answered, whatever `flush` is.
-//! (Go: `core/commands/files.go`, its messages)
+//! The `files/*` endpoints of the mutable file system (MFS). Every change is durable before its response, regardless of
+//! the `flush` option. Go: Kubo `core/commands/files.go`, also for the error messages.
 
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -26,7 +26,7 @@ use super::files::with_entries;
 use super::host::NodeHost;
 use super::patch::{Content, Patched};
 
-/// A path of the tree: cleaned, a slash at its end kept.
+/// Validates and normalizes an MFS path, preserving a trailing slash.
 fn checked(path: &str) -> Result<String, Failure> {
     if path.is_empty() {
         return Err(Failure::new("paths must not be empty"));
@@ -49,12 +49,12 @@ fn checked(path: &str) -> Result<String, Failure> {
     Ok(format!("/{}{}", names.join("/"), if is_folder { "/" } else { "" }))
 }
 
-/// The answer of a command without output.
+/// Returns the response of a command that has no output.
 fn nothing() -> Answer {
     Answer::Many(stream::empty().boxed())
 }
 
-/// The form that the options ask for.
+/// Returns the CID format that the `cid-version` and `hash` options request, if either is given.
 fn form(call: &Call) -> Result<Option<Form>, Failure> {
     if !call.has("cid-version") && !call.has("hash") {
         return Ok(None);
@@ -73,7 +73,7 @@ fn form(call: &Call) -> Result<Option<Form>, Failure> {
     Ok(Some(Form { version, hash }))
 }
 
-/// A block at a path: of the network under `/ipfs/`, of the tree elsewhere.
+/// Resolves a path to a CID: as a content path if it starts with `/ipfs/`, and as an MFS path otherwise.
 async fn node_at(source: &Source, text: &str) -> Result<Cid, Error> {
     if !text.starts_with("/ipfs/") {
         return mfs::lookup(source, text).await;
@@ -115,7 +115,7 @@ fn is_zero(number: &u64) -> bool {
     *number == 0
 }
 
-/// `files/stat`.
+/// Handles the `files/stat` endpoint.
 pub(super) async fn stat(core: Arc<Core>, call: Call) -> Result<Answer, Failure> {
     let formats = [call.is("hash"), call.is("size"), !call.text("format").is_empty()];
     if formats.into_iter().filter(|is_on| *is_on).count() > 1 {
@@ -134,7 +134,7 @@ pub(super) async fn stat(core: Arc<Core>, call: Call) -> Result<Answer, Failure>
         _ => source.decode(cid, |block| unixfs::measure(&block)).await?.0,
     };
     let is_link = matches!(entry.kind, EntryKind::Symlink(_));
-    // (Go: `os.ModeSymlink | 0777`)
+    // The default mode of a symbolic link is Go's `os.ModeSymlink | 0777`.
     let mode = entry.mode.filter(|mode| *mode != 0).or_else(|| is_link.then_some(0o1_000_000_777));
     let mtime = entry.mtime.filter(|(seconds, nanos)| (*seconds, *nanos) != (0, 0));
     let mut stat = Stat {
@@ -156,12 +156,12 @@ pub(super) async fn stat(core: Arc<Core>, call: Call) -> Result<Answer, Failure>
     Ok(Answer::one(&stat))
 }
 
-/// Whether a whole DAG is here, and how many bytes of it; what is linked twice counts twice, as the size of a DAG does.
+/// Returns whether a DAG is completely local, and its local size. As in cumulative sizes, a block counts once per link.
 async fn locality(source: &Source, root: Cid) -> Result<(bool, u64), Failure> {
     let source = Source::new(source.repo().clone(), None, None);
-    // The sizes of finished DAGs, so that each is walked once however often it is linked.
+    // The size of each finished sub-DAG is memoized, so that it is traversed once however often it is linked.
     let mut sizes = Visited::<u64>::with_limit(MAX_VISITED);
-    // A block comes up twice: before its links, and then with the total that was reached before it.
+    // Each block is popped twice: before its children with `None`, and after them with the earlier running total.
     let mut pending = LinkList::<Option<u64>>::new();
     pending.push_cid(&root, None)?;
     let (mut is_whole, mut total) = (true, 0u64);
@@ -193,7 +193,7 @@ async fn locality(source: &Source, root: Cid) -> Result<(bool, u64), Failure> {
 struct Row {
     #[serde(rename = "Name")]
     name: String,
-    /// 0 file, 1 directory. (Go: mfs `NodeType`)
+    /// Entry type: 0 for a file, 1 for a directory. Go: boxo `mfs`, `NodeType`.
     #[serde(rename = "Type")]
     kind: i32,
     #[serde(rename = "Size")]
@@ -202,7 +202,7 @@ struct Row {
     hash: String,
 }
 
-/// `files/ls`.
+/// Handles the `files/ls` endpoint.
 pub(super) async fn ls(core: Arc<Core>, call: Call) -> Result<Answer, Failure> {
     let source = core.source(call.is_offline());
     let text = checked(call.args.first().map_or("/", String::as_str))?;
@@ -232,7 +232,7 @@ pub(super) async fn ls(core: Arc<Core>, call: Call) -> Result<Answer, Failure> {
     Answer::document(enclosed(r#"{"Entries":["#, rows.err_into(), "]}\n")).await
 }
 
-/// `files/read`.
+/// Handles the `files/read` endpoint.
 pub(super) async fn read(core: Arc<Core>, call: Call) -> Result<Answer, Failure> {
     let source = core.source(call.is_offline());
     let text = checked(&call.args[0])?;
@@ -255,7 +255,7 @@ pub(super) async fn read(core: Arc<Core>, call: Call) -> Result<Answer, Failure>
     Ok(Answer::Bytes("text/plain", None, pieces.boxed()))
 }
 
-/// `files/mkdir`.
+/// Handles the `files/mkdir` endpoint.
 pub(super) async fn mkdir(core: Arc<Core>, call: Call) -> Result<Answer, Failure> {
     let (text, form) = (checked(&call.args[0])?, form(&call)?);
     let edit = core.files.edit(core.source(call.is_offline()), None).await?;
@@ -263,12 +263,12 @@ pub(super) async fn mkdir(core: Arc<Core>, call: Call) -> Result<Answer, Failure
     Ok(nothing())
 }
 
-/// The directory of a path, as Go's `path.Dir`.
+/// Returns the parent directory of a path, like Go's `path.Dir`.
 fn above(path: &str) -> &str {
     path.rsplit_once('/').map_or("/", |(above, _)| if above.is_empty() { "/" } else { above })
 }
 
-/// `files/cp`.
+/// Handles the `files/cp` endpoint.
 pub(super) async fn cp(core: Arc<Core>, call: Call) -> Result<Answer, Failure> {
     let source = core.source(call.is_offline());
     let form = form(&call)?;
@@ -304,7 +304,7 @@ pub(super) async fn cp(core: Arc<Core>, call: Call) -> Result<Answer, Failure> {
     Ok(nothing())
 }
 
-/// Takes away a file that is in the way; a directory is none.
+/// Removes the file at `path` if it exists. Fails if `path` is a directory.
 async fn unlink_file(edit: &Edit, path: &str) -> Result<(), Error> {
     let cid = match mfs::lookup(edit.source(), path).await {
         Ok(cid) => cid,
@@ -317,7 +317,7 @@ async fn unlink_file(edit: &Edit, path: &str) -> Result<(), Error> {
     edit.set(path, None).await
 }
 
-/// Puts what was added into the tree. (Go: `commands/add.go`, its messages)
+/// Links the roots imported by `add --to-files` into MFS. Go: Kubo `commands/add.go`, also for the error messages.
 pub(super) async fn put_added(
     core: &Core,
     source: Source,
@@ -359,7 +359,7 @@ pub(super) async fn put_added(
     Ok(())
 }
 
-/// `files/mv`.
+/// Handles the `files/mv` endpoint.
 pub(super) async fn mv(core: Arc<Core>, call: Call) -> Result<Answer, Failure> {
     let (from, to) = (checked(&call.args[0])?, checked(&call.args[1])?);
     let edit = core.files.edit(core.source(call.is_offline()), None).await?;
@@ -367,7 +367,7 @@ pub(super) async fn mv(core: Arc<Core>, call: Call) -> Result<Answer, Failure> {
     Ok(nothing())
 }
 
-/// `files/rm`.
+/// Handles the `files/rm` endpoint.
 pub(super) async fn rm(core: Arc<Core>, call: Call) -> Result<Answer, Failure> {
     if call.maybe("flush") == Some(false) {
         let message =
@@ -417,14 +417,14 @@ struct Flushed {
     cid: String,
 }
 
-/// `files/flush`: everything is on disk already.
+/// Handles `files/flush`. It only returns the CID of the path, because every MFS change is already durable.
 pub(super) async fn flush(core: Arc<Core>, call: Call) -> Result<Answer, Failure> {
     let source = core.source(call.is_offline());
     let cid = mfs::lookup(&source, call.args.first().map_or("/", String::as_str)).await?;
     Ok(Answer::one(&Flushed { cid: call.encoder()?.text(&cid) }))
 }
 
-/// `files/chcid`.
+/// Handles the `files/chcid` endpoint.
 pub(super) async fn chcid(core: Arc<Core>, call: Call) -> Result<Answer, Failure> {
     let path = call.args[0].as_str();
     if path == "/" {
@@ -441,7 +441,7 @@ pub(super) async fn chcid(core: Arc<Core>, call: Call) -> Result<Answer, Failure
     Ok(nothing())
 }
 
-/// `files/chmod`.
+/// Handles the `files/chmod` endpoint.
 pub(super) async fn chmod(core: Arc<Core>, call: Call) -> Result<Answer, Failure> {
     let path = checked(&call.args[1])?;
     let text = &call.args[0];
@@ -452,7 +452,7 @@ pub(super) async fn chmod(core: Arc<Core>, call: Call) -> Result<Answer, Failure
     Ok(nothing())
 }
 
-/// `files/touch`.
+/// Handles the `files/touch` endpoint.
 pub(super) async fn touch(core: Arc<Core>, call: Call) -> Result<Answer, Failure> {
     let path = checked(&call.args[0])?;
     let nanos = call.number("mtime-nsecs").and_then(|nanos| u32::try_from(nanos).ok()).unwrap_or(0);
@@ -468,7 +468,7 @@ pub(super) async fn touch(core: Arc<Core>, call: Call) -> Result<Answer, Failure
     Ok(nothing())
 }
 
-/// `files/write`.
+/// Handles the `files/write` endpoint.
 pub(super) async fn write(core: Arc<Core>, call: Call) -> Result<Answer, Failure> {
     let source = core.source(call.is_offline());
     let (path, form) = (checked(&call.args[0])?, form(&call)?);
@@ -489,7 +489,7 @@ pub(super) async fn write(core: Arc<Core>, call: Call) -> Result<Answer, Failure
         },
         Err(cause) if mfs::is_missing(&cause) && call.is("create") && !path.ends_with('/') => {
             mfs::lookup(&source, above(&path)).await?;
-            // whatever the directory has, as in Kubo
+            // As in Kubo, a new file defaults to CIDv0 regardless of its directory's CID format.
             (None, form.unwrap_or_else(|| Form { version: 0, hash: "sha2-256".to_owned() }))
         }
         Err(cause) => return Err(cause.into()),
@@ -506,7 +506,7 @@ pub(super) async fn write(core: Arc<Core>, call: Call) -> Result<Answer, Failure
     let was_raw = old.as_ref().is_some_and(|entry| entry.cid.codec() == RAW);
     let old = old.filter(|_| !truncates).map(|entry| (entry.cid, entry.size));
     let mut files = call.files()?;
-    // what comes before the file of the form is no content
+    // Parts of the multipart body before the first file are skipped.
     loop {
         match files.next_entry().await.map_err(|cause| Failure::new(cause.message))? {
             Some(entry) if entry.kind == PartKind::File => break,
@@ -528,8 +528,8 @@ pub(super) async fn write(core: Arc<Core>, call: Call) -> Result<Answer, Failure
     Ok(nothing())
 }
 
-/// A file of one raw block is that block, and one that was raw stays so when it is emptied. (Go: boxo
-/// `mod.DagModifier`)
+/// Collapses a file with a single raw leaf into that leaf, and keeps a raw file raw when it is emptied. Go: boxo
+/// `mod.DagModifier`.
 async fn collapsed(source: &Source, root: Cid, was_raw: bool) -> Result<Cid, Failure> {
     if root.codec() == RAW {
         return Ok(root);

@@ -1,4 +1,4 @@
-//! Endpoints about the node itself.
+//! Endpoints for the node's version, identity, configuration, shutdown and command list, and for path resolution.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use super::call::Call;
 use super::swarm::PeerInfo;
 use super::table::{ENDPOINTS, GLOBAL};
 
-/// The version of the repository whose layout clients may expect.
+/// The Kubo repository version that the node reports to clients.
 pub(super) const REPO_VERSION: &str = "18";
 
 #[derive(Serialize)]
@@ -31,7 +31,7 @@ struct Version {
     golang: String,
 }
 
-/// `version`.
+/// Handles the `version` endpoint.
 pub(super) async fn version(_core: Arc<Core>, call: Call) -> Result<Answer, Failure> {
     let arch = match std::env::consts::ARCH {
         "x86_64" => "amd64",
@@ -43,7 +43,7 @@ pub(super) async fn version(_core: Arc<Core>, call: Call) -> Result<Answer, Fail
         commit: "",
         repo: REPO_VERSION,
         system: format!("{arch}/{}", std::env::consts::OS),
-        // where Kubo names its compiler
+        // Kubo reports its Go version in this field.
         golang: format!("ipfs-cluster-rs/{}", env!("CARGO_PKG_VERSION")),
     };
     Ok(match call.text("encoding") {
@@ -62,7 +62,7 @@ pub(super) async fn version(_core: Arc<Core>, call: Call) -> Result<Answer, Fail
     })
 }
 
-/// `id`.
+/// Handles the `id` endpoint.
 pub(super) async fn id(core: Arc<Core>, call: Call) -> Result<Answer, Failure> {
     let peer = core.keypair.public().to_peer_id();
     if let Some(other) = call.args.first()
@@ -83,7 +83,7 @@ struct Path {
     path: String,
 }
 
-/// `resolve`.
+/// Handles the `resolve` endpoint.
 pub(super) async fn resolve(core: Arc<Core>, mut call: Call) -> Result<Answer, Failure> {
     let source = core.source(call.is_offline());
     let arg = call.take_args().await?.into_iter().next().unwrap_or_default();
@@ -91,7 +91,7 @@ pub(super) async fn resolve(core: Arc<Core>, mut call: Call) -> Result<Answer, F
     Ok(Answer::one(&Path { path: resolved.to_path() }))
 }
 
-/// The configuration in Kubo's shape, as far as it is ours.
+/// Returns the node's configuration in the JSON structure of Kubo's configuration.
 fn configuration(core: &Core) -> Value {
     let texts = |addrs: &[cluster_compat::types::Multiaddr]| -> Vec<String> {
         addrs.iter().map(ToString::to_string).collect()
@@ -131,7 +131,7 @@ fn configuration(core: &Core) -> Value {
     })
 }
 
-/// Kubo keeps a text with a unit; whole gigabytes and megabytes keep theirs.
+/// Formats a size for Kubo's `StorageMax` setting, in the largest decimal unit that divides it exactly.
 fn storage_max(bytes: u64) -> String {
     for (unit, size) in [("GB", 1_000_000_000), ("MB", 1_000_000), ("kB", 1_000)] {
         if bytes >= size && bytes.is_multiple_of(size) {
@@ -141,7 +141,7 @@ fn storage_max(bytes: u64) -> String {
     format!("{bytes}B")
 }
 
-/// `config`: reads. The node is configured in `service.json`.
+/// Handles `config`, which is read-only because the node is configured in `service.json`.
 pub(super) async fn config(core: Arc<Core>, call: Call) -> Result<Answer, Failure> {
     let key = &call.args[0];
     if ["identity", "identity.privkey"].contains(&key.to_lowercase().as_str()) {
@@ -162,12 +162,12 @@ pub(super) async fn config(core: Arc<Core>, call: Call) -> Result<Answer, Failur
     Ok(Answer::one(&json!({"Key": key, "Value": place})))
 }
 
-/// `config/show`.
+/// Handles the `config/show` endpoint.
 pub(super) async fn config_show(core: Arc<Core>, _call: Call) -> Result<Answer, Failure> {
     Ok(Answer::one(&configuration(&core)))
 }
 
-/// `shutdown`.
+/// Handles the `shutdown` endpoint.
 pub(super) async fn shutdown(core: Arc<Core>, _call: Call) -> Result<Answer, Failure> {
     core.ask_to_stop()?;
     Ok(Answer::Text("text/plain", String::new()))
@@ -189,7 +189,7 @@ struct CommandOption {
     names: Vec<&'static str>,
 }
 
-/// `commands`: the table itself.
+/// Handles `commands`, which lists the endpoint table.
 pub(super) async fn commands(_core: Arc<Core>, call: Call) -> Result<Answer, Failure> {
     let shows_options = call.is("flags");
     let options = |options: &'static [super::table::Opt]| {

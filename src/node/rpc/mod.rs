@@ -1,11 +1,11 @@
-//! Kubo's RPC: one table of endpoints, and what they share.
+//! Kubo's RPC API: access checks and dispatch to the table of endpoints.
 //!
 //! ```text
-//!  request ─ token ─ method ─ origin ─ table ─ arguments and options ─ endpoint ─▶ Answer ─ head, chunks, trailer
-//!             403     405      403      404         400                             500 if nothing was sent yet
+//!  request ─ token ─ method ─ origin ─ table ─ arguments and options ─ endpoint ─▶ Reply ─ headers, chunks, trailer
+//!             403     405      403      404         400                            500 if nothing was sent yet
 //! ```
 //!
-//! The order of checks and their texts are those of `go-ipfs-cmds`.
+//! The order of the checks and their error messages match `go-ipfs-cmds`.
 
 mod add;
 mod answer;
@@ -44,20 +44,20 @@ use self::answer::{Answer, Failure, plain};
 use self::call::Call;
 use super::Core;
 
-/// The version of Kubo whose answers these are; tools compare it.
+/// The Kubo version that this RPC emulates and reports. Some clients check it.
 pub(super) const KUBO_VERSION: &str = "0.42.0";
 
-/// Who may call.
+/// Access control settings of one RPC listener.
 #[derive(Debug, Clone)]
 pub(super) struct Access {
-    /// What callers must show; empty: nothing.
+    /// API token that clients must present. If it is empty, no authentication is required.
     pub(super) token: String,
-    /// Origins of web pages that may call.
+    /// Web origins that may call the RPC from a browser.
     pub(super) origins: Vec<String>,
 }
 
 impl Access {
-    /// The origin of a request from a web page that may call.
+    /// Returns the request's `Origin` header if that origin is allowed.
     fn allowed_origin(&self, headers: &HeaderMap) -> Option<HeaderValue> {
         let origin = headers.get(ORIGIN)?;
         let text = origin.to_str().ok()?;
@@ -65,7 +65,7 @@ impl Access {
     }
 }
 
-/// Answers the RPC.
+/// Returns the HTTP handler of the RPC.
 pub(super) fn handler(core: Arc<Core>, access: Access) -> Handler {
     let guard = Guard::default().with_secrets(Secret::of_api_token(&access.token));
     let access = Arc::new(access);
@@ -94,7 +94,7 @@ async fn answer(core: Arc<Core>, access: &Access, request: Request) -> Response 
     response
 }
 
-/// Answers a request that is allowed.
+/// Dispatches a request that has passed the access checks to its endpoint, and applies its timeout.
 async fn call(core: Arc<Core>, request: Request) -> Response {
     if let Some(redirect) = clean(&request) {
         return redirect;
@@ -121,7 +121,7 @@ async fn call(core: Arc<Core>, request: Request) -> Response {
     answer.unwrap_or_else(Answer::Failure).into_response(deadline).await
 }
 
-/// What is refused before the path is looked at.
+/// Returns an early response for an `OPTIONS` request, a method other than `POST`, or a forbidden web origin.
 fn refuse(access: &Access, method: &Method, headers: &HeaderMap) -> Option<Response> {
     if *method == Method::OPTIONS {
         let mut response = cluster_compat::http::respond::empty(StatusCode::NO_CONTENT);
@@ -157,14 +157,14 @@ fn refuse(access: &Access, method: &Method, headers: &HeaderMap) -> Option<Respo
     (!is_allowed).then(|| plain(StatusCode::FORBIDDEN, "403 - Forbidden"))
 }
 
-/// Scheme and host of a URL.
+/// Returns the scheme and host of a URL.
 fn origin_of(url: &str) -> String {
     let Some((scheme, rest)) = url.split_once("://") else { return String::new() };
     let host = rest.split(['/', '?', '#']).next().unwrap_or_default();
     format!("{scheme}://{host}")
 }
 
-/// The refusal of a client of another version of Kubo.
+/// Returns an error response if the client identifies itself as a different version of Kubo.
 fn other_version(headers: &HeaderMap) -> Option<Response> {
     let agent = String::from_utf8_lossy(headers.get(USER_AGENT)?.as_bytes()).into_owned();
     let is_kubo = agent.contains("/kubo/") || agent.contains("/go-ipfs/");
@@ -177,7 +177,7 @@ fn other_version(headers: &HeaderMap) -> Option<Response> {
     })
 }
 
-/// The redirect of a path with repeated slashes or dots.
+/// Returns a redirect to the normalized path if the request path has repeated slashes or dot segments.
 fn clean(request: &Request) -> Option<Response> {
     let path = request.uri().path();
     if !path.contains("//") && !path.contains("/.") {

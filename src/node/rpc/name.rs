@@ -1,4 +1,4 @@
-//! `key/*` and `name/*`. (Go: kubo `core/commands/{keystore.go,name}`, their messages)
+//! The `key/*` and `name/*` endpoints. Go: Kubo `core/commands/{keystore.go,name}`, also for the error messages.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use super::super::{Core, ipns, path};
 use super::answer::{Answer, Failure};
 use super::call::{Call, base};
 
-/// Largest file that a key is read from.
+/// Maximum size of an imported key file.
 const MAX_KEY_BYTES: usize = 16 << 10;
 
 #[derive(Serialize)]
@@ -44,7 +44,7 @@ struct Renamed {
     overwrite: bool,
 }
 
-/// How names are written: `b58mh` or a multibase. (Go: kubo `keyencode`)
+/// Formats an IPNS name as `b58mh` or in a multibase encoding, by default base 36. Go: Kubo `keyencode`.
 fn written(how: &str, peer: &PeerId) -> Result<String, Failure> {
     let cid = ipns::name_cid(peer);
     Ok(match how {
@@ -67,13 +67,13 @@ fn rows(call: &Call, keys: Vec<(String, Keypair)>) -> Result<Answer, Failure> {
     Ok(Answer::one(&Keys { keys }))
 }
 
-/// `key/gen`.
+/// Handles the `key/gen` endpoint.
 pub(super) async fn generate(core: Arc<Core>, call: Call) -> Result<Answer, Failure> {
     let name = call.args[0].clone();
     if name == SELF {
         return Err(Failure::new("cannot create key with name 'self'"));
     }
-    // before anything is written
+    // The `ipns-base` option is validated before the key is stored.
     written(call.text("ipns-base"), &core.keypair.public().to_peer_id())?;
     let key = match call.text("type") {
         "ed25519" => Keypair::generate_ed25519(),
@@ -84,12 +84,12 @@ pub(super) async fn generate(core: Arc<Core>, call: Call) -> Result<Answer, Fail
     Ok(Answer::one(&key_row(&call, name, &key)?))
 }
 
-/// `key/list`.
+/// Handles the `key/list` endpoint.
 pub(super) async fn list(core: Arc<Core>, call: Call) -> Result<Answer, Failure> {
     rows(&call, core.names.all().await?)
 }
 
-/// `key/rename`.
+/// Handles the `key/rename` endpoint.
 pub(super) async fn rename(core: Arc<Core>, call: Call) -> Result<Answer, Failure> {
     let (was, now) = (call.args[0].clone(), call.args[1].clone());
     let (key, overwrite) = core.names.rename(&was, &now, call.is("force")).await?;
@@ -97,13 +97,13 @@ pub(super) async fn rename(core: Arc<Core>, call: Call) -> Result<Answer, Failur
     Ok(Answer::one(&Renamed { was, now, id, overwrite }))
 }
 
-/// `key/rm`.
+/// Handles the `key/rm` endpoint.
 pub(super) async fn remove(core: Arc<Core>, call: Call) -> Result<Answer, Failure> {
     let keys = core.names.remove(&call.args).await?;
     rows(&call, keys)
 }
 
-/// `key/import`.
+/// Handles the `key/import` endpoint.
 pub(super) async fn import(core: Arc<Core>, call: Call) -> Result<Answer, Failure> {
     let name = call.args[0].clone();
     if name == SELF {
@@ -132,7 +132,7 @@ struct Published {
     value: String,
 }
 
-/// `name/publish`.
+/// Handles the `name/publish` endpoint.
 pub(super) async fn publish(core: Arc<Core>, mut call: Call) -> Result<Answer, Failure> {
     let time = |name: &str, default: Duration| match call.text(name) {
         "" => Ok(default),
@@ -164,7 +164,7 @@ struct Path {
     path: String,
 }
 
-/// `name/resolve`.
+/// Handles the `name/resolve` endpoint.
 pub(super) async fn resolve(core: Arc<Core>, call: Call) -> Result<Answer, Failure> {
     let own = || core.keypair.public().to_peer_id().to_base58();
     let arg = call.args.first().cloned().unwrap_or_else(own);
@@ -178,7 +178,7 @@ pub(super) async fn resolve(core: Arc<Core>, call: Call) -> Result<Answer, Failu
     if !call.is("stream") {
         return Ok(Answer::one(&Path { path: found?.path + &rest }));
     }
-    // a stream has what was found, and nothing where there was nothing
+    // In streaming mode, a failed resolution yields an empty stream instead of an error.
     let rows: Vec<Result<Path, Failure>> =
         found.into_iter().map(|found| Ok(Path { path: found.path + &rest })).collect();
     Ok(Answer::many(stream::iter(rows)))
@@ -190,7 +190,7 @@ struct PubsubState {
     enabled: bool,
 }
 
-/// `name/pubsub/state`: names do not go by pubsub here.
+/// Handles `name/pubsub/state`. IPNS over pubsub is not supported, so it is always reported as disabled.
 pub(super) async fn pubsub_state(_: Arc<Core>, _: Call) -> Result<Answer, Failure> {
     Ok(Answer::one(&PubsubState { enabled: false }))
 }

@@ -1,4 +1,4 @@
-//! A file of the tree of which a part is written anew, as an upload.
+//! Presents a partly overwritten MFS file to the importer as an upload, for `files/write`.
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -11,19 +11,19 @@ use super::super::source::Source;
 use super::super::{Error, unixfs};
 use super::call::Files;
 
-/// Zeros in one piece between the end of a file and the place that is written.
+/// A chunk of zeros for filling the gap between the end of a file and the write offset.
 const ZEROS: Bytes = Bytes::from_static(&[0; 64 << 10]);
 
-/// The content of a file of which a part is written anew: what was before it, the part, what was behind it.
+/// Content of a partly overwritten file: the old bytes before the offset, the new bytes, and the old bytes after them.
 pub(super) struct Content {
     source: Source,
-    /// The file before, with its size.
+    /// CID and size of the file before the write.
     old: Option<(Cid, u64)>,
     before: BoxStream<'static, Result<Bytes, Error>>,
     files: Files,
-    /// Bytes of the form that are still taken.
+    /// Number of bytes of the request body that may still be written.
     left: u64,
-    /// Where the next byte of the form goes.
+    /// File offset of the next byte of the request body.
     at: u64,
     after: Option<BoxStream<'static, Result<Bytes, Error>>>,
 }
@@ -41,7 +41,7 @@ impl Content {
             Some((cid, _)) => unixfs::bytes(source.clone(), cid, 0..offset.min(size)).boxed(),
             None => stream::empty().fuse().boxed(),
         };
-        // bytes that were never written are zero
+        // If the offset is beyond the end of the file, the gap is filled with zeros.
         let gap = stream::unfold(offset.saturating_sub(size), |left| async move {
             let piece =
                 ZEROS.slice(..usize::try_from(left).map_or(ZEROS.len(), |left| left.min(ZEROS.len())));
@@ -65,7 +65,7 @@ impl Content {
         }
         while self.after.is_none() {
             match self.files.read().await? {
-                // the rest of the form is read, not taken
+                // Once `count` bytes have been written, the rest of the request body is discarded.
                 Some(_) if self.left == 0 => {}
                 Some(mut piece) => {
                     piece.truncate(usize::try_from(self.left).unwrap_or(usize::MAX));
@@ -91,7 +91,7 @@ impl Content {
     }
 }
 
-/// That content as an upload of one file.
+/// An upload that consists of a single partly overwritten file.
 pub(super) struct Patched {
     pub(super) is_started: bool,
     pub(super) content: Content,

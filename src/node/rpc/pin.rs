@@ -1,4 +1,4 @@
-//! `pin/*`.
+//! The `pin/*` endpoints, which add, remove, update, list and verify pins.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
@@ -19,13 +19,13 @@ use super::super::{Core, Error, path};
 use super::answer::{Answer, Failure, enclosed};
 use super::call::{Call, Encoder};
 
-/// Time between two lines of progress.
+/// Interval between two progress lines of `pin/add`.
 const PROGRESS_EVERY: Duration = Duration::from_millis(500);
-/// Longest name of a pin. (Go: `cmdutils.MaxPinNameBytes`)
+/// Maximum length of a pin's name. Go: Kubo `cmdutils.MaxPinNameBytes`.
 const MAX_NAME_BYTES: usize = 255;
-/// Rows on their way to a reader.
+/// Number of output rows buffered before a slow client applies backpressure.
 const MAX_QUEUED: usize = 256;
-/// Keys of the document of `pin/ls` that are sorted together. A longer document consists of several sorted runs.
+/// Maximum number of keys sorted together in non-streaming `pin/ls`. Longer output consists of several sorted runs.
 const MAX_SORTED_KEYS: usize = 100_000;
 
 #[derive(Serialize, Default)]
@@ -48,7 +48,7 @@ fn is_zero(number: &u64) -> bool {
     *number == 0
 }
 
-/// Where an argument leads; the first error ends the call.
+/// Resolves a path argument to the CID of its last block.
 pub(super) async fn root_of(source: &Source, text: &str) -> Result<Cid, Error> {
     Ok(path::resolve(source, &path::parse(text)?).await?.cid)
 }
@@ -61,7 +61,7 @@ fn check_name(name: &str) -> Result<(), Failure> {
     Ok(())
 }
 
-/// `pin/add`.
+/// Handles the `pin/add` endpoint.
 pub(super) async fn add(core: Arc<Core>, mut call: Call) -> Result<Answer, Failure> {
     check_name(call.text("name"))?;
     let args = call.take_args().await?;
@@ -110,7 +110,7 @@ pub(super) async fn add(core: Arc<Core>, mut call: Call) -> Result<Answer, Failu
     Ok(Answer::many(lines.flat_map(stream::iter)))
 }
 
-/// `pin/rm`.
+/// Handles the `pin/rm` endpoint.
 pub(super) async fn rm(core: Arc<Core>, mut call: Call) -> Result<Answer, Failure> {
     let source = core.source(call.is_offline());
     let (encoder, recursive) = (call.encoder()?, call.is("recursive"));
@@ -124,7 +124,7 @@ pub(super) async fn rm(core: Arc<Core>, mut call: Call) -> Result<Answer, Failur
     Ok(Answer::one(&Pins { pins }))
 }
 
-/// `pin/update`.
+/// Handles the `pin/update` endpoint.
 pub(super) async fn update(core: Arc<Core>, call: Call) -> Result<Answer, Failure> {
     let source = core.source(call.is_offline());
     let encoder = call.encoder()?;
@@ -135,7 +135,7 @@ pub(super) async fn update(core: Arc<Core>, call: Call) -> Result<Answer, Failur
     Ok(Answer::one(&Pins { pins: vec![encoder.text(&from), encoder.text(&to)] }))
 }
 
-/// Which pins are requested.
+/// The pin types that `pin/ls` lists, from its `type` option.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Wanted {
     Direct,
@@ -165,7 +165,7 @@ impl Wanted {
     }
 }
 
-/// A row of the list, in the shape of a stream.
+/// One pin in the streaming output of `pin/ls`.
 #[derive(Serialize)]
 struct Row {
     #[serde(rename = "Cid")]
@@ -176,7 +176,7 @@ struct Row {
     kind: String,
 }
 
-/// The same where all are in one document.
+/// One pin in the non-streaming output of `pin/ls`, which is a JSON object keyed by CID.
 #[derive(Serialize)]
 struct Typed {
     #[serde(rename = "Type")]
@@ -185,7 +185,7 @@ struct Typed {
     name: String,
 }
 
-/// `pin/ls`.
+/// Handles the `pin/ls` endpoint.
 pub(super) async fn ls(core: Arc<Core>, call: Call) -> Result<Answer, Failure> {
     check_name(call.text("name"))?;
     let wanted = Wanted::parse(call.text("type"))?;
@@ -211,7 +211,7 @@ pub(super) async fn ls(core: Arc<Core>, call: Call) -> Result<Answer, Failure> {
     Answer::document(enclosed(r#"{"Keys":{"#, stream::iter([first]).chain(members), "}}\n")).await
 }
 
-/// Rows as the members of a JSON object, in the order of their keys.
+/// Encodes `pin/ls` rows as members of a JSON object, sorted by CID.
 fn sorted_members(rows: Vec<Result<Row, Failure>>) -> Result<impl Iterator<Item = Vec<u8>>, Failure> {
     let keyed =
         rows.into_iter().map(|row| row.map(|row| (row.cid, Typed { kind: row.kind, name: row.name })));
@@ -219,7 +219,7 @@ fn sorted_members(rows: Vec<Result<Row, Failure>>) -> Result<impl Iterator<Item 
     Ok(keyed.into_iter().map(|(cid, typed)| [json::to_vec(&cid), json::to_vec(&typed)].join(&b':')))
 }
 
-/// The rows of named CIDs, each of which must be pinned as wanted.
+/// Returns the `pin/ls` rows for the given paths. Fails if a path has no pin of the requested type.
 async fn of_args(
     source: &Source,
     args: &[String],
@@ -269,7 +269,7 @@ fn kind_word(kind: PinKind) -> &'static str {
     }
 }
 
-/// Everything that is pinned as wanted.
+/// Streams all pins of the requested type whose names contain `filter`.
 fn list(
     repo: Repo,
     wanted: Wanted,
@@ -291,19 +291,19 @@ fn list(
             let _ = rows.blocking_send(Err(Failure::from(cause)));
         }
     });
-    // the work ends when its reader goes
+    // The listing task is detached. It stops when the receiver is dropped.
     drop(work);
     stream::unfold(received, |mut received| async move { received.recv().await.map(|row| (row, received)) })
 }
 
-/// Sends every pin, then what is pinned through others; stops when the caller has gone.
+/// Passes the recursive, direct and then indirect pins of the requested type to `send`, until it returns false.
 fn visit(
     repo: &Repo,
     wanted: Wanted,
     encoder: Encoder,
     send: &dyn Fn(String, Option<&Pin>, &str) -> bool,
 ) -> Result<(), Error> {
-    // Kubo sends recursive pins first
+    // Kubo lists recursive pins first.
     for kind in [PinKind::Recursive, PinKind::Direct].into_iter().filter(|kind| wanted.takes(*kind)) {
         for pin in repo.pins() {
             let (cid, pin) = pin?;
@@ -357,7 +357,7 @@ struct BadNode {
     err: String,
 }
 
-/// `pin/verify`: walks every recursive pin.
+/// Handles `pin/verify`, which traverses the local blocks of every recursive pin.
 pub(super) async fn verify(core: Arc<Core>, call: Call) -> Result<Answer, Failure> {
     let (is_verbose, is_quiet) = (call.is("verbose"), call.is("quiet"));
     if is_verbose && is_quiet {

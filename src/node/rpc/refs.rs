@@ -1,4 +1,4 @@
-//! `refs` and `refs/local`.
+//! The `refs` and `refs/local` endpoints, which list the links of a DAG and all stored blocks.
 
 use std::sync::Arc;
 
@@ -16,11 +16,12 @@ use super::answer::{Answer, Failure};
 use super::call::{Call, Encoder};
 use super::pin::root_of;
 
-/// Rows on their way to a reader. Writer and reader share a task, and a row can be as large as a block.
+/// Number of buffered output rows. It is small, because producer and consumer share a task and a row can be
+/// block-sized.
 const MAX_QUEUED: usize = 4;
-/// Longest `format` of `refs`.
+/// Maximum length of the `format` option of `refs`.
 const MAX_FORMAT_BYTES: usize = 4096;
-/// Most bytes that `<linkname>` adds to one row; the format may repeat it.
+/// Maximum number of bytes that `<linkname>` placeholders, which a format may repeat, add to one output row.
 const MAX_NAME_BYTES: usize = 4 << 20;
 
 #[derive(Serialize)]
@@ -35,11 +36,11 @@ fn row(text: String) -> Ref {
     Ref { text, err: String::new() }
 }
 
-/// How references are written.
+/// State of the DAG traversal that produces the output of `refs`.
 struct Writer {
     source: Source,
     encoder: Encoder,
-    /// With `<src>`, `<dst>` and `<linkname>`.
+    /// Template of an output row, with the placeholders `<src>`, `<dst>` and `<linkname>`.
     format: String,
     unique: bool,
     max_depth: i64,
@@ -47,17 +48,17 @@ struct Writer {
     deadline: Option<Instant>,
 }
 
-/// The node that a pending link belongs to.
+/// The DAG node that contains a pending link.
 #[derive(Clone)]
 struct Parent {
-    /// Its CID, if the format has `<src>`.
+    /// The parent's CID as text, present only if the format uses `<src>`.
     text: Option<Arc<str>>,
-    /// The depth of its links.
+    /// Depth of the parent's links below the root.
     depth: i64,
 }
 
 impl Writer {
-    /// Writes the references beneath a root, until the reader has gone.
+    /// Sends a row for each link below `root`. Stops early if the client disconnects.
     async fn write(&mut self, root: Cid, rows: &mpsc::Sender<Result<Ref, Failure>>) -> Result<(), Error> {
         let mut pending = LinkList::new();
         pending.push_reversed(self.open(&PbLink::unnamed(root, None), 1).await?)?;
@@ -67,7 +68,7 @@ impl Writer {
                 tokio::task::coop::consume_budget().await;
                 continue;
             }
-            // what is written was got
+            // The target block is loaded first, so that only available blocks are listed.
             let links = self.open(&link, parent.depth + 1).await?;
             if writes {
                 rows.send(Ok(self.edge(&parent, &link)?)).await.map_err(|_| Error::Stopped)?;
@@ -79,7 +80,7 @@ impl Writer {
         Ok(())
     }
 
-    /// The links of a node, while there is time.
+    /// Loads the links of a DAG node, and fails if the call's deadline passes first.
     async fn open(&self, node: &PbLink, depth: i64) -> Result<LinkList<Parent>, Error> {
         let text = self.format.contains("<src>").then(|| self.text(node).into());
         let (cid, parent) = (node.cid, Parent { text, depth });
@@ -94,7 +95,7 @@ impl Writer {
         tokio::time::timeout_at(deadline, links).await.map_err(late)?
     }
 
-    /// Whether to go below a CID, and whether to write it. (Go: `commands/refs.go`, `visit`)
+    /// Returns whether to descend into a CID, and whether to list it. Go: Kubo `commands/refs.go`, `visit`.
     fn visit(&mut self, cid: &Cid, depth: i64) -> Result<(bool, bool), Error> {
         let is_bounded = self.max_depth >= 0;
         if is_bounded && depth > self.max_depth {
@@ -129,7 +130,7 @@ impl Writer {
     }
 }
 
-/// `refs`.
+/// Handles the `refs` endpoint.
 pub(super) async fn refs(core: Arc<Core>, mut call: Call) -> Result<Answer, Failure> {
     let mut max_depth = call.number("max-depth").unwrap_or(-1);
     if !call.is("recursive") {
@@ -164,7 +165,7 @@ pub(super) async fn refs(core: Arc<Core>, mut call: Call) -> Result<Answer, Fail
     }
     let rows = async_rows(move |rows| async move {
         for root in roots {
-            // An error is a row, and the call ends well. (Go: `WriteRefs`)
+            // A traversal error is sent as a row, and the call itself succeeds. Go: Kubo `WriteRefs`.
             if let Err(cause) = writer.write(root, &rows).await
                 && rows.send(Ok(Ref { text: String::new(), err: cause.to_string() })).await.is_err()
             {
@@ -176,7 +177,8 @@ pub(super) async fn refs(core: Arc<Core>, mut call: Call) -> Result<Answer, Fail
     Ok(Answer::many(rows))
 }
 
-/// Rows that a future writes while they are read.
+/// Turns a future that sends rows into a stream. Polling the stream drives the future, and dropping it cancels the
+/// future.
 pub(super) fn async_rows<T, F, W>(work: W) -> impl futures::Stream<Item = Result<T, Failure>> + Send + 'static
 where
     T: Send + 'static,
@@ -188,7 +190,7 @@ where
     stream::unfold((Some(work), received, None), |(mut work, mut received, mut failure)| async move {
         loop {
             let Some(running) = &mut work else {
-                // what was written before the end
+                // The producer has finished, so its buffered rows are drained before its failure is reported.
                 if let Some(row) = received.recv().await {
                     return Some((row, (work, received, failure)));
                 }
@@ -207,7 +209,7 @@ where
     })
 }
 
-/// `refs/local`.
+/// Handles the `refs/local` endpoint.
 pub(super) async fn local(core: Arc<Core>, call: Call) -> Result<Answer, Failure> {
     let encoder = call.encoder()?;
     let repo = core.repo.clone();

@@ -1,4 +1,4 @@
-//! `repo/*`.
+//! The `repo/*` endpoints for repository statistics, garbage collection and verification.
 
 use std::sync::Arc;
 
@@ -13,11 +13,11 @@ use super::answer::{Answer, Failure};
 use super::call::Call;
 use super::misc::REPO_VERSION;
 
-/// Rows on their way to a reader.
+/// Number of output rows buffered before a slow client applies backpressure.
 const MAX_QUEUED: usize = 256;
 
-/// `repo/stat`: counted as blocks come and go, so it costs nothing. A disk that has less room than the limit allows is
-/// the limit: peers choose where to pin by what is left.
+/// Handles `repo/stat` from counters, without a scan. The reported limit is capped by the available disk space, because
+/// cluster peers allocate pins by free space.
 pub(super) async fn stat(core: Arc<Core>, call: Call) -> Result<Answer, Failure> {
     let repo = core.repo.clone();
     let (stat, storage_max) = blocking(move || Ok((repo.stat(), repo.capacity_bytes()))).await?;
@@ -33,7 +33,7 @@ pub(super) async fn stat(core: Arc<Core>, call: Call) -> Result<Answer, Failure>
     Ok(Answer::one(&RepoStat { repo_size: stat.n_bytes, storage_max, details }))
 }
 
-/// `repo/gc`: goes on when its caller leaves.
+/// Handles `repo/gc`. The collection continues even if the client disconnects.
 pub(super) async fn gc(core: Arc<Core>, call: Call) -> Result<Answer, Failure> {
     let (streams_errors, is_silent) = (call.is("stream-errors"), call.is("silent"));
     let (rows, received) = mpsc::channel(MAX_QUEUED);
@@ -70,7 +70,7 @@ struct Version {
     version: &'static str,
 }
 
-/// `repo/version`.
+/// Handles the `repo/version` endpoint.
 pub(super) async fn version(_core: Arc<Core>, _call: Call) -> Result<Answer, Failure> {
     Ok(Answer::one(&Version { version: REPO_VERSION }))
 }
@@ -83,7 +83,7 @@ struct Verified {
     progress: u64,
 }
 
-/// `repo/verify`: hashes every block again.
+/// Handles `repo/verify`, which rehashes every stored block.
 pub(super) async fn verify(core: Arc<Core>, call: Call) -> Result<Answer, Failure> {
     let heals = call.is("heal");
     let drops = heals || call.is("drop");
@@ -143,7 +143,7 @@ pub(super) async fn verify(core: Arc<Core>, call: Call) -> Result<Answer, Failur
     })))
 }
 
-/// Whether a block matches its name, and its row of the index.
+/// Checks that a stored block matches its CID and its recorded size.
 fn check(repo: &super::super::repo::Repo, cid: &Cid, size: u64) -> Result<(), String> {
     let block = repo.get(cid).map_err(|cause| cause.to_string())?.ok_or("its bytes are missing")?;
     if block.len() as u64 != size {

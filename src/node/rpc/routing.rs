@@ -1,4 +1,4 @@
-//! Who has what, and who is where: `routing/*`. (Go: Kubo `core/commands/routing.go`)
+//! The `routing/*` endpoints for providers, peer addresses and IPNS records. Go: Kubo `core/commands/routing.go`.
 
 use std::sync::Arc;
 
@@ -16,10 +16,10 @@ use super::answer::{Answer, Failure};
 use super::call::Call;
 use super::swarm::peer_id;
 
-/// Providers that are looked for unless the call has another number.
+/// Default number of providers that `routing/findprovs` searches for.
 const N_PROVIDERS: i64 = 20;
 
-/// How Kubo numbers what happens in a query. (Go: `go-libp2p/core/routing/query.go`)
+/// Type codes of DHT query events. Go: `go-libp2p/core/routing/query.go`.
 const FINAL_PEER: u8 = 2;
 const PROVIDER: u8 = 4;
 const VALUE: u8 = 5;
@@ -51,7 +51,7 @@ impl Event {
     }
 }
 
-/// A record, or that it is kept. (Go writes this one in the order of its fields)
+/// Output of `routing/get` and `routing/put`. Go encodes this event in field order, unlike the other query events.
 #[derive(Serialize)]
 struct Value {
     #[serde(rename = "ID")]
@@ -73,7 +73,7 @@ fn parse(text: &str) -> Result<Cid, Failure> {
     text.parse().map_err(|e| Failure::new(format!("invalid cid: {e}")))
 }
 
-/// `routing/findprovs`.
+/// Handles the `routing/findprovs` endpoint.
 pub(super) async fn find_providers(core: Arc<Core>, mut call: Call) -> Result<Answer, Failure> {
     let n_providers = call.number("num-providers").unwrap_or(N_PROVIDERS);
     if n_providers < 1 {
@@ -94,7 +94,7 @@ pub(super) async fn find_providers(core: Arc<Core>, mut call: Call) -> Result<An
     Ok(Answer::many(events))
 }
 
-/// `routing/findpeer`.
+/// Handles the `routing/findpeer` endpoint.
 pub(super) async fn find_peer(core: Arc<Core>, mut call: Call) -> Result<Answer, Failure> {
     let peer = peer_id(&call.take_args().await?.into_iter().next().unwrap_or_default())?;
     let known = |core: &Core| {
@@ -102,14 +102,14 @@ pub(super) async fn find_peer(core: Arc<Core>, mut call: Call) -> Result<Answer,
         known.map(|known| known.addrs).filter(|addrs| !addrs.is_empty())
     };
     if !core.swarm.is_connected(&peer) {
-        // whether it could be reached is not the question
+        // A failed dial is ignored, because the DHT lookup may have found the peer's addresses anyway.
         let _ = core.swarm.connect(&Multiaddr::empty().with(Protocol::P2p(peer))).await;
     }
     let addrs = known(&core).ok_or_else(|| Failure::new("routing: not found"))?;
     Ok(Answer::many(stream::iter([Ok(Event::new(FINAL_PEER, peer, &addrs))])))
 }
 
-/// `routing/provide`.
+/// Handles the `routing/provide` endpoint.
 pub(super) async fn provide(core: Arc<Core>, mut call: Call) -> Result<Answer, Failure> {
     if core.swarm.connections().is_empty() {
         return Err(Failure::new("cannot provide, no connected peers"));
@@ -128,20 +128,20 @@ pub(super) async fn provide(core: Arc<Core>, mut call: Call) -> Result<Answer, F
     Ok(Answer::many(stream::empty::<Result<Event, Failure>>()))
 }
 
-/// `routing/reprovide`.
+/// Handles the `routing/reprovide` endpoint.
 pub(super) async fn reprovide(core: Arc<Core>, _call: Call) -> Result<Answer, Failure> {
     core.swarm.reprovide();
     Ok(Answer::many(stream::empty::<Result<Event, Failure>>()))
 }
 
-/// The name that a key of the DHTs is for: `/ipns/NAME`, the only ones that they keep records of.
+/// Parses a DHT key of the form `/ipns/NAME`, the only kind of record that the node supports.
 fn name_of(key: &str) -> Result<PeerId, Failure> {
     let name = key.strip_prefix("/ipns/").unwrap_or(key);
     let none = || Failure::new(format!("{key:?} is no name with a record: /ipns/KEY is expected"));
     peer_of(name).ok_or_else(none)
 }
 
-/// `routing/get`.
+/// Handles the `routing/get` endpoint.
 pub(super) async fn get_value(core: Arc<Core>, call: Call) -> Result<Answer, Failure> {
     let found = core.names.record(&name_of(&call.args[0])?, call.is_offline()).await?;
     let value =
@@ -149,7 +149,7 @@ pub(super) async fn get_value(core: Arc<Core>, call: Call) -> Result<Answer, Fai
     Ok(Answer::many(stream::iter([Ok(value)])))
 }
 
-/// `routing/put`.
+/// Handles the `routing/put` endpoint.
 pub(super) async fn put_value(core: Arc<Core>, call: Call) -> Result<Answer, Failure> {
     let (name, may_stay_here) = (name_of(&call.args[0])?, call.is("allow-offline"));
     let bytes = call.file("a record", ipns::MAX_BYTES).await?;

@@ -1,4 +1,4 @@
-//! Who is connected, and who shall be: `swarm/*`, `ping`, `id` of others. (Go: Kubo `core/commands/{swarm,ping,id}.go`)
+//! The `swarm/*` and `ping` endpoints, and `id` for remote peers. Go: Kubo `core/commands/{swarm,ping,id}.go`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,17 +19,17 @@ use super::super::swarm::{Pinger, Swarm};
 use super::answer::{Answer, Failure};
 use super::call::Call;
 
-/// Pause between two pings.
+/// Interval between two pings of one `ping` call.
 const PING_EVERY: Duration = Duration::from_secs(1);
 
-/// Pings of one call; the original has no limit, and no caller waits for an hour.
+/// Maximum number of pings in one call, about an hour's worth. Kubo has no such limit.
 const MAX_PINGS: i64 = 3600;
 
-/// How Kubo numbers directions.
+/// Kubo's numeric codes for the direction of a connection.
 const INBOUND: u8 = 1;
 const OUTBOUND: u8 = 2;
 
-/// What a peer sent about itself.
+/// A peer's identity as reported by the libp2p identify protocol.
 #[derive(Default, Serialize)]
 pub(super) struct PeerInfo {
     #[serde(rename = "ID")]
@@ -64,7 +64,7 @@ impl PeerInfo {
         }
     }
 
-    /// Of a peer that may not have sent anything yet.
+    /// Describes a remote peer. `identity` is `None` if the peer has not completed the identify exchange.
     fn of(peer: PeerId, identity: Option<&Identity>, addrs: &[Multiaddr]) -> Self {
         match identity {
             Some(identity) => {
@@ -114,7 +114,7 @@ impl Strings {
     }
 }
 
-/// `swarm/peers`.
+/// Handles the `swarm/peers` endpoint.
 pub(super) async fn peers(core: Arc<Core>, call: Call) -> Result<Answer, Failure> {
     let is_verbose = call.is("verbose");
     let wants = |name| is_verbose || call.is(name);
@@ -150,7 +150,7 @@ fn go_duration(span: Duration) -> GoDuration {
     GoDuration(i64::try_from(span.as_nanos()).unwrap_or(i64::MAX))
 }
 
-/// `swarm/addrs`.
+/// Handles the `swarm/addrs` endpoint.
 pub(super) async fn addrs(core: Arc<Core>, _call: Call) -> Result<Answer, Failure> {
     let texts = |addrs: Vec<Multiaddr>| addrs.iter().map(ToString::to_string).collect();
     let ours = (core.swarm.local_peer().to_base58(), texts(core.swarm.addrs()));
@@ -159,22 +159,22 @@ pub(super) async fn addrs(core: Arc<Core>, _call: Call) -> Result<Answer, Failur
     Ok(Answer::one(&Addrs { addrs: known.chain([ours]).collect() }))
 }
 
-/// `swarm/addrs/local`.
+/// Handles the `swarm/addrs/local` endpoint.
 pub(super) async fn addrs_local(core: Arc<Core>, call: Call) -> Result<Answer, Failure> {
     let peer = core.swarm.local_peer();
     let text = |addr: &Multiaddr| if call.is("id") { format!("{addr}/p2p/{peer}") } else { addr.to_string() };
     Ok(Answer::one(&Strings::sorted(core.swarm.addrs().iter().map(text).collect())))
 }
 
-/// `swarm/addrs/listen`.
+/// Handles the `swarm/addrs/listen` endpoint.
 pub(super) async fn addrs_listen(core: Arc<Core>, _call: Call) -> Result<Answer, Failure> {
     Ok(Answer::one(&Strings::sorted(core.swarm.sockets().iter().map(ToString::to_string).collect())))
 }
 
-/// Longest multiaddress. The peer IDs in it are in base 58, which takes quadratic time to decode.
+/// Maximum length of a multiaddress. The peer IDs in it are in base 58, which takes quadratic time to decode.
 const MAX_ADDR_BYTES: usize = 4096;
 
-/// An address and whose it is.
+/// Parses a multiaddress that ends in `/p2p/ID`, and returns the peer ID and the full address.
 fn peer_addr(text: &str) -> Result<(PeerId, Multiaddr), Failure> {
     if !text.starts_with('/') {
         let why = if text.is_empty() { "empty multiaddr" } else { "must begin with /" };
@@ -189,7 +189,7 @@ fn peer_addr(text: &str) -> Result<(PeerId, Multiaddr), Failure> {
     }
 }
 
-/// Whose an address is, and the address alone; a name that stands for peers is resolved.
+/// Parses peer multiaddresses, and expands each `/dnsaddr` address into the peers that it lists.
 async fn peer_addrs(texts: &[String]) -> Result<Vec<(PeerId, Multiaddr)>, Failure> {
     let mut found = Vec::new();
     for text in texts {
@@ -213,7 +213,7 @@ async fn peer_addrs(texts: &[String]) -> Result<Vec<(PeerId, Multiaddr)>, Failur
     Ok(found)
 }
 
-/// Why a dial failed, as Kubo reports it.
+/// Formats a dial error with Kubo's wording.
 fn dial_failure(swarm: &Swarm, peer: PeerId, cause: &net::Error) -> String {
     if peer == swarm.local_peer() {
         return "failed to dial: dial to self attempted".to_owned();
@@ -226,7 +226,7 @@ fn dial_failure(swarm: &Swarm, peer: PeerId, cause: &net::Error) -> String {
     }
 }
 
-/// `swarm/connect`.
+/// Handles the `swarm/connect` endpoint.
 pub(super) async fn connect(core: Arc<Core>, mut call: Call) -> Result<Answer, Failure> {
     let mut strings = Vec::new();
     for (peer, addr) in peer_addrs(&call.take_args().await?).await? {
@@ -240,7 +240,7 @@ pub(super) async fn connect(core: Arc<Core>, mut call: Call) -> Result<Answer, F
     Ok(Answer::one(&Strings { strings: Some(strings) }))
 }
 
-/// `swarm/disconnect`.
+/// Handles the `swarm/disconnect` endpoint.
 pub(super) async fn disconnect(core: Arc<Core>, mut call: Call) -> Result<Answer, Failure> {
     let mut strings = Vec::new();
     for (peer, mut addr) in peer_addrs(&call.take_args().await?).await? {
@@ -257,14 +257,14 @@ pub(super) async fn disconnect(core: Arc<Core>, mut call: Call) -> Result<Answer
     Ok(Answer::one(&Strings { strings: Some(strings) }))
 }
 
-/// A peer's id, in any of its forms.
+/// Parses a peer ID in base 58 or in CID form.
 pub(super) fn peer_id(text: &str) -> Result<PeerId, Failure> {
     let failed =
         |e: &dyn std::fmt::Display| Failure::new(format!("failed to parse peer ID: invalid cid: {e}"));
     cluster_compat::types::check_id_length(text).map_err(|e| failed(&e))?;
     match text.parse::<PeerId>() {
         Ok(peer) => Ok(peer),
-        // the form of a CID
+        // A peer ID may also be written as a CID.
         Err(e) => match text.parse::<cluster_compat::types::Cid>() {
             Ok(cid) => PeerId::from_multihash(*cid.hash()).map_err(|_| failed(&e)),
             Err(_) => Err(failed(&e)),
@@ -297,7 +297,7 @@ impl Pinged {
     }
 }
 
-/// What is left of a `ping`.
+/// State of a running `ping` call.
 struct Pinging {
     swarm: Swarm,
     peer: PeerId,
@@ -354,7 +354,7 @@ impl Pinging {
             match self.swarm.pinger(self.peer).await {
                 Ok(pinger) => self.pinger = Some(pinger),
                 Err(e) => {
-                    // it is not tried again, as in the original
+                    // As in Kubo, a failed dial is not retried.
                     self.n_left = 0;
                     return Pinged::failed(&dial_failure(&self.swarm, self.peer, &e));
                 }
@@ -374,7 +374,7 @@ impl Pinging {
     }
 }
 
-/// `ping`.
+/// Handles the `ping` endpoint.
 pub(super) async fn ping(core: Arc<Core>, mut call: Call) -> Result<Answer, Failure> {
     let arg = call.take_args().await?.into_iter().next().unwrap_or_default();
     let failed = |e: &Failure| Failure::new(format!("failed to parse peer address '{arg}': {e}"));
@@ -397,7 +397,7 @@ pub(super) async fn ping(core: Arc<Core>, mut call: Call) -> Result<Answer, Fail
         && addr.pop().is_some()
         && !addr.is_empty()
     {
-        // the first ping shows whether it works
+        // A dial error is ignored here, because the first ping reports it.
         let _ = core.swarm.dial(&Contact { peer, addrs: vec![addr] }).await;
         step = Step::Begin;
     }
@@ -417,7 +417,7 @@ pub(super) async fn ping(core: Arc<Core>, mut call: Call) -> Result<Answer, Fail
     Ok(Answer::many(steps.boxed()))
 }
 
-/// `id` of another peer.
+/// Handles `id` for a remote peer, connecting to the peer if necessary.
 pub(super) async fn id_of(core: &Core, text: &str) -> Result<Answer, Failure> {
     cluster_compat::types::check_id_length(text)
         .map_err(|e| Failure::new(format!("invalid peer id: {e}")))?;

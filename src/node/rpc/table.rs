@@ -1,4 +1,4 @@
-//! The endpoints: what each is called with, and who answers. `commands` and the dispatch read the same lines.
+//! The table of RPC endpoints with their arguments, options and handlers. Dispatch and `commands` both use it.
 
 use std::sync::Arc;
 
@@ -10,35 +10,35 @@ use super::answer::{Answer, Failure};
 use super::call::Call;
 use super::{add, bitswap, block, car, dag, files, mfs, misc, name, pin, refs, repo, routing, swarm};
 
-/// Answers a call.
+/// Handler function of an RPC endpoint.
 type Run = fn(Arc<Core>, Call) -> BoxFuture<'static, Result<Answer, Failure>>;
 
-/// One endpoint.
+/// Definition of an RPC endpoint.
 pub(super) struct Endpoint {
-    /// Below `/api/v0/`.
+    /// URL path of the endpoint, relative to `/api/v0/`.
     pub(super) path: &'static str,
     pub(super) args: &'static [Arg],
     pub(super) options: &'static [Opt],
     pub(super) run: Run,
 }
 
-/// What an argument is.
+/// How a positional argument is passed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum ArgKind {
     Text,
-    /// Text, or lines of the body.
+    /// Text in the query string, or one argument per line in the request body.
     TextOrBody,
     File,
 }
 
-/// An argument.
+/// Definition of a positional argument of an endpoint.
 pub(super) struct Arg {
     pub(super) name: &'static str,
     pub(super) required: bool,
     pub(super) kind: ArgKind,
 }
 
-/// What an option holds.
+/// Value type of an RPC option.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
     Bool,
@@ -49,7 +49,7 @@ pub(super) enum Kind {
     Texts,
 }
 
-/// An option: all its names, the first of which counts, and its default.
+/// Definition of an RPC option. The first name is canonical, and the others are aliases.
 pub(super) struct Opt {
     pub(super) names: &'static [&'static str],
     pub(super) kind: Kind,
@@ -96,7 +96,7 @@ const fn uint(names: &'static [&'static str]) -> Opt {
     Opt { names, kind: Kind::Uint, default: "" }
 }
 
-/// Options that every endpoint takes.
+/// Options that every RPC endpoint accepts.
 pub(super) const GLOBAL: &[Opt] = &[
     text(&["encoding", "enc"], ""),
     bool(&["stream-channels"]),
@@ -132,7 +132,7 @@ macro_rules! endpoint {
     };
 }
 
-/// All endpoints.
+/// All RPC endpoints that the node implements.
 pub(super) const ENDPOINTS: &[Endpoint] = &[
     endpoint!(
         "add",
@@ -476,7 +476,7 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
     ),
 ];
 
-/// The endpoint of a path, and its last segment where that is an argument.
+/// Finds the endpoint for a URL path. An extra last segment is returned as the endpoint's first argument.
 pub(super) fn find(path: &str) -> Option<(&'static Endpoint, Option<&str>)> {
     let exact = |path: &str| ENDPOINTS.iter().find(|endpoint| endpoint.path == path);
     if let Some(endpoint) = exact(path) {

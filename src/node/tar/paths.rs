@@ -1,7 +1,7 @@
-//! The paths of an archive's entries. Extracting them must not write outside of the archive's root.
+//! Validates the paths in a tar archive, so that extracting it cannot write outside of the archive's root.
 //!
-//! The names come from others, and the archive may be extracted on any system. So a backslash counts as a separator,
-//! and names count as equal if a common file system treats them so.
+//! Entry names are untrusted, and the archive may be extracted on any operating system. A backslash therefore counts as
+//! a separator, and two names count as equal if a common file system treats them as equal.
 
 use std::collections::HashSet;
 
@@ -10,18 +10,18 @@ use sha2::{Digest as _, Sha256};
 
 use crate::walk::Fingerprint;
 
-/// Most symbolic links in one archive; each is remembered until the end.
+/// Maximum number of symbolic links in one archive, because each is kept in memory until the archive ends.
 const MAX_SYMLINKS: usize = 1_000_000;
-/// (Go: boxo `files/tarwriter.go`)
+/// Error message for a path that escapes the archive's root. Go: boxo `files/tarwriter.go`.
 const OUTSIDE: &str = "relative UnixFS paths outside the root are not allowed, use CAR instead";
 
-/// Checks the name of an entry whose directory is `depth` levels below the root.
+/// Checks that an entry's name stays below the archive's root, given that its directory is `depth` levels deep.
 pub(super) fn check_name(name: &[u8], mut depth: usize) -> Result<(), &'static str> {
-    // Extractors end a name at a NUL, so `..\0` is `..` to them.
+    // Extractors end a name at a NUL byte, so they would read `..\0` as `..`.
     if name.contains(&0) {
         return Err("names with a NUL byte are not allowed, use CAR instead");
     }
-    // Windows also ignores spaces at the end of a component.
+    // Windows ignores spaces at the end of a path component, so `..` followed by spaces also means the parent.
     let is_parent = |component: &[u8]| component.trim_ascii_end() == b"..";
     for step in name.split(|byte| *byte == b'/') {
         match step {
@@ -34,12 +34,12 @@ pub(super) fn check_name(name: &[u8], mut depth: usize) -> Result<(), &'static s
     if depth == 0 { Err(OUTSIDE) } else { Ok(()) }
 }
 
-/// The number of levels between the root and a path.
+/// Returns the number of directory levels between the archive's root and a path.
 pub(super) fn depth(path: &[u8]) -> usize {
     memchr::memchr_iter(b'/', path).count()
 }
 
-/// The path of an entry of a directory, without `.` and `..`. The root of `directory` is one component.
+/// Joins an entry's name to its directory, resolving `.` and `..`. The first component of `directory` is the root.
 pub(super) fn join(directory: &[u8], name: &[u8]) -> Result<Vec<u8>, &'static str> {
     check_name(name, depth(directory))?;
     let mut path = directory.to_vec();
@@ -56,14 +56,14 @@ pub(super) fn join(directory: &[u8], name: &[u8]) -> Result<Vec<u8>, &'static st
     Ok(path)
 }
 
-/// The symbolic links that an archive has so far. No later entry may be written through one of them.
+/// The symbolic links written to an archive so far. No later entry may have a path through one of these links.
 #[derive(Default)]
 pub(super) struct Symlinks {
     paths: HashSet<Fingerprint>,
 }
 
 impl Symlinks {
-    /// Checks the path of the next entry. `target` is given if the entry is a symbolic link itself.
+    /// Rejects a path through an earlier symbolic link. If `target` is given, records the entry as a symbolic link.
     pub(super) fn admit(&mut self, path: &[u8], target: Option<&[u8]>) -> Result<(), String> {
         if self.paths.is_empty() && target.is_none() {
             return Ok(());
@@ -76,13 +76,15 @@ impl Symlinks {
             parent = parent.chain_update(b"/").chain_update(fold(component));
             let folded = Fingerprint::from_hasher(parent.clone());
             match target.filter(|_| components.peek().is_none()) {
-                // Creating a link never follows another link of the same name.
+                // A symbolic link may repeat the path of an earlier link, because creating a link never follows the
+                // existing one.
                 Some(_) if self.paths.len() == MAX_SYMLINKS => {
                     return Err(format!(
                         "the tree exceeds the limit of {MAX_SYMLINKS} symbolic links, use CAR instead"
                     ));
                 }
-                // A link such as `Readme -> README` points to itself if case is ignored, so its target may follow it.
+                // On a case-insensitive file system, a link like `Readme -> README` points only to itself. Only its
+                // exact name is recorded, so that `README` may appear later in the archive.
                 Some(target) if target.eq_ignore_ascii_case(component) => drop(self.paths.insert(exact)),
                 Some(_) => drop(self.paths.insert(folded)),
                 None if self.paths.contains(&exact) || self.paths.contains(&folded) => {
@@ -95,8 +97,8 @@ impl Symlinks {
     }
 }
 
-/// A name without the differences that macOS or Windows ignore: case, Unicode normalization, invisible format
-/// characters, and dots and spaces at the end.
+/// Normalizes a name by removing the differences that macOS or Windows ignore: case, Unicode normalization, invisible
+/// format characters, and trailing dots and spaces.
 fn fold(name: &[u8]) -> Vec<u8> {
     let is_ignored = |char: &char| matches!(char, '\u{200c}'..='\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{206a}'..='\u{206f}' | '\u{feff}');
     let mut folded = Vec::with_capacity(name.len());

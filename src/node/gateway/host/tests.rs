@@ -1,4 +1,4 @@
-//! Requests of all names, and what they mean.
+//! Tests of request routing by host name.
 
 use cluster_compat::config::Embedded;
 
@@ -62,7 +62,7 @@ async fn paths_lead_to_origins_of_their_own() {
         ("a.wild.example", &cid, format!("http://{CID}.ipfs.a.wild.example/")),
         ("wild.example", &cid, cid.clone()),
         ("trustless.example", &cid, cid.clone()),
-        // what is no CID is refused by its path
+        // An invalid CID is not redirected; the path parser rejects it later.
         ("example.com", &"/ipfs/QmInvalid".to_owned(), "/ipfs/QmInvalid".into()),
     ] {
         assert_eq!(place(host, target, &[]).await, expected, "{host}{target}");
