@@ -16,7 +16,7 @@ use super::{Error, repo};
 
 /// How much of the DAG below a block is exported.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub(super) enum Reach {
+pub(super) enum ExportScope {
     /// The whole DAG.
     All,
     /// Only the block itself.
@@ -27,19 +27,19 @@ pub(super) enum Reach {
 
 /// Specification of the contents of a CAR export.
 #[derive(Debug, Clone)]
-pub(super) struct Wanted {
+pub(super) struct ExportSpec {
     /// Root CID in the CAR header.
     pub(super) root: Cid,
     /// Blocks read while resolving the request's path. They are written first.
-    pub(super) way: Vec<Cid>,
+    pub(super) path_blocks: Vec<Cid>,
     /// The DAG to write after the path's blocks, and how much of it.
-    pub(super) rest: Option<(Cid, Reach)>,
+    pub(super) rest: Option<(Cid, ExportScope)>,
     /// Whether missing blocks are skipped instead of failing the export.
-    pub(super) skips: bool,
+    pub(super) skips_missing: bool,
     /// Whether blocks of identity CIDs are written. Kubo's `dag/export` writes them, and its gateway does not.
-    pub(super) repeats_inline: bool,
+    pub(super) includes_inlined: bool,
     /// Whether a block is written every time that the traversal reaches it.
-    pub(super) repeats: bool,
+    pub(super) allows_duplicates: bool,
     /// Maximum number of distinct blocks in the export.
     pub(super) max_blocks: usize,
 }
@@ -48,33 +48,34 @@ pub(super) struct Wanted {
 pub(super) struct Walk {
     source: Source,
     /// Starting points not visited yet: the blocks of the path, then the root of the target DAG.
-    starts: std::vec::IntoIter<(Cid, Reach)>,
-    pending: LinkList<Reach>,
+    starts: std::vec::IntoIter<(Cid, ExportScope)>,
+    pending: LinkList<ExportScope>,
     /// Blocks that the traversal has reached.
     seen: Visited,
     /// Pairs of block and scope whose links have been followed.
     followed: Visited,
-    wanted: Wanted,
+    spec: ExportSpec,
 }
 
 impl Walk {
-    pub(super) fn new(source: Source, mut wanted: Wanted) -> Self {
-        let way = std::mem::take(&mut wanted.way).into_iter().map(|cid| (cid, Reach::Block));
-        let starts = way.chain(wanted.rest.take()).collect::<Vec<_>>().into_iter();
-        let [seen, followed] = [(); 2].map(|()| Visited::with_limit(wanted.max_blocks));
-        Self { source, starts, pending: LinkList::new(), seen, followed, wanted }
+    pub(super) fn new(source: Source, mut spec: ExportSpec) -> Self {
+        let path_blocks =
+            std::mem::take(&mut spec.path_blocks).into_iter().map(|cid| (cid, ExportScope::Block));
+        let starts = path_blocks.chain(spec.rest.take()).collect::<Vec<_>>().into_iter();
+        let [seen, followed] = [(); 2].map(|()| Visited::with_limit(spec.max_blocks));
+        Self { source, starts, pending: LinkList::new(), seen, followed, spec }
     }
 
     /// Returns the next block to write, or `None` at the end of the export.
     pub(super) async fn next(&mut self) -> Result<Option<(Cid, Bytes)>, Error> {
-        while let Some((cid, reach, is_new)) = self.pop().await? {
+        while let Some((cid, scope, is_new)) = self.pop().await? {
             let block = match self.source.block(cid).await {
                 Ok(block) => block,
-                Err(Error::NotFound(_)) if self.wanted.skips => continue,
+                Err(Error::NotFound(_)) if self.spec.skips_missing => continue,
                 Err(cause) => return Err(cause),
             };
-            self.follow(cid, block.clone(), reach).await?;
-            let is_left_out = repo::inline(&cid).is_some() && !self.wanted.repeats_inline;
+            self.follow(cid, block.clone(), scope).await?;
+            let is_left_out = repo::inline(&cid).is_some() && !self.spec.includes_inlined;
             if !is_left_out && is_new {
                 return Ok(Some((cid, block)));
             }
@@ -83,18 +84,18 @@ impl Walk {
     }
 
     /// Returns whether the first `n_blocks` blocks of the export are available. Local raw blocks are not read.
-    pub(super) async fn is_here(&mut self, n_blocks: usize) -> bool {
+    pub(super) async fn is_local(&mut self, n_blocks: usize) -> bool {
         for _ in 0..n_blocks {
             let Ok(next) = self.pop().await else { return false };
-            let Some((cid, reach, _)) = next else { return true };
-            let is_here = match cid.codec() {
+            let Some((cid, scope, _)) = next else { return true };
+            let is_local = match cid.codec() {
                 ipld::RAW => self.source.size(cid).await.is_ok(),
                 _ => match self.source.block(cid).await {
-                    Ok(block) => self.follow(cid, block, reach).await.is_ok(),
+                    Ok(block) => self.follow(cid, block, scope).await.is_ok(),
                     Err(_) => false,
                 },
             };
-            if !is_here {
+            if !is_local {
                 return false;
             }
         }
@@ -103,34 +104,34 @@ impl Walk {
 
     /// Pops the next block that must be written or whose links must be followed. The flag is true if it must be
     /// written.
-    async fn pop(&mut self) -> Result<Option<(Cid, Reach, bool)>, Error> {
+    async fn pop(&mut self) -> Result<Option<(Cid, ExportScope, bool)>, Error> {
         loop {
-            let next = self.pending.pop()?.map(|(link, reach)| (link.cid, reach));
-            let Some((cid, reach)) = next.or_else(|| self.starts.next()) else { return Ok(None) };
-            if self.wanted.repeats {
-                return Ok(Some((cid, reach, true)));
+            let next = self.pending.pop()?.map(|(link, scope)| (link.cid, scope));
+            let Some((cid, scope)) = next.or_else(|| self.starts.next()) else { return Ok(None) };
+            if self.spec.allows_duplicates {
+                return Ok(Some((cid, scope, true)));
             }
             let is_new = self.seen.insert(Fingerprint::of(&cid), ())?;
             // A block that was written as part of the path may also be the target, whose links must still be followed.
-            let may_lead_on = cid.codec() != ipld::RAW
-                && reach != Reach::Block
-                && self.followed.insert(fingerprint(&cid, &reach), ())?;
-            if is_new || may_lead_on {
-                return Ok(Some((cid, reach, is_new)));
+            let must_follow = cid.codec() != ipld::RAW
+                && scope != ExportScope::Block
+                && self.followed.insert(fingerprint(&cid, &scope), ())?;
+            if is_new || must_follow {
+                return Ok(Some((cid, scope, is_new)));
             }
             tokio::task::coop::consume_budget().await;
         }
     }
 
     /// Pushes the links of a block that are in scope onto the traversal stack.
-    async fn follow(&mut self, cid: Cid, block: Bytes, reach: Reach) -> Result<(), Error> {
+    async fn follow(&mut self, cid: Cid, block: Bytes, scope: ExportScope) -> Result<(), Error> {
         if cid.codec() == ipld::RAW {
             return Ok(());
         }
-        let next = compute(block.len(), move || match reach {
-            Reach::Block => Ok(LinkList::new()),
-            Reach::All => LinkList::of_block(&cid, &block, Reach::All),
-            Reach::Entity(range) => entity(cid, &block, &range).map_err(Error::message),
+        let next = compute(block.len(), move || match scope {
+            ExportScope::Block => Ok(LinkList::new()),
+            ExportScope::All => LinkList::of_block(&cid, &block, ExportScope::All),
+            ExportScope::Entity(range) => entity(cid, &block, &range).map_err(Error::message),
         });
         self.pending.push_reversed(next.await?)
     }
@@ -138,9 +139,9 @@ impl Walk {
 
 /// Hashes a CID together with its byte range. The scope's kind is omitted, because a traversal never mixes `All` and
 /// `Entity`.
-fn fingerprint(cid: &Cid, reach: &Reach) -> Fingerprint {
+fn fingerprint(cid: &Cid, scope: &ExportScope) -> Fingerprint {
     let mut hasher = Sha256::new_with_prefix(cid.to_bytes());
-    if let Reach::Entity(range) = reach {
+    if let ExportScope::Entity(range) = scope {
         hasher.update(range.start.to_be_bytes());
         hasher.update(range.end.to_be_bytes());
     }
@@ -148,7 +149,7 @@ fn fingerprint(cid: &Cid, reach: &Reach) -> Fingerprint {
 }
 
 /// Returns the links of a block that belong to the same UnixFS entity. A block that is not UnixFS has none.
-fn entity(cid: Cid, block: &[u8], range: &Range<u64>) -> Result<LinkList<Reach>, String> {
+fn entity(cid: Cid, block: &[u8], range: &Range<u64>) -> Result<LinkList<ExportScope>, String> {
     let mut next = LinkList::new();
     if cid.codec() != ipld::DAG_PB {
         return Ok(next);
@@ -159,14 +160,14 @@ fn entity(cid: Cid, block: &[u8], range: &Range<u64>) -> Result<LinkList<Reach>,
     pb::each_link(block, |link| match unixfs.kind {
         // A HAMT link whose name is only the bucket prefix points to another shard of the same directory.
         Kind::Hamt if link.name.len() == ipld::hamt::prefix_len(unixfs.fanout) => {
-            next.push(&link, Reach::Entity(0..u64::MAX))
+            next.push(&link, ExportScope::Entity(0..u64::MAX))
         }
         Kind::File => {
             let Some(size) = sizes.next() else { return Ok(()) };
             let end = start.saturating_add(*size);
             if start < range.end && end > range.start {
-                let within = range.start.saturating_sub(start)..(range.end - start).min(*size);
-                next.push(&link, Reach::Entity(within))?;
+                let sub_range = range.start.saturating_sub(start)..(range.end - start).min(*size);
+                next.push(&link, ExportScope::Entity(sub_range))?;
             }
             start = end;
             Ok(())
@@ -179,10 +180,10 @@ fn entity(cid: Cid, block: &[u8], range: &Range<u64>) -> Result<LinkList<Reach>,
 /// Streams a CAR file, writing each block as soon as it is available.
 pub(super) fn write(
     source: Source,
-    wanted: Wanted,
+    spec: ExportSpec,
 ) -> impl Stream<Item = Result<Bytes, Error>> + Send + 'static {
-    let header = stream::iter([Ok(section(&header(&[wanted.root]), &[]))]);
-    header.chain(stream::try_unfold(Walk::new(source, wanted), |mut walk| async move {
+    let header = stream::iter([Ok(section(&header(&[spec.root]), &[]))]);
+    header.chain(stream::try_unfold(Walk::new(source, spec), |mut walk| async move {
         let Some((cid, block)) = walk.next().await? else { return Ok(None) };
         Ok(Some((section(&cid.to_bytes(), &block), walk)))
     }))

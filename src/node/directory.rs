@@ -144,7 +144,7 @@ impl Entries {
     async fn read(&mut self, cid: Cid) -> Result<Option<Kind>, Error> {
         unixfs::check_codec(&cid)?;
         let decoded = self.source.decode(cid, |block| {
-            let UnixFs { kind, fanout, .. } = unixfs::message(&block)?;
+            let UnixFs { kind, fanout, .. } = unixfs::decode(&block)?;
             if !matches!(kind, Kind::Directory | Kind::Hamt) {
                 return Ok(None);
             }

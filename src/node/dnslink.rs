@@ -20,13 +20,13 @@ use super::path::text::parse;
 pub(super) const UNRESOLVED: &str = "could not resolve name";
 
 /// Timeout of one DNS query.
-const DNS_LIMIT: Duration = Duration::from_secs(10);
+const DNS_TIMEOUT: Duration = Duration::from_secs(10);
 /// Shorter DNS timeout for checking whether a request's `Host` has a DNSLink record.
-const HOST_LIMIT: Duration = Duration::from_secs(3);
+const HOST_CHECK_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a failed DNSLink lookup is cached.
-const NOTHING_AGE: Duration = Duration::from_secs(30);
+const NEGATIVE_TTL: Duration = Duration::from_secs(30);
 /// Maximum number of cached domains. The cache must be bounded, because clients choose the domains.
-const MAX_KNOWN: usize = 1024;
+const MAX_CACHED: usize = 1024;
 /// Maximum length of a domain name in text form.
 const MAX_DOMAIN_BYTES: usize = 253;
 /// Maximum length of one label of a domain name.
@@ -34,10 +34,10 @@ const MAX_LABEL_BYTES: usize = 63;
 
 /// The path to which an IPNS name or a domain resolves.
 #[derive(Debug, Clone)]
-pub(super) struct Followed {
+pub(super) struct Resolution {
     pub(super) path: String,
     /// How long the resolved path may be cached.
-    pub(super) fresh: Duration,
+    pub(super) max_age: Duration,
 }
 
 /// Caching DNSLink resolver. Clones share the cache.
@@ -45,76 +45,79 @@ pub(super) struct Followed {
 pub(super) struct DnsLinks {
     configured: Arc<BTreeMap<String, String>>,
     /// Cached lookup results by domain. The lock is never held across an await.
-    known: Arc<Mutex<HashMap<String, Known>>>,
+    cache: Arc<Mutex<HashMap<String, CacheEntry>>>,
 }
 
-struct Known {
-    link: Result<Followed, Error>,
-    until: Instant,
+struct CacheEntry {
+    link: Result<Resolution, Error>,
+    expires_at: Instant,
 }
 
 impl DnsLinks {
     /// Creates a resolver. `configured` maps domains to paths and takes precedence over DNS.
     pub(super) fn new(configured: &BTreeMap<String, String>) -> Self {
-        let configured = configured.iter().map(|(domain, path)| (normal(domain), path.clone()));
-        Self { configured: Arc::new(configured.collect()), known: Arc::default() }
+        let configured = configured.iter().map(|(domain, path)| (normalize(domain), path.clone()));
+        Self { configured: Arc::new(configured.collect()), cache: Arc::default() }
     }
 
     /// Resolves a domain to a content path.
-    pub(super) async fn resolve(&self, domain: &str) -> Result<Followed, Error> {
-        let domain = normal(domain);
+    pub(super) async fn resolve(&self, domain: &str) -> Result<Resolution, Error> {
+        let domain = normalize(domain);
         if let Some(path) = self.configured.get(&domain) {
             // A configured path may change at the next restart, so clients must not cache it.
-            return Ok(Followed { path: path.clone(), fresh: Duration::ZERO });
+            return Ok(Resolution { path: path.clone(), max_age: Duration::ZERO });
         }
-        if let Some(known) = self.recall(&domain) {
-            return known;
+        if let Some(cache) = self.cached(&domain) {
+            return cache;
         }
-        let link = look_up(&domain).await;
-        self.remember(domain, link.clone());
+        let link = query_dns(&domain).await;
+        self.cache_result(domain, link.clone());
         link
     }
 
     /// Returns whether a domain has a DNSLink, either configured or in DNS.
     pub(super) async fn has(&self, domain: &str) -> bool {
-        let domain = normal(domain);
+        let domain = normalize(domain);
         if self.configured.contains_key(&domain) {
             return true;
         }
         if !may_be_public(&domain) {
             return false;
         }
-        match tokio::time::timeout(HOST_LIMIT, self.resolve(&domain)).await {
+        match tokio::time::timeout(HOST_CHECK_TIMEOUT, self.resolve(&domain)).await {
             Ok(link) => link.is_ok(),
             Err(_) => {
-                let late = format!("DNS did not answer for {domain} in time");
-                self.remember(domain, Err(Error::message(late)));
+                let message = format!("DNS did not answer for {domain} in time");
+                self.cache_result(domain, Err(Error::message(message)));
                 false
             }
         }
     }
 
-    fn recall(&self, domain: &str) -> Option<Result<Followed, Error>> {
-        let known = self.known.lock();
-        let known = known.get(domain)?;
-        let left = known.until.checked_duration_since(Instant::now()).filter(|left| !left.is_zero())?;
-        Some(known.link.clone().map(|link| Followed { fresh: left, ..link }))
+    fn cached(&self, domain: &str) -> Option<Result<Resolution, Error>> {
+        let cache = self.cache.lock();
+        let cache = cache.get(domain)?;
+        let remaining = cache
+            .expires_at
+            .checked_duration_since(Instant::now())
+            .filter(|remaining| !remaining.is_zero())?;
+        Some(cache.link.clone().map(|link| Resolution { max_age: remaining, ..link }))
     }
 
-    fn remember(&self, domain: String, link: Result<Followed, Error>) {
-        let (now, mut known) = (Instant::now(), self.known.lock());
-        if known.len() >= MAX_KNOWN {
-            known.retain(|_, known| known.until > now);
+    fn cache_result(&self, domain: String, link: Result<Resolution, Error>) {
+        let (now, mut cache) = (Instant::now(), self.cache.lock());
+        if cache.len() >= MAX_CACHED {
+            cache.retain(|_, cache| cache.expires_at > now);
         }
-        if known.len() >= MAX_KNOWN {
-            known.clear();
+        if cache.len() >= MAX_CACHED {
+            cache.clear();
         }
-        let age = link.as_ref().map_or(NOTHING_AGE, |link| link.fresh);
-        known.insert(domain, Known { link, until: now + age });
+        let age = link.as_ref().map_or(NEGATIVE_TTL, |link| link.max_age);
+        cache.insert(domain, CacheEntry { link, expires_at: now + age });
     }
 }
 
-fn normal(domain: &str) -> String {
+fn normalize(domain: &str) -> String {
     domain.trim_end_matches('.').to_ascii_lowercase()
 }
 
@@ -131,7 +134,7 @@ fn may_be_public(domain: &str) -> bool {
 }
 
 /// Queries DNS for the DNSLink TXT record of a domain.
-async fn look_up(domain: &str) -> Result<Followed, Error> {
+async fn query_dns(domain: &str) -> Result<Resolution, Error> {
     let fqdn = format!("{domain}.");
     let failed = |cause: &str| {
         Error::message(format!("DNSLink lookup for {} failed: {UNRESOLVED}: {cause}", quote(&fqdn)))
@@ -139,22 +142,22 @@ async fn look_up(domain: &str) -> Result<Followed, Error> {
     let missing = "DNSLink lookup could not find a TXT record (https://docs.ipfs.tech/concepts/dnslink/)";
     let resolver = TokioResolver::builder_tokio().and_then(hickory_resolver::ResolverBuilder::build);
     let Ok(resolver) = resolver else { return Err(failed(missing)) };
-    for place in [format!("_dnslink.{fqdn}"), fqdn.clone()] {
-        let answer = tokio::time::timeout(DNS_LIMIT, resolver.txt_lookup(place)).await;
-        let Ok(Ok(answer)) = answer else { continue };
-        let fresh = answer.answers().iter().map(|record| record.ttl).min().unwrap_or_default();
-        let fresh = Duration::from_secs(fresh.into());
-        let texts = answer.answers().iter().filter_map(|record| match &record.data {
+    for query_name in [format!("_dnslink.{fqdn}"), fqdn.clone()] {
+        let response = tokio::time::timeout(DNS_TIMEOUT, resolver.txt_lookup(query_name)).await;
+        let Ok(Ok(response)) = response else { continue };
+        let max_age = response.answers().iter().map(|record| record.ttl).min().unwrap_or_default();
+        let max_age = Duration::from_secs(max_age.into());
+        let texts = response.answers().iter().filter_map(|record| match &record.data {
             RData::TXT(text) => {
-                let whole: Vec<u8> = text.txt_data.iter().flat_map(|part| part.iter().copied()).collect();
-                String::from_utf8(whole).ok()
+                let joined: Vec<u8> = text.txt_data.iter().flat_map(|part| part.iter().copied()).collect();
+                String::from_utf8(joined).ok()
             }
             _ => None,
         });
         let mut paths = texts.filter_map(|text| text.strip_prefix("dnslink=").map(str::to_owned));
         let mut paths = paths.by_ref().filter(|text| parse(text).is_ok());
         match (paths.next(), paths.next()) {
-            (Some(path), None) => return Ok(Followed { path, fresh }),
+            (Some(path), None) => return Ok(Resolution { path, max_age }),
             (Some(_), Some(_)) => {
                 return Err(failed(
                     "DNSLink lookup returned more than one IPFS content path; ask domain owner to remove duplicate TXT \
@@ -172,7 +175,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn domains_of_the_configuration_need_no_dns() {
+    async fn configured_domains_resolve_without_dns() {
         let configured = [("Docs.example.org".to_owned(), "/ipfs/bafkqaaa".to_owned())];
         let links = DnsLinks::new(&configured.into_iter().collect());
         assert!(links.has("docs.example.org").await);
@@ -184,19 +187,20 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn answers_are_kept_for_their_ttl() {
+    async fn lookups_are_cached_for_their_ttl() {
         let links = DnsLinks::new(&BTreeMap::new());
-        let link = |secs| Ok(Followed { path: "/ipfs/bafkqaaa".into(), fresh: Duration::from_secs(secs) });
-        links.remember("kept.example".into(), link(60));
-        links.remember("over.example".into(), link(0));
-        links.remember("none.example".into(), Err(Error::message("nothing")));
-        let kept = links.resolve("kept.example").await.unwrap();
-        assert!(kept.fresh > Duration::from_secs(50) && kept.fresh <= Duration::from_secs(60));
-        assert!(links.recall("over.example").is_none());
+        let link =
+            |secs| Ok(Resolution { path: "/ipfs/bafkqaaa".into(), max_age: Duration::from_secs(secs) });
+        links.cache_result("kept.example".into(), link(60));
+        links.cache_result("over.example".into(), link(0));
+        links.cache_result("none.example".into(), Err(Error::message("nothing")));
+        let hit = links.resolve("kept.example").await.unwrap();
+        assert!(hit.max_age > Duration::from_secs(50) && hit.max_age <= Duration::from_secs(60));
+        assert!(links.cached("over.example").is_none());
         assert!(!links.has("none.example").await);
-        for at in 0..2 * MAX_KNOWN {
-            links.remember(format!("{at}.example"), link(60));
+        for at in 0..2 * MAX_CACHED {
+            links.cache_result(format!("{at}.example"), link(60));
         }
-        assert!(links.known.lock().len() <= MAX_KNOWN);
+        assert!(links.cache.lock().len() <= MAX_CACHED);
     }
 }

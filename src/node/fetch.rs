@@ -36,20 +36,20 @@ use super::swarm::Swarm;
 const MAX_IN_FLIGHT_KIB: usize = 64 << 10;
 
 /// Block size estimate of a session that has not received a block yet: the default chunk size of files.
-const FIRST_GUESS_KIB: u32 = 256;
+const INITIAL_ESTIMATE_KIB: u32 = 256;
 
 /// Lower bound of the block size estimate, which accounts for the overhead of a want on both peers.
-const LEAST_KIB: u32 = 8;
+const MIN_ESTIMATE_KIB: u32 = 8;
 
 /// Upper bound of the block size estimate: the largest block that Bitswap transfers.
-const MOST_KIB: u32 = 2048;
+const MAX_ESTIMATE_KIB: u32 = 2048;
 
 /// Time without a received block after which a session searches the DHTs. Go: boxo `ProviderSearchDelay`.
 const SEARCH_AFTER: Duration = Duration::from_secs(1);
 
 /// Initial delay of the exponential backoff between two provider searches of a session.
-const FIRST_PAUSE: Duration = Duration::from_secs(10);
-const LONGEST_PAUSE: Duration = Duration::from_secs(120);
+const INITIAL_BACKOFF: Duration = Duration::from_secs(10);
+const MAX_BACKOFF: Duration = Duration::from_secs(120);
 
 /// Maximum number of concurrent provider searches across all sessions.
 const MAX_SEARCHES: usize = 16;
@@ -61,7 +61,7 @@ const MAX_DIALS: usize = 4;
 const ENOUGH_PROVIDERS: usize = 10;
 
 /// Number of peers that a session remembers as recent senders of blocks.
-const MAX_LIKELY: usize = 8;
+const MAX_RECENT_SENDERS: usize = 8;
 
 /// Capacity of the queue of fetched blocks that wait to be written.
 const MAX_UNWRITTEN: usize = 1024;
@@ -74,7 +74,7 @@ const MAX_BATCH_BYTES: usize = 8 << 20;
 const MAX_WRITES: usize = 2;
 
 /// Callback that stores blocks durably before it returns. It runs on a blocking thread.
-pub(super) type Keep = Arc<dyn Fn(&[Block]) -> Result<(), Error> + Send + Sync>;
+pub(super) type StoreBlocks = Arc<dyn Fn(&[Block]) -> Result<(), Error> + Send + Sync>;
 
 /// Fetches blocks from other IPFS nodes. Clones share the limits and the writer.
 #[derive(Clone)]
@@ -84,7 +84,7 @@ pub(super) struct Fetcher {
 
 struct Inner {
     swarm: Swarm,
-    room: Semaphore,
+    byte_budget: Semaphore,
     searches: Semaphore,
     writes: mpsc::Sender<Write>,
 }
@@ -98,56 +98,56 @@ struct Write {
 #[derive(Clone)]
 pub(super) struct Session {
     inner: Arc<Inner>,
-    state: Arc<State>,
+    state: Arc<SessionState>,
 }
 
-struct State {
+struct SessionState {
     /// Peers that recently sent a block, most recent first. The lock is never held across an await.
-    likely: Mutex<VecDeque<PeerId>>,
+    recent_senders: Mutex<VecDeque<PeerId>>,
     /// When the last block arrived, or the session started. The lock is never held across an await.
     active_at: Mutex<Instant>,
     expected_kib: AtomicU32,
-    turn: Semaphore,
+    search_lock: Semaphore,
 }
 
 impl Fetcher {
     /// Starts a fetcher that stores fetched blocks through the given callback.
-    pub(super) fn start(swarm: Swarm, keep: Keep, tasks: &Tasks) -> Self {
+    pub(super) fn start(swarm: Swarm, store_blocks: StoreBlocks, tasks: &Tasks) -> Self {
         let (writes, inbox) = mpsc::channel(MAX_UNWRITTEN);
-        let writer = Writer { swarm: swarm.clone(), keep, inbox };
+        let writer = Writer { swarm: swarm.clone(), store_blocks, inbox };
         tasks.spawn("fetched blocks", writer.run(tasks.token()));
-        let (room, searches) = (Semaphore::new(MAX_IN_FLIGHT_KIB), Semaphore::new(MAX_SEARCHES));
-        Self { inner: Arc::new(Inner { swarm, room, searches, writes }) }
+        let (byte_budget, searches) = (Semaphore::new(MAX_IN_FLIGHT_KIB), Semaphore::new(MAX_SEARCHES));
+        Self { inner: Arc::new(Inner { swarm, byte_budget, searches, writes }) }
     }
 
     /// Starts a new fetch session.
     pub(super) fn session(&self) -> Session {
-        let state = State {
-            likely: Mutex::default(),
+        let state = SessionState {
+            recent_senders: Mutex::default(),
             active_at: Mutex::new(Instant::now()),
-            expected_kib: AtomicU32::new(FIRST_GUESS_KIB),
-            turn: Semaphore::new(1),
+            expected_kib: AtomicU32::new(INITIAL_ESTIMATE_KIB),
+            search_lock: Semaphore::new(1),
         };
         Session { inner: Arc::clone(&self.inner), state: Arc::new(state) }
     }
 }
 
-impl State {
+impl SessionState {
     /// Updates the session's activity time, size estimate and recent senders after a block has arrived.
-    fn learn(&self, from: Option<PeerId>, n_bytes: usize) {
+    fn record_block(&self, from: Option<PeerId>, n_bytes: usize) {
         *self.active_at.lock() = Instant::now();
-        let kib = u32::try_from(n_bytes.div_ceil(1024)).unwrap_or(MOST_KIB);
+        let kib = u32::try_from(n_bytes.div_ceil(1024)).unwrap_or(MAX_ESTIMATE_KIB);
         let old = self.expected_kib.load(Ordering::Relaxed);
         // The size estimate rises immediately and decays slowly, so that large blocks are not requested by the
         // thousand.
         let new = if kib > old { kib } else { old - (old - kib).div_ceil(8) };
-        self.expected_kib.store(new.clamp(LEAST_KIB, MOST_KIB), Ordering::Relaxed);
+        self.expected_kib.store(new.clamp(MIN_ESTIMATE_KIB, MAX_ESTIMATE_KIB), Ordering::Relaxed);
         let Some(from) = from else { return };
-        let mut likely = self.likely.lock();
-        if likely.front() != Some(&from) {
-            likely.retain(|peer| *peer != from);
-            likely.push_front(from);
-            likely.truncate(MAX_LIKELY);
+        let mut recent_senders = self.recent_senders.lock();
+        if recent_senders.front() != Some(&from) {
+            recent_senders.retain(|peer| *peer != from);
+            recent_senders.push_front(from);
+            recent_senders.truncate(MAX_RECENT_SENDERS);
         }
     }
 }
@@ -156,16 +156,18 @@ impl State {
 impl Remote for Session {
     async fn block(&self, cid: Cid) -> Result<Bytes, Error> {
         let expected = self.state.expected_kib.load(Ordering::Relaxed);
-        let Ok(_room) = self.inner.room.acquire_many(expected).await else { return Err(Error::Stopped) };
+        let Ok(_budget) = self.inner.byte_budget.acquire_many(expected).await else {
+            return Err(Error::Stopped);
+        };
         let missing = Arc::new(Notify::new());
-        let likely: Vec<PeerId> = self.state.likely.lock().iter().copied().collect();
+        let recent_senders: Vec<PeerId> = self.state.recent_senders.lock().iter().copied().collect();
         let fetched = tokio::select! {
             biased;
-            fetched = self.inner.swarm.fetch(cid, &likely, Arc::clone(&missing)) => fetched,
+            fetched = self.inner.swarm.fetch(cid, &recent_senders, Arc::clone(&missing)) => fetched,
             () = self.search(&cid, &missing) => return Err(Error::Stopped),
         };
         let fetched = fetched.map_err(|e| Error::message(e.to_string()))?;
-        self.state.learn(fetched.from, fetched.block.len());
+        self.state.record_block(fetched.from, fetched.block.len());
         // A block without a sender was inlined in its CID and does not need to be stored.
         if fetched.from.is_some() {
             let (respond_to, written) = oneshot::channel();
@@ -181,13 +183,13 @@ impl Remote for Session {
 impl Session {
     /// Searches for providers of a block, with backoff, whenever the session stalls. Returns only when the swarm stops.
     async fn search(&self, cid: &Cid, missing: &Notify) {
-        let mut pause = FIRST_PAUSE;
+        let mut backoff = INITIAL_BACKOFF;
         loop {
             tokio::select! {
                 () = missing.notified() => {}
                 () = tokio::time::sleep(SEARCH_AFTER) => {}
             }
-            let Ok(_turn) = self.state.turn.acquire().await else { return };
+            let Ok(_search_guard) = self.state.search_lock.acquire().await else { return };
             // While the session is receiving blocks, a provider found for another block may have this block too.
             let idle = self.state.active_at.lock().elapsed();
             if idle < SEARCH_AFTER {
@@ -195,28 +197,28 @@ impl Session {
                 continue;
             }
             let Ok(searching) = self.inner.searches.acquire().await else { return };
-            if self.find(cid).await.is_err() {
+            if self.dial_providers(cid).await.is_err() {
                 return;
             }
             drop(searching);
             // During the backoff, Bitswap asks the newly connected providers for the block.
-            tokio::time::sleep(pause).await;
-            pause = LONGEST_PAUSE.min(pause * 2);
+            tokio::time::sleep(backoff).await;
+            backoff = MAX_BACKOFF.min(backoff * 2);
         }
     }
 
     /// Searches the DHTs for providers of a block and dials them as they are found.
-    async fn find(&self, cid: &Cid) -> Result<(), Error> {
+    async fn dial_providers(&self, cid: &Cid) -> Result<(), Error> {
         let swarm = &self.inner.swarm;
         let mut found = swarm.find_providers(cid).await.map_err(|_| Error::Stopped)?;
-        let (mut dials, mut n_reached, mut is_over) = (FuturesUnordered::new(), 0, false);
-        while n_reached < ENOUGH_PROVIDERS && !(is_over && dials.is_empty()) {
+        let (mut dials, mut n_reached, mut is_search_done) = (FuturesUnordered::new(), 0, false);
+        while n_reached < ENOUGH_PROVIDERS && !(is_search_done && dials.is_empty()) {
             tokio::select! {
-                contact = found.recv(), if !is_over && dials.len() < MAX_DIALS => match contact {
+                contact = found.recv(), if !is_search_done && dials.len() < MAX_DIALS => match contact {
                     Some(contact) if contact.peer == swarm.local_peer() => {}
                     Some(contact) if swarm.is_connected(&contact.peer) => n_reached += 1,
                     Some(contact) => dials.push(async move { (contact.peer, swarm.dial(&contact).await) }),
-                    None => is_over = true,
+                    None => is_search_done = true,
                 },
                 Some((peer, dialled)) = dials.next() => match dialled {
                     Ok(()) => n_reached += 1,
@@ -232,7 +234,7 @@ impl Session {
 /// Task that writes fetched blocks to the repository in batches.
 struct Writer {
     swarm: Swarm,
-    keep: Keep,
+    store_blocks: StoreBlocks,
     inbox: mpsc::Receiver<Write>,
 }
 
@@ -249,7 +251,7 @@ impl Writer {
                     None => return,
                 },
             };
-            writing.push(write(self.swarm.clone(), Arc::clone(&self.keep), batch));
+            writing.push(write(self.swarm.clone(), Arc::clone(&self.store_blocks), batch));
         }
     }
 
@@ -268,16 +270,17 @@ impl Writer {
     }
 }
 
-async fn write(swarm: Swarm, keep: Keep, batch: Vec<Write>) {
-    let (blocks, askers): (Vec<Block>, Vec<_>) =
+async fn write(swarm: Swarm, store_blocks: StoreBlocks, batch: Vec<Write>) {
+    let (blocks, responders): (Vec<Block>, Vec<_>) =
         batch.into_iter().map(|write| (write.block, write.respond_to)).unzip();
     let cids: Vec<Cid> = blocks.iter().map(|block| block.cid).collect();
-    let kept = tokio::task::spawn_blocking(move || keep(&blocks)).await.unwrap_or(Err(Error::Stopped));
-    if kept.is_ok() {
+    let result =
+        tokio::task::spawn_blocking(move || store_blocks(&blocks)).await.unwrap_or(Err(Error::Stopped));
+    if result.is_ok() {
         swarm.stored(&cids);
     }
-    for respond_to in askers {
+    for respond_to in responders {
         // The send fails if the caller has cancelled the fetch, which is not an error.
-        let _ = respond_to.send(kept.clone());
+        let _ = respond_to.send(result.clone());
     }
 }

@@ -14,7 +14,6 @@
 //! - Content cannot act on behalf of another web origin: a website's redirect rules and error pages apply only on its
 //!   own subdomain or DNSLink domain.
 
-mod answer;
 mod block;
 mod car;
 mod file;
@@ -27,6 +26,7 @@ mod preview;
 mod ranges;
 mod record;
 mod redirects;
+mod response;
 mod tunnel;
 mod website;
 
@@ -47,10 +47,10 @@ use multibase::Base;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use tokio::sync::Semaphore;
 
-use self::answer::{Refusal, TIMEOUT, moved, text_response, without_body};
-use self::format::{Format, shows_pages};
+use self::format::{Format, accepts_html};
 use self::host::{Hosts, Origin, Route};
-use super::car::{Reach, Walk, Wanted};
+use self::response::{GatewayError, TIMEOUT, redirect, text_response, without_body};
+use super::car::{ExportScope, ExportSpec, Walk};
 use super::path::{self, Path, Resolved};
 use super::source::Source;
 use super::unixfs::{self, EntryKind};
@@ -66,7 +66,8 @@ const IMMUTABLE: HeaderValue = HeaderValue::from_static("public, max-age=2903040
 const X_IPFS_PATH: HeaderName = HeaderName::from_static("x-ipfs-path");
 const X_IPFS_ROOTS: HeaderName = HeaderName::from_static("x-ipfs-roots");
 /// Characters that are percent-encoded in the `X-Ipfs-Path` header.
-const PLAIN: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~').remove(b'/');
+const PATH_HEADER_ESCAPES: &AsciiSet =
+    &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~').remove(b'/');
 
 /// State shared by the requests to one gateway listener.
 struct Gateway {
@@ -80,10 +81,10 @@ struct Gateway {
 pub(super) fn handler(core: Arc<Core>) -> Handler {
     let hosts = Hosts::new(core.config.known_gateways(), !core.config.no_dnslink);
     let tunnels = Arc::new(Semaphore::new(tunnel::MAX_TUNNELS));
-    serving(Arc::new(Gateway { core, hosts, tunnels }))
+    make_handler(Arc::new(Gateway { core, hosts, tunnels }))
 }
 
-fn serving(gateway: Arc<Gateway>) -> Handler {
+fn make_handler(gateway: Arc<Gateway>) -> Handler {
     Arc::new(move |request: Request, peer: PeerAddr| {
         let gateway = Arc::clone(&gateway);
         async move {
@@ -91,12 +92,13 @@ fn serving(gateway: Arc<Gateway>) -> Handler {
                 return tunnel::open(&gateway, request, peer);
             }
             let (head, _) = request.into_parts();
-            let answer = tokio::time::timeout(TIMEOUT, gateway.answer(&head)).await;
-            let late = || Err(Refusal::new(StatusCode::GATEWAY_TIMEOUT, "the content was not found in time"));
-            let answer = answer.unwrap_or_else(|_| late());
+            let result = tokio::time::timeout(TIMEOUT, gateway.handle(&head)).await;
+            let timed_out =
+                || Err(GatewayError::new(StatusCode::GATEWAY_TIMEOUT, "the content was not found in time"));
+            let result = result.unwrap_or_else(|_| timed_out());
             let mut response =
-                answer.unwrap_or_else(|refusal| refusal.into_response(shows_pages(&head.headers)));
-            answer::share(response.headers_mut());
+                result.unwrap_or_else(|error| error.into_response(accepts_html(&head.headers)));
+            response::add_cors_headers(response.headers_mut());
             if head.method == Method::HEAD { without_body(response) } else { response }
         }
         .boxed()
@@ -109,7 +111,7 @@ struct ContentRequest<'a> {
     text: String,
     path: Path,
     /// The decoded URL path. On a subdomain or DNSLink domain, it lacks the namespace and root of the content path.
-    place: &'a str,
+    url_path: &'a str,
     origin: Origin,
     raw_query: &'a str,
     query: Query,
@@ -136,7 +138,7 @@ impl ContentRequest<'_> {
     }
 
     /// Returns the URL prefix for links to other content on this gateway.
-    fn gateway(&self) -> String {
+    fn link_prefix(&self) -> String {
         match &self.origin {
             Origin::Shared => String::new(),
             Origin::Subdomain(host) | Origin::Website(host) => format!("//{host}"),
@@ -146,27 +148,27 @@ impl ContentRequest<'_> {
     /// Returns the request URL with a trailing slash, so that relative links resolve inside the directory.
     fn with_slash(&self) -> String {
         // Extra slashes are trimmed, because a URL that starts with `//` names a host.
-        let place = headers::escape(&format!("/{}/", self.place.trim_matches('/')));
-        if self.raw_query.is_empty() { place } else { format!("{place}?{}", self.raw_query) }
+        let url_path = headers::escape(&format!("/{}/", self.url_path.trim_matches('/')));
+        if self.raw_query.is_empty() { url_path } else { format!("{url_path}?{}", self.raw_query) }
     }
 
     /// Returns the `Content-Location`: the same URL with an explicit `format` parameter, so that caches can ignore
     /// `Accept`.
     fn location(&self) -> Option<HeaderValue> {
-        let format = self.format.filter(|format| self.query.get("format") != format.word())?;
+        let format = self.format.filter(|format| self.query.get("format") != format.query_value())?;
         let mut query = self.query.clone();
-        query.set("format", format.word());
+        query.set("format", format.query_value());
         if format == Format::Car {
-            self.car.name_in(&mut query);
+            self.car.add_to_query(&mut query);
         }
         // Extra slashes are trimmed, because a URL that starts with `//` names a host.
-        let place = headers::escape(self.place.trim_start_matches('/'));
-        HeaderValue::try_from(format!("/{place}?{}", query.encode())).ok()
+        let url_path = headers::escape(self.url_path.trim_start_matches('/'));
+        HeaderValue::try_from(format!("/{url_path}?{}", query.encode())).ok()
     }
 }
 
 impl Gateway {
-    async fn answer(&self, head: &Parts) -> Result<Response, Refusal> {
+    async fn handle(&self, head: &Parts) -> Result<Response, GatewayError> {
         let allowed = HeaderValue::from_static("GET, HEAD, OPTIONS");
         if !matches!(head.method, Method::GET | Method::HEAD) {
             let mut response = match head.method {
@@ -176,122 +178,128 @@ impl Gateway {
             response.headers_mut().insert(ALLOW, allowed);
             return Ok(response);
         }
-        let place = mux::decoded_path(&head.uri);
-        let refused = |message: &str| Refusal::new(StatusCode::BAD_REQUEST, message);
-        let place = std::str::from_utf8(&place).map_err(|_| refused("the path is not UTF-8"))?;
+        let url_path = mux::decoded_path(&head.uri);
+        let bad_request = |message: &str| GatewayError::new(StatusCode::BAD_REQUEST, message);
+        let url_path = std::str::from_utf8(&url_path).map_err(|_| bad_request("the path is not UTF-8"))?;
         let raw_query = head.uri.query().unwrap_or_default();
         for (what, text, limit) in
-            [("path", place, path::MAX_PATH_BYTES), ("query", raw_query, MAX_QUERY_BYTES)]
+            [("path", url_path, path::MAX_PATH_BYTES), ("query", raw_query, MAX_QUERY_BYTES)]
         {
             if text.len() > limit {
                 let message = format!("the {what} has {} bytes, the limit is {limit}", text.len());
-                return Err(Refusal::new(StatusCode::URI_TOO_LONG, message));
+                return Err(GatewayError::new(StatusCode::URI_TOO_LONG, message));
             }
         }
         let query = Query::parse(raw_query);
-        if let Some(place) = of_protocol(place, &query)? {
-            return moved(StatusCode::MOVED_PERMANENTLY, &place);
+        if let Some(location) = protocol_handler_path(url_path, &query)? {
+            return redirect(StatusCode::MOVED_PERMANENTLY, &location);
         }
-        let missing = || Refusal::new(StatusCode::NOT_FOUND, "404 page not found");
-        let (text, origin, has_files) = match self.hosts.route(self.core.names.links(), head, place).await? {
-            Route::Content { path, origin, has_files } => (path, origin, has_files),
-            Route::Moved(place) => return moved(StatusCode::MOVED_PERMANENTLY, &place),
-            Route::Missing => return Err(missing()),
-        };
+        let missing = || GatewayError::new(StatusCode::NOT_FOUND, "404 page not found");
+        let (text, origin, allows_deserialized) =
+            match self.hosts.route(self.core.names.links(), head, url_path).await? {
+                Route::Content { path, origin, allows_deserialized } => (path, origin, allows_deserialized),
+                Route::Moved(location) => return redirect(StatusCode::MOVED_PERMANENTLY, &location),
+                Route::Missing => return Err(missing()),
+            };
         if !text.starts_with("/ipfs/") && !text.starts_with("/ipns/") {
             return Err(missing());
         }
-        if let Some(elsewhere) = misplaced(&text, &origin, head)? {
-            return Ok(elsewhere);
+        if let Some(response) = canonical_redirect(&text, &origin, head)? {
+            return Ok(response);
         }
         let format = Format::of(&query, &head.headers)?;
         let car = match format {
             Some(Format::Car) => {
-                car::Options::of(&query, &head.headers).map_err(|message| refused(&message))?
+                car::Options::of(&query, &head.headers).map_err(|message| bad_request(&message))?
             }
             _ => car::Options::default(),
         };
-        let path = path::parse(&text).map_err(Refusal::from)?;
-        if !has_files && !can_be_verified(&path, format) {
+        let path = path::parse(&text).map_err(GatewayError::from)?;
+        if !allows_deserialized && !is_trustless(&path, format) {
             let message = "only trustless requests are accepted on this gateway: \
                          https://specs.ipfs.tech/http-gateways/trustless-gateway/";
-            return Err(Refusal::new(StatusCode::NOT_ACCEPTABLE, message));
+            return Err(GatewayError::new(StatusCode::NOT_ACCEPTABLE, message));
         }
         let is_head = head.method == Method::HEAD;
         let headers = &head.headers;
         let request =
-            ContentRequest { text, path, place, origin, raw_query, query, headers, is_head, format, car };
-        let answer = self.content(&request).await;
-        let mut response = answer.unwrap_or_else(|refusal| refusal.into_response(shows_pages(headers)));
-        let own = response.headers_mut();
+            ContentRequest { text, path, url_path, origin, raw_query, query, headers, is_head, format, car };
+        let result = self.content(&request).await;
+        let mut response = result.unwrap_or_else(|error| error.into_response(accepts_html(headers)));
+        let response_headers = response.headers_mut();
         if let Some(location) = request.location() {
-            own.insert(CONTENT_LOCATION, location);
+            response_headers.insert(CONTENT_LOCATION, location);
         }
-        if let Ok(path) = HeaderValue::from_str(&utf8_percent_encode(&request.text, PLAIN).to_string()) {
-            own.insert(X_IPFS_PATH, path);
+        if let Ok(path) =
+            HeaderValue::from_str(&utf8_percent_encode(&request.text, PATH_HEADER_ESCAPES).to_string())
+        {
+            response_headers.insert(X_IPFS_PATH, path);
         }
         Ok(response)
     }
 
-    async fn content(&self, request: &ContentRequest<'_>) -> Result<Response, Refusal> {
-        let is_cached = wants_cached(request.headers);
+    async fn content(&self, request: &ContentRequest<'_>) -> Result<Response, GatewayError> {
+        let is_cached = is_only_if_cached(request.headers);
         let is_offline = is_cached || self.core.config.no_fetch;
         let missing = || {
             let message =
                 format!("{} not in local datastore", cluster_compat::go::quote::quote(&request.text));
-            Refusal::new(StatusCode::PRECONDITION_FAILED, message)
+            GatewayError::new(StatusCode::PRECONDITION_FAILED, message)
         };
         if request.format == Some(Format::Record) {
             let has_peers = !self.core.swarm.connections().is_empty();
-            let answer = record::serve(&self.core.names, is_offline || !has_peers, request).await;
-            let is_missing = |refusal: &Refusal| is_cached && refusal.status.is_server_error();
-            return answer.map_err(|refusal| if is_missing(&refusal) { missing() } else { refusal });
+            let result = record::serve(&self.core.names, is_offline || !has_peers, request).await;
+            let is_missing = |error: &GatewayError| is_cached && error.status.is_server_error();
+            return result.map_err(|error| if is_missing(&error) { missing() } else { error });
         }
-        let source = self.core.source_for_browsers(is_offline).noting();
+        let source = self.core.gateway_source(is_offline).recording();
         if !is_cached {
-            let found = find(&source, request).await?;
+            let found = resolve_request(&source, request).await?;
             return respond(source, found, request).await;
         }
         // An `only-if-cached` request fails instead of waiting for missing content.
-        match tokio::time::timeout(CACHED_TIMEOUT, find(&source, request)).await {
-            Ok(Ok(Found::Content(resolved))) if !is_here(&source, &resolved, request).await => Err(missing()),
+        match tokio::time::timeout(CACHED_TIMEOUT, resolve_request(&source, request)).await {
+            Ok(Ok(Lookup::Content(resolved))) if !is_local(&source, &resolved, request).await => {
+                Err(missing())
+            }
             Ok(Ok(found)) => respond(source, found, request).await,
-            Ok(Err(refusal)) if refusal.status.is_client_error() && !refusal.is_missing => Err(refusal),
+            Ok(Err(error)) if error.status.is_client_error() && !error.is_missing => Err(error),
             _ => Err(missing()),
         }
     }
 }
 
 /// Outcome of resolving the content path of a request.
-enum Found {
+enum Lookup {
     Content(Resolved),
     /// A response produced by the website's `_redirects` rules.
-    Answer(Response),
+    Response(Response),
     /// The path of a CAR request does not exist below this root. The blocks read during resolution prove the absence.
-    Nowhere(super::Cid),
+    Absent(super::Cid),
 }
 
 /// Resolves the request's path, and applies the website's `_redirects` rules if the path does not exist.
-async fn find(source: &Source, request: &ContentRequest<'_>) -> Result<Found, Refusal> {
-    let failed = |cause: &Error| Refusal::unresolved(&request.text, cause);
-    let (path, fresh) = path::follow(source, request.path.clone()).await.map_err(|cause| failed(&cause))?;
+async fn resolve_request(source: &Source, request: &ContentRequest<'_>) -> Result<Lookup, GatewayError> {
+    let failed = |cause: &Error| GatewayError::unresolved(&request.text, cause);
+    let (path, max_age) = path::follow(source, request.path.clone()).await.map_err(|cause| failed(&cause))?;
     let cause = match path::resolve(source, &path).await {
-        Ok(resolved) => return Ok(Found::Content(Resolved { fresh, ..resolved })),
+        Ok(resolved) => return Ok(Lookup::Content(Resolved { max_age, ..resolved })),
         Err(cause) => cause,
     };
     if !matches!(cause, Error::NoPath(_)) {
         return Err(failed(&cause));
     }
     if let (Some(Format::Car), Path::Immutable { root, .. }) = (request.format, &path) {
-        return Ok(Found::Nowhere(*root));
+        return Ok(Lookup::Absent(*root));
     }
     if request.format.is_none() && request.origin != Origin::Shared {
-        match website::instead(&source.silent(), &path, request).await? {
-            Some(website::Instead::Answer(response)) => return Ok(Found::Answer(response)),
-            Some(website::Instead::Path(other)) => {
+        match website::fallback(&source.unrecorded(), &path, request).await? {
+            Some(website::Fallback::Response(response)) => return Ok(Lookup::Response(response)),
+            Some(website::Fallback::Path(other)) => {
                 let resolved = path::resolve(source, &other).await;
-                let resolved = resolved.map_err(|cause| Refusal::unresolved(&other.to_string(), &cause))?;
-                return Ok(Found::Content(Resolved { fresh, ..resolved }));
+                let resolved =
+                    resolved.map_err(|cause| GatewayError::unresolved(&other.to_string(), &cause))?;
+                return Ok(Lookup::Content(Resolved { max_age, ..resolved }));
             }
             None => {}
         }
@@ -300,27 +308,31 @@ async fn find(source: &Source, request: &ContentRequest<'_>) -> Result<Found, Re
 }
 
 /// Builds the response for a resolved request, including its caching headers.
-async fn respond(source: Source, found: Found, request: &ContentRequest<'_>) -> Result<Response, Refusal> {
-    let way = source.noted();
-    let source = source.silent();
+async fn respond(
+    source: Source,
+    found: Lookup,
+    request: &ContentRequest<'_>,
+) -> Result<Response, GatewayError> {
+    let path_blocks = source.recorded();
+    let source = source.unrecorded();
     let resolved = match found {
-        Found::Content(resolved) => resolved,
-        Found::Answer(response) => return Ok(response),
-        Found::Nowhere(root) => return car::nowhere(source, root, way, request).await,
+        Lookup::Content(resolved) => resolved,
+        Lookup::Response(response) => return Ok(response),
+        Lookup::Absent(root) => return car::serve_absence_proof(source, root, path_blocks, request).await,
     };
-    let own = Format::of_codec(resolved.cid.codec());
-    let etags = etags(&resolved, own, &way, request)?;
-    let mut response = match ranges::known(request.headers, &etags) {
-        Some(etag) => unchanged(etag, &resolved, request),
+    let native_format = Format::of_codec(resolved.cid.codec());
+    let etags = etags(&resolved, native_format, &path_blocks, request)?;
+    let mut response = match ranges::matching_etag(request.headers, &etags) {
+        Some(etag) => not_modified(etag, &resolved, request),
         None => match request.format {
             Some(Format::Raw) => block::raw(&source, &resolved, request).await?,
-            Some(Format::Car) => car::serve(source, way, &resolved, request).await?,
-            Some(Format::Tar) => archive(source, &resolved, request).await?,
+            Some(Format::Car) => car::serve(source, path_blocks, &resolved, request).await?,
+            Some(Format::Tar) => serve_tar(source, &resolved, request).await?,
             Some(Format::DagJson | Format::DagCbor) => block::document(&source, &resolved, request).await?,
-            _ if own.is_some() || !resolved.remainder.is_empty() => {
+            _ if native_format.is_some() || !resolved.remainder.is_empty() => {
                 block::document(&source, &resolved, request).await?
             }
-            _ => files(&source, &resolved, request).await?,
+            _ => serve_unixfs(&source, &resolved, request).await?,
         },
     };
     let headers = response.headers_mut();
@@ -328,9 +340,13 @@ async fn respond(source: Source, found: Found, request: &ContentRequest<'_>) -> 
         if let Some(etag) = etags.first().and_then(|etag| HeaderValue::from_str(etag).ok()) {
             headers.insert(ETAG, etag);
         }
-        let caching = if request.is_mutable() { headers::age(resolved.fresh, None) } else { Some(IMMUTABLE) };
-        if let Some(caching) = caching {
-            headers.insert(CACHE_CONTROL, caching);
+        let cache_policy = if request.is_mutable() {
+            headers::cache_control(resolved.max_age, None)
+        } else {
+            Some(IMMUTABLE)
+        };
+        if let Some(cache_policy) = cache_policy {
+            headers.insert(CACHE_CONTROL, cache_policy);
         }
     }
     let roots: Vec<String> = resolved.roots.iter().map(ToString::to_string).collect();
@@ -343,36 +359,36 @@ async fn respond(source: Source, found: Found, request: &ContentRequest<'_>) -> 
 /// Returns the entity tags that the response may have. The first is the default; a directory listing has the second.
 fn etags(
     resolved: &Resolved,
-    own: Option<Format>,
-    way: &[super::Cid],
+    native_format: Option<Format>,
+    path_blocks: &[super::Cid],
     request: &ContentRequest<'_>,
-) -> Result<Vec<String>, Refusal> {
+) -> Result<Vec<String>, GatewayError> {
     let cid = &resolved.cid;
     Ok(match request.format {
-        Some(Format::Car) => vec![request.car.etag(&resolved.to_path(), way, resolved.cid)],
+        Some(Format::Car) => vec![request.car.etag(&resolved.to_path(), path_blocks, resolved.cid)],
         Some(Format::Raw | Format::Tar) => vec![headers::etag(cid, request.format)],
         Some(Format::DagJson | Format::DagCbor) => {
-            vec![headers::etag(cid, Some(block::form_of(own, request)?))]
+            vec![headers::etag(cid, Some(block::document_format(native_format, request)?))]
         }
-        _ if own.is_none() => vec![headers::etag(cid, None), listing::etag(cid)],
-        _ if block::is_shown(own, request) => vec![preview::etag(cid)],
-        _ => vec![headers::etag(cid, Some(block::form_of(own, request)?))],
+        _ if native_format.is_none() => vec![headers::etag(cid, None), listing::etag(cid)],
+        _ if block::is_previewed(native_format, request) => vec![preview::etag(cid)],
+        _ => vec![headers::etag(cid, Some(block::document_format(native_format, request)?))],
     })
 }
 
 /// Builds the 304 Not Modified response, with its `ETag` and `Cache-Control` headers.
-fn unchanged(etag: &str, resolved: &Resolved, request: &ContentRequest<'_>) -> Response {
+fn not_modified(etag: &str, resolved: &Resolved, request: &ContentRequest<'_>) -> Response {
     let mut response = respond::empty(StatusCode::NOT_MODIFIED);
     let headers = response.headers_mut();
-    let caching = match () {
+    let cache_policy = match () {
         () if etag == listing::etag(&resolved.cid) || etag == preview::etag(&resolved.cid) => {
-            listing::caching(resolved, request)
+            listing::cache_policy(resolved, request)
         }
-        () if request.is_mutable() => headers::age(resolved.fresh, None),
+        () if request.is_mutable() => headers::cache_control(resolved.max_age, None),
         () => Some(IMMUTABLE),
     };
-    if let Some(caching) = caching {
-        headers.insert(CACHE_CONTROL, caching);
+    if let Some(cache_policy) = cache_policy {
+        headers.insert(CACHE_CONTROL, cache_policy);
     }
     if let Ok(etag) = HeaderValue::from_str(etag) {
         headers.insert(ETAG, etag);
@@ -381,22 +397,22 @@ fn unchanged(etag: &str, resolved: &Resolved, request: &ContentRequest<'_>) -> R
 }
 
 /// Serves a UnixFS file, directory or symbolic link.
-async fn files(
+async fn serve_unixfs(
     source: &Source,
     resolved: &Resolved,
     request: &ContentRequest<'_>,
-) -> Result<Response, Refusal> {
-    if !listing::may_be(&resolved.cid) {
+) -> Result<Response, GatewayError> {
+    if !listing::may_be_unixfs(&resolved.cid) {
         return block::raw(source, resolved, request).await;
     }
     let entry = unixfs::stat(source, resolved.cid).await?;
     match &entry.kind {
         EntryKind::File if ranges::is_unchanged(request.headers, entry.mtime.map(|(secs, _)| secs)) => {
-            Ok(unchanged(&headers::etag(&resolved.cid, None), resolved, request))
+            Ok(not_modified(&headers::etag(&resolved.cid, None), resolved, request))
         }
         EntryKind::File => {
             let etag = headers::etag(&resolved.cid, None);
-            file::serve(source, &entry, request, headers::name_of(&request.text), &etag).await
+            file::serve(source, &entry, request, headers::file_name(&request.text), &etag).await
         }
         EntryKind::Symlink(target) => {
             let mut response = Response::new(Body::whole(target.clone()));
@@ -408,65 +424,65 @@ async fn files(
 }
 
 /// Serves a file or a directory tree as a tar archive.
-async fn archive(
+async fn serve_tar(
     source: Source,
     resolved: &Resolved,
     request: &ContentRequest<'_>,
-) -> Result<Response, Refusal> {
+) -> Result<Response, GatewayError> {
     let entry = unixfs::stat(&source, resolved.cid).await?;
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
     let now = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
     let pieces = tar::pack(source, entry, resolved.cid.to_string().into_bytes(), now);
-    let mut response = Response::new(answer::begun(pieces, 1).await?);
+    let mut response = Response::new(response::prefetched_body(pieces, 1).await?);
     let name = format!("{}.tar", resolved.cid);
-    block::attach(&mut response, Format::Tar, request, headers::Disposition::Attachment, &name);
+    block::set_content_headers(&mut response, Format::Tar, request, headers::Disposition::Attachment, &name);
     Ok(response)
 }
 
 /// Returns whether the request has `Cache-Control: only-if-cached`. See RFC 9111, section 5.2.1.7.
-fn wants_cached(headers: &HeaderMap) -> bool {
+fn is_only_if_cached(headers: &HeaderMap) -> bool {
     let directives = headers.get_all(CACHE_CONTROL).into_iter().filter_map(|value| value.to_str().ok());
     directives
         .flat_map(|value| value.split(','))
-        .any(|word| word.trim().eq_ignore_ascii_case("only-if-cached"))
+        .any(|query_value| query_value.trim().eq_ignore_ascii_case("only-if-cached"))
 }
 
 /// Returns whether the blocks for a response are stored locally. Checks at most [`MAX_CHECKED`] blocks.
-async fn is_here(source: &Source, resolved: &Resolved, request: &ContentRequest<'_>) -> bool {
+async fn is_local(source: &Source, resolved: &Resolved, request: &ContentRequest<'_>) -> bool {
     let wanted = match request.format {
         Some(Format::Car) => request.car.wanted(Vec::new(), resolved.cid, u64::MAX),
         Some(Format::Tar) => car::Options::default().wanted(Vec::new(), resolved.cid, u64::MAX),
-        None | Some(Format::Json | Format::Cbor) => car::Options::default().whole_entity(resolved.cid),
-        Some(_) => Wanted {
-            rest: Some((resolved.cid, Reach::Block)),
-            ..car::Options::default().whole_entity(resolved.cid)
+        None | Some(Format::Json | Format::Cbor) => car::Options::default().entity_spec(resolved.cid),
+        Some(_) => ExportSpec {
+            rest: Some((resolved.cid, ExportScope::Block)),
+            ..car::Options::default().entity_spec(resolved.cid)
         },
     };
-    Walk::new(source.silent(), wanted).is_here(MAX_CHECKED).await
+    Walk::new(source.unrecorded(), wanted).is_local(MAX_CHECKED).await
 }
 
 /// Returns whether a request is trustless, which means that the client can verify the response from the path alone.
-fn can_be_verified(path: &Path, format: Option<Format>) -> bool {
+fn is_trustless(path: &Path, format: Option<Format>) -> bool {
     match (path, format) {
         (Path::Immutable { .. }, Some(Format::Car)) => true,
         (Path::Immutable { segments, .. }, Some(Format::Raw)) => segments.is_empty(),
         (Path::Mutable { name, segments }, Some(Format::Record)) => {
-            segments.is_empty() && names::peer_of(name).is_some()
+            segments.is_empty() && names::parse_ipns_name(name).is_some()
         }
         _ => false,
     }
 }
 
 /// Converts `?uri=ipfs://…` to a gateway path. Browsers send this query if the gateway is their protocol handler.
-fn of_protocol(place: &str, query: &Query) -> Result<Option<String>, Refusal> {
+fn protocol_handler_path(url_path: &str, query: &Query) -> Result<Option<String>, GatewayError> {
     let uri = query.get("uri");
-    if uri.is_empty() || !matches!(place, "/ipfs/" | "/ipns/" | "/ipfs" | "/ipns") {
+    if uri.is_empty() || !matches!(url_path, "/ipfs/" | "/ipns/" | "/ipfs" | "/ipns") {
         return Ok(None);
     }
     let (scheme, rest) = uri.split_once("://").unwrap_or_default();
     if !matches!(scheme, "ipfs" | "ipns") {
         let message = format!("uri query parameter scheme must be ipfs or ipns: {uri:?}");
-        return Err(Refusal::new(StatusCode::BAD_REQUEST, message));
+        return Err(GatewayError::new(StatusCode::BAD_REQUEST, message));
     }
     let (path, query) = rest.split_once('?').map_or((rest, None), |(path, query)| (path, Some(query)));
     let path = headers::escape(&percent_decode_str(path).decode_utf8_lossy());
@@ -475,29 +491,29 @@ fn of_protocol(place: &str, query: &Query) -> Result<Option<String>, Refusal> {
 }
 
 /// Redirects a non-canonical content path, and rejects the registration of a service worker for a whole namespace.
-fn misplaced(text: &str, origin: &Origin, head: &Parts) -> Result<Option<Response>, Refusal> {
+fn canonical_redirect(text: &str, origin: &Origin, head: &Parts) -> Result<Option<Response>, GatewayError> {
     let mut segments = text.split('/').skip(1);
     let (namespace, root) = (segments.next().unwrap_or_default(), segments.next().unwrap_or_default());
     let rest: String = segments.map(|segment| format!("/{segment}")).collect();
     if rest.is_empty() && head.headers.get("service-worker").is_some_and(|value| value == "script") {
         let message = "navigator.serviceWorker: registration is not allowed for this scope";
-        return Err(Refusal::new(StatusCode::BAD_REQUEST, message));
+        return Err(GatewayError::new(StatusCode::BAD_REQUEST, message));
     }
     if *origin != Origin::Shared {
         return Ok(None);
     }
     let query = head.uri.query().map_or_else(String::new, |query| format!("?{query}"));
     if namespace == "ipfs" && matches!(root, "ipfs" | "ipns") && rest.len() > 1 {
-        let place = format!("/{root}{}{query}", headers::escape(&rest));
-        return moved(StatusCode::MOVED_PERMANENTLY, &place).map(Some);
+        let location = format!("/{root}{}{query}", headers::escape(&rest));
+        return redirect(StatusCode::MOVED_PERMANENTLY, &location).map(Some);
     }
     // An IPNS name has one canonical URL, in lower-case base 36, because subdomains are case-insensitive.
-    let peer = names::peer_of(root).filter(|_| namespace == "ipns");
+    let peer = names::parse_ipns_name(root).filter(|_| namespace == "ipns");
     let name = peer.map(|peer| multibase::encode(Base::Base36Lower, ipns::name_cid(&peer).to_bytes()));
     match name.filter(|name| name != root) {
         Some(name) => {
-            let place = format!("/ipns/{name}{}{query}", headers::escape(&rest));
-            moved(StatusCode::FOUND, &place).map(Some)
+            let location = format!("/ipns/{name}{}{query}", headers::escape(&rest));
+            redirect(StatusCode::FOUND, &location).map(Some)
         }
         None => Ok(None),
     }

@@ -20,8 +20,8 @@ const CHUNK: usize = 64;
 /// Removes all unreachable blocks. Calls `removed` for each with a CID of the raw codec, as Kubo reports it. Performs
 /// blocking I/O.
 pub(super) fn collect(repo: &Repo, mut removed: impl FnMut(Cid)) -> Result<(), Error> {
-    let began = repo.leases().collect().ok_or(Error::Collecting)?;
-    mark(repo, &began.roots)?;
+    let start = repo.leases().start_collection().ok_or(Error::Collecting)?;
+    mark(repo, &start.roots)?;
     let mut after: Option<Vec<u8>> = None;
     loop {
         let page = repo.blocks_after(after.as_deref())?;
@@ -32,15 +32,15 @@ pub(super) fn collect(repo: &Repo, mut removed: impl FnMut(Cid)) -> Result<(), E
         if garbage.is_empty() {
             continue;
         }
-        for key in repo.sweep(garbage, began.horizon)? {
+        for key in repo.sweep(garbage, start.horizon)? {
             if let Some(cid) = raw_cid(&key) {
                 removed(cid);
             }
         }
     }
-    drop(began.end);
+    drop(start.guard);
     // If hole punching fails, the blocks are still removed and the database reuses their space.
-    if let Err(cause) = repo.give_back() {
+    if let Err(cause) = repo.reclaim_space() {
         warn!(target: "node", "the disk does not get the place of removed blocks: {cause}");
     }
     Ok(())
@@ -48,7 +48,7 @@ pub(super) fn collect(repo: &Repo, mut removed: impl FnMut(Cid)) -> Result<(), E
 
 /// Marks the local blocks of a DAG that is about to become reachable, if a collection is running. Performs blocking
 /// I/O.
-pub(super) fn spare(repo: &Repo, root: Cid) -> Result<(), Error> {
+pub(super) fn protect(repo: &Repo, root: Cid) -> Result<(), Error> {
     // If no collection is running, every block counts as marked.
     match repo.leases().is_marked(&key(&root)) {
         true => Ok(()),
@@ -72,14 +72,14 @@ fn mark(repo: &Repo, roots: &[Cid]) -> Result<(), Error> {
         }
     }
     // MFS and leased DAGs may be incomplete, so their missing blocks are ignored. Kubo treats MFS the same way.
-    for root in repo.files()?.iter().chain(roots) {
+    for root in repo.mfs_root()?.iter().chain(roots) {
         walk(repo, *root, &mut seen, false)?;
     }
     Ok(())
 }
 
 /// Marks all blocks reachable from `root` that are not in `seen`. A missing block is an error if `is_complete` is set.
-fn walk(repo: &Repo, root: Cid, seen: &mut HashSet<Fingerprint>, is_whole: bool) -> Result<(), Error> {
+fn walk(repo: &Repo, root: Cid, seen: &mut HashSet<Fingerprint>, is_complete: bool) -> Result<(), Error> {
     let mut todo = Vec::from_iter(seen.insert(Fingerprint::of(&root)).then_some(root));
     while !todo.is_empty() {
         let mut chunk = todo.split_off(todo.len().saturating_sub(CHUNK));
@@ -97,7 +97,7 @@ fn walk(repo: &Repo, root: Cid, seen: &mut HashSet<Fingerprint>, is_whole: bool)
                         warn!(target: "node", %cid, "a pinned block cannot be read: {cause}");
                     }
                 }
-                None if is_whole => {
+                None if is_complete => {
                     return Err(Error::message(format!(
                         "could not walk {root}, which is pinned: ipld: could not find {cid}"
                     )));
@@ -126,8 +126,8 @@ mod tests {
     }
 
     #[test]
-    fn what_a_pin_reaches_stays_and_the_rest_goes() {
-        let (_folder, repo) = repo();
+    fn collection_removes_only_unpinned_blocks() {
+        let (_dir, repo) = repo();
         let (leaf, lone, direct) = (block(b"leaf"), block(b"lone"), block(b"direct"));
         let root = node(&[leaf.cid]);
         repo.put(&[leaf.clone(), lone.clone(), direct.clone(), root.clone()]).unwrap();
@@ -141,11 +141,11 @@ mod tests {
     }
 
     #[test]
-    fn what_is_put_under_a_lease_stays_even_if_it_was_there_before() {
-        let (_folder, repo) = repo();
+    fn lease_protects_new_and_rewritten_blocks() {
+        let (_dir, repo) = repo();
         let (old, new) = (block(b"old"), block(b"new"));
         repo.put(std::slice::from_ref(&old)).unwrap();
-        let lease = repo.leases().hold(None);
+        let lease = repo.leases().acquire(None);
         repo.put(&[old.clone(), new.clone()]).unwrap();
         assert_eq!(removed(&repo), []);
         drop(lease);
@@ -153,46 +153,46 @@ mod tests {
     }
 
     #[test]
-    fn what_is_being_walked_stays() {
-        let (_folder, repo) = repo();
+    fn lease_protects_the_dag_of_its_root() {
+        let (_dir, repo) = repo();
         let leaf = block(b"leaf");
         let root = node(&[leaf.cid]);
         repo.put(&[leaf.clone(), root.clone()]).unwrap();
-        let lease = repo.leases().hold(Some(root.cid));
+        let lease = repo.leases().acquire(Some(root.cid));
         assert_eq!(removed(&repo), []);
         drop(lease);
         assert_eq!(removed(&repo).len(), 2);
     }
 
     #[test]
-    fn a_walk_that_begins_while_blocks_are_swept_keeps_what_it_finds() {
-        let (_folder, repo) = repo();
+    fn block_marked_during_a_collection_is_not_swept() {
+        let (_dir, repo) = repo();
         let leaf = block(b"leaf");
         repo.put(std::slice::from_ref(&leaf)).unwrap();
-        let began = repo.leases().collect().unwrap();
-        assert!(repo.leases().collect().is_none(), "one at a time");
+        let start = repo.leases().start_collection().unwrap();
+        assert!(repo.leases().start_collection().is_none(), "only one collection may run at a time");
         repo.leases().mark([&leaf.cid]);
-        let swept = repo.sweep(vec![leaf.cid.hash().to_bytes()], began.horizon).unwrap();
+        let swept = repo.sweep(vec![leaf.cid.hash().to_bytes()], start.horizon).unwrap();
         assert!(swept.is_empty() && repo.get(&leaf.cid).unwrap().is_some());
     }
 
     #[test]
-    fn what_the_mutable_files_reach_stays_and_what_is_put_into_them_meanwhile_too() {
-        let (_folder, repo) = repo();
+    fn mfs_blocks_survive_even_if_linked_during_a_collection() {
+        let (_dir, repo) = repo();
         let (leaf, other, lone) = (block(b"leaf"), block(b"other"), block(b"lone"));
         let (root, copied) = (node(&[leaf.cid]), node(&[other.cid]));
         repo.put(&[leaf.clone(), other.clone(), lone.clone(), root.clone(), copied.clone()]).unwrap();
-        repo.set_files(root.cid).unwrap();
-        let began = repo.leases().collect().unwrap();
-        mark(&repo, &began.roots).unwrap();
-        spare(&repo, copied.cid).unwrap();
+        repo.set_mfs_root(root.cid).unwrap();
+        let start = repo.leases().start_collection().unwrap();
+        mark(&repo, &start.roots).unwrap();
+        protect(&repo, copied.cid).unwrap();
         let all = [&leaf, &other, &lone, &root, &copied].map(|block| key(&block.cid)).to_vec();
-        assert_eq!(repo.sweep(all, began.horizon).unwrap(), [key(&lone.cid)]);
+        assert_eq!(repo.sweep(all, start.horizon).unwrap(), [key(&lone.cid)]);
     }
 
     #[test]
-    fn nothing_goes_while_a_pinned_dag_has_a_hole() {
-        let (_folder, repo) = repo();
+    fn incomplete_pinned_dag_aborts_the_collection() {
+        let (_dir, repo) = repo();
         let (leaf, lone) = (block(b"leaf"), block(b"lone"));
         let inner = node(&[leaf.cid]);
         let root = node(&[inner.cid]);

@@ -16,9 +16,9 @@ use prost::Message as _;
 /// Maximum size of an IPNS record. See "Record Size Limit" in the specification.
 pub(super) const MAX_BYTES: usize = 10 << 10;
 /// Prefix that is prepended to a record's data before signing.
-const SIGNED_WITH: &[u8] = b"ipns-signature:";
+const SIGNATURE_PREFIX: &[u8] = b"ipns-signature:";
 /// Prefix of the DHT keys of IPNS records.
-const PREFIX: &[u8] = b"/ipns/";
+const DHT_KEY_PREFIX: &[u8] = b"/ipns/";
 
 /// Protobuf wire format of an IPNS record.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -50,39 +50,39 @@ pub(super) struct Record {
     pub(super) value: String,
     pub(super) sequence: u64,
     /// Expiry time of the record, in the RFC 3339 text that was signed.
-    pub(super) until: String,
+    pub(super) expires_at: String,
     /// How long a resolver may cache the record.
     pub(super) ttl: Duration,
 }
 
 impl Record {
     /// Returns the time from `now` until the record expires.
-    pub(super) fn left(&self, now: SystemTime) -> Duration {
-        let end = Time::parse_rfc3339(&self.until).map_or(0, Time::unix_nanos);
+    pub(super) fn remaining_lifetime(&self, now: SystemTime) -> Duration {
+        let end = Time::parse_rfc3339(&self.expires_at).map_or(0, Time::unix_nanos);
         let end = Duration::from_nanos(u64::try_from(end).unwrap_or(0));
         end.saturating_sub(now.duration_since(UNIX_EPOCH).unwrap_or_default())
     }
 
     /// Returns the record's TTL, capped by its remaining lifetime. Go: boxo `namesys`, `calculateBestTTL`.
-    pub(super) fn fresh(&self, now: SystemTime) -> Duration {
-        self.ttl.min(self.left(now))
+    pub(super) fn cache_ttl(&self, now: SystemTime) -> Duration {
+        self.ttl.min(self.remaining_lifetime(now))
     }
 
     /// Returns whether this record supersedes `other`, comparing the sequence number and then the expiry time.
-    fn is_after(&self, other: &Self) -> bool {
-        let end = |record: &Self| Time::parse_rfc3339(&record.until).map_or(0, Time::unix_nanos);
+    fn supersedes(&self, other: &Self) -> bool {
+        let end = |record: &Self| Time::parse_rfc3339(&record.expires_at).map_or(0, Time::unix_nanos);
         (self.sequence, end(self)) > (other.sequence, end(other))
     }
 }
 
 /// A verified IPNS record together with its signed bytes.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Signed {
+pub(super) struct SignedRecord {
     pub(super) record: Record,
     pub(super) bytes: Vec<u8>,
 }
 
-impl Signed {
+impl SignedRecord {
     /// Decodes an IPNS record and verifies that it is valid for `name` at `now`.
     pub(super) fn read(name: &PeerId, bytes: Vec<u8>, now: SystemTime) -> Result<Self, String> {
         Ok(Self { record: verify(name, &bytes, now)?, bytes })
@@ -90,12 +90,12 @@ impl Signed {
 }
 
 /// DHT validator: returns whether `value` is a valid IPNS record for `key` and supersedes the stored record.
-pub(super) fn is_better(key: &[u8], value: &[u8], kept: Option<&[u8]>) -> bool {
-    let name = key.strip_prefix(PREFIX).and_then(|name| PeerId::from_bytes(name).ok());
+pub(super) fn is_better(key: &[u8], value: &[u8], stored: Option<&[u8]>) -> bool {
+    let name = key.strip_prefix(DHT_KEY_PREFIX).and_then(|name| PeerId::from_bytes(name).ok());
     let now = SystemTime::now();
     let Some(Ok(record)) = name.map(|name| verify(&name, value, now)) else { return false };
-    let kept = kept.and_then(|kept| verify(&name?, kept, now).ok());
-    kept.is_none_or(|kept| record.is_after(&kept))
+    let stored = stored.and_then(|stored| verify(&name?, stored, now).ok());
+    stored.is_none_or(|stored| record.supersedes(&stored))
 }
 
 /// Encodes and signs an IPNS record.
@@ -103,25 +103,25 @@ pub(super) fn sign(record: &Record, key: &Keypair) -> Result<Vec<u8>, String> {
     let ttl = u64::try_from(record.ttl.as_nanos()).unwrap_or(u64::MAX);
     let data = ipld::encode_cbor(&Value::Map(vec![
         (b"Value".to_vec(), Value::Bytes(record.value.clone().into_bytes())),
-        (b"Validity".to_vec(), Value::Bytes(record.until.clone().into_bytes())),
+        (b"Validity".to_vec(), Value::Bytes(record.expires_at.clone().into_bytes())),
         (b"ValidityType".to_vec(), Value::Int(0)),
         (b"Sequence".to_vec(), Value::Int(i128::from(record.sequence))),
         (b"TTL".to_vec(), Value::Int(i128::from(ttl))),
     ]));
     let failed = |cause: libp2p::identity::SigningError| cause.to_string();
     // Like Kubo, the node also writes a V1 signature for clients from before 2021.
-    let old = [record.value.as_bytes(), record.until.as_bytes(), b"0"].concat();
+    let old = [record.value.as_bytes(), record.expires_at.as_bytes(), b"0"].concat();
     let public = key.public();
     let is_inline = public.to_peer_id().as_ref().code() == IDENTITY;
     let entry = Entry {
         value: Some(record.value.clone().into_bytes()),
         signature_v1: Some(key.sign(&old).map_err(failed)?),
         validity_type: Some(0),
-        validity: Some(record.until.clone().into_bytes()),
+        validity: Some(record.expires_at.clone().into_bytes()),
         sequence: Some(record.sequence),
         ttl: Some(ttl),
         public_key: (!is_inline).then(|| public.encode_protobuf()),
-        signature_v2: Some(key.sign(&[SIGNED_WITH, &data].concat()).map_err(failed)?),
+        signature_v2: Some(key.sign(&[SIGNATURE_PREFIX, &data].concat()).map_err(failed)?),
         data: Some(data),
     };
     Ok(entry.encode_to_vec())
@@ -136,7 +136,7 @@ pub(super) fn verify(name: &PeerId, bytes: &[u8], now: SystemTime) -> Result<Rec
     let key = public_key(name, entry.public_key.as_deref())?;
     let data = entry.data.ok_or("the record has no signed data")?;
     let signature = entry.signature_v2.ok_or("the record has no signature of version 2")?;
-    if !key.verify(&[SIGNED_WITH, &data].concat(), &signature) {
+    if !key.verify(&[SIGNATURE_PREFIX, &data].concat(), &signature) {
         return Err("the record's signature is not that of its name".into());
     }
     let data = ipld::decode_cbor(&data, true)?;
@@ -148,13 +148,13 @@ pub(super) fn verify(name: &PeerId, bytes: &[u8], now: SystemTime) -> Result<Rec
         Some(Value::Int(number)) => u64::try_from(*number).map_err(|_| format!("{name} is {number}")),
         _ => Err(format!("the record's data has no {name}")),
     };
-    let (value, until) = (bytes_of("Value")?, bytes_of("Validity")?);
+    let (value, expires_at) = (bytes_of("Value")?, bytes_of("Validity")?);
     let (sequence, ttl) = (number_of("Sequence")?, number_of("TTL")?);
     // The protobuf fields outside `data` are not covered by the V2 signature, so they must match the signed data.
-    let differs = entry.value.is_some_and(|outside| outside != value)
-        || entry.validity.is_some_and(|outside| outside != until)
-        || entry.sequence.is_some_and(|outside| outside != sequence)
-        || entry.ttl.is_some_and(|outside| outside != ttl);
+    let differs = entry.value.is_some_and(|unsigned| unsigned != value)
+        || entry.validity.is_some_and(|unsigned| unsigned != expires_at)
+        || entry.sequence.is_some_and(|unsigned| unsigned != sequence)
+        || entry.ttl.is_some_and(|unsigned| unsigned != ttl);
     if differs {
         return Err("what stands beside the record's signed data differs from it".into());
     }
@@ -162,13 +162,14 @@ pub(super) fn verify(name: &PeerId, bytes: &[u8], now: SystemTime) -> Result<Rec
         return Err("the record's validity is of an unknown type".into());
     }
     let text = |bytes: Vec<u8>| String::from_utf8(bytes).map_err(|_| "the record's texts are not UTF-8");
-    let (value, until) = (text(value)?, text(until)?);
-    let end = Time::parse_rfc3339(&until).map_err(|cause| format!("the record's end {until:?}: {cause}"))?;
+    let (value, expires_at) = (text(value)?, text(expires_at)?);
+    let end = Time::parse_rfc3339(&expires_at)
+        .map_err(|cause| format!("the record's end {expires_at:?}: {cause}"))?;
     let now = now.duration_since(UNIX_EPOCH).unwrap_or_default();
     if end <= Time::from_unix(i64::try_from(now.as_secs()).unwrap_or(i64::MAX), now.subsec_nanos()) {
-        return Err(format!("the record ended at {until}"));
+        return Err(format!("the record ended at {expires_at}"));
     }
-    Ok(Record { value, sequence, until, ttl: Duration::from_nanos(ttl) })
+    Ok(Record { value, sequence, expires_at, ttl: Duration::from_nanos(ttl) })
 }
 
 fn public_key(name: &PeerId, sent: Option<&[u8]>) -> Result<PublicKey, String> {
@@ -186,7 +187,7 @@ fn public_key(name: &PeerId, sent: Option<&[u8]>) -> Result<PublicKey, String> {
 
 /// Returns the DHT key of a name's IPNS record.
 pub(super) fn routing_key(name: &PeerId) -> Vec<u8> {
-    [PREFIX, name.to_bytes().as_slice()].concat()
+    [DHT_KEY_PREFIX, name.to_bytes().as_slice()].concat()
 }
 
 /// Converts an IPNS name to a CID with the `libp2p-key` codec.
@@ -202,7 +203,7 @@ mod tests {
         Record {
             value: "/ipfs/bafkqaaa".into(),
             sequence: 7,
-            until: "2100-01-02T03:04:05.000000006Z".into(),
+            expires_at: "2100-01-02T03:04:05.000000006Z".into(),
             ttl: Duration::from_secs(300),
         }
     }
@@ -212,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_is_believed_of_its_own_name_alone() {
+    fn record_verifies_only_for_its_own_name() {
         let (key, other) = (Keypair::generate_ed25519(), Keypair::generate_ed25519());
         let name = key.public().to_peer_id();
         let bytes = sign(&record(), &key).unwrap();
@@ -229,39 +230,42 @@ mod tests {
     }
 
     #[test]
-    fn a_record_that_has_ended_is_not_believed() {
+    fn expired_record_is_rejected() {
         let key = Keypair::generate_ed25519();
-        let old = Record { until: "2020-01-02T03:04:05Z".into(), ..record() };
+        let old = Record { expires_at: "2020-01-02T03:04:05Z".into(), ..record() };
         let refused = verify(&key.public().to_peer_id(), &sign(&old, &key).unwrap(), now()).unwrap_err();
         assert_eq!(refused, "the record ended at 2020-01-02T03:04:05Z");
     }
 
     #[test]
-    fn a_dht_keeps_the_latest_record_of_a_name() {
+    fn dht_validator_accepts_only_newer_records() {
         let key = Keypair::generate_ed25519();
-        let place = routing_key(&key.public().to_peer_id());
+        let dht_key = routing_key(&key.public().to_peer_id());
         let written = |sequence, year: u32| {
-            let until = format!("{year}-01-02T03:04:05Z");
-            sign(&Record { sequence, until, ..record() }, &key).unwrap()
+            let expires_at = format!("{year}-01-02T03:04:05Z");
+            sign(&Record { sequence, expires_at, ..record() }, &key).unwrap()
         };
-        let kept = written(7, 2100);
-        assert!(is_better(&place, &kept, None));
+        let stored = written(7, 2100);
+        assert!(is_better(&dht_key, &stored, None));
         for (sequence, year, expected) in
             [(8, 2090, true), (7, 2101, true), (7, 2100, false), (6, 2200, false)]
         {
             assert_eq!(
-                is_better(&place, &written(sequence, year), Some(&kept)),
+                is_better(&dht_key, &written(sequence, year), Some(&stored)),
                 expected,
                 "{sequence} {year}"
             );
         }
-        assert!(!is_better(&place, &written(9, 2020), Some(&kept)), "it has ended");
-        assert!(!is_better(&routing_key(&PeerId::random()), &kept, None), "another name");
-        assert!(!is_better(b"/pk/x", &kept, None));
+        assert!(!is_better(&dht_key, &written(9, 2020), Some(&stored)), "an expired record is rejected");
+        assert!(
+            !is_better(&routing_key(&PeerId::random()), &stored, None),
+            "a record of another name is rejected"
+        );
+        assert!(!is_better(b"/pk/x", &stored, None));
     }
 
     #[test]
-    fn a_key_that_is_too_long_for_its_name_stands_in_the_record() {
+    fn secp256k1_record_round_trips() {
         let key = Keypair::generate_secp256k1();
         let bytes = sign(&record(), &key).unwrap();
         assert_eq!(verify(&key.public().to_peer_id(), &bytes, now()).unwrap(), record());

@@ -32,19 +32,19 @@ struct Inner {
 
 #[derive(Default)]
 struct State {
-    next: u64,
-    leases: BTreeMap<u64, Held>,
+    next_id: u64,
+    leases: BTreeMap<u64, LeaseEntry>,
     collection: Option<Collection>,
 }
 
-struct Held {
-    from: u64,
+struct LeaseEntry {
+    first_sequence: u64,
     root: Option<Cid>,
 }
 
 struct Collection {
     marks: HashSet<u64>,
-    began: u64,
+    start_sequence: u64,
 }
 
 /// Guard that protects all blocks written during its lifetime from garbage collection.
@@ -54,22 +54,22 @@ pub(super) struct Lease {
 }
 
 /// The state of the leases at the start of a garbage collection.
-pub(super) struct Began {
+pub(super) struct CollectionStart {
     /// Blocks written at or after this sequence number are not collected.
     pub(super) horizon: u64,
     /// Roots of the DAGs that leases protect.
     pub(super) roots: Vec<Cid>,
     /// Guard that ends the collection when it is dropped.
-    pub(super) end: End,
+    pub(super) guard: CollectionGuard,
 }
 
 /// Guard that ends the running garbage collection when it is dropped.
-pub(super) struct End {
+pub(super) struct CollectionGuard {
     inner: Arc<Inner>,
 }
 
 /// Lock guard that freezes the marks during a sweep transaction.
-pub(super) struct Sweeping<'a>(MutexGuard<'a, State>);
+pub(super) struct SweepGuard<'a>(MutexGuard<'a, State>);
 
 /// Returns the storage key of a block, which is its multihash.
 pub(super) fn key(cid: &Cid) -> Vec<u8> {
@@ -93,34 +93,40 @@ impl Leases {
     }
 
     /// Acquires a lease that protects all blocks written from now on, and the DAG below `root`.
-    pub(super) fn hold(&self, root: Option<Cid>) -> Lease {
+    pub(super) fn acquire(&self, root: Option<Cid>) -> Lease {
         let mut state = self.inner.state.lock();
-        let id = state.next;
-        state.next += 1;
-        let from = self.inner.sequence.load(Ordering::SeqCst) + 1;
-        state.leases.insert(id, Held { from, root });
+        let id = state.next_id;
+        state.next_id += 1;
+        let first_sequence = self.inner.sequence.load(Ordering::SeqCst) + 1;
+        state.leases.insert(id, LeaseEntry { first_sequence, root });
         Lease { inner: Arc::clone(&self.inner), id }
     }
 
     /// Returns the sequence number below which an existing block must be rewritten by a put to be safe from collection.
-    pub(super) fn spared_from(&self) -> u64 {
+    pub(super) fn refresh_below(&self) -> u64 {
         let state = self.inner.state.lock();
-        let leases = state.leases.values().map(|leases| leases.from).max().unwrap_or(0);
-        let began = state.collection.as_ref().map_or(0, |collection| collection.began);
-        leases.max(began)
+        let leases = state.leases.values().map(|lease| lease.first_sequence).max().unwrap_or(0);
+        let start_sequence = state.collection.as_ref().map_or(0, |collection| collection.start_sequence);
+        leases.max(start_sequence)
     }
 
     /// Starts a garbage collection. Returns `None` if one is already running.
-    pub(super) fn collect(&self) -> Option<Began> {
+    pub(super) fn start_collection(&self) -> Option<CollectionStart> {
         let mut state = self.inner.state.lock();
         if state.collection.is_some() {
             return None;
         }
-        let began = self.inner.sequence.load(Ordering::SeqCst) + 1;
-        let horizon = state.leases.values().map(|leases| leases.from).min().unwrap_or(began).min(began);
-        let roots = state.leases.values().filter_map(|leases| leases.root).collect();
-        state.collection = Some(Collection { marks: HashSet::new(), began });
-        Some(Began { horizon, roots, end: End { inner: Arc::clone(&self.inner) } })
+        let start_sequence = self.inner.sequence.load(Ordering::SeqCst) + 1;
+        let horizon = state
+            .leases
+            .values()
+            .map(|lease| lease.first_sequence)
+            .min()
+            .unwrap_or(start_sequence)
+            .min(start_sequence);
+        let roots = state.leases.values().filter_map(|lease| lease.root).collect();
+        state.collection = Some(Collection { marks: HashSet::new(), start_sequence });
+        Some(CollectionStart { horizon, roots, guard: CollectionGuard { inner: Arc::clone(&self.inner) } })
     }
 
     /// Marks blocks as live for the running garbage collection, if there is one.
@@ -136,12 +142,12 @@ impl Leases {
     }
 
     /// Locks the marks for the duration of a sweep transaction.
-    pub(super) fn sweeping(&self) -> Sweeping<'_> {
-        Sweeping(self.inner.state.lock())
+    pub(super) fn sweeping(&self) -> SweepGuard<'_> {
+        SweepGuard(self.inner.state.lock())
     }
 }
 
-impl Sweeping<'_> {
+impl SweepGuard<'_> {
     /// Returns whether a block is marked as live.
     pub(super) fn is_marked(&self, key: &[u8]) -> bool {
         is_marked(&self.0, key)
@@ -159,7 +165,7 @@ impl Drop for Lease {
     }
 }
 
-impl Drop for End {
+impl Drop for CollectionGuard {
     fn drop(&mut self) {
         self.inner.state.lock().collection = None;
     }

@@ -29,7 +29,6 @@
 //!   garbage collection needs an 8-byte mark and a 16-byte fingerprint per reachable block.
 //! - No CID or block causes a panic. At the storage limit, new blocks are rejected with Kubo's error message.
 
-mod announced;
 mod car;
 mod directory;
 mod dnslink;
@@ -43,12 +42,13 @@ mod mfs;
 mod names;
 mod path;
 mod pins;
-mod private;
+mod provide_strategy;
 mod providers;
 mod repo;
 mod rpc;
 mod source;
 mod swarm;
+mod swarm_key;
 mod tar;
 #[cfg(test)]
 mod testing;
@@ -186,7 +186,7 @@ impl Core {
 
     /// Returns a block source for a gateway request. Without connected peers, it resolves names from local IPNS
     /// records.
-    fn source_for_browsers(&self, is_offline: bool) -> Source {
+    fn gateway_source(&self, is_offline: bool) -> Source {
         self.source_with(is_offline, is_offline || self.swarm.connections().is_empty())
     }
 
@@ -215,7 +215,7 @@ impl Core {
         self.swarm.stored(cids);
     }
 
-    fn ask_to_stop(&self) -> Result<(), Error> {
+    fn request_stop(&self) -> Result<(), Error> {
         if !self.is_alone {
             return Err(Error::message("this node stops with the cluster peer it belongs to"));
         }
@@ -236,16 +236,16 @@ pub struct Node {
 impl Node {
     /// Opens the repository, starts the swarm, and serves the RPC and the gateway.
     pub async fn start(args: NodeArgs) -> Result<Self, Error> {
-        let NodeArgs { mut config, folder, keypair, is_alone } = args;
-        let place = config.path(&folder);
-        cluster_compat::config::make_folder(&place).map_err(Error::Start)?;
+        let NodeArgs { mut config, folder: dir, keypair, is_alone } = args;
+        let node_dir = config.path(&dir);
+        cluster_compat::config::make_folder(&node_dir).map_err(Error::Start)?;
         let keypair = match keypair {
             Some(keypair) => keypair,
-            None => identity(&place)?,
+            None => identity(&node_dir)?,
         };
-        let secret = private::key(&[&place, &folder])?;
+        let secret = swarm_key::load(&[&node_dir, &dir])?;
         let max_bytes = config.storage_max_bytes;
-        let repo = blocking(move || open(&place, max_bytes)).await?;
+        let repo = blocking(move || open(&node_dir, max_bytes)).await?;
         config.swarm_listen_multiaddress = listen::swarm(&config.swarm_listen_multiaddress);
         let api_listeners = listen::apis(&config.api_listen_multiaddress).await?;
         let gateway_listeners = listen::gateways(&config.gateway_listen_multiaddress).await?;
@@ -262,14 +262,14 @@ impl Node {
             bootstrap: config.bootstrap.clone(),
             mdns: config.mdns,
             blocks: Arc::new(repo.clone()),
-            announced: announced(repo.clone(), config.provide_strategy),
+            announced: provided_cids(repo.clone(), config.provide_strategy),
             tasks: tasks.clone(),
         });
         let swarm = swarm.await.map_err(|cause| Error::Start(cause.to_string()))?;
         let to_repo = repo.clone();
         let fetcher = Fetcher::start(swarm.clone(), Arc::new(move |blocks| to_repo.put(blocks)), &tasks);
         let links = DnsLinks::new(&config.dnslinks);
-        let names = Names::new(&config.path(&folder), keypair.clone(), repo.clone(), swarm.clone(), links);
+        let names = Names::new(&config.path(&dir), keypair.clone(), repo.clone(), swarm.clone(), links);
         tasks.spawn("names", names.clone().republish(tasks.token()));
         let core = Arc::new(Core {
             config,
@@ -284,7 +284,7 @@ impl Node {
             is_alone,
         });
         let serving = Tasks::new();
-        let (socket, listener) = bind_socket(&folder).await?;
+        let (socket, listener) = bind_socket(&dir).await?;
         let options =
             ConnOptions { max_header_bytes: MAX_HEADER_BYTES, large_bodies: true, ..ConnOptions::default() };
         let trusted = Access { token: String::new(), origins: Vec::new() };
@@ -359,8 +359,8 @@ impl Node {
 }
 
 /// Opens the repository. Like Kubo, it stores and pins the empty directory in a new repository.
-fn open(folder: &Path, max_bytes: u64) -> Result<Repo, Error> {
-    let repo = Repo::open(folder, max_bytes)?;
+fn open(dir: &Path, max_bytes: u64) -> Result<Repo, Error> {
+    let repo = Repo::open(dir, max_bytes)?;
     let is_new = repo.stat().n_objects == 0 && repo.pins_after(None)?.is_empty();
     if is_new {
         let cid = Cid::new_v0(Code::Sha2_256.digest(EMPTY_DIRECTORY))
@@ -376,16 +376,16 @@ fn open(folder: &Path, max_bytes: u64) -> Result<Repo, Error> {
 }
 
 /// Returns the callback that lists the CIDs to announce under the provide strategy.
-fn announced(repo: Repo, strategy: ProvideStrategy) -> providers::Announced {
+fn provided_cids(repo: Repo, strategy: ProvideStrategy) -> providers::ProvidedCids {
     Arc::new(move |root| match root {
-        Some(root) => announced::beneath(&repo, strategy, root),
-        None => announced::all(&repo, strategy),
+        Some(root) => provide_strategy::descendants(&repo, strategy, root),
+        None => provide_strategy::all(&repo, strategy),
     })
 }
 
 /// Loads the key pair from the node's directory, generating it on first use.
-fn identity(folder: &Path) -> Result<Keypair, Error> {
-    let path = folder.join(IDENTITY);
+fn identity(dir: &Path) -> Result<Keypair, Error> {
+    let path = dir.join(IDENTITY);
     let failed = |cause: cluster_compat::config::Error| Error::Start(cause.to_string());
     if !path.exists() {
         Identity::generate().and_then(|identity| identity.save(&path)).map_err(failed)?;
@@ -396,17 +396,16 @@ fn identity(folder: &Path) -> Result<Keypair, Error> {
 }
 
 /// Returns the address of the RPC socket in a configuration directory, or `None` if the path is not valid UTF-8.
-pub fn socket_address(folder: &Path) -> Option<Multiaddr> {
-    let path = folder.join(SOCKET);
+pub fn socket_address(dir: &Path) -> Option<Multiaddr> {
+    let path = dir.join(SOCKET);
     // The multiaddress encoding adds its own leading slash to the path.
     path.to_str().map(|text| Multiaddr::from(Protocol::Unix(text.trim_start_matches('/').into())))
 }
 
 /// Binds the RPC socket. An existing socket file is stale, because only one process uses a configuration directory.
-async fn bind_socket(folder: &Path) -> Result<(Multiaddr, Listener), Error> {
-    let path = folder.join(SOCKET);
-    let addr =
-        socket_address(folder).ok_or_else(|| Error::Start(format!("{} is not UTF-8", path.display())))?;
+async fn bind_socket(dir: &Path) -> Result<(Multiaddr, Listener), Error> {
+    let path = dir.join(SOCKET);
+    let addr = socket_address(dir).ok_or_else(|| Error::Start(format!("{} is not UTF-8", path.display())))?;
     match std::fs::remove_file(&path) {
         Err(cause) if cause.kind() != std::io::ErrorKind::NotFound => {
             return Err(Error::Start(format!("removing {}: {cause}", path.display())));

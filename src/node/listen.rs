@@ -11,12 +11,12 @@ use tracing::info;
 use super::Error;
 
 /// Maximum number of attempts to bind the gateway. A retry fails only if another program takes the free port first.
-const TRIES: usize = 20;
+const MAX_BIND_ATTEMPTS: usize = 20;
 
 /// Returns the swarm's listen addresses, with ports that are in use replaced by free ports.
 pub(super) fn swarm(configured: &[Multiaddr]) -> Vec<Multiaddr> {
     let Some(free) = ports::moved(configured) else { return configured.to_vec() };
-    log_taken("swarm", configured, &free);
+    log_moved_ports("swarm", configured, &free);
     free
 }
 
@@ -31,7 +31,7 @@ pub(super) async fn gateways(configured: &[Multiaddr]) -> Result<Vec<Listener>, 
 
 async fn gateway(configured: &Multiaddr) -> Result<Listener, Error> {
     let mut addr = configured.clone();
-    for _ in 0..TRIES {
+    for _ in 0..MAX_BIND_ATTEMPTS {
         match Listener::bind(&addr).await {
             Err(HttpError::Bind { source, .. }) if source.kind() == std::io::ErrorKind::AddrInUse => {
                 let Some(free) = ports::moved(std::slice::from_ref(&addr)) else { continue };
@@ -40,7 +40,7 @@ async fn gateway(configured: &Multiaddr) -> Result<Listener, Error> {
             bound => {
                 let listener = bound.map_err(|cause| Error::Start(cause.to_string()))?;
                 if addr != *configured {
-                    log_taken("gateway", std::slice::from_ref(configured), &[listener.local_addr()]);
+                    log_moved_ports("gateway", std::slice::from_ref(configured), &[listener.local_addr()]);
                 }
                 return Ok(listener);
             }
@@ -58,8 +58,8 @@ pub(super) async fn apis(configured: &[Multiaddr]) -> Result<Vec<Listener>, Erro
     Ok(listeners)
 }
 
-fn log_taken(what: &str, configured: &[Multiaddr], taken: &[Multiaddr]) {
-    for (old, new) in configured.iter().zip(taken).filter(|(old, new)| old != new) {
+fn log_moved_ports(what: &str, configured: &[Multiaddr], bound: &[Multiaddr]) {
+    for (old, new) in configured.iter().zip(bound).filter(|(old, new)| old != new) {
         info!(
             target: "node",
             "another program listens on {old}: the {what} of the embedded IPFS node takes {new} \

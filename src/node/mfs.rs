@@ -31,12 +31,12 @@ const HAS_ENTRY: &str = "directory already has entry by that name";
 
 /// CID version and hash function of newly written DAG nodes.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Form {
+pub(super) struct CidFormat {
     pub(super) version: i64,
     pub(super) hash: String,
 }
 
-impl Form {
+impl CidFormat {
     /// Returns the CID version and hash function of an existing CID.
     pub(super) fn of(cid: &Cid) -> Self {
         let version = if cid.version() == cid::Version::V0 { 0 } else { 1 };
@@ -63,31 +63,31 @@ struct Directory {
 /// Handle that serializes edits of the MFS tree. Clones share the lock.
 #[derive(Clone)]
 pub(super) struct Mfs {
-    turn: Arc<Semaphore>,
+    edit_lock: Arc<Semaphore>,
 }
 
 /// An exclusive edit of the MFS tree. Its lease protects the blocks that it writes from garbage collection.
 pub(super) struct Edit {
     source: Source,
-    _turn: OwnedSemaphorePermit,
+    _edit_guard: OwnedSemaphorePermit,
     _lease: Lease,
 }
 
 impl Mfs {
     pub(super) fn new() -> Self {
-        Self { turn: Arc::new(Semaphore::new(1)) }
+        Self { edit_lock: Arc::new(Semaphore::new(1)) }
     }
 
     /// Waits for earlier edits and starts a new one. `protected` is an existing DAG that the edit will link into the
     /// tree.
-    pub(super) async fn edit(&self, source: Source, kept: Option<Cid>) -> Result<Edit, Error> {
-        let turn = Arc::clone(&self.turn).acquire_owned().await.map_err(|_| Error::Stopped)?;
-        let lease = source.repo().leases().hold(kept);
-        if let Some(kept) = kept {
+    pub(super) async fn edit(&self, source: Source, protected: Option<Cid>) -> Result<Edit, Error> {
+        let edit_lock = Arc::clone(&self.edit_lock).acquire_owned().await.map_err(|_| Error::Stopped)?;
+        let lease = source.repo().leases().acquire(protected);
+        if let Some(protected) = protected {
             let repo = source.repo().clone();
-            blocking(move || gc::spare(&repo, kept)).await?;
+            blocking(move || gc::protect(&repo, protected)).await?;
         }
-        Ok(Edit { source, _turn: turn, _lease: lease })
+        Ok(Edit { source, _edit_guard: edit_lock, _lease: lease })
     }
 }
 
@@ -99,7 +99,7 @@ pub(super) fn names(path: &str) -> Vec<&str> {
 /// Returns the root CID of the MFS tree, which is the empty directory until the first edit.
 pub(super) async fn root(source: &Source) -> Result<Cid, Error> {
     let repo = source.repo().clone();
-    let root = blocking(move || repo.files()).await?;
+    let root = blocking(move || repo.mfs_root()).await?;
     Ok(root.unwrap_or_else(empty_directory))
 }
 
@@ -147,7 +147,7 @@ pub(super) async fn child(source: &Source, cid: Cid, name: &str) -> Result<Optio
 
 async fn read(source: &Source, cid: Cid) -> Result<UnixFs, Error> {
     check_codec(&cid)?;
-    source.decode(cid, |block| unixfs::message(&block)).await
+    source.decode(cid, |block| unixfs::decode(&block)).await
 }
 
 fn check_codec(cid: &Cid) -> Result<(), Error> {
@@ -191,8 +191,8 @@ impl Directory {
     }
 
     /// Encodes the directory and appends its blocks to `out`, with the root block last.
-    fn write(self, form: &Form, out: &mut Vec<Block>) -> Result<Item, Error> {
-        let mut nodes = adder::directory_of(self.entries, form.version, &form.hash)
+    fn write(self, cid_format: &CidFormat, out: &mut Vec<Block>) -> Result<Item, Error> {
+        let mut nodes = adder::directory_of(self.entries, cid_format.version, &cid_format.hash)
             .map_err(|cause| Error::message(cause.to_string()))?;
         let Some((root, tsize)) = nodes.pop() else { return Err(Error::message("a directory has a root")) };
         out.extend(nodes.into_iter().map(|(block, _)| block));
@@ -243,14 +243,14 @@ impl Edit {
     /// Like [`Self::set`], but also stores `blocks`, which are the newly created blocks of `item`.
     async fn put(&self, path: &str, item: Option<Item>, mut blocks: Vec<Block>) -> Result<(), Error> {
         let names = names(path);
-        let Some((name, above)) = names.split_last() else {
+        let Some((name, ancestors)) = names.split_last() else {
             let Some(item) = item else { return Err(Error::message("cannot delete root")) };
             return self.write(blocks, item.cid).await;
         };
         let mut cid = root(&self.source).await?;
         let mut n_bytes = 0;
         let mut open = Vec::new();
-        for name in above {
+        for name in ancestors {
             open.push((Directory::read(&self.source, cid, &mut n_bytes).await?, (*name).to_owned()));
             cid = child(&self.source, cid, name).await?.ok_or_else(|| Error::message(MISSING))?;
         }
@@ -259,8 +259,8 @@ impl Edit {
             let mut item = item;
             while let Some((mut directory, name)) = open.pop() {
                 directory.set(&name, item);
-                let form = Form::of(&directory.cid);
-                item = Some(directory.write(&form, &mut blocks)?);
+                let cid_format = CidFormat::of(&directory.cid);
+                item = Some(directory.write(&cid_format, &mut blocks)?);
             }
             Ok((item, blocks))
         });
@@ -275,18 +275,18 @@ impl Edit {
         let repo = self.source.repo().clone();
         blocking(move || {
             repo.put(&blocks)?;
-            repo.set_files(root)
+            repo.set_mfs_root(root)
         })
         .await
     }
 
     /// Creates the entry at `path`, and fails if it already exists. Go: boxo `mfs`, `PutNode`.
     pub(super) async fn create(&self, path: &str, item: Item) -> Result<(), Error> {
-        let (above, name) = path.rsplit_once('/').unwrap_or(("", path));
+        let (parent, name) = path.rsplit_once('/').unwrap_or(("", path));
         if name.is_empty() {
             return Err(Error::message("cannot create file with empty name"));
         }
-        let directory = self.directory(&format!("{above}/")).await?;
+        let directory = self.directory(&format!("{parent}/")).await?;
         if child(&self.source, directory, name).await?.is_some() {
             return Err(Error::message(HAS_ENTRY));
         }
@@ -303,15 +303,20 @@ impl Edit {
     }
 
     /// Creates a directory. The CID format defaults to that of the MFS root. Go: boxo `mfs`, `Mkdir`.
-    pub(super) async fn mkdir(&self, path: &str, parents: bool, form: Option<Form>) -> Result<(), Error> {
+    pub(super) async fn mkdir(
+        &self,
+        path: &str,
+        parents: bool,
+        cid_format: Option<CidFormat>,
+    ) -> Result<(), Error> {
         let names = names(path);
         let mut cid = root(&self.source).await?;
-        let form = form.unwrap_or_else(|| Form::of(&cid));
+        let cid_format = cid_format.unwrap_or_else(|| CidFormat::of(&cid));
         if names.is_empty() {
             let exists = Error::message("cannot create directory '/': Already exists");
             return if parents { Ok(()) } else { Err(exists) };
         }
-        let mut n_there = 0;
+        let mut n_existing = 0;
         for (at, name) in names.iter().enumerate() {
             if !is_directory(&self.source, cid).await? {
                 return Err(Error::message(format!("{} was not a directory", names[..at - 1].join("/"))));
@@ -321,22 +326,22 @@ impl Edit {
                 None if !parents && at + 1 < names.len() => return Err(Error::message(MISSING)),
                 None => break,
             }
-            n_there = at + 1;
+            n_existing = at + 1;
         }
-        if n_there == names.len() {
-            let is_fine = parents && is_directory(&self.source, cid).await?;
-            return if is_fine { Ok(()) } else { Err(Error::message(EXISTS)) };
+        if n_existing == names.len() {
+            let is_allowed = parents && is_directory(&self.source, cid).await?;
+            return if is_allowed { Ok(()) } else { Err(Error::message(EXISTS)) };
         }
         // The missing directories are built from the innermost to the outermost.
         let mut blocks = Vec::new();
         let empty = || Directory { cid, entries: Vec::new(), mode: None, mtime: None };
-        let mut item = empty().write(&form, &mut blocks)?;
-        for name in names[n_there + 1..].iter().rev() {
+        let mut item = empty().write(&cid_format, &mut blocks)?;
+        for name in names[n_existing + 1..].iter().rev() {
             let mut directory = empty();
             directory.set(name, Some(item));
-            item = directory.write(&form, &mut blocks)?;
+            item = directory.write(&cid_format, &mut blocks)?;
         }
-        self.put(&names[..=n_there].join("/"), Some(item), blocks).await
+        self.put(&names[..=n_existing].join("/"), Some(item), blocks).await
     }
 
     /// Moves a file or directory. Go: boxo `mfs`, `Mv`.
@@ -352,12 +357,12 @@ impl Edit {
         if names(to).starts_with(&names(from)) && names(to).len() > names(from).len() {
             return Err(Error::message(format!("cannot move {from} into itself")));
         }
-        if let Some(there) = child(&self.source, target, to_name).await?
-            && is_directory(&self.source, there).await?
+        if let Some(existing) = child(&self.source, target, to_name).await?
+            && is_directory(&self.source, existing).await?
         {
             to_dir = to;
             to_name = from_name;
-            if child(&self.source, there, to_name).await?.is_some() {
+            if child(&self.source, existing, to_name).await?.is_some() {
                 return Err(Error::message(HAS_ENTRY));
             }
         }
@@ -371,7 +376,7 @@ impl Edit {
     }
 
     /// Changes the mode or modification time of the entry at `path`.
-    pub(super) async fn annotate(
+    pub(super) async fn update_metadata(
         &self,
         path: &str,
         change: impl FnOnce(&mut Option<u32>, &mut Option<(i64, u32)>),
@@ -396,14 +401,15 @@ impl Edit {
     }
 
     /// Re-encodes a directory with a different CID version or hash function.
-    pub(super) async fn reform(&self, path: &str, form: &Form) -> Result<(), Error> {
+    pub(super) async fn set_cid_format(&self, path: &str, cid_format: &CidFormat) -> Result<(), Error> {
         let cid = lookup(&self.source, path).await?;
         if !is_directory(&self.source, cid).await? {
             return Err(Error::message("can only update directories"));
         }
-        let (directory, form) = (Directory::read(&self.source, cid, &mut 0).await?, form.clone());
+        let (directory, cid_format) = (Directory::read(&self.source, cid, &mut 0).await?, cid_format.clone());
         let mut blocks = Vec::new();
-        let (item, blocks) = blocking(move || Ok((directory.write(&form, &mut blocks)?, blocks))).await?;
+        let (item, blocks) =
+            blocking(move || Ok((directory.write(&cid_format, &mut blocks)?, blocks))).await?;
         self.put(path, Some(item), blocks).await
     }
 }

@@ -21,8 +21,8 @@ use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, info, warn};
 
-use super::dnslink::{DnsLinks, Followed, UNRESOLVED};
-use super::ipns::{self, Record, Signed};
+use super::dnslink::{DnsLinks, Resolution, UNRESOLVED};
+use super::ipns::{self, Record, SignedRecord};
 use super::repo::Repo;
 use super::swarm::Swarm;
 use super::{Error, blocking};
@@ -35,13 +35,13 @@ pub(super) const TTL: Duration = Duration::from_secs(5 * 60);
 /// Maximum interval between two publications of an IPNS record. Go: Kubo `Ipns.RepublishPeriod`.
 const REPUBLISH_EVERY: Duration = Duration::from_secs(4 * 3600);
 /// Minimum interval between two publications of an IPNS record with a short lifetime.
-const SHORTEST_PAUSE: Duration = Duration::from_secs(1);
+const MIN_REPUBLISH_INTERVAL: Duration = Duration::from_secs(1);
 /// Delay before a failed republication of an IPNS record is retried.
 const RETRY_EVERY: Duration = Duration::from_secs(30);
 /// Maximum length of a chain of names that resolve to other names. Go: boxo `namesys`, `DefaultDepthLimit`.
 const MAX_DEPTH: usize = 32;
 /// Timeout of a DHT search for the records of a name. Go: boxo `namesys`, `DefaultResolverDhtTimeout`.
-const SEARCH_LIMIT: Duration = Duration::from_secs(60);
+const SEARCH_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a DHT search waits for a newer record after it has found the first valid record.
 const NEWER_WAIT: Duration = Duration::from_secs(5);
 /// Maximum length of a key's name in bytes, which keeps the encoded file name within file system limits.
@@ -64,7 +64,7 @@ pub(super) struct Names {
 }
 
 /// Contents of an IPNS record that is about to be signed.
-struct Publication {
+struct RecordContent {
     value: String,
     sequence: u64,
     ttl: Duration,
@@ -72,7 +72,7 @@ struct Publication {
 }
 
 /// Arguments of [`Names::publish`].
-pub(super) struct Publishing {
+pub(super) struct PublishArgs {
     /// The content path that the name will resolve to.
     pub(super) value: String,
     pub(super) lifetime: Duration,
@@ -80,7 +80,7 @@ pub(super) struct Publishing {
     /// Explicit sequence number, which must be higher than that of the current record.
     pub(super) sequence: Option<u64>,
     /// Whether publishing succeeds without DHT peers, in which case the record is only stored locally.
-    pub(super) may_stay_here: bool,
+    pub(super) allow_offline: bool,
 }
 
 /// Returns the name of a key's file in the keystore.
@@ -90,15 +90,9 @@ fn file_name(name: &str) -> String {
 
 impl Names {
     /// Creates the name service for the node whose data is in the given directory.
-    pub(super) fn new(
-        folder: &FilePath,
-        keypair: Keypair,
-        repo: Repo,
-        swarm: Swarm,
-        links: DnsLinks,
-    ) -> Self {
+    pub(super) fn new(dir: &FilePath, keypair: Keypair, repo: Repo, swarm: Swarm, links: DnsLinks) -> Self {
         let (published, imported, changed) = (Arc::default(), Arc::default(), Arc::default());
-        Self { keystore: folder.join("keystore"), keypair, repo, swarm, links, published, imported, changed }
+        Self { keystore: dir.join("keystore"), keypair, repo, swarm, links, published, imported, changed }
     }
 
     /// Returns the DNSLink resolver.
@@ -107,7 +101,7 @@ impl Names {
     }
 
     /// Records that a key was imported, so the DHTs may have a record for its name that another node published.
-    pub(super) fn came_from_elsewhere(&self, key: &Keypair) {
+    pub(super) fn mark_imported(&self, key: &Keypair) {
         self.imported.lock().insert(key.public().to_peer_id());
     }
 
@@ -122,7 +116,7 @@ impl Names {
             Err(cause) if cause.kind() == std::io::ErrorKind::NotFound => Ok(None),
             Err(cause) => Err(Error::message(format!("{}: {cause}", path.display()))),
         });
-        read.await?.map(|bytes| parse(&bytes)).transpose()
+        read.await?.map(|bytes| decode_key(&bytes)).transpose()
     }
 
     /// Loads a key by its name or by its peer ID. Go: Kubo `keylookup`.
@@ -130,7 +124,7 @@ impl Names {
         if let Some(key) = self.key(text).await? {
             return Ok(key);
         }
-        if let Some(peer) = peer_of(text) {
+        if let Some(peer) = parse_ipns_name(text) {
             for (_, key) in self.all().await? {
                 if key.public().to_peer_id() == peer {
                     return Ok(key);
@@ -158,7 +152,7 @@ impl Names {
                 // Files whose names are not encoded key names are ignored.
                 let Some(Ok(name)) = name.map(String::from_utf8) else { continue };
                 let bytes = std::fs::read(file.path()).map_err(|cause| Error::message(cause.to_string()))?;
-                keys.push((name, parse(&bytes)?));
+                keys.push((name, decode_key(&bytes)?));
             }
             Ok(keys)
         })
@@ -241,14 +235,14 @@ impl Names {
     }
 
     /// Signs a new IPNS record with `key`, stores it, and publishes it to the DHTs.
-    pub(super) async fn publish(&self, key: &Keypair, args: Publishing) -> Result<(), Error> {
-        let Publishing { value, lifetime, ttl, sequence, may_stay_here } = args;
+    pub(super) async fn publish(&self, key: &Keypair, args: PublishArgs) -> Result<(), Error> {
+        let PublishArgs { value, lifetime, ttl, sequence, allow_offline } = args;
         let before = self.latest(&key.public().to_peer_id()).await?;
         let sequence = match (sequence, &before) {
             (Some(wanted), Some(before)) if wanted <= before.sequence => {
-                let least = before.sequence;
+                let current = before.sequence;
                 return Err(Error::message(format!(
-                    "cannot publish with sequence {wanted}: it must be higher than {least}, the current one"
+                    "cannot publish with sequence {wanted}: it must be higher than {current}, the current one"
                 )));
             }
             (Some(wanted), _) => wanted,
@@ -256,10 +250,10 @@ impl Names {
             // The sequence number is incremented only if the value changes.
             (None, Some(before)) => before.sequence + u64::from(before.value != value),
         };
-        let published = self.sign_and_publish(key, Publication { value, sequence, ttl, lifetime }).await?;
+        let published = self.sign_and_publish(key, RecordContent { value, sequence, ttl, lifetime }).await?;
         self.changed.notify_one();
         match published {
-            Err(net::Error::NoDhtPeers) if may_stay_here => Ok(()),
+            Err(net::Error::NoDhtPeers) if allow_offline => Ok(()),
             published => published.map_err(|cause| Error::message(cause.to_string())),
         }
     }
@@ -268,16 +262,17 @@ impl Names {
     async fn sign_and_publish(
         &self,
         key: &Keypair,
-        publication: Publication,
+        publication: RecordContent,
     ) -> Result<Result<(), net::Error>, Error> {
-        let Publication { value, sequence, ttl, lifetime } = publication;
+        let RecordContent { value, sequence, ttl, lifetime } = publication;
         let name = key.public().to_peer_id();
         let end = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().saturating_add(lifetime);
-        let until = Time::from_unix(i64::try_from(end.as_secs()).unwrap_or(i64::MAX), end.subsec_nanos());
-        let record = Record { value, sequence, until: until.to_string(), ttl };
+        let expires_at =
+            Time::from_unix(i64::try_from(end.as_secs()).unwrap_or(i64::MAX), end.subsec_nanos());
+        let record = Record { value, sequence, expires_at: expires_at.to_string(), ttl };
         let bytes = ipns::sign(&record, key).map_err(Error::message)?;
-        let (repo, row, kept) = (self.repo.clone(), name.to_bytes(), bytes.clone());
-        blocking(move || repo.set_name_record(&row, kept, lifetime)).await?;
+        let (repo, row, stored) = (self.repo.clone(), name.to_bytes(), bytes.clone());
+        blocking(move || repo.set_name_record(&row, stored, lifetime)).await?;
         let published = self.swarm.put_value(ipns::routing_key(&name), bytes).await;
         if published.is_ok() {
             self.published.lock().insert(name, Instant::now());
@@ -286,7 +281,7 @@ impl Names {
     }
 
     /// Returns the locally stored record of a name, even if it has expired.
-    async fn kept(&self, name: &PeerId) -> Result<Option<Record>, Error> {
+    async fn local_record(&self, name: &PeerId) -> Result<Option<Record>, Error> {
         let (repo, row) = (self.repo.clone(), name.to_bytes());
         let bytes = blocking(move || repo.name_record(&row)).await?;
         // Verifying at the Unix epoch accepts an expired record, whose sequence number still matters.
@@ -296,31 +291,31 @@ impl Names {
     /// Returns the latest record, expired or not, that the next publication of a local key must supersede. The DHTs are
     /// searched too if the key was imported or has no local record.
     async fn latest(&self, name: &PeerId) -> Result<Option<Record>, Error> {
-        let kept = self.kept(name).await?;
-        let may_have_another = kept.is_none() || self.imported.lock().contains(name);
+        let stored = self.local_record(name).await?;
+        let may_have_another = stored.is_none() || self.imported.lock().contains(name);
         if !may_have_another || self.swarm.connections().is_empty() {
-            return Ok(kept);
+            return Ok(stored);
         }
         let found = self.search(name, UNIX_EPOCH, None).await?.map(|found| found.record);
-        Ok(found.into_iter().chain(kept).max_by_key(|record| record.sequence))
+        Ok(found.into_iter().chain(stored).max_by_key(|record| record.sequence))
     }
 
     /// Resolves an IPNS name or a DNSLink domain by one step. The result may be another name.
-    pub(super) async fn step(&self, name: &str, is_offline: bool) -> Result<Followed, Error> {
-        match peer_of(name) {
+    pub(super) async fn resolve_once(&self, name: &str, is_offline: bool) -> Result<Resolution, Error> {
+        match parse_ipns_name(name) {
             Some(peer) => self.lookup(&peer, is_offline).await,
             None => self.links.resolve(name).await,
         }
     }
 
     /// Resolves a name recursively, through at most [`MAX_DEPTH`] names. The result has the shortest TTL of the chain.
-    pub(super) async fn resolve(&self, name: &str, is_offline: bool) -> Result<Followed, Error> {
-        let (mut name, mut rest, mut fresh) = (name.to_owned(), String::new(), Duration::MAX);
+    pub(super) async fn resolve(&self, name: &str, is_offline: bool) -> Result<Resolution, Error> {
+        let (mut name, mut rest, mut max_age) = (name.to_owned(), String::new(), Duration::MAX);
         for _ in 0..MAX_DEPTH {
-            let step = self.step(&name, is_offline).await?;
-            fresh = fresh.min(step.fresh);
+            let step = self.resolve_once(&name, is_offline).await?;
+            max_age = max_age.min(step.max_age);
             let Some(next) = step.path.strip_prefix("/ipns/") else {
-                return Ok(Followed { path: step.path + &rest, fresh });
+                return Ok(Resolution { path: step.path + &rest, max_age });
             };
             let (next, below) = next
                 .split_once('/')
@@ -330,18 +325,18 @@ impl Names {
         Err(Error::message("could not resolve name (recursion limit exceeded)"))
     }
 
-    async fn lookup(&self, name: &PeerId, is_offline: bool) -> Result<Followed, Error> {
+    async fn lookup(&self, name: &PeerId, is_offline: bool) -> Result<Resolution, Error> {
         let found = self.record(name, is_offline).await?.record;
-        Ok(Followed { fresh: found.fresh(SystemTime::now()), path: found.value })
+        Ok(Resolution { max_age: found.cache_ttl(SystemTime::now()), path: found.value })
     }
 
     /// Returns the newest unexpired record of a name. If `is_offline` is set, only the local record is considered.
-    pub(super) async fn record(&self, name: &PeerId, is_offline: bool) -> Result<Signed, Error> {
+    pub(super) async fn record(&self, name: &PeerId, is_offline: bool) -> Result<SignedRecord, Error> {
         let now = SystemTime::now();
         let (repo, row) = (self.repo.clone(), name.to_bytes());
-        let here = blocking(move || repo.name_record(&row)).await?;
-        let here = here.and_then(|bytes| Signed::read(name, bytes, now).ok());
-        let best = if is_offline { here } else { self.search(name, now, here).await? };
+        let local = blocking(move || repo.name_record(&row)).await?;
+        let local = local.and_then(|bytes| SignedRecord::read(name, bytes, now).ok());
+        let best = if is_offline { local } else { self.search(name, now, local).await? };
         best.ok_or_else(|| Error::message(UNRESOLVED))
     }
 
@@ -350,21 +345,22 @@ impl Names {
         &self,
         name: &PeerId,
         bytes: Vec<u8>,
-        may_stay_here: bool,
+        allow_offline: bool,
     ) -> Result<(), Error> {
         let now = SystemTime::now();
-        let signed = Signed::read(name, bytes, now).map_err(Error::message)?;
+        let signed = SignedRecord::read(name, bytes, now).map_err(Error::message)?;
         let (repo, row) = (self.repo.clone(), name.to_bytes());
-        let kept = blocking(move || repo.name_record(&row)).await?;
+        let stored = blocking(move || repo.name_record(&row)).await?;
         let key = ipns::routing_key(name);
-        if kept.as_ref() != Some(&signed.bytes) && !ipns::is_better(&key, &signed.bytes, kept.as_deref()) {
+        if stored.as_ref() != Some(&signed.bytes) && !ipns::is_better(&key, &signed.bytes, stored.as_deref())
+        {
             return Err(Error::message("can't replace a newer value with an older value"));
         }
         let (repo, row, bytes) = (self.repo.clone(), name.to_bytes(), signed.bytes.clone());
-        let lifetime = signed.record.left(now);
+        let lifetime = signed.record.remaining_lifetime(now);
         blocking(move || repo.set_name_record(&row, bytes, lifetime)).await?;
         match self.swarm.put_value(key, signed.bytes).await {
-            Err(net::Error::NoDhtPeers) if may_stay_here => Ok(()),
+            Err(net::Error::NoDhtPeers) if allow_offline => Ok(()),
             published => published.map_err(|cause| Error::message(cause.to_string())),
         }
     }
@@ -374,18 +370,19 @@ impl Names {
         &self,
         name: &PeerId,
         now: SystemTime,
-        here: Option<Signed>,
-    ) -> Result<Option<Signed>, Error> {
+        local: Option<SignedRecord>,
+    ) -> Result<Option<SignedRecord>, Error> {
         let found = self.swarm.get_values(ipns::routing_key(name)).await;
         let mut found = found.map_err(|cause| Error::message(cause.to_string()))?;
-        let (mut best, mut limit): (Option<Signed>, _) = (None, tokio::time::Instant::now() + SEARCH_LIMIT);
-        while let Ok(Some(bytes)) = tokio::time::timeout_at(limit, found.recv()).await {
-            match Signed::read(name, bytes, now) {
+        let (mut best, mut deadline): (Option<SignedRecord>, _) =
+            (None, tokio::time::Instant::now() + SEARCH_TIMEOUT);
+        while let Ok(Some(bytes)) = tokio::time::timeout_at(deadline, found.recv()).await {
+            match SignedRecord::read(name, bytes, now) {
                 Ok(found)
                     if best.as_ref().is_none_or(|best| best.record.sequence < found.record.sequence) =>
                 {
                     if best.is_none() {
-                        limit = limit.min(tokio::time::Instant::now() + NEWER_WAIT);
+                        deadline = deadline.min(tokio::time::Instant::now() + NEWER_WAIT);
                     }
                     best = Some(found);
                 }
@@ -393,9 +390,9 @@ impl Names {
                 Err(cause) => debug!(target: "namesys", %name, "a record is not believed: {cause}"),
             }
         }
-        Ok(match (best, here) {
-            (Some(best), Some(here)) if here.record.sequence > best.record.sequence => Some(here),
-            (None, here) if !self.swarm.connections().is_empty() => here,
+        Ok(match (best, local) {
+            (Some(best), Some(local)) if local.record.sequence > best.record.sequence => Some(local),
+            (None, local) if !self.swarm.connections().is_empty() => local,
             (best, _) => best,
         })
     }
@@ -403,14 +400,14 @@ impl Names {
     /// Republishes the records of all local keys at startup and before they expire, until `stop` is cancelled.
     pub(super) async fn republish(self, stop: CancellationToken) {
         loop {
-            let pause = self.republish_due().await.unwrap_or_else(|cause| {
+            let delay = self.republish_due().await.unwrap_or_else(|cause| {
                 warn!(target: "namesys", "cannot publish names again: {cause}");
                 RETRY_EVERY
             });
             tokio::select! {
                 () = stop.cancelled() => return,
                 () = self.changed.notified() => {}
-                () = tokio::time::sleep(pause) => {}
+                () = tokio::time::sleep(delay) => {}
             }
         }
     }
@@ -420,22 +417,23 @@ impl Names {
         let mut next = REPUBLISH_EVERY;
         for (key_name, key) in self.all().await? {
             let name = key.public().to_peer_id();
-            let Some(record) = self.kept(&name).await? else { continue };
-            let (repo, row, left) = (self.repo.clone(), name.to_bytes(), record.left(SystemTime::now()));
+            let Some(record) = self.local_record(&name).await? else { continue };
+            let (repo, row, remaining) =
+                (self.repo.clone(), name.to_bytes(), record.remaining_lifetime(SystemTime::now()));
             let lifetime = blocking(move || repo.name_lifetime(&row)).await?;
             // If no lifetime was stored, republishing must not shorten a record that expires later than the default.
-            let lifetime = lifetime.unwrap_or_else(|| LIFETIME.max(left));
-            let every = REPUBLISH_EVERY.min(lifetime / 3).max(SHORTEST_PAUSE);
+            let lifetime = lifetime.unwrap_or_else(|| LIFETIME.max(remaining));
+            let every = REPUBLISH_EVERY.min(lifetime / 3).max(MIN_REPUBLISH_INTERVAL);
             let published = self.published.lock().get(&name).copied();
             let due = published.map_or(Duration::ZERO, |at| every.saturating_sub(at.elapsed()));
             // Without connected peers, a record is renewed only after half of its lifetime has passed.
-            let is_alone = self.swarm.connections().is_empty() && left > lifetime / 2;
-            if is_alone || !due.is_zero() {
-                next = next.min(if is_alone { RETRY_EVERY.min(every) } else { due });
+            let can_defer = self.swarm.connections().is_empty() && remaining > lifetime / 2;
+            if can_defer || !due.is_zero() {
+                next = next.min(if can_defer { RETRY_EVERY.min(every) } else { due });
                 continue;
             }
             let Record { value, sequence, ttl, .. } = record;
-            match self.sign_and_publish(&key, Publication { value, sequence, ttl, lifetime }).await? {
+            match self.sign_and_publish(&key, RecordContent { value, sequence, ttl, lifetime }).await? {
                 Ok(()) => info!(target: "namesys", key = key_name, "published again"),
                 Err(cause) => {
                     debug!(target: "namesys", key = key_name, "nobody took the record: {cause}");
@@ -449,7 +447,7 @@ impl Names {
 }
 
 /// Parses an IPNS name, which is either a peer ID or a CID with the `libp2p-key` codec.
-pub(super) fn peer_of(text: &str) -> Option<PeerId> {
+pub(super) fn parse_ipns_name(text: &str) -> Option<PeerId> {
     cluster_compat::types::check_id_length(text).ok()?;
     let of_cid = || {
         let cid = parse_cid(text).ok().filter(|cid| cid.codec() == LIBP2P_KEY)?;
@@ -459,7 +457,7 @@ pub(super) fn peer_of(text: &str) -> Option<PeerId> {
 }
 
 /// Decodes a private key from its libp2p protobuf encoding.
-pub(super) fn parse(bytes: &[u8]) -> Result<Keypair, Error> {
+pub(super) fn decode_key(bytes: &[u8]) -> Result<Keypair, Error> {
     Keypair::from_protobuf_encoding(bytes).map_err(|cause| Error::message(cause.to_string()))
 }
 

@@ -26,7 +26,7 @@ pub(super) struct Resolved {
     /// The root CID and the CID of each link that was followed. The last element is `cid`.
     pub(super) roots: Vec<Cid>,
     /// How long the result may be cached, if the path starts with an IPNS name or a domain.
-    pub(super) fresh: Option<Duration>,
+    pub(super) max_age: Option<Duration>,
 }
 
 impl Resolved {
@@ -40,7 +40,7 @@ impl Resolved {
 
     /// Formats the result as an immutable content path.
     pub(super) fn to_path(&self) -> String {
-        let mut text = format!("/{}/{}", self.namespace.word(), self.cid_text());
+        let mut text = format!("/{}/{}", self.namespace.as_str(), self.cid_text());
         for segment in &self.remainder {
             text.push('/');
             text.push_str(segment);
@@ -58,18 +58,18 @@ pub(super) async fn follow(source: &Source, path: Path) -> Result<(Path, Option<
         text.push('/');
         text.push_str(segment);
     }
-    Ok((parse(&text)?, Some(found.fresh)))
+    Ok((parse(&text)?, Some(found.max_age)))
 }
 
 /// Resolves a content path to its last block.
 pub(super) async fn resolve(source: &Source, path: &Path) -> Result<Resolved, Error> {
     let followed;
-    let (path, fresh) = match path {
+    let (path, max_age) = match path {
         Path::Immutable { .. } => (path, None),
         Path::Mutable { .. } => {
-            let (path, fresh) = follow(source, path.clone()).await?;
+            let (path, max_age) = follow(source, path.clone()).await?;
             followed = path;
-            (&followed, fresh)
+            (&followed, max_age)
         }
     };
     let Path::Immutable { namespace, root, inlined, segments } = path else {
@@ -78,7 +78,7 @@ pub(super) async fn resolve(source: &Source, path: &Path) -> Result<Resolved, Er
     let (namespace, root) = (*namespace, *root);
     let mut long_cid = None;
     if let Some((block, long)) = inlined.as_deref().cloned() {
-        source.know(block);
+        source.add_inlined(block);
         long_cid = Some(long);
     }
     let mut cid = root;
@@ -89,32 +89,32 @@ pub(super) async fn resolve(source: &Source, path: &Path) -> Result<Resolved, Er
             (Namespace::Ipfs, ipld::DAG_PB) => {
                 let name = &segments[at];
                 match directory::child(source, cid, name).await? {
-                    Child::Found(link) => Found::Link(link.cid, link.long_cid, 1),
+                    Child::Found(link) => Step::Link(link.cid, link.long_cid, 1),
                     Child::Missing => return Err(no_link(name, cid)),
                     Child::InFile => return Err(wrong_kind("data.Bytes", "bytes")),
                 }
             }
             _ => {
                 let rest = segments[at..].to_vec();
-                source.decode(cid, move |block| within(cid, &block, &rest)).await?
+                source.decode(cid, move |block| resolve_in_block(cid, &block, &rest)).await?
             }
         };
         match found {
-            Found::Link(next, long, n_segments) => {
+            Step::Link(next, long, n_segments) => {
                 at += n_segments;
                 (cid, long_cid) = (next, long);
                 roots.push(next);
             }
-            Found::Value => {
+            Step::Value => {
                 let remainder = segments[at..].to_vec();
-                return Ok(Resolved { namespace, cid, long_cid, remainder, roots, fresh });
+                return Ok(Resolved { namespace, cid, long_cid, remainder, roots, max_age });
             }
         }
     }
-    Ok(Resolved { namespace, cid, long_cid, remainder: Vec::new(), roots, fresh })
+    Ok(Resolved { namespace, cid, long_cid, remainder: Vec::new(), roots, max_age })
 }
 
-enum Found {
+enum Step {
     /// A link: its CID, its original bytes if it is too long for [`Cid`], and the number of path segments consumed.
     Link(Cid, Option<LongCid>, usize),
     /// The path ends at a value inside the block.
@@ -126,9 +126,9 @@ fn no_link(name: &str, cid: Cid) -> Error {
 }
 
 /// Builds the error for a path segment that cannot be resolved in a value. Messages match `go-ipld-prime`.
-fn no_step(place: &Value, segment: &str, cid: Cid) -> Error {
-    let kind = place.kind();
-    match place {
+fn segment_error(current: &Value, segment: &str, cid: Cid) -> Error {
+    let kind = current.kind();
+    match current {
         Value::List(_) if segment.parse::<i64>().is_err() => Error::NoPath(format!(
             "invalid segment for lookup on a list: {0}: strconv.ParseInt: parsing {0}: invalid syntax",
             quote(segment)
@@ -146,27 +146,27 @@ fn wrong_kind(node: &str, kind: &str) -> Error {
 }
 
 /// Follows path segments through the IPLD value of one block, until it reaches a link or the end of the path.
-fn within(cid: Cid, block: &[u8], segments: &[String]) -> Result<Found, Error> {
+fn resolve_in_block(cid: Cid, block: &[u8], segments: &[String]) -> Result<Step, Error> {
     let value = ipld::value(&cid, block).map_err(Error::message)?;
-    let mut place = &value;
+    let mut current = &value;
     for (at, segment) in segments.iter().enumerate() {
-        place = place.step(segment).ok_or_else(|| no_step(place, segment, cid))?;
-        match place {
-            Value::Link(next) => return Ok(Found::Link(**next, None, at + 1)),
-            Value::LongLink(next, long) => return Ok(Found::Link(**next, Some(long.clone()), at + 1)),
+        current = current.step(segment).ok_or_else(|| segment_error(current, segment, cid))?;
+        match current {
+            Value::Link(next) => return Ok(Step::Link(**next, None, at + 1)),
+            Value::LongLink(next, long) => return Ok(Step::Link(**next, Some(long.clone()), at + 1)),
             _ => {}
         }
     }
-    Ok(Found::Value)
+    Ok(Step::Value)
 }
 
 /// Returns the nested IPLD value that the remaining path segments select.
 pub(super) fn value_at<'a>(value: &'a Value, remainder: &[String]) -> Result<&'a Value, Error> {
-    let mut place = value;
+    let mut current = value;
     for segment in remainder {
-        place = place
+        current = current
             .step(segment)
             .ok_or_else(|| Error::message(format!("no such path segment {}", quote(segment))))?;
     }
-    Ok(place)
+    Ok(current)
 }

@@ -44,7 +44,7 @@ impl Progress {
 }
 
 /// Result of looking up or fetching one block during a pin's traversal.
-enum Found {
+enum BlockLookup {
     /// The block is stored locally, with this size and these links.
     Block(u64, LinkList<()>),
     Missing,
@@ -52,7 +52,7 @@ enum Found {
     Postponed,
 }
 
-impl Found {
+impl BlockLookup {
     fn decode(cid: &Cid, block: &[u8]) -> Result<Self, Error> {
         Ok(Self::Block(block.len() as u64, LinkList::of_block(cid, block, ())?))
     }
@@ -60,7 +60,7 @@ impl Found {
 
 /// Result of one repository lookup batch or one network fetch.
 struct Step {
-    blocks: Vec<(Cid, Found)>,
+    blocks: Vec<(Cid, BlockLookup)>,
     /// True for a repository lookup, and false for a network fetch.
     was_local: bool,
 }
@@ -73,65 +73,66 @@ pub(super) async fn walk(source: &Source, root: Cid, progress: &Progress) -> Res
     seen.insert(Fingerprint::of(&root), ())?;
     todo.push_cid(&root, ())?;
     let mut steps: FuturesUnordered<BoxFuture<'_, Result<Step, Error>>> = FuturesUnordered::new();
-    let mut is_looking = false;
+    let mut has_lookup = false;
     loop {
         // Only one local lookup runs at a time, so that pending links accumulate into larger batches.
-        if !is_looking && todo.len() > 0 && steps.len() + CHUNK <= MAX_WANTS {
+        if !has_lookup && todo.len() > 0 && steps.len() + CHUNK <= MAX_WANTS {
             let mut chunk = Vec::new();
             while chunk.len() < CHUNK
                 && let Some((link, ())) = todo.pop()?
             {
                 chunk.push(link.cid);
             }
-            steps.push(Box::pin(look(source, chunk)));
-            is_looking = true;
+            steps.push(Box::pin(lookup_local(source, chunk)));
+            has_lookup = true;
         }
         let Some(step) = steps.next().await.transpose()? else { return Ok(()) };
-        is_looking &= !step.was_local;
-        let mut below = LinkList::with_limit(MAX_PENDING_BYTES);
+        has_lookup &= !step.was_local;
+        let mut children = LinkList::with_limit(MAX_PENDING_BYTES);
         for (cid, found) in step.blocks {
             match found {
-                Found::Missing => steps.push(Box::pin(fetch(source, cid))),
-                Found::Postponed => below.push_cid(&cid, ())?,
-                Found::Block(size, links) => {
+                BlockLookup::Missing => steps.push(Box::pin(fetch(source, cid))),
+                BlockLookup::Postponed => children.push_cid(&cid, ())?,
+                BlockLookup::Block(size, links) => {
                     progress.add(size);
                     for link in links.into_links() {
                         let cid = link?.0.cid;
                         if seen.insert(Fingerprint::of(&cid), ())? {
-                            below.push_cid(&cid, ())?;
+                            children.push_cid(&cid, ())?;
                         }
                         tokio::task::coop::consume_budget().await;
                     }
                 }
             }
         }
-        todo.push_reversed(below)?;
+        todo.push_reversed(children)?;
     }
 }
 
 async fn fetch(source: &Source, cid: Cid) -> Result<Step, Error> {
     let block = source.fetch(cid).await?;
     let n_decoded = if cid.codec() == ipld::RAW { 0 } else { block.len() };
-    let found = compute(n_decoded, move || Found::decode(&cid, &block)).await?;
+    let found = compute(n_decoded, move || BlockLookup::decode(&cid, &block)).await?;
     Ok(Step { blocks: vec![(cid, found)], was_local: false })
 }
 
-/// Marks blocks for garbage collection as live and looks them up in the repository. Raw leaves are not read.
-async fn look(source: &Source, cids: Vec<Cid>) -> Result<Step, Error> {
+/// Marks blocks as live for a running collection and looks them up in the repository. Raw leaves are not read.
+async fn lookup_local(source: &Source, cids: Vec<Cid>) -> Result<Step, Error> {
     let repo = source.repo().clone();
     blocking(move || {
         repo.leases().mark(&cids);
         let (mut blocks, mut n_bytes) = (Vec::with_capacity(cids.len()), 0);
         for cid in cids {
             let found = if cid.codec() == ipld::RAW {
-                repo.size(&cid)?.map_or(Found::Missing, |size| Found::Block(size, LinkList::new()))
+                repo.size(&cid)?
+                    .map_or(BlockLookup::Missing, |size| BlockLookup::Block(size, LinkList::new()))
             } else if n_bytes > MAX_CHUNK_BYTES {
-                Found::Postponed
+                BlockLookup::Postponed
             } else if let Some(block) = repo.get(&cid)? {
                 n_bytes += block.len();
-                Found::decode(&cid, &block)?
+                BlockLookup::decode(&cid, &block)?
             } else {
-                Found::Missing
+                BlockLookup::Missing
             };
             blocks.push((cid, found));
         }
@@ -142,7 +143,7 @@ async fn look(source: &Source, cids: Vec<Cid>) -> Result<Step, Error> {
 
 /// Fetches the missing blocks of a pin and then stores the pin. Error messages match boxo's.
 pub(super) async fn pin(source: &Source, cid: Cid, pin: Pin, progress: Arc<Progress>) -> Result<(), Error> {
-    let _lease = source.repo().leases().hold(Some(cid));
+    let _lease = source.repo().leases().acquire(Some(cid));
     let result = async {
         match pin.kind {
             PinKind::Recursive => walk(source, cid, &progress).await?,
@@ -168,7 +169,7 @@ pub(super) async fn update(source: &Source, from: Cid, to: Cid, unpins: bool) ->
     if is_recursive(is_to) {
         return Err(Error::UpdateTo);
     }
-    let _lease = source.repo().leases().hold(Some(to));
+    let _lease = source.repo().leases().acquire(Some(to));
     walk(source, to, &Progress::default()).await?;
     let repo = source.repo().clone();
     blocking(move || repo.update_pin(from, to, unpins)).await
@@ -176,18 +177,21 @@ pub(super) async fn update(source: &Source, from: Cid, to: Cid, unpins: bool) ->
 
 /// Finds indirect pins. Returns each CID of `wanted` that a recursive pin reaches, paired with the root of one such
 /// pin.
-pub(super) fn above(repo: &super::repo::Repo, wanted: &HashSet<Cid>) -> Result<Vec<(Cid, Cid)>, Error> {
+pub(super) fn find_indirect(
+    repo: &super::repo::Repo,
+    wanted: &HashSet<Cid>,
+) -> Result<Vec<(Cid, Cid)>, Error> {
     let mut found: Vec<(Cid, Cid)> = Vec::new();
-    let mut left: HashSet<Cid> = wanted.clone();
+    let mut remaining: HashSet<Cid> = wanted.clone();
     let mut seen = HashSet::new();
     for pin in repo.pins() {
-        if left.is_empty() {
+        if remaining.is_empty() {
             break;
         }
         let (root, pin) = pin?;
         if pin.kind == PinKind::Recursive {
-            below(repo, root, &mut seen, &mut |link| {
-                if left.remove(&link.cid) {
+            visit_descendants(repo, root, &mut seen, &mut |link| {
+                if remaining.remove(&link.cid) {
                     found.push((link.cid, root));
                 }
             })?;
@@ -198,7 +202,7 @@ pub(super) fn above(repo: &super::repo::Repo, wanted: &HashSet<Cid>) -> Result<V
 
 /// Visits the descendants of `root` that are not in `seen`, using only local blocks. A missing non-raw block is an
 /// error.
-pub(super) fn below(
+pub(super) fn visit_descendants(
     repo: &super::repo::Repo,
     root: Cid,
     seen: &mut HashSet<Fingerprint>,

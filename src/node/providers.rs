@@ -20,13 +20,13 @@ use tokio_util::sync::CancellationToken;
 use tracing::{debug, warn};
 
 /// Capacity of each announcement queue. A queued CID takes about 100 bytes.
-const MAX_WAITING: usize = 65_536;
+const MAX_QUEUED: usize = 65_536;
 
 /// Maximum number of concurrent announcements.
 const MAX_RUNNING: usize = 16;
 
 /// Interval between reprovide rounds. Provider records expire after two days. Go: Kubo `Provide.DHT.Interval`.
-const AGAIN_EVERY: Duration = Duration::from_secs(22 * 60 * 60);
+const REPROVIDE_EVERY: Duration = Duration::from_secs(22 * 60 * 60);
 
 /// Delay before announcements are retried if no DHT peer is connected or the network is busy.
 const RETRY_EVERY: Duration = Duration::from_secs(10);
@@ -38,7 +38,7 @@ const MAX_NEW_ROOTS: usize = 4096;
 pub(super) type Pages = Box<dyn Iterator<Item = Vec<Cid>> + Send>;
 
 /// Callback that lists the CIDs to announce: those below the given root, or all of them for `None`.
-pub(super) type Announced = Arc<dyn Fn(Option<Cid>) -> Pages + Send + Sync>;
+pub(super) type ProvidedCids = Arc<dyn Fn(Option<Cid>) -> Pages + Send + Sync>;
 
 /// Handle for queueing DHT announcements. Clones share the queues.
 #[derive(Clone)]
@@ -49,41 +49,41 @@ pub(super) struct Announcer {
 #[derive(Default)]
 struct Shared {
     /// The announcement queues, locked briefly by producers and the worker and never across an await.
-    waiting: Mutex<Waiting>,
+    queues: Mutex<Queues>,
     wake: Notify,
-    again: Notify,
+    reprovide: Notify,
     /// Signals that new roots were queued.
-    grown: Notify,
+    roots_added: Notify,
 }
 
 #[derive(Default)]
-struct Waiting {
+struct Queues {
     /// Explicitly provided CIDs, which are announced before those in `queue`.
-    first: VecDeque<Cid>,
+    priority: VecDeque<Cid>,
     queue: VecDeque<Cid>,
     /// New roots whose descendants have not been queued yet.
     roots: VecDeque<Cid>,
-    known: HashSet<Cid>,
+    queued: HashSet<Cid>,
     n_lost: usize,
 }
 
-impl Waiting {
+impl Queues {
     fn add(&mut self, cid: Cid) {
-        if !self.known.insert(cid) {
+        if !self.queued.insert(cid) {
             return;
         }
         self.queue.push_back(cid);
-        if self.queue.len() > MAX_WAITING
+        if self.queue.len() > MAX_QUEUED
             && let Some(oldest) = self.queue.pop_front()
         {
-            self.known.remove(&oldest);
+            self.queued.remove(&oldest);
             self.n_lost += 1;
         }
     }
 
-    fn add_first(&mut self, cid: Cid) {
-        if self.first.len() < MAX_WAITING {
-            self.first.push_back(cid);
+    fn add_priority(&mut self, cid: Cid) {
+        if self.priority.len() < MAX_QUEUED {
+            self.priority.push_back(cid);
         } else {
             self.n_lost += 1;
         }
@@ -93,69 +93,71 @@ impl Waiting {
     }
 
     fn next(&mut self) -> Option<Cid> {
-        if let Some(cid) = self.first.pop_front() {
+        if let Some(cid) = self.priority.pop_front() {
             return Some(cid);
         }
         let cid = self.queue.pop_front()?;
-        self.known.remove(&cid);
+        self.queued.remove(&cid);
         Some(cid)
     }
 }
 
 impl Announcer {
     /// Starts the task that announces queued CIDs, and the task that periodically queues all provided CIDs.
-    pub(super) fn start(network: Network, announced: Announced, tasks: &Tasks) -> Self {
+    pub(super) fn start(network: Network, announced: ProvidedCids, tasks: &Tasks) -> Self {
         let announcer = Self { shared: Arc::default() };
         let worker = Worker { network, shared: Arc::clone(&announcer.shared) };
         tasks.spawn("provider records", worker.run(tasks.token()));
         let shared = Arc::clone(&announcer.shared);
-        tasks.spawn_until_stopped("provider records again", async move { again(&shared, announced).await });
+        tasks.spawn_until_stopped("provider records again", async move {
+            reprovide_loop(&shared, announced).await
+        });
         announcer
     }
 
     /// Queues new roots, and later their descendants, for announcement. Returns immediately.
     pub(super) fn add(&self, cids: &[Cid]) {
-        let mut waiting = self.shared.waiting.lock();
+        let mut queues = self.shared.queues.lock();
         for cid in cids {
-            waiting.add_first(*cid);
+            queues.add_priority(*cid);
         }
-        drop(waiting);
+        drop(queues);
         self.shared.wake.notify_one();
-        self.shared.grown.notify_one();
+        self.shared.roots_added.notify_one();
     }
 
     /// Requests an immediate reprovide round.
-    pub(super) fn again(&self) {
-        self.shared.again.notify_one();
+    pub(super) fn reprovide(&self) {
+        self.shared.reprovide.notify_one();
     }
 }
 
 /// Queues all provided CIDs periodically, and the descendants of new roots in between.
-async fn again(shared: &Shared, announced: Announced) {
+async fn reprovide_loop(shared: &Shared, announced: ProvidedCids) {
     loop {
         // The first round starts immediately, because the time of the last round before a restart is unknown.
         queue(shared, &announced, None).await;
-        let next = tokio::time::Instant::now() + AGAIN_EVERY;
+        let next = tokio::time::Instant::now() + REPROVIDE_EVERY;
         loop {
             tokio::select! {
                 () = tokio::time::sleep_until(next) => break,
-                () = shared.again.notified() => break,
-                () = shared.grown.notified() => {}
+                () = shared.reprovide.notified() => break,
+                () = shared.roots_added.notified() => {}
             }
             queue_new(shared, &announced).await;
         }
     }
 }
 
-async fn queue_new(shared: &Shared, announced: &Announced) {
+async fn queue_new(shared: &Shared, announced: &ProvidedCids) {
     loop {
-        let Some(root) = shared.waiting.lock().roots.pop_front() else { return };
+        let Some(root) = shared.queues.lock().roots.pop_front() else { return };
         queue(shared, announced, Some(root)).await;
     }
 }
 
 /// Queues the CIDs below `root`, or all provided CIDs. For backpressure, it pauses while the queue is over half full.
-fn queue<'a>(shared: &'a Shared, announced: &'a Announced, root: Option<Cid>) -> BoxFuture<'a, ()> {
+fn queue<'a>(shared: &'a Shared, announced: &'a ProvidedCids, root: Option<Cid>) -> BoxFuture<'a, ()> {
     async move {
         let mut pages = announced(root);
         loop {
@@ -163,10 +165,10 @@ fn queue<'a>(shared: &'a Shared, announced: &'a Announced, root: Option<Cid>) ->
             let Ok((Some(page), rest)) = next else { return };
             pages = rest;
             for cid in page {
-                shared.waiting.lock().add(cid);
+                shared.queues.lock().add(cid);
             }
             shared.wake.notify_one();
-            while shared.waiting.lock().queue.len() > MAX_WAITING / 2 {
+            while shared.queues.lock().queue.len() > MAX_QUEUED / 2 {
                 tokio::time::sleep(RETRY_EVERY).await;
                 // New DAGs are queued during a long reprovide round, so that the round does not delay them.
                 if root.is_none() {
@@ -186,27 +188,27 @@ struct Worker {
 impl Worker {
     async fn run(self, stop: CancellationToken) {
         let mut running = FuturesUnordered::new();
-        let mut is_alone = false;
+        let mut is_paused = false;
         loop {
-            while !is_alone && running.len() < MAX_RUNNING {
-                let Some(cid) = self.shared.waiting.lock().next() else { break };
+            while !is_paused && running.len() < MAX_RUNNING {
+                let Some(cid) = self.shared.queues.lock().next() else { break };
                 let network = self.network.clone();
                 running.push(async move { (cid, network.provide(&cid).await) });
             }
             tokio::select! {
                 () = stop.cancelled() => return,
                 () = self.shared.wake.notified() => {}
-                () = tokio::time::sleep(RETRY_EVERY), if is_alone => is_alone = false,
+                () = tokio::time::sleep(RETRY_EVERY), if is_paused => is_paused = false,
                 Some((cid, result)) = running.next() => match result {
                     Ok(()) => {}
                     Err(net::Error::NoDhtPeers | net::Error::Busy) => {
-                        is_alone = true;
-                        self.shared.waiting.lock().add(cid);
+                        is_paused = true;
+                        self.shared.queues.lock().add(cid);
                     }
                     Err(e) => debug!(target: "provider", %cid, "not announced: {e}"),
                 },
             }
-            let n_lost = std::mem::take(&mut self.shared.waiting.lock().n_lost);
+            let n_lost = std::mem::take(&mut self.shared.queues.lock().n_lost);
             if n_lost > 0 {
                 warn!(target: "provider", n_lost, "too many new blocks to announce: some wait for the next round");
             }
@@ -221,20 +223,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_waits_is_bounded_and_waits_once() {
+    fn queue_is_bounded_and_deduplicated() {
         let cid = |n: usize| Cid::new_v1(0x55, Code::Sha2_256.digest(&n.to_be_bytes()));
-        let mut waiting = Waiting::default();
+        let mut queues = Queues::default();
         for n in [1, 1, 2] {
-            waiting.add(cid(n));
+            queues.add(cid(n));
         }
-        assert_eq!((waiting.next(), waiting.next(), waiting.next()), (Some(cid(1)), Some(cid(2)), None));
-        for n in 0..MAX_WAITING + 10 {
-            waiting.add(cid(n));
+        assert_eq!((queues.next(), queues.next(), queues.next()), (Some(cid(1)), Some(cid(2)), None));
+        for n in 0..MAX_QUEUED + 10 {
+            queues.add(cid(n));
         }
-        assert_eq!(
-            (waiting.queue.len(), waiting.known.len(), waiting.n_lost),
-            (MAX_WAITING, MAX_WAITING, 10)
-        );
-        assert_eq!(waiting.next(), Some(cid(10)));
+        assert_eq!((queues.queue.len(), queues.queued.len(), queues.n_lost), (MAX_QUEUED, MAX_QUEUED, 10));
+        assert_eq!(queues.next(), Some(cid(10)));
     }
 }

@@ -33,7 +33,7 @@ use store::kv::read;
 use store::{Db, KvRead, Table};
 use tracing::debug;
 
-use self::writer::{room_bytes, run};
+use self::writer::{available_bytes, run};
 use super::Error;
 use super::lease::{Leases, key};
 
@@ -53,7 +53,7 @@ const PAGE: usize = 1024;
 const N_OBJECTS: &[u8] = store::meta::NODE_BLOCK_COUNT;
 const N_BYTES: &[u8] = store::meta::NODE_BLOCK_BYTES;
 const SEQUENCE: &[u8] = store::meta::NODE_SEQUENCE;
-const FILES: &[u8] = store::meta::NODE_MFS_ROOT;
+const MFS_ROOT: &[u8] = store::meta::NODE_MFS_ROOT;
 /// Key prefix of IPNS records, followed by the multihash of the name.
 const NAMES: &[u8] = store::meta::NODE_IPNS_RECORD_PREFIX;
 /// Key prefix of the lifetimes of IPNS records, followed by the multihash of the name.
@@ -94,7 +94,7 @@ pub(super) struct Repo {
 struct Inner {
     db: Db,
     shared: Arc<Shared>,
-    folder: PathBuf,
+    dir: PathBuf,
     /// Sender of the writer's queue, which is `None` only during drop. The lock is held only to clone the sender.
     jobs: Mutex<Option<SyncSender<Job>>>,
     writer: Mutex<Option<JoinHandle<()>>>,
@@ -104,7 +104,7 @@ struct Inner {
 struct Shared {
     leases: Leases,
     max_bytes: u64,
-    folder: PathBuf,
+    dir: PathBuf,
     n_objects: AtomicU64,
     n_bytes: AtomicU64,
 }
@@ -123,7 +123,7 @@ enum Change {
         horizon: u64,
     },
     Remove(Vec<Cid>),
-    Pin(Box<Pinning>),
+    Pin(Box<PinRequest>),
     Unpin {
         cid: Cid,
         recursive: bool,
@@ -133,11 +133,11 @@ enum Change {
 }
 
 /// A request to store a pin.
-struct Pinning {
+struct PinRequest {
     cid: Cid,
     pin: Pin,
     /// Source of a pin update. It must be pinned recursively, and the new pin inherits its name.
-    like: Option<Cid>,
+    update_from: Option<Cid>,
     unpin: Option<Cid>,
 }
 
@@ -149,8 +149,8 @@ enum Outcome {
 
 impl Repo {
     /// Opens or creates the repository in a directory. A process must not have the same directory open twice.
-    pub(super) fn open(folder: &Path, max_bytes: u64) -> Result<Self, Error> {
-        let db = Db::open_direct(&folder.join("blocks"), MAP_SIZE_BYTES.max(max_bytes.saturating_mul(2)))
+    pub(super) fn open(dir: &Path, max_bytes: u64) -> Result<Self, Error> {
+        let db = Db::open_direct(&dir.join("blocks"), MAP_SIZE_BYTES.max(max_bytes.saturating_mul(2)))
             .map_err(|cause| cause.set_by("ipfs_connector.embedded.folder", "CLUSTER_EMBEDDED_FOLDER"))?;
         let number = |key: &'static [u8]| {
             read(&db, |view| {
@@ -161,7 +161,7 @@ impl Repo {
         let shared = Arc::new(Shared {
             leases: Leases::new(number(SEQUENCE)?),
             max_bytes,
-            folder: folder.to_owned(),
+            dir: dir.to_owned(),
             n_objects: AtomicU64::new(number(N_OBJECTS)?),
             n_bytes: AtomicU64::new(number(N_BYTES)?),
         });
@@ -176,7 +176,7 @@ impl Repo {
         let inner = Inner {
             db,
             shared,
-            folder: folder.to_owned(),
+            dir: dir.to_owned(),
             jobs: Mutex::new(Some(jobs)),
             writer: Mutex::new(Some(writer)),
         };
@@ -184,8 +184,8 @@ impl Repo {
     }
 
     /// Returns the directory of the repository.
-    pub(super) fn folder(&self) -> &Path {
-        &self.inner.folder
+    pub(super) fn dir(&self) -> &Path {
+        &self.inner.dir
     }
 
     /// Returns the configured limit on the total size of blocks.
@@ -195,12 +195,12 @@ impl Repo {
 
     /// Returns the effective storage limit: the configured limit, or less if the disk has too little free space.
     pub(super) fn capacity_bytes(&self) -> u64 {
-        let room = room_bytes(&self.inner.db, &self.inner.folder).saturating_sub(DISK_RESERVE_BYTES);
-        self.max_bytes().min(self.stat().n_bytes.saturating_add(room))
+        let available = available_bytes(&self.inner.db, &self.inner.dir).saturating_sub(DISK_RESERVE_BYTES);
+        self.max_bytes().min(self.stat().n_bytes.saturating_add(available))
     }
 
     /// Returns the disk space of removed blocks to the file system by punching holes in the database file.
-    pub(super) fn give_back(&self) -> Result<(), Error> {
+    pub(super) fn reclaim_space(&self) -> Result<(), Error> {
         let n_bytes = self.inner.db.punch_holes()?;
         debug!(target: "node", n_bytes, "the file system has the place of removed blocks");
         Ok(())
@@ -239,12 +239,12 @@ impl Repo {
     /// Selects the blocks that must be written: new blocks, and existing blocks whose sequence number must be
     /// refreshed.
     fn missing(&self, blocks: &[Block]) -> Result<Vec<Block>, Error> {
-        let spared_from = self.leases().spared_from();
+        let refresh_below = self.leases().refresh_below();
         self.read(|view| {
             let mut missing = Vec::new();
             for block in blocks.iter().filter(|block| inline(&block.cid).is_none()) {
                 let row = view.get(Table::Sizes, &key(&block.cid))?;
-                if row.is_none_or(|row| sequence_of(row) < spared_from) {
+                if row.is_none_or(|row| sequence_of(row) < refresh_below) {
                     missing.extend(ipld::stored_apart(block));
                     missing.push(block.clone());
                 }
@@ -317,16 +317,16 @@ impl Repo {
 
     /// Stores the pin of a CID, replacing any previous pin. The caller must have stored the blocks.
     pub(super) fn set_pin(&self, cid: Cid, pin: Pin) -> Result<(), Error> {
-        let pinning = Pinning { cid, pin, like: None, unpin: None };
-        self.change(Change::Pin(Box::new(pinning))).map(drop)
+        let request = PinRequest { cid, pin, update_from: None, unpin: None };
+        self.change(Change::Pin(Box::new(request))).map(drop)
     }
 
     /// Pins `to` with the name of the recursive pin of `from`, and atomically removes that pin if `unpins` is set.
     pub(super) fn update_pin(&self, from: Cid, to: Cid, unpins: bool) -> Result<(), Error> {
         let pin = Pin { kind: PinKind::Recursive, name: String::new() };
         let unpin = unpins.then_some(from);
-        let pinning = Pinning { cid: to, pin, like: Some(from), unpin };
-        self.change(Change::Pin(Box::new(pinning))).map(drop)
+        let request = PinRequest { cid: to, pin, update_from: Some(from), unpin };
+        self.change(Change::Pin(Box::new(request))).map(drop)
     }
 
     /// Removes a pin. Removing a recursive pin requires `recursive`.
@@ -335,15 +335,15 @@ impl Repo {
     }
 
     /// Returns the root CID of the mutable file system, or `None` if it was never edited.
-    pub(super) fn files(&self) -> Result<Option<Cid>, Error> {
-        let row = self.read(|view| Ok(view.get(Table::Meta, FILES)?.map(<[u8]>::to_vec)))?;
+    pub(super) fn mfs_root(&self) -> Result<Option<Cid>, Error> {
+        let row = self.read(|view| Ok(view.get(Table::Meta, MFS_ROOT)?.map(<[u8]>::to_vec)))?;
         row.map(|row| Cid::try_from(&row[..]).map_err(|cause| damaged(Table::Meta, &cause.to_string())))
             .transpose()
     }
 
     /// Replaces the root CID of the mutable file system.
-    pub(super) fn set_files(&self, root: Cid) -> Result<(), Error> {
-        self.change(Change::Meta(vec![(FILES.to_vec(), root.to_bytes())])).map(drop)
+    pub(super) fn set_mfs_root(&self, root: Cid) -> Result<(), Error> {
+        self.change(Change::Meta(vec![(MFS_ROOT.to_vec(), root.to_bytes())])).map(drop)
     }
 
     /// Returns the stored IPNS record of a name.

@@ -7,7 +7,7 @@ use cluster_compat::types::{Block, Cid};
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
-use super::dnslink::Followed;
+use super::dnslink::Resolution;
 use super::names::Names;
 use super::repo::Repo;
 use super::{Error, blocking};
@@ -42,10 +42,10 @@ pub(super) struct Source {
     /// The name resolver, and whether it is restricted to local IPNS records.
     names: Option<(Names, bool)>,
     /// CIDs requested so far, if recording is enabled. The lock is never held across an await.
-    way: Option<Arc<Mutex<Vec<Cid>>>>,
+    path_blocks: Option<Arc<Mutex<Vec<Cid>>>>,
     /// Blocks inlined in the request's long identity CIDs, which are stored only if they are pinned. The lock is never
     /// held across an await.
-    known: Arc<Mutex<Vec<Block>>>,
+    inlined: Arc<Mutex<Vec<Block>>>,
     /// Allows one large block to be decoded at a time, because decoding can use many times the block's size in memory.
     decoding: Arc<Semaphore>,
 }
@@ -53,37 +53,44 @@ pub(super) struct Source {
 impl Source {
     /// Creates a block source. Without `remote`, it serves only local blocks.
     pub(super) fn new(repo: Repo, remote: Option<Arc<dyn Remote>>, names: Option<(Names, bool)>) -> Self {
-        Self { repo, remote, names, way: None, known: Arc::default(), decoding: Arc::new(Semaphore::new(1)) }
+        Self {
+            repo,
+            remote,
+            names,
+            path_blocks: None,
+            inlined: Arc::default(),
+            decoding: Arc::new(Semaphore::new(1)),
+        }
     }
 
     /// Returns a clone of the source that records the CID of each requested block.
-    pub(super) fn noting(&self) -> Self {
-        Self { way: Some(Arc::default()), ..self.clone() }
+    pub(super) fn recording(&self) -> Self {
+        Self { path_blocks: Some(Arc::default()), ..self.clone() }
     }
 
     /// Returns a clone of the source that does not record requested blocks.
-    pub(super) fn silent(&self) -> Self {
-        Self { way: None, ..self.clone() }
+    pub(super) fn unrecorded(&self) -> Self {
+        Self { path_blocks: None, ..self.clone() }
     }
 
     /// Returns the recorded CIDs in the order in which they were requested.
-    pub(super) fn noted(&self) -> Vec<Cid> {
-        let way = self.way.as_ref().map(|way| way.lock().clone());
-        way.unwrap_or_default()
+    pub(super) fn recorded(&self) -> Vec<Cid> {
+        let path_blocks = self.path_blocks.as_ref().map(|path_blocks| path_blocks.lock().clone());
+        path_blocks.unwrap_or_default()
     }
 
     /// Registers a block that is inlined in a long identity CID and is not in the repository.
-    pub(super) fn know(&self, block: Block) {
-        self.known.lock().push(block);
+    pub(super) fn add_inlined(&self, block: Block) {
+        self.inlined.lock().push(block);
     }
 
-    fn known(&self, cid: &Cid) -> Option<Block> {
-        let known = self.known.lock();
-        known.iter().find(|block| block.cid == *cid).cloned()
+    fn inlined(&self, cid: &Cid) -> Option<Block> {
+        let inlined = self.inlined.lock();
+        inlined.iter().find(|block| block.cid == *cid).cloned()
     }
 
     /// Resolves an IPNS name or a DNSLink domain to a content path.
-    pub(super) async fn follow(&self, name: &str) -> Result<Followed, Error> {
+    pub(super) async fn follow(&self, name: &str) -> Result<Resolution, Error> {
         match &self.names {
             Some((names, is_offline)) => names.resolve(name, *is_offline).await,
             None => Err(Error::message("could not resolve name")),
@@ -96,13 +103,13 @@ impl Source {
 
     /// Returns a block, fetching it if it is not stored locally.
     pub(super) async fn block(&self, cid: Cid) -> Result<Bytes, Error> {
-        if let Some(way) = &self.way {
-            way.lock().push(cid);
+        if let Some(path_blocks) = &self.path_blocks {
+            path_blocks.lock().push(cid);
         }
         let repo = self.repo.clone();
         match blocking(move || repo.get(&cid)).await? {
             Some(block) => Ok(block),
-            None => match self.known(&cid) {
+            None => match self.inlined(&cid) {
                 Some(block) => Ok(block.data),
                 None => self.fetch(cid).await,
             },
@@ -119,9 +126,9 @@ impl Source {
         if block.len() <= MAX_INLINE_BYTES {
             return decode(block);
         }
-        let turn = Arc::clone(&self.decoding).acquire_owned().await.map_err(|_| Error::Stopped)?;
+        let permit = Arc::clone(&self.decoding).acquire_owned().await.map_err(|_| Error::Stopped)?;
         blocking(move || {
-            let _turn = turn;
+            let _permit = permit;
             decode(block)
         })
         .await
@@ -129,7 +136,7 @@ impl Source {
 
     /// Fetches a block that is missing from the repository, and stores it.
     pub(super) async fn fetch(&self, cid: Cid) -> Result<Bytes, Error> {
-        if let Some(block) = self.known(&cid) {
+        if let Some(block) = self.inlined(&cid) {
             let (repo, data) = (self.repo.clone(), block.data.clone());
             blocking(move || repo.put(&[block])).await?;
             return Ok(data);

@@ -12,7 +12,7 @@ use rand::Rng as _;
 use tokio::sync::{Notify, mpsc};
 
 use super::ipns;
-use super::providers::{Announced, Announcer};
+use super::providers::{Announcer, ProvidedCids};
 
 /// Protocol ID of libp2p ping. Go: `go-libp2p/p2p/protocol/ping`.
 const PING: &str = "/ipfs/ping/1.0.0";
@@ -53,7 +53,7 @@ pub(super) struct SwarmArgs {
     /// The block store that Bitswap serves to other peers.
     pub(super) blocks: Arc<dyn Blocks>,
     /// Lists the CIDs to announce to the DHTs.
-    pub(super) announced: Announced,
+    pub(super) announced: ProvidedCids,
     /// Task set that owns the swarm's background tasks.
     pub(super) tasks: Tasks,
 }
@@ -95,7 +95,7 @@ impl Swarm {
     }
 
     /// Returns the libp2p protocols that the node reports as supported.
-    #[expect(clippy::unused_self, reason = "what it speaks may come to depend on who reaches it")]
+    #[expect(clippy::unused_self, reason = "the protocols may later depend on the node's reachability")]
     pub(super) fn protocols(&self) -> Vec<String> {
         PROTOCOLS.iter().map(|protocol| (*protocol).to_owned()).collect()
     }
@@ -126,7 +126,7 @@ impl Swarm {
     }
 
     /// Protects the connections to an explicitly requested peer from being closed when there are too many.
-    pub(super) fn keep(&self, peer: PeerId) {
+    pub(super) fn protect(&self, peer: PeerId) {
         self.network.protect([peer]);
     }
 
@@ -178,7 +178,7 @@ impl Swarm {
 
     /// Starts a reprovide round, which announces all provided blocks to the DHTs again.
     pub(super) fn reprovide(&self) {
-        self.announcer.again();
+        self.announcer.reprovide();
     }
 
     /// Notifies Bitswap that blocks were stored, so that it sends them to the peers that want them.

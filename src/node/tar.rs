@@ -255,10 +255,10 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_file_that_is_shorter_than_declared_ends_the_archive() {
-        let (_folder, repo) = testing::repo();
+    async fn file_shorter_than_declared_fails_the_archive() {
+        let (_dir, repo) = testing::repo();
         // The file contains the five bytes "hello", but its UnixFS metadata declares 1000 bytes.
-        let file = testing::named(ipld::DAG_PB, b"\x0a\x0c\x08\x02\x12\x05hello\x18\xe8\x07");
+        let file = testing::block_with_codec(ipld::DAG_PB, b"\x0a\x0c\x08\x02\x12\x05hello\x18\xe8\x07");
         repo.put(std::slice::from_ref(&file)).unwrap();
         let source = Source::new(repo, None, None);
         let entry = unixfs::stat(&source, file.cid).await.unwrap();

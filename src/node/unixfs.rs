@@ -16,7 +16,7 @@ use super::source::{Source, compute};
 use super::walk::LinkList;
 
 /// Number of blocks of a file that are fetched ahead of the reader.
-const AHEAD: usize = 8;
+const PREFETCH: usize = 8;
 /// Maximum depth of the DAG of a file.
 const MAX_DEPTH: usize = 128;
 /// Maximum number of consecutive blocks of a file without content. Through repeated links, a small DAG can have
@@ -51,7 +51,7 @@ pub(super) async fn stat(source: &Source, cid: Cid) -> Result<Entry, Error> {
     }
     check_codec(&cid)?;
     let entry = source.decode(cid, move |block| {
-        let unixfs = message(&block)?;
+        let unixfs = decode(&block)?;
         let size = unixfs.size();
         let (kind, total) = match unixfs.kind {
             Kind::File | Kind::Raw => (EntryKind::File, size),
@@ -70,7 +70,7 @@ pub(super) fn check_codec(cid: &Cid) -> Result<(), Error> {
 }
 
 /// Decodes the UnixFS message in a dag-pb block.
-pub(super) fn message(block: &[u8]) -> Result<UnixFs, Error> {
+pub(super) fn decode(block: &[u8]) -> Result<UnixFs, Error> {
     let data = pb::read(block, |_| Ok(())).map_err(Error::message)?;
     UnixFs::decode(data.unwrap_or_default()).map_err(Error::message)
 }
@@ -132,7 +132,7 @@ impl FileReader {
             return Ok(None);
         }
         for _ in 0..MAX_EMPTY_BLOCKS {
-            while self.ahead.len() < AHEAD
+            while self.ahead.len() < PREFETCH
                 && let Some((link, position)) = self.pending.pop()?
             {
                 self.request(link.cid, position);
@@ -140,7 +140,7 @@ impl FileReader {
             let Some((cid, position)) = self.ahead.pop_front() else { return Ok(None) };
             let Some(block) = self.blocks.next().await else { return Ok(None) };
             let data = if cid.codec() == RAW { block? } else { self.descend(cid, position, block?).await? };
-            let mut piece = cut(&data, position.start, &self.range);
+            let mut piece = slice_to_range(&data, position.start, &self.range);
             piece.truncate(usize::try_from(self.n_bytes_left).unwrap_or(usize::MAX));
             if !piece.is_empty() {
                 self.n_bytes_left -= piece.len() as u64;
@@ -182,7 +182,7 @@ fn open(
     block: &[u8],
     range: &Range<u64>,
 ) -> Result<(Bytes, LinkList<Position>), Error> {
-    let unixfs = message(block)?;
+    let unixfs = decode(block)?;
     if !matches!(unixfs.kind, Kind::File | Kind::Raw) {
         return Err(Error::message("this dag node is a directory"));
     }
@@ -206,7 +206,7 @@ fn open(
 }
 
 /// Returns the part of `data` that overlaps `range`, given that `data` starts at file offset `start`.
-fn cut(data: &Bytes, start: u64, range: &Range<u64>) -> Bytes {
+fn slice_to_range(data: &Bytes, start: u64, range: &Range<u64>) -> Bytes {
     let len = data.len() as u64;
     let from = range.start.saturating_sub(start).min(len);
     let to = range.end.saturating_sub(start).min(len);
@@ -218,12 +218,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pieces_are_cut_to_the_range() {
+    fn chunks_are_sliced_to_the_range() {
         let data = Bytes::from_static(b"0123456789");
-        assert_eq!(cut(&data, 100, &(0..u64::MAX)), data);
-        assert_eq!(cut(&data, 100, &(105..107)), "56");
-        assert_eq!(cut(&data, 100, &(0..100)), "");
-        assert_eq!(cut(&data, 100, &(110..200)), "");
-        assert_eq!(cut(&data, 0, &(9..u64::MAX)), "9");
+        assert_eq!(slice_to_range(&data, 100, &(0..u64::MAX)), data);
+        assert_eq!(slice_to_range(&data, 100, &(105..107)), "56");
+        assert_eq!(slice_to_range(&data, 100, &(0..100)), "");
+        assert_eq!(slice_to_range(&data, 100, &(110..200)), "");
+        assert_eq!(slice_to_range(&data, 0, &(9..u64::MAX)), "9");
     }
 }

@@ -195,7 +195,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_links_of_a_node_are_popped_in_their_order_and_within_the_limit() {
+    fn links_pop_in_order_and_respect_the_memory_limit() {
         let cids = [block(b"a").cid, block(b"b").cid];
         let parent = node(&cids);
         let links = || LinkList::of_block(&parent.cid, &parent.data, ()).unwrap();

@@ -7,10 +7,10 @@ use http::header::{
     CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_TYPE, ETAG, HeaderValue, X_CONTENT_TYPE_OPTIONS,
 };
 
-use super::answer::{Refusal, moved};
-use super::format::{Format, shows_pages};
+use super::format::{Format, accepts_html};
 use super::headers::{self, Disposition};
-use super::ranges::{self, Part};
+use super::ranges::{self, ByteRange};
+use super::response::{GatewayError, redirect};
 use super::{ContentRequest, listing, pages, preview};
 use crate::path::Resolved;
 use crate::source::Source;
@@ -20,34 +20,40 @@ pub(super) async fn raw(
     source: &Source,
     resolved: &Resolved,
     request: &ContentRequest<'_>,
-) -> Result<Response, Refusal> {
+) -> Result<Response, GatewayError> {
     serve(source, resolved, request, Format::Raw).await
 }
 
 /// Returns the format in which a document is served. Fails if the client requests a codec other than the block's.
-pub(super) fn form_of(own: Option<Format>, request: &ContentRequest<'_>) -> Result<Format, Refusal> {
-    let wanted = request.format.or(own).unwrap_or(Format::Raw);
-    let is_own = own.is_some_and(|own| {
-        own == wanted
-            || matches!((own, wanted), (Format::DagJson, Format::Json) | (Format::DagCbor, Format::Cbor))
+pub(super) fn document_format(
+    native_format: Option<Format>,
+    request: &ContentRequest<'_>,
+) -> Result<Format, GatewayError> {
+    let wanted = request.format.or(native_format).unwrap_or(Format::Raw);
+    let is_native = native_format.is_some_and(|native_format| {
+        native_format == wanted
+            || matches!(
+                (native_format, wanted),
+                (Format::DagJson, Format::Json) | (Format::DagCbor, Format::Cbor)
+            )
     });
-    if is_own {
+    if is_native {
         return Ok(wanted);
     }
-    let has = own.map_or("another codec", Format::word);
+    let has = native_format.map_or("another codec", Format::query_value);
     let message = format!(
         "format {:?} requested but the block has {has}: codec conversion is not supported, fetch the raw block with \
          ?format=raw and convert it",
-        wanted.word()
+        wanted.query_value()
     );
-    Err(Refusal::new(StatusCode::NOT_ACCEPTABLE, message))
+    Err(GatewayError::new(StatusCode::NOT_ACCEPTABLE, message))
 }
 
 /// Returns whether a document is rendered as an HTML preview. Browsers cannot display DAG-JSON or DAG-CBOR.
-pub(super) fn is_shown(own: Option<Format>, request: &ContentRequest<'_>) -> bool {
+pub(super) fn is_previewed(native_format: Option<Format>, request: &ContentRequest<'_>) -> bool {
     request.format.is_none()
-        && matches!(own, Some(Format::DagJson | Format::DagCbor))
-        && shows_pages(request.headers)
+        && matches!(native_format, Some(Format::DagJson | Format::DagCbor))
+        && accepts_html(request.headers)
         && request.query.get("download") != "true"
 }
 
@@ -56,30 +62,30 @@ pub(super) async fn document(
     source: &Source,
     resolved: &Resolved,
     request: &ContentRequest<'_>,
-) -> Result<Response, Refusal> {
+) -> Result<Response, GatewayError> {
     if !resolved.remainder.is_empty() {
         let message = format!(
             "{:?} is inside of the block {}: only links can be followed; read the whole block, /ipfs/{1}",
             resolved.remainder.join("/"),
             resolved.cid
         );
-        return Err(Refusal::new(StatusCode::NOT_IMPLEMENTED, message));
+        return Err(GatewayError::new(StatusCode::NOT_IMPLEMENTED, message));
     }
-    let own = Format::of_codec(resolved.cid.codec());
-    let form = form_of(own, request)?;
-    if !is_shown(own, request) {
-        return serve(source, resolved, request, form).await;
+    let native_format = Format::of_codec(resolved.cid.codec());
+    let format = document_format(native_format, request)?;
+    if !is_previewed(native_format, request) {
+        return serve(source, resolved, request, format).await;
     }
-    if !request.place.ends_with('/') {
-        return moved(StatusCode::MOVED_PERMANENTLY, &request.with_slash());
+    if !request.url_path.ends_with('/') {
+        return redirect(StatusCode::MOVED_PERMANENTLY, &request.with_slash());
     }
     let cid = resolved.cid;
     let (size, value) = source.decode(cid, move |block| Ok((block.len(), ipld::value(&cid, &block)))).await?;
-    let mut response = pages::response(preview::page(&cid, form, size, value, request));
+    let mut response = pages::response(preview::page(&cid, format, size, value, request));
     if let Ok(etag) = HeaderValue::from_str(&preview::etag(&resolved.cid)) {
         response.headers_mut().insert(ETAG, etag);
     }
-    if let Some(age) = listing::caching(resolved, request) {
+    if let Some(age) = listing::cache_policy(resolved, request) {
         response.headers_mut().insert(CACHE_CONTROL, age);
     }
     Ok(response)
@@ -89,29 +95,35 @@ async fn serve(
     source: &Source,
     resolved: &Resolved,
     request: &ContentRequest<'_>,
-    form: Format,
-) -> Result<Response, Refusal> {
+    format: Format,
+) -> Result<Response, GatewayError> {
     let block = source.block(resolved.cid).await?;
     let size = block.len() as u64;
-    let Some(part) = Part::of(request.headers, &headers::etag(&resolved.cid, Some(form)), size) else {
-        return Ok(ranges::beyond(size));
+    let Some(part) = ByteRange::of(request.headers, &headers::etag(&resolved.cid, Some(format)), size) else {
+        return Ok(ranges::not_satisfiable(size));
     };
     // The block is in memory, so its offsets fit in `usize`.
     let piece = block.slice(part.range.start as usize..part.range.end as usize);
     let mut response = part.into_response(Body::whole(piece));
-    let (extension, disposition) = match form {
+    let (extension, disposition) = match format {
         Format::Json | Format::DagJson => ("json", Disposition::of(&request.query)),
         Format::Cbor | Format::DagCbor => ("cbor", Disposition::Attachment),
         _ => ("bin", Disposition::Attachment),
     };
-    attach(&mut response, form, request, disposition, &format!("{}.{extension}", resolved.cid));
+    set_content_headers(
+        &mut response,
+        format,
+        request,
+        disposition,
+        &format!("{}.{extension}", resolved.cid),
+    );
     Ok(response)
 }
 
 /// Sets the `Content-Type` and `Content-Disposition` of a response. The `filename` parameter overrides `name`.
-pub(super) fn attach(
+pub(super) fn set_content_headers(
     response: &mut Response,
-    form: Format,
+    format: Format,
     request: &ContentRequest<'_>,
     disposition: Disposition,
     name: &str,
@@ -119,7 +131,7 @@ pub(super) fn attach(
     let filename = request.query.get("filename");
     let name = if filename.is_empty() { name } else { filename };
     let headers = response.headers_mut();
-    headers.insert(CONTENT_TYPE, HeaderValue::from_static(form.content_type()));
+    headers.insert(CONTENT_TYPE, HeaderValue::from_static(format.content_type()));
     headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
     if let Some(value) = disposition.header(name) {
         headers.insert(CONTENT_DISPOSITION, value);

@@ -8,27 +8,28 @@ use cluster_compat::types::{Cid, parse_cid};
 use http::header::{ACCEPT, ACCEPT_RANGES, CACHE_CONTROL, CONTENT_TYPE, ETAG, HeaderMap, HeaderValue};
 use sha2::{Digest as _, Sha256};
 
-use super::answer::{Refusal, begun};
 use super::format::Format;
-use super::headers::{Disposition, name_of};
+use super::headers::{Disposition, file_name};
+use super::response::{GatewayError, prefetched_body};
 use super::{IMMUTABLE, X_IPFS_ROOTS, block, listing};
-use crate::car::{Reach, Wanted, write};
+use crate::car::{ExportScope, ExportSpec, write};
 use crate::path::Resolved;
 use crate::source::Source;
 use crate::{Error, unixfs};
 
 /// The empty identity CID, used as the root of a CAR whose path does not exist. Go: boxo `gateway`, `emptyRoot`.
-const NOWHERE: &str = "bafkqaaa";
+const EMPTY_ROOT: &str = "bafkqaaa";
 
 /// Maximum number of distinct blocks in a CAR without duplicates: 850 GiB in chunks of the default size.
 const MAX_BLOCKS: usize = 3_500_000;
 
-/// Parameters of a CAR request.
+/// Parameters of a CAR request. The entity tag hashes their `Debug` output, so renaming a field changes entity tags.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Options {
     scope: Scope,
     /// The `entity-bytes` range: offsets of the first and last byte. Negative offsets count from the end of the file.
     bytes: (i64, Option<i64>),
+    /// Whether the client requested duplicate blocks with `dups=y`.
     repeats: bool,
 }
 
@@ -47,7 +48,7 @@ impl Default for Options {
 
 impl Options {
     /// Returns the export specification for the whole UnixFS entity at `cid`.
-    pub(super) fn whole_entity(&self, cid: Cid) -> Wanted {
+    pub(super) fn entity_spec(&self, cid: Cid) -> ExportSpec {
         Self { scope: Scope::Entity, ..self.clone() }.wanted(Vec::new(), cid, u64::MAX)
     }
 
@@ -97,20 +98,20 @@ impl Options {
     }
 
     /// Returns the export specification for a path's blocks and its target `end`. `size` is the target's file size.
-    pub(super) fn wanted(&self, way: Vec<Cid>, end: Cid, size: u64) -> Wanted {
+    pub(super) fn wanted(&self, path_blocks: Vec<Cid>, end: Cid, size: u64) -> ExportSpec {
         let reach = match self.scope {
-            Scope::All => Reach::All,
-            Scope::Entity => Reach::Entity(self.range(size)),
-            Scope::Block => Reach::Block,
+            Scope::All => ExportScope::All,
+            Scope::Entity => ExportScope::Entity(self.range(size)),
+            Scope::Block => ExportScope::Block,
         };
         let rest = Some((end, reach));
-        Wanted {
+        ExportSpec {
             root: end,
-            way,
+            path_blocks,
             rest,
-            skips: false,
-            repeats_inline: false,
-            repeats: self.repeats,
+            skips_missing: false,
+            includes_inlined: false,
+            allows_duplicates: self.repeats,
             max_blocks: MAX_BLOCKS,
         }
     }
@@ -121,22 +122,22 @@ impl Options {
     }
 
     fn range(&self, size: u64) -> Range<u64> {
-        let place = |at: i64| match u64::try_from(at) {
+        let offset = |at: i64| match u64::try_from(at) {
             Ok(at) => at,
             Err(_) => size.saturating_sub(at.unsigned_abs()),
         };
         let (from, to) = self.bytes;
-        place(from)..to.map_or(u64::MAX, |to| place(to).saturating_add(1))
+        offset(from)..to.map_or(u64::MAX, |to| offset(to).saturating_add(1))
     }
 
     /// Returns a weak entity tag derived from the path, the path's blocks and the CAR parameters.
-    pub(super) fn etag(&self, path: &str, way: &[Cid], root: Cid) -> String {
-        let digest = Sha256::digest(format!("{path}\0{way:?}\0{self:?}"));
+    pub(super) fn etag(&self, path: &str, path_blocks: &[Cid], root: Cid) -> String {
+        let digest = Sha256::digest(format!("{path}\0{path_blocks:?}\0{self:?}"));
         format!("W/\"{root}.car.{}\"", hex::encode(&digest[..8]))
     }
 
     /// Adds the `dups` parameter from the `Accept` header to a query that lacks it.
-    pub(super) fn name_in(&self, query: &mut Query) {
+    pub(super) fn add_to_query(&self, query: &mut Query) {
         if self.repeats && !query.contains("car-dups") {
             query.set("car-dups", "y");
         }
@@ -155,28 +156,28 @@ impl Options {
 /// Serves a CAR with the blocks of the path, followed by the requested blocks of its target.
 pub(super) async fn serve(
     source: Source,
-    way: Vec<Cid>,
+    path_blocks: Vec<Cid>,
     resolved: &Resolved,
     request: &super::ContentRequest<'_>,
-) -> Result<Response, Refusal> {
-    let size = match request.car.needs_size() && listing::may_be(&resolved.cid) {
+) -> Result<Response, GatewayError> {
+    let size = match request.car.needs_size() && listing::may_be_unixfs(&resolved.cid) {
         true => unixfs::stat(&source, resolved.cid).await?.size,
         false => u64::MAX,
     };
-    let wanted = request.car.wanted(way, resolved.cid, size);
+    let wanted = request.car.wanted(path_blocks, resolved.cid, size);
     respond(source, wanted, request, resolved.roots.first().unwrap_or(&resolved.cid)).await
 }
 
 /// Serves a CAR with the blocks that prove that a path does not exist below `root`.
-pub(super) async fn nowhere(
+pub(super) async fn serve_absence_proof(
     source: Source,
     root: Cid,
-    way: Vec<Cid>,
+    path_blocks: Vec<Cid>,
     request: &super::ContentRequest<'_>,
-) -> Result<Response, Refusal> {
-    let etag = request.car.etag(&request.text, &way, root);
-    let nothing = parse_cid(NOWHERE).map_err(Error::message)?;
-    let wanted = Wanted { rest: None, ..request.car.wanted(way, nothing, 0) };
+) -> Result<Response, GatewayError> {
+    let etag = request.car.etag(&request.text, &path_blocks, root);
+    let empty_root = parse_cid(EMPTY_ROOT).map_err(Error::message)?;
+    let wanted = ExportSpec { rest: None, ..request.car.wanted(path_blocks, empty_root, 0) };
     let mut response = respond(source, wanted, request, &root).await?;
     let headers = response.headers_mut();
     if let Ok(etag) = HeaderValue::from_str(&etag) {
@@ -194,17 +195,23 @@ pub(super) async fn nowhere(
 /// Builds the CAR response. The download is named after the root CID and the last path segment.
 async fn respond(
     source: Source,
-    wanted: Wanted,
+    wanted: ExportSpec,
     request: &super::ContentRequest<'_>,
     root: &Cid,
-) -> Result<Response, Refusal> {
-    let name = match name_of(&request.text) {
+) -> Result<Response, GatewayError> {
+    let name = match file_name(&request.text) {
         "" => root.to_string(),
         last => format!("{root}_{last}"),
     };
     // The first chunk is only the CAR header, so a second chunk is awaited to detect a missing first block.
-    let mut response = Response::new(begun(write(source, wanted), 2).await?);
-    block::attach(&mut response, Format::Car, request, Disposition::Attachment, &format!("{name}.car"));
+    let mut response = Response::new(prefetched_body(write(source, wanted), 2).await?);
+    block::set_content_headers(
+        &mut response,
+        Format::Car,
+        request,
+        Disposition::Attachment,
+        &format!("{name}.car"),
+    );
     let headers = response.headers_mut();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static(request.car.content_type()));
     headers.insert(ACCEPT_RANGES, HeaderValue::from_static("none"));
@@ -232,12 +239,12 @@ mod tests {
     }
 
     #[test]
-    fn parameters_are_read_and_refused_by_name() {
+    fn car_parameters_are_parsed_and_validated() {
         let all = Options::default();
         assert_eq!(request("format=car", "*/*"), Ok(all.clone()));
         let dups = "application/vnd.ipld.car; version=1; dups=y";
         assert_eq!(request("", dups), Ok(Options { repeats: true, ..all.clone() }));
-        assert_eq!(request("car-dups=n", dups), Ok(all.clone()), "the query has the last word");
+        assert_eq!(request("car-dups=n", dups), Ok(all.clone()), "the query overrides the header");
         let part = request("dag-scope=entity&entity-bytes=-10:-1", "*/*").unwrap();
         assert!(part.needs_size());
         assert_eq!(part.range(100), 90..100);

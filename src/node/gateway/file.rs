@@ -5,9 +5,9 @@ use futures::TryStreamExt as _;
 use http::header::{CONTENT_DISPOSITION, CONTENT_TYPE, HeaderValue, LAST_MODIFIED};
 
 use super::ContentRequest;
-use super::answer::{Refusal, begun};
 use super::headers::{self, Disposition};
-use super::ranges::{self, Part};
+use super::ranges::{self, ByteRange};
+use super::response::{GatewayError, prefetched_body};
 use crate::source::Source;
 use crate::unixfs;
 use crate::unixfs::Entry;
@@ -19,9 +19,9 @@ pub(super) async fn serve(
     request: &ContentRequest<'_>,
     name: &str,
     etag: &str,
-) -> Result<Response, Refusal> {
-    let Some(part) = Part::of(request.headers, etag, entry.size) else {
-        return Ok(ranges::beyond(entry.size));
+) -> Result<Response, GatewayError> {
+    let Some(part) = ByteRange::of(request.headers, etag, entry.size) else {
+        return Ok(ranges::not_satisfiable(entry.size));
     };
     let filename = request.query.get("filename");
     let name = if filename.is_empty() { name } else { filename };
@@ -33,7 +33,7 @@ pub(super) async fn serve(
     };
     let body = match request.is_head {
         true => Body::empty(),
-        false => begun(unixfs::bytes(source.clone(), entry.cid, part.range.clone()), 1).await?,
+        false => prefetched_body(unixfs::bytes(source.clone(), entry.cid, part.range.clone()), 1).await?,
     };
     let mut response = part.into_response(body);
     let headers = response.headers_mut();
@@ -52,7 +52,7 @@ pub(super) async fn serve(
 }
 
 /// Detects the media type of a file from its first bytes.
-async fn type_of(source: &Source, entry: &Entry) -> Result<String, Refusal> {
+async fn type_of(source: &Source, entry: &Entry) -> Result<String, GatewayError> {
     let n_bytes = entry.size.min(headers::SNIFFED_BYTES);
     let pieces = unixfs::bytes(source.clone(), entry.cid, 0..n_bytes);
     let begin: Vec<bytes::Bytes> = pieces.try_collect().await?;

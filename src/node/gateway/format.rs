@@ -5,7 +5,7 @@ use cluster_compat::go::query::Query;
 use http::StatusCode;
 use http::header::{ACCEPT, HeaderMap};
 
-use super::answer::Refusal;
+use super::response::GatewayError;
 
 /// An explicitly requested response format. Without one, the gateway serves files and HTML pages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -34,11 +34,12 @@ const ALL: [(Format, &str, &str); 8] = [
 
 impl Format {
     /// Returns the requested format. The query takes precedence over the first supported media type in `Accept`.
-    pub(super) fn of(query: &Query, headers: &HeaderMap) -> Result<Option<Self>, Refusal> {
+    pub(super) fn of(query: &Query, headers: &HeaderMap) -> Result<Option<Self>, GatewayError> {
         let wanted = query.get("format");
         if !wanted.is_empty() {
-            let found = ALL.iter().find(|(_, word, _)| *word == wanted);
-            let refused = || Refusal::new(StatusCode::BAD_REQUEST, format!("unsupported format {wanted:?}"));
+            let found = ALL.iter().find(|(_, query_value, _)| *query_value == wanted);
+            let refused =
+                || GatewayError::new(StatusCode::BAD_REQUEST, format!("unsupported format {wanted:?}"));
             return found.map(|(format, ..)| Some(*format)).ok_or_else(refused);
         }
         for kind in accepted(headers) {
@@ -47,18 +48,20 @@ impl Format {
             }
             if kind.starts_with("application/vnd.ipld.") || kind.starts_with("application/vnd.ipfs.") {
                 let message = format!("unsupported response format requested: {kind}");
-                return Err(Refusal::new(StatusCode::BAD_REQUEST, message));
+                return Err(GatewayError::new(StatusCode::BAD_REQUEST, message));
             }
         }
         Ok(None)
     }
 
     fn row(self) -> (&'static str, &'static str) {
-        ALL.iter().find(|(format, ..)| *format == self).map_or(("", ""), |(_, word, kind)| (*word, *kind))
+        ALL.iter()
+            .find(|(format, ..)| *format == self)
+            .map_or(("", ""), |(_, query_value, kind)| (*query_value, *kind))
     }
 
     /// Returns the `?format=` value that selects this format.
-    pub(super) fn word(self) -> &'static str {
+    pub(super) fn query_value(self) -> &'static str {
         self.row().0
     }
 
@@ -88,7 +91,7 @@ fn accepted(headers: &HeaderMap) -> impl Iterator<Item = String> {
 }
 
 /// Returns whether the client accepts HTML, as a browser does.
-pub(super) fn shows_pages(headers: &HeaderMap) -> bool {
+pub(super) fn accepts_html(headers: &HeaderMap) -> bool {
     accepted(headers).any(|kind| kind == "text/html")
 }
 
@@ -97,10 +100,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_query_counts_before_the_header() {
+    fn format_parameter_overrides_accept_header() {
         let of = |query: &str, accept: &str| {
             let headers = [(ACCEPT, accept.parse().unwrap())].into_iter().collect();
-            Format::of(&Query::parse(query), &headers).map_err(|refusal| refusal.status.as_u16())
+            Format::of(&Query::parse(query), &headers).map_err(|error| error.status.as_u16())
         };
         let browser = "text/html,application/xhtml+xml,application/xml;q=0.9,*/*;q=0.8";
         assert_eq!(of("", browser), Ok(None));
@@ -109,9 +112,9 @@ mod tests {
         assert_eq!(of("", "application/json"), Ok(Some(Format::Json)));
         assert_eq!(of("", "application/vnd.ipld.nothing"), Err(400));
         assert_eq!(of("format=zip", "*/*"), Err(400));
-        for (format, word, kind) in ALL {
+        for (format, query_value, kind) in ALL {
             assert_eq!(
-                (of(&format!("format={word}"), "*/*"), of("", kind)),
+                (of(&format!("format={query_value}"), "*/*"), of("", kind)),
                 (Ok(Some(format)), Ok(Some(format)))
             );
         }

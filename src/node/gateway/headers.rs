@@ -19,9 +19,9 @@ pub(super) fn escape(path: &str) -> String {
 }
 
 /// Returns the entity tag of a block or file in the given response format.
-pub(super) fn etag(cid: &Cid, form: Option<Format>) -> String {
-    let kind = form.map(|form| form.content_type().rsplit(['/', '.']).next().unwrap_or_default());
-    match (form, kind) {
+pub(super) fn etag(cid: &Cid, format: Option<Format>) -> String {
+    let kind = format.map(|format| format.content_type().rsplit(['/', '.']).next().unwrap_or_default());
+    match (format, kind) {
         (Some(Format::Tar), Some(kind)) => format!("W/\"{cid}.{kind}\""),
         (_, Some(kind)) => format!("\"{cid}.{kind}\""),
         (_, None) => format!("\"{cid}\""),
@@ -30,8 +30,8 @@ pub(super) fn etag(cid: &Cid, form: Option<Format>) -> String {
 
 /// Builds a `Cache-Control` value with `max-age` and optionally `stale-while-revalidate`. Returns `None` if the maximum
 /// age is unknown or zero.
-pub(super) fn age(fresh: Option<Duration>, stale: Option<Duration>) -> Option<HeaderValue> {
-    let secs = fresh.map(|fresh| fresh.as_secs()).filter(|secs| *secs > 0)?;
+pub(super) fn cache_control(max_age: Option<Duration>, stale: Option<Duration>) -> Option<HeaderValue> {
+    let secs = max_age.map(|max_age| max_age.as_secs()).filter(|secs| *secs > 0)?;
     let stale = stale.map(|stale| format!(", stale-while-revalidate={}", stale.as_secs()));
     HeaderValue::try_from(format!("public, max-age={secs}{}", stale.unwrap_or_default())).ok()
 }
@@ -51,18 +51,18 @@ impl Disposition {
 
     /// Builds the `Content-Disposition` value, with the file name in both ASCII and UTF-8.
     pub(super) fn header(self, name: &str) -> Option<HeaderValue> {
-        let word = match self {
+        let disposition = match self {
             Self::Inline => "inline",
             Self::Attachment => "attachment",
         };
         let plain: String = name.chars().map(|char| if char.is_ascii() { char } else { '_' }).collect();
-        let (plain, whole) = (path_escape(&plain), path_escape(name));
-        HeaderValue::try_from(format!("{word}; filename=\"{plain}\"; filename*=UTF-8''{whole}")).ok()
+        let (plain, encoded) = (path_escape(&plain), path_escape(name));
+        HeaderValue::try_from(format!("{disposition}; filename=\"{plain}\"; filename*=UTF-8''{encoded}")).ok()
     }
 }
 
 /// Returns the file name of a content path, or an empty string if the path ends at its root CID or domain.
-pub(super) fn name_of(path: &str) -> &str {
+pub(super) fn file_name(path: &str) -> &str {
     path.split('/').filter(|segment| !segment.is_empty()).skip(2).last().unwrap_or_default()
 }
 
@@ -80,7 +80,7 @@ pub(super) fn type_by_name(name: &str) -> Option<String> {
 }
 
 /// Guesses the media type from the first bytes of a file. `is_complete` is true if `bytes` is the entire file.
-pub(super) fn type_by_content(bytes: &[u8], is_whole: bool) -> String {
+pub(super) fn type_by_content(bytes: &[u8], is_complete: bool) -> String {
     match infer::get(bytes).map(|known| known.mime_type()) {
         Some("text/xml") => return "text/xml; charset=utf-8".into(),
         Some(known) => return known.to_owned(),
@@ -90,7 +90,7 @@ pub(super) fn type_by_content(bytes: &[u8], is_whole: bool) -> String {
     let text = match std::str::from_utf8(bytes) {
         Ok(text) => text,
         // The sample may end in the middle of a UTF-8 character.
-        Err(cause) if !is_whole && cause.error_len().is_none() => {
+        Err(cause) if !is_complete && cause.error_len().is_none() => {
             std::str::from_utf8(&bytes[..cause.valid_up_to()]).unwrap_or_default()
         }
         Err(_) => return BINARY.into(),
@@ -105,7 +105,7 @@ pub(super) fn type_by_content(bytes: &[u8], is_whole: bool) -> String {
     }
     if begin.starts_with(['{', '[']) {
         let read = serde_json::from_str::<serde::de::IgnoredAny>(begin);
-        if read.as_ref().map_or_else(|cause| !is_whole && cause.is_eof(), |_| true) {
+        if read.as_ref().map_or_else(|cause| !is_complete && cause.is_eof(), |_| true) {
             return "application/json".into();
         }
     }
@@ -117,7 +117,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_has_the_type_of_its_name_or_of_its_content() {
+    fn media_type_is_guessed_from_name_or_content() {
         for (name, expected) in [
             ("a.txt", Some("text/plain; charset=utf-8")),
             ("a.HTML", Some("text/html")),
@@ -153,27 +153,27 @@ mod tests {
     const TEXT: &str = "text/plain; charset=utf-8";
 
     #[test]
-    fn paths_and_tags_are_written_as_go_writes_them() {
+    fn escaped_paths_and_etags_match_go() {
         assert_eq!(escape("/a b+c=d/%2C/\u{105}?#"), "/a%20b+c=d/%252C/%C4%85%3F%23");
         let cid: Cid = "bafkqaaa".parse().unwrap();
-        for (form, expected) in [
+        for (format, expected) in [
             (None, "\"bafkqaaa\""),
             (Some(Format::Raw), "\"bafkqaaa.raw\""),
             (Some(Format::DagJson), "\"bafkqaaa.dag-json\""),
             (Some(Format::Tar), "W/\"bafkqaaa.x-tar\""),
         ] {
-            assert_eq!(etag(&cid, form), expected);
+            assert_eq!(etag(&cid, format), expected);
         }
     }
 
     #[test]
-    fn a_name_is_written_as_go_writes_it() {
+    fn content_disposition_matches_go() {
         let header = Disposition::Attachment.header("\u{442}est &\"a\".png").unwrap();
         let expected = "attachment; filename=\"_est%20&%22a%22.png\"; \
                         filename*=UTF-8''%D1%82est%20&%22a%22.png";
         assert_eq!(header.to_str().unwrap(), expected);
-        assert_eq!(name_of("/ipfs/bafy/a/b.txt"), "b.txt");
-        assert_eq!(name_of("/ipns/example.com"), "");
-        assert_eq!(name_of("/ipns/example.com/"), "");
+        assert_eq!(file_name("/ipfs/bafy/a/b.txt"), "b.txt");
+        assert_eq!(file_name("/ipns/example.com"), "");
+        assert_eq!(file_name("/ipns/example.com/"), "");
     }
 }

@@ -21,11 +21,11 @@ use http::request::Parts;
 use ipld::LIBP2P_KEY;
 use multibase::Base;
 
-use super::answer::Refusal;
 use super::headers;
+use super::response::GatewayError;
 use crate::dnslink::DnsLinks;
 use crate::ipns;
-use crate::names::peer_of;
+use crate::names::parse_ipns_name;
 
 /// Maximum length of a DNS label. See RFC 1034, section 3.1.
 const MAX_LABEL: usize = 63;
@@ -53,7 +53,7 @@ pub(super) enum Route {
         path: String,
         origin: Origin,
         /// Whether deserialized responses such as files are allowed. If false, only trustless requests are served.
-        has_files: bool,
+        allows_deserialized: bool,
     },
     /// Redirect to this URL, which serves the same content in an isolated origin.
     Moved(String),
@@ -64,37 +64,43 @@ pub(super) enum Route {
 /// The configured gateway host names and their settings.
 #[derive(Debug, Clone)]
 pub(super) struct Hosts {
-    known: BTreeMap<String, PublicGateway>,
+    gateways: BTreeMap<String, PublicGateway>,
     /// Whether hosts that are not configured may be DNSLink websites.
     has_websites: bool,
 }
 
 impl Hosts {
-    pub(super) fn new(known: BTreeMap<String, PublicGateway>, has_websites: bool) -> Self {
-        Self { known, has_websites }
+    pub(super) fn new(gateways: BTreeMap<String, PublicGateway>, has_websites: bool) -> Self {
+        Self { gateways, has_websites }
     }
 
     /// Routes a request by its host and its percent-decoded `path`.
-    pub(super) async fn route(&self, links: &DnsLinks, head: &Parts, path: &str) -> Result<Route, Refusal> {
+    pub(super) async fn route(
+        &self,
+        links: &DnsLinks,
+        head: &Parts,
+        path: &str,
+    ) -> Result<Route, GatewayError> {
         let host = host_of(head);
-        check_host(&host).map_err(|message| Refusal::new(StatusCode::BAD_REQUEST, message))?;
-        let website = |host: &str, has_files| Route::Content {
+        check_host(&host).map_err(|message| GatewayError::new(StatusCode::BAD_REQUEST, message))?;
+        let website = |host: &str, allows_deserialized| Route::Content {
             path: format!("/ipns/{}{path}", without_port(host)),
             origin: Origin::Website(host.to_owned()),
-            has_files,
+            allows_deserialized,
         };
         if let Some(gateway) = self.find(&host) {
-            let has_files = gateway.deserialized_responses;
+            let allows_deserialized = gateway.deserialized_responses;
             if !serves(gateway, path) {
                 let is_website = !gateway.no_dnslink && links.has(without_port(&host)).await;
-                return Ok(if is_website { website(&host, has_files) } else { Route::Missing });
+                return Ok(if is_website { website(&host, allows_deserialized) } else { Route::Missing });
             }
             if gateway.use_subdomains
-                && let Some(place) = own_place(links, head, &host, path, gateway.inline_dnslink).await?
+                && let Some(location) =
+                    subdomain_url(links, head, &host, path, gateway.inline_dnslink).await?
             {
-                return Ok(Route::Moved(place));
+                return Ok(Route::Moved(location));
             }
-            return Ok(Route::Content { path: path.to_owned(), origin: Origin::Shared, has_files });
+            return Ok(Route::Content { path: path.to_owned(), origin: Origin::Shared, allows_deserialized });
         }
         if let Some(subdomain) = self.subdomain(&host) {
             return subdomain.route(links, head, path).await;
@@ -102,7 +108,7 @@ impl Hosts {
         if self.has_websites && links.has(without_port(&host)).await {
             return Ok(website(&host, true));
         }
-        Ok(Route::Content { path: path.to_owned(), origin: Origin::Shared, has_files: true })
+        Ok(Route::Content { path: path.to_owned(), origin: Origin::Shared, allows_deserialized: true })
     }
 
     /// Finds the gateway settings for a host, with or without its port. In a pattern, `*` matches all or part of a
@@ -110,9 +116,9 @@ impl Hosts {
     fn find(&self, host: &str) -> Option<&PublicGateway> {
         let host = host.to_ascii_lowercase();
         let name = without_port(&host);
-        let exact = self.known.get(&host).or_else(|| self.known.get(name));
+        let exact = self.gateways.get(&host).or_else(|| self.gateways.get(name));
         exact.or_else(|| {
-            let mut patterns = self.known.iter().filter(|(pattern, _)| pattern.contains('*'));
+            let mut patterns = self.gateways.iter().filter(|(pattern, _)| pattern.contains('*'));
             patterns.find(|(pattern, _)| matches(pattern, name)).map(|(_, gateway)| gateway)
         })
     }
@@ -122,9 +128,9 @@ impl Hosts {
         let dots: Vec<usize> = host.match_indices('.').map(|(at, _)| at).collect();
         // The shortest gateway name is tried first, because the root may be a domain that contains dots too.
         dots.windows(2).rev().find_map(|pair| {
-            let (namespace, above) = (&host[pair[0] + 1..pair[1]], &host[pair[1] + 1..]);
-            let gateway = self.find(above).filter(|_| NAMESPACES.contains(&namespace))?;
-            Some(Subdomain { root: &host[..pair[0]], namespace, above, gateway })
+            let (namespace, gateway_host) = (&host[pair[0] + 1..pair[1]], &host[pair[1] + 1..]);
+            let gateway = self.find(gateway_host).filter(|_| NAMESPACES.contains(&namespace))?;
+            Some(Subdomain { root: &host[..pair[0]], namespace, gateway_host, gateway })
         })
     }
 }
@@ -134,13 +140,13 @@ struct Subdomain<'a> {
     root: &'a str,
     namespace: &'a str,
     /// The gateway's host name as the client sent it, including the port.
-    above: &'a str,
+    gateway_host: &'a str,
     gateway: &'a PublicGateway,
 }
 
 impl Subdomain<'_> {
-    async fn route(&self, links: &DnsLinks, head: &Parts, path: &str) -> Result<Route, Refusal> {
-        let Self { root, namespace, above, gateway } = *self;
+    async fn route(&self, links: &DnsLinks, head: &Parts, path: &str) -> Result<Route, GatewayError> {
+        let Self { root, namespace, gateway_host, gateway } = *self;
         if !gateway.use_subdomains || !serves(gateway, &format!("/{namespace}/{root}")) {
             return Ok(Route::Missing);
         }
@@ -150,11 +156,12 @@ impl Subdomain<'_> {
             // A non-canonical CID is redirected, so that each piece of content has exactly one origin.
             if label(&root, &cid)? != root || (is_key && cid.codec() != LIBP2P_KEY) {
                 let path = format!("/{namespace}/{root}{path}");
-                let place = own_place(links, head, above, &path, gateway.inline_dnslink).await?;
-                return Ok(place.map_or(Route::Missing, Route::Moved));
+                let location =
+                    subdomain_url(links, head, gateway_host, &path, gateway.inline_dnslink).await?;
+                return Ok(location.map_or(Route::Missing, Route::Moved));
             }
         } else if namespace == "ipns" && is_inlined(&root) {
-            let domain = spread(&root);
+            let domain = uninline_domain(&root);
             // If neither form has a DNSLink, the decoded domain is used, so that the error names the likelier domain.
             if links.has(&domain).await || !links.has(&root).await {
                 root = domain;
@@ -162,8 +169,8 @@ impl Subdomain<'_> {
         }
         Ok(Route::Content {
             path: format!("/{namespace}/{root}{path}"),
-            origin: Origin::Subdomain(above.to_owned()),
-            has_files: gateway.deserialized_responses,
+            origin: Origin::Subdomain(gateway_host.to_owned()),
+            allows_deserialized: gateway.deserialized_responses,
         })
     }
 }
@@ -222,20 +229,20 @@ fn is_https(headers: &HeaderMap) -> bool {
 }
 
 /// Returns the subdomain URL for a content path, or `None` if the path cannot be served from a subdomain.
-async fn own_place(
+async fn subdomain_url(
     links: &DnsLinks,
     head: &Parts,
     host: &str,
     path: &str,
     inlines: bool,
-) -> Result<Option<String>, Refusal> {
+) -> Result<Option<String>, GatewayError> {
     let mut parts = path.splitn(4, '/').skip(1);
     let (Some(namespace), Some(root)) = (parts.next(), parts.next()) else { return Ok(None) };
     if !NAMESPACES.contains(&namespace) || root.is_empty() || without_port(host).parse::<IpAddr>().is_ok() {
         return Ok(None);
     }
     let is_key = matches!(namespace, "ipns" | "p2p");
-    let cid = match peer_of(root).filter(|_| is_key) {
+    let cid = match parse_ipns_name(root).filter(|_| is_key) {
         Some(peer) => Some(ipns::name_cid(&peer)),
         None => parse_cid(root).ok(),
     };
@@ -253,7 +260,7 @@ async fn own_place(
         None if namespace != "ipns" => return Ok(None),
         None => {
             let domain = match is_inlined(root) {
-                true => Some(spread(root)),
+                true => Some(uninline_domain(root)),
                 false => None,
             };
             let root = match domain {
@@ -261,7 +268,7 @@ async fn own_place(
                 _ => root.to_owned(),
             };
             let becomes_label = (inlines || is_https) && root.contains('.');
-            if becomes_label && links.has(&root).await { inline(&root)? } else { root }
+            if becomes_label && links.has(&root).await { inline_domain(&root)? } else { root }
         }
     };
     let scheme = if is_https { "https" } else { "http" };
@@ -271,7 +278,7 @@ async fn own_place(
 }
 
 /// Returns a CID as a DNS label, re-encoded in base 36 if `text` is too long.
-fn label(text: &str, cid: &Cid) -> Result<String, Refusal> {
+fn label(text: &str, cid: &Cid) -> Result<String, GatewayError> {
     if text.len() <= MAX_LABEL {
         return Ok(text.to_owned());
     }
@@ -280,7 +287,7 @@ fn label(text: &str, cid: &Cid) -> Result<String, Refusal> {
         return Ok(shorter);
     }
     let message = format!("CID incompatible with DNS label length limit of {MAX_LABEL}: {shorter}");
-    Err(Refusal::new(StatusCode::BAD_REQUEST, message))
+    Err(GatewayError::new(StatusCode::BAD_REQUEST, message))
 }
 
 /// Returns whether a DNS label may be an inlined DNSLink domain.
@@ -289,18 +296,18 @@ fn is_inlined(root: &str) -> bool {
 }
 
 /// Encodes `my.v-long.example.com` as `my-v--long-example-com`, because a wildcard certificate covers only one label.
-fn inline(domain: &str) -> Result<String, Refusal> {
+fn inline_domain(domain: &str) -> Result<String, GatewayError> {
     let label = domain.replace('-', "--").replace('.', "-");
     if label.len() <= MAX_LABEL {
         return Ok(label);
     }
     let message =
         format!("inlined DNSLink incompatible with DNS label length limit of {MAX_LABEL}: {label:?}");
-    Err(Refusal::new(StatusCode::BAD_REQUEST, message))
+    Err(GatewayError::new(StatusCode::BAD_REQUEST, message))
 }
 
 /// Decodes an inlined DNSLink label into its domain.
-fn spread(label: &str) -> String {
+fn uninline_domain(label: &str) -> String {
     // `@` is a safe placeholder, because it cannot occur in a DNS label.
     label.replace("--", "@").replace('-', ".").replace('@', "-")
 }

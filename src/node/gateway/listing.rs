@@ -10,7 +10,7 @@ use http::StatusCode;
 use http::header::{CACHE_CONTROL, ETAG, HeaderValue};
 use ipld::pb::PbLink;
 
-use super::answer::{Refusal, moved};
+use super::response::{GatewayError, redirect};
 use super::{ContentRequest, file, headers, pages};
 use crate::directory::Entries;
 use crate::path::{Namespace, Path, Resolved};
@@ -27,17 +27,17 @@ const LISTING_AGE: Duration = Duration::from_secs(604_800);
 /// `stale-while-revalidate` period of a directory listing.
 const STALE_AGE: Duration = Duration::from_secs(2_678_400);
 /// Number of characters shown at each end of an abbreviated CID.
-const SHORT: usize = 4;
+const ABBREVIATED_CHARS: usize = 4;
 
 /// Returns the entity tag of a directory listing.
 pub(super) fn etag(cid: &Cid) -> String {
-    format!("\"DirIndex-{}_CID-{cid}\"", *pages::LOOKS)
+    format!("\"DirIndex-{}_CID-{cid}\"", *pages::LAYOUT_VERSION)
 }
 
 /// Returns the `Cache-Control` value for a generated page.
-pub(super) fn caching(resolved: &Resolved, request: &ContentRequest<'_>) -> Option<HeaderValue> {
-    let fresh = if request.is_mutable() { resolved.fresh } else { Some(LISTING_AGE) };
-    headers::age(fresh, Some(STALE_AGE))
+pub(super) fn cache_policy(resolved: &Resolved, request: &ContentRequest<'_>) -> Option<HeaderValue> {
+    let max_age = if request.is_mutable() { resolved.max_age } else { Some(LISTING_AGE) };
+    headers::cache_control(max_age, Some(STALE_AGE))
 }
 
 /// Serves a directory's `index.html` if it has one, and a listing otherwise.
@@ -46,9 +46,9 @@ pub(super) async fn serve(
     entry: &Entry,
     resolved: &Resolved,
     request: &ContentRequest<'_>,
-) -> Result<Response, Refusal> {
-    if !request.place.ends_with('/') {
-        return moved(StatusCode::MOVED_PERMANENTLY, &request.with_slash());
+) -> Result<Response, GatewayError> {
+    if !request.url_path.ends_with('/') {
+        return redirect(StatusCode::MOVED_PERMANENTLY, &request.with_slash());
     }
     let segments = vec!["index.html".to_owned()];
     let index = Path::Immutable { namespace: Namespace::Ipfs, root: entry.cid, inlined: None, segments };
@@ -57,7 +57,7 @@ pub(super) async fn serve(
             let index = unixfs::stat(source, found.cid).await?;
             if index.kind != EntryKind::File {
                 let message = "index.html could not be read: not a file";
-                return Err(Refusal::new(StatusCode::UNPROCESSABLE_ENTITY, message));
+                return Err(GatewayError::new(StatusCode::UNPROCESSABLE_ENTITY, message));
             }
             // The directory's CID is a valid entity tag for `index.html`, because it changes whenever the file does.
             let etag = headers::etag(&entry.cid, None);
@@ -77,16 +77,16 @@ pub(super) async fn serve(
     if let Ok(etag) = HeaderValue::from_str(&etag(&entry.cid)) {
         response.headers_mut().insert(ETAG, etag);
     }
-    if let Some(age) = caching(resolved, request) {
+    if let Some(age) = cache_policy(resolved, request) {
         response.headers_mut().insert(CACHE_CONTROL, age);
     }
     Ok(response)
 }
 
 async fn page(source: &Source, entry: &Entry, request: &ContentRequest<'_>) -> Result<String, Error> {
-    let here = headers::escape(&format!("/{}", request.place.trim_matches('/')));
-    let here = if here == "/" { here } else { format!("{here}/") };
-    let here = pages::escape(&here);
+    let directory_url = headers::escape(&format!("/{}", request.url_path.trim_matches('/')));
+    let directory_url = if directory_url == "/" { directory_url } else { format!("{directory_url}/") };
+    let directory_url = pages::escape(&directory_url);
     let (mut rows, mut n_bytes, mut has_more) = (Vec::new(), 0, false);
     if let Some(mut entries) = Entries::open(source, entry.cid).await? {
         while let Some(mut link) = entries.next().await? {
@@ -98,7 +98,7 @@ async fn page(source: &Source, entry: &Entry, request: &ContentRequest<'_>) -> R
             if link.name.len() > path::MAX_PATH_BYTES {
                 link.name = [&link.name[..path::MAX_PATH_BYTES], "\u{2026}".as_bytes()].concat();
             }
-            let row = row(&link, &here, request);
+            let row = row(&link, &directory_url, request);
             n_bytes += row.len();
             rows.push((link.name, row));
         }
@@ -108,12 +108,13 @@ async fn page(source: &Source, entry: &Entry, request: &ContentRequest<'_>) -> R
     let mut body = format!(
         "<h1>Index of {}</h1>\n<p><code translate=\"no\">{}</code> &middot; {}</p>\n<table>\n\
          <tr><th>Name</th><th>CID</th><th>Size</th></tr>\n",
-        pages::steps(request),
+        pages::breadcrumbs(request),
         entry.cid,
         size::bytes(entry.total)
     );
     if request.is_below_root() {
-        writeln!(body, "<tr><td><a href=\"{here}..\">..</a></td><td></td><td></td></tr>").unwrap_or_default();
+        writeln!(body, "<tr><td><a href=\"{directory_url}..\">..</a></td><td></td><td></td></tr>")
+            .unwrap_or_default();
     }
     body.extend(rows.iter().map(|(_, row)| row.as_str()));
     body.push_str("</table>\n");
@@ -130,8 +131,8 @@ async fn page(source: &Source, entry: &Entry, request: &ContentRequest<'_>) -> R
     Ok(pages::page(&request.text, &body))
 }
 
-/// Renders the table row of a directory entry. `here` is the directory's URL, escaped for HTML.
-fn row(link: &PbLink, here: &str, request: &ContentRequest<'_>) -> String {
+/// Renders the table row of a directory entry. `directory_url` is the directory's URL, escaped for HTML.
+fn row(link: &PbLink, directory_url: &str, request: &ContentRequest<'_>) -> String {
     let name = String::from_utf8_lossy(&link.name);
     let cid = link
         .long_cid
@@ -140,23 +141,26 @@ fn row(link: &PbLink, here: &str, request: &ContentRequest<'_>) -> String {
     // The file name is escaped twice, as in Kubo's directory listings.
     let filename = format!("?filename={}", query::escape(&headers::escape(&name)));
     format!(
-        "<tr><td><a href=\"{here}{}\">{}</a></td><td>{}</td><td>{}</td></tr>\n",
+        "<tr><td><a href=\"{directory_url}{}\">{}</a></td><td>{}</td><td>{}</td></tr>\n",
         pages::escape(&query::path_escape(&name)),
         pages::escape(&name),
-        pages::link(request, &cid, &filename, &short(&cid)),
+        pages::link(request, &cid, &filename, &abbreviate(&cid)),
         size::bytes(link.tsize)
     )
 }
 
 /// Abbreviates a CID to its first and last characters.
-fn short(cid: &str) -> String {
-    match (cid.get(..SHORT), cid.len().checked_sub(SHORT).and_then(|at| cid.get(at..))) {
-        (Some(begin), Some(end)) if cid.len() > 2 * SHORT => format!("{begin}\u{2026}{end}"),
+fn abbreviate(cid: &str) -> String {
+    match (
+        cid.get(..ABBREVIATED_CHARS),
+        cid.len().checked_sub(ABBREVIATED_CHARS).and_then(|at| cid.get(at..)),
+    ) {
+        (Some(begin), Some(end)) if cid.len() > 2 * ABBREVIATED_CHARS => format!("{begin}\u{2026}{end}"),
         _ => cid.to_owned(),
     }
 }
 
 /// Returns whether the codec of a CID allows it to be a UnixFS file or directory.
-pub(super) fn may_be(cid: &Cid) -> bool {
+pub(super) fn may_be_unixfs(cid: &Cid) -> bool {
     matches!(cid.codec(), ipld::RAW | ipld::DAG_PB)
 }

@@ -22,7 +22,7 @@ const SOURCES: [&str; 4] =
     [STYLE, include_str!("pages.rs"), include_str!("listing.rs"), include_str!("preview.rs")];
 
 /// Hash of [`SOURCES`] for entity tags, so that a new version of the page layout invalidates cached pages.
-pub(super) static LOOKS: LazyLock<String> =
+pub(super) static LAYOUT_VERSION: LazyLock<String> =
     LazyLock::new(|| hex::encode(&Sha256::digest(SOURCES.concat())[..6]));
 
 /// Escapes text for use in HTML content or attribute values.
@@ -73,22 +73,22 @@ pub(super) fn response(page: String) -> Response {
 }
 
 /// Renders the content path as breadcrumbs, with a link for each segment.
-pub(super) fn steps(request: &ContentRequest<'_>) -> String {
-    let gateway = escape(&request.gateway());
+pub(super) fn breadcrumbs(request: &ContentRequest<'_>) -> String {
+    let gateway = escape(&request.link_prefix());
     let mut segments = request.text.split('/').filter(|segment| !segment.is_empty());
     let mut out = format!("/{}", segments.next().unwrap_or_default());
     // On a DNSLink website, URLs omit the namespace and the root of the content path.
-    let mut place = if request.is_website() { String::new() } else { out.clone() };
+    let mut href = if request.is_website() { String::new() } else { out.clone() };
     for (at, segment) in segments.enumerate() {
         if out.len() > MAX_LINKED_BYTES {
             write!(out, "/{}", escape(segment)).unwrap_or_default();
             continue;
         }
         if at > 0 || !request.is_website() {
-            write!(place, "/{}", path_escape(segment)).unwrap_or_default();
+            write!(href, "/{}", path_escape(segment)).unwrap_or_default();
         }
-        let place = if place.is_empty() { "/" } else { &place };
-        write!(out, "/<a href=\"{gateway}{}\">{}</a>", escape(place), escape(segment)).unwrap_or_default();
+        let href = if href.is_empty() { "/" } else { &href };
+        write!(out, "/<a href=\"{gateway}{}\">{}</a>", escape(href), escape(segment)).unwrap_or_default();
     }
     out
 }
@@ -103,7 +103,7 @@ pub(super) fn link(request: &ContentRequest<'_>, cid: &str, query: &str, text: &
              rel=\"noreferrer noopener\">{text}</a>"
         );
     }
-    let gateway = escape(&request.gateway());
+    let gateway = escape(&request.link_prefix());
     format!(
         "<a class=\"ipfs-hash\" translate=\"no\" href=\"{gateway}/ipfs/{cid}{}\">{text}</a>",
         escape(query)
@@ -115,13 +115,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_text_stays_a_text() {
+    fn untrusted_text_is_escaped() {
         let evil = "\"><script>alert('1')</script>&amp;\u{202e}gpj.exe\0\n";
         let escaped = escape(evil);
         assert!(!escaped.contains(['<', '>', '"', '\'', '\0', '\u{202e}']), "{escaped}");
         assert!(escaped.contains("&amp;amp;") && escaped.ends_with('\n'), "{escaped}");
         let page = error(StatusCode::NOT_FOUND, evil);
         assert!(page.contains("404 Not Found") && !page.contains("<script"), "{page}");
-        assert_eq!(LOOKS.len(), 12);
+        assert_eq!(LAYOUT_VERSION.len(), 12);
     }
 }

@@ -20,30 +20,30 @@ const MAX_BYTES: usize = 96;
 
 /// Returns the entity tag of a document's preview.
 pub(super) fn etag(cid: &Cid) -> String {
-    format!("\"DagIndex-{}_CID-{cid}\"", *pages::LOOKS)
+    format!("\"DagIndex-{}_CID-{cid}\"", *pages::LAYOUT_VERSION)
 }
 
 /// Renders the preview of a document, given the size of its block and the result of decoding it.
 pub(super) fn page(
     cid: &Cid,
-    form: Format,
+    format: Format,
     n_bytes: usize,
     value: Result<Value, String>,
     request: &ContentRequest<'_>,
 ) -> String {
-    let word = form.word();
+    let query_value = format.query_value();
     let mut body = format!(
-        "<h1>{}</h1>\n<p><code translate=\"no\">{cid}</code> &middot; {word} &middot; {}</p>\n\
+        "<h1>{}</h1>\n<p><code translate=\"no\">{cid}</code> &middot; {query_value} &middot; {}</p>\n\
          <p>Download: <a href=\"?format=raw\" rel=\"nofollow\">raw block</a>, \
-         <a href=\"?format={word}&amp;download=true\" rel=\"nofollow\">{word}</a></p>\n",
-        pages::steps(request),
+         <a href=\"?format={query_value}&amp;download=true\" rel=\"nofollow\">{query_value}</a></p>\n",
+        pages::breadcrumbs(request),
         size::bytes(n_bytes as u64)
     );
     match value {
         Ok(value) => {
-            let mut left = MAX_SHOWN;
-            show(&mut body, &value, &mut left, request);
-            if left == 0 {
+            let mut budget = MAX_SHOWN;
+            render_value(&mut body, &value, &mut budget, request);
+            if budget == 0 {
                 writeln!(body, "<p>Only {MAX_SHOWN} values are shown.</p>").unwrap_or_default();
             }
         }
@@ -55,18 +55,18 @@ pub(super) fn page(
 }
 
 /// Renders an IPLD value recursively. The decoders limit the nesting depth, which bounds the recursion.
-fn show(out: &mut String, value: &Value, left: &mut usize, request: &ContentRequest<'_>) {
-    let Some(rest) = left.checked_sub(1) else { return };
-    *left = rest;
+fn render_value(out: &mut String, value: &Value, budget: &mut usize, request: &ContentRequest<'_>) {
+    let Some(rest) = budget.checked_sub(1) else { return };
+    *budget = rest;
     match value {
         Value::Map(entries) => {
             out.push_str("<ul class=\"node\">\n");
             for (key, value) in entries {
-                if *left == 0 {
+                if *budget == 0 {
                     break;
                 }
-                write!(out, "<li><b>{}</b>: ", pages::escape(&cut(key))).unwrap_or_default();
-                show(out, value, left, request);
+                write!(out, "<li><b>{}</b>: ", pages::escape(&truncate_text(key))).unwrap_or_default();
+                render_value(out, value, budget, request);
                 out.push_str("</li>\n");
             }
             out.push_str("</ul>\n");
@@ -74,11 +74,11 @@ fn show(out: &mut String, value: &Value, left: &mut usize, request: &ContentRequ
         Value::List(items) => {
             out.push_str("<ul class=\"node\">\n");
             for (at, item) in items.iter().enumerate() {
-                if *left == 0 {
+                if *budget == 0 {
                     break;
                 }
                 write!(out, "<li>{at}: ").unwrap_or_default();
-                show(out, item, left, request);
+                render_value(out, item, budget, request);
                 out.push_str("</li>\n");
             }
             out.push_str("</ul>\n");
@@ -89,7 +89,8 @@ fn show(out: &mut String, value: &Value, left: &mut usize, request: &ContentRequ
             out.push_str(&pages::link(request, &cid, "", &cid));
         }
         Value::Text(text) => {
-            write!(out, "<span class=\"value\">{}</span>", pages::escape(&cut(text))).unwrap_or_default();
+            write!(out, "<span class=\"value\">{}</span>", pages::escape(&truncate_text(text)))
+                .unwrap_or_default();
         }
         Value::Bytes(bytes) => {
             let begin = STANDARD_NO_PAD.encode(&bytes[..bytes.len().min(MAX_BYTES)]);
@@ -105,7 +106,7 @@ fn show(out: &mut String, value: &Value, left: &mut usize, request: &ContentRequ
 }
 
 /// Truncates a text value to [`MAX_TEXT_BYTES`] and marks the truncation with an ellipsis.
-fn cut(text: &[u8]) -> String {
+fn truncate_text(text: &[u8]) -> String {
     let begin = String::from_utf8_lossy(&text[..text.len().min(MAX_TEXT_BYTES)]);
     if text.len() > MAX_TEXT_BYTES { format!("{begin}\u{2026}") } else { begin.into_owned() }
 }

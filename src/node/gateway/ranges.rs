@@ -10,26 +10,28 @@ use http::header::{
     IF_RANGE, RANGE,
 };
 
-use super::answer::text_response;
+use super::response::text_response;
 
 /// The byte range of a file or block that a response contains.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Part {
+pub(super) struct ByteRange {
     pub(super) range: Range<u64>,
     /// Total size of the file or block.
     size: u64,
-    is_whole: bool,
+    is_complete: bool,
 }
 
-impl Part {
+impl ByteRange {
     /// Returns the byte range that a request selects, or `None` if the range is not satisfiable.
     pub(super) fn of(headers: &HeaderMap, etag: &str, size: u64) -> Option<Self> {
-        let whole = Self { range: 0..size, size, is_whole: true };
+        let full = Self { range: 0..size, size, is_complete: true };
         let range = headers.get(RANGE).and_then(|value| value.to_str().ok());
-        let Some(range) = range.filter(|_| size > 0 && is_still(headers, etag)) else { return Some(whole) };
+        let Some(range) = range.filter(|_| size > 0 && if_range_matches(headers, etag)) else {
+            return Some(full);
+        };
         match range_of(range, size) {
-            Ok(Some(range)) => Some(Self { range, size, is_whole: false }),
-            Ok(None) => Some(whole),
+            Ok(Some(range)) => Some(Self { range, size, is_complete: false }),
+            Ok(None) => Some(full),
             Err(()) => None,
         }
     }
@@ -40,7 +42,7 @@ impl Part {
         let headers = response.headers_mut();
         headers.insert(ACCEPT_RANGES, HeaderValue::from_static("bytes"));
         headers.insert(CONTENT_LENGTH, (self.range.end - self.range.start).into());
-        if !self.is_whole {
+        if !self.is_complete {
             let last = self.range.end.saturating_sub(1);
             let text = format!("bytes {}-{last}/{}", self.range.start, self.size);
             if let Ok(value) = HeaderValue::try_from(text) {
@@ -53,7 +55,7 @@ impl Part {
 }
 
 /// Builds the 416 response for a range that starts after the last byte.
-pub(super) fn beyond(size: u64) -> Response {
+pub(super) fn not_satisfiable(size: u64) -> Response {
     let message = format!("invalid range: there are {size} bytes");
     let mut response = text_response(StatusCode::RANGE_NOT_SATISFIABLE, &message);
     if let Ok(value) = HeaderValue::try_from(format!("bytes */{size}")) {
@@ -64,8 +66,10 @@ pub(super) fn beyond(size: u64) -> Response {
 
 /// Returns whether the `If-Range` header is absent or matches a strong `etag`. Dates never match, because they are too
 /// coarse to prove that the client's partial copy is current. See RFC 9110, section 13.1.5.
-fn is_still(headers: &HeaderMap, etag: &str) -> bool {
-    headers.get(IF_RANGE).is_none_or(|known| known.as_bytes() == etag.as_bytes() && !etag.starts_with("W/"))
+fn if_range_matches(headers: &HeaderMap, etag: &str) -> bool {
+    headers
+        .get(IF_RANGE)
+        .is_none_or(|client_tags| client_tags.as_bytes() == etag.as_bytes() && !etag.starts_with("W/"))
 }
 
 /// Returns the first satisfiable range of a `Range` header, `None` if it is malformed, or an error if no range fits.
@@ -87,11 +91,13 @@ fn range_of(text: &str, size: u64) -> Result<Option<Range<u64>>, ()> {
 }
 
 /// Returns the entity tag in `etags` that matches the `If-None-Match` header, if any.
-pub(super) fn known<'a>(headers: &HeaderMap, etags: &'a [String]) -> Option<&'a String> {
-    let known = headers.get_all(IF_NONE_MATCH).into_iter().filter_map(|value| value.to_str().ok());
-    let mut known = known.flat_map(|line| line.split(',')).map(str::trim);
+pub(super) fn matching_etag<'a>(headers: &HeaderMap, etags: &'a [String]) -> Option<&'a String> {
+    let client_tags = headers.get_all(IF_NONE_MATCH).into_iter().filter_map(|value| value.to_str().ok());
+    let mut client_tags = client_tags.flat_map(|line| line.split(',')).map(str::trim);
     let strong = |tag: &str| tag.strip_prefix("W/").unwrap_or(tag).to_owned();
-    known.find_map(|known| etags.iter().find(|etag| known == "*" || strong(known) == strong(etag)))
+    client_tags.find_map(|client_tags| {
+        etags.iter().find(|etag| client_tags == "*" || strong(client_tags) == strong(etag))
+    })
 }
 
 /// Evaluates `If-Modified-Since` against `mtime` in Unix seconds. Returns false if the request has `If-None-Match`.
@@ -121,30 +127,34 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ranges_are_read_as_the_standard_has_it() {
+    fn range_header_is_parsed_as_in_rfc_9110() {
         assert_eq!(range_of("bytes=0-0", 10), Ok(Some(0..1)));
         assert_eq!(range_of("bytes=5-", 10), Ok(Some(5..10)));
         assert_eq!(range_of("bytes=-3", 10), Ok(Some(7..10)));
         assert_eq!(range_of("bytes=-30", 10), Ok(Some(0..10)));
         assert_eq!(range_of("bytes=8-99", 10), Ok(Some(8..10)));
-        assert_eq!(range_of("bytes=6-7, 0-1", 10), Ok(Some(6..8)), "one of several is enough");
+        assert_eq!(range_of("bytes=6-7, 0-1", 10), Ok(Some(6..8)), "only the first range is served");
         assert_eq!(range_of("bytes=10-,2-3", 10), Ok(Some(2..4)));
         assert_eq!(range_of("bytes=10-", 10), Err(()));
-        for whole in ["bytes=3-1", "bytes=a-b", "lines=1-2", "bytes=-", "bytes="] {
-            assert_eq!(range_of(whole, 10), Ok(None), "{whole}");
+        for full in ["bytes=3-1", "bytes=a-b", "lines=1-2", "bytes=-", "bytes="] {
+            assert_eq!(range_of(full, 10), Ok(None), "{full}");
         }
         let headers = [(RANGE, HeaderValue::from_static("bytes=0-9"))].into_iter().collect();
-        assert_eq!(Part::of(&headers, "", 0).unwrap().range, 0..0, "of nothing all is given");
+        assert_eq!(
+            ByteRange::of(&headers, "", 0).unwrap().range,
+            0..0,
+            "a range request for an empty file gets the whole file"
+        );
     }
 
     #[test]
-    fn what_a_client_has_is_not_sent_again() {
+    fn conditional_headers_match_etags_and_dates() {
         let headers = |name, value: &str| [(name, value.parse().unwrap())].into_iter().collect::<HeaderMap>();
         let tags = ["\"a\"".to_owned(), "W/\"b\"".to_owned()];
         for (known_tags, expected) in
             [("\"x\", W/\"a\"", Some(0)), ("\"b\"", Some(1)), ("*", Some(0)), ("\"c\"", None), ("a", None)]
         {
-            let found = known(&headers(IF_NONE_MATCH, known_tags), &tags);
+            let found = matching_etag(&headers(IF_NONE_MATCH, known_tags), &tags);
             assert_eq!(found, expected.map(|at: usize| &tags[at]), "{known_tags}");
         }
         let since = headers(IF_MODIFIED_SINCE, "Sun, 06 Nov 1994 08:49:37 GMT");

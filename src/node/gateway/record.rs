@@ -7,10 +7,10 @@ use http::StatusCode;
 use http::header::{CACHE_CONTROL, ETAG, HeaderValue};
 use sha2::{Digest as _, Sha256};
 
-use super::answer::Refusal;
-use super::block::attach;
+use super::block::set_content_headers;
 use super::format::Format;
 use super::headers::Disposition;
+use super::response::GatewayError;
 use super::{ContentRequest, headers, ranges};
 use crate::names;
 use crate::names::Names;
@@ -21,8 +21,8 @@ pub(super) async fn serve(
     names: &Names,
     is_offline: bool,
     request: &ContentRequest<'_>,
-) -> Result<Response, Refusal> {
-    let refused = |message: String| Refusal::new(StatusCode::BAD_REQUEST, message);
+) -> Result<Response, GatewayError> {
+    let refused = |message: String| GatewayError::new(StatusCode::BAD_REQUEST, message);
     let name = match &request.path {
         Path::Immutable { .. } => return Err(refused(format!("{} is not an IPNS link", request.text))),
         Path::Mutable { segments, .. } if !segments.is_empty() => {
@@ -33,20 +33,20 @@ pub(super) async fn serve(
         }
         Path::Mutable { name, .. } => name,
     };
-    let key = names::peer_of(name);
+    let key = names::parse_ipns_name(name);
     let key = key.ok_or_else(|| refused(format!("{name} is no key: only keys have records")))?;
     let signed = names.record(&key, is_offline).await?;
     let etag = format!("\"{}\"", hex::encode(&Sha256::digest(&signed.bytes)[..8]));
-    let mut response = match ranges::known(request.headers, std::slice::from_ref(&etag)) {
+    let mut response = match ranges::matching_etag(request.headers, std::slice::from_ref(&etag)) {
         Some(_) => respond::empty(StatusCode::NOT_MODIFIED),
         None => {
             let mut response = Response::new(Body::whole(signed.bytes));
             let name = format!("{name}.ipns-record");
-            attach(&mut response, Format::Record, request, Disposition::Attachment, &name);
+            set_content_headers(&mut response, Format::Record, request, Disposition::Attachment, &name);
             response
         }
     };
-    if let Some(age) = headers::age(Some(signed.record.fresh(SystemTime::now())), None) {
+    if let Some(age) = headers::cache_control(Some(signed.record.cache_ttl(SystemTime::now())), None) {
         response.headers_mut().insert(CACHE_CONTROL, age);
     }
     if let Ok(etag) = HeaderValue::from_str(&etag) {

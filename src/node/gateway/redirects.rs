@@ -77,23 +77,22 @@ impl Rule {
                 rest = None;
                 break;
             }
-            let (here, behind) =
-                rest?.split_once('/').map_or((rest?, None), |(here, behind)| (here, Some(behind)));
+            let (head, tail) = rest?.split_once('/').map_or((rest?, None), |(head, tail)| (head, Some(tail)));
             match segment.strip_prefix(':') {
-                Some(name) => captured.push((name, here)),
-                None if segment == here => {}
+                Some(name) => captured.push((name, head)),
+                None if segment == head => {}
                 None => return None,
             }
-            rest = behind;
+            rest = tail;
         }
         if !captured.iter().any(|(name, _)| *name == "splat") {
             captured.push(("splat", ""));
         }
-        rest.is_none().then(|| self.fill(&captured))
+        rest.is_none().then(|| self.expand_target(&captured))
     }
 
     /// Substitutes the captured segments into the target in one pass, so that captured text is never expanded again.
-    fn fill(&self, captured: &[(&str, &str)]) -> Result<String, String> {
+    fn expand_target(&self, captured: &[(&str, &str)]) -> Result<String, String> {
         let is_url = (300..400).contains(&self.status);
         let (mut out, mut rest) = (String::new(), self.to.as_str());
         while out.len() <= MAX_TARGET_BYTES
@@ -122,7 +121,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_path_finds_its_rule() {
+    fn first_matching_rule_is_applied() {
         let file = b"# comment\r\n/home /index.html\r\n/posts/:year/:title  /articles/:title-:year 302\n\
             /old/* https://example.com/:splat 308\n/app/* /app.html 200\n/* /404.html 404\n";
         let rules = parse(file).unwrap();
@@ -145,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn a_bad_line_is_named() {
+    fn invalid_rules_are_rejected_with_a_reason() {
         for (line, expected) in [
             ("/a", "missing 'to' path"),
             ("/a /b 301 x", "must match format"),

@@ -11,23 +11,23 @@ use http::StatusCode;
 use hyper_util::rt::TokioIo;
 use tracing::debug;
 
-use super::answer::text_response;
-use super::{Gateway, serving};
+use super::response::text_response;
+use super::{Gateway, make_handler};
 
 /// Maximum number of concurrent `CONNECT` tunnels.
 pub(super) const MAX_TUNNELS: usize = 256;
 
 /// Accepts a `CONNECT` request and serves gateway requests on the upgraded connection.
 pub(super) fn open(gateway: &Arc<Gateway>, mut request: Request, peer: PeerAddr) -> Response {
-    let Ok(room) = Arc::clone(&gateway.tunnels).try_acquire_owned() else {
+    let Ok(permit) = Arc::clone(&gateway.tunnels).try_acquire_owned() else {
         let message = format!("there are {MAX_TUNNELS} connections of this kind");
         return text_response(StatusCode::SERVICE_UNAVAILABLE, &message);
     };
     let upgrade = hyper::upgrade::on(&mut request);
-    let (tasks, handler) = (&gateway.core.tasks, serving(Arc::clone(gateway)));
+    let (tasks, handler) = (&gateway.core.tasks, make_handler(Arc::clone(gateway)));
     let stop = tasks.token();
     tasks.spawn("gateway tunnel", async move {
-        let _room = room;
+        let _permit = permit;
         let serve = async {
             match upgrade.await {
                 Ok(stream) => {

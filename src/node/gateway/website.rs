@@ -7,8 +7,8 @@ use http::StatusCode;
 use http::header::{CONTENT_LENGTH, CONTENT_TYPE, ETAG, HeaderValue};
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 
-use super::answer::{Refusal, begun, moved};
 use super::redirects::{self, Rule};
+use super::response::{GatewayError, prefetched_body, redirect};
 use super::{ContentRequest, headers};
 use crate::path::Path;
 use crate::source::Source;
@@ -19,44 +19,49 @@ use crate::{Error, blocking, path, unixfs};
 const UNSAFE: &AsciiSet = &CONTROLS.add(b' ').add(b'"').add(b'<').add(b'>');
 
 /// What a `_redirects` rule serves in place of a missing path.
-pub(super) enum Instead {
+pub(super) enum Fallback {
     /// A rewrite to another path of the same website.
     Path(Path),
-    Answer(Response),
+    Response(Response),
 }
 
 /// Applies the `_redirects` file at the root of the missing `path`. Returns `None` if no rule matches.
-pub(super) async fn instead(
+pub(super) async fn fallback(
     source: &Source,
     path: &Path,
     request: &ContentRequest<'_>,
-) -> Result<Option<Instead>, Refusal> {
+) -> Result<Option<Fallback>, GatewayError> {
     let Path::Immutable { segments, .. } = path else { return Ok(None) };
-    let here = format!("/{}", segments.join("/"));
-    let found = target(source, path, here).await.map_err(|refusal| Refusal {
-        message: format!("trouble processing _redirects file of {}: {}", request.text, refusal.message),
-        ..refusal
+    let request_path = format!("/{}", segments.join("/"));
+    let found = target(source, path, request_path).await.map_err(|error| GatewayError {
+        message: format!("trouble processing _redirects file of {}: {}", request.text, error.message),
+        ..error
     })?;
     let Some((status, to)) = found else { return Ok(None) };
     Ok(Some(match status {
-        200 => Instead::Path(within(path, &to)?),
-        300..400 => Instead::Answer(redirect(status, &to, request)?),
-        _ => Instead::Answer(page(source, &within(path, &to)?, status, request).await?),
+        200 => Fallback::Path(website_path(path, &to)?),
+        300..400 => Fallback::Response(redirect_with_query(status, &to, request)?),
+        _ => Fallback::Response(error_page(source, &website_path(path, &to)?, status, request).await?),
     }))
 }
 
 /// Returns the status and target of the first `_redirects` rule that matches a path.
-async fn target(source: &Source, website: &Path, here: String) -> Result<Option<(u16, String)>, Refusal> {
+async fn target(
+    source: &Source,
+    website: &Path,
+    request_path: String,
+) -> Result<Option<(u16, String)>, GatewayError> {
     let rules = rules(source, website).await?;
     let found = blocking(move || {
-        let found = rules.iter().find_map(|rule| Some(rule.apply(&here)?.map(|to| (rule.status, to))));
+        let found =
+            rules.iter().find_map(|rule| Some(rule.apply(&request_path)?.map(|to| (rule.status, to))));
         found.transpose().map_err(Error::message)
     });
     Ok(found.await?)
 }
 
 /// Converts a rule's target to a content path under the website's root.
-fn within(website: &Path, to: &str) -> Result<Path, Error> {
+fn website_path(website: &Path, to: &str) -> Result<Path, Error> {
     let to = to.split(['?', '#']).next().unwrap_or_default();
     path::check_limits(to)?;
     let mut path = website.clone();
@@ -67,56 +72,61 @@ fn within(website: &Path, to: &str) -> Result<Path, Error> {
     Ok(path)
 }
 
-async fn rules(source: &Source, website: &Path) -> Result<Vec<Rule>, Refusal> {
-    let file = match path::resolve(source, &within(website, "/_redirects")?).await {
+async fn rules(source: &Source, website: &Path) -> Result<Vec<Rule>, GatewayError> {
+    let file = match path::resolve(source, &website_path(website, "/_redirects")?).await {
         Ok(found) => unixfs::stat(source, found.cid).await?,
         Err(Error::NoPath(_)) => return Ok(Vec::new()),
         Err(cause) => return Err(cause.into()),
     };
-    let wrong = |message: &str| Refusal::new(StatusCode::INTERNAL_SERVER_ERROR, message);
+    let internal_error = |message: &str| GatewayError::new(StatusCode::INTERNAL_SERVER_ERROR, message);
     if file.kind != EntryKind::File {
-        return Err(wrong("_redirects is not a file"));
+        return Err(internal_error("_redirects is not a file"));
     }
     // One byte beyond the limit is read, so that the parser can detect an oversized file.
     let n_bytes = file.size.min(redirects::MAX_BYTES as u64 + 1);
     let pieces: Vec<_> = unixfs::bytes(source.clone(), file.cid, 0..n_bytes).try_collect().await?;
-    redirects::parse(&pieces.concat()).map_err(|cause| wrong(&format!("could not parse _redirects: {cause}")))
+    redirects::parse(&pieces.concat())
+        .map_err(|cause| internal_error(&format!("could not parse _redirects: {cause}")))
 }
 
 /// Builds a redirect that preserves the query parameters of the request.
-fn redirect(status: u16, to: &str, request: &ContentRequest<'_>) -> Result<Response, Refusal> {
-    let mut place = to.to_owned();
+fn redirect_with_query(
+    status: u16,
+    to: &str,
+    request: &ContentRequest<'_>,
+) -> Result<Response, GatewayError> {
+    let mut location = to.to_owned();
     if !request.raw_query.is_empty() {
         let (url, fragment) = to.split_once('#').map_or((to, ""), |(url, fragment)| (url, fragment));
         let (url, query) = url.split_once('?').unwrap_or((url, ""));
         let mut query = Query::parse(query);
         request.query.iter().for_each(|(key, value)| query.add(key, value));
-        place = format!("{url}?{}", query.encode());
+        location = format!("{url}?{}", query.encode());
         if !fragment.is_empty() {
-            place = format!("{place}#{fragment}");
+            location = format!("{location}#{fragment}");
         }
     }
     let status = StatusCode::from_u16(status).unwrap_or(StatusCode::MOVED_PERMANENTLY);
-    moved(status, &utf8_percent_encode(&place, UNSAFE).to_string())
+    redirect(status, &utf8_percent_encode(&location, UNSAFE).to_string())
 }
 
 /// Serves the website's custom error page with the given status.
-async fn page(
+async fn error_page(
     source: &Source,
     path: &Path,
     status: u16,
     request: &ContentRequest<'_>,
-) -> Result<Response, Refusal> {
-    let refused = |cause: Error| Refusal::unresolved(&path.to_string(), &cause);
+) -> Result<Response, GatewayError> {
+    let refused = |cause: Error| GatewayError::unresolved(&path.to_string(), &cause);
     let found = path::resolve(source, path).await.map_err(refused)?;
     let entry = unixfs::stat(source, found.cid).await.map_err(refused)?;
     if entry.kind != EntryKind::File {
         let message = format!("could not convert node for {status} page to file");
-        return Err(Refusal::new(StatusCode::INTERNAL_SERVER_ERROR, message));
+        return Err(GatewayError::new(StatusCode::INTERNAL_SERVER_ERROR, message));
     }
     let body = match request.is_head {
         true => Body::empty(),
-        false => begun(unixfs::bytes(source.clone(), entry.cid, 0..entry.size), 1).await?,
+        false => prefetched_body(unixfs::bytes(source.clone(), entry.cid, 0..entry.size), 1).await?,
     };
     let mut response = Response::new(body);
     *response.status_mut() = StatusCode::from_u16(status).unwrap_or(StatusCode::NOT_FOUND);

@@ -21,7 +21,7 @@ pub(crate) enum Namespace {
 }
 
 impl Namespace {
-    pub(super) fn word(self) -> &'static str {
+    pub(super) fn as_str(self) -> &'static str {
         match self {
             Self::Ipfs => "ipfs",
             Self::Ipld => "ipld",
@@ -47,7 +47,7 @@ impl std::fmt::Display for Path {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let segments = match self {
             Self::Immutable { namespace, root, segments, .. } => {
-                write!(f, "/{}/{root}", namespace.word())?;
+                write!(f, "/{}/{root}", namespace.as_str())?;
                 segments
             }
             Self::Mutable { name, segments } => {
@@ -101,7 +101,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn paths_are_parsed_and_refused_as_boxo_does() {
+    fn path_parsing_and_errors_match_boxo() {
         let cid = "QmV4STRyo1dygxGhZcr877TQ1M9AZuXhfm6HrXjxW1TYNP";
         let root = parse_cid(cid).unwrap();
         let path = |segments: &[&str]| Path::Immutable {

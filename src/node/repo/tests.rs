@@ -1,6 +1,6 @@
 //! Tests of block storage, pins and the storage limit.
 
-use super::super::testing::{block, named, repo};
+use super::super::testing::{block, block_with_codec, repo};
 use super::*;
 
 fn pin(kind: PinKind, name: &str) -> Pin {
@@ -8,13 +8,13 @@ fn pin(kind: PinKind, name: &str) -> Pin {
 }
 
 #[test]
-fn a_block_is_stored_once_and_counted_once() {
-    let (_folder, repo) = repo();
+fn duplicate_block_is_stored_and_counted_once() {
+    let (_dir, repo) = repo();
     let one = block(b"hello");
     repo.put(&[one.clone(), one.clone()]).unwrap();
     repo.put(std::slice::from_ref(&one)).unwrap();
     // Blocks are keyed by multihash, so the same bytes under another codec are the same block.
-    let other = named(ipld::DAG_PB, b"hello");
+    let other = block_with_codec(ipld::DAG_PB, b"hello");
     repo.put(std::slice::from_ref(&other)).unwrap();
     assert_eq!(repo.stat(), Stat { n_objects: 1, n_bytes: 5 });
     assert_eq!(repo.get(&other.cid).unwrap().unwrap(), "hello");
@@ -25,8 +25,8 @@ fn a_block_is_stored_once_and_counted_once() {
 }
 
 #[test]
-fn a_cid_that_holds_its_block_is_never_stored() {
-    let (_folder, repo) = repo();
+fn identity_cid_block_is_not_stored() {
+    let (_dir, repo) = repo();
     let cid = Cid::new_v1(ipld::RAW, multihash::Multihash::wrap(0, b"tiny").unwrap());
     assert_eq!(repo.get(&cid).unwrap().unwrap(), "tiny");
     assert_eq!(repo.size(&cid).unwrap(), Some(4));
@@ -35,15 +35,15 @@ fn a_cid_that_holds_its_block_is_never_stored() {
 }
 
 #[test]
-fn blocks_pins_and_counts_are_there_after_reopening() {
-    let folder = tempfile::tempdir().unwrap();
+fn blocks_pins_and_counts_survive_reopening() {
+    let dir = tempfile::tempdir().unwrap();
     let one = block(&vec![7; 300_000]);
-    let repo = Repo::open(folder.path(), 1 << 30).unwrap();
+    let repo = Repo::open(dir.path(), 1 << 30).unwrap();
     repo.put(std::slice::from_ref(&one)).unwrap();
     repo.set_pin(one.cid, pin(PinKind::Recursive, "name")).unwrap();
     let stat = repo.stat();
     drop(repo);
-    let repo = Repo::open(folder.path(), 1 << 30).unwrap();
+    let repo = Repo::open(dir.path(), 1 << 30).unwrap();
     assert_eq!(repo.stat(), stat);
     assert_eq!(repo.get(&one.cid).unwrap().unwrap(), one.data);
     assert_eq!(repo.pin_of(&one.cid).unwrap(), Some(pin(PinKind::Recursive, "name")));
@@ -52,9 +52,9 @@ fn blocks_pins_and_counts_are_there_after_reopening() {
 }
 
 #[test]
-fn what_exceeds_the_storage_limit_is_refused_whole_with_kubos_message() {
-    let folder = tempfile::tempdir().unwrap();
-    let repo = Repo::open(folder.path(), 100).unwrap();
+fn put_over_the_storage_limit_is_rejected_atomically() {
+    let dir = tempfile::tempdir().unwrap();
+    let repo = Repo::open(dir.path(), 100).unwrap();
     let (small, large) = (block(&[1; 60]), block(&[2; 60]));
     repo.put(std::slice::from_ref(&small)).unwrap();
     let refused = repo.put(&[block(&[3; 30]), large.clone()]).unwrap_err();
@@ -68,7 +68,7 @@ fn what_exceeds_the_storage_limit_is_refused_whole_with_kubos_message() {
 
 #[test]
 fn pins_follow_kubos_rules() {
-    let (_folder, repo) = repo();
+    let (_dir, repo) = repo();
     let (a, b) = (block(b"a").cid, block(b"b").cid);
     let error_text = |result: Result<(), Error>| result.unwrap_err().to_string();
     assert_eq!(error_text(repo.remove_pin(a, true)), "not pinned or pinned indirectly");
@@ -90,8 +90,8 @@ fn pins_follow_kubos_rules() {
 }
 
 #[test]
-fn many_writers_share_transactions_and_lose_nothing() {
-    let (_folder, repo) = repo();
+fn concurrent_puts_are_all_stored() {
+    let (_dir, repo) = repo();
     std::thread::scope(|scope| {
         for thread in 0..8u8 {
             let repo = repo.clone();

@@ -11,7 +11,7 @@ use store::{Db, KvWrite, Table};
 use super::super::Error;
 use super::{
     Change, DISK_RESERVE_BYTES, Job, MAX_BATCH, MAX_BATCH_BYTES, N_BYTES, N_OBJECTS, Outcome, Pin, PinKind,
-    Pinning, Row, SEQUENCE, Shared, Stat, key, pin_of, pin_row, sequence_of, size_row, u64_of,
+    PinRequest, Row, SEQUENCE, Shared, Stat, key, pin_of, pin_row, sequence_of, size_row, u64_of,
 };
 
 /// Main loop of the writer thread: commits the queued changes in batches until the queue is closed.
@@ -42,8 +42,8 @@ impl Change {
 /// Commits a batch and reports each result. A rejected change does not affect the others; a database error fails all.
 fn commit(db: &Db, shared: &Shared, batch: Vec<Job>) {
     let has_blocks = batch.iter().any(|job| matches!(job.change, Change::Put(_)));
-    let has_room = !has_blocks || room_bytes(db, &shared.folder) > DISK_RESERVE_BYTES;
-    let mut written = write_all(db, shared, &batch, has_room);
+    let has_space = !has_blocks || available_bytes(db, &shared.dir) > DISK_RESERVE_BYTES;
+    let mut written = write_all(db, shared, &batch, has_space);
     if has_blocks && matches!(written, Err(store::Error::DiskFull(_))) {
         // The blocks did not fit despite the reported free space. The retry rejects new blocks, so that the other
         // changes, which may free space, still commit.
@@ -70,7 +70,7 @@ fn commit(db: &Db, shared: &Shared, batch: Vec<Job>) {
 type Written = Result<(Vec<Result<Outcome, Error>>, Stat), store::Error>;
 
 /// Applies all changes of a batch in one transaction.
-fn write_all(db: &Db, shared: &Shared, batch: &[Job], has_room: bool) -> Written {
+fn write_all(db: &Db, shared: &Shared, batch: &[Job], has_space: bool) -> Written {
     // The marks stay locked until a sweep is committed, so that no block is marked while it is being removed.
     let mut sweeping =
         batch.iter().any(|job| matches!(job.change, Change::Sweep { .. })).then(|| shared.leases.sweeping());
@@ -83,7 +83,7 @@ fn write_all(db: &Db, shared: &Shared, batch: &[Job], has_room: bool) -> Written
                 n_bytes: shared.n_bytes.load(Ordering::Relaxed),
             },
             max_bytes: shared.max_bytes,
-            has_room,
+            has_space,
         };
         let mut outcomes = Vec::with_capacity(batch.len());
         for job in batch {
@@ -96,7 +96,7 @@ fn write_all(db: &Db, shared: &Shared, batch: &[Job], has_room: bool) -> Written
                         marks.as_ref().is_none_or(|marks| marks.is_marked(key))
                     })?
                 }
-                Change::Pin(pinning) => batch_state.pin(pinning)?,
+                Change::Pin(request) => batch_state.pin(request)?,
                 Change::Unpin { cid, recursive } => batch_state.unpin(*cid, *recursive)?,
                 Change::Meta(rows) => batch_state.meta(rows)?,
             };
@@ -108,8 +108,8 @@ fn write_all(db: &Db, shared: &Shared, batch: &[Job], has_room: bool) -> Written
 }
 
 /// Returns the space available for blocks: free disk space plus the free pages in the database file.
-pub(super) fn room_bytes(db: &Db, folder: &Path) -> u64 {
-    match rustix::fs::statvfs(folder) {
+pub(super) fn available_bytes(db: &Db, dir: &Path) -> u64 {
+    match rustix::fs::statvfs(dir) {
         Ok(stat) => {
             let on_disk = stat.f_bavail.saturating_mul(stat.f_frsize);
             on_disk.saturating_add(db.free_bytes().unwrap_or(0))
@@ -126,7 +126,7 @@ struct Batch<'t> {
     sequence: u64,
     stat: Stat,
     max_bytes: u64,
-    has_room: bool,
+    has_space: bool,
 }
 
 type Changed = Result<Result<Outcome, Error>, store::Error>;
@@ -140,7 +140,8 @@ impl Batch<'_> {
                 new_bytes += block.data.len() as u64;
             }
         }
-        if new_bytes > 0 && (!self.has_room || self.stat.n_bytes.saturating_add(new_bytes) > self.max_bytes) {
+        if new_bytes > 0 && (!self.has_space || self.stat.n_bytes.saturating_add(new_bytes) > self.max_bytes)
+        {
             return Ok(Err(Error::Full));
         }
         for block in blocks {
@@ -189,16 +190,16 @@ impl Batch<'_> {
         row.map(pin_of).transpose().map_err(|cause| store::Error::Database(cause.to_string()))
     }
 
-    fn pin(&mut self, pinning: &Pinning) -> Changed {
-        let Pinning { cid, like, unpin, .. } = pinning;
-        let mut pin = pinning.pin.clone();
+    fn pin(&mut self, request: &PinRequest) -> Changed {
+        let PinRequest { cid, update_from, unpin, .. } = request;
+        let mut pin = request.pin.clone();
         let before = self.pinned(cid)?;
-        if let Some(like) = like {
-            match self.pinned(like)? {
+        if let Some(update_from) = update_from {
+            match self.pinned(update_from)? {
                 Some(Pin { kind: PinKind::Recursive, name }) => pin.name = name,
                 _ => return Ok(Err(Error::UpdateFrom)),
             }
-            if like == cid {
+            if update_from == cid {
                 return Ok(Ok(Outcome::Done));
             }
             if before.as_ref().is_some_and(|before| before.kind == PinKind::Recursive) {

@@ -14,13 +14,13 @@ use parking_lot::Mutex;
 use serde::Serialize;
 
 use super::super::Core;
-use super::answer::{Answer, Failure};
 use super::call::{Call, Files};
 use super::host::NodeHost;
 use super::mfs;
+use super::reply::{Failure, Reply};
 
 /// Kubo options that this node rejects, because ignoring them would produce different content than was requested.
-const UNSERVED: [&str; 9] = [
+const UNSUPPORTED: [&str; 9] = [
     "nocopy",
     "preserve-mode",
     "preserve-mtime",
@@ -56,21 +56,22 @@ fn is_zero(number: &u64) -> bool {
 }
 
 /// Handles the `add` endpoint.
-pub(super) async fn add(core: Arc<Core>, call: Call) -> Result<Answer, Failure> {
-    let unserved = UNSERVED.into_iter().find(|name| call.has(name) && call.maybe(name) != Some(false));
-    if let Some(name) = unserved.filter(|name| !call.text(name).is_empty() || call.is(name)) {
+pub(super) async fn add(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
+    let unsupported =
+        UNSUPPORTED.into_iter().find(|name| call.has(name) && call.optional_flag(name) != Some(false));
+    if let Some(name) = unsupported.filter(|name| !call.text(name).is_empty() || call.flag(name)) {
         return Err(Failure::new(format!("{name} is not supported by this node")));
     }
-    let only_hash = call.is("only-hash");
+    let only_hash = call.flag("only-hash");
     let mut params = AddParams {
-        wrap_with_directory: call.is("wrap-with-directory"),
-        progress: call.is("progress"),
-        layout: if call.is("trickle") { Layout::Trickle } else { Layout::Balanced },
+        wrap_with_directory: call.flag("wrap-with-directory"),
+        progress: call.flag("progress"),
+        layout: if call.flag("trickle") { Layout::Trickle } else { Layout::Balanced },
         cid_version: call.number("cid-version").unwrap_or(0),
-        no_pin: !call.is("pin") || only_hash,
+        no_pin: !call.flag("pin") || only_hash,
         ..AddParams::default()
     };
-    if call.has("pin-name") && !call.is("pin") {
+    if call.has("pin-name") && !call.flag("pin") {
         return Err(Failure::new("pin-name option requires pin to be set"));
     }
     if call.has("to-files") && (only_hash || params.wrap_with_directory) {
@@ -90,7 +91,7 @@ pub(super) async fn add(core: Arc<Core>, call: Call) -> Result<Answer, Failure> 
         }
     }
     let mut shape = Shape::default();
-    if call.is("inline") {
+    if call.flag("inline") {
         let limit = call.number("inline-limit").unwrap_or(DEFAULT_INLINE);
         if limit > MAX_INLINE {
             return Err(Failure::new(format!(
@@ -108,14 +109,14 @@ pub(super) async fn add(core: Arc<Core>, call: Call) -> Result<Answer, Failure> 
             ))
         })?;
     }
-    params.raw_leaves = call.maybe("raw-leaves").unwrap_or(params.cid_version > 0);
+    params.raw_leaves = call.optional_flag("raw-leaves").unwrap_or(params.cid_version > 0);
     for (name, value) in [("chunker", &mut params.chunker), ("hash", &mut params.hash)] {
         if !call.text(name).is_empty() {
             *value = call.text(name).to_owned();
         }
     }
     let encoder = call.encoder()?;
-    let is_silent = call.is("silent");
+    let is_silent = call.flag("silent");
     let wraps = params.wrap_with_directory;
     let name = call.text("pin-name").to_owned();
     let host = NodeHost::new(Arc::clone(&core), name, only_hash);
@@ -124,7 +125,7 @@ pub(super) async fn add(core: Arc<Core>, call: Call) -> Result<Answer, Failure> 
     let roots: Roots = Roots::default();
     let added = target.is_some().then(|| roots.clone());
     let paths = Paths::default();
-    let upload = Followed { files: call.files()?, paths: paths.clone() };
+    let upload = PathTrackingUpload { files: call.files()?, paths: paths.clone() };
     let events = import_shaped(params, shape, Box::new(upload), Arc::new(host));
     let events = events.filter_map(move |event| {
         let event = match event {
@@ -146,7 +147,7 @@ pub(super) async fn add(core: Arc<Core>, call: Call) -> Result<Answer, Failure> 
         };
         futures::future::ready(event)
     });
-    let Some((core, source, path)) = target else { return Ok(Answer::many(events)) };
+    let Some((core, source, path)) = target else { return Ok(Reply::many(events)) };
     let end = futures::stream::once(async move {
         let roots = std::mem::take(&mut *roots.lock());
         mfs::put_added(&core, source, &path, roots)
@@ -155,7 +156,7 @@ pub(super) async fn add(core: Arc<Core>, call: Call) -> Result<Answer, Failure> 
     });
     // An error from `to-files` is reported after the events of the added files.
     let end = end.filter_map(|done| futures::future::ready(done.err().map(Err)));
-    Ok(Answer::many(events.chain(end)))
+    Ok(Reply::many(events.chain(end)))
 }
 
 /// Names and CIDs of the top-level entries that were added. The lock is never held across an await.
@@ -166,7 +167,7 @@ fn event_of(output: AddedOutput, hash: String, wraps: bool, paths: &Paths) -> (E
     let mut is_file = hash.is_empty();
     let name = match &hash[..] {
         "" if wraps => output.name,
-        "" => paths.whole(output.name),
+        "" => paths.full_path(output.name),
         hash => {
             is_file = paths.is_done(&output.name);
             if output.name.is_empty() && !wraps { hash.to_owned() } else { output.name }
@@ -187,7 +188,7 @@ impl Paths {
         self.0.lock().push_back(path);
     }
 
-    fn whole(&self, name: String) -> String {
+    fn full_path(&self, name: String) -> String {
         let paths = self.0.lock();
         let below = |path: &str| path.split_once('/').map_or("", |(_, below)| below).to_owned();
         paths.iter().find(|path| below(path) == name).cloned().unwrap_or(name)
@@ -207,13 +208,13 @@ impl Paths {
 }
 
 /// Wrapper of an upload that records the path of each file as the importer reads it.
-struct Followed {
+struct PathTrackingUpload {
     files: Files,
     paths: Paths,
 }
 
 #[async_trait]
-impl Upload for Followed {
+impl Upload for PathTrackingUpload {
     async fn next_entry(&mut self) -> ApiResult<Option<Entry>> {
         let entry = self.files.next_entry().await?;
         if let Some(entry) = &entry

@@ -11,12 +11,12 @@ use serde::Serialize;
 
 use super::super::Core;
 use super::super::swarm::Swarm;
-use super::answer::{Answer, Failure};
 use super::call::Call;
+use super::reply::{Failure, Reply};
 use super::swarm::peer_id;
 
 /// Minimum polling interval of `stats/bw`.
-const LEAST_INTERVAL: Duration = Duration::from_millis(10);
+const MIN_INTERVAL: Duration = Duration::from_millis(10);
 
 fn links(cids: &[Cid]) -> Vec<Link> {
     let mut texts: Vec<String> = cids.iter().map(ToString::to_string).collect();
@@ -47,9 +47,9 @@ struct Stat {
 }
 
 /// Handles `bitswap/stat` and `stats/bitswap`.
-pub(super) async fn stat(core: Arc<Core>, _call: Call) -> Result<Answer, Failure> {
+pub(super) async fn stat(core: Arc<Core>, _call: Call) -> Result<Reply, Failure> {
     let stat = core.swarm.bitswap_stat().await.map_err(|e| Failure::new(e.to_string()))?;
-    Ok(Answer::one(&Stat {
+    Ok(Reply::one(&Stat {
         wantlist: links(&stat.wantlist),
         peers: stat.peers.iter().map(|peer| peer.to_base58()).collect(),
         blocks_received: stat.blocks_received,
@@ -69,7 +69,7 @@ struct Keys {
 }
 
 /// Handles the `bitswap/wantlist` endpoint.
-pub(super) async fn wantlist(core: Arc<Core>, call: Call) -> Result<Answer, Failure> {
+pub(super) async fn wantlist(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
     let keys = match call.has("peer").then(|| peer_id(call.text("peer"))).transpose()? {
         Some(peer) if peer != core.swarm.local_peer() => {
             let wanted = core.swarm.wantlist_of(&peer);
@@ -80,7 +80,7 @@ pub(super) async fn wantlist(core: Arc<Core>, call: Call) -> Result<Answer, Fail
             Some(links(&stat.wantlist))
         }
     };
-    Ok(Answer::one(&Keys { keys }))
+    Ok(Reply::one(&Keys { keys }))
 }
 
 #[derive(Serialize)]
@@ -98,8 +98,9 @@ struct Rates {
 fn rates(swarm: &Swarm, protocol: Option<&str>) -> Rates {
     let mut rates = Rates { total_in: 0, total_out: 0, rate_in: 0.0, rate_out: 0.0 };
     let bandwidths = swarm.bandwidth();
-    let meant = bandwidths.iter().filter(|(name, _)| protocol.is_none_or(|wanted| wanted == name.as_str()));
-    for (_, bandwidth) in meant {
+    let selected =
+        bandwidths.iter().filter(|(name, _)| protocol.is_none_or(|wanted| wanted == name.as_str()));
+    for (_, bandwidth) in selected {
         rates.total_in += bandwidth.total_in;
         rates.total_out += bandwidth.total_out;
         rates.rate_in += bandwidth.rate_in;
@@ -109,7 +110,7 @@ fn rates(swarm: &Swarm, protocol: Option<&str>) -> Rates {
 }
 
 /// Handles the `stats/bw` endpoint.
-pub(super) async fn bandwidth(core: Arc<Core>, call: Call) -> Result<Answer, Failure> {
+pub(super) async fn bandwidth(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
     if call.has("peer") && call.has("proto") {
         return Err(Failure::new("please only specify peer OR protocol"));
     }
@@ -120,8 +121,8 @@ pub(super) async fn bandwidth(core: Arc<Core>, call: Call) -> Result<Answer, Fai
     let protocol = call.has("proto").then(|| call.text("proto").to_owned());
     let interval = call.text("interval");
     let interval = GoDuration::parse(interval);
-    let interval = interval.map_err(Failure::new)?.to_std().max(LEAST_INTERVAL);
-    let n_lines = if call.is("poll") { usize::MAX } else { 1 };
+    let interval = interval.map_err(Failure::new)?.to_std().max(MIN_INTERVAL);
+    let n_lines = if call.flag("poll") { usize::MAX } else { 1 };
     let swarm = core.swarm.clone();
     let lines = stream::unfold(true, move |is_first| {
         let (swarm, protocol) = (swarm.clone(), protocol.clone());
@@ -132,5 +133,5 @@ pub(super) async fn bandwidth(core: Arc<Core>, call: Call) -> Result<Answer, Fai
             Some((Ok(rates(&swarm, protocol.as_deref())), false))
         }
     });
-    Ok(Answer::many(lines.take(n_lines)))
+    Ok(Reply::many(lines.take(n_lines)))
 }

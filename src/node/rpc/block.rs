@@ -14,9 +14,9 @@ use super::super::pins::{self, Progress};
 use super::super::repo::{Pin, PinKind};
 use super::super::source::{Source, compute};
 use super::super::{Core, Error, blocking};
-use super::answer::{Answer, Failure};
 use super::call::{Call, Encoder, Files, content, failed};
 use super::pin::root_of;
+use super::reply::{Failure, Reply};
 
 /// Size of the largest block that peers can exchange. Go: Kubo `cmdutils.SoftBlockLimit`.
 const SOFT_LIMIT: usize = 2 << 20;
@@ -37,28 +37,28 @@ struct Stat {
 }
 
 /// Handles the `block/get` endpoint.
-pub(super) async fn get(core: Arc<Core>, mut call: Call) -> Result<Answer, Failure> {
+pub(super) async fn get(core: Arc<Core>, mut call: Call) -> Result<Reply, Failure> {
     let source = core.source(call.is_offline());
     let arg = call.take_args().await?.into_iter().next().unwrap_or_default();
     let cid = root_of(&source, &arg).await?;
     let block = source.block(cid).await?;
     let length = None;
-    Ok(Answer::Bytes("application/vnd.ipld.raw", length, stream::iter([Ok(block)]).boxed()))
+    Ok(Reply::Bytes("application/vnd.ipld.raw", length, stream::iter([Ok(block)]).boxed()))
 }
 
 /// Handles the `block/stat` endpoint.
-pub(super) async fn stat(core: Arc<Core>, mut call: Call) -> Result<Answer, Failure> {
+pub(super) async fn stat(core: Arc<Core>, mut call: Call) -> Result<Reply, Failure> {
     let source = core.source(call.is_offline());
     let encoder = call.encoder()?;
     let arg = call.take_args().await?.into_iter().next().unwrap_or_default();
     let cid = root_of(&source, &arg).await?;
     let size = source.size(cid).await?;
-    Ok(Answer::one(&Stat { key: encoder.text(&cid), size }))
+    Ok(Reply::one(&Stat { key: encoder.text(&cid), size }))
 }
 
 /// Options of `block/put` that determine the CID of a block.
 #[derive(Clone, Copy)]
-struct Naming {
+struct CidOptions {
     /// Whether the deprecated `format=v0` option requested CIDv0.
     is_v0: bool,
     codec: u64,
@@ -66,7 +66,7 @@ struct Naming {
     length: Option<u8>,
 }
 
-impl Naming {
+impl CidOptions {
     fn of(call: &Call) -> Result<Self, Failure> {
         let hash_name = match call.text("mhtype") {
             "" => "sha2-256",
@@ -99,8 +99,8 @@ impl Naming {
         Ok(Self { is_v0: false, codec, hash, length })
     }
 
-    fn name(self, data: &[u8]) -> Result<Cid, Error> {
-        let whole = ipld::hash::digest(self.hash, u8::MAX, data);
+    fn cid_of(self, data: &[u8]) -> Result<Cid, Error> {
+        let full_digest = ipld::hash::digest(self.hash, u8::MAX, data);
         let natural = names::natural_length(self.hash, data)
             .ok_or_else(|| Error::message(names::no_such_hash(self.hash)))?;
         let length = self.length.unwrap_or(natural);
@@ -114,7 +114,7 @@ impl Naming {
                 names::MIN_DIGEST_BYTES
             )));
         }
-        let hash = whole
+        let hash = full_digest
             .filter(|_| self.hash == 0)
             .or_else(|| ipld::hash::digest(self.hash, length, data))
             .ok_or_else(|| Error::message(names::no_such_hash(self.hash)))?;
@@ -131,19 +131,19 @@ pub(super) fn check_size(call_allows: bool, size: usize) -> Result<(), Error> {
 }
 
 /// Handles `block/put`. Each block is acknowledged once it is durable, and concurrent writes share a disk sync.
-pub(super) async fn put(core: Arc<Core>, call: Call) -> Result<Answer, Failure> {
-    let pins = call.is("pin");
+pub(super) async fn put(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
+    let pins = call.flag("pin");
     // Pinned blocks are written one at a time, because a block's pin needs the earlier blocks that it links to.
     let n_writing = if pins { 1 } else { MAX_WRITING };
     let put = Arc::new(Put {
-        naming: Naming::of(&call)?,
+        cid_options: CidOptions::of(&call)?,
         encoder: call.encoder()?,
         pins,
-        _lease: core.repo.leases().hold(None),
+        _lease: core.repo.leases().acquire(None),
         source: core.source(true),
         core: Arc::clone(&core),
     });
-    let limit = if call.is("allow-big-block") { HARD_LIMIT } else { SOFT_LIMIT };
+    let limit = if call.flag("allow-big-block") { HARD_LIMIT } else { SOFT_LIMIT };
     let blocks = stream::try_unfold(call.files()?, move |mut files| async move {
         Ok::<_, Failure>(next_file(&mut files, limit).await?.map(|data| (data, files)))
     });
@@ -151,13 +151,13 @@ pub(super) async fn put(core: Arc<Core>, call: Call) -> Result<Answer, Failure> 
         let put = Arc::clone(&put);
         async move { put.write(data?).await }
     });
-    Ok(Answer::many(written.buffered(n_writing)))
+    Ok(Reply::many(written.buffered(n_writing)))
 }
 
 struct Put {
     core: Arc<Core>,
     source: Source,
-    naming: Naming,
+    cid_options: CidOptions,
     encoder: Encoder,
     pins: bool,
     _lease: Lease,
@@ -165,8 +165,8 @@ struct Put {
 
 impl Put {
     async fn write(&self, data: Bytes) -> Result<Stat, Failure> {
-        let (naming, hashed) = (self.naming, data.clone());
-        let cid = compute(data.len(), move || naming.name(&hashed)).await?;
+        let (cid_options, hashed) = (self.cid_options, data.clone());
+        let cid = compute(data.len(), move || cid_options.cid_of(&hashed)).await?;
         let size = data.len() as u64;
         let (repo, block) = (self.source.repo().clone(), Block { cid, data, is_spare: false });
         blocking(move || repo.put(&[block])).await?;
@@ -185,10 +185,10 @@ pub(super) async fn next_file(files: &mut Files, limit: usize) -> Result<Option<
     if entry.kind != EntryKind::File {
         return Err(Failure::new("expected a file"));
     }
-    let refusal = || {
+    let error_message = || {
         if limit == SOFT_LIMIT { TOO_BIG.to_owned() } else { format!("block has more than {limit} bytes") }
     };
-    content(files, limit, refusal).await.map(Some)
+    content(files, limit, error_message).await.map(Some)
 }
 
 #[derive(Serialize)]
@@ -200,9 +200,9 @@ struct Removed {
 }
 
 /// Handles the `block/rm` endpoint.
-pub(super) async fn rm(core: Arc<Core>, call: Call) -> Result<Answer, Failure> {
+pub(super) async fn rm(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
     let source = core.source(call.is_offline());
-    let (encoder, force, quiet) = (call.encoder()?, call.is("force"), call.is("quiet"));
+    let (encoder, force, quiet) = (call.encoder()?, call.flag("force"), call.flag("quiet"));
     let args = call.args;
     let rows = stream::iter(args).then(move |arg| {
         let source = source.clone();
@@ -213,7 +213,7 @@ pub(super) async fn rm(core: Arc<Core>, call: Call) -> Result<Answer, Failure> {
             Ok::<_, Failure>((!quiet || !row.error.is_empty()).then_some(row))
         }
     });
-    Ok(Answer::many(rows.filter_map(|row| futures::future::ready(row.transpose()))))
+    Ok(Reply::many(rows.filter_map(|row| futures::future::ready(row.transpose()))))
 }
 
 /// Removes a block, unless it is pinned directly, recursively or indirectly.
@@ -227,8 +227,8 @@ async fn remove(source: Source, cid: Cid, force: bool) -> Result<(), Error> {
             };
             return Err(Error::message(format!("pinned: {kind}")));
         }
-        let above = pins::above(&repo, &[cid].into())?;
-        if let Some((_, root)) = above.first() {
+        let indirect = pins::find_indirect(&repo, &[cid].into())?;
+        if let Some((_, root)) = indirect.first() {
             return Err(Error::message(format!("pinned via {root}")));
         }
         if repo.size(&cid)?.is_none() && !force {

@@ -14,7 +14,7 @@ use http::header::{CONTENT_TYPE, HeaderMap};
 use multibase::Base;
 use tokio::time::Instant;
 
-use super::answer::Failure;
+use super::reply::Failure;
 use super::table::{ArgKind, Endpoint, GLOBAL, Kind, Opt};
 
 /// Maximum total size of the arguments read from a request body.
@@ -75,13 +75,13 @@ impl Call {
     }
 
     /// Returns a boolean option, or `None` if it was not given and has no default.
-    pub(crate) fn maybe(&self, name: &str) -> Option<bool> {
+    pub(crate) fn optional_flag(&self, name: &str) -> Option<bool> {
         self.options.iter().find(|(known, _)| *known == name).and_then(|(_, value)| parse_switch(value))
     }
 
     /// Returns a boolean option, or false if it was not given and has no default.
-    pub(crate) fn is(&self, name: &str) -> bool {
-        self.maybe(name).unwrap_or(false)
+    pub(crate) fn flag(&self, name: &str) -> bool {
+        self.optional_flag(name).unwrap_or(false)
     }
 
     /// Returns an integer option.
@@ -91,7 +91,7 @@ impl Call {
 
     /// Returns whether the call must use only local data.
     pub(crate) fn is_offline(&self) -> bool {
-        self.is("offline")
+        self.flag("offline")
     }
 
     /// Returns the `timeout` option, or an error if it is not a valid duration.
@@ -111,7 +111,7 @@ impl Call {
         }
         let base =
             base(name).ok_or_else(|| Failure::new(format!("unsupported multibase encoding: {name}")))?;
-        let upgrades = self.maybe("upgrade-cidv0-in-output").unwrap_or(base != Base::Base58Btc);
+        let upgrades = self.optional_flag("upgrade-cidv0-in-output").unwrap_or(base != Base::Base58Btc);
         Ok(Encoder { base: Some((base, upgrades)) })
     }
 
@@ -145,8 +145,8 @@ impl Call {
         if files.next_entry().await.map_err(failed)?.is_none() {
             return Ok(args);
         }
-        let refusal = || format!("more than {MAX_BODY_ARG} bytes of arguments in the body");
-        let text = content(&mut files, MAX_BODY_ARG, refusal).await?;
+        let error_message = || format!("more than {MAX_BODY_ARG} bytes of arguments in the body");
+        let text = content(&mut files, MAX_BODY_ARG, error_message).await?;
         let text = String::from_utf8_lossy(&text);
         args.extend(text.lines().map(str::trim).filter(|line| !line.is_empty()).map(str::to_owned));
         Ok(args)
@@ -157,12 +157,12 @@ impl Call {
 pub(super) async fn content(
     files: &mut Files,
     limit: usize,
-    refusal: impl FnOnce() -> String,
+    error_message: impl FnOnce() -> String,
 ) -> Result<Bytes, Failure> {
     let mut data = BytesMut::new();
     while let Some(piece) = files.read().await.map_err(failed)? {
         if data.len() + piece.len() > limit {
-            return Err(Failure::new(refusal()));
+            return Err(Failure::new(error_message()));
         }
         data.extend_from_slice(&piece);
     }

@@ -13,17 +13,17 @@ use ipld::hash::verify;
 use ipld::names::no_such_hash;
 use serde::Serialize;
 
-use super::super::car::{self, Reach, Wanted};
+use super::super::car::{self, ExportScope, ExportSpec};
 use super::super::pins::{self, Progress};
 use super::super::repo::{Pin, PinKind};
 use super::super::source::{Source, compute};
 use super::super::walk::MAX_VISITED;
 use super::super::{Core, Error, blocking};
-use super::answer::{Answer, Failure};
 use super::block::check_size;
 use super::call::{Call, Files, failed};
 use super::pin::root_of;
 use super::refs::async_rows;
+use super::reply::{Failure, Reply};
 
 /// Maximum size of a CAR header or section. Go: `go-car/v2`, `DefaultMaxAllowedSectionSize`.
 const MAX_SECTION_BYTES: u64 = 8 << 20;
@@ -39,21 +39,21 @@ const V2_PRAGMA: [u8; 11] = [0x0a, 0xa1, 0x67, b'v', b'e', b'r', b's', b'i', b'o
 const V2_HEADER: u64 = 40;
 
 /// Handles the `dag/export` endpoint.
-pub(super) async fn export(core: Arc<Core>, call: Call) -> Result<Answer, Failure> {
-    let is_local = call.is("local-only");
+pub(super) async fn export(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
+    let is_local = call.flag("local-only");
     let source = core.source(call.is_offline() || is_local);
     let root = root_of(&source, &call.args[0]).await?;
-    let wanted = Wanted {
+    let spec = ExportSpec {
         root,
-        way: Vec::new(),
-        rest: Some((root, Reach::All)),
-        skips: is_local,
-        repeats_inline: true,
-        repeats: false,
+        path_blocks: Vec::new(),
+        rest: Some((root, ExportScope::All)),
+        skips_missing: is_local,
+        includes_inlined: true,
+        allows_duplicates: false,
         max_blocks: MAX_VISITED,
     };
-    let pieces = car::write(source, wanted).map(|piece| piece.map_err(Failure::from));
-    Ok(Answer::Bytes("application/vnd.ipld.car", None, pieces.boxed()))
+    let pieces = car::write(source, spec).map(|piece| piece.map_err(Failure::from));
+    Ok(Reply::Bytes("application/vnd.ipld.car", None, pieces.boxed()))
 }
 
 #[derive(Serialize, Default)]
@@ -81,8 +81,8 @@ struct Stats {
 }
 
 /// Handles the `dag/import` endpoint.
-pub(super) async fn import(core: Arc<Core>, call: Call) -> Result<Answer, Failure> {
-    let (pins_roots, is_local) = (call.maybe("pin-roots"), call.is("local-only"));
+pub(super) async fn import(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
+    let (pins_roots, is_local) = (call.optional_flag("pin-roots"), call.flag("local-only"));
     if is_local && pins_roots == Some(true) {
         return Err(Failure::new(
             "--local-only implies --pin-roots=false and cannot be combined with --pin-roots=true; please drop one of \
@@ -90,16 +90,16 @@ pub(super) async fn import(core: Arc<Core>, call: Call) -> Result<Answer, Failur
         ));
     }
     let pins_roots = pins_roots.unwrap_or(true) && !is_local;
-    let (shows_stats, allows_big) = (call.is("stats"), call.is("allow-big-block"));
-    let lease = core.repo.leases().hold(None);
+    let (shows_stats, allows_big) = (call.flag("stats"), call.flag("allow-big-block"));
+    let lease = core.repo.leases().acquire(None);
     let source = core.source(true);
-    let mut reader = Reader { files: call.files()?, rest: BytesMut::new(), left: None };
+    let mut reader = Reader { files: call.files()?, rest: BytesMut::new(), payload_left: None };
     let rows = async_rows(move |rows| async move {
         let _lease = lease;
         let (mut roots, mut distinct) = (Vec::new(), HashSet::new());
         let mut stats = Stats::default();
         while reader.next_file().await? {
-            let found = one(&mut reader, &source, allows_big, &mut stats).await?;
+            let found = import_car(&mut reader, &source, allows_big, &mut stats).await?;
             roots.extend(found.into_iter().filter(|root| distinct.insert(*root)));
             check_roots(roots.len()).map_err(Failure::new)?;
         }
@@ -123,11 +123,11 @@ pub(super) async fn import(core: Arc<Core>, call: Call) -> Result<Answer, Failur
         }
         Ok(())
     });
-    Ok(Answer::many(rows))
+    Ok(Reply::many(rows))
 }
 
 /// Imports one CAR file and returns its roots.
-async fn one(
+async fn import_car(
     reader: &mut Reader,
     source: &Source,
     allows_big: bool,
@@ -167,12 +167,12 @@ async fn one(
 /// Checks that a block matches its CID and can be decoded.
 fn check(block: &Block, previous: Option<Cid>, allows_big: bool) -> Result<(), Error> {
     if let Err(found) = verify(&block.cid, &block.data) {
-        let place = previous.map_or_else(String::new, |cid| format!(" after block \"{cid}\""));
+        let context = previous.map_or_else(String::new, |cid| format!(" after block \"{cid}\""));
         let message = match found {
             Some(found) => format!("mismatch in content integrity, expected: {}, got: {found}", block.cid),
             None => no_such_hash(block.cid.hash().code()),
         };
-        return Err(Error::message(format!("import failed{place}: {message}")));
+        return Err(Error::message(format!("import failed{context}: {message}")));
     }
     check_size(allows_big, block.data.len())
         .and_then(|()| ipld::each_link(&block.cid, &block.data, &mut |_| Ok(())).map_err(Error::message))
@@ -208,14 +208,14 @@ struct Reader {
     files: Files,
     rest: BytesMut,
     /// Remaining bytes of the data payload of a CARv2 file. An index may follow the payload.
-    left: Option<u64>,
+    payload_left: Option<u64>,
 }
 
 impl Reader {
     async fn next_file(&mut self) -> Result<bool, Failure> {
         let entry = self.files.next_entry().await.map_err(failed)?;
         self.rest.clear();
-        self.left = None;
+        self.payload_left = None;
         match entry {
             None => Ok(false),
             Some(entry) if entry.kind == EntryKind::File => Ok(true),
@@ -260,16 +260,16 @@ impl Reader {
             return Err(Failure::new("unexpected EOF"));
         }
         // The bytes are copied, because a slice would keep the whole read buffer alive until its block is written.
-        let taken = Bytes::copy_from_slice(&self.rest[..len]);
+        let bytes = Bytes::copy_from_slice(&self.rest[..len]);
         self.rest.advance(len);
-        Ok(taken)
+        Ok(bytes)
     }
 
     /// Deducts `len` from the remaining CARv2 payload, and fails if the payload is too short.
     fn count(&mut self, len: usize) -> Result<(), Failure> {
-        if let Some(left) = &mut self.left {
-            let rest = left.checked_sub(len as u64);
-            *left = rest.ok_or_else(|| Failure::new("unexpected EOF"))?;
+        if let Some(payload_left) = &mut self.payload_left {
+            let rest = payload_left.checked_sub(len as u64);
+            *payload_left = rest.ok_or_else(|| Failure::new("unexpected EOF"))?;
         }
         Ok(())
     }
@@ -294,7 +294,7 @@ impl Reader {
                 self.rest.advance(len as usize);
                 skipped -= len;
             }
-            self.left = Some(n_bytes);
+            self.payload_left = Some(n_bytes);
         }
         let length = self.length().await?.ok_or_else(|| Failure::new("EOF"))?;
         let header = self.take(length).await?;
@@ -304,7 +304,7 @@ impl Reader {
     /// Reads the next block of the CAR file. Returns `None` after the last block.
     async fn block(&mut self) -> Result<Option<Block>, Failure> {
         loop {
-            if self.left == Some(0) {
+            if self.payload_left == Some(0) {
                 return Ok(None);
             }
             let Some(length) = self.length().await? else { return Ok(None) };

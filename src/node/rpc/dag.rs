@@ -14,10 +14,10 @@ use super::super::repo::{Pin, PinKind};
 use super::super::source::compute;
 use super::super::walk::{Fingerprint, LinkList, MAX_VISITED, Visited};
 use super::super::{Core, Error, blocking, path};
-use super::answer::{Answer, Failure};
 use super::block::{HARD_LIMIT, check_size, next_file};
 use super::call::Call;
 use super::refs::async_rows;
+use super::reply::{Failure, Reply};
 
 /// Looks up a multicodec code by its name.
 fn codec(name: &str) -> Result<u64, Failure> {
@@ -25,7 +25,7 @@ fn codec(name: &str) -> Result<u64, Failure> {
 }
 
 /// Handles the `dag/get` endpoint.
-pub(super) async fn get(core: Arc<Core>, mut call: Call) -> Result<Answer, Failure> {
+pub(super) async fn get(core: Arc<Core>, mut call: Call) -> Result<Reply, Failure> {
     let codec = codec(call.text("output-codec"))?;
     let source = core.source(call.is_offline());
     let arg = call.take_args().await?.into_iter().next().unwrap_or_default();
@@ -35,7 +35,7 @@ pub(super) async fn get(core: Arc<Core>, mut call: Call) -> Result<Answer, Failu
         ipld::encode(codec, path::value_at(&value, &resolved.remainder)?).map_err(Error::message)
     });
     let encoded = encoded.await?;
-    Ok(Answer::Bytes("text/plain", None, stream::iter([Ok(Bytes::from(encoded))]).boxed()))
+    Ok(Reply::Bytes("text/plain", None, stream::iter([Ok(Bytes::from(encoded))]).boxed()))
 }
 
 #[derive(Serialize)]
@@ -45,7 +45,7 @@ struct Put {
 }
 
 /// Handles the `dag/put` endpoint.
-pub(super) async fn put(core: Arc<Core>, call: Call) -> Result<Answer, Failure> {
+pub(super) async fn put(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
     let (input, store) = (codec(call.text("input-codec"))?, codec(call.text("store-codec"))?);
     let hash_name = match call.text("hash") {
         "" => "sha2-256",
@@ -53,8 +53,8 @@ pub(super) async fn put(core: Arc<Core>, call: Call) -> Result<Answer, Failure> 
     };
     let hash = names::hash_code(hash_name)
         .ok_or_else(|| Failure::new(format!("unknown multicodec: {hash_name:?}")))?;
-    let (allows_big, pins) = (call.is("allow-big-block"), call.is("pin"));
-    let lease = core.repo.leases().hold(None);
+    let (allows_big, pins) = (call.flag("allow-big-block"), call.flag("pin"));
+    let lease = core.repo.leases().acquire(None);
     let source = core.source(true);
     let mut files = call.files()?;
     let rows = async_rows(move |rows| async move {
@@ -82,7 +82,7 @@ pub(super) async fn put(core: Arc<Core>, call: Call) -> Result<Answer, Failure> 
         }
         Ok(())
     });
-    Ok(Answer::many(rows))
+    Ok(Reply::many(rows))
 }
 
 fn decode(codec: u64, data: &[u8]) -> Result<ipld::Value, Error> {
@@ -100,12 +100,12 @@ struct Resolved {
 }
 
 /// Handles the `dag/resolve` endpoint.
-pub(super) async fn resolve(core: Arc<Core>, mut call: Call) -> Result<Answer, Failure> {
+pub(super) async fn resolve(core: Arc<Core>, mut call: Call) -> Result<Reply, Failure> {
     let source = core.source(call.is_offline());
     let arg = call.take_args().await?.into_iter().next().unwrap_or_default();
     let resolved = path::resolve(&source, &path::parse(&arg)?).await?;
     let rem_path = resolved.remainder.iter().map(|segment| format!("/{segment}")).collect();
-    Ok(Answer::one(&Resolved { cid: Link { cid: resolved.cid_text() }, rem_path }))
+    Ok(Reply::one(&Resolved { cid: Link { cid: resolved.cid_text() }, rem_path }))
 }
 
 #[derive(Serialize, Clone, Default)]
@@ -149,9 +149,9 @@ fn write_ratio<S: serde::Serializer>(ratio: &f32, out: S) -> Result<S::Ok, S::Er
 const PROGRESS_BLOCKS: u64 = 256;
 
 /// Handles the `dag/stat` endpoint.
-pub(super) async fn stat(core: Arc<Core>, mut call: Call) -> Result<Answer, Failure> {
+pub(super) async fn stat(core: Arc<Core>, mut call: Call) -> Result<Reply, Failure> {
     let source = core.source(call.is_offline());
-    let (encoder, shows_progress) = (call.encoder()?, call.is("progress"));
+    let (encoder, shows_progress) = (call.encoder()?, call.flag("progress"));
     let args = call.take_args().await?;
     let rows = async_rows(move |rows| async move {
         let mut summary = Summary::default();
@@ -199,5 +199,5 @@ pub(super) async fn stat(core: Arc<Core>, mut call: Call) -> Result<Answer, Fail
         let _ = rows.send(Ok(summary)).await;
         Ok(())
     });
-    Ok(Answer::many(rows))
+    Ok(Reply::many(rows))
 }

@@ -20,11 +20,11 @@ use super::super::source::{Source, compute};
 use super::super::unixfs::{self, Entry, EntryKind};
 use super::super::walk::LinkList;
 use super::super::{Core, Error, path, tar};
-use super::answer::{Answer, Failure, enclosed};
 use super::call::{Call, Encoder};
+use super::reply::{Failure, Reply, enclosed};
 
 /// Number of directory entries whose metadata is fetched concurrently.
-const AHEAD: usize = 16;
+const PREFETCH: usize = 16;
 
 /// Resolves a content path to a UnixFS entry. Fails if the path ends inside a block.
 async fn entry(source: &Source, text: &str) -> Result<Entry, Failure> {
@@ -36,7 +36,7 @@ async fn entry(source: &Source, text: &str) -> Result<Entry, Failure> {
 }
 
 /// Handles the `cat` endpoint.
-pub(super) async fn cat(core: Arc<Core>, mut call: Call) -> Result<Answer, Failure> {
+pub(super) async fn cat(core: Arc<Core>, mut call: Call) -> Result<Reply, Failure> {
     let source = core.source(call.is_offline());
     let offset = call.number("offset").unwrap_or(0);
     if offset < 0 {
@@ -79,30 +79,30 @@ pub(super) async fn cat(core: Arc<Core>, mut call: Call) -> Result<Answer, Failu
                 return unixfs::bytes(source, cid, range).boxed();
             }
             let target = async move {
-                let target = source.decode(cid, |block| unixfs::message(&block)).await?.data;
+                let target = source.decode(cid, |block| unixfs::decode(&block)).await?.data;
                 Ok(Bytes::from(target).slice(range.start as usize..range.end as usize))
             };
             stream::once(target).boxed()
         })
         .map(|piece| piece.map_err(Failure::from));
     let pieces = pieces.chain(stream::iter([]));
-    Ok(Answer::Bytes("text/plain", Some(length), pieces.boxed()))
+    Ok(Reply::Bytes("text/plain", Some(length), pieces.boxed()))
 }
 
 /// Handles `get`, which returns a tar archive, a gzipped tar archive, or a single gzipped file.
-pub(super) async fn get(core: Arc<Core>, mut call: Call) -> Result<Answer, Failure> {
+pub(super) async fn get(core: Arc<Core>, mut call: Call) -> Result<Reply, Failure> {
     let source = core.source(call.is_offline());
-    let (archives, compresses) = (call.is("archive"), call.is("compress"));
+    let (archives, compresses) = (call.flag("archive"), call.flag("compress"));
     let level = call.number("compression-level").unwrap_or(if compresses { 6 } else { 0 });
     if compresses && !(1..=9).contains(&level) {
         return Err(Failure::new("compression level must be between 1 and 9"));
     }
-    let is_packed = compresses;
+    let is_gzipped = compresses;
     let arg = call.take_args().await?.into_iter().next().unwrap_or_default();
     let entry = entry(&source, &arg).await?;
     let name = arg.trim_end_matches('/').rsplit('/').next().unwrap_or_default().to_owned();
     let size = entry.total;
-    let pieces = if is_packed && !archives {
+    let pieces = if is_gzipped && !archives {
         if entry.kind != EntryKind::File {
             return Err(Failure::new("file is not regular"));
         }
@@ -112,11 +112,11 @@ pub(super) async fn get(core: Arc<Core>, mut call: Call) -> Result<Answer, Failu
         tar::pack(source, entry, name.into_bytes(), now).boxed()
     };
     let pieces = pieces.map(|piece| piece.map_err(Failure::from));
-    if !is_packed {
-        return Ok(Answer::Bytes("application/x-tar", Some(size), pieces.boxed()));
+    if !is_gzipped {
+        return Ok(Reply::Bytes("application/x-tar", Some(size), pieces.boxed()));
     }
     let level = Compression::new(u32::try_from(level).unwrap_or(6));
-    Ok(Answer::Bytes("application/gzip", Some(size), gzip(pieces, level).boxed()))
+    Ok(Reply::Bytes("application/gzip", Some(size), gzip(pieces, level).boxed()))
 }
 
 /// Compresses a byte stream incrementally with gzip.
@@ -132,9 +132,9 @@ fn gzip(
             let written =
                 compute(piece.len(), move || encoder.write_all(&piece).map(|()| encoder).map_err(failed));
             encoder = written.await?;
-            let packed = std::mem::take(encoder.get_mut());
-            if !packed.is_empty() {
-                return Ok(Some((Bytes::from(packed), (pieces, Some(encoder)))));
+            let compressed = std::mem::take(encoder.get_mut());
+            if !compressed.is_empty() {
+                return Ok(Some((Bytes::from(compressed), (pieces, Some(encoder)))));
             }
         }
         Ok(Some((Bytes::from(encoder.finish().map_err(failed)?), (pieces, None))))
@@ -175,17 +175,17 @@ struct LsLink {
 }
 
 /// Handles the `ls` endpoint.
-pub(super) async fn ls(core: Arc<Core>, mut call: Call) -> Result<Answer, Failure> {
+pub(super) async fn ls(core: Arc<Core>, mut call: Call) -> Result<Reply, Failure> {
     let source = core.source(call.is_offline());
-    let resolves = call.is("resolve-type") || call.is("size");
-    let (encoder, streams) = (call.encoder()?, call.is("stream"));
+    let resolves = call.flag("resolve-type") || call.flag("size");
+    let (encoder, streams) = (call.encoder()?, call.flag("stream"));
     let args = call.take_args().await?;
     if streams {
         let listings = stream::iter(args).flat_map(move |arg| {
             let rows = rows_of(source.clone(), arg.clone(), false, resolves, encoder);
             rows.map_ok(move |row| Listing { objects: vec![Object { hash: arg.clone(), links: vec![row] }] })
         });
-        return Ok(Answer::many(listings));
+        return Ok(Reply::many(listings));
     }
     let objects = stream::iter(args).enumerate().flat_map(move |(at, arg)| {
         let separator = if at > 0 { "," } else { "" };
@@ -194,7 +194,7 @@ pub(super) async fn ls(core: Arc<Core>, mut call: Call) -> Result<Answer, Failur
         enclosed(opening, rows.map_ok(|row| json::to_vec(&row)), "]}")
     });
     let text = |text: &'static str| stream::iter([Ok(Bytes::from(text))]);
-    Answer::document(text(r#"{"Objects":["#).chain(objects).chain(text("]}\n")).boxed()).await
+    Reply::document(text(r#"{"Objects":["#).chain(objects).chain(text("]}\n")).boxed()).await
 }
 
 /// Streams the output rows for one path argument of `ls`.
@@ -258,7 +258,7 @@ pub(super) fn with_entries(
             Ok((link, entry))
         }
     };
-    links.map(resolve).buffered(AHEAD).boxed()
+    links.map(resolve).buffered(PREFETCH).boxed()
 }
 
 fn row(link: &PbLink, entry: Option<Entry>, encoder: Encoder) -> LsLink {

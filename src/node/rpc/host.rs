@@ -28,7 +28,7 @@ pub(super) struct NodeHost {
 impl NodeHost {
     /// Creates an importer backend whose pins are called `name`. With `only_hash`, it stores no blocks.
     pub(super) fn new(core: Arc<Core>, name: String, only_hash: bool) -> Self {
-        let (peer, lease) = (core.keypair.public().to_peer_id(), core.repo.leases().hold(None));
+        let (peer, lease) = (core.keypair.public().to_peer_id(), core.repo.leases().acquire(None));
         Self { peer, name, only_hash, _lease: lease, core }
     }
 }

@@ -15,19 +15,19 @@ use ipld::{DAG_PB, RAW, names};
 use serde::Serialize;
 
 use super::super::directory::Entries;
-use super::super::mfs::{self, Edit, Form};
+use super::super::mfs::{self, CidFormat, Edit};
 use super::super::source::Source;
 use super::super::unixfs::{self, EntryKind};
 use super::super::walk::{Fingerprint, LinkList, MAX_VISITED, Visited};
 use super::super::{Core, Error, blocking, path};
-use super::answer::{Answer, Failure, enclosed};
 use super::call::Call;
 use super::files::with_entries;
 use super::host::NodeHost;
 use super::patch::{Content, Patched};
+use super::reply::{Failure, Reply, enclosed};
 
 /// Validates and normalizes an MFS path, preserving a trailing slash.
-fn checked(path: &str) -> Result<String, Failure> {
+fn normalize_path(path: &str) -> Result<String, Failure> {
     if path.is_empty() {
         return Err(Failure::new("paths must not be empty"));
     }
@@ -45,17 +45,17 @@ fn checked(path: &str) -> Result<String, Failure> {
             name => names.push(name),
         }
     }
-    let is_folder = path.ends_with('/') && path != "/";
-    Ok(format!("/{}{}", names.join("/"), if is_folder { "/" } else { "" }))
+    let is_dir = path.ends_with('/') && path != "/";
+    Ok(format!("/{}{}", names.join("/"), if is_dir { "/" } else { "" }))
 }
 
 /// Returns the response of a command that has no output.
-fn nothing() -> Answer {
-    Answer::Many(stream::empty().boxed())
+fn no_output() -> Reply {
+    Reply::Many(stream::empty().boxed())
 }
 
 /// Returns the CID format that the `cid-version` and `hash` options request, if either is given.
-fn form(call: &Call) -> Result<Option<Form>, Failure> {
+fn cid_format(call: &Call) -> Result<Option<CidFormat>, Failure> {
     if !call.has("cid-version") && !call.has("hash") {
         return Ok(None);
     }
@@ -70,7 +70,7 @@ fn form(call: &Call) -> Result<Option<Form>, Failure> {
     if names::hash_code(&hash).is_none() {
         return Err(Failure::new(format!("unrecognized hash function: {:?}", call.text("hash"))));
     }
-    Ok(Some(Form { version, hash }))
+    Ok(Some(CidFormat { version, hash }))
 }
 
 /// Resolves a path to a CID: as a content path if it starts with `/ipfs/`, and as an MFS path otherwise.
@@ -116,15 +116,15 @@ fn is_zero(number: &u64) -> bool {
 }
 
 /// Handles the `files/stat` endpoint.
-pub(super) async fn stat(core: Arc<Core>, call: Call) -> Result<Answer, Failure> {
-    let formats = [call.is("hash"), call.is("size"), !call.text("format").is_empty()];
+pub(super) async fn stat(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
+    let formats = [call.flag("hash"), call.flag("size"), !call.text("format").is_empty()];
     if formats.into_iter().filter(|is_on| *is_on).count() > 1 {
         return Err(Failure::client(
             "invalid parameters: format was set by multiple options. Only one format option is allowed",
         ));
     }
     let source = core.source(call.is_offline());
-    let cid = node_at(&source, &checked(&call.args[0])?).await?;
+    let cid = node_at(&source, &normalize_path(&call.args[0])?).await?;
     if cid.codec() != RAW && cid.codec() != DAG_PB {
         return Err(Failure::new("not unixfs node (proto or raw)"));
     }
@@ -143,7 +143,7 @@ pub(super) async fn stat(core: Arc<Core>, call: Call) -> Result<Answer, Failure>
         cumulative: item.tsize,
         n_blocks,
         kind: if entry.kind == EntryKind::Directory { "directory" } else { "file" },
-        with_locality: call.is("with-local"),
+        with_locality: call.flag("with-local"),
         local: false,
         size_local: 0,
         mtime: mtime.map(|(seconds, _)| seconds),
@@ -153,7 +153,7 @@ pub(super) async fn stat(core: Arc<Core>, call: Call) -> Result<Answer, Failure>
     if stat.with_locality {
         (stat.local, stat.size_local) = locality(&source, cid).await?;
     }
-    Ok(Answer::one(&stat))
+    Ok(Reply::one(&stat))
 }
 
 /// Returns whether a DAG is completely local, and its local size. As in cumulative sizes, a block counts once per link.
@@ -164,7 +164,7 @@ async fn locality(source: &Source, root: Cid) -> Result<(bool, u64), Failure> {
     // Each block is popped twice: before its children with `None`, and after them with the earlier running total.
     let mut pending = LinkList::<Option<u64>>::new();
     pending.push_cid(&root, None)?;
-    let (mut is_whole, mut total) = (true, 0u64);
+    let (mut is_complete, mut total) = (true, 0u64);
     while let Some((PbLink { cid, .. }, before)) = pending.pop()? {
         let fingerprint = Fingerprint::of(&cid);
         if let Some(before) = before {
@@ -181,12 +181,12 @@ async fn locality(source: &Source, root: Cid) -> Result<(bool, u64), Failure> {
                     total = total.saturating_add(size as u64);
                     pending.push_reversed(links)?;
                 }
-                Err(Error::NotFound(_)) => is_whole = false,
+                Err(Error::NotFound(_)) => is_complete = false,
                 Err(cause) => return Err(cause.into()),
             }
         }
     }
-    Ok((is_whole, total))
+    Ok((is_complete, total))
 }
 
 #[derive(Serialize)]
@@ -203,10 +203,10 @@ struct Row {
 }
 
 /// Handles the `files/ls` endpoint.
-pub(super) async fn ls(core: Arc<Core>, call: Call) -> Result<Answer, Failure> {
+pub(super) async fn ls(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
     let source = core.source(call.is_offline());
-    let text = checked(call.args.first().map_or("/", String::as_str))?;
-    let (cid, is_long, encoder) = (mfs::lookup(&source, &text).await?, call.is("long"), call.encoder()?);
+    let text = normalize_path(call.args.first().map_or("/", String::as_str))?;
+    let (cid, is_long, encoder) = (mfs::lookup(&source, &text).await?, call.flag("long"), call.encoder()?);
     let mut links = match Entries::open(&source, cid).await? {
         Some(entries) => stream::iter(entries.sorted().await?).boxed(),
         None => {
@@ -215,7 +215,7 @@ pub(super) async fn ls(core: Arc<Core>, call: Call) -> Result<Answer, Failure> {
             stream::iter([Ok(link)]).boxed()
         }
     };
-    let Some(first) = links.next().await else { return Ok(Answer::One("{\"Entries\":null}\n".into())) };
+    let Some(first) = links.next().await else { return Ok(Reply::One("{\"Entries\":null}\n".into())) };
     let rows = with_entries(source, stream::iter([first]).chain(links).boxed(), is_long);
     let rows = rows.map_ok(move |(link, entry)| {
         let name = String::from_utf8_lossy(&link.name).into_owned();
@@ -229,13 +229,13 @@ pub(super) async fn ls(core: Arc<Core>, call: Call) -> Result<Answer, Failure> {
         }
         json::to_vec(&row)
     });
-    Answer::document(enclosed(r#"{"Entries":["#, rows.err_into(), "]}\n")).await
+    Reply::document(enclosed(r#"{"Entries":["#, rows.err_into(), "]}\n")).await
 }
 
 /// Handles the `files/read` endpoint.
-pub(super) async fn read(core: Arc<Core>, call: Call) -> Result<Answer, Failure> {
+pub(super) async fn read(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
     let source = core.source(call.is_offline());
-    let text = checked(&call.args[0])?;
+    let text = normalize_path(&call.args[0])?;
     let cid = mfs::lookup(&source, &text).await.map_err(|cause| Failure::new(format!("{text}: {cause}")))?;
     let entry = unixfs::stat(&source, cid).await?;
     if entry.kind != EntryKind::File {
@@ -252,29 +252,29 @@ pub(super) async fn read(core: Arc<Core>, call: Call) -> Result<Answer, Failure>
     };
     let end = entry.size.min(offset.saturating_add(count));
     let pieces = unixfs::bytes(source, cid, offset..end).map(|piece| piece.map_err(Failure::from));
-    Ok(Answer::Bytes("text/plain", None, pieces.boxed()))
+    Ok(Reply::Bytes("text/plain", None, pieces.boxed()))
 }
 
 /// Handles the `files/mkdir` endpoint.
-pub(super) async fn mkdir(core: Arc<Core>, call: Call) -> Result<Answer, Failure> {
-    let (text, form) = (checked(&call.args[0])?, form(&call)?);
+pub(super) async fn mkdir(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
+    let (text, cid_format) = (normalize_path(&call.args[0])?, cid_format(&call)?);
     let edit = core.files.edit(core.source(call.is_offline()), None).await?;
-    edit.mkdir(&text, call.is("parents"), form).await?;
-    Ok(nothing())
+    edit.mkdir(&text, call.flag("parents"), cid_format).await?;
+    Ok(no_output())
 }
 
 /// Returns the parent directory of a path, like Go's `path.Dir`.
-fn above(path: &str) -> &str {
-    path.rsplit_once('/').map_or("/", |(above, _)| if above.is_empty() { "/" } else { above })
+fn parent_dir(path: &str) -> &str {
+    path.rsplit_once('/').map_or("/", |(parent_dir, _)| if parent_dir.is_empty() { "/" } else { parent_dir })
 }
 
 /// Handles the `files/cp` endpoint.
-pub(super) async fn cp(core: Arc<Core>, call: Call) -> Result<Answer, Failure> {
+pub(super) async fn cp(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
     let source = core.source(call.is_offline());
-    let form = form(&call)?;
-    let from = checked(&call.args[0])?;
+    let cid_format = cid_format(&call)?;
+    let from = normalize_path(&call.args[0])?;
     let from = from.trim_end_matches('/');
-    let mut to = checked(&call.args[1])?;
+    let mut to = normalize_path(&call.args[1])?;
     if to.ends_with('/') {
         to.push_str(from.rsplit('/').next().unwrap_or_default());
     }
@@ -291,17 +291,17 @@ pub(super) async fn cp(core: Arc<Core>, call: Call) -> Result<Answer, Failure> {
     }
     let item = mfs::item(&source, cid).await?;
     let edit = core.files.edit(source, Some(cid)).await?;
-    if call.is("parents") && above(&to) != "/" {
-        edit.mkdir(above(&to), true, form).await?;
+    if call.flag("parents") && parent_dir(&to) != "/" {
+        edit.mkdir(parent_dir(&to), true, cid_format).await?;
     }
-    if call.is("force") {
+    if call.flag("force") {
         unlink_file(&edit, &to)
             .await
             .map_err(|cause| Failure::new(format!("cp: cannot unlink existing file: {cause}")))?;
     }
     let done = edit.create(&to, item).await;
     done.map_err(|cause| Failure::new(format!("cp: cannot put node in path {to}: {cause}")))?;
-    Ok(nothing())
+    Ok(no_output())
 }
 
 /// Removes the file at `path` if it exists. Fails if `path` is a directory.
@@ -324,15 +324,15 @@ pub(super) async fn put_added(
     path: &str,
     roots: Vec<(String, Cid)>,
 ) -> Result<(), Failure> {
-    let to = checked(if path.is_empty() { "/" } else { path })?;
-    let is_folder = to.ends_with('/');
+    let to = normalize_path(if path.is_empty() { "/" } else { path })?;
+    let is_dir = to.ends_with('/');
     let edit = core.files.edit(source, None).await?;
-    if is_folder {
-        let there = mfs::lookup(edit.source(), &to).await;
-        let there = there.map_err(|cause| {
+    if is_dir {
+        let existing = mfs::lookup(edit.source(), &to).await;
+        let existing = existing.map_err(|cause| {
             Failure::new(format!("MFS destination directory {to:?} does not exist: {cause}"))
         })?;
-        if !mfs::is_directory(edit.source(), there).await? {
+        if !mfs::is_directory(edit.source(), existing).await? {
             return Err(Failure::new(format!("MFS destination {to:?} is not a directory")));
         }
     }
@@ -340,14 +340,14 @@ pub(super) async fn put_added(
         if name.is_empty() || name == cid.to_string() {
             return Err(Failure::new("cannot add unnamed files to MFS"));
         }
-        if at > 0 && !is_folder {
+        if at > 0 && !is_dir {
             return Err(Failure::new(format!(
                 "MFS destination is a file: only one entry can be copied to {to:?}"
             )));
         }
-        let to = if is_folder { format!("{to}{name}") } else { to.clone() };
-        if let Err(cause) = mfs::lookup(edit.source(), above(&to)).await {
-            let parent = above(&to);
+        let to = if is_dir { format!("{to}{name}") } else { to.clone() };
+        if let Err(cause) = mfs::lookup(edit.source(), parent_dir(&to)).await {
+            let parent = parent_dir(&to);
             return Err(Failure::new(format!(
                 "MFS destination parent {to:?} {parent:?} does not exist: {cause}"
             )));
@@ -360,16 +360,16 @@ pub(super) async fn put_added(
 }
 
 /// Handles the `files/mv` endpoint.
-pub(super) async fn mv(core: Arc<Core>, call: Call) -> Result<Answer, Failure> {
-    let (from, to) = (checked(&call.args[0])?, checked(&call.args[1])?);
+pub(super) async fn mv(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
+    let (from, to) = (normalize_path(&call.args[0])?, normalize_path(&call.args[1])?);
     let edit = core.files.edit(core.source(call.is_offline()), None).await?;
     edit.rename(from.trim_end_matches('/'), &to).await?;
-    Ok(nothing())
+    Ok(no_output())
 }
 
 /// Handles the `files/rm` endpoint.
-pub(super) async fn rm(core: Arc<Core>, call: Call) -> Result<Answer, Failure> {
-    if call.maybe("flush") == Some(false) {
+pub(super) async fn rm(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
+    if call.optional_flag("flush") == Some(false) {
         let message =
             "files rm always flushes for safety. The --flush flag cannot be set to false for this command";
         return Err(Failure::new(message));
@@ -377,22 +377,22 @@ pub(super) async fn rm(core: Arc<Core>, call: Call) -> Result<Answer, Failure> {
     let edit = core.files.edit(core.source(call.is_offline()), None).await?;
     let mut rows = Vec::new();
     for arg in &call.args {
-        let path = match checked(arg) {
+        let path = match normalize_path(arg) {
             Ok(path) => path,
             Err(cause) => {
                 rows.push(Ok(format!("{arg} is not a valid path: {cause}")));
                 continue;
             }
         };
-        if let Err(cause) = remove(&edit, &path, call.is("recursive"), call.is("force")).await {
+        if let Err(cause) = remove(&edit, &path, call.flag("recursive"), call.flag("force")).await {
             rows.push(Ok(format!("{path}: {cause}")));
         }
     }
     if rows.is_empty() {
-        return Ok(nothing());
+        return Ok(no_output());
     }
     rows.push(Err(Failure::new("can't remove some files")));
-    Ok(Answer::many(stream::iter(rows)))
+    Ok(Reply::many(stream::iter(rows)))
 }
 
 async fn remove(edit: &Edit, path: &str, is_recursive: bool, is_forced: bool) -> Result<(), Error> {
@@ -418,14 +418,14 @@ struct Flushed {
 }
 
 /// Handles `files/flush`. It only returns the CID of the path, because every MFS change is already durable.
-pub(super) async fn flush(core: Arc<Core>, call: Call) -> Result<Answer, Failure> {
+pub(super) async fn flush(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
     let source = core.source(call.is_offline());
     let cid = mfs::lookup(&source, call.args.first().map_or("/", String::as_str)).await?;
-    Ok(Answer::one(&Flushed { cid: call.encoder()?.text(&cid) }))
+    Ok(Reply::one(&Flushed { cid: call.encoder()?.text(&cid) }))
 }
 
 /// Handles the `files/chcid` endpoint.
-pub(super) async fn chcid(core: Arc<Core>, call: Call) -> Result<Answer, Failure> {
+pub(super) async fn chcid(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
     let path = call.args[0].as_str();
     if path == "/" {
         return Err(Failure::new(
@@ -435,26 +435,26 @@ pub(super) async fn chcid(core: Arc<Core>, call: Call) -> Result<Answer, Failure
     }
     let edit = core.files.edit(core.source(call.is_offline()), None).await?;
     mfs::lookup(edit.source(), path).await?;
-    if let Some(form) = form(&call)? {
-        edit.reform(path, &form).await?;
+    if let Some(cid_format) = cid_format(&call)? {
+        edit.set_cid_format(path, &cid_format).await?;
     }
-    Ok(nothing())
+    Ok(no_output())
 }
 
 /// Handles the `files/chmod` endpoint.
-pub(super) async fn chmod(core: Arc<Core>, call: Call) -> Result<Answer, Failure> {
-    let path = checked(&call.args[1])?;
+pub(super) async fn chmod(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
+    let path = normalize_path(&call.args[1])?;
     let text = &call.args[0];
     let mode = u32::from_str_radix(text, 8)
         .map_err(|_| Failure::new(format!("strconv.ParseInt: parsing {text:?}: invalid syntax")))?;
     let edit = core.files.edit(core.source(call.is_offline()), None).await?;
-    edit.annotate(&path, |old, _| *old = Some(mode).filter(|mode| *mode != 0)).await?;
-    Ok(nothing())
+    edit.update_metadata(&path, |old, _| *old = Some(mode).filter(|mode| *mode != 0)).await?;
+    Ok(no_output())
 }
 
 /// Handles the `files/touch` endpoint.
-pub(super) async fn touch(core: Arc<Core>, call: Call) -> Result<Answer, Failure> {
-    let path = checked(&call.args[0])?;
+pub(super) async fn touch(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
+    let path = normalize_path(&call.args[0])?;
     let nanos = call.number("mtime-nsecs").and_then(|nanos| u32::try_from(nanos).ok()).unwrap_or(0);
     let time = match call.number("mtime").unwrap_or(0) {
         0 => {
@@ -464,14 +464,14 @@ pub(super) async fn touch(core: Arc<Core>, call: Call) -> Result<Answer, Failure
         seconds => (seconds, nanos),
     };
     let edit = core.files.edit(core.source(call.is_offline()), None).await?;
-    edit.annotate(&path, |_, old| *old = Some(time)).await?;
-    Ok(nothing())
+    edit.update_metadata(&path, |_, old| *old = Some(time)).await?;
+    Ok(no_output())
 }
 
 /// Handles the `files/write` endpoint.
-pub(super) async fn write(core: Arc<Core>, call: Call) -> Result<Answer, Failure> {
+pub(super) async fn write(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
     let source = core.source(call.is_offline());
-    let (path, form) = (checked(&call.args[0])?, form(&call)?);
+    let (path, cid_format) = (normalize_path(&call.args[0])?, cid_format(&call)?);
     let Ok(offset) = u64::try_from(call.number("offset").unwrap_or(0)) else {
         return Err(Failure::new("cannot have negative write offset"));
     };
@@ -479,30 +479,30 @@ pub(super) async fn write(core: Arc<Core>, call: Call) -> Result<Answer, Failure
         return Err(Failure::new("cannot have negative byte count"));
     };
     let edit = core.files.edit(source.clone(), None).await?;
-    if call.is("parents") && above(&path) != "/" {
-        edit.mkdir(above(&path), true, form.clone()).await?;
+    if call.flag("parents") && parent_dir(&path) != "/" {
+        edit.mkdir(parent_dir(&path), true, cid_format.clone()).await?;
     }
-    let (old, form) = match mfs::lookup(&source, &path).await {
+    let (old, cid_format) = match mfs::lookup(&source, &path).await {
         Ok(cid) => match unixfs::stat(&source, cid).await? {
-            entry if entry.kind == EntryKind::File => (Some(entry), Form::of(&cid)),
+            entry if entry.kind == EntryKind::File => (Some(entry), CidFormat::of(&cid)),
             _ => return Err(Failure::new(format!("{path} was not a file"))),
         },
-        Err(cause) if mfs::is_missing(&cause) && call.is("create") && !path.ends_with('/') => {
-            mfs::lookup(&source, above(&path)).await?;
+        Err(cause) if mfs::is_missing(&cause) && call.flag("create") && !path.ends_with('/') => {
+            mfs::lookup(&source, parent_dir(&path)).await?;
             // As in Kubo, a new file defaults to CIDv0 regardless of its directory's CID format.
-            (None, form.unwrap_or_else(|| Form { version: 0, hash: "sha2-256".to_owned() }))
+            (None, cid_format.unwrap_or_else(|| CidFormat { version: 0, hash: "sha2-256".to_owned() }))
         }
         Err(cause) => return Err(cause.into()),
     };
     let params = AddParams {
         layout: Layout::Trickle,
-        raw_leaves: call.maybe("raw-leaves").unwrap_or(form.version > 0),
-        cid_version: form.version,
-        hash: form.hash,
+        raw_leaves: call.optional_flag("raw-leaves").unwrap_or(cid_format.version > 0),
+        cid_version: cid_format.version,
+        hash: cid_format.hash,
         no_pin: true,
         ..AddParams::default()
     };
-    let truncates = call.is("truncate");
+    let truncates = call.flag("truncate");
     let was_raw = old.as_ref().is_some_and(|entry| entry.cid.codec() == RAW);
     let old = old.filter(|_| !truncates).map(|entry| (entry.cid, entry.size));
     let mut files = call.files()?;
@@ -523,14 +523,14 @@ pub(super) async fn write(core: Arc<Core>, call: Call) -> Result<Answer, Failure
         root = event.map_err(|cause| Failure::new(cause.to_string()))?.cid.or(root);
     }
     let Some(root) = root else { return Err(Failure::new("nothing was written")) };
-    let item = mfs::item(&source, collapsed(&source, root, was_raw).await?).await?;
+    let item = mfs::item(&source, collapse_raw_leaf(&source, root, was_raw).await?).await?;
     edit.set(&path, Some(item)).await?;
-    Ok(nothing())
+    Ok(no_output())
 }
 
 /// Collapses a file with a single raw leaf into that leaf, and keeps a raw file raw when it is emptied. Go: boxo
 /// `mod.DagModifier`.
-async fn collapsed(source: &Source, root: Cid, was_raw: bool) -> Result<Cid, Failure> {
+async fn collapse_raw_leaf(source: &Source, root: Cid, was_raw: bool) -> Result<Cid, Failure> {
     if root.codec() == RAW {
         return Ok(root);
     }

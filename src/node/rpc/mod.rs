@@ -8,7 +8,6 @@
 //! The order of the checks and their error messages match `go-ipfs-cmds`.
 
 mod add;
-mod answer;
 mod bitswap;
 mod block;
 mod call;
@@ -17,14 +16,15 @@ mod dag;
 mod files;
 mod host;
 mod mfs;
-mod misc;
 mod name;
 mod patch;
 mod pin;
 mod refs;
+mod reply;
 mod repo;
 mod routing;
 mod swarm;
+mod system;
 mod table;
 
 use std::sync::Arc;
@@ -40,8 +40,8 @@ use http::header::{
 };
 use http::{Method, StatusCode};
 
-use self::answer::{Answer, Failure, plain};
 use self::call::Call;
+use self::reply::{Failure, Reply, plain};
 use super::Core;
 
 /// The Kubo version that this RPC emulates and reports. Some clients check it.
@@ -71,22 +71,22 @@ pub(super) fn handler(core: Arc<Core>, access: Access) -> Handler {
     let access = Arc::new(access);
     let handler: Handler = Arc::new(move |request: Request, _peer: PeerAddr| {
         let (core, access) = (Arc::clone(&core), Arc::clone(&access));
-        async move { answer(core, &access, request).await }.boxed()
+        async move { handle(core, &access, request).await }.boxed()
     });
-    guard.layer(handler, rpc_permission, Arc::new(|refusal| rpc_refusal(&refusal)))
+    guard.layer(handler, rpc_permission, Arc::new(|rejection| rpc_refusal(&rejection)))
 }
 
-async fn answer(core: Arc<Core>, access: &Access, request: Request) -> Response {
+async fn handle(core: Arc<Core>, access: &Access, request: Request) -> Response {
     if !request.uri().path().starts_with("/api/v0/version")
-        && let Some(refusal) = other_version(request.headers())
+        && let Some(rejection) = version_mismatch(request.headers())
     {
-        return refusal;
+        return rejection;
     }
     let origin = access.allowed_origin(request.headers());
     let is_post = request.method() == Method::POST;
-    let mut response = match refuse(access, request.method(), request.headers()) {
-        Some(refusal) => refusal,
-        None => call(core, request).await,
+    let mut response = match check_access(access, request.method(), request.headers()) {
+        Some(rejection) => rejection,
+        None => dispatch(core, request).await,
     };
     if is_post && let Some(origin) = origin {
         response.headers_mut().insert(ACCESS_CONTROL_ALLOW_ORIGIN, origin);
@@ -95,8 +95,8 @@ async fn answer(core: Arc<Core>, access: &Access, request: Request) -> Response 
 }
 
 /// Dispatches a request that has passed the access checks to its endpoint, and applies its timeout.
-async fn call(core: Arc<Core>, request: Request) -> Response {
-    if let Some(redirect) = clean(&request) {
+async fn dispatch(core: Arc<Core>, request: Request) -> Response {
+    if let Some(redirect) = clean_path_redirect(&request) {
         return redirect;
     }
     let path = String::from_utf8_lossy(&mux::decoded_path(request.uri())).into_owned();
@@ -105,28 +105,28 @@ async fn call(core: Arc<Core>, request: Request) -> Response {
     };
     let mut call = match Call::parse(endpoint, arg, request) {
         Ok(call) => call,
-        Err(refusal) => return plain(StatusCode::BAD_REQUEST, &refusal),
+        Err(rejection) => return plain(StatusCode::BAD_REQUEST, &rejection),
     };
-    let Ok(timeout) = call.timeout() else { return answer::empty() };
+    let Ok(timeout) = call.timeout() else { return reply::empty() };
     let deadline = timeout.map(|timeout| tokio::time::Instant::now() + timeout);
     call.deadline = deadline;
     let run = (endpoint.run)(core, call);
-    let answer = match deadline {
+    let reply = match deadline {
         None => run.await,
         Some(deadline) => match tokio::time::timeout_at(deadline, run).await {
-            Ok(answer) => answer,
+            Ok(reply) => reply,
             Err(_) => Err(Failure::deadline()),
         },
     };
-    answer.unwrap_or_else(Answer::Failure).into_response(deadline).await
+    reply.unwrap_or_else(Reply::Failure).into_response(deadline).await
 }
 
 /// Returns an early response for an `OPTIONS` request, a method other than `POST`, or a forbidden web origin.
-fn refuse(access: &Access, method: &Method, headers: &HeaderMap) -> Option<Response> {
+fn check_access(access: &Access, method: &Method, headers: &HeaderMap) -> Option<Response> {
     if *method == Method::OPTIONS {
         let mut response = cluster_compat::http::respond::empty(StatusCode::NO_CONTENT);
         let requested = headers.get(ACCESS_CONTROL_REQUEST_METHOD);
-        answer::options(&mut response, requested.is_some());
+        reply::options(&mut response, requested.is_some());
         if requested.is_some_and(|method| method == "POST")
             && let Some(origin) = access.allowed_origin(headers)
         {
@@ -165,20 +165,20 @@ fn origin_of(url: &str) -> String {
 }
 
 /// Returns an error response if the client identifies itself as a different version of Kubo.
-fn other_version(headers: &HeaderMap) -> Option<Response> {
+fn version_mismatch(headers: &HeaderMap) -> Option<Response> {
     let agent = String::from_utf8_lossy(headers.get(USER_AGENT)?.as_bytes()).into_owned();
     let is_kubo = agent.contains("/kubo/") || agent.contains("/go-ipfs/");
-    let ours = format!("/kubo/{KUBO_VERSION}/");
-    (is_kubo && !agent.starts_with(&ours)).then(|| {
-        let message = format!("api version mismatch ({ours} != {agent})");
-        let mut refusal = plain(StatusCode::BAD_REQUEST, &message);
-        refusal.headers_mut().remove(http::header::VARY);
-        refusal
+    let expected = format!("/kubo/{KUBO_VERSION}/");
+    (is_kubo && !agent.starts_with(&expected)).then(|| {
+        let message = format!("api version mismatch ({expected} != {agent})");
+        let mut rejection = plain(StatusCode::BAD_REQUEST, &message);
+        rejection.headers_mut().remove(http::header::VARY);
+        rejection
     })
 }
 
 /// Returns a redirect to the normalized path if the request path has repeated slashes or dot segments.
-fn clean(request: &Request) -> Option<Response> {
+fn clean_path_redirect(request: &Request) -> Option<Response> {
     let path = request.uri().path();
     if !path.contains("//") && !path.contains("/.") {
         return None;

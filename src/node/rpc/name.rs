@@ -10,10 +10,10 @@ use libp2p::identity::Keypair;
 use multibase::Base;
 use serde::Serialize;
 
-use super::super::names::{self, Publishing, SELF};
+use super::super::names::{self, PublishArgs, SELF};
 use super::super::{Core, ipns, path};
-use super::answer::{Answer, Failure};
 use super::call::{Call, base};
+use super::reply::{Failure, Reply};
 
 /// Maximum size of an imported key file.
 const MAX_KEY_BYTES: usize = 16 << 10;
@@ -45,9 +45,9 @@ struct Renamed {
 }
 
 /// Formats an IPNS name as `b58mh` or in a multibase encoding, by default base 36. Go: Kubo `keyencode`.
-fn written(how: &str, peer: &PeerId) -> Result<String, Failure> {
+fn encode_name(encoding: &str, peer: &PeerId) -> Result<String, Failure> {
     let cid = ipns::name_cid(peer);
-    Ok(match how {
+    Ok(match encoding {
         "" => multibase::encode(Base::Base36Lower, cid.to_bytes()),
         "b58mh" | "v0" => peer.to_base58(),
         name => {
@@ -59,52 +59,52 @@ fn written(how: &str, peer: &PeerId) -> Result<String, Failure> {
 }
 
 fn key_row(call: &Call, name: String, key: &Keypair) -> Result<Key, Failure> {
-    Ok(Key { name, id: written(call.text("ipns-base"), &key.public().to_peer_id())? })
+    Ok(Key { name, id: encode_name(call.text("ipns-base"), &key.public().to_peer_id())? })
 }
 
-fn rows(call: &Call, keys: Vec<(String, Keypair)>) -> Result<Answer, Failure> {
+fn rows(call: &Call, keys: Vec<(String, Keypair)>) -> Result<Reply, Failure> {
     let keys = keys.into_iter().map(|(name, key)| key_row(call, name, &key)).collect::<Result<_, _>>()?;
-    Ok(Answer::one(&Keys { keys }))
+    Ok(Reply::one(&Keys { keys }))
 }
 
 /// Handles the `key/gen` endpoint.
-pub(super) async fn generate(core: Arc<Core>, call: Call) -> Result<Answer, Failure> {
+pub(super) async fn generate(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
     let name = call.args[0].clone();
     if name == SELF {
         return Err(Failure::new("cannot create key with name 'self'"));
     }
     // The `ipns-base` option is validated before the key is stored.
-    written(call.text("ipns-base"), &core.keypair.public().to_peer_id())?;
+    encode_name(call.text("ipns-base"), &core.keypair.public().to_peer_id())?;
     let key = match call.text("type") {
         "ed25519" => Keypair::generate_ed25519(),
         "rsa" => return Err(Failure::new("this node makes no RSA keys; use ed25519, or import the key")),
         other => return Err(Failure::new(format!("unrecognized key type: {other}"))),
     };
     core.names.store(&name, &key).await?;
-    Ok(Answer::one(&key_row(&call, name, &key)?))
+    Ok(Reply::one(&key_row(&call, name, &key)?))
 }
 
 /// Handles the `key/list` endpoint.
-pub(super) async fn list(core: Arc<Core>, call: Call) -> Result<Answer, Failure> {
+pub(super) async fn list(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
     rows(&call, core.names.all().await?)
 }
 
 /// Handles the `key/rename` endpoint.
-pub(super) async fn rename(core: Arc<Core>, call: Call) -> Result<Answer, Failure> {
+pub(super) async fn rename(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
     let (was, now) = (call.args[0].clone(), call.args[1].clone());
-    let (key, overwrite) = core.names.rename(&was, &now, call.is("force")).await?;
-    let id = written(call.text("ipns-base"), &key.public().to_peer_id())?;
-    Ok(Answer::one(&Renamed { was, now, id, overwrite }))
+    let (key, overwrite) = core.names.rename(&was, &now, call.flag("force")).await?;
+    let id = encode_name(call.text("ipns-base"), &key.public().to_peer_id())?;
+    Ok(Reply::one(&Renamed { was, now, id, overwrite }))
 }
 
 /// Handles the `key/rm` endpoint.
-pub(super) async fn remove(core: Arc<Core>, call: Call) -> Result<Answer, Failure> {
+pub(super) async fn remove(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
     let keys = core.names.remove(&call.args).await?;
     rows(&call, keys)
 }
 
 /// Handles the `key/import` endpoint.
-pub(super) async fn import(core: Arc<Core>, call: Call) -> Result<Answer, Failure> {
+pub(super) async fn import(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
     let name = call.args[0].clone();
     if name == SELF {
         return Err(Failure::new("cannot import key with name 'self'"));
@@ -113,15 +113,15 @@ pub(super) async fn import(core: Arc<Core>, call: Call) -> Result<Answer, Failur
     if format != wanted {
         return Err(Failure::new(format!("unrecognized import format: {format}; this node reads {wanted}")));
     }
-    written(call.text("ipns-base"), &core.keypair.public().to_peer_id())?;
+    encode_name(call.text("ipns-base"), &core.keypair.public().to_peer_id())?;
     let bases = call.text("ipns-base").to_owned();
     let bytes = call.file("a key", MAX_KEY_BYTES).await?;
-    let key = names::parse(&bytes);
+    let key = names::decode_key(&bytes);
     let key = key.map_err(|cause| Failure::new(format!("unable to unmarshall format={wanted}: {cause}")))?;
     core.names.store(&name, &key).await?;
-    core.names.came_from_elsewhere(&key);
-    let id = written(&bases, &key.public().to_peer_id())?;
-    Ok(Answer::one(&Key { name, id }))
+    core.names.mark_imported(&key);
+    let id = encode_name(&bases, &key.public().to_peer_id())?;
+    Ok(Reply::one(&Key { name, id }))
 }
 
 #[derive(Serialize)]
@@ -133,7 +133,7 @@ struct Published {
 }
 
 /// Handles the `name/publish` endpoint.
-pub(super) async fn publish(core: Arc<Core>, mut call: Call) -> Result<Answer, Failure> {
+pub(super) async fn publish(core: Arc<Core>, mut call: Call) -> Result<Reply, Failure> {
     let time = |name: &str, default: Duration| match call.text(name) {
         "" => Ok(default),
         text => GoDuration::parse(text).map(GoDuration::to_std).map_err(|cause| cause.to_string()),
@@ -142,8 +142,8 @@ pub(super) async fn publish(core: Arc<Core>, mut call: Call) -> Result<Answer, F
         .map_err(|cause| Failure::new(format!("error parsing lifetime option: {cause}")))?;
     let ttl = time("ttl", names::TTL).map_err(Failure::new)?;
     let sequence = call.number("sequence").and_then(|number| u64::try_from(number).ok());
-    let (source, checks) = (core.source(call.is_offline()), call.is("resolve"));
-    let (key, may_stay_here) = (call.text("key").to_owned(), call.is("allow-offline"));
+    let (source, checks) = (core.source(call.is_offline()), call.flag("resolve"));
+    let (key, allow_offline) = (call.text("key").to_owned(), call.flag("allow-offline"));
     let arg = call.take_args().await?.into_iter().next().unwrap_or_default();
     let parsed = path::parse(&arg)?;
     if checks {
@@ -152,10 +152,10 @@ pub(super) async fn publish(core: Arc<Core>, mut call: Call) -> Result<Answer, F
     }
     let value = parsed.to_string();
     let key = core.names.key_of(if key.is_empty() { SELF } else { &key }).await?;
-    let args = Publishing { value: value.clone(), lifetime, ttl, sequence, may_stay_here };
+    let args = PublishArgs { value: value.clone(), lifetime, ttl, sequence, allow_offline };
     core.names.publish(&key, args).await?;
-    let name = written("", &key.public().to_peer_id())?;
-    Ok(Answer::one(&Published { name, value }))
+    let name = encode_name("", &key.public().to_peer_id())?;
+    Ok(Reply::one(&Published { name, value }))
 }
 
 #[derive(Serialize)]
@@ -165,23 +165,23 @@ struct Path {
 }
 
 /// Handles the `name/resolve` endpoint.
-pub(super) async fn resolve(core: Arc<Core>, call: Call) -> Result<Answer, Failure> {
+pub(super) async fn resolve(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
     let own = || core.keypair.public().to_peer_id().to_base58();
     let arg = call.args.first().cloned().unwrap_or_else(own);
     let arg = arg.strip_prefix("/ipns/").unwrap_or(&arg);
     let (name, rest) =
         arg.split_once('/').map_or((arg, String::new()), |(name, rest)| (name, format!("/{rest}")));
-    let found = match call.is("recursive") {
+    let found = match call.flag("recursive") {
         true => core.names.resolve(name, call.is_offline()).await,
-        false => core.names.step(name, call.is_offline()).await,
+        false => core.names.resolve_once(name, call.is_offline()).await,
     };
-    if !call.is("stream") {
-        return Ok(Answer::one(&Path { path: found?.path + &rest }));
+    if !call.flag("stream") {
+        return Ok(Reply::one(&Path { path: found?.path + &rest }));
     }
     // In streaming mode, a failed resolution yields an empty stream instead of an error.
     let rows: Vec<Result<Path, Failure>> =
         found.into_iter().map(|found| Ok(Path { path: found.path + &rest })).collect();
-    Ok(Answer::many(stream::iter(rows)))
+    Ok(Reply::many(stream::iter(rows)))
 }
 
 #[derive(Serialize)]
@@ -191,6 +191,6 @@ struct PubsubState {
 }
 
 /// Handles `name/pubsub/state`. IPNS over pubsub is not supported, so it is always reported as disabled.
-pub(super) async fn pubsub_state(_: Arc<Core>, _: Call) -> Result<Answer, Failure> {
-    Ok(Answer::one(&PubsubState { enabled: false }))
+pub(super) async fn pubsub_state(_: Arc<Core>, _: Call) -> Result<Reply, Failure> {
+    Ok(Reply::one(&PubsubState { enabled: false }))
 }

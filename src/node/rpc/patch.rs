@@ -37,7 +37,7 @@ impl Content {
         count: u64,
     ) -> Self {
         let size = old.map_or(0, |(_, size)| size);
-        let kept = match old {
+        let prefix = match old {
             Some((cid, _)) => unixfs::bytes(source.clone(), cid, 0..offset.min(size)).boxed(),
             None => stream::empty().fuse().boxed(),
         };
@@ -50,7 +50,7 @@ impl Content {
         Self {
             source,
             old,
-            before: kept.chain(gap).fuse().boxed(),
+            before: prefix.chain(gap).fuse().boxed(),
             files,
             left: count,
             at: offset,

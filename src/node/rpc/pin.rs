@@ -10,14 +10,13 @@ use futures::{Stream, StreamExt as _, stream};
 use serde::Serialize;
 use tokio::sync::mpsc;
 
-use super::super::blocking;
 use super::super::pins::{self, Progress};
 use super::super::repo::{Pin, PinKind, Repo};
 use super::super::source::Source;
 use super::super::walk::Fingerprint;
-use super::super::{Core, Error, path};
-use super::answer::{Answer, Failure, enclosed};
+use super::super::{Core, Error, blocking, path};
 use super::call::{Call, Encoder};
+use super::reply::{Failure, Reply, enclosed};
 
 /// Interval between two progress lines of `pin/add`.
 const PROGRESS_EVERY: Duration = Duration::from_millis(500);
@@ -62,11 +61,11 @@ fn check_name(name: &str) -> Result<(), Failure> {
 }
 
 /// Handles the `pin/add` endpoint.
-pub(super) async fn add(core: Arc<Core>, mut call: Call) -> Result<Answer, Failure> {
+pub(super) async fn add(core: Arc<Core>, mut call: Call) -> Result<Reply, Failure> {
     check_name(call.text("name"))?;
     let args = call.take_args().await?;
     let source = core.source(call.is_offline());
-    let kind = if call.is("recursive") { PinKind::Recursive } else { PinKind::Direct };
+    let kind = if call.flag("recursive") { PinKind::Recursive } else { PinKind::Direct };
     let pin = Pin { kind, name: call.text("name").to_owned() };
     let encoder = call.encoder()?;
     let progress = Arc::new(Progress::default());
@@ -81,8 +80,8 @@ pub(super) async fn add(core: Arc<Core>, mut call: Call) -> Result<Answer, Failu
         }
         Ok::<_, Error>(pins)
     };
-    if !call.is("progress") {
-        return Ok(Answer::one(&Added { pins: work.await?, ..Added::default() }));
+    if !call.flag("progress") {
+        return Ok(Reply::one(&Added { pins: work.await?, ..Added::default() }));
     }
     let work: futures::future::BoxFuture<'static, _> = Box::pin(work);
     let lines = stream::unfold(Some(work), move |work| {
@@ -107,13 +106,13 @@ pub(super) async fn add(core: Arc<Core>, mut call: Call) -> Result<Answer, Failu
             }
         }
     });
-    Ok(Answer::many(lines.flat_map(stream::iter)))
+    Ok(Reply::many(lines.flat_map(stream::iter)))
 }
 
 /// Handles the `pin/rm` endpoint.
-pub(super) async fn rm(core: Arc<Core>, mut call: Call) -> Result<Answer, Failure> {
+pub(super) async fn rm(core: Arc<Core>, mut call: Call) -> Result<Reply, Failure> {
     let source = core.source(call.is_offline());
-    let (encoder, recursive) = (call.encoder()?, call.is("recursive"));
+    let (encoder, recursive) = (call.encoder()?, call.flag("recursive"));
     let mut pins = Vec::new();
     for arg in call.take_args().await? {
         let cid = root_of(&source, &arg).await?;
@@ -121,30 +120,30 @@ pub(super) async fn rm(core: Arc<Core>, mut call: Call) -> Result<Answer, Failur
         let repo = source.repo().clone();
         blocking(move || repo.remove_pin(cid, recursive)).await?;
     }
-    Ok(Answer::one(&Pins { pins }))
+    Ok(Reply::one(&Pins { pins }))
 }
 
 /// Handles the `pin/update` endpoint.
-pub(super) async fn update(core: Arc<Core>, call: Call) -> Result<Answer, Failure> {
+pub(super) async fn update(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
     let source = core.source(call.is_offline());
     let encoder = call.encoder()?;
     let from = root_of(&source, &call.args[0]).await?;
     let to = root_of(&source, &call.args[1]).await?;
-    pins::update(&source, from, to, call.is("unpin")).await?;
+    pins::update(&source, from, to, call.flag("unpin")).await?;
     core.provide(&[to]);
-    Ok(Answer::one(&Pins { pins: vec![encoder.text(&from), encoder.text(&to)] }))
+    Ok(Reply::one(&Pins { pins: vec![encoder.text(&from), encoder.text(&to)] }))
 }
 
 /// The pin types that `pin/ls` lists, from its `type` option.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Wanted {
+enum PinFilter {
     Direct,
     Indirect,
     Recursive,
     All,
 }
 
-impl Wanted {
+impl PinFilter {
     fn parse(text: &str) -> Result<Self, Failure> {
         match text {
             "direct" => Ok(Self::Direct),
@@ -157,7 +156,7 @@ impl Wanted {
         }
     }
 
-    fn takes(self, kind: PinKind) -> bool {
+    fn includes(self, kind: PinKind) -> bool {
         match kind {
             PinKind::Direct => matches!(self, Self::Direct | Self::All),
             PinKind::Recursive => matches!(self, Self::Recursive | Self::All),
@@ -186,29 +185,29 @@ struct Typed {
 }
 
 /// Handles the `pin/ls` endpoint.
-pub(super) async fn ls(core: Arc<Core>, call: Call) -> Result<Answer, Failure> {
+pub(super) async fn ls(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
     check_name(call.text("name"))?;
-    let wanted = Wanted::parse(call.text("type"))?;
+    let wanted = PinFilter::parse(call.text("type"))?;
     let source = core.source(call.is_offline());
     let encoder = call.encoder()?;
     let filter = call.text("name").to_owned();
-    let shows_names = call.is("names") || !filter.is_empty();
+    let shows_names = call.flag("names") || !filter.is_empty();
     let rows = if call.args.is_empty() {
         list(source.repo().clone(), wanted, shows_names, filter, encoder).boxed()
     } else {
         let rows = of_args(&source, &call.args, wanted, shows_names, encoder).await?;
         stream::iter(rows.into_iter().map(Ok)).boxed()
     };
-    if call.is("stream") {
-        return Ok(Answer::many(rows));
+    if call.flag("stream") {
+        return Ok(Reply::many(rows));
     }
     let members = rows.chunks(MAX_SORTED_KEYS).flat_map(|rows| match sorted_members(rows) {
         Ok(members) => stream::iter(members).map(Ok).boxed(),
         Err(failure) => stream::iter([Err(failure)]).boxed(),
     });
     let mut members = members.boxed();
-    let Some(first) = members.next().await else { return Ok(Answer::One("{}\n".into())) };
-    Answer::document(enclosed(r#"{"Keys":{"#, stream::iter([first]).chain(members), "}}\n")).await
+    let Some(first) = members.next().await else { return Ok(Reply::One("{}\n".into())) };
+    Reply::document(enclosed(r#"{"Keys":{"#, stream::iter([first]).chain(members), "}}\n")).await
 }
 
 /// Encodes `pin/ls` rows as members of a JSON object, sorted by CID.
@@ -223,7 +222,7 @@ fn sorted_members(rows: Vec<Result<Row, Failure>>) -> Result<impl Iterator<Item 
 async fn of_args(
     source: &Source,
     args: &[String],
-    wanted: Wanted,
+    wanted: PinFilter,
     shows_names: bool,
     encoder: Encoder,
 ) -> Result<Vec<Row>, Failure> {
@@ -236,14 +235,14 @@ async fn of_args(
     let found = blocking(move || {
         let mut found: Vec<Option<(String, String)>> = Vec::with_capacity(requested.len());
         for cid in &requested {
-            let pin = repo.pin_of(cid)?.filter(|pin| wanted.takes(pin.kind));
+            let pin = repo.pin_of(cid)?.filter(|pin| wanted.includes(pin.kind));
             found.push(pin.map(|pin| (kind_word(pin.kind).to_owned(), pin.name)));
         }
-        if matches!(wanted, Wanted::Indirect | Wanted::All) {
+        if matches!(wanted, PinFilter::Indirect | PinFilter::All) {
             let missing = requested.iter().zip(&found).filter(|(_, found)| found.is_none());
             let missing: HashSet<Cid> = missing.map(|(cid, _)| *cid).collect();
             if !missing.is_empty() {
-                let roots: HashMap<Cid, Cid> = pins::above(&repo, &missing)?.into_iter().collect();
+                let roots: HashMap<Cid, Cid> = pins::find_indirect(&repo, &missing)?.into_iter().collect();
                 for (cid, found) in requested.iter().zip(&mut found) {
                     if let Some(root) = roots.get(cid) {
                         *found = Some((format!("indirect through {}", encoder.text(root)), String::new()));
@@ -272,7 +271,7 @@ fn kind_word(kind: PinKind) -> &'static str {
 /// Streams all pins of the requested type whose names contain `filter`.
 fn list(
     repo: Repo,
-    wanted: Wanted,
+    wanted: PinFilter,
     shows_names: bool,
     filter: String,
     encoder: Encoder,
@@ -299,12 +298,12 @@ fn list(
 /// Passes the recursive, direct and then indirect pins of the requested type to `send`, until it returns false.
 fn visit(
     repo: &Repo,
-    wanted: Wanted,
+    wanted: PinFilter,
     encoder: Encoder,
     send: &dyn Fn(String, Option<&Pin>, &str) -> bool,
 ) -> Result<(), Error> {
     // Kubo lists recursive pins first.
-    for kind in [PinKind::Recursive, PinKind::Direct].into_iter().filter(|kind| wanted.takes(*kind)) {
+    for kind in [PinKind::Recursive, PinKind::Direct].into_iter().filter(|kind| wanted.includes(*kind)) {
         for pin in repo.pins() {
             let (cid, pin) = pin?;
             if pin.kind == kind && !send(encoder.text(&cid), Some(&pin), kind_word(kind)) {
@@ -312,7 +311,7 @@ fn visit(
             }
         }
     }
-    if !matches!(wanted, Wanted::Indirect | Wanted::All) {
+    if !matches!(wanted, PinFilter::Indirect | PinFilter::All) {
         return Ok(());
     }
     let mut seen = HashSet::new();
@@ -326,7 +325,7 @@ fn visit(
     }
     let mut is_connected = true;
     for root in roots {
-        pins::below(repo, root, &mut seen, &mut |link| {
+        pins::visit_descendants(repo, root, &mut seen, &mut |link| {
             is_connected =
                 is_connected && send(encoder.link(&link.cid, link.long_cid.as_deref()), None, "indirect");
         })?;
@@ -358,8 +357,8 @@ struct BadNode {
 }
 
 /// Handles `pin/verify`, which traverses the local blocks of every recursive pin.
-pub(super) async fn verify(core: Arc<Core>, call: Call) -> Result<Answer, Failure> {
-    let (is_verbose, is_quiet) = (call.is("verbose"), call.is("quiet"));
+pub(super) async fn verify(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
+    let (is_verbose, is_quiet) = (call.flag("verbose"), call.flag("quiet"));
     if is_verbose && is_quiet {
         return Err(Failure::new("the --verbose and --quiet options can not be used at the same time"));
     }
@@ -378,7 +377,7 @@ pub(super) async fn verify(core: Arc<Core>, call: Call) -> Result<Answer, Failur
             if pin.kind != PinKind::Recursive {
                 continue;
             }
-            let checked = pins::below(&repo, root, &mut HashSet::new(), &mut |_| {});
+            let checked = pins::visit_descendants(&repo, root, &mut HashSet::new(), &mut |_| {});
             let bad_nodes: Vec<BadNode> = match &checked {
                 Err(Error::NotFound(cid)) => {
                     vec![BadNode { cid: encoder.text(cid), err: format!("ipld: could not find {cid}") }]
@@ -397,7 +396,7 @@ pub(super) async fn verify(core: Arc<Core>, call: Call) -> Result<Answer, Failur
         }
     });
     drop(work);
-    Ok(Answer::many(stream::unfold(received, |mut received| async move {
+    Ok(Reply::many(stream::unfold(received, |mut received| async move {
         received.recv().await.map(|row| (row, received))
     })))
 }

@@ -12,9 +12,9 @@ use tokio::time::Instant;
 use super::super::source::Source;
 use super::super::walk::{Fingerprint, LinkList, MAX_VISITED, Visited};
 use super::super::{Core, Error, blocking, gc};
-use super::answer::{Answer, Failure};
 use super::call::{Call, Encoder};
 use super::pin::root_of;
+use super::reply::{Failure, Reply};
 
 /// Number of buffered output rows. It is small, because producer and consumer share a task and a row can be
 /// block-sized.
@@ -131,9 +131,9 @@ impl Writer {
 }
 
 /// Handles the `refs` endpoint.
-pub(super) async fn refs(core: Arc<Core>, mut call: Call) -> Result<Answer, Failure> {
+pub(super) async fn refs(core: Arc<Core>, mut call: Call) -> Result<Reply, Failure> {
     let mut max_depth = call.number("max-depth").unwrap_or(-1);
-    if !call.is("recursive") {
+    if !call.flag("recursive") {
         max_depth = 1;
     }
     let mut format = call.text("format").to_owned();
@@ -143,7 +143,7 @@ pub(super) async fn refs(core: Arc<Core>, mut call: Call) -> Result<Answer, Fail
             format.len()
         )));
     }
-    if call.is("edges") {
+    if call.flag("edges") {
         if format != "<dst>" {
             return Err(Failure::new("using format argument with edges is not allowed"));
         }
@@ -154,7 +154,7 @@ pub(super) async fn refs(core: Arc<Core>, mut call: Call) -> Result<Answer, Fail
         source: source.clone(),
         encoder: call.encoder()?,
         format,
-        unique: call.is("unique"),
+        unique: call.flag("unique"),
         max_depth,
         seen: Visited::with_limit(MAX_VISITED),
         deadline: call.deadline,
@@ -174,7 +174,7 @@ pub(super) async fn refs(core: Arc<Core>, mut call: Call) -> Result<Answer, Fail
         }
         Ok(())
     });
-    Ok(Answer::many(rows))
+    Ok(Reply::many(rows))
 }
 
 /// Turns a future that sends rows into a stream. Polling the stream drives the future, and dropping it cancels the
@@ -210,7 +210,7 @@ where
 }
 
 /// Handles the `refs/local` endpoint.
-pub(super) async fn local(core: Arc<Core>, call: Call) -> Result<Answer, Failure> {
+pub(super) async fn local(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
     let encoder = call.encoder()?;
     let repo = core.repo.clone();
     let rows = async_rows(move |rows| async move {
@@ -227,5 +227,5 @@ pub(super) async fn local(core: Arc<Core>, call: Call) -> Result<Answer, Failure
             }
         }
     });
-    Ok(Answer::many(rows))
+    Ok(Reply::many(rows))
 }

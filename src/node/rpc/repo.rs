@@ -9,33 +9,33 @@ use serde::Serialize;
 use tokio::sync::mpsc;
 
 use super::super::{Core, blocking, gc};
-use super::answer::{Answer, Failure};
 use super::call::Call;
-use super::misc::REPO_VERSION;
+use super::reply::{Failure, Reply};
+use super::system::REPO_VERSION;
 
 /// Number of output rows buffered before a slow client applies backpressure.
 const MAX_QUEUED: usize = 256;
 
 /// Handles `repo/stat` from counters, without a scan. The reported limit is capped by the available disk space, because
 /// cluster peers allocate pins by free space.
-pub(super) async fn stat(core: Arc<Core>, call: Call) -> Result<Answer, Failure> {
+pub(super) async fn stat(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
     let repo = core.repo.clone();
     let (stat, storage_max) = blocking(move || Ok((repo.stat(), repo.capacity_bytes()))).await?;
-    let is_short = call.is("size-only");
+    let is_short = call.flag("size-only");
     let details = match is_short {
         true => RepoDetails::default(),
         false => RepoDetails {
             num_objects: stat.n_objects,
-            repo_path: core.repo.folder().display().to_string(),
+            repo_path: core.repo.dir().display().to_string(),
             version: format!("fs-repo@{REPO_VERSION}"),
         },
     };
-    Ok(Answer::one(&RepoStat { repo_size: stat.n_bytes, storage_max, details }))
+    Ok(Reply::one(&RepoStat { repo_size: stat.n_bytes, storage_max, details }))
 }
 
 /// Handles `repo/gc`. The collection continues even if the client disconnects.
-pub(super) async fn gc(core: Arc<Core>, call: Call) -> Result<Answer, Failure> {
-    let (streams_errors, is_silent) = (call.is("stream-errors"), call.is("silent"));
+pub(super) async fn gc(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
+    let (streams_errors, is_silent) = (call.flag("stream-errors"), call.flag("silent"));
     let (rows, received) = mpsc::channel(MAX_QUEUED);
     let repo = core.repo.clone();
     core.tasks.spawn("node collection", async move {
@@ -59,7 +59,7 @@ pub(super) async fn gc(core: Arc<Core>, call: Call) -> Result<Answer, Failure> {
         });
         let _ = work.await;
     });
-    Ok(Answer::many(stream::unfold(received, |mut received| async move {
+    Ok(Reply::many(stream::unfold(received, |mut received| async move {
         received.recv().await.map(|row| (row, received))
     })))
 }
@@ -71,8 +71,8 @@ struct Version {
 }
 
 /// Handles the `repo/version` endpoint.
-pub(super) async fn version(_core: Arc<Core>, _call: Call) -> Result<Answer, Failure> {
-    Ok(Answer::one(&Version { version: REPO_VERSION }))
+pub(super) async fn version(_core: Arc<Core>, _call: Call) -> Result<Reply, Failure> {
+    Ok(Reply::one(&Version { version: REPO_VERSION }))
 }
 
 #[derive(Serialize)]
@@ -84,9 +84,9 @@ struct Verified {
 }
 
 /// Handles `repo/verify`, which rehashes every stored block.
-pub(super) async fn verify(core: Arc<Core>, call: Call) -> Result<Answer, Failure> {
-    let heals = call.is("heal");
-    let drops = heals || call.is("drop");
+pub(super) async fn verify(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
+    let heals = call.flag("heal");
+    let drops = heals || call.flag("drop");
     let repo = core.repo.clone();
     let source = core.source(call.is_offline());
     let runtime = tokio::runtime::Handle::current();
@@ -138,7 +138,7 @@ pub(super) async fn verify(core: Arc<Core>, call: Call) -> Result<Answer, Failur
         }
     });
     drop(work);
-    Ok(Answer::many(stream::unfold(received, |mut received| async move {
+    Ok(Reply::many(stream::unfold(received, |mut received| async move {
         received.recv().await.map(|row| (row, received))
     })))
 }

@@ -10,10 +10,10 @@ use libp2p::multiaddr::Protocol;
 use net::Contact;
 use serde::Serialize;
 
-use super::super::names::peer_of;
+use super::super::names::parse_ipns_name;
 use super::super::{Core, blocking, ipns};
-use super::answer::{Answer, Failure};
 use super::call::Call;
+use super::reply::{Failure, Reply};
 use super::swarm::peer_id;
 
 /// Default number of providers that `routing/findprovs` searches for.
@@ -74,28 +74,28 @@ fn parse(text: &str) -> Result<Cid, Failure> {
 }
 
 /// Handles the `routing/findprovs` endpoint.
-pub(super) async fn find_providers(core: Arc<Core>, mut call: Call) -> Result<Answer, Failure> {
+pub(super) async fn find_providers(core: Arc<Core>, mut call: Call) -> Result<Reply, Failure> {
     let n_providers = call.number("num-providers").unwrap_or(N_PROVIDERS);
     if n_providers < 1 {
         return Err(Failure::new("number of providers must be greater than 0"));
     }
     let cid = parse(&call.take_args().await?.into_iter().next().unwrap_or_default())?;
     let found = core.swarm.find_providers(&cid).await.map_err(|e| failed(&e))?;
-    let ours = (core.swarm.local_peer(), core.swarm.addrs());
+    let local = (core.swarm.local_peer(), core.swarm.addrs());
     let events = stream::unfold(found, |mut found| async move {
         let contact = found.recv().await?;
         Some((contact, found))
     });
     let events =
         events.take(usize::try_from(n_providers).unwrap_or(usize::MAX)).map(move |contact: Contact| {
-            let addrs = if contact.peer == ours.0 { &ours.1 } else { &contact.addrs };
+            let addrs = if contact.peer == local.0 { &local.1 } else { &contact.addrs };
             Ok(Event::new(PROVIDER, contact.peer, addrs))
         });
-    Ok(Answer::many(events))
+    Ok(Reply::many(events))
 }
 
 /// Handles the `routing/findpeer` endpoint.
-pub(super) async fn find_peer(core: Arc<Core>, mut call: Call) -> Result<Answer, Failure> {
+pub(super) async fn find_peer(core: Arc<Core>, mut call: Call) -> Result<Reply, Failure> {
     let peer = peer_id(&call.take_args().await?.into_iter().next().unwrap_or_default())?;
     let known = |core: &Core| {
         let known = core.swarm.known_peers().into_iter().find(|known| known.peer == peer);
@@ -106,11 +106,11 @@ pub(super) async fn find_peer(core: Arc<Core>, mut call: Call) -> Result<Answer,
         let _ = core.swarm.connect(&Multiaddr::empty().with(Protocol::P2p(peer))).await;
     }
     let addrs = known(&core).ok_or_else(|| Failure::new("routing: not found"))?;
-    Ok(Answer::many(stream::iter([Ok(Event::new(FINAL_PEER, peer, &addrs))])))
+    Ok(Reply::many(stream::iter([Ok(Event::new(FINAL_PEER, peer, &addrs))])))
 }
 
 /// Handles the `routing/provide` endpoint.
-pub(super) async fn provide(core: Arc<Core>, mut call: Call) -> Result<Answer, Failure> {
+pub(super) async fn provide(core: Arc<Core>, mut call: Call) -> Result<Reply, Failure> {
     if core.swarm.connections().is_empty() {
         return Err(Failure::new("cannot provide, no connected peers"));
     }
@@ -125,35 +125,35 @@ pub(super) async fn provide(core: Arc<Core>, mut call: Call) -> Result<Answer, F
         let provided = core.swarm.provide_now(cid).await;
         provided.map_err(|e| Failure::new(format!("error providing cid: {e}")))?;
     }
-    Ok(Answer::many(stream::empty::<Result<Event, Failure>>()))
+    Ok(Reply::many(stream::empty::<Result<Event, Failure>>()))
 }
 
 /// Handles the `routing/reprovide` endpoint.
-pub(super) async fn reprovide(core: Arc<Core>, _call: Call) -> Result<Answer, Failure> {
+pub(super) async fn reprovide(core: Arc<Core>, _call: Call) -> Result<Reply, Failure> {
     core.swarm.reprovide();
-    Ok(Answer::many(stream::empty::<Result<Event, Failure>>()))
+    Ok(Reply::many(stream::empty::<Result<Event, Failure>>()))
 }
 
 /// Parses a DHT key of the form `/ipns/NAME`, the only kind of record that the node supports.
 fn name_of(key: &str) -> Result<PeerId, Failure> {
     let name = key.strip_prefix("/ipns/").unwrap_or(key);
     let none = || Failure::new(format!("{key:?} is no name with a record: /ipns/KEY is expected"));
-    peer_of(name).ok_or_else(none)
+    parse_ipns_name(name).ok_or_else(none)
 }
 
 /// Handles the `routing/get` endpoint.
-pub(super) async fn get_value(core: Arc<Core>, call: Call) -> Result<Answer, Failure> {
+pub(super) async fn get_value(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
     let found = core.names.record(&name_of(&call.args[0])?, call.is_offline()).await?;
     let value =
         Value { id: String::new(), kind: VALUE, responses: None, extra: STANDARD.encode(found.bytes) };
-    Ok(Answer::many(stream::iter([Ok(value)])))
+    Ok(Reply::many(stream::iter([Ok(value)])))
 }
 
 /// Handles the `routing/put` endpoint.
-pub(super) async fn put_value(core: Arc<Core>, call: Call) -> Result<Answer, Failure> {
-    let (name, may_stay_here) = (name_of(&call.args[0])?, call.is("allow-offline"));
+pub(super) async fn put_value(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
+    let (name, allow_offline) = (name_of(&call.args[0])?, call.flag("allow-offline"));
     let bytes = call.file("a record", ipns::MAX_BYTES).await?;
-    core.names.put_record(&name, bytes.into(), may_stay_here).await?;
+    core.names.put_record(&name, bytes.into(), allow_offline).await?;
     let value = Value { id: name.to_base58(), kind: VALUE, responses: None, extra: String::new() };
-    Ok(Answer::many(stream::iter([Ok(value)])))
+    Ok(Reply::many(stream::iter([Ok(value)])))
 }

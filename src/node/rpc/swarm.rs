@@ -16,8 +16,8 @@ use tokio::time::Instant;
 
 use super::super::Core;
 use super::super::swarm::{Pinger, Swarm};
-use super::answer::{Answer, Failure};
 use super::call::Call;
+use super::reply::{Failure, Reply};
 
 /// Interval between two pings of one `ping` call.
 const PING_EVERY: Duration = Duration::from_secs(1);
@@ -115,9 +115,9 @@ impl Strings {
 }
 
 /// Handles the `swarm/peers` endpoint.
-pub(super) async fn peers(core: Arc<Core>, call: Call) -> Result<Answer, Failure> {
-    let is_verbose = call.is("verbose");
-    let wants = |name| is_verbose || call.is(name);
+pub(super) async fn peers(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
+    let is_verbose = call.flag("verbose");
+    let wants = |name| is_verbose || call.flag(name);
     let known: BTreeMap<PeerId, Vec<Multiaddr>> = if wants("identify") {
         core.swarm.known_peers().into_iter().map(|known| (known.peer, known.addrs)).collect()
     } else {
@@ -139,7 +139,7 @@ pub(super) async fn peers(core: Arc<Core>, call: Call) -> Result<Answer, Failure
         }
     };
     let peers: Vec<Peer> = core.swarm.connections().into_iter().map(peer).collect();
-    Ok(Answer::one(&Peers { peers: (!peers.is_empty()).then_some(peers) }))
+    Ok(Reply::one(&Peers { peers: (!peers.is_empty()).then_some(peers) }))
 }
 
 fn latency(latency: Option<Duration>) -> String {
@@ -151,24 +151,25 @@ fn go_duration(span: Duration) -> GoDuration {
 }
 
 /// Handles the `swarm/addrs` endpoint.
-pub(super) async fn addrs(core: Arc<Core>, _call: Call) -> Result<Answer, Failure> {
+pub(super) async fn addrs(core: Arc<Core>, _call: Call) -> Result<Reply, Failure> {
     let texts = |addrs: Vec<Multiaddr>| addrs.iter().map(ToString::to_string).collect();
-    let ours = (core.swarm.local_peer().to_base58(), texts(core.swarm.addrs()));
+    let local = (core.swarm.local_peer().to_base58(), texts(core.swarm.addrs()));
     let known = core.swarm.known_peers().into_iter().filter(|known| !known.addrs.is_empty());
     let known = known.map(|known| (known.peer.to_base58(), texts(known.addrs)));
-    Ok(Answer::one(&Addrs { addrs: known.chain([ours]).collect() }))
+    Ok(Reply::one(&Addrs { addrs: known.chain([local]).collect() }))
 }
 
 /// Handles the `swarm/addrs/local` endpoint.
-pub(super) async fn addrs_local(core: Arc<Core>, call: Call) -> Result<Answer, Failure> {
+pub(super) async fn addrs_local(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
     let peer = core.swarm.local_peer();
-    let text = |addr: &Multiaddr| if call.is("id") { format!("{addr}/p2p/{peer}") } else { addr.to_string() };
-    Ok(Answer::one(&Strings::sorted(core.swarm.addrs().iter().map(text).collect())))
+    let text =
+        |addr: &Multiaddr| if call.flag("id") { format!("{addr}/p2p/{peer}") } else { addr.to_string() };
+    Ok(Reply::one(&Strings::sorted(core.swarm.addrs().iter().map(text).collect())))
 }
 
 /// Handles the `swarm/addrs/listen` endpoint.
-pub(super) async fn addrs_listen(core: Arc<Core>, _call: Call) -> Result<Answer, Failure> {
-    Ok(Answer::one(&Strings::sorted(core.swarm.sockets().iter().map(ToString::to_string).collect())))
+pub(super) async fn addrs_listen(core: Arc<Core>, _call: Call) -> Result<Reply, Failure> {
+    Ok(Reply::one(&Strings::sorted(core.swarm.sockets().iter().map(ToString::to_string).collect())))
 }
 
 /// Maximum length of a multiaddress. The peer IDs in it are in base 58, which takes quadratic time to decode.
@@ -227,21 +228,21 @@ fn dial_failure(swarm: &Swarm, peer: PeerId, cause: &net::Error) -> String {
 }
 
 /// Handles the `swarm/connect` endpoint.
-pub(super) async fn connect(core: Arc<Core>, mut call: Call) -> Result<Answer, Failure> {
+pub(super) async fn connect(core: Arc<Core>, mut call: Call) -> Result<Reply, Failure> {
     let mut strings = Vec::new();
     for (peer, addr) in peer_addrs(&call.take_args().await?).await? {
         if let Err(e) = core.swarm.connect(&addr).await {
             let reason = dial_failure(&core.swarm, peer, &e);
             return Err(Failure::new(format!("connect {peer} failure: {reason}")));
         }
-        core.swarm.keep(peer);
+        core.swarm.protect(peer);
         strings.push(format!("connect {peer} success"));
     }
-    Ok(Answer::one(&Strings { strings: Some(strings) }))
+    Ok(Reply::one(&Strings { strings: Some(strings) }))
 }
 
 /// Handles the `swarm/disconnect` endpoint.
-pub(super) async fn disconnect(core: Arc<Core>, mut call: Call) -> Result<Answer, Failure> {
+pub(super) async fn disconnect(core: Arc<Core>, mut call: Call) -> Result<Reply, Failure> {
     let mut strings = Vec::new();
     for (peer, mut addr) in peer_addrs(&call.take_args().await?).await? {
         addr.pop();
@@ -254,7 +255,7 @@ pub(super) async fn disconnect(core: Arc<Core>, mut call: Call) -> Result<Answer
             format!("disconnect {peer} failure: {missing}")
         });
     }
-    Ok(Answer::one(&Strings { strings: Some(strings) }))
+    Ok(Reply::one(&Strings { strings: Some(strings) }))
 }
 
 /// Parses a peer ID in base 58 or in CID form.
@@ -375,7 +376,7 @@ impl Pinging {
 }
 
 /// Handles the `ping` endpoint.
-pub(super) async fn ping(core: Arc<Core>, mut call: Call) -> Result<Answer, Failure> {
+pub(super) async fn ping(core: Arc<Core>, mut call: Call) -> Result<Reply, Failure> {
     let arg = call.take_args().await?.into_iter().next().unwrap_or_default();
     let failed = |e: &Failure| Failure::new(format!("failed to parse peer address '{arg}': {e}"));
     let (peer, addr) = if arg.starts_with('/') {
@@ -414,11 +415,11 @@ pub(super) async fn ping(core: Arc<Core>, mut call: Call) -> Result<Answer, Fail
         let step = pinging.next().await?;
         Some((step, pinging))
     });
-    Ok(Answer::many(steps.boxed()))
+    Ok(Reply::many(steps.boxed()))
 }
 
 /// Handles `id` for a remote peer, connecting to the peer if necessary.
-pub(super) async fn id_of(core: &Core, text: &str) -> Result<Answer, Failure> {
+pub(super) async fn id_of(core: &Core, text: &str) -> Result<Reply, Failure> {
     cluster_compat::types::check_id_length(text)
         .map_err(|e| Failure::new(format!("invalid peer id: {e}")))?;
     let peer = peer_id(text).map_err(|_| Failure::new("invalid peer id"))?;
@@ -431,5 +432,5 @@ pub(super) async fn id_of(core: &Core, text: &str) -> Result<Answer, Failure> {
     let addrs = core.swarm.known_peers().into_iter().find(|known| known.peer == peer);
     let addrs = addrs.map(|known| known.addrs).unwrap_or_default();
     let identity = known(core).and_then(|connection| connection.identity);
-    Ok(Answer::one(&PeerInfo::of(peer, identity.as_deref(), &addrs)))
+    Ok(Reply::one(&PeerInfo::of(peer, identity.as_deref(), &addrs)))
 }

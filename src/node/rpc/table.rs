@@ -6,12 +6,12 @@ use futures::FutureExt as _;
 use futures::future::BoxFuture;
 
 use super::super::Core;
-use super::answer::{Answer, Failure};
 use super::call::Call;
-use super::{add, bitswap, block, car, dag, files, mfs, misc, name, pin, refs, repo, routing, swarm};
+use super::reply::{Failure, Reply};
+use super::{add, bitswap, block, car, dag, files, mfs, name, pin, refs, repo, routing, swarm, system};
 
 /// Handler function of an RPC endpoint.
-type Run = fn(Arc<Core>, Call) -> BoxFuture<'static, Result<Answer, Failure>>;
+type Run = fn(Arc<Core>, Call) -> BoxFuture<'static, Result<Reply, Failure>>;
 
 /// Definition of an RPC endpoint.
 pub(super) struct Endpoint {
@@ -64,7 +64,7 @@ const fn arg_or_body(name: &'static str) -> Arg {
     Arg { name, required: true, kind: ArgKind::TextOrBody }
 }
 
-const fn maybe(name: &'static str) -> Arg {
+const fn optional_arg(name: &'static str) -> Arg {
     Arg { name, required: false, kind: ArgKind::Text }
 }
 
@@ -76,7 +76,7 @@ const fn bool(names: &'static [&'static str]) -> Opt {
     Opt { names, kind: Kind::Bool, default: "" }
 }
 
-const fn on(names: &'static [&'static str]) -> Opt {
+const fn default_true(names: &'static [&'static str]) -> Opt {
     Opt { names, kind: Kind::Bool, default: "true" }
 }
 
@@ -115,7 +115,7 @@ pub(super) const GLOBAL: &[Opt] = &[
     text(&["api-auth"], ""),
 ];
 
-const FLUSH: Opt = on(&["flush", "f"]);
+const FLUSH: Opt = default_true(&["flush", "f"]);
 const PARENTS: Opt = bool(&["parents", "p"]);
 const CID_VERSION: Opt = int(&["cid-version", "cid-ver"], "");
 const HASH: Opt = text(&["hash"], "");
@@ -154,7 +154,7 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
             text(&["hash"], ""),
             bool(&["inline"]),
             int(&["inline-limit"], ""),
-            on(&["pin"]),
+            default_true(&["pin"]),
             text(&["pin-name"], ""),
             text(&["to-files"], ""),
             bool(&["preserve-mode"]),
@@ -196,17 +196,17 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
     endpoint!(
         "cat",
         [arg_or_body("ipfs-path")],
-        [int64(&["offset", "o"]), int64(&["length", "l"]), on(&["progress", "p"]),],
+        [int64(&["offset", "o"]), int64(&["length", "l"]), default_true(&["progress", "p"]),],
         files::cat
     ),
-    endpoint!("commands", [], [bool(&["flags", "f"])], misc::commands),
+    endpoint!("commands", [], [bool(&["flags", "f"])], system::commands),
     endpoint!(
         "config",
-        [arg("key"), maybe("value")],
+        [arg("key"), optional_arg("value")],
         [bool(&["bool"]), bool(&["json"]), bool(&["expand-auto"]),],
-        misc::config
+        system::config
     ),
-    endpoint!("config/show", [], [bool(&["expand-auto"])], misc::config_show),
+    endpoint!("config/show", [], [bool(&["expand-auto"])], system::config_show),
     endpoint!("dag/export", [arg("root")], [bool(&["progress", "p"]), bool(&["local-only"])], car::export),
     endpoint!("dag/get", [arg_or_body("ref")], [text(&["output-codec"], "dag-json")], dag::get),
     endpoint!(
@@ -237,7 +237,7 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
         dag::put
     ),
     endpoint!("dag/resolve", [arg_or_body("ref")], [], dag::resolve),
-    endpoint!("dag/stat", [arg_or_body("root")], [on(&["progress", "p"])], dag::stat),
+    endpoint!("dag/stat", [arg_or_body("root")], [default_true(&["progress", "p"])], dag::stat),
     endpoint!(
         "get",
         [arg_or_body("ipfs-path")],
@@ -246,7 +246,7 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
             bool(&["archive", "a"]),
             bool(&["compress", "C"]),
             int(&["compression-level", "l"], ""),
-            on(&["progress", "p"]),
+            default_true(&["progress", "p"]),
         ],
         files::get
     ),
@@ -258,8 +258,8 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
         [bool(&["force"]), PARENTS, CID_VERSION, HASH, FLUSH],
         mfs::cp
     ),
-    endpoint!("files/flush", [maybe("path")], [FLUSH], mfs::flush),
-    endpoint!("files/ls", [maybe("path")], [bool(&["long", "l"]), bool(&["U"]), FLUSH], mfs::ls),
+    endpoint!("files/flush", [optional_arg("path")], [FLUSH], mfs::flush),
+    endpoint!("files/ls", [optional_arg("path")], [bool(&["long", "l"]), bool(&["U"]), FLUSH], mfs::ls),
     endpoint!("files/mkdir", [arg("path")], [PARENTS, CID_VERSION, HASH, FLUSH], mfs::mkdir),
     endpoint!("files/mv", [arg("source"), arg("dest")], [FLUSH], mfs::mv),
     endpoint!(
@@ -292,7 +292,12 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
         ],
         mfs::write
     ),
-    endpoint!("id", [maybe("peerid")], [text(&["format", "f"], ""), text(&["peerid-base"], "")], misc::id),
+    endpoint!(
+        "id",
+        [optional_arg("peerid")],
+        [text(&["format", "f"], ""), text(&["peerid-base"], "")],
+        system::id
+    ),
     endpoint!(
         "key/gen",
         [arg("name")],
@@ -314,8 +319,8 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
         [arg_or_body("ipfs-path")],
         [
             bool(&["headers", "v"]),
-            on(&["resolve-type"]),
-            on(&["size"]),
+            default_true(&["resolve-type"]),
+            default_true(&["size"]),
             bool(&["stream", "s"]),
             bool(&["long", "l"]),
         ],
@@ -326,11 +331,11 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
         [arg_or_body("ipfs-path")],
         [
             text(&["key", "k"], "self"),
-            on(&["resolve"]),
+            default_true(&["resolve"]),
             text(&["lifetime", "t"], ""),
             text(&["ttl"], ""),
             bool(&["quieter", "Q"]),
-            on(&["v1compat"]),
+            default_true(&["v1compat"]),
             bool(&["allow-offline"]),
             int64(&["sequence"]),
             IPNS_BASE,
@@ -340,9 +345,9 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
     endpoint!("name/pubsub/state", [], [], name::pubsub_state),
     endpoint!(
         "name/resolve",
-        [maybe("name")],
+        [optional_arg("name")],
         [
-            on(&["recursive", "r"]),
+            default_true(&["recursive", "r"]),
             bool(&["nocache", "n"]),
             uint(&["dht-record-count", "dhtrc"]),
             text(&["dht-timeout", "dhtt"], ""),
@@ -354,7 +359,7 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
         "pin/add",
         [arg_or_body("ipfs-path")],
         [
-            on(&["recursive", "r"]),
+            default_true(&["recursive", "r"]),
             text(&["name", "n"], ""),
             bool(&["progress"]),
             PROVIDE_ROOT,
@@ -365,7 +370,7 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
     ),
     endpoint!(
         "pin/ls",
-        [maybe("ipfs-path")],
+        [optional_arg("ipfs-path")],
         [
             text(&["type", "t"], "all"),
             bool(&["quiet", "q"]),
@@ -375,11 +380,11 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
         ],
         pin::ls
     ),
-    endpoint!("pin/rm", [arg_or_body("ipfs-path")], [on(&["recursive", "r"])], pin::rm),
+    endpoint!("pin/rm", [arg_or_body("ipfs-path")], [default_true(&["recursive", "r"])], pin::rm),
     endpoint!(
         "pin/update",
         [arg("from-path"), arg("to-path")],
-        [on(&["unpin"]), PROVIDE_ROOT, PROVIDE_DAG, PROVIDE_WAIT,],
+        [default_true(&["unpin"]), PROVIDE_ROOT, PROVIDE_DAG, PROVIDE_WAIT,],
         pin::update
     ),
     endpoint!("pin/verify", [], [bool(&["verbose"]), bool(&["quiet", "q"])], pin::verify),
@@ -410,12 +415,12 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
         "resolve",
         [arg_or_body("name")],
         [
-            on(&["recursive", "r"]),
+            default_true(&["recursive", "r"]),
             uint(&["dht-record-count", "dhtrc"]),
             text(&["dht-timeout", "dhtt"], ""),
             bool(&["stream", "s"]),
         ],
-        misc::resolve
+        system::resolve
     ),
     endpoint!("routing/findpeer", [arg("peerID")], [bool(&["verbose", "v"])], routing::find_peer),
     endpoint!(
@@ -438,7 +443,7 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
         routing::put_value
     ),
     endpoint!("routing/reprovide", [], [], routing::reprovide),
-    endpoint!("shutdown", [], [], misc::shutdown),
+    endpoint!("shutdown", [], [], system::shutdown),
     endpoint!("stats/bitswap", [], [bool(&["verbose", "v"]), bool(&["human"])], bitswap::stat),
     endpoint!(
         "stats/bw",
@@ -472,7 +477,7 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
         "version",
         [],
         [bool(&["number", "n"]), bool(&["commit"]), bool(&["repo"]), bool(&["all"]),],
-        misc::version
+        system::version
     ),
 ];
 

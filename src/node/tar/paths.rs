@@ -124,7 +124,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_entry_is_packed_outside_of_its_tree() {
+    fn paths_outside_the_root_are_rejected() {
         let join = |directory: &str, name: &str| {
             join(directory.as_bytes(), name.as_bytes()).map(|path| String::from_utf8(path).unwrap())
         };
@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn no_entry_is_written_through_a_symbolic_link() {
+    fn paths_through_symbolic_links_are_rejected() {
         let mut links = Symlinks::default();
         for (path, target) in [("r/d/caf\u{e9}", "/etc"), ("r/link", ".."), ("r/LINK", "x"), ("r/Doc", "doc")]
         {

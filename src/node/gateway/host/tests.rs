@@ -10,10 +10,10 @@ const PEER: &str = "12D3KooWRBy97UB99e3J6hiPesre1MZeuNQvfan4gBziswrRJsNK";
 const KEY: &str = "k51qzi5uqu5dlvj2baxnqndepeb86cbk3ng7n3i46uzyxzyqj2xjonzllnv0v8";
 
 fn hosts() -> Hosts {
-    let gateway = |has_files| PublicGateway {
+    let gateway = |allows_deserialized| PublicGateway {
         use_subdomains: true,
         inline_dnslink: true,
-        deserialized_responses: has_files,
+        deserialized_responses: allows_deserialized,
         ..PublicGateway::default()
     };
     let configured = [
@@ -29,7 +29,7 @@ fn hosts() -> Hosts {
     Hosts::new(config.known_gateways(), true)
 }
 
-async fn route(host: &str, target: &str, headers: &[(&str, &str)]) -> Result<Route, Refusal> {
+async fn route(host: &str, target: &str, headers: &[(&str, &str)]) -> Result<Route, GatewayError> {
     let links =
         ["docs.my-site.example", "example.com"].map(|domain| (domain.to_owned(), format!("/ipfs/{CID}")));
     let links = DnsLinks::new(&links.into());
@@ -42,16 +42,16 @@ async fn route(host: &str, target: &str, headers: &[(&str, &str)]) -> Result<Rou
     hosts().route(&links, &head, &path).await
 }
 
-async fn place(host: &str, target: &str, headers: &[(&str, &str)]) -> String {
+async fn location(host: &str, target: &str, headers: &[(&str, &str)]) -> String {
     match route(host, target, headers).await.unwrap() {
         Route::Content { path, .. } => path,
-        Route::Moved(place) => place,
+        Route::Moved(location) => location,
         Route::Missing => "missing".into(),
     }
 }
 
 #[tokio::test]
-async fn paths_lead_to_origins_of_their_own() {
+async fn path_requests_redirect_to_subdomains() {
     let (cid, file) = (format!("/ipfs/{CID}/"), format!("/ipfs/{CID_V0}/a%20b+c?x=1"));
     for (host, target, expected) in [
         ("127.0.0.1:9098", &cid, cid.clone()),
@@ -65,19 +65,19 @@ async fn paths_lead_to_origins_of_their_own() {
         // An invalid CID is not redirected; the path parser rejects it later.
         ("example.com", &"/ipfs/QmInvalid".to_owned(), "/ipfs/QmInvalid".into()),
     ] {
-        assert_eq!(place(host, target, &[]).await, expected, "{host}{target}");
+        assert_eq!(location(host, target, &[]).await, expected, "{host}{target}");
     }
     let behind_proxy = [("x-forwarded-host", "example.com"), ("x-forwarded-proto", "https")];
-    assert_eq!(place("10.0.0.1", &cid, &behind_proxy).await, format!("https://{CID}.ipfs.example.com/"));
+    assert_eq!(location("10.0.0.1", &cid, &behind_proxy).await, format!("https://{CID}.ipfs.example.com/"));
     let absolute = format!("http://{CID}.ipfs.localhost/ipfs/a.txt");
-    assert_eq!(place("ignored.example", &absolute, &[]).await, format!("/ipfs/{CID}/ipfs/a.txt"));
+    assert_eq!(location("ignored.example", &absolute, &[]).await, format!("/ipfs/{CID}/ipfs/a.txt"));
 }
 
 #[tokio::test]
-async fn subdomains_lead_to_their_content() {
+async fn subdomains_map_to_content_paths() {
     let found = route(&format!("{CID}.ipfs.localhost:9098"), "/a/b", &[]).await.unwrap();
     let origin = Origin::Subdomain("localhost:9098".into());
-    assert_eq!(found, Route::Content { path: format!("/ipfs/{CID}/a/b"), origin, has_files: true });
+    assert_eq!(found, Route::Content { path: format!("/ipfs/{CID}/a/b"), origin, allows_deserialized: true });
     let other_codec = multibase::encode(Base::Base36Lower, {
         let key = parse_cid(KEY).unwrap();
         Cid::new_v1(0x70, *key.hash()).to_bytes()
@@ -90,7 +90,7 @@ async fn subdomains_lead_to_their_content() {
         (format!("{KEY}.ipns.files.example"), "missing".into()),
         (format!("{CID}.ipfs.trustless.example"), "missing".into()),
     ] {
-        assert_eq!(place(&host, "/x", &[]).await, expected, "{host}");
+        assert_eq!(location(&host, "/x", &[]).await, expected, "{host}");
     }
     let long = "bafkrgqe3ohjcjplc6n4f3fwunlj6upltggn7xqujbsvnvyw764srszz4u4rshq6ztos4chl4plgg4ffyyxnayrtdi5oc4xb2332g645433aeg";
     for host in [format!("{long}.ipfs.example.com"), "example.com".into()] {
@@ -101,27 +101,27 @@ async fn subdomains_lead_to_their_content() {
 }
 
 #[tokio::test]
-async fn domains_are_websites_unless_they_are_not_to_be() {
+async fn dnslink_hosts_are_websites_unless_disabled() {
     let found = route("docs.my-site.example:80", "/a", &[]).await.unwrap();
     let origin = Origin::Website("docs.my-site.example:80".into());
     assert_eq!(
         found,
-        Route::Content { path: "/ipns/docs.my-site.example/a".into(), origin, has_files: true }
+        Route::Content { path: "/ipns/docs.my-site.example/a".into(), origin, allows_deserialized: true }
     );
-    assert_eq!(place("example.com", "/about", &[]).await, "/ipns/example.com/about");
-    assert_eq!(place("files.example", "/about", &[]).await, "missing");
-    assert_eq!(place("localhost", "/about", &[]).await, "missing");
+    assert_eq!(location("example.com", "/about", &[]).await, "/ipns/example.com/about");
+    assert_eq!(location("files.example", "/about", &[]).await, "missing");
+    assert_eq!(location("localhost", "/about", &[]).await, "missing");
     let domain = "/ipns/docs.my-site.example/a";
-    assert_eq!(place("example.com", domain, &[]).await, "http://docs-my--site-example.ipns.example.com/a");
-    assert_eq!(place("localhost", domain, &[]).await, "http://docs.my-site.example.ipns.localhost/a");
-    let secured = place("localhost", domain, &[("x-forwarded-proto", "https")]).await;
+    assert_eq!(location("example.com", domain, &[]).await, "http://docs-my--site-example.ipns.example.com/a");
+    assert_eq!(location("localhost", domain, &[]).await, "http://docs.my-site.example.ipns.localhost/a");
+    let secured = location("localhost", domain, &[("x-forwarded-proto", "https")]).await;
     assert_eq!(secured, "https://docs-my--site-example.ipns.localhost/a");
 }
 
 #[test]
-fn a_domain_is_one_label_and_back() {
+fn inlined_domains_round_trip() {
     for domain in ["en.wikipedia-on-ipfs.org", "a-.b", "a--b.c"] {
-        assert_eq!(spread(&inline(domain).unwrap()), domain);
+        assert_eq!(uninline_domain(&inline_domain(domain).unwrap()), domain);
     }
-    assert!(inline(&"a.".repeat(40)).is_err());
+    assert!(inline_domain(&"a.".repeat(40)).is_err());
 }

@@ -22,7 +22,7 @@ use crate::Error;
 pub(super) const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// CORS headers of every gateway response. Go: boxo `gateway/headers.go`.
-const SHARED: [(HeaderName, &str); 4] = [
+const CORS_HEADERS: [(HeaderName, &str); 4] = [
     (ACCESS_CONTROL_ALLOW_HEADERS, "Content-Type, Range, User-Agent, X-Requested-With"),
     (ACCESS_CONTROL_ALLOW_METHODS, "GET, HEAD, OPTIONS"),
     (ACCESS_CONTROL_ALLOW_ORIGIN, "*"),
@@ -34,31 +34,31 @@ const SHARED: [(HeaderName, &str); 4] = [
 
 /// A failed gateway request, with its HTTP status and message.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Refusal {
+pub(super) struct GatewayError {
     pub(super) status: StatusCode,
     pub(super) message: String,
     /// Whether the request failed because a block is not stored locally and fetching was disabled.
     pub(super) is_missing: bool,
 }
 
-impl Refusal {
+impl GatewayError {
     pub(super) fn new(status: StatusCode, message: impl Into<String>) -> Self {
         Self { status, message: message.into(), is_missing: false }
     }
 
     /// Creates the error for a path that cannot be resolved.
     pub(super) fn unresolved(path: &str, cause: &Error) -> Self {
-        let refusal = Self::from(cause);
+        let error = Self::from(cause);
         match cause {
-            Error::BadPath(_) => refusal,
-            _ => Self { message: format!("failed to resolve {path}: {}", refusal.message), ..refusal },
+            Error::BadPath(_) => error,
+            _ => Self { message: format!("failed to resolve {path}: {}", error.message), ..error },
         }
     }
 
     /// Renders the error as an HTML page for browsers, or as a line of plain text for other clients.
-    pub(super) fn into_response(self, shows_pages: bool) -> Response {
+    pub(super) fn into_response(self, accepts_html: bool) -> Response {
         let Self { status, message, .. } = self;
-        if !shows_pages {
+        if !accepts_html {
             return text_response(status, &message);
         }
         let mut response = pages::response(pages::error(status, &message));
@@ -67,7 +67,7 @@ impl Refusal {
     }
 }
 
-impl From<&Error> for Refusal {
+impl From<&Error> for GatewayError {
     fn from(cause: &Error) -> Self {
         let status = match cause {
             Error::BadPath(_) => StatusCode::BAD_REQUEST,
@@ -79,7 +79,7 @@ impl From<&Error> for Refusal {
     }
 }
 
-impl From<Error> for Refusal {
+impl From<Error> for GatewayError {
     fn from(cause: Error) -> Self {
         Self::from(&cause)
     }
@@ -96,11 +96,12 @@ pub(super) fn text_response(status: StatusCode, message: &str) -> Response {
 }
 
 /// Builds a redirect. The location must already be URL-escaped.
-pub(super) fn moved(status: StatusCode, place: &str) -> Result<Response, Refusal> {
+pub(super) fn redirect(status: StatusCode, location: &str) -> Result<Response, GatewayError> {
     let mut response = respond::empty(status);
-    let place = HeaderValue::from_str(place);
-    let place = place.map_err(|_| Refusal::new(StatusCode::BAD_REQUEST, "the place cannot be named"))?;
-    response.headers_mut().insert(LOCATION, place);
+    let location = HeaderValue::from_str(location);
+    let location =
+        location.map_err(|_| GatewayError::new(StatusCode::BAD_REQUEST, "the place cannot be named"))?;
+    response.headers_mut().insert(LOCATION, location);
     Ok(response)
 }
 
@@ -116,14 +117,14 @@ pub(super) fn without_body(response: Response) -> Response {
 }
 
 /// Adds the CORS headers that let pages of any origin read a response.
-pub(super) fn share(headers: &mut HeaderMap) {
-    for (name, value) in SHARED {
+pub(super) fn add_cors_headers(headers: &mut HeaderMap) {
+    for (name, value) in CORS_HEADERS {
         headers.insert(name, HeaderValue::from_static(value));
     }
 }
 
 /// Awaits the first `n_pieces` chunks before building a body, so that an early failure gets an error status.
-pub(super) async fn begun(
+pub(super) async fn prefetched_body(
     pieces: impl Stream<Item = Result<Bytes, Error>> + Send + 'static,
     n_pieces: usize,
 ) -> Result<Body, Error> {
@@ -162,20 +163,20 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_body_breaks_off_when_nothing_more_comes() {
+    async fn stalled_body_is_aborted_after_the_timeout() {
         let first = stream::iter([Ok(Bytes::from_static(b"one"))]);
-        let whole = begun(first.clone(), 1).await.unwrap().collect().await.unwrap().to_bytes();
-        assert_eq!(whole, "one");
-        let stuck = begun(first.chain(stream::pending()), 1).await.unwrap();
+        let complete = prefetched_body(first.clone(), 1).await.unwrap().collect().await.unwrap().to_bytes();
+        assert_eq!(complete, "one");
+        let stuck = prefetched_body(first.chain(stream::pending()), 1).await.unwrap();
         let pieces: Vec<_> = stuck.into_data_stream().into_stream().collect().await;
         assert_eq!(pieces.len(), 2);
         assert_eq!(pieces[1].as_ref().unwrap_err().to_string(), "no block within 30 s");
-        let refused = begun(stream::iter([Err(Error::Full)]), 1).await;
+        let refused = prefetched_body(stream::iter([Err(Error::Full)]), 1).await;
         assert!(matches!(refused, Err(Error::Full)));
     }
 
     #[test]
-    fn a_redirect_cannot_be_broken_into_two_lines() {
-        assert!(moved(StatusCode::FOUND, "/a\r\nSet-Cookie: b").is_err());
+    fn redirect_rejects_header_injection() {
+        assert!(redirect(StatusCode::FOUND, "/a\r\nSet-Cookie: b").is_err());
     }
 }

@@ -9,8 +9,8 @@ use serde_json::{Value, json};
 
 use super::super::{Core, path};
 use super::KUBO_VERSION;
-use super::answer::{Answer, Failure};
 use super::call::Call;
+use super::reply::{Failure, Reply};
 use super::swarm::PeerInfo;
 use super::table::{ENDPOINTS, GLOBAL};
 
@@ -32,7 +32,7 @@ struct Version {
 }
 
 /// Handles the `version` endpoint.
-pub(super) async fn version(_core: Arc<Core>, call: Call) -> Result<Answer, Failure> {
+pub(super) async fn version(_core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
     let arch = match std::env::consts::ARCH {
         "x86_64" => "amd64",
         "aarch64" => "arm64",
@@ -47,10 +47,10 @@ pub(super) async fn version(_core: Arc<Core>, call: Call) -> Result<Answer, Fail
         golang: format!("ipfs-cluster-rs/{}", env!("CARGO_PKG_VERSION")),
     };
     Ok(match call.text("encoding") {
-        "text" if call.is("number") => Answer::Text("text/plain", format!("{KUBO_VERSION}\n")),
-        "text" if call.is("repo") => Answer::Text("text/plain", format!("{REPO_VERSION}\n")),
-        "text" => Answer::Text("text/plain", format!("ipfs version {KUBO_VERSION}\n")),
-        "xml" => Answer::Text(
+        "text" if call.flag("number") => Reply::Text("text/plain", format!("{KUBO_VERSION}\n")),
+        "text" if call.flag("repo") => Reply::Text("text/plain", format!("{REPO_VERSION}\n")),
+        "text" => Reply::Text("text/plain", format!("ipfs version {KUBO_VERSION}\n")),
+        "xml" => Reply::Text(
             "application/xml",
             format!(
                 "<VersionInfo><Version>{}</Version><Commit></Commit><Repo>{}</Repo><System>{}</System><Golang>{}\
@@ -58,12 +58,12 @@ pub(super) async fn version(_core: Arc<Core>, call: Call) -> Result<Answer, Fail
                 version.version, version.repo, version.system, version.golang
             ),
         ),
-        _ => Answer::one(&version),
+        _ => Reply::one(&version),
     })
 }
 
 /// Handles the `id` endpoint.
-pub(super) async fn id(core: Arc<Core>, call: Call) -> Result<Answer, Failure> {
+pub(super) async fn id(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
     let peer = core.keypair.public().to_peer_id();
     if let Some(other) = call.args.first()
         && *other != peer.to_base58()
@@ -74,7 +74,7 @@ pub(super) async fn id(core: Arc<Core>, call: Call) -> Result<Answer, Failure> {
     protocols.sort();
     let public_key = core.keypair.public().encode_protobuf();
     let id = PeerInfo::new(peer, &core.addrs(), &public_key, &format!("kubo/{KUBO_VERSION}"), protocols);
-    Ok(Answer::one(&id))
+    Ok(Reply::one(&id))
 }
 
 #[derive(Serialize)]
@@ -84,11 +84,11 @@ struct Path {
 }
 
 /// Handles the `resolve` endpoint.
-pub(super) async fn resolve(core: Arc<Core>, mut call: Call) -> Result<Answer, Failure> {
+pub(super) async fn resolve(core: Arc<Core>, mut call: Call) -> Result<Reply, Failure> {
     let source = core.source(call.is_offline());
     let arg = call.take_args().await?.into_iter().next().unwrap_or_default();
     let resolved = path::resolve(&source, &path::parse(&arg)?).await?;
-    Ok(Answer::one(&Path { path: resolved.to_path() }))
+    Ok(Reply::one(&Path { path: resolved.to_path() }))
 }
 
 /// Returns the node's configuration in the JSON structure of Kubo's configuration.
@@ -142,7 +142,7 @@ fn storage_max(bytes: u64) -> String {
 }
 
 /// Handles `config`, which is read-only because the node is configured in `service.json`.
-pub(super) async fn config(core: Arc<Core>, call: Call) -> Result<Answer, Failure> {
+pub(super) async fn config(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
     let key = &call.args[0];
     if ["identity", "identity.privkey"].contains(&key.to_lowercase().as_str()) {
         return Err(Failure::new("cannot show or change private key through API"));
@@ -153,24 +153,24 @@ pub(super) async fn config(core: Arc<Core>, call: Call) -> Result<Answer, Failur
         ));
     }
     let all = configuration(&core);
-    let mut place = &all;
+    let mut value = &all;
     for part in key.split('.') {
-        place = place.get(part).ok_or_else(|| {
+        value = value.get(part).ok_or_else(|| {
             Failure::new(format!("failed to get config value: {}", quote(&format!("{key} not found"))))
         })?;
     }
-    Ok(Answer::one(&json!({"Key": key, "Value": place})))
+    Ok(Reply::one(&json!({"Key": key, "Value": value})))
 }
 
 /// Handles the `config/show` endpoint.
-pub(super) async fn config_show(core: Arc<Core>, _call: Call) -> Result<Answer, Failure> {
-    Ok(Answer::one(&configuration(&core)))
+pub(super) async fn config_show(core: Arc<Core>, _call: Call) -> Result<Reply, Failure> {
+    Ok(Reply::one(&configuration(&core)))
 }
 
 /// Handles the `shutdown` endpoint.
-pub(super) async fn shutdown(core: Arc<Core>, _call: Call) -> Result<Answer, Failure> {
-    core.ask_to_stop()?;
-    Ok(Answer::Text("text/plain", String::new()))
+pub(super) async fn shutdown(core: Arc<Core>, _call: Call) -> Result<Reply, Failure> {
+    core.request_stop()?;
+    Ok(Reply::Text("text/plain", String::new()))
 }
 
 #[derive(Serialize, Default)]
@@ -190,8 +190,8 @@ struct CommandOption {
 }
 
 /// Handles `commands`, which lists the endpoint table.
-pub(super) async fn commands(_core: Arc<Core>, call: Call) -> Result<Answer, Failure> {
-    let shows_options = call.is("flags");
+pub(super) async fn commands(_core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
+    let shows_options = call.flag("flags");
     let options = |options: &'static [super::table::Opt]| {
         let list = options.iter().map(|option| CommandOption { names: option.names.to_vec() });
         shows_options.then(|| list.collect::<Vec<_>>())
@@ -216,5 +216,5 @@ pub(super) async fn commands(_core: Arc<Core>, call: Call) -> Result<Answer, Fai
         subcommands: Some(groups.into_values().collect()),
         options: options(GLOBAL),
     };
-    Ok(Answer::one(&root))
+    Ok(Reply::one(&root))
 }

@@ -34,7 +34,7 @@ const MAX_COLLECTED_BYTES: usize = 4 << 20;
 pub(crate) type Lines = BoxStream<'static, Result<Bytes, Failure>>;
 
 /// The output of an RPC endpoint, before HTTP framing.
-pub(crate) enum Answer {
+pub(crate) enum Reply {
     /// A single JSON document.
     One(Bytes),
     /// A single JSON document that is too large to buffer and is streamed in chunks.
@@ -120,7 +120,7 @@ pub(crate) fn enclosed(
     stream::iter([Ok(opening.into())]).chain(members).chain(stream::iter([Ok(closing.into())])).boxed()
 }
 
-impl Answer {
+impl Reply {
     /// Creates a response with a single JSON document.
     pub(crate) fn one<T: Serialize + ?Sized>(value: &T) -> Self {
         Self::One(line(value))
@@ -150,12 +150,12 @@ impl Answer {
         match self {
             Self::Failure(failure) => failed(&failure),
             Self::One(document) => chunks("application/json", stream::iter([Ok(Frame::data(document))])),
-            Self::Long(pieces) => match begun(pieces, deadline).await {
+            Self::Long(pieces) => match await_first_chunk(pieces, deadline).await {
                 Ok(pieces) => chunks("application/json", frames(pieces)),
                 Err(failure) => failed(&failure),
             },
             Self::Text(kind, text) => chunks(kind, stream::iter([Ok(Frame::data(Bytes::from(text)))])),
-            Self::Many(lines) => match begun(lines, deadline).await {
+            Self::Many(lines) => match await_first_chunk(lines, deadline).await {
                 Ok(lines) => {
                     let mut response = chunks("application/json", frames(lines));
                     response.headers_mut().insert(X_CHUNKED_OUTPUT, HeaderValue::from_static("1"));
@@ -163,7 +163,7 @@ impl Answer {
                 }
                 Err(failure) => failed(&failure),
             },
-            Self::Bytes(kind, length, pieces) => match begun(pieces, deadline).await {
+            Self::Bytes(kind, length, pieces) => match await_first_chunk(pieces, deadline).await {
                 Ok(pieces) => {
                     let pieces = pieces.flat_map(|piece| stream::iter(split(piece))).boxed();
                     let mut response = chunks(kind, frames(pieces));
@@ -194,10 +194,11 @@ fn split(piece: Result<Bytes, Failure>) -> Vec<Result<Bytes, Failure>> {
 }
 
 /// Applies the deadline to a stream and awaits its first chunk, so that an early failure can set the status.
-async fn begun(lines: Lines, deadline: Option<Instant>) -> Result<Lines, Failure> {
+async fn await_first_chunk(lines: Lines, deadline: Option<Instant>) -> Result<Lines, Failure> {
     let mut lines = match deadline {
         Some(deadline) => {
-            Limited { lines, limit: Box::pin(tokio::time::sleep_until(deadline)), is_over: false }.boxed()
+            WithDeadline { lines, limit: Box::pin(tokio::time::sleep_until(deadline)), is_expired: false }
+                .boxed()
         }
         None => lines,
     };
@@ -209,22 +210,22 @@ async fn begun(lines: Lines, deadline: Option<Instant>) -> Result<Lines, Failure
 }
 
 /// Stream adapter that ends with a failure if it is still waiting for a chunk after the deadline.
-struct Limited {
+struct WithDeadline {
     lines: Lines,
     limit: Pin<Box<tokio::time::Sleep>>,
-    is_over: bool,
+    is_expired: bool,
 }
 
-impl Stream for Limited {
+impl Stream for WithDeadline {
     type Item = Result<Bytes, Failure>;
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        if self.is_over {
+        if self.is_expired {
             return Poll::Ready(None);
         }
         match self.lines.poll_next_unpin(cx) {
             Poll::Pending if self.limit.as_mut().poll(cx).is_ready() => {
-                self.is_over = true;
+                self.is_expired = true;
                 Poll::Ready(Some(Err(Failure::deadline())))
             }
             polled => polled,

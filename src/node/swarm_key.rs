@@ -17,8 +17,8 @@ const HEADER: &str = "/key/swarm/psk/1.0.0/";
 const MAX_BYTES: usize = 4096;
 
 /// Loads `swarm.key` from the first directory that has it. `None` means that the node joins the public network.
-pub(super) fn key(folders: &[&Path]) -> Result<Option<[u8; 32]>, Error> {
-    for path in folders.iter().map(|folder| folder.join(FILE)) {
+pub(super) fn load(dirs: &[&Path]) -> Result<Option<[u8; 32]>, Error> {
+    for path in dirs.iter().map(|dir| dir.join(FILE)) {
         let failed = |cause: &str| {
             Error::Start(format!("failed to configure private network: {}: {cause}", path.display()))
         };
@@ -36,7 +36,7 @@ pub(super) fn key(folders: &[&Path]) -> Result<Option<[u8; 32]>, Error> {
 }
 
 /// Splits off the first line, and returns it without its terminator, together with the remaining bytes.
-fn line(bytes: &[u8]) -> Result<(&[u8], &[u8]), String> {
+fn split_line(bytes: &[u8]) -> Result<(&[u8], &[u8]), String> {
     let end = bytes.iter().position(|byte| *byte == b'\n').ok_or("EOF")?;
     Ok((bytes[..end].trim_ascii_end(), &bytes[end + 1..]))
 }
@@ -45,11 +45,11 @@ fn parse(bytes: &[u8]) -> Result<[u8; 32], String> {
     if bytes.len() > MAX_BYTES {
         return Err(format!("a key has at most {MAX_BYTES} bytes, this one {}", bytes.len()));
     }
-    let (header, rest) = line(bytes)?;
+    let (header, rest) = split_line(bytes)?;
     if header != HEADER.as_bytes() {
         return Err(format!("expected file header {HEADER}, got: {}", String::from_utf8_lossy(header)));
     }
-    let (encoding, rest) = line(rest)?;
+    let (encoding, rest) = split_line(rest)?;
     let key = match encoding {
         b"/bin/" => rest.to_vec(),
         b"/base16/" => {
@@ -70,7 +70,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_key_is_read_in_each_encoding_and_refused_by_its_fault() {
+    fn key_is_parsed_in_each_encoding_and_errors_name_the_cause() {
         let key: [u8; 32] = std::array::from_fn(|n| n as u8 + 60);
         let written = |encoding: &str, body: &[u8]| {
             parse(&[format!("/key/swarm/psk/1.0.0/\r\n/{encoding}/\n").as_bytes(), body].concat())
@@ -92,13 +92,13 @@ mod tests {
     }
 
     #[test]
-    fn a_key_that_windows_saved_is_the_same_key() {
-        let folder = tempfile::tempdir().unwrap();
+    fn key_with_bom_crlf_or_utf16_is_accepted() {
+        let dir = tempfile::tempdir().unwrap();
         let text = format!("\u{feff}{HEADER}\r\n/base16/\r\n{}\r\n", "0f".repeat(32));
         let wide: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
         for bytes in [text.into_bytes(), wide] {
-            std::fs::write(folder.path().join(FILE), bytes).unwrap();
-            assert_eq!(key(&[folder.path()]).unwrap(), Some([0x0f; 32]));
+            std::fs::write(dir.path().join(FILE), bytes).unwrap();
+            assert_eq!(load(&[dir.path()]).unwrap(), Some([0x0f; 32]));
         }
     }
 }

@@ -18,7 +18,7 @@ const PAGE: usize = 1024;
 /// Returns pages of all CIDs that the provide strategy announces. Performs blocking I/O.
 pub(super) fn all(repo: &Repo, strategy: ProvideStrategy) -> Box<dyn Iterator<Item = Vec<Cid>> + Send> {
     let pins = Pins { repo: repo.clone(), after: None };
-    let files = || strategy.has_files.then(|| repo.files().ok().flatten()).flatten();
+    let files = || strategy.has_files.then(|| repo.mfs_root().ok().flatten()).flatten();
     if strategy.has_all {
         // Pin roots are announced first, because other nodes usually search for roots.
         let roots = pins.map(|page| page.into_iter().map(|(root, _)| root).collect());
@@ -40,7 +40,7 @@ pub(super) fn all(repo: &Repo, strategy: ProvideStrategy) -> Box<dyn Iterator<It
             for (root, kind) in pins.next()? {
                 match kind {
                     PinKind::Recursive => walk.todo.push(root),
-                    PinKind::Direct => walk.alone.push(root),
+                    PinKind::Direct => walk.direct_pins.push(root),
                 }
             }
         }
@@ -48,7 +48,7 @@ pub(super) fn all(repo: &Repo, strategy: ProvideStrategy) -> Box<dyn Iterator<It
 }
 
 /// Returns pages of the CIDs to announce for a newly added DAG, in addition to its root. Performs blocking I/O.
-pub(super) fn beneath(
+pub(super) fn descendants(
     repo: &Repo,
     strategy: ProvideStrategy,
     root: Cid,
@@ -101,7 +101,7 @@ struct Walk {
     repo: Repo,
     todo: Vec<Cid>,
     /// Directly pinned CIDs, which are announced without following their links.
-    alone: Vec<Cid>,
+    direct_pins: Vec<Cid>,
     /// 64-bit multihash suffixes of visited blocks. A collision skips an announcement.
     seen: HashSet<u64>,
     /// Whether to announce only files and directories, and not the chunks of files.
@@ -111,7 +111,7 @@ struct Walk {
 impl Walk {
     fn new(repo: Repo, root: Option<Cid>, is_by_entity: bool) -> Self {
         let todo = root.into_iter().collect();
-        Self { repo, todo, alone: Vec::new(), seen: HashSet::new(), is_by_entity }
+        Self { repo, todo, direct_pins: Vec::new(), seen: HashSet::new(), is_by_entity }
     }
 
     fn is_new(&mut self, cid: &Cid) -> bool {
@@ -137,14 +137,14 @@ impl Walk {
 }
 
 fn is_file(block: &[u8]) -> bool {
-    unixfs::message(block).is_ok_and(|unixfs| matches!(unixfs.kind, Kind::File | Kind::Raw))
+    unixfs::decode(block).is_ok_and(|unixfs| matches!(unixfs.kind, Kind::File | Kind::Raw))
 }
 
 impl Iterator for Walk {
     type Item = Vec<Cid>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        let mut page = std::mem::take(&mut self.alone);
+        let mut page = std::mem::take(&mut self.direct_pins);
         while page.len() < PAGE {
             let Some(cid) = self.todo.pop() else { break };
             if self.is_new(&cid) {
@@ -164,8 +164,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_strategy_announces_what_kubo_would() {
-        let (_folder, repo) = repo();
+    fn each_strategy_announces_the_same_blocks_as_kubo() {
+        let (_dir, repo) = repo();
         let (leaf, lone, direct) = (block(b"leaf"), block(b"lone"), block(b"direct"));
         let inner = node(&[leaf.cid]);
         let root = node(&[inner.cid]);
@@ -174,7 +174,7 @@ mod tests {
         let pin = |kind| Pin { kind, name: String::new() };
         repo.set_pin(root.cid, pin(PinKind::Recursive)).unwrap();
         repo.set_pin(direct.cid, pin(PinKind::Direct)).unwrap();
-        repo.set_files(lone.cid).unwrap();
+        repo.set_mfs_root(lone.cid).unwrap();
         let hashes = |pages: &mut dyn Iterator<Item = Vec<Cid>>| {
             let mut found: Vec<Vec<u8>> = pages.flatten().map(|cid| key(&cid)).collect();
             found.sort();
@@ -192,9 +192,9 @@ mod tests {
             let mut expected: Vec<Vec<u8>> = expected.iter().map(|block| key(&block.cid)).collect();
             expected.sort();
             assert_eq!(hashes(&mut *all(&repo, strategy_of)), expected, "{strategy}");
-            let is_whole = !matches!(strategy, "roots" | "mfs");
-            let n_new = hashes(&mut beneath(&repo, strategy_of, root.cid)).len();
-            assert_eq!(n_new, if is_whole { 3 } else { 0 }, "{strategy}");
+            let is_complete = !matches!(strategy, "roots" | "mfs");
+            let n_new = hashes(&mut descendants(&repo, strategy_of, root.cid)).len();
+            assert_eq!(n_new, if is_complete { 3 } else { 0 }, "{strategy}");
         }
     }
 }
