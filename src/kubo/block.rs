@@ -1,4 +1,4 @@
-//! `block/put` as a stream: one multipart part per block, answers while the upload goes on.
+//! Streaming `block/put`: each block is one multipart part, and confirmations are read while the upload continues.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,7 +18,7 @@ use super::upload::{Outgoing, Sent, Upload};
 use super::{Client, Error};
 
 json::object! {
-    /// A line of `block/put`.
+    /// One line of a `block/put` response.
     PutLine {
         key: Text<'a> = "Key",
         message: Text<'a> = "Message",
@@ -26,9 +26,9 @@ json::object! {
 }
 
 impl Client {
-    /// Stores blocks in the daemon as they arrive, all with the codec and hash of the first. Succeeds when the
-    /// daemon has confirmed every one of them. There is no limit to the whole, but a daemon that neither takes
-    /// nor sends anything for the length of a request has failed.
+    /// Stores blocks in the daemon as they arrive, using the codec and hash function of the first block for all of
+    /// them. Succeeds once the daemon has confirmed every block. There is no overall deadline, but the upload fails if
+    /// the daemon neither reads nor sends anything for `ipfs_request_timeout`.
     pub async fn block_stream(&self, mut blocks: mpsc::Receiver<Vec<Block>>) -> Result<(), Error> {
         let _event = self.event_at_end();
         let batch = blocks.recv().await.ok_or(Error::NoBlocks)?;
@@ -100,7 +100,8 @@ impl Client {
     }
 }
 
-/// Ends when the daemon was silent for too long while it was its turn. Zero: never.
+/// Resolves when the upload has waited for the daemon for `timeout`. Time spent waiting for the caller's next block
+/// does not count. A zero timeout never expires.
 async fn stalled(sent: &Mutex<Sent>, silence: Duration) {
     if silence.is_zero() {
         return std::future::pending().await;
@@ -121,10 +122,10 @@ async fn stalled(sent: &Mutex<Sent>, silence: Duration) {
     }
 }
 
-/// The path with the codec, hash and length that the daemon shall use for all blocks of a stream.
+/// Returns the request path, which sets the codec, hash function and digest length for all blocks of a stream.
 fn put_path(cid: &Cid) -> Result<String, Error> {
     let hash = cid.hash();
-    // one without a name is named as Go prints it, and refused by the daemon
+    // An unknown codec is formatted as Go prints it, and the daemon then rejects the request.
     let codec = codec_name(cid.codec()).map_or_else(|| format!("Code%28{}%29", cid.codec()), str::to_owned);
     let kind = hash_name(hash.code()).ok_or_else(|| {
         Error::Argument(format!("cannot find name for the blocks' Multihash type: {:x}", hash.code()))

@@ -1,4 +1,4 @@
-//! `resolve` and `config/show`.
+//! The `resolve` and `config/show` commands.
 
 use cluster_compat::go::path::ContentPath;
 use cluster_compat::go::query::escape;
@@ -11,14 +11,14 @@ use super::json::{self, Text};
 use super::{Client, Error};
 
 json::object! {
-    /// `resolve`.
+    /// The response of `resolve`.
     ResolveReply {
         path: Text<'a> = "Path",
     }
 }
 
 impl Client {
-    /// The CID behind a path, or behind the root of what the path leads to.
+    /// Resolves an IPFS or IPNS path, and returns the root CID of the resolved path.
     pub async fn resolve(&self, path: &str) -> Result<Cid, Error> {
         let below_ipfs = format!("/ipfs/{path}");
         let parsed = parse(path).or_else(|_| parse(&below_ipfs)).map_err(|text| {
@@ -46,7 +46,7 @@ impl Client {
         })
     }
 
-    /// A value of the daemon's configuration: `Section`, or `Section/Key`.
+    /// Returns one value of the daemon's configuration. `key` has the form `Section` or `Section/Key`.
     pub async fn config_key(&self, key: &str) -> Result<Value, Error> {
         let body = self.inner.daemon.call("config/show", self.request_limit()).await?;
         let Value::Object(mut sections) = json::document::<Value>(&body).map_err(Error::Reply)? else {

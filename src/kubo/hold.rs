@@ -1,11 +1,12 @@
 //! The daemon's GC lock, which protects blocks between their arrival and their pin.
 //!
-//! Kubo has no command for this lock, but `dag/import` takes it before it reads its body, holds it until the body
-//! ends, and then pins the roots that the body names. So the request is opened before the first block, and its body, a
-//! CAR that consists of a header, is sent after the last. The daemon's `100 Continue` shows that it has the lock.
+//! Kubo has no command for this lock. However, `dag/import` takes the lock before it reads the request body, holds it
+//! until the body ends, and then pins the roots that the body names. So the client opens that request before the first
+//! block, and sends the body (a CAR header) after the last. A `100 Continue` response shows that the lock is held.
 //!
-//! A collection that waits for the lock blocks every later pin, so callers hold it for a few seconds at most and do not
-//! request anything that needs it meanwhile. If the daemon has no `dag/import`, the roots are pinned with `pin/add`.
+//! A garbage collection that waits for the lock blocks every later pin. Callers therefore hold the lock for a few
+//! seconds at most, and meanwhile send no other request that needs it. If the daemon has no `dag/import`, the roots are
+//! pinned with `pin/add`.
 
 use std::time::Duration;
 
@@ -22,17 +23,17 @@ use super::request::{Begun, Later, Limit, Reply};
 use super::upload::Outgoing;
 use super::{Client, Error};
 
-/// What separates the parts of the body; no header of a CAR holds it.
+/// The multipart boundary of the import request. A CAR header never contains this text.
 const BOUNDARY: &str = "ipfs-cluster-roots";
 
-/// Bytes that a daemon walks in a second at the very least, while it pins what it has.
+/// Lowest expected speed, in bytes per second, at which a daemon traverses a local DAG. Used to scale timeouts.
 const SLOWEST_WALK: u64 = 4 << 20;
 
 /// How long a request may wait for the GC lock before stalled pins are asked to release it.
 const CONTENDED_AFTER: Duration = Duration::from_secs(1);
 
 json::object! {
-    /// A line of `dag/import`.
+    /// One line of a `dag/import` response.
     ImportLine {
         root: Option<RootLine<'a>> = "Root",
         message: Text<'a> = "Message",
@@ -45,10 +46,10 @@ json::object! {
     }
 }
 
-/// A daemon that collects no garbage; dropped, it may again.
+/// A guard that keeps the daemon from collecting garbage. Dropping the guard releases the lock.
 pub struct Hold {
     pub(super) client: Client,
-    /// `None` where the daemon cannot be held.
+    /// The open `dag/import` request, or `None` if the GC lock could not be acquired.
     import: Option<Import>,
 }
 
@@ -63,7 +64,8 @@ enum State {
 }
 
 impl Client {
-    /// Waits until the daemon collects no garbage, for `patience` at most.
+    /// Acquires the daemon's GC lock, waiting at most `timeout`. On failure, the returned guard holds no lock but can
+    /// still pin.
     pub async fn hold(&self, patience: Duration) -> Hold {
         let import = match self.contending(self.begin(patience), || false).await {
             Ok(import) => Some(import),
@@ -81,7 +83,8 @@ impl Client {
         self.inner.lock_contention.notified().await;
     }
 
-    /// Runs a request that needs the GC lock, and signals [`Client::lock_contended`] until it `has_lock`.
+    /// Runs a request that needs the GC lock, and signals [`Client::lock_contended`] every second until `has_lock`
+    /// returns true.
     pub(super) async fn contending<T>(
         &self,
         request: impl Future<Output = T>,
@@ -97,7 +100,8 @@ impl Client {
         }
     }
 
-    /// Whether the daemon has a whole DAG of so many bytes, more or less; nothing is fetched, and no lock taken.
+    /// Returns whether the daemon has every block of a DAG, without fetching blocks or taking the GC lock. `n_bytes` is
+    /// the approximate size of the DAG, and scales the timeout.
     pub async fn has_all(&self, root: &Cid, n_bytes: u64) -> bool {
         let path = format!("dag/stat?arg={root}&progress=false&offline=true");
         match self.inner.daemon.call(&path, self.walk_limit(n_bytes)).await {
@@ -109,7 +113,7 @@ impl Client {
         }
     }
 
-    /// How long the daemon may take to walk so many bytes.
+    /// Returns the deadline for the daemon to traverse a local DAG of `n_bytes`.
     fn walk_limit(&self, n_bytes: u64) -> Limit {
         let span = self.inner.options.pin_timeout;
         if span.is_zero() {
@@ -118,11 +122,11 @@ impl Client {
         Limit::after(span.saturating_add(Duration::from_secs(n_bytes / SLOWEST_WALK)))
     }
 
-    /// Stores `blocks` and pins `roots` with the commands that every daemon has.
+    /// Stores `blocks` with `block/put` and pins `roots` with `pin/add`, for daemons that lack `dag/import`.
     async fn pin_without_import(&self, roots: &[Cid], blocks: &[Block]) -> Result<(), Error> {
         if !blocks.is_empty() {
             let (tx, rx) = mpsc::channel(1);
-            // the other end is here
+            // The send cannot fail, because the channel is empty and its receiver is alive.
             let _ = tx.try_send(blocks.to_vec());
             drop(tx);
             self.block_stream(rx).await?;
@@ -150,18 +154,18 @@ impl Client {
 }
 
 impl Hold {
-    /// Pins `roots` in the daemon, which has `n_bytes` below them, and lets it go. An error if something is missing.
+    /// Pins `roots`, whose DAGs total about `n_bytes`, and releases the GC lock. Fails if a block is missing.
     pub async fn keep(self, roots: &[Cid], n_bytes: u64) -> Result<(), Error> {
         self.finish(roots, &[], n_bytes).await
     }
 
-    /// The same, with blocks that the daemon gets ahead of the pins.
+    /// Stores `blocks`, pins `roots` and releases the GC lock.
     pub(super) async fn finish(self, roots: &[Cid], blocks: &[Block], n_bytes: u64) -> Result<(), Error> {
         let limit = self.client.walk_limit(n_bytes);
         let Some(import) = self.import else {
             return self.client.pin_without_import(roots, blocks).await;
         };
-        // a daemon that does not listen any more has answered
+        // If the body's receiver is gone, the daemon has already responded, and that response is read below.
         let _ = import.roots.send(body(roots, blocks));
         let mut reply = match import.state {
             State::Answering(reply) => *reply,
@@ -203,13 +207,14 @@ impl Hold {
     }
 }
 
-/// Whether a command is unknown or forbidden. A proxy in front of the daemon may read the whole body before it answers so.
+/// Returns whether the error means that the command is unknown or forbidden. A reverse proxy may send such a status
+/// only after it has read the whole body.
 fn is_not_offered(failure: &Error) -> bool {
     let (Error::Daemon { status, .. } | Error::Refused { status, .. }) = failure else { return false };
     matches!(status, 401 | 403..=405 | 501)
 }
 
-/// A form with one file: a CAR, mostly without blocks.
+/// Builds the multipart body of `dag/import`: a single CAR file with the given roots and blocks.
 fn body(roots: &[Cid], blocks: &[Block]) -> Bytes {
     let mut body = format!(
         "--{BOUNDARY}\r\nContent-Disposition: form-data; name=\"file\"; filename=\"roots\"\r\n\

@@ -1,4 +1,4 @@
-//! The HTTP proxy between a peer and a daemon on another host, from the environment as Go's net/http reads it.
+//! Selects the HTTP proxy for a remote daemon from environment variables, by the rules of Go's `net/http`.
 
 use std::net::IpAddr;
 
@@ -8,17 +8,17 @@ use http::{HeaderValue, Uri};
 use hyper_util::client::proxy::matcher::{Intercept, Matcher};
 use tracing::warn;
 
-/// A proxy that takes requests with absolute targets.
+/// A forward proxy, which receives requests with absolute URLs.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct HttpProxy {
     pub(super) endpoint: Endpoint,
-    /// `Proxy-Authorization`, when the proxy's URL has a user.
+    /// The `Proxy-Authorization` header, if the proxy's URL contains credentials.
     pub(super) authorization: Option<HeaderValue>,
 }
 
 impl HttpProxy {
-    /// The proxy for a daemon, if there is one: `HTTP_PROXY` unless `NO_PROXY` names the daemon. Daemons on this
-    /// machine are always queried directly. (Go: `golang.org/x/net/http/httpproxy`)
+    /// Returns the proxy in `HTTP_PROXY`, unless `NO_PROXY` excludes the daemon. A daemon on a loopback address or a
+    /// Unix socket is always contacted directly. Go: `golang.org/x/net/http/httpproxy`.
     pub(super) fn of(daemon: &Endpoint, env: impl Fn(&str) -> Option<String>) -> Option<Self> {
         if matches!(daemon, Endpoint::Unix(_)) {
             return None;
@@ -53,8 +53,9 @@ impl HttpProxy {
     }
 }
 
-/// An entry of `NO_PROXY` for curl's rules, which the matcher follows, or `None` where Go's do not apply it to this
-/// daemon: an entry may have a port, and `.example.org` and `*.example.org` are only what is below the domain.
+/// Translates a `NO_PROXY` entry from Go's syntax to curl's, which the matcher implements. Returns `None` if Go would
+/// not apply the entry to this daemon: an entry may name another port, and `.example.org` and `*.example.org` match
+/// subdomains only.
 fn as_curl_reads<'a>(entry: &'a str, host: &str, port: Option<u16>) -> Option<&'a str> {
     let entry = entry.trim();
     let name = match entry.rsplit_once(':') {
@@ -70,7 +71,7 @@ fn as_curl_reads<'a>(entry: &'a str, host: &str, port: Option<u16>) -> Option<&'
     (!is_domain).then_some(name)
 }
 
-/// The environment of this process.
+/// Reads an environment variable of this process.
 pub(super) fn process(name: &str) -> Option<String> {
     std::env::var(name).ok()
 }

@@ -1,14 +1,14 @@
-//! Replies packed with gzip: Kubo sends none, a web server before it may.
+//! Decompression of gzip responses. Kubo does not compress, but a reverse proxy in front of it may.
 
 use std::io::{self, Write};
 
 use bytes::{Buf, Bytes};
 use flate2::write::MultiGzDecoder;
 
-/// Packed bytes unpacked at once; one of them can become a thousand.
+/// Compressed bytes that are decoded in one step. This bounds memory, since gzip can expand about a thousandfold.
 const STEP_BYTES: usize = 4 * 1024;
 
-/// Unpacks a body that arrives in pieces, a few megabytes at a time.
+/// A streaming gzip decoder that returns at most a few megabytes at a time.
 #[derive(Debug)]
 pub(super) struct Inflate {
     decoder: MultiGzDecoder<Vec<u8>>,
@@ -20,12 +20,12 @@ impl Inflate {
         Self { decoder: MultiGzDecoder::new(Vec::new()), packed: Bytes::new() }
     }
 
-    /// Takes a piece; the one before has been unpacked.
+    /// Supplies the next compressed chunk. The previous chunk must have been consumed.
     pub(super) fn feed(&mut self, piece: Bytes) {
         self.packed = piece;
     }
 
-    /// What comes out next; empty when another piece is needed. The error is Go's text.
+    /// Returns the next decompressed bytes, or an empty buffer if more input is needed. Errors use Go's wording.
     pub(super) fn next(&mut self) -> Result<Bytes, String> {
         while self.packed.has_remaining() {
             let step = self.packed.split_to(STEP_BYTES.min(self.packed.len()));
@@ -37,7 +37,7 @@ impl Inflate {
         Ok(std::mem::take(self.decoder.get_mut()).into())
     }
 
-    /// At the end of the body: what is left, or that something is missing.
+    /// Returns the remaining output at the end of the body. Fails if the gzip stream is truncated.
     pub(super) fn finish(&mut self) -> Result<Bytes, String> {
         self.decoder.try_finish().map_err(wording)?;
         Ok(std::mem::take(self.decoder.get_mut()).into())

@@ -1,8 +1,7 @@
-//! JSON of the daemon's replies: one document, or documents one after the other.
+//! Parses the daemon's JSON responses, which are either one document or a stream of documents.
 //!
-//! Keys are matched without regard to case and unknown ones skipped, as `encoding/json` does; strings are
-//! borrowed from the buffer where they have no escapes. A syntax error has Go's message: the text is
-//! shown to users as the error of a pin.
+//! As in Go's `encoding/json`, keys are matched case-insensitively and unknown keys are skipped. Strings without
+//! escapes are borrowed from the buffer. Syntax errors use Go's messages, because users see them as the error of a pin.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -10,13 +9,13 @@ use std::fmt;
 use cluster_compat::go::syntax::error_of;
 use serde::de::{Deserialize, Deserializer, Visitor};
 
-/// Longest document in a stream of documents: Kubo's longest lines are a few hundred bytes.
+/// Maximum size of one document in a stream. Kubo's longest lines have a few hundred bytes.
 pub(super) const MAX_VALUE_BYTES: usize = 1 << 20;
 
-/// Below this every piece is parsed again, so that what can be no JSON is noticed at once.
+/// Up to this size, the buffer is parsed after every chunk, so that invalid JSON is detected immediately.
 const EAGER_BYTES: usize = 4096;
 
-/// A JSON string, borrowed where it can be.
+/// A JSON string, borrowed from the input if it has no escapes.
 #[derive(Debug, Default, Clone, PartialEq, Eq)]
 pub(super) struct Text<'a>(pub(super) Cow<'a, str>);
 
@@ -42,7 +41,7 @@ impl<'de: 'a, 'a> Deserialize<'de> for Text<'a> {
     }
 }
 
-/// Declares a struct read from a JSON object. `null`, for the object or a field, leaves the default.
+/// Declares a struct that is deserialized from a JSON object. A `null` object or field yields the default value.
 macro_rules! object {
     ($(#[$meta:meta])* $name:ident { $($(#[$field_meta:meta])* $field:ident: $type:ty = $key:literal,)* }) => {
         $(#[$meta])*
@@ -87,25 +86,25 @@ macro_rules! object {
 }
 pub(super) use object;
 
-/// Reads a whole body as one document.
+/// Parses a complete response body as one JSON document.
 pub(super) fn document<'a, T: Deserialize<'a>>(body: &'a [u8]) -> Result<T, String> {
     serde_json::from_slice(body).map_err(|failure| wording(&failure, body, true))
 }
 
-/// Documents that arrive in pieces, with or without whitespace between them.
+/// An incremental parser for concatenated JSON documents, with or without whitespace between them.
 #[derive(Debug, Default)]
 pub(super) struct Documents {
-    /// What was received and not yet read; never longer than one document and one piece.
+    /// Bytes that were received but not yet parsed: at most one document and one chunk.
     buffer: Vec<u8>,
-    /// Looks for the end of a long document; a piece that does not hold it costs no parsing, so a document
-    /// that trickles in costs hardly more than one that comes at once.
+    /// Finds the end of a long document without parsing it, so that a document that arrives in many small chunks is not
+    /// parsed again for each chunk.
     end: End,
 }
 
 impl Documents {
-    /// Takes the next piece, then reads every document that is whole now; `each` may end the reading.
+    /// Appends a chunk, and calls `each` with a reader of the complete documents. `each` may stop reading early.
     ///
-    /// The type of a document usually borrows from the buffer, so `each` gets it before the buffer moves on.
+    /// A callback is used because documents borrow from the buffer, which is drained afterwards.
     pub(super) fn feed<R>(&mut self, piece: &[u8], each: R) -> Result<(), String>
     where
         R: FnOnce(&mut Reader<'_>) -> Result<(), String>,
@@ -130,7 +129,7 @@ impl Documents {
         Ok(())
     }
 
-    /// Returns whether the stream may end here: `Err` holds Go's text for what is wrong.
+    /// Checks that the stream did not end inside a document. The error uses Go's wording.
     pub(super) fn finish(&self) -> Result<(), String> {
         if self.buffer.iter().all(|byte| byte.is_ascii_whitespace()) {
             return Ok(());
@@ -139,10 +138,10 @@ impl Documents {
     }
 }
 
-/// Where the first document of a buffer ends, found by its brackets.
+/// Finds the end of the first JSON document in a buffer by counting brackets.
 #[derive(Debug, Default)]
 struct End {
-    /// Bytes looked at.
+    /// Number of bytes scanned so far.
     at: usize,
     depth: usize,
     is_in_string: bool,
@@ -150,7 +149,7 @@ struct End {
 }
 
 impl End {
-    /// Looks at what is new; the parser decides whether that was right.
+    /// Scans the new bytes, and returns whether the first document seems complete. The parser makes the final decision.
     fn is_within(&mut self, buffer: &[u8]) -> bool {
         for &byte in &buffer[self.at..] {
             self.at += 1;
@@ -172,7 +171,7 @@ impl End {
     }
 }
 
-/// The whole documents at the start of a buffer.
+/// A reader of the complete JSON documents at the start of a buffer.
 #[derive(Debug)]
 pub(super) struct Reader<'a> {
     bytes: &'a [u8],
@@ -180,7 +179,7 @@ pub(super) struct Reader<'a> {
 }
 
 impl<'a> Reader<'a> {
-    /// The next document, or `None` when more bytes are needed.
+    /// Returns the next document, or `None` if more bytes are needed.
     pub(super) fn next<T: Deserialize<'a>>(&mut self) -> Result<Option<T>, String> {
         let rest = &self.bytes[self.at..];
         let mut documents = serde_json::Deserializer::from_slice(rest).into_iter::<T>();
@@ -199,7 +198,7 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// Go's message where the text is no JSON, serde's where it is JSON of another shape.
+/// Returns Go's message for a syntax error, and serde's message for valid JSON of the wrong shape.
 fn wording(failure: &serde_json::Error, text: &[u8], alone: bool) -> String {
     error_of(text, alone).unwrap_or_else(|| format!("json: {failure}"))
 }
@@ -209,7 +208,7 @@ mod tests {
     use super::*;
 
     object! {
-        /// A line of a listing.
+        /// A sample response line with a string and a number.
         Line {
             cid: Text<'a> = "Cid",
             progress: i64 = "Progress",

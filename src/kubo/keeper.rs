@@ -1,7 +1,8 @@
-//! Temporary pins ("keepers") in the daemon, which protect blocks until their cluster pins take over.
+//! Temporary pins in the daemon, which protect added blocks from garbage collection until their cluster pins exist.
 //!
-//! Each is recorded in the database before it is pinned, so that a peer that was killed finds it again. It is in use
-//! while its [`Kept`] lives. After that it is checked from time to time, and removed once nothing depends on its blocks.
+//! Each temporary pin is recorded in the database before it is created, so that a peer finds it again after a crash. It
+//! is in use while its [`TempPinGuard`] is alive. After that it is checked periodically, and removed once nothing
+//! depends on its blocks.
 
 use std::collections::HashMap;
 use std::ops::ControlFlow;
@@ -18,49 +19,51 @@ use tracing::warn;
 use super::hold::Hold;
 use super::{Client, Error};
 
-/// Key prefix in [`Table::Meta`], followed by the root of a keeper. The value lists the CIDs that it waits for: cluster
-/// pins, or another keeper. If the list starts with the keeper's own root, another peer submits those pins.
+/// Key prefix in [`Table::Meta`], followed by the root of a temporary pin. The value lists the CIDs that the temporary
+/// pin waits for: cluster pins, or another temporary pin. If the list starts with the root itself, another peer submits
+/// those cluster pins.
 const ROW: &[u8] = store::meta::TEMP_PIN_PREFIX;
 
-/// How long submitted pins may take to get into the pinset, which takes them in batches.
+/// How long submitted pins may take to appear in the pinset, whose writes can be batched.
 const SUBMITTED_FOR: Duration = Duration::from_secs(3600);
 
-/// How long the pins of blocks from another peer may take to arrive.
+/// How long to wait for the cluster pins of blocks that another peer has sent.
 const REMOTE_PINS_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// How long the other pins of an upload may take to arrive after one of them has.
+/// How long to wait for the remaining pins of an upload after one of its pins has arrived.
 const NEXT_PIN_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// First and longest pause between two checks of a keeper without an event.
+/// Initial delay between periodic checks of a temporary pin. The delay doubles up to [`MAX_PAUSE`].
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
 const MAX_PAUSE: Duration = Duration::from_secs(30);
 
-/// The response of a cluster's proxy to an unpin of something that only its daemon pins.
+/// The error with which a cluster's IPFS proxy rejects an unpin of a CID that is not in its pinset.
 const NOT_IN_PINSET: &str = cluster_compat::api::PIN_NOT_FOUND;
 
-/// Most pins that a keeper waits for: the last ones, where there are more.
+/// Maximum number of pins that a temporary pin waits for. Of a longer list, only the last entries are used.
 const MAX_PINS: usize = 4096;
 
-/// All keepers, by their roots.
+/// The registry of all temporary pins.
 #[derive(Default)]
 pub(super) struct Keepers {
-    /// Never held over an await.
+    /// The temporary pins by root CID. The lock is never held across an await.
     by_root: Mutex<HashMap<Cid, Keeper>>,
     journal: OnceLock<Arc<dyn Kv>>,
-    /// Some are to be looked at.
+    /// Notified when a temporary pin needs to be checked.
     due: Notify,
 }
 
 struct Keeper {
-    /// What the daemon has yet to pin.
+    /// The awaited CIDs that are not pinned yet.
     pins: Vec<Cid>,
     state: State,
-    /// Until when its pins may be on their way to the pinset.
+    /// Until this time, awaited pins that are missing from the pinset may still arrive.
     expected_until: Option<Instant>,
-    /// When it is checked next without an event, and the pause after that.
+    /// Time of the next periodic check.
     check_at: Instant,
     pause: Duration,
-    /// The daemon got the request to pin it and has not answered, so it may do so after the unpin.
+    /// Whether the request that creates the temporary pin got no response. The daemon may then still create the pin
+    /// after the first unpin.
     may_come: bool,
 }
 
@@ -79,12 +82,12 @@ impl Keeper {
     }
 }
 
-/// The cluster pins that a keeper waits for.
+/// The cluster pins that a temporary pin waits for.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct AwaitedPins<'a> {
-    /// Their CIDs.
+    /// The CIDs of the cluster pins.
     pub cids: &'a [Cid],
-    /// Whether another peer submits them. They are then expected for ten minutes, also after a restart.
+    /// Whether another peer submits the pins. They are then awaited for ten minutes, also after a restart.
     pub is_remote: bool,
 }
 
@@ -101,35 +104,35 @@ impl AwaitedPins<'_> {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum State {
     Used,
-    /// To be looked at now.
+    /// The temporary pin needs to be checked now.
     Due,
-    /// To be looked at when the daemon has one of its pins, or now and then.
+    /// The temporary pin is checked periodically, and when one of its awaited pins changes.
     Waiting,
 }
 
-/// A keeper to look at.
+/// A temporary pin that is due for a check.
 pub struct DueKeeper {
-    /// What is pinned.
+    /// The CID that is pinned in the daemon.
     pub root: Cid,
-    /// What it stands in for.
+    /// The CIDs that the temporary pin still waits for.
     pub pins: Vec<Cid>,
-    /// Whether its pins may be on their way to the pinset.
+    /// Whether awaited pins that are missing from the pinset may still arrive.
     pub is_submitted: bool,
 }
 
-/// Keeps a keeper in use.
+/// A guard that marks a temporary pin as in use. The pin is not considered for removal until the guard is dropped.
 pub struct Kept {
     client: Client,
     root: Cid,
 }
 
 impl Kept {
-    /// The root of the keeper.
+    /// Returns the root CID of the temporary pin.
     pub fn root(&self) -> &Cid {
         &self.root
     }
 
-    /// Its pins were submitted; the pinset may have them later.
+    /// Drops the guard and records that the awaited pins were submitted, so they may appear in the pinset later.
     pub fn submitted(self) {
         if let Some(keeper) = self.client.inner.keepers.lock().get_mut(&self.root) {
             keeper.expected_until = Some(Instant::now() + SUBMITTED_FOR);
@@ -152,7 +155,7 @@ impl Keepers {
         self.by_root.lock()
     }
 
-    /// The daemon has `pin` now.
+    /// Stops waiting for `pin`, whose content no longer needs a temporary pin.
     pub(super) fn on_pinned(&self, pin: &Cid) {
         self.change(pin, |keeper| keeper.pins.retain(|awaited| awaited != pin));
     }
@@ -169,7 +172,7 @@ impl Keepers {
         }
     }
 
-    /// Writes the rows of some keepers in one transaction. `None` removes a row.
+    /// Writes the database rows of several temporary pins in one transaction. `None` deletes a row.
     async fn write(&self, values: Vec<(Cid, Option<Vec<u8>>)>) -> Result<(), Error> {
         let Some(journal) = self.journal.get().cloned() else { return Ok(()) };
         let written = tokio::task::spawn_blocking(move || {
@@ -188,10 +191,10 @@ impl Keepers {
     }
 }
 
-/// Key and value.
+/// The key and value of a database row.
 type Row = (Vec<u8>, Vec<u8>);
 
-/// The rows of all keepers in a database.
+/// Returns the database rows of all temporary pins.
 pub fn keeper_rows(journal: &dyn Kv) -> Result<Vec<Row>, store::Error> {
     let mut rows = Vec::new();
     store::kv::read(journal, |view| {
@@ -203,7 +206,7 @@ pub fn keeper_rows(journal: &dyn Kv) -> Result<Vec<Row>, store::Error> {
     Ok(rows)
 }
 
-/// Reads the row of a keeper.
+/// Decodes a database row into the root of a temporary pin and the CIDs that it waits for.
 fn read_row(key: &[u8], mut pins: &[u8]) -> Result<(Cid, Vec<Cid>), cid::Error> {
     let root = Cid::try_from(key.strip_prefix(ROW).unwrap_or(key))?;
     let mut found = Vec::new();
@@ -214,7 +217,8 @@ fn read_row(key: &[u8], mut pins: &[u8]) -> Result<(Cid, Vec<Cid>), cid::Error> 
 }
 
 impl Client {
-    /// Writes keepers down in `journal` from now on, and takes over those that are there. Blocks; called once.
+    /// Loads the temporary pins that are recorded in `db`, and records new ones there. Call this once. Performs
+    /// blocking I/O.
     pub fn open_keepers(&self, journal: Arc<dyn Kv>) -> Result<(), store::Error> {
         let keepers = &self.inner.keepers;
         for (key, value) in keeper_rows(&*journal)? {
@@ -231,7 +235,7 @@ impl Client {
         Ok(())
     }
 
-    /// Resolves when a keeper is to be checked.
+    /// Resolves when a temporary pin is due for a check.
     pub async fn keeper_due(&self) {
         let keepers = &self.inner.keepers;
         let check_at = |keeper: &Keeper| (keeper.state == State::Waiting).then_some(keeper.check_at);
@@ -242,7 +246,8 @@ impl Client {
         }
     }
 
-    /// The keepers that are to be checked now. With `all`, every keeper that is not in use.
+    /// Returns the temporary pins that are due, and schedules their next check. With `all`, returns every temporary pin
+    /// that is not in use.
     pub fn take_due_keepers(&self, all: bool) -> Vec<DueKeeper> {
         let (mut due, now) = (Vec::new(), Instant::now());
         for (root, keeper) in self.inner.keepers.lock().iter_mut() {
@@ -258,23 +263,24 @@ impl Client {
         due
     }
 
-    /// Whether a pin of the daemon only keeps blocks until their own pins have come.
+    /// Returns whether `cid` is the root of a temporary pin.
     pub fn is_keeper(&self, cid: &Cid) -> bool {
         self.inner.keepers.lock().contains_key(cid)
     }
 
-    /// The content of `pin` is safe without a keeper.
+    /// Records that the content of `pin` is replicated, so that temporary pins stop waiting for it.
     pub fn on_replicated(&self, pin: &Cid) {
         self.inner.keepers.on_pinned(pin);
     }
 
-    /// `pin` is not wanted any more, or never will be: the pinset decides whether keepers wait for it.
+    /// Triggers a check of the temporary pins that wait for `pin`, which was unpinned or refused. The pinset decides
+    /// whether they keep waiting.
     pub fn on_unpinned(&self, pin: &Cid) {
         self.inner.keepers.change(pin, |_| {});
     }
 
-    /// Makes the keepers of one upload wait for its pins. The last keeper waits for the pins, and the earlier ones for
-    /// that keeper, so that a long list of pins is stored once.
+    /// Makes the temporary pins of one upload wait for its cluster pins. The last temporary pin waits for the cluster
+    /// pins, and the earlier ones wait for the last, so that a long list of pins is stored only once.
     pub async fn assign_keepers(
         &self,
         earlier: &[Kept],
@@ -294,7 +300,7 @@ impl Client {
         Ok(())
     }
 
-    /// Unpins a keeper. One that stays is looked at again.
+    /// Removes a temporary pin from the daemon and the database. If that fails, the pin is checked again later.
     pub async fn dismiss_keeper(&self, root: &Cid) {
         let keepers = &self.inner.keepers;
         let mut gone = self.remove_pin(root).await;
@@ -323,13 +329,13 @@ impl Client {
 }
 
 impl Hold {
-    /// Pins a keeper, given as its nodes with the root first, and lets the daemon go. The keeper stands in for `pins`. An
-    /// error if something below it is missing.
+    /// Creates a temporary pin that waits for `pins`, and releases the GC lock. `nodes` are the DAG nodes of the
+    /// temporary pin, root first. Fails if a linked block is missing.
     pub async fn keep_until(self, keeper: Vec<Block>, pins: &[Cid], n_bytes: u64) -> Result<Kept, Error> {
         self.keep_for(keeper, AwaitedPins { cids: pins, is_remote: false }, n_bytes).await
     }
 
-    /// As [`Hold::keep_until`], for pins that another peer may submit.
+    /// Like [`GcLock::keep_until`], but the awaited pins may be submitted by another peer.
     pub async fn keep_for(
         self,
         keeper: Vec<Block>,

@@ -1,21 +1,23 @@
-//! Kubo's RPC, as a client.
+//! A client of Kubo's RPC API.
 //!
 //! ```text
-//!  pin  ls  block  repo  swarm  config      the calls, as the daemon names them
+//!  pin  ls  block  repo  swarm  config      one module per group of Kubo commands
 //!          └─────┬─────┘
-//!             request      the rate limit (throttle), redirects, status → Error, limits, trailers
+//!             request      rate limiting (throttle), redirects, errors, deadlines, trailers
 //!                │
-//!         http::client     connections, kept idle between requests
+//!         http::client     the connection pool
 //! ```
 //!
-//! - Requests are those of the reference byte for byte: names, order and spelling of headers, order of query
-//!   parameters. That, and trailers, is why connections are hyper's own and not reqwest's: reqwest always adds
-//!   an `Accept` line, and its body stream drops the trailer in which Kubo reports a late failure.
-//! - The room spawns nothing. A request lives in the future of its caller; dropping that aborts it.
-//! - Nothing is retried here; the tracker does that. The only exception is a request that was never sent because
-//!   an idle connection had been closed.
-//! - Whatever the daemon sends is bounded: heads, error texts, documents of a stream, whole replies.
-//! - A failure after the first byte of output, in the trailer or as an error line, is a failure of the call.
+//! - Requests match those of the Go implementation byte for byte, including the spelling and order of headers and the
+//!   order of query parameters. The client uses hyper directly, because reqwest always adds an `Accept` header and
+//!   drops the trailer in which Kubo reports a late failure.
+//! - This crate spawns no tasks. A request runs in its caller's future, and dropping the future aborts the request.
+//! - Failed requests are not retried here; the tracker does that. The only exception is a request that was never sent
+//!   because its pooled connection had been closed.
+//! - Everything that the daemon sends has a size limit: headers, error texts, streamed documents and whole responses.
+//! - A failure that the daemon reports after its first output, in a trailer or an error line, fails the call.
+//!
+//! The modules `gc_lock` and `temp_pin` protect newly added blocks from garbage collection.
 
 mod block;
 mod config;
@@ -57,72 +59,72 @@ pub use self::pin::Progress;
 use self::request::{Daemon, Limit};
 pub use self::verify::Verified;
 
-/// Pause between two tries while the daemon is not there yet.
+/// Delay between connection attempts while waiting for the daemon to start.
 const READY_PAUSE: Duration = Duration::from_secs(1);
 
-/// Tries between two warnings while the daemon is not there yet.
+/// Number of failed attempts between two warnings while waiting for the daemon to start.
 const TRIES_PER_WARNING: u64 = 10;
 
-/// Why a call to the daemon failed. The text is the reference's.
+/// The error of a call to the daemon. The messages match the Go implementation.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// The daemon answered with an error document, or reported a failure after its first output (status 200).
+    /// The daemon returned a JSON error, or reported a failure after its first output (with status 200).
     #[error("IPFS error ({path}). Code: {status}. Message: {message}")]
     Daemon {
-        /// The request: everything after `/api/v0/`.
+        /// The request path and query after `/api/v0/`.
         path: String,
-        /// The HTTP status.
+        /// The HTTP status code.
         status: u16,
-        /// The daemon's message.
+        /// The daemon's error message.
         message: String,
     },
-    /// Something answered, but not as a daemon does.
+    /// The server returned an error status with a body that is not one of Kubo's JSON errors.
     #[error("IPFS request failed (is it running?) ({path}). Code {status}: {body}")]
     Refused {
-        /// The request: everything after `/api/v0/`.
+        /// The request path and query after `/api/v0/`.
         path: String,
-        /// The HTTP status.
+        /// The HTTP status code.
         status: u16,
-        /// The body as it came.
+        /// The response body, unparsed.
         body: String,
     },
-    /// There was no response.
+    /// The request got no response.
     #[error("{method} \"{url}\": {cause}")]
     Unreachable {
         /// `Post`, or `Get` after a redirect.
         method: &'static str,
-        /// The request.
+        /// The URL of the request.
         url: String,
-        /// Go's message for what happened.
+        /// The cause of the failure, in Go's wording.
         cause: String,
     },
-    /// The call took too long, or its pin stalled, while it waited for its turn or read the reply.
+    /// The call timed out or stalled while it waited for the rate limiter or read the response.
     #[error("{0}")]
     Limit(#[from] Cause),
-    /// The reply could not be read or makes no sense.
+    /// The response could not be read or is malformed.
     #[error("{0}")]
     Reply(String),
-    /// `unpin_disable` is set.
+    /// The unpin was refused because `unpin_disable` is set.
     #[error("ipfs unpinning is disallowed by configuration on this peer")]
     UnpinDisabled,
     /// A block stream ended before its first block.
     #[error("BlockStream: no blocks to peek in blocks channel")]
     NoBlocks,
-    /// The argument was wrong; no request was sent.
+    /// An argument or configuration value is invalid.
     #[error("{0}")]
     Argument(String),
-    /// What is about to be pinned could not be written down.
+    /// A temporary pin could not be recorded in the database.
     #[error("noting a pin of the daemon: {0}")]
     Journal(String),
 }
 
 impl Error {
-    /// Whether a pin was ended because it made no progress.
+    /// Returns whether a pin was aborted because it made no progress.
     pub fn is_stall(&self) -> bool {
         self.was_ended_by(Cause::Canceled)
     }
 
-    /// Whether a call was ended because it took too long.
+    /// Returns whether a call was aborted because its deadline passed.
     pub fn is_late(&self) -> bool {
         self.was_ended_by(Cause::DeadlineExceeded)
     }
@@ -136,49 +138,50 @@ impl Error {
     }
 }
 
-/// Why a call was ended from our side.
+/// The reason why the client aborted a call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Cause {
-    /// Its time was over.
+    /// The deadline of the call passed.
     #[error("context deadline exceeded")]
     DeadlineExceeded,
-    /// A pin made no progress.
+    /// A pin made no progress for `pin_timeout`.
     #[error("context canceled")]
     Canceled,
 }
 
-/// How the daemon holds a CID.
+/// The pin status of a CID in the daemon.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum IpfsPinStatus {
-    /// It sent something unknown.
+    /// The daemon reported an unknown pin type.
     Bug,
-    /// It could not be queried.
+    /// The daemon could not be queried.
     Error,
-    /// The block alone.
+    /// Only the root block is pinned.
     Direct,
-    /// The whole DAG.
+    /// The whole DAG is pinned.
     Recursive,
-    /// As part of another DAG.
+    /// The block is pinned as part of another DAG.
     Indirect,
-    /// Not at all.
+    /// The CID is not pinned.
     Unpinned,
-    /// The daemon is another cluster, which has accepted the pin and is this far with it.
+    /// The daemon is the IPFS proxy of a nested cluster, which has accepted the pin and reports this status for it.
     Below(TrackerStatus),
 }
 
 impl IpfsPinStatus {
-    /// Reads the type in a line of `pin/ls`.
+    /// Parses the `Type` field of a `pin/ls` line.
     pub fn parse(text: &str) -> Self {
         match text {
             "direct" => Self::Direct,
             _ if text.starts_with("recursive") => Self::Recursive,
-            // the line goes on: `indirect through <cid>`
+            // The full text is `indirect through <cid>`.
             _ if text.starts_with("indirect") => Self::Indirect,
             _ => Self::Bug,
         }
     }
 
-    /// Whether this is what a pin of this depth asks for. A cluster that failed to pin is queried again.
+    /// Returns whether this status satisfies a pin of the given depth. Every status of a nested cluster does, except
+    /// `pin_error`.
     pub fn is_pinned(self, depth: i64) -> bool {
         match (self, depth) {
             (Self::Below(status), _) => status != TrackerStatus::PIN_ERROR,
@@ -187,7 +190,7 @@ impl IpfsPinStatus {
         }
     }
 
-    /// The status of an item in the pinset whose CID is held this way.
+    /// Converts the daemon's status of a CID to the tracker status of its cluster pin.
     pub fn to_tracker_status(self) -> TrackerStatus {
         match self {
             Self::Direct | Self::Recursive => TrackerStatus::PINNED,
@@ -199,24 +202,24 @@ impl IpfsPinStatus {
     }
 }
 
-/// What a client needs to know, once read from the configuration.
+/// The settings of a [`Client`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Options {
-    /// Multiaddress of the daemon's RPC, `/unix/<path>` for a socket.
+    /// Multiaddress of the daemon's RPC API, or `/unix/<path>` for a Unix socket.
     pub node_multiaddress: String,
-    /// Limit of every short request. Zero: all of them fail at once.
+    /// Timeout of short requests. If it is zero, they all fail immediately.
     pub ipfs_request_timeout: Duration,
-    /// Longest silence from the daemon while pinning; pins themselves may take hours. Zero: none.
+    /// How long a pin may make no progress; the whole pin may take hours. Zero disables the timeout.
     pub pin_timeout: Duration,
-    /// Limit of `pin/rm`. Zero: all of them fail at once.
+    /// Timeout of `pin/rm`. If it is zero, every unpin fails immediately.
     pub unpin_timeout: Duration,
-    /// Limit of `repo/gc`. Zero: all of them fail at once.
+    /// Timeout of `repo/gc`. If it is zero, every garbage collection fails immediately.
     pub repogc_timeout: Duration,
-    /// Events between two informer triggers. Zero: never.
+    /// Number of events between two notifications of [`Client::informer_trigger`]. Zero disables them.
     pub informer_trigger_interval: u64,
-    /// Refuse to unpin.
+    /// Whether the client refuses to unpin.
     pub unpin_disable: bool,
-    /// The `Authorization` that the daemon wants.
+    /// The credentials for the daemon's `Authorization` header.
     pub api_auth: ApiAuth,
 }
 
@@ -235,7 +238,7 @@ impl From<&IpfsHttp> for Options {
     }
 }
 
-/// A client of one daemon. Clones share connections, rate limit and counters.
+/// A client of one IPFS daemon. Clones share the connections, the rate limiter and the counters.
 #[derive(Clone)]
 pub struct Client {
     inner: Arc<Inner>,
@@ -244,7 +247,7 @@ pub struct Client {
 struct Inner {
     options: Options,
     daemon: Arc<Daemon>,
-    /// Events since the last trigger.
+    /// Number of events since the informers were last triggered.
     events: AtomicU64,
     keepers: Keepers,
     lookup_breaker: LookupBreaker,
@@ -260,7 +263,7 @@ impl fmt::Debug for Client {
 }
 
 impl Client {
-    /// A client as configured; no request is sent yet.
+    /// Creates a client from the `ipfshttp` configuration section, without contacting the daemon.
     pub fn new(config: &IpfsHttp) -> Result<Self, Error> {
         let mut options = Options::from(config);
         let file = &config.api_auth_file;
@@ -273,7 +276,7 @@ impl Client {
         Self::with_options(options)
     }
 
-    /// A client with these options; no request is sent yet.
+    /// Creates a client with the given options, without contacting the daemon.
     pub fn with_options(options: Options) -> Result<Self, Error> {
         let address = &options.node_multiaddress;
         let address = endpoint(&parse_multiaddr(address).map_err(Error::Argument)?)
@@ -302,7 +305,7 @@ impl Client {
         self.inner.daemon.authorization.clone()
     }
 
-    /// Waits until the daemon answers with its id, or until `stop`; answers whether it did.
+    /// Polls the daemon's `id` command until it succeeds. Returns false if `stop` is cancelled first.
     pub async fn wait_ready(&self, stop: &CancellationToken) -> bool {
         let mut n_tries: u64 = 0;
         loop {
@@ -326,18 +329,19 @@ impl Client {
         }
     }
 
-    /// Notified at every n-th event (a pin starts or ends, a block stream or a collection ends); then the
-    /// informers' metrics are worth publishing. One waiter.
+    /// Returns the signal for publishing fresh informer metrics. It wakes one waiter after every
+    /// `informer_trigger_interval` events. An event is the start or end of a pin, or the end of a block stream or a
+    /// garbage collection.
     pub fn informer_trigger(&self) -> Arc<Notify> {
         Arc::clone(&self.inner.trigger)
     }
 
-    /// Longest silence of a pin; zero is no limit.
+    /// Returns how long a pin may make no progress. Zero means no limit.
     pub fn pin_timeout(&self) -> Duration {
         self.inner.options.pin_timeout
     }
 
-    /// Whether another cluster's proxy answers in place of a daemon, as far as its lists of pins have shown.
+    /// Returns whether the daemon is the IPFS proxy of a nested cluster, according to the last `pin/ls` response.
     pub fn is_cluster(&self) -> bool {
         self.inner.daemon.is_cluster.load(Ordering::Relaxed)
     }
@@ -350,7 +354,7 @@ impl Client {
         }
     }
 
-    /// Counts an event when it is dropped, however its scope ends.
+    /// Returns a guard that counts one informer event when it is dropped.
     fn event_at_end(&self) -> EventAtEnd<'_> {
         EventAtEnd(self)
     }

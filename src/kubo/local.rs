@@ -13,35 +13,34 @@ use super::pin::{Progress, Stall};
 use super::request::Limit;
 use super::{Client, Error};
 
-/// Timeout of a lookup, and how long the daemon may take to begin pinning local blocks.
+/// Timeout of a block lookup, and how long the daemon may take to begin pinning local blocks.
 const LOCAL_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How long lookups are skipped after the daemon did not answer one in time, so that a hanging daemon does not delay
-/// every pin request.
+/// How long lookups are skipped after one has timed out, so that a hanging daemon does not delay every pin request.
 const SKIP_AFTER_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How long lookups are skipped after the daemon answered that it has no `block/stat`.
+/// How long lookups are skipped after the daemon has reported that it has no `block/stat` command.
 const SKIP_IF_UNSUPPORTED: Duration = Duration::from_secs(600);
 
-/// Why local blocks could not be pinned in time.
+/// The error message if the daemon does not begin to pin local blocks in time.
 const BUSY: &str = "the IPFS daemon cannot pin while it collects garbage or waits to; try again later";
 
-/// What the daemon has of a pin's content.
+/// How much of a pin's content the daemon had locally.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LocalContent {
-    /// It had the pin already.
+    /// The daemon already had the pin.
     WasPinned,
-    /// It had all blocks, and has pinned them now.
+    /// The daemon had all blocks, and has now pinned them.
     Pinned,
-    /// It has the root block, but not everything below it. Nothing was pinned.
+    /// The daemon has the root block, but not the whole DAG. Nothing was pinned.
     Incomplete,
-    /// It does not have the root block.
+    /// The daemon does not have the root block.
     Absent,
-    /// It has no command to look up a block. Every Kubo has one.
+    /// The daemon has no `block/stat` command. This never happens with Kubo.
     Unsupported,
 }
 
-/// A circuit breaker for lookups: until when they are skipped, and with which result.
+/// A circuit breaker for block lookups. While open, it holds its expiry time and the result to return instead.
 #[derive(Default)]
 pub(super) struct LookupBreaker(Mutex<Option<(Instant, Result<LocalContent, Error>)>>);
 
@@ -117,7 +116,7 @@ impl Client {
         Ok(())
     }
 
-    /// Whether the daemon pins a CID, recursively or directly.
+    /// Returns whether the daemon has a recursive or direct pin of the CID.
     pub async fn has_pin(&self, cid: &Cid) -> Result<bool, Error> {
         for depth in [-1, 0] {
             if self.pin_ls_cid(cid, depth).await? != super::IpfsPinStatus::Unpinned {

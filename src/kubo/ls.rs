@@ -1,4 +1,4 @@
-//! `pin/ls`: one CID, or all of a type.
+//! The `pin/ls` command, for given CIDs or for all pins of a type.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -15,11 +15,11 @@ use super::request::{Limit, Reply};
 use super::upload::Outgoing;
 use super::{Cause, Client, Error, Inner, IpfsPinStatus};
 
-/// End of the message for a CID that is not pinned, the only such text that is recognised.
+/// Suffix of the daemon's error message for a CID that is not pinned.
 const NOT_PINNED: &str = "not pinned";
 
 json::object! {
-    /// A line of `pin/ls`, or the error line that ends it.
+    /// One line of a `pin/ls` response: a pin, or a final error.
     LsLine {
         cid: Text<'a> = "Cid",
         kind: Text<'a> = "Type",
@@ -39,12 +39,12 @@ impl LsLine<'_> {
 }
 
 impl Client {
-    /// How the daemon holds `cid`, with a request for the type that a pin of this depth would have.
+    /// Returns the daemon's pin status of `cid`, querying only the pin type that matches `depth`.
     pub async fn pin_ls_cid(&self, cid: &Cid, depth: i64) -> Result<IpfsPinStatus, Error> {
         Ok(self.pin_state(cid, depth).await?.0)
     }
 
-    /// As [`Client::pin_ls_cid`], with the reason that a cluster below gives for an error.
+    /// Like [`Client::pin_ls_cid`], but also returns the error message that a nested cluster reports for the pin.
     pub async fn pin_state(&self, cid: &Cid, depth: i64) -> Result<(IpfsPinStatus, String), Error> {
         let kind = match depth {
             0 => "direct",
@@ -87,7 +87,7 @@ impl Client {
                 return Err(reply.failure(message));
             }
             if let Some(state) = found {
-                // What follows the first line is the end of the reply, or a late failure in its trailer.
+                // The rest of the response is read because its trailer may report a late failure.
                 reply.finish().await?;
                 return Ok(state);
             }
@@ -97,7 +97,7 @@ impl Client {
         Err(Error::Reply("EOF".into()))
     }
 
-    /// Whether the daemon holds all of these, as pins of this depth. One question for all of them.
+    /// Returns whether the daemon pins all of `cids` with the type that matches `depth`. Uses a single request.
     pub async fn holds_all(&self, cids: &[Cid], depth: i64) -> Result<bool, Error> {
         if cids.is_empty() {
             return Ok(true);
@@ -105,7 +105,8 @@ impl Client {
         let kind = if depth == 0 { "direct" } else { "recursive" };
         let args: String = cids.iter().map(|cid| format!("&arg={cid}")).collect();
         let path = format!("pin/ls?stream=true&type={kind}{args}");
-        // Kubo ends at the first CID that it lacks: by its status, or behind the lines of the others in the trailer
+        // Kubo stops at the first unpinned CID. It reports the error in the status, or in the trailer if it has already
+        // sent lines.
         match self.count_lines(&path).await {
             Err(Error::Daemon { message, .. }) if message.ends_with(NOT_PINNED) => Ok(false),
             n_held => Ok(n_held? == cids.len()),
@@ -130,13 +131,13 @@ impl Client {
         failure.map_or(Ok(n_held), |message| Err(reply.failure(message)))
     }
 
-    /// Everything the daemon holds as one of `types`, type after type, as it arrives. The request timeout is for
-    /// the whole listing. The first error ends it.
+    /// Streams all of the daemon's pins of the given types, one type after another. The request timeout applies to the
+    /// whole listing. The stream ends after the first error.
     pub fn pin_ls(
         &self,
         types: &'static [&'static str],
     ) -> BoxStream<'static, Result<(Cid, IpfsPinStatus), Error>> {
-        // Boxed: the state is passed from item to item, and a reply is large.
+        // The state is boxed because it is large and `unfold` moves it for every item.
         let listing = Box::new(Listing {
             client: Arc::clone(&self.inner),
             types,
@@ -160,8 +161,8 @@ impl Client {
 }
 
 impl Inner {
-    /// Asks for pins. A daemon gets the reference's request; another cluster in its place, known by its reply, is
-    /// also asked how far its pins are.
+    /// Sends a `pin/ls` request. If the response identifies a nested cluster, this request is repeated with
+    /// `cluster-status=true`, and later requests include that parameter from the start.
     async fn list(&self, path: &str, limit: Limit) -> Result<Reply, Error> {
         let is_cluster = || self.daemon.is_cluster.load(Ordering::Relaxed);
         if !is_cluster() {
@@ -174,18 +175,18 @@ impl Inner {
     }
 }
 
-/// A listing in progress. It holds one piece of the reply at a time.
+/// A `pin/ls` listing in progress. It buffers one chunk of the response at a time.
 struct Listing {
     client: Arc<Inner>,
-    /// Those not requested yet.
+    /// The pin types that have not been requested yet.
     types: &'static [&'static str],
     limit: Limit,
     reply: Option<Reply>,
     documents: Documents,
-    /// The lines of the last piece.
+    /// Parsed lines of the last chunk that have not been yielded yet.
     ready: VecDeque<Result<(Cid, IpfsPinStatus), Error>>,
     is_over: bool,
-    /// Pins so far.
+    /// Number of pins listed so far.
     n_listed: i64,
 }
 
@@ -204,7 +205,7 @@ impl Listing {
         }
     }
 
-    /// Reads one piece more, asks for the next type, or notices the end.
+    /// Reads the next chunk, requests the next pin type, or marks the listing as finished.
     async fn advance(&mut self) -> Result<(), Error> {
         let Some(reply) = self.reply.as_mut() else {
             let Some((kind, rest)) = self.types.split_first() else {
@@ -245,7 +246,7 @@ impl Listing {
             Ok(())
         });
         if let Err(text) = read {
-            // The lines before the broken one are delivered first.
+            // The error is queued last, so that the valid lines before it are delivered first.
             self.ready.push_back(Err(undecodable(text)));
         }
         Ok(())

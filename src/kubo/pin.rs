@@ -1,4 +1,4 @@
-//! `pin/add`, `pin/update` and `pin/rm`.
+//! The `pin/add`, `pin/update` and `pin/rm` commands.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
@@ -15,41 +15,41 @@ use super::request::Limit;
 use super::upload::Outgoing;
 use super::{Cause, Client, Error, LocalContent};
 
-/// Origins that the daemon connects to before it pins.
+/// Maximum number of a pin's origins that the daemon is asked to connect to.
 const MAX_ORIGINS: usize = 10;
 
-/// Kubo's message for a `pin/rm` of what is not pinned, compared as a whole. (Go: boxo `pinning/pinner`)
+/// Kubo's exact error message for `pin/rm` of a CID that is not pinned. Go: boxo, `pinning/pinner`.
 const NOT_PINNED: &str = "not pinned or pinned indirectly";
 
 json::object! {
-    /// A line of `pin/add`.
+    /// One line of a `pin/add` response.
     ProgressLine {
         progress: i64 = "Progress",
         message: Text<'a> = "Message",
     }
 }
 
-/// How far the daemon is with a pin.
+/// The progress of a running pin request.
 #[derive(Debug, Default)]
 pub struct Progress {
-    /// Blocks that it has for the pin.
+    /// Number of blocks that the daemon has fetched or found for the pin.
     pub n_blocks: AtomicU64,
-    /// Whether there was a first one, or progress cannot be seen.
+    /// Whether the first block has arrived. Also set for requests that report no progress.
     pub has_begun: AtomicBool,
 }
 
 impl Client {
-    /// Makes the daemon hold `pin`, unless it already does. Takes as long as there is progress.
+    /// Pins `pin` in the daemon, unless it is already pinned. There is no deadline as long as the pin makes progress.
     pub async fn pin(&self, pin: &Pin) -> Result<(), Error> {
         self.pin_counting(pin, &Progress::default()).await
     }
 
-    /// The same; `progress` follows.
+    /// Like [`Client::pin`], but reports to `progress`.
     pub async fn pin_counting(&self, pin: &Pin, progress: &Progress) -> Result<(), Error> {
         self.pin_after_lookup(pin, None, progress).await
     }
 
-    /// The same, given what [`Client::pin_local`] found a moment ago.
+    /// Like [`Client::pin_counting`], but reuses a recent result of [`Client::pin_local`] to skip the `pin/ls` request.
     pub async fn pin_after_lookup(
         &self,
         pin: &Pin,
@@ -79,7 +79,7 @@ impl Client {
         let work = self.fetch(pin, progress);
         tokio::pin!(work);
         loop {
-            // Connections still being made when the work ends are dropped with it.
+            // Connection attempts that are still pending when the pin ends are dropped.
             tokio::select! {
                 biased;
                 result = &mut work => return result,
@@ -96,12 +96,11 @@ impl Client {
                 PinMode::Recursive => -1,
                 PinMode::Direct => 0,
             };
-            // An old pin that cannot be requested is one that is not there.
+            // If the status of the old pin cannot be queried, it is treated as not pinned.
             if self.pin_ls_cid(from, depth).await.is_ok_and(|status| status.is_pinned(-1)) {
                 self.fetch_root(&pin.cid).await?;
-                // The old pin may be on its way out, or the daemon was silent for too long, which it always is until
-                // an update is done. What is there of the content need not be fetched again either way, and a new
-                // pin reports its progress.
+                // A failed update falls back to `pin/add`. The old pin may just have been removed, or the update may
+                // have timed out, since `pin/update` reports no progress. Blocks that were already fetched are reused.
                 progress.has_begun.store(true, Ordering::Relaxed);
                 match self.pin_update(from, &pin.cid).await {
                     Ok(()) => return Ok(()),
@@ -119,10 +118,12 @@ impl Client {
         Ok(())
     }
 
-    /// Waits until the daemon has the root of a pin; an error if there was none for as long as a pin may make no progress.
+    /// Waits until the daemon has the root block of a pin. Fails only if the block does not arrive within
+    /// `pin_timeout`.
     ///
-    /// `pin/update` holds the daemon's pin lock from its start, so collections and adds would wait for a root that
-    /// no peer has. `pin/add` fetches the root before it takes the lock. What else may be wrong `pin/update` reports.
+    /// `pin/update` takes the daemon's pin lock at its start, so an unavailable root would block garbage collections
+    /// and adds. (`pin/add` fetches the root before it takes the lock.) Other errors are left for the next request to
+    /// report.
     pub(super) async fn fetch_root(&self, root: &Cid) -> Result<(), Error> {
         let stall = Stall { span: self.inner.options.pin_timeout, start: Instant::now() };
         match self.inner.daemon.call(&format!("block/stat?arg={root}"), stall.limit(stall.start)).await {
@@ -153,8 +154,8 @@ impl Client {
         self.follow_pin(&path, self.inner.options.pin_timeout, progress).await
     }
 
-    /// Sends a `pin/add` request and follows its progress. It may be silent for `first_timeout` at first, and for
-    /// `pin_timeout` after it has made progress.
+    /// Sends a `pin/add` request and follows its progress. The first block must arrive within `first_timeout`; after
+    /// that, the stall timeout is `pin_timeout`.
     pub(super) async fn follow_pin(
         &self,
         path: &str,
@@ -195,7 +196,7 @@ impl Client {
         documents.finish().map_err(Error::Reply)
     }
 
-    /// Makes the daemon drop `cid`; if it does not hold it, that is fine.
+    /// Unpins `cid` in the daemon. Idempotent: succeeds if the CID is not pinned.
     pub async fn unpin(&self, cid: &Cid) -> Result<(), Error> {
         self.on_unpinned(cid);
         if self.inner.options.unpin_disable {
@@ -221,16 +222,16 @@ impl Client {
     }
 }
 
-/// The rule that ends a pin without progress: looked at every `span` from the start, it ends when the last
-/// progress is at least `span` old. So silence is noticed after one to two spans.
+/// Stall detection for pins. A check runs every `period` after `start`, and aborts the pin if its last progress is at
+/// least one period old. A stall is therefore detected after one to two periods.
 pub(super) struct Stall {
-    /// Zero: no limit.
+    /// Interval between checks. Zero disables stall detection.
     pub(super) span: Duration,
     pub(super) start: Instant,
 }
 
 impl Stall {
-    /// The look that ends the pin if nothing comes after `progress_at`.
+    /// Returns the time of the check that aborts the pin if it makes no progress after `progress_at`.
     pub(super) fn limit(&self, progress_at: Instant) -> Limit {
         let span = self.span.as_nanos();
         if span == 0 {

@@ -1,4 +1,4 @@
-//! `repo/stat`, `repo/gc` and `block/get`.
+//! The `repo/stat`, `repo/gc`, `files/stat` and `block/get` commands.
 
 use bytes::Bytes;
 use cluster_compat::types::{Cid, IpfsRepoStat, RepoGcKey, parse_cid};
@@ -9,11 +9,11 @@ use super::request::Limit;
 use super::upload::Outgoing;
 use super::{Client, Error};
 
-/// Kubo's summary of errors it has already listed line by line.
+/// Kubo's final message after a garbage collection whose errors it has already listed line by line.
 const GC_SUMMARY: &str = "encountered errors during gc run";
 
 json::object! {
-    /// `repo/stat`.
+    /// The response of `repo/stat`.
     RepoStatReply {
         repo_size: u64 = "RepoSize",
         storage_max: u64 = "StorageMax",
@@ -21,21 +21,21 @@ json::object! {
 }
 
 json::object! {
-    /// `files/stat`.
+    /// The response of `files/stat`.
     FileStatReply {
         size: u64 = "CumulativeSize",
     }
 }
 
 json::object! {
-    /// `{"/":"<cid>"}`.
+    /// A CID in the JSON form `{"/":"<cid>"}`.
     Link {
         cid: Text<'a> = "/",
     }
 }
 
 json::object! {
-    /// A line of `repo/gc`.
+    /// One line of a `repo/gc` response.
     GcLine {
         key: Link<'a> = "Key",
         error: Text<'a> = "Error",
@@ -44,7 +44,7 @@ json::object! {
 }
 
 impl Client {
-    /// How large the repository is, and how large it may become.
+    /// Returns the current and the maximum size of the daemon's repository.
     pub async fn repo_stat(&self) -> Result<IpfsRepoStat, Error> {
         let body = self.inner.daemon.call("repo/stat?size-only=true", self.request_limit()).await?;
         let reply: RepoStatReply<'_> = json::document(&body).map_err(|text| {
@@ -54,7 +54,7 @@ impl Client {
         Ok(IpfsRepoStat { repo_size: reply.repo_size, storage_max: reply.storage_max })
     }
 
-    /// Bytes of a whole DAG, as its root has them.
+    /// Returns the cumulative size of a DAG in bytes, as recorded in its root block.
     pub async fn size_of(&self, cid: &Cid) -> Result<u64, Error> {
         let body =
             self.inner.daemon.call(&format!("files/stat?arg=/ipfs/{cid}"), self.request_limit()).await?;
@@ -62,7 +62,7 @@ impl Client {
         Ok(reply.size)
     }
 
-    /// Collects garbage. What was collected before a failure is returned beside it.
+    /// Runs a garbage collection. Returns the removed blocks, and the error if the collection ended early.
     pub async fn repo_gc(&self) -> (Vec<RepoGcKey>, Option<Error>) {
         let mut keys = Vec::new();
         let result = self.collect(&mut keys).await;
@@ -110,7 +110,7 @@ impl Client {
         documents.finish().map_err(Error::Reply)
     }
 
-    /// The bytes of a block.
+    /// Returns the content of a block.
     pub async fn block_get(&self, cid: &Cid) -> Result<Bytes, Error> {
         self.inner.daemon.call(&format!("block/get?arg={cid}"), self.request_limit()).await
     }

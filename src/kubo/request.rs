@@ -1,4 +1,4 @@
-//! One call: the rate limit, a connection, redirects, the status, and the reply as it arrives.
+//! The HTTP layer of a call: rate limiting, redirects, status handling and streaming of the response.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -29,28 +29,28 @@ use super::traced::Traced;
 use super::upload::Outgoing;
 use super::{Cause, Error};
 
-/// Redirects that are followed (Go: `net/http`, `defaultCheckRedirect`).
+/// Maximum number of redirects to follow. Go: `net/http`, `defaultCheckRedirect`.
 const MAX_REDIRECTS: usize = 10;
 
-/// Bytes of a refusal that become part of an error.
+/// Maximum number of bytes that are read from the body of an error response.
 const MAX_ERROR_BYTES: usize = 64 * 1024;
 
-/// Longest reply that is read as a whole; the longest real ones are blocks and lists of peers.
+/// Maximum size of a response that is buffered in memory. The largest real ones are blocks and peer lists.
 const MAX_REPLY_BYTES: usize = 64 << 20;
 
-/// Frames of a reply between two looks at the clock.
+/// Number of immediately available response frames between two checks of the deadline.
 const FRAMES_PER_LOOK: u32 = 32;
 
-/// What a cluster's proxy calls itself where it answers for the daemon. (Go: `ipfsproxy.go`, setHeaders)
+/// Prefix of the `Server` header that a cluster's IPFS proxy sends. Go: `ipfsproxy.go`, `setHeaders`.
 const PROXY: &[u8] = b"ipfs-cluster/ipfsproxy/";
 
-/// Trailer in which Kubo reports a failure after the first byte of output.
+/// The HTTP trailer in which Kubo reports a failure after the first byte of output.
 const STREAM_ERROR: &str = "x-stream-error";
 
-/// Go's own name; Kubo turns browsers and `/kubo/` clients of other versions away.
+/// Go's default user agent. Kubo rejects browsers, and `/kubo/` clients of another version.
 const AGENT: HeaderValue = HeaderValue::from_static("Go-http-client/1.1");
 
-/// Until when a call may last, and its error when that is over.
+/// An optional deadline for a call, and the error to return when it passes.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Limit {
     pub(super) at: Option<Instant>,
@@ -79,32 +79,32 @@ impl Limit {
 }
 
 json::object! {
-    /// The document of an error.
+    /// The JSON body of an error response.
     ErrorReply {
         message: Text<'a> = "Message",
     }
 }
 
-/// The head of an answer, and the body behind it.
+/// An HTTP response whose body has not been read yet.
 type Answer = Response<client::Reply<Outgoing>>;
 
-/// The daemon: its address and its rate limit.
+/// The HTTP endpoint of the daemon, with its connection pool and rate limiter.
 #[derive(Debug)]
 pub(super) struct Daemon {
-    /// Connections to the daemon, or to the proxy before it.
+    /// Connections to the daemon, or to the HTTP proxy if there is one.
     server: Client<Outgoing>,
     proxy: Option<HttpProxy>,
     is_unix: bool,
-    /// What stands before the path in a URL, as Go prints it in errors.
+    /// The scheme and host of request URLs, as Go prints them in errors.
     origin: String,
     host: HeaderValue,
     pub(super) authorization: Option<HeaderValue>,
     throttle: Throttle,
-    /// Whether another cluster's proxy answers in its place, as the last `pin/ls` showed.
+    /// Whether the last `pin/ls` response came from the IPFS proxy of a nested cluster.
     pub(super) is_cluster: AtomicBool,
 }
 
-/// Counts a request that ends in any way without a response.
+/// A guard that reports a failure to the rate limiter if its request ends without a response.
 struct InFlight<'a> {
     throttle: &'a Throttle,
     answered: bool,
@@ -118,17 +118,17 @@ impl Drop for InFlight<'_> {
     }
 }
 
-/// Header lines that not all requests have.
+/// Optional request headers.
 #[derive(Clone)]
 struct Extra {
     content_type: Option<HeaderValue>,
     traceparent: Option<HeaderValue>,
 }
 
-/// Where a request goes; a redirect changes it.
+/// The destination of a request, which changes with each redirect.
 struct Target {
     method: Method,
-    /// `None` is the daemon itself.
+    /// The host that a redirect named, or `None` for the daemon itself.
     elsewhere: Option<Endpoint>,
     uri: Uri,
 }
@@ -141,7 +141,7 @@ impl Daemon {
         let host =
             HeaderValue::try_from(&host).map_err(|_| Error::Reply(format!("{host} is not a host name")))?;
         let mut authorization = auth.header().map(HeaderValue::try_from).transpose().map_err(|_| {
-            // the secret is not part of the message
+            // The message must not include the secret.
             Error::Argument("ipfshttp.api_auth cannot be sent in a header".into())
         })?;
         if let Some(value) = &mut authorization {
@@ -158,7 +158,7 @@ impl Daemon {
         self.throttle.is_open()
     }
 
-    /// Posts without a body and reads the whole reply.
+    /// Sends a POST request without a body, and returns the complete response body.
     pub(super) async fn call(self: &Arc<Self>, path: &str, limit: Limit) -> Result<Bytes, Error> {
         let mut reply = self.post(path, None, Outgoing::Empty, limit).await?;
         let Some(first) = reply.piece().await? else { return Ok(Bytes::new()) };
@@ -175,7 +175,8 @@ impl Daemon {
         Ok(whole.freeze())
     }
 
-    /// Posts and returns the reply once its status is known to be 200. `path` is all that follows `/api/v0/`.
+    /// Sends a POST request, and returns the response for streaming if its status is 200. `path` is the part of the URL
+    /// after `/api/v0/`.
     pub(super) async fn post(
         self: &Arc<Self>,
         path: &str,
@@ -223,7 +224,7 @@ impl Daemon {
         failure
     }
 
-    /// Sends a request and follows where the replies lead.
+    /// Sends a request and follows redirects.
     async fn exchange(
         self: &Arc<Self>,
         path: &str,
@@ -269,7 +270,7 @@ impl Daemon {
         }
     }
 
-    /// Begins a request whose body comes later, on a connection of its own. Redirects are not followed.
+    /// Starts a request on a dedicated connection, with a body that is supplied later. Redirects are not followed.
     pub(super) async fn post_later(
         self: &Arc<Self>,
         path: &str,
@@ -305,7 +306,7 @@ impl Daemon {
         Error::Unreachable { method, url: format!("{origin}{}", target.uri), cause: cause.to_string() }
     }
 
-    /// The head as Go writes it: names, order, the empty content type.
+    /// Builds a request with the same headers as Go, in the same order, including an empty `Content-Type`.
     fn request(
         &self,
         target: &Target,
@@ -333,7 +334,7 @@ impl Daemon {
         if let Some(traceparent) = traceparent {
             headers.insert(TRACEPARENT, traceparent);
         }
-        // for this daemon alone, not for where it sends us
+        // Credentials are sent only to the daemon, never to a host that a redirect names.
         if let (Some(authorization), None) = (&self.authorization, &target.elsewhere) {
             headers.insert(AUTHORIZATION, authorization.clone());
         }
@@ -368,7 +369,8 @@ impl Daemon {
         })
     }
 
-    /// Where a reply sends us, if it does. A body that was streamed cannot be sent again.
+    /// Returns the target of a redirect, or `None` if the response is final. Statuses 307 and 308 are not followed for
+    /// a streamed body, which cannot be sent again.
     fn redirect(
         &self,
         target: &Target,
@@ -384,7 +386,7 @@ impl Daemon {
         let found =
             location.to_str().map_err(|_| "failed to parse Location header".to_owned()).and_then(|text| {
                 let bad = || format!("failed to parse Location header {text:?}");
-                // A relative reference: resolved against the directory of the current path.
+                // A relative reference is resolved against the directory of the current path.
                 let text = if text.starts_with('/') || text.contains("://") {
                     text.to_owned()
                 } else {
@@ -407,22 +409,22 @@ impl Daemon {
     }
 }
 
-/// A request whose body has yet to come. Dropping it ends the request.
+/// A request whose body has not been sent yet. Dropping this value aborts the request.
 pub(super) struct Later {
     exchange: BoxFuture<'static, Result<Reply, Error>>,
     has_received: Arc<AtomicBool>,
 }
 
-/// What a daemon does with a request before it has the body.
+/// The daemon's reaction to request headers with `Expect: 100-continue`.
 pub(super) enum Begun {
-    /// It has sent `100 Continue`.
+    /// The daemon has sent `100 Continue` and waits for the body.
     Reading,
-    /// It has answered already, whatever that is.
+    /// The daemon has sent its final response without waiting for the body.
     Answered(Box<Reply>),
 }
 
 impl Later {
-    /// Waits until the daemon wants the body.
+    /// Waits until the daemon asks for the body or sends its final response.
     pub(super) async fn begun(&mut self) -> Result<Begun, Error> {
         std::future::poll_fn(|cx| match self.exchange.as_mut().poll(cx) {
             Poll::Ready(reply) => Poll::Ready(reply.map(|reply| Begun::Answered(Box::new(reply)))),
@@ -432,33 +434,33 @@ impl Later {
         .await
     }
 
-    /// The reply, once the body is on its way.
+    /// Waits for the final response. The body must have been supplied.
     pub(super) async fn reply(self) -> Result<Reply, Error> {
         self.exchange.await
     }
 }
 
-/// A reply whose body is read piece by piece. Dropping it aborts the request.
+/// A response whose body is read in chunks. Dropping it aborts the request.
 #[derive(Debug)]
 pub(super) struct Reply {
     path: String,
     status: u16,
-    /// `None` behind its end, or where the rest is not worth reading.
+    /// The unread body. `None` after its end, or if the rest was discarded.
     body: Option<client::Reply<Outgoing>>,
-    /// Present when the body is packed, until its end.
+    /// The gzip decoder, while a compressed body is being read.
     inflate: Option<Box<Inflate>>,
-    /// Frames read.
+    /// Number of body frames read so far.
     n_frames: u32,
-    /// The error of the trailer.
+    /// The error message from the `X-Stream-Error` trailer.
     late: Option<String>,
-    /// While requests are traced.
+    /// The span and counters of the request, if tracing is enabled.
     traced: Option<Box<Traced>>,
-    /// May be moved while the reply is read.
+    /// The deadline for reading the body. Callers extend it when they see progress.
     pub(super) limit: Limit,
 }
 
 impl Reply {
-    /// The reply itself if its status is 200, or the error that it is.
+    /// Returns this response if its status is 200, and otherwise converts it to an error.
     pub(super) async fn accepted(self) -> Result<Self, Error> {
         match self.status {
             200 => Ok(self),
@@ -466,9 +468,10 @@ impl Reply {
         }
     }
 
-    /// The next piece of the body, `None` at its end. A failure reported in the trailer is an error here.
+    /// Returns the next decompressed chunk of the body, or `None` at its end. A failure in the trailer becomes an
+    /// error.
     pub(super) async fn piece(&mut self) -> Result<Option<Bytes>, Error> {
-        // Taken out while it works: after an error or at the end there is nothing left to unpack.
+        // The decoder is put back only after it has produced data, so it is dropped on an error and at the end.
         let Some(mut inflate) = self.inflate.take() else { return self.frame().await };
         loop {
             let piece = inflate.next().map_err(Error::Reply)?;
@@ -486,13 +489,13 @@ impl Reply {
         }
     }
 
-    /// The next piece as it was sent.
+    /// Returns the next chunk of the body without decompressing it.
     async fn frame(&mut self) -> Result<Option<Bytes>, Error> {
         loop {
             let Some(body) = self.body.as_mut() else { return Ok(None) };
             let mut body = Pin::new(body);
-            // A frame that is there already costs no timer; a daemon that never stops talking is looked at
-            // now and then.
+            // A frame that is already available needs no timer. The deadline is still checked every few frames, in case
+            // the daemon never stops sending.
             let frame = match std::future::poll_fn(|cx| Poll::Ready(body.as_mut().poll_frame(cx))).await {
                 Poll::Ready(frame) => {
                     self.n_frames = self.n_frames.wrapping_add(1);
@@ -534,7 +537,7 @@ impl Reply {
         }
     }
 
-    /// Reads to the end, so that the connection can serve again, and a late failure is seen.
+    /// Reads the rest of the body, so that the connection can be reused and a failure in the trailer is noticed.
     pub(super) async fn finish(&mut self) -> Result<(), Error> {
         let mut n_bytes = 0;
         while let Some(piece) = self.piece().await? {
@@ -546,12 +549,12 @@ impl Reply {
         Ok(())
     }
 
-    /// A failure the daemon reported after the status 200.
+    /// Builds the error for a failure that the daemon reported after status 200.
     pub(super) fn failure(&self, message: String) -> Error {
         Error::Daemon { path: self.path.clone(), status: self.status, message }
     }
 
-    /// The error behind a status other than 200.
+    /// Reads the body of a response whose status is not 200, and converts it to an error.
     async fn refusal(mut self) -> Error {
         let mut body = Vec::new();
         let is_whole = loop {

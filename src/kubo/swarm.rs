@@ -1,4 +1,4 @@
-//! `id`, `swarm/peers` and `swarm/connect`.
+//! The `id`, `swarm/peers` and `swarm/connect` commands.
 
 use cluster_compat::go::query::escape;
 use cluster_compat::types::{IpfsId, Multiaddr, PeerId, parse_multiaddr, parse_peer_id};
@@ -9,7 +9,7 @@ use super::request::Limit;
 use super::{Client, Error};
 
 json::object! {
-    /// `id`.
+    /// The response of `id`.
     IdReply {
         id: Text<'a> = "ID",
         addresses: Vec<Text<'a>> = "Addresses",
@@ -17,21 +17,21 @@ json::object! {
 }
 
 json::object! {
-    /// A peer of `swarm/peers`.
+    /// One peer in a `swarm/peers` response.
     SwarmPeer {
         peer: Text<'a> = "Peer",
     }
 }
 
 json::object! {
-    /// `swarm/peers`.
+    /// The response of `swarm/peers`.
     SwarmPeersReply {
         peers: Vec<SwarmPeer<'a>> = "Peers",
     }
 }
 
 impl Client {
-    /// Who the daemon is. Addresses that cannot be read are left out.
+    /// Returns the daemon's peer ID and addresses. Addresses that cannot be parsed are skipped.
     pub async fn id(&self) -> Result<IpfsId, Error> {
         let body = self.inner.daemon.call("id", self.request_limit()).await?;
         let reply: IdReply<'_> = json::document(&body).map_err(Error::Reply)?;
@@ -48,7 +48,7 @@ impl Client {
         Ok(IpfsId { id: Some(id), addresses: Some(addresses), error: String::new() })
     }
 
-    /// The peers the daemon is connected to, in its order.
+    /// Returns the peers that the daemon is connected to, in the daemon's order.
     pub async fn swarm_peers(&self) -> Result<Vec<PeerId>, Error> {
         let body = self.inner.daemon.call("swarm/peers", self.request_limit()).await?;
         let parse = || -> Result<Vec<PeerId>, String> {

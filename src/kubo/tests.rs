@@ -1,4 +1,4 @@
-//! Calls against a fake daemon.
+//! Tests of requests, errors and timeouts against a fake daemon, and helpers for the other test modules.
 
 use std::io::{Read, Write};
 use std::net::TcpListener;
@@ -60,7 +60,7 @@ fn pin(text: &str, max_depth: i64) -> Pin {
     }
 }
 
-/// The lines of a request's head, of one call.
+/// Returns the request line and headers of the last request.
 async fn head_of(kubo: &FakeKubo) -> Vec<String> {
     kubo.wait_for("", 1).await;
     kubo.requests().pop().unwrap().head.split("\r\n").map(str::to_owned).collect()
@@ -80,7 +80,7 @@ fn only_exact_types_of_pins_are_known() {
     }
 }
 
-// Ticks W1 to W4: what is on the wire.
+// The following tests check the bytes of requests.
 
 #[tokio::test]
 async fn a_call_without_a_body_has_the_head_that_go_writes() {
@@ -150,7 +150,7 @@ async fn queries_are_those_of_the_reference() {
         "pin/add?arg=QmV4STRyo1dygxGhZcr877TQ1M9AZuXhfm6HrXjxW1TYNP&recursive=true&progress=true",
         "pin/ls?stream=true&arg=QmZsrhtGAKaHJFJBdgxxyiPgZKjrWtdwCBLx4UjnztDF9Z&type=recursive",
         "pin/ls?stream=true&arg=QmV4STRyo1dygxGhZcr877TQ1M9AZuXhfm6HrXjxW1TYNP&type=recursive",
-        // ours: an update holds a lock of the daemon, and begins once the root is there
+        // The Go implementation does not send this request. It fetches the root before the update takes the pin lock.
         "block/stat?arg=QmZsrhtGAKaHJFJBdgxxyiPgZKjrWtdwCBLx4UjnztDF9Z",
         "pin/update?arg=QmV4STRyo1dygxGhZcr877TQ1M9AZuXhfm6HrXjxW1TYNP\
          &arg=QmZsrhtGAKaHJFJBdgxxyiPgZKjrWtdwCBLx4UjnztDF9Z&unpin=false",
@@ -266,7 +266,7 @@ async fn connections_are_used_again() {
             assert!(tokio::io::AsyncReadExt::read(&mut socket, &mut buffer).await.unwrap() > 0);
             tokio::io::AsyncWriteExt::write_all(&mut socket, reply.as_bytes()).await.unwrap();
         }
-        // closes while idle: the next request opens another connection
+        // The server closes the idle connection, so the next request must open a new one.
         drop(socket);
         let (mut socket, _) = listener.accept().await.unwrap();
         assert!(tokio::io::AsyncReadExt::read(&mut socket, &mut buffer).await.unwrap() > 0);
@@ -280,7 +280,7 @@ async fn connections_are_used_again() {
     tokio::time::timeout(Duration::from_secs(20), futures::future::join(server, calls)).await.unwrap();
 }
 
-// Ticks F1 to F3: failures and their texts.
+// The following tests check failures and their messages.
 
 #[tokio::test]
 async fn statuses_become_the_errors_of_the_reference() {
@@ -346,7 +346,7 @@ async fn a_daemon_that_is_down_is_reported_as_go_does_and_lifted_by_any_response
         let failure = client.id().await.unwrap_err().to_string();
         assert_eq!(failure, expected);
     }
-    // from here on one request a second
+    // From here on, the rate limiter allows one request per second.
     client.id().await.unwrap_err();
     assert!(start.elapsed() >= Duration::from_secs(1));
     let port = address.rsplit('/').next().unwrap().to_owned();
@@ -405,7 +405,7 @@ async fn a_limit_of_zero_fails_every_call_and_sends_nothing() {
 #[tokio::test]
 async fn dropping_a_call_aborts_its_request() {
     let (kubo, client) = fake().await;
-    // the pause ends only if the daemon notices that the caller left
+    // The fake daemon hangs until the client closes the connection.
     kubo.set_rules(vec![Rule::new("pin/add", vec![Part::Hang])]);
     let pinning = pin(ALPHA, -1);
     tokio::select! {
@@ -417,7 +417,7 @@ async fn dropping_a_call_aborts_its_request() {
     assert_eq!(kubo.saw("pin/add").len(), 2);
 }
 
-// Ticks I1 and I2: who the daemon is.
+// The following tests check the daemon's identity and peers.
 
 #[tokio::test]
 async fn the_daemon_is_asked_until_it_answers() {

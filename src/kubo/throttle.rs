@@ -1,9 +1,9 @@
-//! The rate limit for a daemon that does not answer: after ten failures in a row, one request a second in all.
+//! Rate limiting for an unresponsive daemon: after ten consecutive failures, one request per second is allowed.
 //!
-//! Any HTTP response ends the limit. The tick for a request is made ready when the one before it is
-//! taken, as the reference does, so the first request after the tenth failure still goes at once. Where the one that
-//! went could not even connect, those who waited for their turn have their answer too: no request waits longer than a
-//! connection takes, and a pause.
+//! Any HTTP response lifts the limit. As in the Go implementation, each request sets the delay for the next one, so the
+//! request that first exceeds the threshold is not delayed itself. If a request cannot connect, all waiting requests
+//! fail with the same error. A request to an unreachable daemon therefore waits at most one pause and one connection
+//! attempt.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -14,26 +14,26 @@ use tokio::sync::{Notify, Semaphore, watch};
 use tokio::time::Instant;
 use tracing::warn;
 
-/// Failures in a row that cost nothing. (Go: `ipfsconn/ipfshttp/ipfshttp.go`, `rateLimiter`)
+/// Consecutive failures that are tolerated without rate limiting. Go: `ipfsconn/ipfshttp/ipfshttp.go`, `rateLimiter`.
 const FREE_FAILURES: u64 = 10;
 
-/// Pause before each request once the free failures are used up.
+/// Interval between requests while the rate limit is active.
 pub(super) const PAUSE: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub(super) struct Throttle {
-    /// [`PAUSE`], shorter in tests.
+    /// Interval between rate-limited requests: [`PAUSE`], except in tests.
     pause: Duration,
-    /// Requests in a row that got no response.
+    /// Number of consecutive requests that got no response.
     failed: AtomicU64,
-    /// Whether the warning was printed.
+    /// Whether the start of rate limiting has been logged.
     braking: AtomicBool,
-    /// When the next tick is ready. Taken by `pass` alone, never over an await.
+    /// Earliest time for the next request. The lock is never held across an await.
     next_at: Mutex<Option<Instant>>,
-    /// Requests wait in line here, so that one that gives up takes no tick with it.
+    /// Serializes waiting requests, so that a cancelled request does not use up a time slot.
     line: Semaphore,
     lifted: Notify,
-    /// Why the last connection could not be made.
+    /// The error of the last failed connection attempt.
     refused: watch::Sender<Arc<str>>,
 }
 
@@ -50,17 +50,17 @@ impl Throttle {
         }
     }
 
-    /// Whether requests go without waiting.
+    /// Returns whether requests bypass the rate limiter.
     pub(super) fn is_open(&self) -> bool {
         self.failed.load(Ordering::Relaxed) == 0
     }
 
-    /// Waits until a request may go; at once while the daemon answers. An error is why another request could not
-    /// connect in the meantime.
+    /// Waits until the rate limit allows a request. Fails with the connection error if another request fails to connect
+    /// in the meantime.
     pub(super) async fn pass(&self) -> Result<(), Arc<str>> {
         let lifted = self.lifted.notified();
         tokio::pin!(lifted);
-        // Registered before the count is read again, so that no response slips in between.
+        // The waiter is registered before the failure count is read, so that no wakeup is lost.
         lifted.as_mut().enable();
         if self.is_open() {
             return Ok(());
@@ -70,12 +70,12 @@ impl Throttle {
             biased;
             () = lifted => Ok(()),
             () = self.tick() => Ok(()),
-            // the sender is ours: it is there
+            // `changed` cannot fail, because `self` owns the sender.
             _ = refused.changed() => Err(Arc::clone(&refused.borrow())),
         }
     }
 
-    /// A connection could not be made.
+    /// Fails all waiting requests with the given connection error.
     pub(super) fn refused(&self, cause: &str) {
         self.refused.send_replace(cause.into());
     }
@@ -98,7 +98,7 @@ impl Throttle {
         *self.next_at.lock() = next;
     }
 
-    /// A request got a response.
+    /// Records that a request got a response, which lifts the rate limit.
     pub(super) fn answered(&self) {
         if self.is_open() {
             return;
@@ -111,7 +111,7 @@ impl Throttle {
         self.lifted.notify_waiters();
     }
 
-    /// A request got none.
+    /// Records that a request got no response.
     pub(super) fn unanswered(&self) {
         self.failed.fetch_add(1, Ordering::Relaxed);
     }
@@ -148,7 +148,7 @@ mod tests {
             throttle.pass().await.unwrap();
             throttle.unanswered();
         }
-        // the first pause began with the twelfth request
+        // The first of the five pauses began before `start`, with the twelfth request.
         assert!(start.elapsed() >= pause * 4, "{:?}", start.elapsed());
     }
 
@@ -170,7 +170,7 @@ mod tests {
         throttle.refused("connection refused");
         let answers = waiting.now_or_never().unwrap();
         assert!(answers.iter().all(|answer| answer == &Err("connection refused".into())), "{answers:?}");
-        // later requests wait for the next attempt
+        // Later requests wait for the next attempt instead of reusing the old error.
         assert!(throttle.pass().now_or_never().is_none());
     }
 

@@ -1,4 +1,4 @@
-//! Requests to the daemon as spans, and how many there were; nothing while tracing is off.
+//! Tracing spans and metrics for requests to the daemon. Nothing is recorded while tracing is disabled.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -8,14 +8,14 @@ use base::observe::trace::{Kind, Span, Value};
 use base::observe::{metrics, trace};
 use http::HeaderValue;
 
-/// What a request without an answer counts as, as in the reference.
+/// The status code that is recorded for a request without a response, as in the Go implementation.
 const NO_ANSWER: u16 = 500;
 
-/// A request, until its answer has been read; counted when it is dropped.
+/// The span and byte counts of one request. The metrics are recorded when this value is dropped.
 #[derive(Debug)]
 pub(super) struct Traced {
     began: Instant,
-    /// Bytes of the body, where it is no empty one.
+    /// Counter of the request body's bytes, if the body is a block stream.
     sent: Option<Arc<AtomicU64>>,
     received: u64,
     status: u16,
@@ -23,7 +23,7 @@ pub(super) struct Traced {
 }
 
 impl Traced {
-    /// Begins to count, if tracing is on. `path` is all that follows `/api/v0/`.
+    /// Starts a span if tracing is enabled. `path` is the part of the URL after `/api/v0/`.
     pub(super) fn begin(path: &str, sent: Option<Arc<AtomicU64>>) -> Option<Box<Self>> {
         trace::is_on().then(|| {
             let (endpoint, query) = path.split_once('?').unwrap_or((path, ""));
@@ -35,23 +35,23 @@ impl Traced {
         })
     }
 
-    /// The header that makes the daemon's spans a part of this trace.
+    /// Returns the `traceparent` header, which links the daemon's spans to this trace.
     pub(super) fn traceparent(&self) -> Option<HeaderValue> {
         HeaderValue::try_from(self.span.context()?.to_traceparent()).ok()
     }
 
-    /// The head of the answer is there.
+    /// Records the status code of the response.
     pub(super) fn answered(&mut self, status: u16) {
         self.status = status;
         self.span.set("http.response.status_code", || Value::Number(status.into()));
     }
 
-    /// A piece of the answer is there.
+    /// Adds the size of a chunk to the response's byte count.
     pub(super) fn received(&mut self, n_bytes: usize) {
         self.received += n_bytes as u64;
     }
 
-    /// It came to nothing, or to an error.
+    /// Marks the span as failed.
     pub(super) fn failed(&mut self, why: impl std::fmt::Display) {
         self.span.fail(|| why.to_string());
     }

@@ -1,4 +1,4 @@
-//! The bodies of requests: mostly none, or blocks as they arrive.
+//! Request bodies: empty, a stream of blocks, or a buffer that is supplied later.
 
 use std::collections::HashMap;
 use std::convert::Infallible;
@@ -19,13 +19,13 @@ use tokio::time::Instant;
 
 use super::Error;
 
-/// Random bytes of a multipart boundary. (Go: `mime/multipart`, `randomBoundary`)
+/// Number of random bytes in a multipart boundary. Go: `mime/multipart`, `randomBoundary`.
 const BOUNDARY_BYTES: usize = 30;
 
-/// Bytes of parts that are sent as one piece.
+/// Buffer size at which the collected parts are sent as one chunk.
 const PIECE_BYTES: usize = 64 * 1024;
 
-/// Blocks of up to so many bytes are copied into such a piece; larger ones go out as they are.
+/// Blocks up to this size are copied into the send buffer. Larger blocks are sent without copying.
 const COPIED_BYTES: usize = 16 * 1024;
 
 /// The body of a request.
@@ -34,31 +34,31 @@ pub(super) enum Outgoing {
     #[default]
     Empty,
     Blocks(Box<Upload>),
-    /// One piece, which is not there yet.
+    /// A single buffer that is supplied after the request has started.
     Later(oneshot::Receiver<Bytes>),
 }
 
-/// A multipart body made of blocks that arrive. Small blocks are copied into one piece with the heads of their parts;
-/// nothing is buffered but that piece and the batch being sent.
+/// A multipart body that streams blocks from a channel. Small blocks are coalesced with their part headers into one
+/// chunk. Only that chunk and the current batch are buffered.
 #[derive(Debug)]
 pub(super) struct Upload {
     blocks: mpsc::Receiver<Vec<Block>>,
-    /// Blocks whose parts were not begun.
+    /// The blocks of the current batch that have not been encoded yet.
     batch: std::vec::IntoIter<Block>,
-    /// Parts that wait to be sent.
+    /// Encoded parts that have not been sent yet.
     buffer: BytesMut,
-    /// A large block, which comes after the buffer.
+    /// The content of a large block, to be sent after `buffer`.
     content: Option<Bytes>,
     pub(super) boundary: String,
     n_parts: u64,
-    /// Bytes of blocks sent so far.
+    /// Number of block bytes sent so far.
     n_bytes: Arc<AtomicU64>,
-    /// Taken for the moment a block is sent or confirmed, never over an await.
+    /// Upload state that is shared with the reader of the response. The lock is never held across an await.
     pub(super) sent: Arc<Mutex<Sent>>,
 }
 
 impl Outgoing {
-    /// Counts what is sent of it; nothing of an empty one.
+    /// Returns the counter of uploaded bytes, if the body is a block stream.
     pub(super) fn n_sent(&self) -> Option<Arc<AtomicU64>> {
         match self {
             Self::Empty | Self::Later(_) => None,
@@ -68,7 +68,7 @@ impl Outgoing {
 }
 
 impl Upload {
-    /// The parts of `batch` and of what follows it.
+    /// Creates a body that sends `batch` and then every batch from `blocks`.
     pub(super) fn new(blocks: mpsc::Receiver<Vec<Block>>, batch: Vec<Block>) -> Self {
         let mut upload = Self {
             blocks,
@@ -89,7 +89,7 @@ impl Upload {
         self.batch = batch.into_iter();
     }
 
-    /// The next batch; `None` behind the last one.
+    /// Polls for the next batch of blocks. Returns `None` if the end of the channel was already seen.
     fn receive(&mut self, cx: &mut Context<'_>) -> Option<Poll<Option<Vec<Block>>>> {
         let mut sent = self.sent.lock();
         sent.moved_at = Instant::now();
@@ -102,7 +102,7 @@ impl Upload {
         Some(received)
     }
 
-    /// Writes parts into the buffer until it is a piece, or the batch ends.
+    /// Encodes blocks into the buffer until it is full, a large block is reached or the batch ends.
     fn fill(&mut self) {
         while self.content.is_none()
             && self.buffer.len() < PIECE_BYTES
@@ -121,7 +121,7 @@ impl Upload {
         }
     }
 
-    /// The head of a part, with the line that ends the one before.
+    /// Writes the boundary and the headers of the next part.
     fn write_head(&mut self, cid: &Cid) {
         let name = cid_text(cid);
         let pieces: [&[u8]; 5] = [
@@ -190,19 +190,20 @@ impl Body for Outgoing {
     }
 }
 
-/// What was sent and not confirmed.
+/// Tracks the activity of an upload, and the blocks that the daemon has not confirmed yet.
 #[derive(Debug)]
 pub(super) struct Sent {
-    /// When the daemon last took or sent something.
+    /// When the daemon last read or sent data.
     pub(super) moved_at: Instant,
-    /// Whether the next block has yet to come from our side.
+    /// Whether the upload is waiting for the caller's next batch rather than for the daemon.
     pub(super) is_starved: bool,
-    /// How often each multihash was sent and not confirmed; the daemon may answer with another codec.
+    /// Number of unconfirmed blocks per multihash. CIDs are not compared, because the daemon may confirm a block with
+    /// another codec.
     unconfirmed: HashMap<Multihash<64>, usize>,
     n_unconfirmed: usize,
-    /// The same of spare blocks, which need no confirmation and may have one.
+    /// Like `unconfirmed`, but for spare blocks, whose confirmation is optional.
     spare: HashMap<Multihash<64>, usize>,
-    /// Whether the last part was sent.
+    /// Whether the last block has been sent.
     is_whole: bool,
 }
 
@@ -218,7 +219,7 @@ impl Sent {
         }
     }
 
-    /// Notes blocks that are about to be sent.
+    /// Registers blocks that are about to be sent.
     fn begin(&mut self, batch: &[Block]) {
         for block in batch {
             let hash = *block.cid.hash();
@@ -254,7 +255,7 @@ impl Sent {
     }
 }
 
-/// Counts a hash down; whether it was there.
+/// Decrements the count of a multihash, and returns whether it was present.
 fn take(counts: &mut HashMap<Multihash<64>, usize>, hash: &Multihash<64>) -> bool {
     let Some(n) = counts.get_mut(hash) else { return false };
     *n -= 1;

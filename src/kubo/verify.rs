@@ -1,7 +1,7 @@
-//! Whether the daemon still has all blocks of a pin, and how it gets back those that are missing.
+//! Checks that the daemon has all blocks of a pin, and makes it fetch missing ones.
 //!
-//! `pin/verify` goes through all pins in one call, which cannot be paced or continued, and does not look at raw leaves.
-//! So one DAG after another is read, by a request that fetches nothing.
+//! Kubo's `pin/verify` checks all pins in one call that cannot be paced or resumed, and it skips raw leaves. This
+//! module reads one DAG at a time with an offline `dag/stat` instead.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ use super::request::Limit;
 use super::upload::Outgoing;
 use super::{Client, Error};
 
-/// Longest check of one pin: a large DAG on a slow disk takes hours.
+/// Timeout for checking one pin. A large DAG on a slow disk takes hours.
 const LONGEST_CHECK: Duration = Duration::from_secs(24 * 3600);
 
 /// Messages that say nothing about a pin's blocks: the daemon is stopping or overloaded, or cannot walk this kind of
@@ -31,28 +31,29 @@ const TRANSIENT_ERRORS: [&str; 7] = [
     "no decoder registered",
 ];
 
-/// What `dag/stat` fails with where all blocks together have no bytes. (Go: `encoding/json`, of a ratio)
+/// The error of `dag/stat` for a DAG of zero bytes, because Go's `encoding/json` cannot encode the resulting ratio.
 const NO_BYTES: &str = "unsupported value: NaN";
 
-/// What became of a check.
+/// The result of checking the blocks of a pin.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Verified {
-    /// Every block is there.
+    /// Every block is present.
     Whole,
     /// The daemon does not list the pin.
     NotPinned,
-    /// One is not; the daemon's message.
+    /// A block is missing or corrupt. Contains the error message.
     Damaged(String),
 }
 
 json::object! {
-    /// A line of `refs`.
+    /// One line of a `refs` response.
     RefLine {
         error: Text<'a> = "Err",
     }
 }
 
-/// Whether the block of a CID has any bytes; an empty file has none. `None` for a hash function that is not known here.
+/// Returns whether the CID's block is non-empty, by comparing its hash with the hash of no data. Returns `None` for an
+/// unsupported hash function.
 fn has_bytes(cid: &Cid) -> Option<bool> {
     let hash = cid.hash();
     if hash.code() == IDENTITY {
@@ -63,7 +64,8 @@ fn has_bytes(cid: &Cid) -> Option<bool> {
 }
 
 impl Client {
-    /// Reads every block of a pin on the daemon. An error means that this could not be done, and nothing about the pin.
+    /// Makes the daemon read every block of a pin. An error means that the check could not run, not that the pin is
+    /// damaged.
     pub async fn verify(&self, pin: &Pin) -> Result<Verified, Error> {
         if !self.pin_ls_cid(&pin.cid, pin.max_depth).await?.is_pinned(pin.max_depth) {
             return Ok(Verified::NotPinned);
@@ -85,7 +87,7 @@ impl Client {
                     None => Err(failure),
                 }
             }
-            // Any other status refuses the request itself.
+            // A status other than 200 or 500 rejects the request and says nothing about the blocks.
             Err(Error::Daemon { message, status: 200 | 500, .. })
                 if !TRANSIENT_ERRORS.into_iter().any(|text| message.contains(text)) =>
             {
@@ -95,8 +97,8 @@ impl Client {
         }
     }
 
-    /// Makes the daemon fetch what is missing below a pin that it believes to hold: `pin/add` alone would find the pin
-    /// and fetch nothing. Takes as long as there is progress.
+    /// Makes the daemon fetch the missing blocks of a damaged pin. `pin/add` alone would find the existing pin and
+    /// fetch nothing. There is no deadline as long as the repair makes progress.
     pub async fn repair(&self, pin: &Pin, progress: &Progress) -> Result<(), Error> {
         if pin.max_depth != 0 {
             self.fetch_below(pin).await?;
@@ -104,7 +106,8 @@ impl Client {
             self.fetch_root(&pin.cid).await?;
         }
         if self.pin_ls_cid(&pin.cid, pin.max_depth).await?.is_pinned(pin.max_depth) {
-            // Pinning again would drop the existing pin first, and a block that is still unreadable would lose it.
+            // Pinning again would remove the existing pin first, and the pin would be lost if a block is still
+            // unreadable.
             return match self.verify(pin).await? {
                 Verified::Damaged(message) => Err(Error::Reply(message)),
                 Verified::Whole | Verified::NotPinned => Ok(()),

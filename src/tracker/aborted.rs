@@ -1,8 +1,8 @@
 //! Pins that were aborted while the daemon was working on them.
 //!
-//! The daemon notices a closed request only after a moment. If the last block arrives meanwhile, it makes the pin after the
-//! unpin that replaced it has found nothing to remove. So the unpin of such a CID keeps its row in the outbox and is
-//! repeated a little later, or after a restart.
+//! The daemon notices a closed request only after a delay. If the last block arrives during that delay, the daemon
+//! creates the pin after the following unpin has found nothing to remove. The unpin of such a CID therefore keeps its
+//! outbox row, and is repeated a few seconds later or after a restart.
 
 use std::collections::{HashSet, VecDeque};
 use std::sync::Arc;
@@ -20,7 +20,8 @@ use super::operation::{Kind, Operation, Phase};
 /// How long a daemon may continue with a request that was closed.
 const AFTERMATH: Duration = Duration::from_secs(3);
 
-/// CIDs that wait for their second unpin. A pin that is left over beyond that is listed by `orphans ls --all`.
+/// Maximum number of CIDs that wait for a second unpin. Pins that leak beyond this limit are listed by `orphans ls
+/// --all`.
 const MAX_WAITING: usize = 10_000;
 
 #[derive(Default)]
@@ -32,13 +33,14 @@ struct Waiting {
 /// The CIDs to unpin again, and when.
 #[derive(Default)]
 pub(super) struct AbortedPins {
-    /// Never held across an await.
+    /// The scheduled unpins. The lock is never held across an await.
     waiting: Mutex<Waiting>,
     added: Notify,
 }
 
 impl AbortedPins {
-    /// An unpin or a handover is about to replace this operation.
+    /// Schedules a second unpin if `operation` is a pin that the daemon may still complete. Called just before an unpin
+    /// or a handover replaces the operation.
     pub(super) fn on_replaced(&self, operation: &Operation) {
         let was_requested = operation.n_attempts > 0 || operation.n_yields > 0;
         let age = Time::now().unix_nanos().saturating_sub(operation.changed_at.unix_nanos());

@@ -1,4 +1,4 @@
-//! What the daemon is fetching, how fast, and what waits for it.
+//! The activity report: running pins with their download rates, and the queue lengths.
 
 use std::collections::HashMap;
 use std::sync::atomic::Ordering;
@@ -11,11 +11,11 @@ use wire::activity::MAX_FETCHING;
 use super::operation::Kind;
 use super::{Shared, Tracker};
 
-/// How long blocks are counted. Daemons report their progress twice a second.
+/// Sampling interval for download rates. The daemon reports progress twice a second.
 const COUNTED_FOR: Duration = Duration::from_secs(1);
 
 impl Tracker {
-    /// The activity now. Where something is being fetched the answer takes [`COUNTED_FOR`].
+    /// Returns the current activity. If pins are running, this takes one second to measure their rates.
     pub async fn activity(&self) -> Activity {
         let shared = &self.shared;
         let (began, before) = (Instant::now(), shared.fetching());
@@ -39,7 +39,7 @@ impl Tracker {
 }
 
 impl Shared {
-    /// Pins that workers have, in the order in which they were asked for.
+    /// Returns the running pins, oldest operation first.
     fn fetching(&self) -> Vec<FetchedPin> {
         let state = self.lock();
         let mut ids: Vec<_> = state.running.keys().copied().collect();

@@ -1,8 +1,8 @@
-//! The paced comparison of a large pinset with what the daemon holds.
+//! Background reconciliation: finds pins of a large pinset that the daemon has lost.
 //!
-//! A small pinset is compared at once, by one list of the daemon's pins. That of a large one would take a processor for a
-//! minute, so here the daemon is asked for a few pins at a time, in the order of the pinset. How far a round is stands on
-//! disk, so that a peer that restarts often gets to the last pin too.
+//! A small pinset is compared with one full listing of the daemon's pins. For a large pinset that would occupy a core
+//! for a minute, so this module queries a few pins at a time, in pinset order. The cursor is persisted, so that a peer
+//! that restarts often still reaches the last pin.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -17,25 +17,25 @@ use tracing::{info, warn};
 
 use super::{Error, Shared, Tracker, verify};
 
-/// Pins that are compared at once.
+/// Largest pinset that is compared with one full listing instead of incrementally.
 pub(super) const N_AT_ONCE: u64 = 20_000;
 
-/// Pins of one question.
+/// Number of pins that are checked in one step.
 const N_PER_PAGE: usize = 64;
 
-/// How often the time of a question is left to others.
+/// After each step, reconciliation sleeps for this multiple of the step's duration.
 const RESTS: u32 = 20;
 
-/// Least time between two questions: ten million pins take two hours.
+/// Minimum delay between two steps. At this rate, ten million pins take about two hours.
 const MIN_PAUSE: Duration = Duration::from_millis(50);
 
-/// Time between two writes of the place.
+/// Interval at which the reconciliation cursor is persisted.
 const SAVE_EVERY: Duration = Duration::from_secs(60);
 
-/// Where the place is kept.
+/// Key of the reconciliation cursor in [`Table::Meta`].
 pub(super) const PLACE: &[u8] = store::meta::TRACKER_RECONCILE_CURSOR;
 
-/// Compares whenever that is asked for, until stopped.
+/// Runs a reconciliation round whenever one is requested, until `stop` is cancelled.
 pub(super) async fn run(shared: Arc<Shared>, stop: CancellationToken) {
     let rounds = async {
         loop {
@@ -48,7 +48,7 @@ pub(super) async fn run(shared: Arc<Shared>, stop: CancellationToken) {
     stop.run_until_cancelled(rounds).await;
 }
 
-/// Compares what is left of the pinset.
+/// Reconciles the pinset from the saved cursor to its end.
 pub(super) async fn round(shared: &Arc<Shared>) -> Result<(), Error> {
     let tracker = Tracker { shared: Arc::clone(shared) };
     let place = kv::read(&*shared.kv, |view| Ok(view.get(Table::Meta, PLACE)?.map(<[u8]>::to_vec)));
@@ -76,7 +76,7 @@ pub(super) async fn round(shared: &Arc<Shared>) -> Result<(), Error> {
     }
 }
 
-/// Notes how far a round is; `None` is its end.
+/// Persists the reconciliation cursor. `None` deletes it, which marks the round as complete.
 async fn save(shared: &Arc<Shared>, place: Option<Cursor>) {
     let kv = Arc::clone(&shared.kv);
     let saved = tokio::task::spawn_blocking(move || {
@@ -91,13 +91,13 @@ async fn save(shared: &Arc<Shared>, place: Option<Cursor>) {
 }
 
 impl Tracker {
-    /// Whether the pinset is too large to be compared at once. A cluster in place of the daemon knows more than that it
-    /// holds a pin, so it is always asked for all.
+    /// Returns whether the pinset is large enough for incremental reconciliation. A nested cluster is always listed in
+    /// full, because it reports a status for each pin.
     pub(super) fn is_compared_by_parts(&self) -> bool {
         !self.shared.ipfs.is_cluster() && self.shared.pinset.len().is_ok_and(|n_pins| n_pins > N_AT_ONCE)
     }
 
-    /// Pins again what the daemon has lost of these; returns how many those were.
+    /// Requeues the pins among `pins` that the daemon has lost, and returns their number.
     pub(super) async fn compare(&self, pins: &[Pin]) -> Result<usize, Error> {
         let lost = self.lost_among(pins).await?;
         for cid in &lost {
@@ -106,7 +106,8 @@ impl Tracker {
         Ok(lost.len())
     }
 
-    /// Whether a pin was found lost lately, or a sample is not known to be held, as after the loss of the daemon's repository.
+    /// Returns whether the daemon may have lost pins: a loss was seen recently, or a sample of the pinset cannot be
+    /// confirmed, for example because the daemon's repository was wiped.
     pub(super) async fn suspects_losses(&self) -> bool {
         let sample = async { self.lost_among(&verify::page(&self.shared, None, N_PER_PAGE).await?.0).await };
         self.shared.has_seen_loss.load(Ordering::Relaxed) || !sample.await.is_ok_and(|lost| lost.is_empty())

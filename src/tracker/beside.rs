@@ -1,18 +1,19 @@
-//! The daemon's list and the pinset, read side by side.
+//! A streaming merge join of the daemon's pin listing with the pinset.
 //!
 //! ```text
-//!   pin/ls of the daemon ─► held     listed, and not yet come to in the pinset
+//!   pin/ls of the daemon ─► held     listed by the daemon, not yet reached in the pinset
 //!                             ╳ ───► a status
-//!   pinset, page by page ─► waiting  come to, and not yet listed
+//!   pinset, page by page ─► waiting  reached in the pinset, not yet listed by the daemon
 //! ```
 //!
-//! Daemons list their pins in the order of their CIDs' bytes or of a base of them, and so does the pinset: what has to be
-//! remembered is how far the two orders are apart, some tenth of the pins. Where a daemon has no such order, or has lost
-//! more than [`N_WAITING`] pins, it is the whole list.
+//! Daemons list pins sorted by the bytes of their CIDs or by a base encoding of those bytes, and so does the pinset.
+//! The orders differ somewhat, so unmatched entries of both sides are buffered, typically about a tenth of the pins. If
+//! the daemon's listing is unordered, or the daemon has lost more than [`MAX_WAITING`] pins, the whole listing is
+//! buffered.
 //!
-//! A list that is short is known as a whole before the pinset is read, so that its answer is in the order of the pinset,
-//! and a daemon that fails has no answer. Of a longer one the first pins of the daemon are shown at once, since it may take a
-//! while until both lists meet; they are left out later.
+//! A short listing is read completely before the pinset. The output is then in pinset order, and is empty if the daemon
+//! fails. For a long listing, the daemon's first pins are emitted immediately, because the two inputs may take a while
+//! to meet. Those pins are skipped when the pinset reaches them.
 
 use std::collections::HashSet;
 use std::time::Duration;
@@ -26,61 +27,61 @@ use super::Shared;
 use super::fingerprints::Fingerprints;
 use super::status::LISTED_TYPES;
 
-/// How long the daemon may list before the pinset is read beside it. A list that fails sooner shows no pin.
+/// How long only the daemon's listing is read before the join starts. A listing that fails sooner yields no pins.
 const BESIDE_AFTER: Duration = Duration::from_millis(20);
 
-/// Pins worked on in one go.
+/// Number of pins that are processed in one step.
 const N_PER_PAGE: usize = 256;
 
-/// Pages of a long list of the daemon that are parsed ahead, on another core.
+/// Number of pages of a long daemon listing that a separate task parses ahead.
 const PAGES_AHEAD: usize = 16;
 
-/// Pins that the daemon's list is ahead of the pinset, so that most are known when the pinset comes to them.
+/// How many pins the daemon's listing is read ahead of the pinset, so that most pins match on the first try.
 const N_AHEAD: usize = if cfg!(test) { 64 } else { 32_768 };
 
-/// Pins of the pinset that wait for the daemon to list them. Each is read again then.
+/// Maximum number of pinset entries that wait for the daemon to list them. Each is read from the pinset again later.
 const N_WAITING: usize = if cfg!(test) { 32 } else { 16_384 };
 
-/// A pin of the daemon, or why its list ends.
+/// One pin of the daemon's listing, or the error that ends the listing.
 type Item = Result<(Cid, kubo::IpfsPinStatus), kubo::Error>;
 
-/// Both lists, as far as they are.
+/// The state of a merge join between the daemon's listing and the pinset.
 pub(super) struct Beside {
-    /// `None` after its end.
+    /// The rest of the daemon's listing, or `None` after its end.
     listed: Option<BoxStream<'static, Vec<Item>>>,
-    /// `None` after its end.
+    /// The rest of the pinset, or `None` after its end.
     pages: Option<BoxStream<'static, Result<Vec<Pin>, state::Error>>>,
     held: Fingerprints,
-    /// Most that `held` has had.
+    /// Peak number of entries in `held`.
     n_held_max: usize,
     waiting: HashSet<Cid>,
-    /// Those that have waited, and are listed now.
+    /// CIDs from `waiting` that the daemon has now listed.
     found: Vec<Cid>,
-    /// When the pinset is read, though the daemon still lists.
+    /// When to start reading the pinset even if the daemon's listing has not ended.
     beside_at: Instant,
     is_beside: bool,
-    /// The first pins of the daemon, until the pinset is read.
+    /// The first pins of the daemon's listing, collected until the join starts.
     first: Vec<Cid>,
-    /// Those of them that were shown, until the pinset comes to them.
+    /// Pins that were emitted early, and must be skipped when the pinset reaches them.
     shown: HashSet<Cid>,
 }
 
-/// What comes next.
+/// The result of one step of the merge join.
 pub(super) enum Next {
-    /// Pins of the pinset, which the daemon may have listed.
+    /// Pins of the pinset that are ready to be matched against the daemon's listing.
     Pins(Vec<Pin>),
-    /// Nothing that could be shown.
+    /// The join advanced but has no pins to emit.
     Progress,
-    /// The daemon's list ends early.
+    /// The daemon's listing failed.
     DaemonFailed(kubo::Error),
-    /// The pinset cannot be read.
+    /// The pinset could not be read.
     PinsetFailed(state::Error),
-    /// Both are over.
+    /// Both inputs are exhausted.
     End,
 }
 
 impl Beside {
-    /// `n_held` is how many pins the last list had to remember.
+    /// Starts a join. `n_held` is the initial buffer capacity, taken from the peak of the previous join.
     pub(super) fn new(shared: &Shared, n_held: usize) -> Self {
         Self {
             listed: Some(shared.ipfs.pin_ls(LISTED_TYPES).ready_chunks(N_PER_PAGE).boxed()),
@@ -96,17 +97,18 @@ impl Beside {
         }
     }
 
-    /// Most pins that had to be remembered.
+    /// Returns the peak number of buffered daemon pins.
     pub(super) fn n_held_max(&self) -> usize {
         self.n_held_max
     }
 
-    /// How the daemon has listed a pin that the pinset has come to.
+    /// Removes and returns the status with which the daemon listed `cid`, if it has been listed.
     pub(super) fn take(&mut self, cid: &Cid) -> Option<TrackerStatus> {
         self.held.take(cid)
     }
 
-    /// Whether a pin that was not listed may still be: then it comes again.
+    /// Defers an unmatched pin if the daemon's listing is still running, and returns whether it did. A deferred pin is
+    /// emitted again later.
     pub(super) fn waits_for(&mut self, cid: &Cid) -> bool {
         self.listed.is_some() && {
             self.waiting.insert(*cid);
@@ -114,12 +116,12 @@ impl Beside {
         }
     }
 
-    /// The daemon lists no more, and what it has listed does not count.
+    /// Abandons the daemon's listing and discards its buffered entries.
     pub(super) fn forget_daemon(&mut self) {
         (self.listed, self.held) = (None, Fingerprints::default());
     }
 
-    /// Reads on in one of the lists.
+    /// Advances one of the two inputs.
     pub(super) async fn next(&mut self, shared: &Shared) -> Next {
         if !self.found.is_empty() {
             let found = std::mem::take(&mut self.found);
@@ -127,7 +129,7 @@ impl Beside {
         }
         let Some(listed) = &mut self.listed else { return self.next_known(shared).await };
         let may_begin = !self.is_beside && !self.first.is_empty();
-        // a daemon that never pauses leaves a timer no chance: look at the clock as well
+        // The clock is checked directly, because the timer below may not fire while the daemon sends without a pause.
         if may_begin && Instant::now() >= self.beside_at {
             return self.begin_beside(shared);
         }
@@ -136,7 +138,7 @@ impl Beside {
         let pages = &mut self.pages;
         let page = async {
             if !is_ahead {
-                // most pins would have to wait
+                // The daemon gets time to catch up, because otherwise most pins would be deferred.
                 tokio::time::sleep(BESIDE_AFTER).await;
             }
             match pages {
@@ -158,7 +160,7 @@ impl Beside {
         }
     }
 
-    /// From now on the pinset is read too.
+    /// Starts reading the pinset concurrently with the listing, and emits the daemon's first pins.
     fn begin_beside(&mut self, shared: &Shared) -> Next {
         self.is_beside = true;
         self.listed =
@@ -204,7 +206,7 @@ impl Beside {
         Next::Progress
     }
 
-    /// The rest, when all is known of the daemon.
+    /// Emits the deferred pins and then the rest of the pinset, after the daemon's listing has ended.
     async fn next_known(&mut self, shared: &Shared) -> Next {
         if !self.waiting.is_empty() {
             let some: Vec<Cid> = self.waiting.iter().take(N_PER_PAGE).copied().collect();
@@ -219,7 +221,7 @@ impl Beside {
     }
 }
 
-/// Pins as they are now; those that have left the pinset meanwhile are none.
+/// Reads the current pins for `cids`, skipping CIDs that have left the pinset.
 fn read(shared: &Shared, cids: Vec<Cid>) -> Next {
     let pins: Result<Vec<Option<Pin>>, _> = cids.iter().map(|cid| shared.pinset.get(cid)).collect();
     match pins {

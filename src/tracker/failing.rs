@@ -1,4 +1,4 @@
-//! What failed and has not been done since: how often, since when, and when it is tried again.
+//! Queries for operations that have failed and have not succeeded since.
 
 use cluster_compat::go::time::Time;
 use cluster_compat::types::{Cid, TrackerStatus};
@@ -9,47 +9,45 @@ use super::Tracker;
 use super::operation::{Kind, Operation, Trouble};
 use super::retry::Cause;
 
-/// Items copied out of the table at a time.
+/// Number of failures that are copied from the operation table at a time.
 const N_PER_PAGE: usize = 256;
 
-/// A pin or unpin of this peer that has failed and is not done yet. It stays one while it is tried again.
+/// A pin or unpin that has failed on this peer and has not succeeded since. It remains listed while it is retried.
 ///
-/// This is what a repair loop works on. [`Tracker::failing_after`] reads a page of them from an index, the one that
-/// failed longest ago first; nothing else is looked at, so a peer where all is well answers at once, however large its
-/// pinset. Each item has a [`Mark`]: passed back it gives the next page, and later on what has failed since, again or
-/// for the first time. [`Tracker::failures_after`] is the same as a stream that waits for the next failure. What has
-/// been done in the end is no longer there: ask [`Tracker::failure_of`] before acting on an item that is not fresh.
-/// `since` and `n_failures` distinguish a passing fault from a lasting one, and `could_move` whether another peer could help:
-/// the pin is not one of every peer's, so it may be allocated elsewhere. `cause` shows whether that is worth it, since
-/// what no peer serves ([`Cause::Stalled`]) is had elsewhere only by peers that hold it already. Marks end with the
-/// process; the failures themselves survive a restart.
+/// Replica repair works from these records. [`Tracker::failing_after`] pages through them in the order of their last
+/// failure, and [`Tracker::failures_after`] streams them. Both read an index, so the cost does not depend on the size
+/// of the pinset. A record can become stale: check [`Tracker::failure_of`] before acting on an old one.
+///
+/// `since` and `n_failures` distinguish transient from persistent faults. `could_move` and `cause` show whether
+/// reallocation can help: after [`Cause::Stalled`], only peers that already hold the content are likely to succeed.
+/// Failures survive a restart, but cursors do not.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Failing {
-    /// Its last failure, among those of this run.
+    /// The position of the last failure. Pass it to [`Tracker::failing_after`] to continue after this record.
     pub mark: Mark,
-    /// What it is about.
+    /// The CID of the operation.
     pub cid: Cid,
-    /// Where it stands now: in error, queued again, or running.
+    /// The current status: failed, queued for a retry, or running.
     pub status: TrackerStatus,
-    /// How often it was tried.
+    /// Number of attempts so far.
     pub n_attempts: u64,
-    /// Failures in a row. Those of a daemon that was not there do not count.
+    /// Number of consecutive failures, not counting those caused by an unreachable daemon or a full queue.
     pub n_failures: u64,
-    /// When the first of them was.
+    /// Time of the first of the consecutive failures.
     pub since: Time,
-    /// When the last one was.
+    /// Time of the last failure.
     pub failed_at: Time,
-    /// When it is tried again; `None` is not before it is asked for.
+    /// Time of the next retry, or `None` if the operation is not retried automatically.
     pub next_at: Option<Time>,
-    /// What the last failure was.
+    /// The cause of the last failure.
     pub cause: Cause,
-    /// The same in a sentence, as `status` shows it.
+    /// The error message of the last failure, as `status` shows it.
     pub reason: String,
-    /// Whether another peer could hold it in place of this one.
+    /// Whether the pin could be allocated to another peer instead. False for unpins and for pins that every peer holds.
     pub could_move: bool,
 }
 
-/// A place among the failures of this run; the default is before all of them.
+/// A position in the sequence of failures since the process started. The default is before the first failure.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub struct Mark(u64);
 
@@ -72,14 +70,15 @@ impl Failing {
 }
 
 impl Tracker {
-    /// Up to `limit` items that failed last after `mark`, in the order of their failures. Fewer are all there are.
+    /// Returns up to `limit` failing operations whose last failure is after `mark`, in the order of those failures.
     pub fn failing_after(&self, mark: Mark, limit: usize) -> Vec<Failing> {
         let state = self.shared.lock();
         let found = state.ops.in_trouble(mark.0, limit);
         found.map(|(operation, trouble)| Failing::new(operation, trouble)).collect()
     }
 
-    /// All that is failing after `mark`, then each further failure as it comes. Never ends. One that fails again before it was read is read once.
+    /// Returns an endless stream of the current failures after `mark`, followed by new ones. Repeated failures of an
+    /// operation that has not been read yet are coalesced.
     pub fn failures_after(&self, mark: Mark) -> BoxStream<'static, Failing> {
         let news = self.shared.n_failures.subscribe();
         let pages = stream::unfold((self.clone(), news, mark), |(tracker, mut news, mark)| async move {
@@ -96,7 +95,7 @@ impl Tracker {
         pages.flatten().boxed()
     }
 
-    /// How a CID is failing, if it is.
+    /// Returns the failure record of a CID, if its operation is failing.
     pub fn failure_of(&self, cid: &Cid) -> Option<Failing> {
         let state = self.shared.lock();
         let operation = state.ops.get(cid)?;

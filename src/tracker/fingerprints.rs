@@ -1,25 +1,25 @@
-//! What the daemon holds, as small as it gets: one 8-byte fingerprint a pin.
+//! A compact set of the daemon's pins, with one 8-byte fingerprint per CID.
 //!
-//! A list of all statuses needs those of the daemon's pins at hand that it has not come to yet. The fingerprints are SipHash
-//! under a key that is new for every list: no client can craft a CID that collides, and among a million pins the chance that a
-//! given lost one hides behind another is 1 in 10¹³, until the next list.
+//! A status listing must buffer the daemon's pins until the pinset reaches them. Fingerprints are SipHash values with a
+//! new random key for each listing, so a client cannot craft a collision. Among a million pins, the probability that a
+//! given lost pin is hidden by a collision is about 1 in 10¹³, and the next listing finds it.
 
 use std::collections::{HashMap, HashSet};
 use std::hash::{BuildHasher, BuildHasherDefault, Hasher, RandomState};
 
 use cluster_compat::types::{Cid, TrackerStatus};
 
-/// CIDs by fingerprint.
+/// A map from CID fingerprints to the statuses that the daemon listed.
 #[derive(Debug, Default)]
 pub(super) struct Fingerprints {
     key: RandomState,
     pinned: HashSet<u64, BuildHasherDefault<Identity>>,
-    /// Those the daemon called neither recursive nor direct: none, unless it has a new type.
+    /// Pins with a status other than `pinned`, which come from a nested cluster or have an unknown type.
     other: HashMap<u64, TrackerStatus>,
 }
 
 impl Fingerprints {
-    /// Room for `n_pins`, as far as that is known: a set that grows is copied again and again.
+    /// Creates a set with capacity for `n_pins`, which avoids repeated rehashing.
     pub(super) fn with_room(n_pins: usize) -> Self {
         Self {
             pinned: HashSet::with_capacity_and_hasher(n_pins, BuildHasherDefault::default()),
@@ -27,12 +27,12 @@ impl Fingerprints {
         }
     }
 
-    /// How many pins the daemon holds.
+    /// Returns the number of pins in the set.
     pub(super) fn len(&self) -> usize {
         self.pinned.len() + self.other.len()
     }
 
-    /// The daemon holds `cid`, and has listed it with `status`.
+    /// Records that the daemon listed `cid` with `status`.
     pub(super) fn insert(&mut self, cid: &Cid, status: TrackerStatus) {
         let fingerprint = self.fingerprint(cid);
         if status == TrackerStatus::PINNED {
@@ -42,7 +42,7 @@ impl Fingerprints {
         }
     }
 
-    /// The daemon's status of `cid`; `None` when it was not listed.
+    /// Returns the status with which the daemon listed `cid`, if any.
     pub(super) fn get(&self, cid: &Cid) -> Option<TrackerStatus> {
         let fingerprint = self.fingerprint(cid);
         if self.pinned.contains(&fingerprint) {
@@ -51,7 +51,7 @@ impl Fingerprints {
         self.other.get(&fingerprint).copied()
     }
 
-    /// As [`Fingerprints::get`], and forgets it.
+    /// Like [`Fingerprints::get`], but also removes the entry.
     pub(super) fn take(&mut self, cid: &Cid) -> Option<TrackerStatus> {
         let fingerprint = self.fingerprint(cid);
         if self.pinned.remove(&fingerprint) {
@@ -60,7 +60,8 @@ impl Fingerprints {
         self.other.remove(&fingerprint)
     }
 
-    /// Version, codec and hash count: the daemon keeps CIDv0 and CIDv1 of one block as two pins.
+    /// Hashes the version, codec and multihash, because the daemon treats the CIDv0 and CIDv1 of a block as separate
+    /// pins.
     fn fingerprint(&self, cid: &Cid) -> u64 {
         let mut hasher = self.key.build_hasher();
         hasher.write_u64(u64::from(cid.version()) ^ (cid.codec() << 1));
@@ -70,7 +71,7 @@ impl Fingerprints {
     }
 }
 
-/// Fingerprints are hashes already.
+/// A pass-through hasher, since fingerprints are already hashes.
 #[derive(Debug, Default)]
 struct Identity(u64);
 

@@ -14,14 +14,14 @@ use tokio::time::Instant;
 
 use super::{Shared, Tracker};
 
-/// First and longest pause between two checks of a retained replica.
+/// Initial delay between checks of a retained replica. The delay backs off up to [`MAX_PAUSE`].
 const FIRST_PAUSE: Duration = Duration::from_millis(250);
 const MAX_PAUSE: Duration = Duration::from_secs(10);
 
-/// Retained replicas that are checked in each [`FIRST_PAUSE`], which limits the calls to other peers.
+/// Maximum number of retained replicas that are checked per [`FIRST_PAUSE`]. This limits the calls to other peers.
 const CHECKS_PER_ROUND: usize = 64;
 
-/// Retained replicas that are tracked in memory, at about 400 bytes each. Others are only in the outbox.
+/// Maximum number of retained replicas in memory, at about 400 bytes each. Any others are only in the outbox.
 const MAX_TRACKED: usize = 100_000;
 
 /// Pause between two scans of the outbox for retained replicas that did not fit into memory.
@@ -30,7 +30,8 @@ const RESCAN_EVERY: Duration = Duration::from_secs(600);
 /// Tells the tracker which other peers have a pin's content.
 #[async_trait]
 pub trait ReplicaCheck: Send + Sync + 'static {
-    /// Those of `peers` that report the CID as `pinned` right now, and whose replicas may replace this peer's.
+    /// Returns the subset of `peers` that currently report the CID as `pinned` and whose replicas may replace this
+    /// peer's.
     async fn confirm(&self, cid: &Cid, peers: &[PeerId]) -> Vec<PeerId>;
 }
 
@@ -39,7 +40,7 @@ pub trait ReplicaCheck: Send + Sync + 'static {
 pub(super) struct RetainedReplicas {
     by_cid: HashMap<Cid, RetainedReplica>,
     schedule: BTreeSet<(Instant, Cid)>,
-    /// When to scan the outbox, if some did not fit.
+    /// When to scan the outbox for retained replicas that did not fit into memory.
     rescan_at: Option<Instant>,
 }
 
@@ -70,7 +71,7 @@ impl RetainedReplicas {
         before.is_none()
     }
 
-    /// Forgets a replica, and returns its last pause.
+    /// Removes a replica from the schedule, and returns its last backoff delay.
     pub(super) fn remove(&mut self, cid: &Cid) -> Option<Duration> {
         if self.by_cid.is_empty() {
             return None;
@@ -80,7 +81,7 @@ impl RetainedReplicas {
         Some(replica.pause)
     }
 
-    /// The replicas to check now. They stay scheduled, in case the check never reports back.
+    /// Returns the replicas that are due for a check. They stay scheduled, in case the check never completes.
     fn take_due(&mut self, now: Instant) -> Vec<Cid> {
         let due = self.schedule.iter().take_while(|(at, _)| *at <= now).take(CHECKS_PER_ROUND);
         let due: Vec<Cid> = due.map(|(_, cid)| *cid).collect();
@@ -96,17 +97,18 @@ impl RetainedReplicas {
 }
 
 impl Tracker {
-    /// Sets who confirms the replicas of other peers. Until then every replica is retained. The first call counts.
+    /// Installs the check for other peers' replicas. Until then, every replica is retained. Later calls have no effect.
     pub fn confirm_replicas_with(&self, check: Arc<dyn ReplicaCheck>) {
         let _ = self.shared.replica_check.set(check);
     }
 
-    /// Applies the handover rule to a pin that is allocated to other peers. `None` means that a local replica may go.
+    /// Applies the handover rule to a pin that is allocated to other peers. `None` means that the local replica may be
+    /// removed.
     pub async fn retention_of(&self, pin: &Pin) -> Option<Retention> {
         self.shared.retention_of(pin).await
     }
 
-    /// What the replica of a CID waits for, if this peer retains one.
+    /// Returns the confirmations that a retained replica is waiting for, or `None` if the CID is not retained.
     pub fn retained(&self, cid: &Cid) -> Option<Box<Retention>> {
         self.shared.lock().retained.get(cid)
     }
@@ -118,7 +120,7 @@ impl Tracker {
 }
 
 impl Shared {
-    /// See [`Tracker::retention_of`].
+    /// Returns the missing confirmations if too few allocated peers report `pinned`, and otherwise `None`.
     pub(super) async fn retention_of(&self, pin: &Pin) -> Option<Retention> {
         let allocated = pin.allocations.as_deref().unwrap_or_default();
         let min = usize::try_from(pin.options.replication_factor_min).unwrap_or(1);
@@ -192,7 +194,7 @@ impl Shared {
     }
 }
 
-/// Marks the end of a release, however its request ends.
+/// A guard that marks a release as finished, even if its request is dropped.
 struct Releasing<'a> {
     shared: &'a Shared,
     cid: &'a Cid,

@@ -1,5 +1,5 @@
-//! What is asked of the table of operations so often that nothing may go through all of it: counts, the next retries,
-//! and what is in trouble.
+//! Secondary indexes of the operation table, which answer frequent queries without a scan: counts, retry times and
+//! failing operations.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -8,15 +8,15 @@ use super::Counts;
 use super::operation::{Kind, OpId, Operation, Phase};
 use super::queue::Line;
 
-/// What the index knows of one operation.
+/// The indexed fields of one operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Entry {
     kind: Kind,
     phase: Phase,
     line: Line,
-    /// When it is tried again, in nanoseconds since 1970.
+    /// Time of the next retry, in nanoseconds since the Unix epoch.
     due_at: Option<i64>,
-    /// The number of its last failure, if it has not been done since.
+    /// Sequence number of the operation's last failure, if it has failed.
     failure: Option<u64>,
 }
 
@@ -38,36 +38,36 @@ impl Entry {
 #[derive(Debug, Default)]
 pub(super) struct Index {
     counts: Counts,
-    /// Operations in progress, by line.
+    /// Number of running operations per priority class.
     n_running: [usize; 6],
     n_remotes: usize,
     due: BTreeSet<(i64, OpId)>,
-    /// What failed and has not been done since, by the number of its last failure.
+    /// Failing operations, by the sequence number of their last failure.
     in_trouble: BTreeMap<u64, OpId>,
 }
 
 impl Index {
-    /// Pins by phase.
+    /// Returns the number of pin operations in each phase.
     pub(super) fn counts(&self) -> Counts {
         self.counts
     }
 
-    /// Operations of a line that workers have.
+    /// Returns the number of running operations of a priority class.
     pub(super) fn n_running(&self, line: Line) -> usize {
         self.n_running[line as usize]
     }
 
-    /// Operations for pins of other peers.
+    /// Returns the number of operations for pins that are allocated to other peers.
     pub(super) fn n_remotes(&self) -> usize {
         self.n_remotes
     }
 
-    /// The operation that is tried again next, and when, in nanoseconds since 1970.
+    /// Returns the time (in Unix nanoseconds) and the operation of the earliest scheduled retry.
     pub(super) fn next_due(&self) -> Option<(i64, OpId)> {
         self.due.first().copied()
     }
 
-    /// Operations whose last failure came after the one with this number, and that have not been done since.
+    /// Returns the failing operations whose last failure has a sequence number greater than `after`.
     pub(super) fn in_trouble(&self, after: u64) -> impl Iterator<Item = OpId> {
         self.in_trouble.range((Bound::Excluded(after), Bound::Unbounded)).map(|(_, id)| *id)
     }
@@ -100,7 +100,7 @@ impl Index {
         }
     }
 
-    /// Where a pin is counted; other operations are not.
+    /// Returns the counter for a pin operation's phase. Other kinds of operation are not counted.
     fn count(&mut self, entry: Entry) -> Option<&mut u64> {
         match (entry.kind, entry.phase) {
             (Kind::Pin, Phase::Queued) => Some(&mut self.counts.queued),

@@ -1,7 +1,7 @@
-//! The tracker's part of the rows in [`pending`]: it reads what the consensus noted, and writes how it went.
+//! The consumer side of the outbox: reads the rows that the consensus layer enqueues, and records their outcomes.
 //!
-//! News is gathered for a moment and written in one transaction, so that a burst of pins does not cost a sync each. What
-//! a killed peer had not written yet it does again, and finds it done.
+//! Outcomes are batched into one transaction (group commit), so that a burst of pins does not cost one sync each. If
+//! the peer crashes before a batch is written, it repeats those operations, which are idempotent.
 
 use std::collections::HashMap;
 use std::ops::ControlFlow;
@@ -17,32 +17,33 @@ use tokio_util::sync::CancellationToken;
 use tracing::error;
 use wire::key;
 
-/// How long news is gathered.
+/// How long outcomes are collected before they are written.
 const GATHER: Duration = Duration::from_millis(500);
 
-/// Pause after the store refused a write.
+/// Delay before a failed database write is retried.
 const STORE_PAUSE: Duration = Duration::from_secs(5);
 
-/// CIDs read in one snapshot.
+/// Number of outbox rows that are read in one transaction.
 const PAGE_ROWS: usize = 512;
 
-/// Rows with their keys and CIDs, and the key to go on after; `None` at the end.
+/// A page of outbox rows with their keys and CIDs, and the key to continue after (`None` at the end).
 type Rows = (Vec<(Vec<u8>, Cid, Row)>, Option<Vec<u8>>);
 
-/// How it went with a row.
+/// A pending change to an outbox row.
 #[derive(Debug, Clone)]
 enum News {
-    /// The daemon is in line with what was noted by this transaction.
+    /// The daemon reflects the change that the transaction with this id enqueued, so the row can be deleted.
     Settled(u64),
-    /// An attempt failed.
+    /// The row stays in the outbox with this content, which normally describes a failed attempt.
     Failed(Row),
-    /// The daemon does not hold it any more; where that was noted, as in `Settled`.
+    /// The daemon no longer pins the CID, so it stops being an orphan candidate. A transaction id also acknowledges the
+    /// row.
     Gone(Option<u64>),
 }
 
 pub(super) struct Journal {
     kv: Arc<dyn Kv>,
-    /// By key, the latest alone. Taken by workers and by the writer for a lookup; never held over an await or a write.
+    /// The latest unwritten outcome per key. The lock is never held across an await or a database write.
     news: Mutex<HashMap<String, News>>,
     has_news: Notify,
 }
@@ -52,23 +53,24 @@ impl Journal {
         Self { kv, news: Mutex::default(), has_news: Notify::new() }
     }
 
-    /// What is on disk of a CID. Takes microseconds.
+    /// Reads the outbox row of a CID. This is a point lookup that takes microseconds.
     pub(super) fn get(&self, cid: &Cid) -> Result<Option<Row>, Error> {
         kv::read(&*self.kv, |view| outbox::get(view, key::of_cid(cid).as_bytes()))
     }
 
-    /// Notes that a CID is to be reconciled, as a write of the pinset does. Performs blocking I/O.
+    /// Adds an outbox row for a CID, as a write to the pinset does. Performs blocking I/O.
     pub(super) fn note(&self, cid: &Cid) -> Result<(), Error> {
         kv::write(&*self.kv, |transaction| outbox::enqueue(transaction, key::of_cid(cid).as_bytes()))
     }
 
-    /// Some CIDs that wait, and the key to go on after; `None` at the end. Blocks.
+    /// Returns a page of CIDs from the outbox, and the key to continue after (`None` at the end). Performs blocking
+    /// I/O.
     pub(super) fn page(&self, after: Option<&[u8]>) -> Result<(Vec<Cid>, Option<Vec<u8>>), Error> {
         let (rows, last) = self.rows(after, PAGE_ROWS)?;
         Ok((rows.into_iter().map(|(_, cid, _)| cid).collect(), last))
     }
 
-    /// Whether the row of a CID, as it was noted then, is about to change or to go.
+    /// Returns whether an unwritten outcome will update or delete the given version of a CID's row.
     pub(super) fn has_news(&self, cid: &Cid, noted_by: u64) -> bool {
         self.lock().get(&key::of_cid(cid)).is_some_and(|news| match news {
             News::Settled(by) | News::Gone(Some(by)) | News::Failed(Row { noted_by: by, .. }) => {
@@ -78,12 +80,12 @@ impl Journal {
         })
     }
 
-    /// How many rows there are.
+    /// Returns the number of rows in the outbox.
     pub(super) fn len(&self) -> Result<u64, Error> {
         kv::read(&*self.kv, |view| view.len(Table::Pending))
     }
 
-    /// What waits, up to `limit` rows. Blocks.
+    /// Reads up to `limit` outbox rows after the key `after`. Performs blocking I/O.
     pub(super) fn rows(&self, after: Option<&[u8]>, limit: usize) -> Result<Rows, Error> {
         let (mut rows, mut n_seen, mut last) = (Vec::new(), 0, None);
         kv::read(&*self.kv, |view| {
@@ -106,7 +108,7 @@ impl Journal {
         Ok((rows, last))
     }
 
-    /// The daemon is in line with these keys, as they were noted then. Blocks.
+    /// Acknowledges the given row versions immediately, for CIDs that the daemon does not pin. Performs blocking I/O.
     pub(super) fn settle_now(&self, rows: &[(Vec<u8>, u64)]) -> Result<(), Error> {
         if rows.is_empty() {
             return Ok(());
@@ -119,22 +121,22 @@ impl Journal {
         })
     }
 
-    /// The daemon has let go of a pin that the pinset does not have.
+    /// Records that an orphan was unpinned from the daemon.
     pub(super) fn forget(&self, cid: &Cid) {
         self.add(cid, News::Gone(None));
     }
 
-    /// The daemon has let go of a CID, as was noted then.
+    /// Acknowledges the row of a completed unpin.
     pub(super) fn settle_unpin(&self, cid: &Cid, noted_by: u64) {
         self.add(cid, News::Gone(Some(noted_by)));
     }
 
-    /// The daemon is in line with a CID.
+    /// Acknowledges the row of a CID for which no work is left.
     pub(super) fn settle(&self, cid: &Cid, noted_by: u64) {
         self.add(cid, News::Settled(noted_by));
     }
 
-    /// An attempt failed.
+    /// Stores or clears the retry state in the row of a CID.
     pub(super) fn keep(&self, cid: &Cid, row: Row) {
         self.add(cid, News::Failed(row));
     }
@@ -148,7 +150,7 @@ impl Journal {
         self.news.lock()
     }
 
-    /// Writes what comes until stopped, and then the rest.
+    /// Writes batches of outcomes until `stop` is cancelled, and then flushes the remainder.
     pub(super) async fn run(self: Arc<Self>, stop: CancellationToken) {
         while stop.run_until_cancelled(self.has_news.notified()).await.is_some() {
             stop.run_until_cancelled(tokio::time::sleep(GATHER)).await;
@@ -159,7 +161,7 @@ impl Journal {
         self.write().await;
     }
 
-    /// Writes what there is; false where the store refused it.
+    /// Writes the collected outcomes in one transaction. Returns false if the write failed.
     async fn write(self: Arc<Self>) -> bool {
         let news = std::mem::take(&mut *self.lock());
         if news.is_empty() {
@@ -180,14 +182,14 @@ impl Journal {
                 error!(target: "pintracker", "writing down the state of {} operations: {cause}", news.len());
                 let mut later = self.lock();
                 for (key, news) in news {
-                    // what came since is newer
+                    // An outcome that arrived during the failed write is newer, and takes precedence.
                     later.entry(key).or_insert(news);
                 }
                 self.has_news.notify_one();
             }
             written.is_ok()
         });
-        // a runtime that is shut down writes no more
+        // The blocking task is cancelled if the runtime is shutting down.
         written.await.unwrap_or(false)
     }
 }

@@ -1,31 +1,28 @@
-//! This peer's pins against the pinset: what the daemon should hold, what it does hold, and what is being done.
+//! The pin tracker: makes the local IPFS daemon match the pinset, and reports the status of each pin.
 //!
 //! ```text
-//!   consensus ─► pending rows (store) ◄──────────── journal ◄──┐
-//!       │             │                                        │
-//!   PinsetEvent ─► look ─► ops (table, queues) ─► workers ─────┴─► kubo::Client
+//!   consensus ─► outbox rows (store) ◄───────────── outcomes ◄──┐
+//!       │             │                                         │
+//!   PinsetEvent ─► sync ─► ops (table, queues) ─► workers ──────┴─► kubo::Client
 //!                             │
 //!   status / status_all / recover ◄── pinset ── pin/ls of the daemon
 //! ```
 //!
-//! The consensus notes on disk which keys of the pinset it changes, in the same transaction, and an event signals that
-//! there is something to look at. The pinset at that moment decides what is done with a CID. The row goes when the
-//! daemon has confirmed, so a restart goes on where the peer was, failures included.
+//! The consensus layer adds an outbox row in the same transaction as each change to the pinset, and then sends an
+//! event. The tracker reads the current pin to decide what to do. The row is deleted after the daemon has confirmed the
+//! operation, so unfinished work and retry state survive a restart.
 //!
-//! The table ([`ops`]) is pure and holds what is under way or failed, nothing else; the status of what is neither comes from the
-//! pinset and the daemon when it is requested, so there is no second copy of the truth that could go stale. The
-//! table lies behind one lock that is held for microseconds and never over an await; tracking therefore never waits
-//! for the daemon. Dropping a request to the daemon aborts it, and that is how an unpin stops the pin it overtakes.
+//! The operation table (`ops`) is a pure state machine that holds only queued, running and failed operations. All other
+//! statuses are computed on demand from the pinset and the daemon (`merge_join`), so there is no cache that could
+//! become stale. The table's lock is never held across an await, so tracking never waits for the daemon. An unpin
+//! cancels a running pin of the same CID by dropping its request.
 //!
-//! A replica of a pin that is allocated to other peers is removed only under the handover rule ([`handover`]).
+//! - `queue` and `retry`: priority scheduling, preemption of pins without a provider, and exponential backoff.
+//! - `spill` and `remotes`: backpressure. Work that does not fit into the table waits in the outbox.
+//! - `handover`: the rule for removing a replica of a pin that is allocated to other peers.
+//! - `reconcile` and `scrub`: background searches for lost pins and for damaged blocks.
 //!
-//! Pins for other peers stay on disk where they come in great number ([`remotes`]), and so do this peer's own, then and
-//! where memory is limited ([`put_off`]).
-//!
-//! What failed is tried again by itself ([`retry`]), and pins without a provider leave their worker to others ([`queue`]).
-//!
-//! Absences: no room above is called from here; no clock is read in [`ops`]; nothing is collected but fingerprints while a
-//! list is made ([`beside`]).
+//! The design is described in `docs/design/tracker.md`.
 
 mod aborted;
 mod activity;
@@ -85,57 +82,57 @@ const QUEUE_FULL: &str = "pin/unpin operation queue is full. Try increasing max_
 /// Go: `pintracker/stateless/stateless.go`, errUnexpectedlyUnpinned.
 const UNEXPECTEDLY_UNPINNED: &str = "the item should be pinned but it is not";
 
-/// Why the tracker could not answer. Texts are the reference's.
+/// An error of the tracker. The messages match the Go implementation.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// No room for another operation.
+    /// The operation's queue has reached `max_pin_queue_size`.
     #[error("{QUEUE_FULL}")]
     QueueFull,
-    /// The daemon did not list its pins.
+    /// The daemon failed to list its pins.
     #[error("could not get pinset from IPFS: {0}")]
     Listing(#[source] kubo::Error),
     /// The pinset could not be read.
     #[error("{0}")]
     State(#[from] state::Error),
-    /// A recover of all pins ended early.
+    /// [`Tracker::recover_all`] stopped early because of this error.
     #[error("RecoverAll error: {0}")]
     RecoverAll(#[source] Box<Error>),
 }
 
-/// The daemon behind this peer: its id and addresses as of the last ping that knew them.
+/// A callback that returns the last known peer ID and addresses of the local IPFS daemon.
 pub type IpfsIdOf = Arc<dyn Fn() -> (Option<PeerId>, Vec<Multiaddr>) + Send + Sync>;
 
-/// Gets the new status of a pin, and the reason of an error. Called under the tracker's lock: returns at once and does not
-/// call the tracker.
+/// A callback that receives each new status of a pin, with its error message. It runs under the tracker's lock, so it
+/// must not block or call the tracker.
 pub type Reports = Arc<dyn Fn(&Pin, TrackerStatus, &str) + Send + Sync>;
 
-/// What a tracker needs.
+/// The configuration and dependencies of a [`Tracker`].
 pub struct TrackerArgs {
-    /// Section `pin_tracker.stateless`.
+    /// The configuration section `pin_tracker.stateless`.
     pub config: Stateless,
-    /// Section `pin_tracker.verify`.
+    /// The configuration section `pin_tracker.verify`, which paces scrubbing.
     pub verify: Verify,
-    /// Longest pause between two attempts: `cluster.pin_recover_interval`.
+    /// Maximum backoff between two attempts, from `cluster.pin_recover_interval`.
     pub max_retry_pause: Duration,
-    /// Memory for pins that wait; 0 is no limit.
+    /// Memory budget for queued pins, in bytes. Zero means unlimited.
     pub memory_bytes: u64,
-    /// This peer.
+    /// The ID of this peer.
     pub peer: PeerId,
-    /// Its configured name.
+    /// The configured name of this peer.
     pub peername: String,
-    /// Its daemon.
+    /// The client of the local IPFS daemon.
     pub ipfs: kubo::Client,
-    /// What the cluster agreed on.
+    /// The local copy of the cluster's pinset.
     pub pinset: Pinset,
-    /// Where the consensus notes what it changes.
+    /// The database that contains the outbox.
     pub kv: Arc<dyn Kv>,
-    /// Who the daemon is, for statuses.
+    /// Supplies the daemon's identity for status reports.
     pub ipfs_id: IpfsIdOf,
-    /// Runs the workers.
+    /// The task group in which the tracker's background tasks run.
     pub tasks: Tasks,
 }
 
-/// A handle on the tracker; clones share it.
+/// A handle to the pin tracker. Clones refer to the same tracker.
 #[derive(Clone)]
 pub struct Tracker {
     shared: Arc<Shared>,
@@ -149,45 +146,46 @@ struct Shared {
     kv: Arc<dyn Kv>,
     journal: Arc<Journal>,
     ipfs_id: IpfsIdOf,
-    /// Taken from a look at the pinset until the table has the result, so that of two looks the later one counts.
-    /// Held for a few reads; never over an await. Before `state`.
+    /// Held from reading a pin until the operation table is updated, so that an older read cannot overwrite a newer
+    /// one. Acquired before `state`, and never held across an await.
     looking: Mutex<()>,
-    /// Taken by every call, for a few lookups; never held over an await.
+    /// The mutable state. The lock is held briefly, and never across an await.
     state: Mutex<State>,
-    /// Pins of the daemon that the last list of all had to remember.
+    /// Peak number of daemon pins that the last merge join buffered. Used to size the next join's buffer.
     n_held: AtomicUsize,
-    /// One permit is enough: a worker that finds more work than its own wakes the next.
+    /// Wakes a pin worker. One permit is enough, because a worker that leaves jobs in the queue wakes the next worker.
     pins_wait: Notify,
     unpins_wait: Notify,
     remotes_wait: Notify,
-    /// A pin for other peers waits on disk alone.
+    /// Notified when a pin that is allocated to other peers has been spilled.
     remotes_put_off: Notify,
-    /// One has left the table.
+    /// Notified when an operation for a pin that is allocated to other peers finishes.
     remote_left: Notify,
-    /// Pins that may wait in the table; more wait on disk alone.
+    /// Maximum number of queued pins in memory. Further pins are spilled, which means that they wait only in the
+    /// outbox.
     n_waiting_max: usize,
-    /// `max_pin_queue_size`.
+    /// Capacity of each queue, from `max_pin_queue_size`.
     n_queued_max: usize,
     pins_put_off: Notify,
-    /// Workers have taken half of those in the table.
+    /// Notified when the pin queues have drained enough to reload spilled pins.
     pins_left: Notify,
-    /// The daemon is to be compared with the pinset.
+    /// Requests a round of background reconciliation.
     audit_wanted: Notify,
-    /// A pin was found lost since the last `recover` that compared all pins.
+    /// Whether a lost pin was seen since `recover_all` last compared the whole pinset with the daemon.
     has_seen_loss: AtomicBool,
-    /// Something failed: its next attempt may come before all others.
+    /// Wakes the retry task after a failure, whose retry may be due before all others.
     next_retry_changed: Notify,
-    /// Failures of this run, for those who wait for the next one.
+    /// Number of failures since the start, for subscribers that wait for the next failure.
     n_failures: watch::Sender<u64>,
-    /// The last request found no daemon. Retries wait until it answers again.
+    /// Whether the last job could not reach the daemon. Retries are suspended until the daemon responds again.
     is_daemon_away: AtomicBool,
-    /// Between two questions whether it does.
+    /// Interval between probes of an unreachable daemon.
     daemon_pause: Duration,
     reports: OnceLock<Reports>,
     replica_check: OnceLock<Arc<dyn ReplicaCheck>>,
     replica_retained: Notify,
     aborted_pins: aborted::AbortedPins,
-    /// A CID has left `State::releasing`.
+    /// Notified when a CID leaves `State::releasing`.
     released: Notify,
     tasks: Tasks,
 }
@@ -195,7 +193,7 @@ struct Shared {
 struct State {
     ops: Ops,
     put_off: PutOff,
-    /// The requests of operations in progress.
+    /// The daemon requests of the running operations.
     running: HashMap<OpId, Running>,
     retained: RetainedReplicas,
     /// Replicas that have been handed over and that the daemon is unpinning.
@@ -203,28 +201,28 @@ struct State {
     lookups: Lookups,
 }
 
-/// A request to the daemon.
+/// A handle to a running daemon request.
 #[derive(Clone, Default)]
 struct Running {
-    /// Ends it.
+    /// Aborts the request when cancelled.
     abort: CancellationToken,
-    /// How far the daemon is with the pin.
+    /// The download progress of the pin.
     progress: Arc<kubo::Progress>,
 }
 
-/// Operations of pins, by how far they got.
+/// The number of pin operations in each phase.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Counts {
-    /// They wait for a worker.
+    /// Pins that wait for a worker.
     pub queued: u64,
-    /// A worker has them.
+    /// Pins that a worker is processing.
     pub pinning: u64,
-    /// They failed.
+    /// Pins whose last attempt failed.
     pub errors: u64,
 }
 
 impl Tracker {
-    /// Starts the workers.
+    /// Starts the workers and background tasks, and resumes the work that is left in the outbox.
     pub fn start(args: TrackerArgs) -> Self {
         let config = &args.config;
         let n_pin_workers = usize::try_from(config.concurrent_pins).unwrap_or(1).max(1);
@@ -291,38 +289,38 @@ impl Tracker {
             .spawn_until_stopped("tracker handover", async move { rechecking.recheck_retained().await });
         let (resuming, stop) = (Arc::clone(&shared), args.tasks.token());
         args.tasks.spawn("tracker resume", async move {
-            // a runtime that is shut down resumes nothing
+            // The blocking task is cancelled if the runtime is shutting down.
             let _ = tokio::task::spawn_blocking(move || resuming.resume(&stop)).await;
         });
         Self { shared }
     }
 
-    /// The pinset has changed at a CID: pins it on the daemon, or unpins it where it has left or is for other peers. A
-    /// full queue is logged and shown by the status.
+    /// Handles a change of the pinset for one CID. Queues a pin if the CID is allocated to this peer, and otherwise an
+    /// unpin or a handover. A full queue is logged and appears in the pin's status.
     pub fn sync(&self, cid: &Cid) {
         debug!(target: "pintracker", %cid, "tracking");
         self.shared.sync(cid, None);
     }
 
-    /// As [`Tracker::sync`], for a pin that has just been written. While it is under way its status shows the pin as it
-    /// was submitted, with the parts of a second and the empty fields that the pinset does not keep.
+    /// Like [`Tracker::sync`], for a pin that has just been written. Until the operation finishes, its status shows the
+    /// pin as submitted, including the sub-second timestamp and empty fields that the pinset does not store.
     pub fn sync_written(&self, written: Pin) {
         debug!(target: "pintracker", cid = %written.cid, "tracking");
         let cid = written.cid;
         self.shared.sync(&cid, Some(written));
     }
 
-    /// Sends every change to `reports` from now on. The first call counts.
+    /// Installs the callback for status changes. Later calls have no effect.
     pub fn report_to(&self, reports: Reports) {
         let _ = self.shared.reports.set(reports);
     }
 
-    /// What is under way or failed.
+    /// Returns the number of queued, running and failed pins.
     pub fn counts(&self) -> Counts {
         self.shared.lock().ops.counts()
     }
 
-    /// How many blocks the daemon has of a CID that it is fetching for a pin; `None` is no such CID.
+    /// Returns how many blocks the daemon has fetched for a running pin, or `None` if the CID is not being pinned.
     pub fn n_blocks(&self, cid: &Cid) -> Option<u64> {
         let state = self.shared.lock();
         let operation = state.ops.get(cid).filter(|operation| operation.status() == TrackerStatus::PINNING);
@@ -330,12 +328,13 @@ impl Tracker {
         Some(running.progress.n_blocks.load(Ordering::Relaxed))
     }
 
-    /// Pins that wait for a worker.
+    /// Returns the number of pins that wait for a worker. The number is approximate while pins are spilled.
     pub fn pin_queue_size(&self) -> u64 {
         let state = self.shared.lock();
         let (n_queued, are_all) = (state.ops.n_queued_pins() as u64, !state.put_off.is_any);
         drop(state);
-        // on disk are few others besides
+        // While pins are spilled, the size of the outbox is a good estimate, because few of its rows are of another
+        // kind.
         if are_all { n_queued } else { n_queued.max(self.shared.journal.len().unwrap_or(0)) }
     }
 }
@@ -357,7 +356,7 @@ impl Shared {
         self.looking.lock()
     }
 
-    /// Takes up what was left to do when the peer stopped. Blocks.
+    /// Loads the work that an earlier run left in the outbox. Performs blocking I/O.
     fn resume(&self, stop: &CancellationToken) {
         let (mut after, mut n_left) = (None, 0);
         while !stop.is_cancelled() {
@@ -377,18 +376,18 @@ impl Shared {
         }
     }
 
-    /// Does what is pending on disk about a CID, if anything is. A pin `written` lately stands for that of the
-    /// pinset where both are the same.
+    /// Creates the operation for a CID's outbox row, if there is a row. `written` is used instead of the stored pin if
+    /// both have the same encoding.
     fn sync(&self, cid: &Cid, written: Option<Pin>) {
         self.sync_within(cid, written, self.n_waiting_max);
     }
 
-    /// The same; a pin stays on disk where so many wait in the table.
+    /// Like [`Shared::sync`], but spills the pin if `n_waiting_max` pins are already queued.
     fn sync_within(&self, cid: &Cid, written: Option<Pin>, n_waiting_max: usize) {
         let _turn = self.looking();
         let row = match self.journal.get(cid) {
             Ok(Some(row)) => row,
-            // done already, after an earlier look
+            // An earlier call has already processed the change.
             Ok(None) => return,
             Err(cause) => return error!(target: "pintracker", %cid, "{cause}"),
         };
@@ -414,13 +413,13 @@ impl Shared {
                 state.ops.resume(kind, Arc::new(pin), Resumed::new(row.noted_by, failure), Time::now());
                 self.on_failure(state);
             }
-            // a full queue has been logged
+            // The only possible error is a full queue, which has already been logged.
             _ => drop(self.enter(kind, pin, Some(row.noted_by), |_| ())),
         }
     }
 
-    /// Enters an operation into the table, aborts what it replaces, wakes a worker; `look` sees the operation as it is
-    /// before any worker can take it.
+    /// Adds an operation to the table, aborts the request that it replaces and wakes a worker. `inspect` sees the
+    /// operation before any worker can take it.
     fn enter<T>(
         &self,
         kind: Kind,
@@ -461,14 +460,14 @@ impl Shared {
         Ok(seen)
     }
 
-    /// Reports where an operation stands. What is for other peers is no news, whatever the daemon has still to unpin.
+    /// Passes an operation's status to the status callback. Operations for other peers' pins are not reported.
     fn report(&self, operation: &Operation) {
         if let Some(reports) = self.reports.get().filter(|_| operation.kind != Kind::Remote) {
             reports(&operation.pin, operation.status(), operation.error());
         }
     }
 
-    /// Wakes those who wait for failures: retries, and readers of [`Tracker::failures_after`].
+    /// Wakes the retry task and the readers of [`Tracker::failures_after`].
     fn on_failure(&self, state: MutexGuard<'_, State>) {
         let n_failures = state.ops.n_failures();
         drop(state);
@@ -482,7 +481,7 @@ impl Shared {
     }
 }
 
-/// This peer, as its statuses name it.
+/// The identity of this peer and its daemon, as included in every status.
 struct Me {
     peer: PeerId,
     peername: String,
@@ -505,7 +504,7 @@ impl Me {
         }
     }
 
-    /// A CID without a pin.
+    /// Builds the status of a CID for which no pin is available.
     fn about_cid(&self, cid: Cid, status: TrackerStatus) -> PinInfo {
         PinInfo {
             cid,
@@ -519,7 +518,7 @@ impl Me {
         }
     }
 
-    /// A pin of the pinset.
+    /// Builds the status of a pin from the pinset.
     fn about_pin(&self, pin: Pin, status: TrackerStatus) -> PinInfo {
         PinInfo {
             cid: pin.cid,
@@ -533,7 +532,7 @@ impl Me {
         }
     }
 
-    /// An operation.
+    /// Builds the status of a queued, running or failed operation.
     fn about_operation(&self, operation: &Operation) -> PinInfo {
         let mut info = self.about_pin(Pin::clone(&operation.pin), operation.status());
         info.short.timestamp = operation.changed_at;

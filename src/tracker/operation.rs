@@ -1,4 +1,4 @@
-//! One operation: what it does, how far it got, and how often it failed.
+//! A single pin or unpin operation, with its phase and retry state.
 
 use std::sync::Arc;
 
@@ -9,23 +9,23 @@ use store::outbox;
 use super::queue::Place;
 use super::retry::Cause;
 
-/// Names one operation among all that ever were; later ones are larger.
+/// The identifier of an operation. Identifiers increase and are never reused within a process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub(super) struct OpId(pub(super) u64);
 
 /// What an operation does.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
-    /// Pins on the daemon.
+    /// Pins the CID in the daemon.
     Pin,
-    /// Unpins, because the CID left the pinset.
+    /// Unpins the CID because it has left the pinset.
     Unpin,
-    /// Unpins, because the CID is for other peers.
+    /// Unpins the CID under the handover rule, because it is allocated to other peers.
     Remote,
 }
 
 impl Kind {
-    /// Its number on disk.
+    /// Returns the number that represents this kind in an outbox row.
     pub(super) const fn number(self) -> u8 {
         match self {
             Self::Pin => 0,
@@ -35,78 +35,75 @@ impl Kind {
     }
 }
 
-/// How far it got. There is no "done": a finished operation is not in the table.
+/// The phase of an operation. There is no phase for success, because a finished operation leaves the table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Phase {
-    /// Waits for a worker.
+    /// The operation waits for a worker.
     Queued,
-    /// A worker has it.
+    /// A worker is running the operation.
     InProgress,
-    /// It failed, and waits for its next attempt.
+    /// The last attempt failed, and the operation waits for a retry.
     Failed,
 }
 
-/// The failures of an operation. They stay known while it is tried again.
+/// The failure history and backoff of an operation. It is kept while the operation is retried.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Trouble {
-    /// Which failure of this run the last one was; later ones are larger.
+    /// Sequence number of the last failure, among all failures since the process started.
     pub(super) number: u64,
-    /// What the last one was.
+    /// The cause of the last failure.
     pub(super) cause: Cause,
-    /// Failures in a row that are due to the pin: those of a daemon that was not there do not count.
+    /// Number of consecutive failures, not counting those with [`Cause::NotTried`].
     pub(super) n_failures: u64,
-    /// When the first of them was.
+    /// Time of the first of the consecutive failures.
     pub(super) since: Time,
-    /// When the last one was.
+    /// Time of the last failure.
     pub(super) failed_at: Time,
-    /// When to try again; `None` is not before it is asked for.
+    /// Time of the next retry, or `None` if the operation is not retried automatically.
     pub(super) next_at: Option<Time>,
     /// Why the last attempt failed.
     pub(super) reason: String,
 }
 
-/// The stored state of an operation that failed.
+/// A failed operation as restored from its outbox row.
 #[derive(Debug)]
 pub(super) struct Resumed {
-    /// The number of its row.
+    /// The version of the outbox row: the id of the transaction that enqueued it.
     pub(super) noted_by: u64,
-    /// How often it was tried.
+    /// Number of attempts so far.
     pub(super) n_attempts: u64,
-    /// Whether the daemon holds it without all of its blocks.
+    /// Whether the daemon has the pin but lacks some of its blocks.
     pub(super) is_damaged: bool,
-    /// How it failed.
     pub(super) trouble: Trouble,
 }
 
-/// One operation.
+/// A queued, running or failed operation on one CID.
 #[derive(Debug)]
 pub(super) struct Operation {
-    /// What it does.
     pub(super) kind: Kind,
-    /// How far it got.
     pub(super) phase: Phase,
-    /// The pin it is about; for an unpin a bare one.
+    /// The pin to apply. For an unpin, only the CID is set.
     pub(super) pin: Arc<Pin>,
-    /// How often a worker took it or its predecessors of the same kind; one that had to make room does not count.
+    /// Number of attempts, including those of replaced operations of the same kind. Preempted attempts do not count.
     pub(super) n_attempts: u64,
-    /// Whether it is recent and has not failed often, as users see it.
+    /// The `priority_pin` flag of the status: whether the pin is recent and has had few attempts.
     pub(super) is_priority: bool,
-    /// When its phase changed.
+    /// Time of the last phase change.
     pub(super) changed_at: Time,
-    /// The number of its row on disk; `None` where it has none.
+    /// The version of the operation's outbox row, or `None` if it has no row.
     pub(super) noted_by: Option<u64>,
-    /// Its failures, if there were any.
+    /// The failure history, if the operation has failed before.
     pub(super) trouble: Option<Box<Trouble>>,
-    /// Where it waits, or waited last.
+    /// The operation's current or most recent position in a queue.
     pub(super) place: Place,
-    /// How often it made room for others since its last failure.
+    /// How often the operation was preempted since its last failure.
     pub(super) n_yields: u32,
-    /// Whether the daemon holds the pin without all of its blocks: `pin/add` alone would do nothing.
+    /// Whether the daemon has the pin but lacks some of its blocks. `pin/add` alone would not fetch them.
     pub(super) is_damaged: bool,
 }
 
 impl Operation {
-    /// What users read.
+    /// Returns the status that the API reports for this operation.
     pub(super) fn status(&self) -> TrackerStatus {
         match (self.kind, self.phase) {
             (Kind::Pin, Phase::Queued) => TrackerStatus::PIN_QUEUED,
@@ -119,7 +116,7 @@ impl Operation {
         }
     }
 
-    /// Why it failed; empty while it waits or runs.
+    /// Returns the last error message, or an empty string while the operation is queued or running.
     pub(super) fn error(&self) -> &str {
         match &self.trouble {
             Some(trouble) if self.phase == Phase::Failed => &trouble.reason,
@@ -127,7 +124,7 @@ impl Operation {
         }
     }
 
-    /// How it is kept on disk.
+    /// Converts the operation to its outbox row.
     pub(super) fn to_row(&self) -> outbox::Row {
         let failure = self.trouble.as_ref().map(|trouble| outbox::Failure {
             kind: self.kind.number(),
@@ -145,7 +142,7 @@ impl Operation {
 }
 
 impl Resumed {
-    /// The stored state of an earlier run.
+    /// Restores the retry state that an earlier run stored in an outbox row.
     pub(super) fn new(noted_by: u64, failure: outbox::Failure) -> Self {
         let time = |nanos| Time::from_unix_nanos(nanos).local();
         let trouble = Trouble {

@@ -1,16 +1,16 @@
-//! The table of operations: what this peer is doing or failed to do, one entry per CID at most.
+//! The operation table: queued, running and failed operations, with at most one per CID.
 //!
-//! Pure: time and chance are arguments, nothing waits here and nothing calls the daemon. A method changes the table
-//! and returns what its caller has to do: abort a request ([`Change::aborted`]), run a job ([`Ops::take`]).
+//! The table is a pure state machine. Time and randomness are arguments, and it does no I/O. Methods return what the
+//! caller must do: abort a request ([`Change::aborted`]) or run a job ([`Ops::take`]).
 //!
 //! ```text
-//!   pin ───► new │ old │ retries │ hopeless ─► pin workers ─┐            ┌─► done: the entry goes
-//!   unpin ─► unpins ─────────────────────────► one worker ──┼────────────┼─► failed: it waits for its next attempt
-//!   remote ► remotes ────────────────────────► some workers ┘            └─► no block yet and others wait: retries
+//!   pin ───► new │ old │ retries │ exceeded ─► pin workers ─┐            ┌─► success: removed from the table
+//!   unpin ─► unpins ─────────────────────────► one worker ──┼────────────┼─► failure: waits for its retry
+//!   remote ► remotes ────────────────────────► ten workers ─┘            └─► preempted: queued again
 //! ```
 //!
-//! Invariants: an operation that waits is in exactly one line; one that runs or failed is in none; a finished one
-//! is in no table, so of what is not here only the pinset and the daemon know the status.
+//! A queued operation is in exactly one queue, and a running or failed operation is in none. A finished operation
+//! leaves the table, so its status comes from the pinset and the daemon.
 
 mod counts;
 #[cfg(test)]
@@ -29,28 +29,28 @@ use super::operation::{Kind, OpId, Operation, Phase, Resumed, Trouble};
 use super::queue::{Line, PINS, Queue};
 use super::retry::{Cause, Failure, Retry};
 
-/// Most pins remembered as finished while lists are being made; beyond that a list may show one of them as it was.
+/// Maximum number of finished pins that are remembered for running listings. Beyond that, a listing may show a stale
+/// status.
 const N_FINISHED_MAX: usize = 100_000;
 
-/// How long a pin may be without a block the first time that others wait for its worker: some times as long as pins
-/// took lately until their first block, within these bounds. Each further time it is four times as long, up to the whole
-/// `pin_timeout`.
+/// Lower and upper bound of the time slice: how long a pin may wait for its first block before it can be preempted. The
+/// slice quadruples with each preemption of a pin, until `pin_timeout` ends the attempt first.
 const FIRST_LOOK: [Duration; 2] = [Duration::from_millis(100), Duration::from_secs(2)];
 
-/// A first look is so many times as long as pins took lately until their first block.
+/// The time slice is this multiple of the average time to a pin's first block.
 const STARTS_PER_LOOK: i64 = 5;
 
-/// How much the latest pin counts in that: one part in so many.
+/// The newest sample has a weight of one over this number in the moving average of the time to the first block.
 const N_AVERAGED: i64 = 4;
 
-/// Where jobs wait for workers of one sort.
+/// A pool of workers, which serves one kind of operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Lane {
-    /// Pins.
+    /// The `concurrent_pins` workers for pins.
     Pins,
-    /// Unpins.
+    /// The single worker for CIDs that have left the pinset.
     Unpins,
-    /// Unpins of what is for others.
+    /// The workers for pins that are allocated to other peers.
     Remotes,
 }
 
@@ -64,89 +64,84 @@ impl Lane {
     }
 }
 
-/// What a new operation did to the table.
+/// The effects of adding an operation to the table.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Change {
-    /// The operation that was running for the same CID: its request must be aborted.
+    /// A running operation for the same CID that was replaced. The caller must abort its request.
     pub(super) aborted: Option<OpId>,
-    /// What became of the new one.
+    /// What happened to the new operation.
     pub(super) outcome: Outcome,
 }
 
-/// What became of a new operation.
+/// What happened to a newly added operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Outcome {
-    /// It waits in this lane.
+    /// The operation was queued for this worker pool.
     Queued(Lane),
-    /// The same is under way already; its pin was replaced.
+    /// An equivalent operation already exists, and only its pin was updated.
     Absorbed,
-    /// The line is full: the operation stands as failed.
+    /// The queue is full, so the operation was recorded as failed.
     Refused,
 }
 
-/// What became of an operation when its job was done.
+/// What happened to an operation when its job ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Finished {
-    /// Another has taken its place before.
+    /// A newer operation had already replaced this one.
     Replaced,
-    /// It has left the table.
+    /// The operation succeeded and has left the table.
     Done {
-        /// Its row on disk.
+        /// The version of the outbox row to acknowledge.
         noted_by: Option<u64>,
     },
-    /// It stays, with its error.
+    /// The operation failed and stays in the table.
     Failed,
 }
 
-/// Work for a worker.
+/// The data that a worker needs to run an operation.
 #[derive(Debug, Clone)]
 pub(super) struct Job {
-    /// Which operation.
     pub(super) id: OpId,
-    /// What it does.
     pub(super) kind: Kind,
-    /// The pin it is about.
     pub(super) pin: Arc<Pin>,
-    /// Whether the daemon holds it without all of its blocks.
+    /// Whether the daemon has the pin but lacks some of its blocks.
     pub(super) is_damaged: bool,
 }
 
-/// Limits of the table, from the configuration.
+/// The configured limits of the operation table.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Limits {
-    /// Operations that may wait, in each line.
+    /// Capacity of each queue.
     pub(super) n_queued_max: usize,
-    /// Age up to which a pin is urgent.
+    /// Maximum age at which a pin has priority.
     pub(super) priority_max_age: Duration,
-    /// Failures up to which a pin is urgent, and beyond which it is hopeless.
+    /// Number of failures after which a pin moves to the lowest priority class.
     pub(super) n_priority_retries_max: u64,
-    /// Pins at a time.
+    /// Number of pins that run concurrently.
     pub(super) n_pin_workers: usize,
-    /// When to try again.
     pub(super) retry: Retry,
 }
 
-/// The table.
+/// The operation table, with its queues and indexes.
 #[derive(Debug)]
 pub(super) struct Ops {
-    /// By age, which makes lists of it resumable.
+    /// The operations in order of creation, so that a listing can resume after an id.
     by_id: BTreeMap<OpId, Operation>,
     by_cid: HashMap<Cid, OpId>,
     next_id: u64,
     n_failures: u64,
-    /// How long pins took until their first block: a moving average.
+    /// Moving average of the time until a pin receives its first block.
     usual_start: Duration,
     queue: Queue,
     index: Index,
     limits: Limits,
-    /// Lists under way, and the pins that finished since the first of them began: their daemon may have listed its
-    /// pins before.
+    /// Number of running listings. While there are any, `finished` collects the pins that complete, because the
+    /// daemon's listing may not include them.
     n_lists: usize,
     finished: HashSet<Cid>,
 }
 
 impl Ops {
-    /// An empty table.
     pub(super) fn new(limits: Limits) -> Self {
         Self {
             by_id: BTreeMap::new(),
@@ -162,8 +157,8 @@ impl Ops {
         }
     }
 
-    /// The daemon shall pin, unpin, or unpin because others pin. `noted_by` names the row that records it on disk, where
-    /// there is one.
+    /// Adds an operation, which replaces an existing one for the CID or is merged into it. `noted_by` is the version of
+    /// its outbox row, if it has one.
     pub(super) fn add(&mut self, kind: Kind, pin: Arc<Pin>, noted_by: Option<u64>, now: Time) -> Change {
         let cid = pin.cid;
         let mut aborted = None;
@@ -183,7 +178,7 @@ impl Ops {
         let before = before.filter(|before| before.kind == kind);
         let n_attempts = before.as_ref().map_or(0, |before| before.n_attempts);
         let is_damaged = before.as_ref().is_some_and(|before| before.is_damaged);
-        // what is asked for anew is new, whatever became of it before
+        // A new change to the pinset resets the backoff. A manual retry has no row version, and keeps the backoff.
         let trouble = before.and_then(|before| before.trouble).filter(|_| noted_by.is_none());
 
         let mut operation = self.operation(kind, pin, n_attempts, trouble, now);
@@ -203,12 +198,12 @@ impl Ops {
         Change { aborted, outcome }
     }
 
-    /// Takes up an operation that had failed before a restart, unless there is one for its CID.
+    /// Restores an operation that failed before a restart, unless the CID already has an operation.
     pub(super) fn resume(&mut self, kind: Kind, pin: Arc<Pin>, row: Resumed, now: Time) {
         if self.by_cid.contains_key(&pin.cid) {
             return;
         }
-        // a clock that was wrong then must not put it off for long
+        // The stored retry time is capped, in case the clock was wrong when it was written.
         let latest = now.add(self.limits.retry.max_pause);
         let next_at = row.trouble.next_at.map(|at| if at < latest { at } else { latest });
         self.n_failures += 1;
@@ -223,8 +218,8 @@ impl Ops {
         self.insert(id, operation);
     }
 
-    /// The daemon has lost blocks of a pin that it believes to hold: it is in error, and fetched again when its time has
-    /// come. False where there is an operation for the CID already.
+    /// Records a pin with missing blocks as failed, which schedules its repair. Returns false if the CID already has an
+    /// operation.
     pub(super) fn damaged(&mut self, pin: Arc<Pin>, message: String, now: Time, chance: f64) -> bool {
         if self.by_cid.contains_key(&pin.cid) {
             return false;
@@ -240,7 +235,7 @@ impl Ops {
         true
     }
 
-    /// An operation that is about to wait in the line it belongs to.
+    /// Creates an operation and assigns it a queue slot, without inserting it.
     fn operation(
         &mut self,
         kind: Kind,
@@ -264,8 +259,8 @@ impl Ops {
         }
     }
 
-    /// Queues up to `limit` failed operations whose time has come; returns in which lanes jobs wait now, and when the next
-    /// one is due.
+    /// Requeues up to `limit` failed operations whose backoff has expired. Returns the worker pools to wake, and the
+    /// time of the next retry.
     pub(super) fn retry_due(&mut self, limit: usize, now: Time) -> (Vec<Lane>, Option<Time>) {
         let mut lanes = Vec::new();
         for _ in 0..limit {
@@ -295,7 +290,7 @@ impl Ops {
         (lanes, self.index.next_due().map(|(at, _)| Time::from_unix_nanos(at)))
     }
 
-    /// Whether a pin is recent and has not failed often.
+    /// Returns whether a pin is recent and has had few attempts.
     fn is_priority(&self, kind: Kind, pin: &Pin, n_attempts: u64, now: Time) -> bool {
         kind == Kind::Pin && self.is_young(pin, now) && n_attempts <= self.limits.n_priority_retries_max
     }
@@ -304,7 +299,7 @@ impl Ops {
         now < pin.timestamp.add(self.limits.priority_max_age)
     }
 
-    /// Where an operation has to wait.
+    /// Returns the priority class of an operation.
     fn line(&self, kind: Kind, pin: &Pin, trouble: Option<&Trouble>, now: Time) -> Line {
         let n_failures = trouble.map_or(0, |trouble| trouble.n_failures);
         match kind {
@@ -317,7 +312,7 @@ impl Ops {
         }
     }
 
-    /// The next job of a lane; its operation is in progress from now on.
+    /// Dequeues the next job for a worker pool, and marks its operation as running.
     pub(super) fn take(&mut self, lane: Lane, now: Time) -> Option<Job> {
         let (id, place) = match lane {
             Lane::Pins => self.queue.pop_pin(),
@@ -336,7 +331,7 @@ impl Ops {
         })
     }
 
-    /// Whether any job waits in a lane.
+    /// Returns whether a worker pool has queued jobs.
     pub(super) fn has_jobs(&self, lane: Lane) -> bool {
         let n_waiting = match lane {
             Lane::Pins => self.n_queued_pins(),
@@ -346,20 +341,21 @@ impl Ops {
         n_waiting > 0
     }
 
-    /// How long a pin that was never tried may be without a block while others wait.
+    /// Returns the base time slice: how long a pin may wait for its first block while other pins are queued.
     pub(super) fn first_look(&self) -> Duration {
         let [shortest, longest] = FIRST_LOOK;
         Duration(self.usual_start.0.saturating_mul(STARTS_PER_LOOK).clamp(shortest.0, longest.0))
     }
 
-    /// A pin had its first block, or was done, after so long.
+    /// Adds a sample to the moving average of the time until a pin receives its first block or finishes.
     pub(super) fn started_after(&mut self, span: Duration) {
         let span = span.0.min(FIRST_LOOK[1].0);
         self.usual_start = Duration(self.usual_start.0 + (span - self.usual_start.0) / N_AVERAGED);
     }
 
-    /// Whether a pin that has run for so long without a block has to leave its worker to another: to a better one where
-    /// its line has more than its share of the workers, to any once its own time is over.
+    /// Returns whether a pin that has waited `ran_for` for its first block must yield its worker. It yields after the
+    /// base time slice if a higher class is waiting and its own class exceeds its share of the workers. After its own
+    /// time slice, it also yields to waiting pins of equal priority or in [`Priority::Retries`] and above.
     pub(super) fn has_to_yield(&self, id: OpId, ran_for: Duration) -> bool {
         let Some(operation) = self.by_id.get(&id) else { return false };
         let line = operation.place.line;
@@ -374,7 +370,7 @@ impl Ops {
             && self.index.n_running(line) > line.share(self.limits.n_pin_workers)
     }
 
-    /// A pin has left its worker to another before a block came. It waits among the retries, and no failure is counted.
+    /// Requeues a preempted pin among the retries, without counting an attempt or a failure.
     pub(super) fn yielded(&mut self, id: OpId, now: Time) {
         let Some(operation) = self.by_id.get(&id) else { return };
         let was = operation.place;
@@ -390,7 +386,7 @@ impl Ops {
         });
     }
 
-    /// A worker is done with a job. One that was replaced meanwhile is forgotten.
+    /// Records the result of a job. The result is ignored if the operation has been replaced.
     pub(super) fn finish(&mut self, id: OpId, failure: Option<Failure>, now: Time, chance: f64) -> Finished {
         if !self.by_id.contains_key(&id) {
             return Finished::Replaced;
@@ -401,7 +397,7 @@ impl Ops {
             let number = self.n_failures;
             self.change(id, |operation| {
                 retry.fail(operation, failure, number, now, chance);
-                // one that the daemon had lost has a row from now on
+                // The retry of a lost pin has no outbox row yet. Version 0 lets its failure be persisted.
                 operation.noted_by.get_or_insert(0);
             });
             return Finished::Failed;
@@ -416,28 +412,27 @@ impl Ops {
         Finished::Done { noted_by: done.and_then(|done| done.noted_by) }
     }
 
-    /// The id of a CID's operation.
+    /// Returns the id of a CID's operation.
     pub(super) fn id(&self, cid: &Cid) -> Option<OpId> {
         self.by_cid.get(cid).copied()
     }
 
-    /// The operation of a CID.
+    /// Returns the operation for a CID.
     pub(super) fn get(&self, cid: &Cid) -> Option<&Operation> {
         self.by_id.get(self.by_cid.get(cid)?)
     }
 
-    /// The id of the newest operation that there has been.
+    /// Returns the most recently assigned operation id.
     pub(super) fn newest(&self) -> OpId {
         OpId(self.next_id)
     }
 
-    /// An operation by its id.
     pub(super) fn by_id(&self, id: OpId) -> Option<&Operation> {
         self.by_id.get(&id)
     }
 
-    /// Up to `limit` operations that match `filter`, oldest first, begun after `after`; and where to go on, unless
-    /// there are no more. At most `16 * limit` are looked at, so that no call takes long.
+    /// Returns up to `limit` operations after the id `after` that match `filter`, oldest first, and the id to continue
+    /// after. At most `16 * limit` operations are examined, which bounds the time under the lock.
     pub(super) fn page<T>(
         &self,
         after: Option<OpId>,
@@ -458,8 +453,8 @@ impl Ops {
         (items, None)
     }
 
-    /// Up to `limit` operations that have not been done since they failed last, those first that failed first, begun
-    /// after the failure with the number `after`.
+    /// Returns up to `limit` failing operations whose last failure has a sequence number greater than `after`, in that
+    /// order.
     pub(super) fn in_trouble(
         &self,
         after: u64,
@@ -469,12 +464,12 @@ impl Ops {
         found.filter_map(|operation| Some((operation, operation.trouble.as_deref()?)))
     }
 
-    /// A list begins: pins that finish from now on are remembered.
+    /// Registers a listing. Pins that finish are remembered until all listings have ended.
     pub(super) fn list_begins(&mut self) {
         self.n_lists += 1;
     }
 
-    /// A list ends.
+    /// Unregisters a listing.
     pub(super) fn list_ends(&mut self) {
         self.n_lists -= 1;
         if self.n_lists == 0 {
@@ -482,12 +477,12 @@ impl Ops {
         }
     }
 
-    /// Whether a pin finished since the oldest list under way began.
+    /// Returns whether a pin is known to have finished during the running listings.
     pub(super) fn has_finished(&self, cid: &Cid) -> bool {
         self.finished.contains(cid)
     }
 
-    /// Whether a pin may have finished since then, also where there were too many to remember.
+    /// Like [`Ops::has_finished`], but also returns true if too many pins have finished to remember them all.
     pub(super) fn may_have_finished(&self, cid: &Cid) -> bool {
         self.finished.len() >= N_FINISHED_MAX || self.has_finished(cid)
     }
@@ -503,7 +498,7 @@ impl Ops {
         self.by_id.insert(id, operation);
     }
 
-    /// Changes an operation, and the index with it.
+    /// Modifies an operation and updates the indexes.
     fn change<T>(&mut self, id: OpId, change: impl FnOnce(&mut Operation) -> T) -> Option<T> {
         let operation = self.by_id.get_mut(&id)?;
         let before = Entry::of(operation);
@@ -516,7 +511,7 @@ impl Ops {
         Some(result)
     }
 
-    /// Takes an operation out of the table and of its line.
+    /// Removes an operation from the table, the indexes and its queue.
     fn remove(&mut self, id: OpId) -> Option<Operation> {
         let operation = self.by_id.remove(&id)?;
         self.index.remove(id, Entry::of(&operation));
@@ -529,13 +524,13 @@ impl Ops {
 }
 
 impl Operation {
-    /// Whether what is noted by this row needs no other operation of the same kind: this one is about that row, or
-    /// will be done before long. One that is under way for the block alone does not pin the whole DAG.
+    /// Returns whether this operation makes a new one of the same kind unnecessary, because it handles the same row
+    /// version or will complete soon. A running direct pin does not cover a recursive one.
     fn covers(&self, noted_by: Option<u64>, pin: &Pin) -> bool {
         let is_known = noted_by.is_some() && self.noted_by == noted_by;
         let is_put_off = matches!(self.place.line, Line::Retries | Line::Hopeless) && noted_by.is_some();
         match self.phase {
-            // The daemon may have got the pin since the worker looked.
+            // The daemon may have gained the pin since the worker checked.
             Phase::InProgress if self.kind == Kind::Remote => is_known,
             Phase::InProgress => self.pin.max_depth == pin.max_depth,
             Phase::Queued => is_known || !is_put_off,
@@ -545,7 +540,7 @@ impl Operation {
 }
 
 impl Retry {
-    /// An attempt failed, or could not be made.
+    /// Marks an operation as failed and schedules its retry.
     fn fail(&self, operation: &mut Operation, failure: Failure, number: u64, now: Time, chance: f64) {
         let before = operation.trouble.take();
         let is_counted = failure.cause != Cause::NotTried;

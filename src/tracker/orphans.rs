@@ -1,7 +1,7 @@
-//! What the daemon pins and the pinset does not have for this peer.
+//! Lists and removes orphans: daemon pins that the pinset does not allocate to this peer.
 //!
-//! The cluster had the daemon pin it where an unpin is still to be done, or where the pin went with a database that was
-//! replaced ([`former`]). All else others may have pinned, and it is left alone.
+//! An orphan is attributed to the cluster if it has an outbox row, or if it was recorded as an orphan candidate when
+//! the pinset was replaced. Any other pin may belong to another user of the daemon, and is never removed.
 
 use std::sync::Arc;
 
@@ -17,11 +17,11 @@ use super::operation::Kind;
 use super::status::LISTED_TYPES;
 use super::{Error, Shared, Tracker};
 
-/// Why a pin of others stays.
+/// The error for a request to remove a pin that the cluster did not create.
 const FROM_OTHERS: &str = "the cluster did not pin it, so it stays: `ipfs pin rm` removes it";
 
 impl Tracker {
-    /// Lists them, or removes those that come from the cluster and lists what was removed.
+    /// Lists orphans. With `wanted.removes`, unpins the orphans that the cluster created and lists only those.
     pub fn orphans(&self, wanted: Wanted) -> BoxStream<'static, Result<Orphan, Error>> {
         let shared = Arc::clone(&self.shared);
         let listed = match wanted.cid {
@@ -38,7 +38,7 @@ impl Tracker {
         let judged = listed.map_err(Error::Listing).try_filter_map(move |cid| {
             let shared = Arc::clone(&shared);
             async move {
-                // A retained replica is no orphan. Asking to remove it by name gets an explanation.
+                // A retained replica is not an orphan. A request to remove it by CID is answered with an explanation.
                 if wanted.cid.is_none() && shared.lock().retained.get(&cid).is_some() {
                     return Ok(None);
                 }
@@ -58,7 +58,7 @@ impl Tracker {
 }
 
 impl Shared {
-    /// What is known of a CID that the daemon holds; `None` where it shall hold it.
+    /// Classifies a CID that the daemon pins. Returns `None` if the daemon is supposed to pin it.
     fn orphan(&self, cid: &Cid) -> Result<Option<Orphan>, Error> {
         let is_wanted = |pin: &Pin| pin.pin_type == PinType::Meta || !pin.is_remote(&self.peer);
         if self.ipfs.is_keeper(cid) || self.pinset.get(cid)?.as_ref().is_some_and(is_wanted) {
@@ -67,7 +67,7 @@ impl Shared {
         let key = key::of_cid(cid);
         let former = kv::read(&*self.kv, |view| {
             let value = orphan_candidates::get(view, key.as_bytes())?;
-            // one that cannot be read does not show who pinned it
+            // A record that cannot be decoded is no evidence that the cluster created the pin.
             Ok::<_, store::Error>(value.and_then(|value| pin_pb::decode_as(*cid, value).ok()))
         });
         let former = former.map_err(state::Error::from)?.filter(|pin| !pin.is_remote(&self.peer));
@@ -100,7 +100,7 @@ impl Shared {
         }
         info!(target: "pintracker", "removed the pin of {cid}, which the pinset does not have");
         self.journal.forget(&cid);
-        // it may have come into the pinset meanwhile
+        // The CID may have been added to the pinset during the unpin.
         if let Some(pin) = self.pinset.get(&cid)?.filter(|pin| !pin.is_remote(&self.peer)) {
             let _turn = self.looking();
             self.enter(Kind::Pin, pin, None, |_| ())?;

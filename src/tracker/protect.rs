@@ -14,10 +14,10 @@ use tracing::{debug, warn};
 use super::operation::{Kind, Phase};
 use super::{Shared, Tracker};
 
-/// How long the result of a lookup saves the worker its own.
+/// How long a worker may reuse the result of a lookup.
 const LOOKUP_LIFETIME: Duration = Duration::from_secs(5);
 
-/// Lookups that are remembered, at about 130 bytes each.
+/// Maximum number of cached lookups, at about 130 bytes each.
 const MAX_LOOKUPS: usize = 16_384;
 
 /// Longest wait for an unpin of the same CID that was requested before the pin.
@@ -30,7 +30,7 @@ pub(super) struct Lookups(HashMap<Cid, Lookup>);
 
 #[derive(Clone, Copy)]
 struct Lookup {
-    /// `None` if the lookup is running or failed, or if an unpin has outdated it.
+    /// The result of the lookup. `None` if it is still running, has failed or was invalidated by an unpin.
     content: Option<LocalContent>,
     is_direct: bool,
     at: Instant,
@@ -39,7 +39,7 @@ struct Lookup {
 impl Lookups {
     fn begin(&mut self, pin: &Pin) {
         if self.0.len() >= MAX_LOOKUPS {
-            // Results only save requests, so they go first.
+            // Completed lookups are evicted first, because losing one only costs an extra request.
             self.0.retain(|_, lookup| lookup.content.is_none());
             if self.0.len() > MAX_LOOKUPS / 2 {
                 self.0.clear();
@@ -53,7 +53,7 @@ impl Lookups {
         self.0.entry(*cid).and_modify(|lookup| lookup.content = Some(content));
     }
 
-    /// The daemon is about to unpin the CID.
+    /// Invalidates the cached result for a CID that is about to be unpinned.
     pub(super) fn invalidate(&mut self, cid: &Cid) {
         self.0.entry(*cid).and_modify(|lookup| lookup.content = None);
     }
@@ -62,7 +62,7 @@ impl Lookups {
         self.0.remove(cid);
     }
 
-    /// What the daemon had of a pin a moment ago.
+    /// Removes the lookup for a pin, and returns its result if that is still valid.
     pub(super) fn take(&mut self, pin: &Pin) -> Option<LocalContent> {
         if self.0.is_empty() {
             return None;
@@ -74,8 +74,8 @@ impl Lookups {
 }
 
 impl Tracker {
-    /// Pins the content of a new pin in the daemon if the daemon has all of it. Returns `None` if the daemon did not
-    /// answer; the worker then tries again when it processes the pin.
+    /// Pins the content of a new pin in the daemon if the daemon has all of it. Returns `None` if the lookup failed;
+    /// the worker then tries again when it processes the pin.
     pub async fn protect(&self, pin: &Pin) -> Option<LocalContent> {
         let (shared, cid) = (&self.shared, &pin.cid);
         let _ = tokio::time::timeout(UNPIN_TIMEOUT, shared.wait_for_unpin(cid)).await;
@@ -122,7 +122,7 @@ impl Shared {
         self.wait_for_release(cid).await;
     }
 
-    /// Makes up for a [`Tracker::protect`] that did not succeed, if there was one for this pin.
+    /// Repeats the local pin if an earlier [`Tracker::protect`] for this CID did not succeed.
     pub(super) async fn protect_late(&self, pin: &Pin) -> Result<(), kubo::Error> {
         if self.lock().lookups.0.get(&pin.cid).is_some_and(|lookup| lookup.content.is_none()) {
             self.ipfs.pin_local(pin).await?;

@@ -1,7 +1,9 @@
-//! Pins that wait on disk alone: those beyond a limit on memory, and most of those that a start finds or a whole pinset brings.
+//! Backpressure for pins: those that do not fit into the operation table are spilled, and wait only in the outbox.
 //!
-//! Their rows are there anyway. When half of those in the table have gone to workers, the next ones are taken from disk; and
-//! a page each second while there is room, so that pins without a provider do not keep the others out.
+//! Pins are spilled if they exceed the memory budget, and when many arrive at once after a restart or a snapshot
+//! transfer. Spilling writes nothing, because the outbox row already exists. More pins are reloaded when the queues
+//! have drained by half. One page per second is also reloaded while there is capacity, so that pins without a provider
+//! cannot starve the others.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,31 +14,31 @@ use tracing::error;
 
 use super::{Shared, Tracker};
 
-/// Memory of a pin that waits, with a name and some allocations.
+/// Estimated memory use of a queued pin with a name and a few allocations.
 const PIN_BYTES: u64 = 1024;
 
-/// Fewest pins that wait in the table: more than a page.
+/// Minimum number of queued pins that any memory budget allows. It must exceed [`ROWS_PER_PAGE`].
 const N_LEAST: usize = 2048;
 
-/// Pins from disk that keep the workers busy.
+/// Target number of queued pins while reloading, which is enough to keep the workers busy.
 const N_FROM_DISK: usize = 8192;
 
-/// Rows that are taken from disk at a time.
+/// Number of outbox rows that are reloaded at a time.
 const ROWS_PER_PAGE: usize = 512;
 
-/// Longest pause between two looks at the table.
+/// Maximum time to wait for the queues to drain before checking for spare capacity.
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 
-/// What was put off.
+/// Tracks whether any pins are spilled.
 #[derive(Debug, Default, Clone, Copy)]
 pub(super) struct PutOff {
-    /// Rows on disk may have no place in the table.
+    /// Whether some pending pins may be in the outbox only.
     pub(super) is_any: bool,
-    /// Some were put off since they were looked through last.
+    /// Whether pins were spilled since the current scan of the outbox began.
     is_new: bool,
 }
 
-/// How many pins may wait in so many bytes of memory; 0 is no limit.
+/// Returns how many queued pins fit into a memory budget. A budget of zero means unlimited.
 pub(super) fn n_pins_in(memory_bytes: u64) -> usize {
     match memory_bytes {
         0 => usize::MAX,
@@ -44,7 +46,7 @@ pub(super) fn n_pins_in(memory_bytes: u64) -> usize {
     }
 }
 
-/// Takes up what was put off, as there is room.
+/// Reloads spilled pins as capacity becomes available, until `stop` is cancelled.
 pub(super) async fn run(shared: Arc<Shared>, stop: CancellationToken) {
     while stop.run_until_cancelled(shared.pins_put_off.notified()).await.is_some() {
         if stop.run_until_cancelled(shared.take_up_pins()).await.is_none() {
@@ -54,12 +56,12 @@ pub(super) async fn run(shared: Arc<Shared>, stop: CancellationToken) {
 }
 
 impl Tracker {
-    /// Pins are being written for which [`Tracker::sync`] is not called: their status is that they wait.
+    /// Announces a bulk write of pins without calls to [`Tracker::sync`], so that they are reported as `pin_queued`.
     pub fn expect_pending(&self) {
         self.shared.lock().put_off = PutOff { is_any: true, is_new: true };
     }
 
-    /// Takes up those pins.
+    /// Starts loading the pins of a bulk write from the outbox.
     pub fn sync_pending(&self) {
         self.expect_pending();
         self.shared.remotes_put_off.notify_one();
@@ -68,17 +70,18 @@ impl Tracker {
 }
 
 impl Shared {
-    /// Pins that may wait in the table without one being refused or put off.
+    /// Returns how many pins can be queued before one is rejected or spilled.
     fn n_room(&self) -> usize {
         self.n_waiting_max.min(self.n_queued_max)
     }
 
-    /// Pins from disk that wait in the table while the daemon keeps up.
+    /// Returns the target number of queued pins while reloading.
     pub(super) fn n_from_disk(&self) -> usize {
         self.n_room().min(N_FROM_DISK)
     }
 
-    /// Whether a pin has to wait on disk. One that stands in the table is replaced there.
+    /// Spills a pin if `n_waiting_max` pins are queued, and returns whether it did. A CID that already has an operation
+    /// is never spilled.
     pub(super) fn puts_off_pin(&self, cid: &Cid, n_waiting_max: usize) -> bool {
         let mut state = self.lock();
         let puts_off = state.ops.n_queued_pins() >= n_waiting_max && state.ops.get(cid).is_none();
@@ -90,7 +93,7 @@ impl Shared {
         puts_off
     }
 
-    /// Whether a pin of the pinset that is not in the table waits on disk.
+    /// Returns whether a CID has an outbox row without a failure. If the CID has no operation, it is a spilled pin.
     pub(super) fn waits_on_disk(&self, cid: &Cid) -> bool {
         matches!(self.journal.get(cid), Ok(Some(row)) if row.failure.is_none())
     }
@@ -104,13 +107,14 @@ impl Shared {
         }
     }
 
-    /// Enters the rows behind a key that the table does not know; returns the key to go on after. Blocks.
+    /// Loads one page of outbox rows that are not in the table yet, and returns the key to continue after. Performs
+    /// blocking I/O.
     fn take_up_page(&self, after: Option<&[u8]>) -> Result<Option<Vec<u8>>, store::Error> {
         let (rows, last) = self.journal.rows(after, ROWS_PER_PAGE.min(self.n_room().div_ceil(2)))?;
         for (_, cid, row) in rows {
             let in_table = self.lock().ops.get(&cid).and_then(|operation| operation.noted_by);
             if in_table.is_none() && self.is_for_others(&cid) {
-                // one list of the daemon settles those
+                // The `remotes` module handles other peers' pins in bulk, with one listing of the daemon.
                 continue;
             }
             if in_table != Some(row.noted_by) && !self.journal.has_news(&cid, row.noted_by) {
@@ -131,7 +135,7 @@ impl Shared {
                 Ok(Ok(Some(last))) => after = Some(last),
                 Ok(Ok(None)) => break,
                 Ok(Err(cause)) => return error!(target: "pintracker", "reading what waits: {cause}"),
-                // the runtime is shut down
+                // The runtime is shutting down.
                 Err(_) => return,
             }
         }

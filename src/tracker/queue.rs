@@ -1,41 +1,40 @@
-//! Where operations wait, and whose turn it is.
+//! The priority queues of the operation table.
 //!
-//! Pins wait in four lines: new ones, old ones that were never tried, those that failed, and those that failed too
-//! often to hope for much. [`TURNS`] gives each its share of what the workers take; a line that is empty leaves its
-//! turn to the others.
+//! Pins wait in four priority classes: new, old, retried, and retried too often. They are served by weighted
+//! round-robin ([`SCHEDULE`]), and an empty class passes its turn to the highest class that has pins.
 //!
-//! The pins that can be had may stand behind thousands without a provider. So a line is served from its old end until a
-//! pin from there has made room without a block, then from its new end until that happens there.
+//! Available pins may be queued behind thousands that have no provider. A queue is therefore served from its oldest end
+//! until a pin from that end is preempted, and then from its newest end until the same happens there.
 
 use std::collections::BTreeMap;
 
 use super::operation::OpId;
 
-/// The line is at its limit (`max_pin_queue_size`).
+/// The error for a queue that has reached `max_pin_queue_size`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Full;
 
-/// A line of operations. Of pins the first is served best.
+/// A priority class, which has its own queue. For pins, the first variant is the highest.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Line {
-    /// Pins younger than `priority_pin_max_age` that were never tried in vain.
+    /// Pins younger than `priority_pin_max_age` that have neither failed nor been preempted.
     New,
-    /// Older pins that were never tried in vain.
+    /// Older pins that have neither failed nor been preempted.
     Old,
-    /// Pins that failed, or made room for others.
+    /// Pins that have failed or been preempted.
     Retries,
-    /// Pins that failed more than `priority_pin_max_retries` times.
+    /// Pins that have failed more than `priority_pin_max_retries` times.
     Hopeless,
-    /// Unpins of what left the pinset.
+    /// Unpins of CIDs that have left the pinset.
     Unpins,
-    /// Unpins of what is for other peers.
+    /// Handovers of pins that are allocated to other peers.
     Remotes,
 }
 
-/// The lines of pins.
+/// The priority classes of pins, highest first.
 pub(super) const PINS: [Line; 4] = [Line::New, Line::Old, Line::Retries, Line::Hopeless];
 
-/// Who is served first, turn by turn.
+/// The weighted round-robin schedule of the pin classes, with weights 9, 2, 4 and 1.
 const TURNS: [Line; 16] = {
     const N: Line = Line::New;
     const O: Line = Line::Old;
@@ -45,20 +44,20 @@ const TURNS: [Line; 16] = {
 };
 
 impl Line {
-    /// Of so many workers those that this line may keep while others wait.
+    /// Returns how many of `n_workers` this class may occupy while higher classes are waiting.
     pub(super) fn share(self, n_workers: usize) -> usize {
         let n_turns = TURNS.iter().filter(|line| **line == self).count();
         (n_workers * n_turns + TURNS.len() / 2) / TURNS.len()
     }
 }
 
-/// Where an operation waits.
+/// The position of an operation in a queue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Place {
     pub(super) line: Line,
-    /// Later ones are larger.
+    /// A sequence number that orders the queue by arrival.
     number: u64,
-    /// Whether it was taken from the new end.
+    /// Whether the operation was dequeued from the newest end.
     is_from_new_end: bool,
 }
 
@@ -68,18 +67,18 @@ struct Waiting {
     serves_new_end: bool,
 }
 
-/// All lines. An operation that is cancelled leaves its line at once, so it takes no place from others.
+/// The queues of all priority classes. A cancelled operation is removed immediately, which frees its capacity.
 #[derive(Debug)]
 pub(super) struct Queue {
     lines: [Waiting; 6],
-    /// Operations that may wait in each line.
+    /// Capacity of each queue.
     limit: usize,
     n_places: u64,
     n_turns: usize,
 }
 
 impl Queue {
-    /// Empty lines for at most `limit` operations each.
+    /// Creates empty queues with a capacity of `limit` each.
     pub(super) fn new(limit: usize) -> Self {
         Self { lines: Default::default(), limit, n_places: 0, n_turns: 0 }
     }
@@ -88,13 +87,13 @@ impl Queue {
         &mut self.lines[line as usize]
     }
 
-    /// A free place at the end of a line.
+    /// Allocates a slot at the newest end of a queue.
     pub(super) fn place(&mut self, line: Line) -> Place {
         self.n_places += 1;
         Place { line, number: self.n_places, is_from_new_end: false }
     }
 
-    /// Puts an operation into its place.
+    /// Enqueues an operation in its slot, unless the queue is full.
     pub(super) fn push(&mut self, place: Place, id: OpId) -> Result<(), Full> {
         if self.len(place.line) >= self.limit {
             return Err(Full);
@@ -103,12 +102,12 @@ impl Queue {
         Ok(())
     }
 
-    /// Puts back an operation that a worker had: its place counts even where the line is full.
+    /// Enqueues an operation without checking the capacity, so that a preempted pin is never rejected.
     pub(super) fn push_back(&mut self, place: Place, id: OpId) {
         self.at(place.line).by_number.insert(place.number, id);
     }
 
-    /// Takes the next operation of a line, and returns which end it came from.
+    /// Dequeues the next operation of a class. The returned slot records which end it came from.
     pub(super) fn pop(&mut self, line: Line) -> Option<(OpId, Place)> {
         let waiting = self.at(line);
         let is_from_new_end = waiting.serves_new_end;
@@ -123,7 +122,7 @@ impl Queue {
         Some((id, Place { line, number, is_from_new_end }))
     }
 
-    /// Takes the pin whose turn it is.
+    /// Dequeues the next pin according to the round-robin schedule.
     pub(super) fn pop_pin(&mut self) -> Option<(OpId, Place)> {
         let first = TURNS[self.n_turns % TURNS.len()];
         let popped = self.pop(first).or_else(|| PINS.into_iter().find_map(|line| self.pop(line)))?;
@@ -131,7 +130,7 @@ impl Queue {
         Some(popped)
     }
 
-    /// A pin that was taken from here has made room without a block: the other end may have better ones.
+    /// Switches a queue to its other end, because a pin from the current end was preempted.
     pub(super) fn was_in_vain(&mut self, place: Place) {
         let waiting = self.at(place.line);
         if waiting.serves_new_end == place.is_from_new_end && !waiting.by_number.is_empty() {
@@ -139,12 +138,12 @@ impl Queue {
         }
     }
 
-    /// Takes one out of the middle.
+    /// Removes an operation from any position in its queue.
     pub(super) fn remove(&mut self, place: Place) {
         self.at(place.line).by_number.remove(&place.number);
     }
 
-    /// How many wait in a line.
+    /// Returns the length of one queue.
     pub(super) fn len(&self, line: Line) -> usize {
         self.lines[line as usize].by_number.len()
     }
@@ -183,7 +182,7 @@ mod tests {
         let (first, vain) = queue.pop_pin().unwrap();
         let (second, also_vain) = queue.pop_pin().unwrap();
         queue.was_in_vain(vain);
-        // the second came from the old end too: that is known by now
+        // The second pin also came from the oldest end, so its preemption must not switch ends again.
         queue.was_in_vain(also_vain);
         assert_eq!((first, second), (OpId(0), OpId(1)));
         let (newest, _) = queue.pop_pin().unwrap();

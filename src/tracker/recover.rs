@@ -1,4 +1,4 @@
-//! Trying again what failed or got lost.
+//! The `recover` operations, which immediately retry failed operations and lost pins.
 
 use std::sync::atomic::Ordering;
 
@@ -10,41 +10,44 @@ use tracing::{error, info, warn};
 use super::operation::{Kind, OpId};
 use super::{Error, Tracker};
 
-/// Failed operations looked at in one go.
+/// Number of failed operations that are read from the table at a time.
 const N_FAILED_PER_PAGE: usize = 64;
 
-/// Pins that failed, and pins that the daemon lost.
+/// The status filter for pins that have failed or that the daemon has lost.
 const RECOVERABLE: TrackerStatus =
     TrackerStatus(TrackerStatus::PIN_ERROR.0 | TrackerStatus::UNEXPECTEDLY_UNPINNED.0);
 
-/// What became of a CID that was to be tried again.
+/// The result of requeueing a CID.
 enum Retried {
-    /// It waits for a worker.
+    /// The operation was queued, and has this status.
     Queued(Box<PinInfo>),
-    /// Its status is another by now.
+    /// The pinset has changed since the status was read, so nothing was queued.
     Outdated,
-    /// There is nothing to try.
+    /// The status needs no recovery.
     Healthy,
 }
 
 impl Tracker {
-    /// Tries a CID again where its operation failed or the daemon lost it; the status afterwards.
+    /// Retries a CID if its operation has failed or the daemon has lost it. Returns the resulting status.
     pub async fn recover(&self, cid: &Cid) -> Result<PinInfo, Error> {
         let before = self.status(cid).await;
         Ok(self.retry(&before.cid, before.short.status).await?.unwrap_or(before))
     }
 
-    /// Tries again all that failed or that the daemon lost; yields what was queued. Ends after the first operation
-    /// that finds no place. When the daemon cannot list its pins only failed unpins are tried, and that is no error.
+    /// Retries all failed operations and lost pins, and yields their new statuses. The stream ends after the first
+    /// error, such as a full queue. If the daemon cannot list its pins, the pins that need the listing are skipped
+    /// without an error.
     ///
-    /// In a large pinset with failed pins and no sign of lost ones, the search for those is left to the [`audit`](super::audit).
+    /// If a large pinset has failed pins and there is no sign of lost ones, the search for lost pins is left to
+    /// background reconciliation.
     pub fn recover_all(&self) -> BoxStream<'static, Result<PinInfo, Error>> {
-        // unpins first: they need no daemon to be found
+        // Failed unpins come first, because they can be found without the daemon.
         let unpins = self.retry_failed(TrackerStatus::UNPIN_ERROR);
         if !self.is_compared_by_parts() {
             return Self::until_error(unpins.chain(self.retry_listed(RECOVERABLE)));
         }
-        // what has failed is in the table, and does not wait until a large pinset has been compared with the daemon
+        // Failed pins are in the table, so their retry need not wait for the comparison of a large pinset with the
+        // daemon.
         let (tracker, has_failures) = (self.clone(), self.counts().errors > 0);
         let lost = stream::once(async move {
             if has_failures && !tracker.suspects_losses().await {
@@ -57,8 +60,8 @@ impl Tracker {
         Self::until_error(unpins.chain(self.retry_failed(TrackerStatus::PIN_ERROR)).chain(lost.flatten()))
     }
 
-    /// Pins again what the daemon lost; what failed has its own time. Otherwise as [`Tracker::recover_all`]. Of a large
-    /// pinset nothing is listed: it is compared in the background ([`audit`](super::audit)).
+    /// Requeues the pins that the daemon has lost, and leaves failed operations to their backoff. For a large pinset,
+    /// this starts background reconciliation and returns an empty stream.
     pub fn recover_lost(&self) -> BoxStream<'static, Result<PinInfo, Error>> {
         if self.is_compared_by_parts() {
             self.shared.audit_wanted.notify_one();
@@ -67,7 +70,7 @@ impl Tracker {
         Self::until_error(self.retry_listed(TrackerStatus::UNEXPECTEDLY_UNPINNED))
     }
 
-    /// Tries again the operations of the table with such a status, each once however soon it fails again.
+    /// Retries the operations that have the given status. Each is retried once, even if it fails again during the scan.
     fn retry_failed(
         &self,
         status: TrackerStatus,
@@ -83,7 +86,7 @@ impl Tracker {
         })
     }
 
-    /// Tries again all pins with such a status.
+    /// Retries every pin that a status listing with `filter` returns.
     fn retry_listed(
         &self,
         filter: TrackerStatus,
@@ -107,7 +110,7 @@ impl Tracker {
         retried: impl Stream<Item = Option<Result<PinInfo, Error>>> + Send + 'static,
     ) -> BoxStream<'static, Result<PinInfo, Error>> {
         let retried = retried.filter_map(futures::future::ready);
-        // up to and with the first error
+        // The stream includes the first error and then ends.
         let until_error = retried.scan(false, |has_failed, item| {
             let item = (!*has_failed).then_some(item);
             *has_failed = matches!(item, Some(Err(_)));
@@ -116,7 +119,7 @@ impl Tracker {
         until_error.map(|item| item.map_err(|e| Error::RecoverAll(Box::new(e)))).boxed()
     }
 
-    /// Queues a CID again if `status` asks for it; what it became.
+    /// Requeues a CID if `status` calls for recovery, and then returns its new status.
     pub(super) async fn retry(&self, cid: &Cid, status: TrackerStatus) -> Result<Option<PinInfo>, Error> {
         match self.requeue(cid, status)? {
             Retried::Queued(info) => Ok(Some(*info)),
@@ -132,7 +135,7 @@ impl Tracker {
             TrackerStatus::PIN_ERROR | TrackerStatus::UNEXPECTEDLY_UNPINNED => {
                 match self.shared.pinset.get(cid) {
                     Ok(Some(pin)) if !pin.is_remote(&self.shared.peer) => (Kind::Pin, pin),
-                    // it left the pinset meanwhile, or went to other peers
+                    // The pin has been removed or allocated to other peers in the meantime.
                     Ok(_) => return Ok(Retried::Outdated),
                     Err(e) => {
                         warn!(target: "pintracker", %cid, "{e}");
@@ -140,7 +143,7 @@ impl Tracker {
                     }
                 }
             }
-            // one that was pinned again since has its own operation, or will have it in a moment
+            // The CID was pinned again, and that change creates its own operation.
             TrackerStatus::UNPIN_ERROR if self.shared.pinset.contains(cid)? => return Ok(Retried::Outdated),
             TrackerStatus::UNPIN_ERROR => (Kind::Unpin, Pin::new(*cid)),
             _ => return Ok(Retried::Healthy),
@@ -151,7 +154,7 @@ impl Tracker {
         Ok(queued.map_or(Retried::Outdated, |info| Retried::Queued(Box::new(info))))
     }
 
-    /// Some CIDs whose operations have a status, and the operation to go on after.
+    /// Returns a page of CIDs whose operations have `status` and an id up to `until`, and the id to continue after.
     fn failed(&self, status: TrackerStatus, after: Option<OpId>, until: OpId) -> (Vec<Cid>, Option<OpId>) {
         let ops = &self.shared.lock().ops;
         let (mut cids, next) = ops.page(after, N_FAILED_PER_PAGE, status, |operation| operation.pin.cid);

@@ -1,8 +1,8 @@
-//! Pins for other peers that came in great number, as a new member gets them with its first snapshot.
+//! Bulk processing of remote pins (pins allocated to other peers), for example after a new member's first snapshot.
 //!
-//! If the daemon holds such a pin, the handover rule decides when it is unpinned. Up to [`N_IN_TABLE`] such pins wait in the table, each
-//! with a request of its own. The rest stays on disk alone: one list of the daemon has those that it holds, and the
-//! others are done without a request.
+//! If the daemon holds a remote pin, the handover rule decides when to unpin it. Up to [`MAX_IN_TABLE`] remote pins are
+//! in the operation table, and each costs its own requests. The rest are spilled. One listing of the daemon shows which
+//! of them it holds, and the rows of all others are acknowledged without a request.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,16 +16,16 @@ use super::Shared;
 use super::fingerprints::Fingerprints;
 use super::status::{LISTED_TYPES, Listing};
 
-/// Pins for other peers in the table, waiting, under way or failed.
+/// Maximum number of operations for remote pins in the table, whether queued, running or failed.
 pub(super) const N_IN_TABLE: usize = 1024;
 
-/// Rows looked at in one go, and settled in one transaction.
+/// Number of outbox rows that are read at a time and acknowledged in one transaction.
 const ROWS_PER_PAGE: usize = 8192;
 
-/// Longest wait for more room, where there is some.
+/// How long to wait for half of the capacity to become free before accepting a single free slot.
 const LONGEST_PAUSE: Duration = Duration::from_millis(100);
 
-/// Works through what was put off, each time that something was.
+/// Processes the spilled remote pins whenever there are new ones, until `stop` is cancelled.
 pub(super) async fn run(shared: Arc<Shared>, stop: CancellationToken) {
     while stop.run_until_cancelled(shared.remotes_put_off.notified()).await.is_some() {
         if stop.run_until_cancelled(shared.work_off_remotes()).await.is_none() {
@@ -35,12 +35,13 @@ pub(super) async fn run(shared: Arc<Shared>, stop: CancellationToken) {
 }
 
 impl Shared {
-    /// Pins for other peers that the table takes without refusing one.
+    /// Returns how many operations for remote pins the table can hold without rejecting one.
     pub(super) fn n_remotes_max(&self) -> usize {
         N_IN_TABLE.min(self.n_queued_max)
     }
 
-    /// Whether a pin for others has to wait on disk. One that stands in the table is aborted or replaced there.
+    /// Spills a remote pin if the table is full, and returns whether it did. A CID that already has an operation is
+    /// never spilled.
     pub(super) fn puts_off_remote(&self, cid: &Cid) -> bool {
         let state = self.lock();
         let puts_off = state.ops.n_remotes() >= self.n_remotes_max() && state.ops.get(cid).is_none();
@@ -51,7 +52,7 @@ impl Shared {
         puts_off
     }
 
-    /// Whether the pinset has a CID, and allocates it to other peers.
+    /// Returns whether the CID is in the pinset and allocated to other peers.
     pub(super) fn is_for_others(&self, cid: &Cid) -> bool {
         matches!(self.pinset.get(cid), Ok(Some(pin)) if pin.is_remote(&self.peer))
     }
@@ -79,15 +80,15 @@ impl Shared {
                     error!(target: "pintracker", "reading what is left to do: {cause}");
                     break;
                 }
-                // the runtime is shut down
+                // The runtime is shutting down.
                 Err(_) => break,
             }
         }
         drop(listing);
     }
 
-    /// Waits until the table is half empty, so that a page is not read again for each free place. Pins that keep failing
-    /// may fill more than half of it: after a pause one place is enough.
+    /// Waits until half of the capacity for remote pins is free, so that a page is not read again for each free slot.
+    /// Operations that keep failing may occupy more than half, so after a timeout one free slot is enough.
     async fn wait_for_remotes(&self) {
         let fewer_than = |n_remotes| async move {
             while self.lock().ops.n_remotes() >= n_remotes {
@@ -109,8 +110,8 @@ impl Shared {
         Ok(held)
     }
 
-    /// Settles what the daemon does not hold, and enters the rest as far as there is room. The key to go on after; `None`
-    /// at the end.
+    /// Processes one page of the outbox. Acknowledges remote pins that the daemon does not hold, and queues the others
+    /// while there is capacity. Returns the key to continue after, or `None` at the end.
     fn work_off_page(
         &self,
         after: Option<&[u8]>,

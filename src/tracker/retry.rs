@@ -1,27 +1,27 @@
-//! When a failed operation is tried again, and the message that reports it.
+//! The retry policy: failure causes, exponential backoff with jitter, and the error messages that users see.
 
 use cluster_compat::go::time::{Duration, Time};
 
-/// Pause after the first failure; it doubles from one to the next, up to `pin_recover_interval`.
+/// Backoff after the first failure. It doubles with each further failure, up to `pin_recover_interval`.
 const FIRST_PAUSE: Duration = Duration::from_mins(1);
 
-/// Pause where the daemon was not there or the queue was full: that may be over in a moment.
+/// Fixed backoff if the daemon was unreachable or the queue was full, since those conditions often pass quickly.
 pub(super) const PAUSE_UNTRIED: Duration = Duration::from_secs(10);
 
-/// What failed.
+/// The cause of a failed operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Cause {
-    /// No peer has served a block for as long as `pin_timeout`.
+    /// The daemon received no block for `pin_timeout`.
     Stalled,
-    /// The daemon has not answered in time.
+    /// A request to the daemon timed out.
     Unanswered,
-    /// It is not due to the pin: the daemon could not be reached, or the queue was full.
+    /// The daemon was unreachable or the queue was full, so the failure says nothing about the pin.
     NotTried,
-    /// The configuration forbids it: another attempt ends the same.
+    /// The configuration forbids the operation, so a retry would fail too.
     Forbidden,
-    /// The daemon refused, with a message of its own.
+    /// The daemon returned an error.
     Refused,
-    /// The daemon had lost blocks of the pin.
+    /// Scrubbing found missing or corrupt blocks.
     Damaged,
 }
 
@@ -29,22 +29,22 @@ impl Cause {
     const ALL: [Self; 6] =
         [Self::Stalled, Self::Unanswered, Self::NotTried, Self::Forbidden, Self::Refused, Self::Damaged];
 
-    /// Its number on disk.
+    /// Returns the number that represents this cause in an outbox row.
     pub(super) const fn number(self) -> u8 {
         self as u8
     }
 
-    /// What a number on disk stands for. One of a later build is taken for a refusal, the most general cause.
+    /// Decodes a stored cause. An unknown number from a newer version maps to the most general cause, `Refused`.
     pub(super) fn of_number(number: u8) -> Self {
         Self::ALL.get(usize::from(number)).copied().unwrap_or(Self::Refused)
     }
 }
 
-/// An attempt that failed.
+/// The cause and message of a failed attempt.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Failure {
     pub(super) cause: Cause,
-    /// The client's text.
+    /// The original error message.
     pub(super) text: String,
 }
 
@@ -61,18 +61,18 @@ impl From<kubo::Error> for Failure {
     }
 }
 
-/// Limits of retries, from the configuration.
+/// The configured parameters of the retry policy.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Retry {
-    /// Longest pause between two attempts: `pin_recover_interval`.
+    /// Maximum backoff between two attempts, from `pin_recover_interval`.
     pub(super) max_pause: Duration,
-    /// Silence that ends a pin: `pin_timeout`.
+    /// The configured `pin_timeout`, which is quoted in the error message of a stalled pin.
     pub(super) pin_timeout: Duration,
 }
 
 impl Retry {
-    /// When to try again after `n_failures` in a row. `chance`, 0 to 1, spreads what failed together over the second
-    /// half of the pause.
+    /// Returns the time of the retry after `n_failures` consecutive failures, or `None` for no retry. `jitter`, from 0
+    /// to 1, selects a point in the second half of the backoff, which spreads out operations that failed together.
     pub(super) fn next_at(&self, cause: Cause, n_failures: u64, now: Time, chance: f64) -> Option<Time> {
         let pause = match cause {
             Cause::Forbidden => return None,
@@ -86,7 +86,7 @@ impl Retry {
         Some(now.add(Duration(half + (half as f64 * chance) as i64)))
     }
 
-    /// Why an attempt failed. The daemon's own message stays as it is.
+    /// Builds the error message of a failed attempt. An error that the daemon returned is passed on unchanged.
     pub(super) fn reason(&self, failure: Failure, n_attempts: u64, next_at: Option<Time>) -> String {
         let what = match failure.cause {
             Cause::Stalled => format!("no peer has served a block for {}", span(self.pin_timeout)),
@@ -100,7 +100,7 @@ impl Retry {
     }
 }
 
-/// A span in its largest whole unit: `2 min`.
+/// Formats a duration in the largest unit that divides it, for example `2 min`.
 fn span(span: Duration) -> String {
     let millis = span.0 / 1_000_000;
     match millis {
@@ -111,7 +111,7 @@ fn span(span: Duration) -> String {
     }
 }
 
-/// Hours and minutes of a time, in its own zone.
+/// Formats a time as `HH:MM` in its own time zone.
 fn clock(at: Time) -> String {
     let minutes = (at.unix() + i64::from(at.offset_secs())).div_euclid(60);
     format!("{:02}:{:02}", minutes.div_euclid(60).rem_euclid(24), minutes.rem_euclid(60))
@@ -121,7 +121,7 @@ fn clock(at: Time) -> String {
 mod tests {
     use super::*;
 
-    /// 2026-01-02T13:04:05Z.
+    /// A fixed time, 2026-01-02T13:04:05Z.
     const NOW: Time = Time::from_unix(1_767_359_045, 0);
 
     fn retry() -> Retry {

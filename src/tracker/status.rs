@@ -1,6 +1,7 @@
-//! Where pins stand: the table first, then the pinset, then the daemon. (Go: `pintracker/stateless/stateless.go`)
+//! Computes pin statuses from the operation table, then the pinset, then the daemon. Go:
+//! `pintracker/stateless/stateless.go`.
 //!
-//! A list of all is a join of the daemon's pins with the pinset ([`beside`](super::beside)).
+//! A full listing is a [merge join](super::merge_join) of the daemon's pins with the pinset.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -14,7 +15,7 @@ use super::beside::{Beside, Next};
 use super::operation::OpId;
 use super::{Error, Me, Shared, Tracker, UNEXPECTEDLY_UNPINNED};
 
-/// Statuses that only the pinset decides. A list of others is a list of operations.
+/// Statuses that require a scan of the pinset. Filters without them are normally served from the operation table.
 const OF_THE_PINSET: TrackerStatus = TrackerStatus(
     TrackerStatus::PINNED.0
         | TrackerStatus::UNEXPECTEDLY_UNPINNED.0
@@ -22,26 +23,26 @@ const OF_THE_PINSET: TrackerStatus = TrackerStatus(
         | TrackerStatus::REMOTE.0,
 );
 
-/// Statuses that only the daemon decides.
+/// Statuses that require the daemon's listing.
 const OF_THE_DAEMON: TrackerStatus =
     TrackerStatus(TrackerStatus::PINNED.0 | TrackerStatus::UNEXPECTEDLY_UNPINNED.0);
 
-/// Statuses that the daemon decides besides, where it is another cluster.
+/// Additional statuses that require the daemon's listing if the daemon is a nested cluster.
 const OF_A_CLUSTER: TrackerStatus =
     TrackerStatus(TrackerStatus::PIN_ERROR.0 | TrackerStatus::PIN_QUEUED.0 | TrackerStatus::PINNING.0);
 
-/// Why a list calls a pin failed that another cluster has accepted: it has no room for the reasons of all of them.
+/// The generic error for a pin that failed in a nested cluster. A listing does not buffer the individual messages.
 const FAILED_BELOW: &str =
     "the cluster in place of the IPFS daemon failed to pin it; its own status says why";
 
-/// The daemon's pins that count. Shards are recursive ones.
+/// The pin types that are listed from the daemon. Shards are pinned recursively.
 pub(super) const LISTED_TYPES: &[&str] = &["recursive", "direct"];
 
-/// Items worked on in one go: as long as one poll may take, and as much as is in memory of a list.
+/// Number of statuses that are produced at a time. This bounds the duration of a poll and the size of a page.
 const N_PER_PAGE: usize = 256;
 
 impl Tracker {
-    /// Where a CID stands on this peer.
+    /// Returns the status of a CID on this peer.
     pub async fn status(&self, cid: &Cid) -> PinInfo {
         let me = self.shared.me();
         match self.shared.look_up(&me, cid) {
@@ -50,7 +51,7 @@ impl Tracker {
         }
     }
 
-    /// The same for some dozens of CIDs, in their order. Where the daemon holds all that it should, that takes one request.
+    /// Returns the statuses of up to a few dozen CIDs, in order. Recursive pins need only one request if none is lost.
     pub async fn statuses(&self, cids: &[Cid]) -> Vec<PinInfo> {
         let (shared, me) = (&self.shared, &self.shared.me());
         let known: Vec<Known> = cids.iter().map(|cid| shared.look_up(me, cid)).collect();
@@ -59,7 +60,7 @@ impl Tracker {
             _ => None,
         });
         let recursive: Vec<Cid> = recursive.collect();
-        // a cluster in place of the daemon has a status for each pin, and is recognised by its first answer
+        // A nested cluster needs one query per pin. `is_cluster` is checked twice, because the response may reveal one.
         let are_held = !shared.ipfs.is_cluster()
             && matches!(shared.ipfs.holds_all(&recursive, -1).await, Ok(true))
             && !shared.ipfs.is_cluster();
@@ -73,14 +74,14 @@ impl Tracker {
         future::join_all(statuses).await
     }
 
-    /// Where all CIDs stand whose status matches `filter` (0 matches all), a few at a time. After an error there is
-    /// nothing more. Dropping the stream aborts what it asks.
+    /// Streams the statuses that match `filter`, where 0 matches all. The stream ends after an error. Dropping the
+    /// stream aborts its request to the daemon.
     pub fn status_all(&self, filter: TrackerStatus) -> BoxStream<'static, Result<PinInfo, Error>> {
         List::new(Arc::clone(&self.shared), filter).into_stream()
     }
 
-    /// Where each pin of the pinset stands. Where the daemon does not answer, its pins are `cluster_error`, and the list goes
-    /// on.
+    /// Streams the status of every pin in the pinset. If the daemon fails, the stream continues and reports the
+    /// affected pins as `cluster_error`.
     pub fn status_of_pinset(&self) -> BoxStream<'static, Result<PinInfo, Error>> {
         let mut list = List::new(Arc::clone(&self.shared), TrackerStatus::UNDEFINED);
         list.is_whole = true;
@@ -88,10 +89,10 @@ impl Tracker {
     }
 }
 
-/// What table and pinset have about a CID.
+/// The result of looking up a CID in the operation table and the pinset.
 enum Known {
     Status(PinInfo),
-    /// The daemon should hold it.
+    /// The pin is allocated to this peer and has no operation, so its status depends on the daemon.
     Pin(Pin),
 }
 
@@ -135,7 +136,7 @@ impl Shared {
         }
     }
 
-    /// The status of a pin that the daemon need not be asked for.
+    /// Returns the status of a meta pin or a remote pin, which does not depend on the daemon.
     pub(super) fn status_by_pin(&self, pin: &Pin) -> Option<TrackerStatus> {
         if pin.pin_type == PinType::Meta {
             Some(TrackerStatus::SHARDED)
@@ -146,7 +147,7 @@ impl Shared {
         }
     }
 
-    /// A pin that the daemon should hold and does not.
+    /// Builds the status of a pin that the daemon has lost, and records that a loss was seen.
     fn about_lost(&self, me: &Me, pin: Pin) -> PinInfo {
         self.has_seen_loss.store(true, Ordering::Relaxed);
         with_error(me.about_pin(pin, TrackerStatus::UNEXPECTEDLY_UNPINNED), UNEXPECTEDLY_UNPINNED.to_owned())
@@ -163,7 +164,7 @@ fn with_error(mut info: PinInfo, error: String) -> PinInfo {
     info
 }
 
-/// A pin that seems lost only since the daemon did not list it has an unknown status.
+/// Changes `unexpectedly_unpinned` to `cluster_error`, because a failed listing does not show that a pin is lost.
 fn without_daemon(info: &mut PinInfo, cause: &str) {
     if info.short.status == TrackerStatus::UNEXPECTEDLY_UNPINNED {
         info.short.status = TrackerStatus::CLUSTER_ERROR;
@@ -173,23 +174,23 @@ fn without_daemon(info: &mut PinInfo, cause: &str) {
 
 type Page = Vec<Result<PinInfo, Error>>;
 
-/// A list of statuses in the making.
+/// The state of a status listing in progress.
 struct List {
     shared: Arc<Shared>,
     me: Me,
     filter: TrackerStatus,
     stage: Stage,
-    /// The newest of the operations that have been listed before the pins, where they have.
+    /// The newest operation id that the operations stage covered, if that stage ran. Used to avoid duplicates.
     listed_until: Option<OpId>,
-    /// Whether the pinset is listed also where the daemon does not answer.
+    /// Whether the listing continues if the daemon fails.
     is_whole: bool,
-    /// Why the daemon did not list its pins.
+    /// The error that ended the daemon's listing.
     daemon_failure: Option<String>,
     _listing: Listing,
 }
 
-/// The daemon's pins are being listed: the table remembers the pins that finish from the beginning on, since the list may
-/// lack them.
+/// A guard for the duration of a daemon listing. While it exists, the table remembers the pins that finish, because the
+/// listing may not include them.
 pub(super) struct Listing(Arc<Shared>);
 
 impl Listing {
@@ -206,13 +207,13 @@ impl Drop for Listing {
 }
 
 enum Stage {
-    /// Operations, begun after this one.
+    /// Lists the operation table, continuing after this id.
     Operations(Option<OpId>),
-    /// The pinset beside the daemon's pins.
+    /// Joins the pinset with the daemon's listing.
     Beside(Box<Beside>),
-    /// The pinset alone: the daemon need not be known.
+    /// Lists the pinset without contacting the daemon.
     Pinset(BoxStream<'static, Result<Vec<Pin>, state::Error>>),
-    /// Nothing more.
+    /// The listing has ended.
     Done,
 }
 
@@ -250,7 +251,7 @@ impl List {
         .boxed()
     }
 
-    /// The next items, maybe none of them; `None` after the last.
+    /// Returns the next page of statuses, which may be empty, or `None` at the end.
     async fn next_page(&mut self) -> Option<Page> {
         match &mut self.stage {
             Stage::Operations(after) => {
@@ -307,7 +308,7 @@ impl List {
         }
     }
 
-    /// The last page, where the pinset cannot be read.
+    /// Ends the listing with an error from reading the pinset.
     fn fail(&mut self, cause: state::Error) -> Page {
         error!(target: "pintracker", "{cause}");
         self.stage = Stage::Done;
@@ -322,8 +323,8 @@ impl Stage {
 }
 
 impl Shared {
-    /// The items of some pins that match `filter`, in their order; those with operations only where they have not been
-    /// shown before, and none that the daemon may still list.
+    /// Returns the statuses of `pins` that match `filter`, in order. Skips operations that were already listed, and
+    /// defers pins that the daemon may still list.
     fn join(
         &self,
         me: &Me,
@@ -337,7 +338,8 @@ impl Shared {
         let mut items = Vec::with_capacity(pins.len());
         for pin in pins {
             if !no_operations && let Some(operation) = state.ops.get(&pin.cid) {
-                // an operation that does not match is not shown as what it is not
+                // An operation determines the pin's status, so the pin is omitted if that status does not match the
+                // filter.
                 let is_listed = state.ops.id(&pin.cid) <= listed_until;
                 if !is_listed && operation.status().matches(filter) {
                     items.push(Ok(with_retention(

@@ -1,7 +1,7 @@
-//! The paced check of what the daemon lists as pinned: block by block, one pin after another.
+//! Scrubbing: a rate-limited background check that the daemon can read every block of its pins.
 //!
-//! The pins are taken in the order of the pinset. How far a round is stands on disk, so that a peer that restarts often
-//! gets to the last pin too.
+//! Pins are checked one at a time, in pinset order. The cursor is persisted, so that a peer that restarts often still
+//! reaches the last pin.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,26 +19,26 @@ use tracing::{debug, error, warn};
 
 use super::Shared;
 
-/// Where the place of the round is kept.
+/// Key in [`Table::Meta`] of the current round's start time and cursor.
 const ROUND: &[u8] = store::meta::TRACKER_SCRUB_ROUND;
 
-/// Pins read at a time.
+/// Number of pins that are read from the pinset at a time.
 const N_PER_PAGE: usize = 64;
 
-/// Time between two writes of the place.
+/// Interval at which the scrub cursor is persisted.
 const SAVE_EVERY: Duration = Duration::from_secs(60);
 
-/// Pause after the pinset could not be read, or the daemon could not be reached.
+/// Delay before a retry if the pinset could not be read or the daemon was unreachable.
 const FAILURE_PAUSE: Duration = Duration::from_secs(60);
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
 
-/// How often, and how much.
+/// The frequency and time budget of scrubbing.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Pace {
-    /// Time from the start of one round to the start of the next, at least. Zero: there are none.
+    /// Minimum time between the starts of two rounds. Zero disables scrubbing.
     pub(super) interval: Duration,
-    /// How long the daemon may be busy with it in a day. Zero: not at all.
+    /// How much time per day the daemon may spend on scrubbing. Zero disables scrubbing.
     pub(super) budget: Duration,
 }
 
@@ -47,29 +47,29 @@ impl Pace {
         Self { interval: config.interval.to_std(), budget: config.daily_budget.to_std() }
     }
 
-    /// How long to leave the daemon alone after a check that took so long.
+    /// Returns the delay after a check that lasted `took`, which keeps scrubbing within its daily budget.
     fn pause(self, took: Duration) -> Duration {
         let per_day = DAY.as_secs_f64() / self.budget.as_secs_f64().clamp(1.0, DAY.as_secs_f64());
         took.mul_f64(per_day - 1.0)
     }
 }
 
-/// What became of the check of a pin.
+/// Whether the check of one pin ran.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Check {
-    /// The daemon was asked.
+    /// The daemon processed the check.
     Made,
-    /// There was no need to ask it.
+    /// The pin did not need a check.
     Skipped,
     /// The daemon could not be reached.
     Failed,
 }
 
-/// A round through the pinset.
+/// The progress of one scrub of the whole pinset.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Round {
     began_at: Time,
-    /// Where it goes on; `None` once it is over.
+    /// The pinset cursor to continue after, or `None` between rounds.
     after: Option<Cursor>,
 }
 
@@ -79,7 +79,7 @@ impl Round {
         [&self.began_at.unix_nanos().to_be_bytes(), after].concat()
     }
 
-    /// A row that is cut short is that of a peer that has checked nothing yet.
+    /// Decodes a stored round. Returns `None` for a truncated row, which is treated like a missing one.
     fn decode(row: &[u8]) -> Option<Self> {
         let (began_at, after) = row.split_first_chunk()?;
         let after = (!after.is_empty()).then(|| Cursor::from_bytes(after.to_vec()));
@@ -87,7 +87,7 @@ impl Round {
     }
 }
 
-/// Checks pins at this pace until stopped.
+/// Scrubs the pinset at the given pace until `stop` is cancelled.
 pub(super) async fn run(shared: Arc<Shared>, pace: Pace, stop: CancellationToken) {
     if pace.interval.is_zero() || pace.budget.is_zero() {
         return;
@@ -105,7 +105,7 @@ async fn rounds(shared: &Arc<Shared>, pace: Pace) {
     });
     let mut round = match known {
         Some(round) => round,
-        // what a new peer pins has just been fetched
+        // A new peer has only just fetched its pins, so its first round starts after a full interval.
         None => save(shared, Round { began_at: Time::now(), after: None }).await,
     };
     loop {
@@ -119,7 +119,7 @@ async fn rounds(shared: &Arc<Shared>, pace: Pace) {
     }
 }
 
-/// Checks all pins that are left of a round; returns the round as it is over.
+/// Checks the remaining pins of a round, and returns the completed round.
 async fn go_on(shared: &Arc<Shared>, pace: Pace, mut round: Round) -> Round {
     let mut saved_at = Instant::now();
     loop {
@@ -155,7 +155,7 @@ async fn go_on(shared: &Arc<Shared>, pace: Pace, mut round: Round) -> Round {
     }
 }
 
-/// Some pins of the pinset, and where to go on.
+/// Reads a page of the pinset on a blocking thread, and returns it with the cursor to continue after.
 pub(super) async fn page(
     shared: &Shared,
     after: Option<Cursor>,
@@ -166,7 +166,7 @@ pub(super) async fn page(
     page.unwrap_or_else(|cause| Err(state::Error::Aborted(cause.to_string())))
 }
 
-/// Notes how far a round is.
+/// Persists the progress of a round.
 async fn save(shared: &Arc<Shared>, round: Round) -> Round {
     let (kv, row) = (Arc::clone(&shared.kv), round.encode());
     let saved =
@@ -178,17 +178,17 @@ async fn save(shared: &Arc<Shared>, round: Round) -> Round {
 }
 
 impl Shared {
-    /// Checks one pin that the daemon should hold; a damaged one is in error from then on, and fetched again.
+    /// Checks one pin that the daemon should hold. A damaged pin is marked as failed and scheduled for repair.
     async fn verify(&self, pin: &Pin) -> Check {
         let cid = pin.cid;
         let is_elsewhere = pin.pin_type == PinType::Meta || pin.is_remote(&self.peer);
-        // the peers of a cluster below check their own daemons
+        // The peers of a nested cluster scrub their own daemons.
         if is_elsewhere || self.ipfs.is_cluster() || self.lock().ops.get(&cid).is_some() {
             return Check::Skipped;
         }
         match self.ipfs.verify(pin).await {
             Ok(Verified::Whole) => debug!(target: "pintracker", %cid, "every block is there"),
-            // the recover of lost pins sees to it
+            // Reconciliation requeues pins that the daemon has lost.
             Ok(Verified::NotPinned) => debug!(target: "pintracker", %cid, "not pinned on the daemon"),
             Ok(Verified::Damaged(message)) => self.on_damaged(cid, message),
             Err(cause @ kubo::Error::Unreachable { .. }) if !cause.is_late() => return Check::Failed,
@@ -199,7 +199,7 @@ impl Shared {
 
     fn on_damaged(&self, cid: Cid, message: String) {
         let _turn = self.looking();
-        // one that was removed or went to other peers meanwhile may well miss blocks
+        // Missing blocks are expected if the pin was removed or allocated to other peers during the check.
         match self.pinset.get(&cid) {
             Ok(Some(pin)) if !pin.is_remote(&self.peer) => {
                 error!(target: "pintracker", %cid, "blocks of a pin are missing or damaged: {message}");

@@ -1,4 +1,4 @@
-//! Workers: each takes a job, asks the daemon, and writes down how it went.
+//! The workers, which run jobs against the daemon and record the outcomes, and the task that schedules retries.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -16,17 +16,17 @@ use super::ops::{Finished, Job, Lane};
 use super::retry::{Cause, Failure};
 use super::{Running, Shared};
 
-/// Unpins of pins that are for other peers, at a time. The reference runs them in line with the events that cause
-/// them, any number at once; a limit keeps a burst of allocations from flooding the daemon.
+/// Number of workers for pins that are allocated to other peers. The Go implementation runs these unpins in its event
+/// handlers without a limit. The limit keeps a burst of allocations from flooding the daemon.
 const N_REMOTE_WORKERS: usize = 10;
 
-/// Unpins at a time, as in the reference.
+/// Number of concurrent unpins, as in the Go implementation.
 const N_UNPIN_WORKERS: usize = 1;
 
-/// Failed operations that are queued again in one go.
+/// Maximum number of failed operations that are requeued under one lock.
 const N_RETRIES_PER_PAGE: usize = 256;
 
-/// Longest sleep between two looks at the clock, which may be set.
+/// Maximum sleep of the retry task. Retry times use the wall clock, which can be adjusted.
 const LONGEST_SLEEP: Duration = Duration::from_mins(1);
 
 /// How long a pin may go without a new block while it keeps other requests from the daemon's GC lock.
@@ -49,10 +49,10 @@ pub(super) fn start(shared: &Arc<Shared>, tasks: &Tasks, n_pin_workers: usize) {
 }
 
 impl Shared {
-    /// Queues what failed when its time has come.
+    /// Requeues failed operations when their backoff expires. Never returns.
     async fn retry_when_due(&self) {
         loop {
-            // one question in place of an attempt for each pin
+            // While the daemon is unreachable, one `id` probe replaces the retries of all failed operations.
             if self.is_daemon_away.load(Ordering::Relaxed)
                 && matches!(self.ipfs.id().await, Err(kubo::Error::Unreachable { .. }))
             {
@@ -73,11 +73,11 @@ impl Shared {
     }
 }
 
-/// A job that a worker has.
+/// The start time and progress of a running job.
 struct Run {
     start: Instant,
     progress: Arc<kubo::Progress>,
-    /// Whether the table knows how long that took.
+    /// Whether the time to the first block has been sampled, or need not be.
     is_counted: AtomicBool,
 }
 
@@ -98,7 +98,7 @@ enum Worked {
     Done,
     /// The daemon keeps a replica of a pin that is allocated to other peers.
     Retained(Retention),
-    /// Those peers have the content, and the replica is to be released.
+    /// Enough allocated peers have the content, so the local replica can be released.
     HandedOver,
 }
 
@@ -120,7 +120,7 @@ impl Worker {
         let cid = &job.pin.cid;
         let mut result = tokio::select! {
             biased;
-            // What aborted the job has replaced its operation already.
+            // The operation has already been replaced, so there is no outcome to record.
             () = running.abort.cancelled() => return debug!(target: "pintracker", %cid, "aborted"),
             result = self.work(job, &run.progress) => result,
             () = self.has_to_yield(job, run) => return self.on_yield(job),
@@ -161,7 +161,8 @@ impl Worker {
         }
     }
 
-    /// The rare paths are boxed, because the future is moved for every job.
+    /// Runs the abortable part of a job. Rare paths are boxed to keep the future small, because it is moved for every
+    /// job.
     async fn work(&self, job: &Job, progress: &kubo::Progress) -> Result<Worked, kubo::Error> {
         let (ipfs, cid) = (&self.shared.ipfs, &job.pin.cid);
         debug!(target: "pintracker", %cid, kind = ?job.kind, "asking the daemon");
@@ -178,7 +179,7 @@ impl Worker {
         Ok(Worked::Done)
     }
 
-    /// Other peers are asked only if the daemon has the pin.
+    /// Applies the handover rule to a remote pin. Other peers are contacted only if the daemon has the pin.
     async fn check_handover(&self, pin: &Pin) -> Result<Worked, kubo::Error> {
         let shared = &self.shared;
         shared.protect_late(pin).await?;
@@ -202,7 +203,7 @@ impl Worker {
         }
     }
 
-    /// The operation ends, but its row stays in the outbox.
+    /// Ends the operation of a retained replica, but leaves its row in the outbox for the next check.
     fn on_retained(&self, job: &Job, retention: Retention) {
         let (shared, cid) = (&self.shared, job.pin.cid);
         let mut state = shared.lock();
@@ -220,7 +221,7 @@ impl Worker {
         shared.replica_retained.notify_one();
     }
 
-    /// Waits until the job has to leave this worker to another; one that has begun never has to.
+    /// Resolves when the job must yield its worker. Never resolves once the pin has received its first block.
     async fn has_to_yield(&self, job: &Job, run: &Run) {
         loop {
             let look_after = self.shared.lock().ops.first_look();

@@ -1,4 +1,4 @@
-//! Keepers: written down, dismissed, and found again.
+//! Tests of recording, releasing and reloading temporary pins.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use super::*;
 
 const LIMIT: Duration = Duration::from_secs(20);
 
-/// Three nodes of a keeper, as the daemon takes them.
+/// Returns the DAG nodes of a sample temporary pin, root first.
 fn nodes() -> Vec<Block> {
     [ALPHA_RAW, BRAVO_RAW]
         .map(|text| Block { cid: cid(text), data: Bytes::from_static(b"x"), is_spare: false })
@@ -28,7 +28,7 @@ async fn a_keeper_is_there_until_its_pin_is_and_is_found_after_a_crash() {
     assert!(kubo.pins().contains_key(ALPHA_RAW));
     assert!(client.take_due_keepers(true).is_empty(), "it is used");
 
-    // another process on the same data
+    // A second client on the same database simulates a restart after a crash.
     let after = Client::with_options(options(&kubo)).unwrap();
     after.open_keepers(journal.clone()).unwrap();
     let left = after.take_due_keepers(false);
@@ -52,7 +52,7 @@ async fn a_keeper_is_there_until_its_pin_is_and_is_found_after_a_crash() {
 async fn a_keeper_that_may_still_come_is_dismissed_twice() {
     let (kubo, client) = fake().await;
     client.open_keepers(Arc::new(Mem::default())).unwrap();
-    // the daemon goes on with what its caller does not wait for
+    // The daemon completes the import although the client has dropped the request.
     kubo.set_rules(vec![Rule::new("dag/import", vec![Part::Hang])]);
     let mut keeping = Box::pin(client.hold(LIMIT).await.keep_until(nodes(), &[], 10));
     tokio::select! {
@@ -68,7 +68,7 @@ async fn a_keeper_that_may_still_come_is_dismissed_twice() {
         assert_eq!(client.take_due_keepers(true).len(), n_left);
     }
     assert!(kubo.pins().is_empty());
-    // what the daemon refuses to forget stays known
+    // A temporary pin stays registered if the daemon refuses to unpin it.
     kubo.set_rules(Vec::new());
     drop(client.hold(LIMIT).await.keep_until(nodes(), &[], 10).await.unwrap());
     kubo.set_rules(vec![Rule::reply("pin/rm", "500 X", "{\"Message\":\"no\"}")]);

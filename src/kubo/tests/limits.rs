@@ -1,4 +1,4 @@
-//! Daemons that send nothing, refuse early, or want a token first.
+//! Tests with daemons that hang, reject requests early or require a token.
 
 use super::*;
 
@@ -10,7 +10,7 @@ async fn an_update_that_sends_nothing_is_ended_and_becomes_a_pin() {
     let stall = Duration::from_millis(300);
     let (kubo, client) = fake_with(|options| options.pin_timeout = stall).await;
     kubo.set_pinned(ALPHA, "recursive");
-    // silent before the head of its answer, and behind it
+    // The daemon hangs first before its response headers, and then after them.
     for parts in [vec![Part::Hang], vec![Part::Bytes(HEAD.to_vec()), Part::Hang]] {
         kubo.set_unpinned(BRAVO);
         kubo.set_rules(vec![Rule::new("pin/update", parts)]);
@@ -21,7 +21,7 @@ async fn an_update_that_sends_nothing_is_ended_and_becomes_a_pin() {
         assert!(start.elapsed() >= stall);
     }
     assert_eq!((kubo.saw("pin/update").len(), kubo.saw("pin/add").len()), (2, 2));
-    // content that no peer has is given up as any other pin, and then retried by the tracker
+    // If the content is unavailable, the fallback to `pin/add` stalls like any other pin.
     kubo.set_unpinned(BRAVO);
     kubo.set_rules(vec![
         Rule::new("pin/update", vec![Part::Hang]),
@@ -119,7 +119,7 @@ async fn roots_are_pinned_by_the_hold_or_it_reports_what_is_missing() {
 
 #[tokio::test]
 async fn a_daemon_that_cannot_be_held_is_asked_whether_all_is_there() {
-    // it answers before it reads: there is no such path
+    // This server rejects `dag/import` with 404 before it reads the body.
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = format!("/ip4/127.0.0.1/tcp/{}", listener.local_addr().unwrap().port());
     let (lines, seen) = std::sync::mpsc::channel();

@@ -1,4 +1,4 @@
-//! Pins, listings, blocks, collections and paths against a fake daemon.
+//! Tests of pins, listings, block uploads, garbage collection and path resolution against a fake daemon.
 
 use super::*;
 
@@ -9,7 +9,7 @@ fn chunk(text: &str) -> Part {
     Part::Bytes(format!("{:x}\r\n{text}\r\n", text.len()).into_bytes())
 }
 
-// Ticks P1 to P14.
+// The following tests check pinning.
 
 #[tokio::test]
 async fn what_the_daemon_already_holds_is_not_pinned_again() {
@@ -68,7 +68,7 @@ async fn a_pin_is_updated_only_from_what_is_held_recursively() {
     kubo.set_pinned(ALPHA, "recursive");
     let body = "{\"Message\":\"no\",\"Code\":0,\"Type\":\"error\"}";
     kubo.set_rules(vec![Rule::reply("pin/update", "500 X", body)]);
-    // a replaced pin leaves while the new one is made of it
+    // The update fails, as it does if the old pin is removed concurrently, and the client falls back to `pin/add`.
     client.pin(&pin).await.unwrap();
     assert_eq!((kubo.saw("pin/add").len(), kubo.saw("pin/update").len()), (2, 1));
     kubo.set_unpinned(BRAVO);
@@ -158,7 +158,7 @@ async fn a_pin_without_progress_is_ended() {
     assert_eq!(failure, format!("Post \"{url}\": context canceled"));
     assert!(start.elapsed() >= stall);
 
-    // the same value again and again is no progress
+    // Repeating the same block count is not progress.
     let mut parts = vec![head(), progress(5)];
     parts.extend((0..400).flat_map(|_| [pause(), progress(5), chunk("{}\n")]));
     kubo.set_rules(vec![Rule::new("pin/add", parts)]);
@@ -192,7 +192,7 @@ async fn without_a_stall_limit_a_pin_may_be_silent() {
     client.pin(&pin(ALPHA, -1)).await.unwrap();
 }
 
-// Ticks U1 to U3 and L1 to L5.
+// The following tests check unpinning and listing.
 
 #[tokio::test]
 async fn answers_to_pin_rm_decide_what_becomes_of_an_unpin() {
@@ -300,7 +300,7 @@ async fn a_long_listing_is_read_whole_and_in_order() {
     assert_eq!(n_seen, n_pins);
 }
 
-// Ticks K1, S1, G1, R1 to R4.
+// The following tests check the configuration, repository and path commands.
 
 #[tokio::test]
 async fn configuration_keys_are_found_two_deep() {
@@ -383,7 +383,7 @@ async fn only_paths_that_lead_somewhere_are_asked_for() {
     assert_eq!(failure, "invalid path \"nonsense\": path does not have enough components");
 }
 
-// Ticks B1 to B5.
+// The following tests check block uploads.
 
 async fn put(client: &Client, blocks: &[(&str, &[u8])]) -> Result<(), Error> {
     let (tx, rx) = mpsc::channel(1);
@@ -464,7 +464,7 @@ async fn blocks_count_only_once_the_daemon_confirms_them() {
 #[tokio::test]
 async fn a_daemon_that_gives_up_on_an_upload_does_not_block_the_sender() {
     let (kubo, client) = fake().await;
-    // the fake reads a request whole before it answers, so this one answers from the start
+    // `FakeKubo` reads the whole request before it responds, so this test uses a server that responds immediately.
     drop(kubo);
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = format!("/ip4/127.0.0.1/tcp/{}", listener.local_addr().unwrap().port());
@@ -494,7 +494,7 @@ async fn a_daemon_that_takes_nothing_ends_an_upload() {
     assert_eq!(failure, "block/put: the daemon took nothing for 0.7 seconds");
 }
 
-// Ticks T1 and T2.
+// The following test checks the informer trigger.
 
 #[tokio::test]
 async fn every_second_event_triggers_when_the_interval_is_two() {
@@ -508,7 +508,7 @@ async fn every_second_event_triggers_when_the_interval_is_two() {
     assert!(futures::FutureExt::now_or_never(trigger.notified()).is_some());
 }
 
-// Kubo's own bytes.
+// The following test replays responses that were recorded from Kubo.
 
 #[tokio::test]
 async fn recorded_answers_of_kubo_are_understood() {
@@ -524,7 +524,7 @@ async fn recorded_answers_of_kubo_are_understood() {
         let exchanges: Vec<serde_json::Value> = serde_json::from_str(file).unwrap();
         rules.extend(exchanges.iter().map(|exchange| Rule::recorded(exchange).unwrap()));
     }
-    // every recorded request is answered once, in the order it was made
+    // Each recorded response is used once, in the order of the recording.
     kubo.set_rules(rules.into_iter().map(|rule| rule.times(1)).collect());
     assert_eq!(client.id().await.unwrap().id.unwrap().to_string(), PEER_ID);
     assert!(client.swarm_peers().await.unwrap().is_empty());

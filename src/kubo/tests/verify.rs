@@ -1,4 +1,4 @@
-//! What a daemon's messages mean for the blocks of a pin; they are those of Kubo 0.42.0.
+//! Tests of which error messages of Kubo 0.42.0 indicate damaged blocks.
 
 use super::*;
 
@@ -30,7 +30,7 @@ async fn messages_about_blocks_that_cannot_be_read_are_signs_of_damage() {
 #[tokio::test]
 async fn a_pin_that_has_no_bytes_is_whole_where_it_shall_have_none() {
     let (kubo, client) = fake().await;
-    // an empty file
+    // This is the CID of an empty file.
     let empty = "bafkreihdwdcefgh4dqkjv67uzcmw7ojee6xedzdetojuzjevtenxquvyku";
     kubo.set_pinned(empty, "recursive");
     let body = "{\"Message\":\"json: unsupported value: NaN\",\"Code\":0,\"Type\":\"error\"}";

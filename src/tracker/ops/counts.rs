@@ -1,4 +1,4 @@
-//! The table in numbers.
+//! Counts and summaries of the operation table.
 
 use cluster_compat::go::time::Time;
 use cluster_compat::types::Waiting;
@@ -8,32 +8,32 @@ use super::super::queue::{Line, PINS};
 use super::Ops;
 
 impl Ops {
-    /// Pins of the table by phase.
+    /// Returns the number of pin operations in each phase.
     pub(in super::super) fn counts(&self) -> Counts {
         self.index.counts()
     }
 
-    /// Pins that wait, in all lines.
+    /// Returns the number of queued pins in all priority classes.
     pub(in super::super) fn n_queued_pins(&self) -> usize {
         PINS.into_iter().map(|line| self.queue.len(line)).sum()
     }
 
-    /// Whether nothing is under way or failed.
+    /// Returns whether there are no queued, running or failed operations.
     pub(in super::super) fn is_empty(&self) -> bool {
         self.by_id.is_empty()
     }
 
-    /// How many failures there were in this run.
+    /// Returns the number of failures since the process started.
     pub(in super::super) fn n_failures(&self) -> u64 {
         self.n_failures
     }
 
-    /// Unpins of what is for other peers, failed ones included.
+    /// Returns the number of operations for other peers' pins, including failed ones.
     pub(in super::super) fn n_remotes(&self) -> usize {
         self.index.n_remotes()
     }
 
-    /// What waits for the daemon.
+    /// Returns the queue lengths for the activity report.
     pub(in super::super) fn waiting(&self) -> Waiting {
         let n = |lines: [Line; 2]| lines.into_iter().map(|line| self.queue.len(line) as u64).sum();
         Waiting {
@@ -44,7 +44,7 @@ impl Ops {
         }
     }
 
-    /// When the next failed operation is tried again.
+    /// Returns the time of the earliest scheduled retry.
     pub(in super::super) fn next_retry(&self) -> Option<Time> {
         self.index.next_due().map(|(at, _)| Time::from_unix_nanos(at))
     }

@@ -1,4 +1,4 @@
-//! The table alone, with times of its own.
+//! Tests of the operation table with a simulated clock.
 
 use super::super::Counts;
 use super::*;
@@ -192,7 +192,7 @@ fn pins_that_finish_during_a_list_are_remembered_until_it_ends() {
     assert!(!ops.has_finished(&cid(1)));
 }
 
-/// Ten workers. No provider has the blocks of the first `n_dead` pins; later ones take a moment.
+/// A simulation of ten pin workers. The first `n_dead` pins have no provider, and all others succeed quickly.
 struct Workers {
     ops: Ops,
     n_dead: u64,
@@ -220,7 +220,7 @@ impl Workers {
         u64::from_be_bytes(job.pin.cid.hash().digest()[..8].try_into().unwrap()) < self.n_dead
     }
 
-    /// What has happened since the last call.
+    /// Advances the simulation to `now_ms`: finishes or preempts running jobs, and starts new ones.
     fn work(&mut self, now_ms: i64) {
         let now = at(now_ms);
         self.ops.retry_due(usize::MAX, now);
@@ -245,7 +245,7 @@ impl Workers {
         }
     }
 
-    /// Seconds until `pins` are done.
+    /// Runs the simulation until `pins` have finished, and returns the elapsed seconds.
     fn until_done(&mut self, pins: std::ops::Range<u64>, start_ms: i64) -> i64 {
         let mut now_ms = start_ms;
         while pins.clone().any(|n| self.ops.get(&Self::pin(n).cid).is_some()) {
@@ -270,7 +270,7 @@ fn thousands_of_dead_pins_hold_up_no_good_ones() {
     let together = workers.until_done(good.clone(), 0);
     assert!(together <= 60, "{together} s beside pins that are as new");
 
-    // a day later all have been tried, most of them in vain
+    // After a simulated day, every unavailable pin has been tried.
     for now in together..86_400 {
         workers.work(now * 1000);
     }
@@ -284,7 +284,7 @@ fn good_pins_among_thousands_of_dead_ones_are_found_in_a_quarter_of_an_hour() {
     let n_dead = 20_000;
     let good = n_dead..n_dead + 200;
     let mut workers = Workers::new(n_dead);
-    // each good one behind a hundred dead ones
+    // Each available pin is queued behind a hundred unavailable ones.
     let mixed = (0..200).flat_map(|n| (n * 100..n * 100 + 100).chain([n_dead + n]));
     workers.add(mixed, 0);
     let took = workers.until_done(good, 0);
@@ -300,7 +300,7 @@ fn dead_pins_alone_have_all_workers_and_end_with_a_sentence() {
     }
     assert_eq!(workers.ops.counts(), Counts { queued: 0, pinning: 0, errors: 10 });
     let operation = workers.ops.get(&Workers::pin(3).cid).unwrap();
-    // a minute's pause, spread over its second half; the times are UTC here
+    // The backoff of one minute is jittered to 45 seconds. Times in this test are UTC.
     let expected = "no peer has served a block for 2 min, attempt 1, next at 22:16";
     assert_eq!((operation.error(), operation.n_attempts), (expected, 1));
 }
@@ -392,7 +392,7 @@ fn a_damaged_pin_is_fetched_anew_until_it_is_whole() {
     let job = ops.take(Lane::Pins, later(60)).unwrap();
     assert!(job.is_damaged);
     ops.finish(job.id, failed("no"), later(61), 1.0);
-    // asked for by a user, and by another change of the pinset
+    // The pin stays marked as damaged after a manual retry and after a change to the pinset.
     for noted_by in [None, Some(7)] {
         ops.add(Kind::Pin, pin(1), noted_by, later(62));
         let job = ops.take(Lane::Pins, later(62)).unwrap();

@@ -1,4 +1,4 @@
-//! What a restart goes on with, and retries without anybody's help.
+//! Tests of resuming after a restart, and of automatic retries.
 
 use super::*;
 
@@ -53,7 +53,7 @@ async fn failures_keep_their_count_reason_and_time_over_a_restart() {
     assert_eq!((shown.status, shown.attempt_count), (TrackerStatus::PIN_ERROR, 2));
     assert!(shown.error.ends_with("merkledag: not found"), "{}", shown.error);
 
-    // done in the end, so nothing of it is left
+    // Once the operations succeed, their rows and failure records are removed.
     lab.daemon.lock().failing.clear();
     lab.tracker.recover_all().collect::<Vec<_>>().await;
     lab.reaches(1, TrackerStatus::PINNED).await;
@@ -89,7 +89,7 @@ async fn failures_are_read_page_by_page_and_as_they_come() {
     assert_eq!(page(Mark::default(), 2), [cid(1), cid(2)]);
     assert_eq!((page(marks[1], 2), page(marks[2], 2)), (vec![cid(3)], vec![]));
 
-    // one that fails again comes last, one that is done not at all
+    // An operation that fails again moves to the end of the list, and one that succeeds is removed.
     lab.tracker.recover(&cid(1)).await.unwrap();
     let again = tokio::time::timeout(LIMIT, failures.next()).await.unwrap().unwrap();
     assert_eq!((again.cid, again.n_failures), (cid(1), 2));
@@ -153,7 +153,7 @@ async fn many_pins_for_other_peers_cost_one_list() {
     let n_pins = 4 * u16::try_from(super::super::remotes::N_IN_TABLE).unwrap();
     let is_held = |n: u16| n.is_multiple_of(3);
     lab.daemon.hold((1..=n_pins).filter(|n| is_held(*n)).map(cid), "recursive");
-    // its own pins are not touched
+    // A daemon pin that is not in the pinset must be left alone.
     lab.daemon.hold([cid(0)], "recursive");
     lab.stall(1..=n_pins);
     for n in 1..=n_pins {

@@ -1,4 +1,4 @@
-//! Pins that are allocated to other peers.
+//! Tests of the handover rule and of aborted pins.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! The tracker beside a fake daemon, over a pinset in memory.
+//! Tests of the tracker with a fake daemon and an in-memory pinset.
 
 mod daemon;
 mod durable;
@@ -17,7 +17,7 @@ use wire::{key, pin_pb};
 use self::daemon::Daemon;
 use super::*;
 
-/// Longest wait for something that happens at once on a quiet machine.
+/// Timeout for events that normally happen immediately. It is generous for the sake of loaded machines.
 const LIMIT: Span = Span::from_mins(1);
 
 fn peer(n: u8) -> PeerId {
@@ -29,7 +29,7 @@ fn cid(n: u16) -> Cid {
     Cid::new_v1(0x55, multihash::Multihash::wrap(0x12, &digest).unwrap())
 }
 
-/// A pin of everyone.
+/// Returns a pin that is allocated to every peer.
 fn pin(n: u16) -> Pin {
     let mut pin = Pin { timestamp: Time::now().truncate_to_secs(), ..Pin::new(cid(n)) };
     pin.options.replication_factor_min = -1;
@@ -38,7 +38,7 @@ fn pin(n: u16) -> Pin {
     pin
 }
 
-/// A pin of another peer.
+/// Returns a pin that is allocated to another peer.
 fn remote_pin(n: u16) -> Pin {
     let mut pin = pin(n);
     pin.options.replication_factor_min = 1;
@@ -61,7 +61,7 @@ impl TestPinset {
         Pinset::new(Arc::clone(&self.0) as Arc<dyn Reads>)
     }
 
-    /// Puts a pin there as a peer without a tracker would have.
+    /// Stores a pin without an outbox row, so that the tracker does not act on it.
     fn put(&self, pin: Pin) {
         self.put_all([pin]);
     }
@@ -70,7 +70,7 @@ impl TestPinset {
         kv::write(&*self.0, |t| pins.into_iter().try_for_each(|pin| put(t, &pin))).unwrap();
     }
 
-    /// Puts a pin there as the consensus does.
+    /// Stores a pin together with its outbox row, as the consensus layer does.
     fn change(&self, pin: &Pin) {
         let changed = kv::write(&*self.0, |t| {
             put(t, pin)?;
@@ -147,7 +147,7 @@ fn track(daemon: &Daemon, pinset: &TestPinset, settings: &Settings, tasks: &Task
     tracker
 }
 
-/// The other peers. They have every pin, except while they are listed as lacking.
+/// Fake cluster peers. Each confirms every pin unless it is listed in `lacking`.
 #[derive(Default)]
 struct Others {
     lacking: Mutex<Vec<PeerId>>,
@@ -166,13 +166,13 @@ async fn lab() -> Lab {
     lab_with(Settings::default()).await
 }
 
-/// Waits until `is_so`; `what` is missing otherwise.
+/// Waits until `condition` holds. On a timeout, panics with a message that names `what`.
 async fn wait_for(what: &str, is_so: impl AsyncFnMut() -> bool) {
     eventually_within(LIMIT, what, is_so).await.unwrap();
 }
 
 impl Lab {
-    /// Ends the tracker, and begins another on what it left on disk.
+    /// Stops the tracker and starts a new one on the same database.
     async fn restart(&mut self) {
         self.tasks.stop();
         self.tasks.join(LIMIT).await;
@@ -180,7 +180,7 @@ impl Lab {
         self.tracker = track(&self.daemon, &self.pinset, &self.settings, &self.tasks);
     }
 
-    /// Rows of what is still to be done.
+    /// Returns the number of outbox rows.
     fn n_pending(&self) -> u64 {
         kv::read(&*self.pinset.0, |view| view.len(Table::Pending)).unwrap()
     }
@@ -191,7 +191,7 @@ impl Lab {
         self.tracker.sync(&pin.cid);
     }
 
-    /// Takes a pin out of the pinset and notifies the tracker.
+    /// Removes a pin from the pinset and notifies the tracker.
     async fn remove(&self, n: u16) {
         self.pinset.remove(&cid(n));
         self.tracker.sync(&cid(n));
@@ -205,7 +205,7 @@ impl Lab {
         wait_for(&format!("{status} of pin {n}"), async || self.status(n).await == status).await;
     }
 
-    /// Number and status of all that match, sorted.
+    /// Returns the number and status of each pin that matches `filter`, sorted by number.
     async fn list(&self, filter: TrackerStatus) -> Vec<(u16, TrackerStatus)> {
         let items = self.tracker.status_all(filter).collect::<Vec<_>>().await;
         numbered(items.into_iter().map(Result::unwrap))
@@ -435,7 +435,7 @@ async fn lists_show_each_pin_once_as_it_is_and_only_what_matches() {
         let expected: Vec<_> = all.into_iter().filter(|(_, status)| status.matches(filter)).collect();
         assert_eq!(lab.list(filter).await, expected, "{filter}");
     }
-    // a failed unpin has no pin any more: only lists of operations show it
+    // A failed unpin is not in the pinset, so it appears only in listings of the operation table.
     let errors = [(3, TrackerStatus::PIN_ERROR), (6, TrackerStatus::UNPIN_ERROR)];
     assert_eq!(lab.list(TrackerStatus::ERROR).await, errors);
     assert_eq!(lab.list(TrackerStatus::UNPINNED).await, []);

@@ -1,4 +1,4 @@
-//! Pins that wait on disk, since memory is limited or they came in great number.
+//! Tests of spilling pins to the outbox and reloading them.
 
 use super::*;
 
@@ -23,20 +23,21 @@ async fn pins_beyond_the_memory_wait_on_disk_and_are_pinned_in_the_end() {
         let listed = lab.list(filter).await;
         assert!(listed.len() == usize::from(N_PINS) && listed.iter().all(is_waiting), "{}", listed.len());
     }
-    // one of those on disk leaves the pinset, and the peer starts again
+    // A spilled pin is removed from the pinset, and then the peer restarts.
     lab.remove(N_PINS - 1).await;
     lab.restart().await;
     lab.daemon.release();
     wait_for("all pins", async || lab.n_pending() == 0).await;
     assert!((0..N_PINS - 1).all(|n| lab.daemon.holds(&cid(n))) && !lab.daemon.holds(&cid(N_PINS - 1)));
-    // one may be done twice where its row was read before it went
+    // The queue may drain later than the outbox, because a row that is reloaded just before its deletion runs twice.
     wait_for("an empty queue", async || lab.tracker.pin_queue_size() == 0).await;
 }
 
 #[tokio::test]
 async fn a_whole_pinset_is_pinned_through_a_queue_that_is_shorter() {
     let mut lab = lab_with(Settings { max_pin_queue_size: Some(20), ..Settings::default() }).await;
-    // the tracker gets no call for any of them; nor for those that a start finds
+    // `sync` is not called for these pins. They are loaded by `sync_pending` in the first pass, and by a restart in the
+    // second.
     for (pins, restarts) in [(0..200, false), (200..400, true)] {
         lab.stall(pins.clone());
         pins.clone().for_each(|n| lab.pinset.change(&if n % 4 == 0 { remote_pin(n) } else { pin(n) }));

@@ -1,4 +1,4 @@
-//! What is called pinned is there, whole.
+//! Tests that reported statuses match the daemon: scrubbing, reconciliation and nested clusters.
 
 use std::collections::BTreeMap;
 
@@ -53,7 +53,7 @@ async fn pins_of_a_cluster_below_are_as_far_as_they_are_there() {
     }
     assert_eq!(lab.tracker.status(&cid(2)).await.short.error, "one: no");
 
-    // an operation of this peer counts more, and is listed once
+    // A local operation takes precedence over the nested cluster's status, and is listed only once.
     lab.stall([5]);
     lab.add(pin(5)).await;
     lab.reaches(5, TrackerStatus::PINNING).await;
@@ -75,7 +75,7 @@ async fn a_large_pinset_is_compared_by_parts_and_goes_on_where_it_was() {
     lab.daemon.hold(direct.into_iter().map(cid), "direct");
     lab.daemon.hold(recursive.into_iter().map(cid), "recursive");
 
-    // a daemon that does not answer leaves the place as it was
+    // A round fails while the daemon returns errors, and the next round resumes at the same cursor.
     lab.daemon.lock().list_error = Some("busy".into());
     assert!(audit::round(&lab.tracker.shared).await.is_err());
     lab.daemon.lock().list_error = None;
@@ -85,7 +85,7 @@ async fn a_large_pinset_is_compared_by_parts_and_goes_on_where_it_was() {
     }
     let place = kv::read(&*lab.pinset.0, |view| view.has(Table::Meta, audit::PLACE));
     assert!(!place.unwrap(), "the round is over");
-    // no list of all pins was asked for
+    // Reconciliation never requested a full listing.
     assert!(lab.daemon.kubo.saw("pin/ls").iter().all(|request| request.contains("arg=")));
 }
 
@@ -118,7 +118,7 @@ async fn a_pin_under_way_is_shown_as_it_was_submitted_unless_another_took_its_pl
 async fn recovering_failed_pins_of_a_large_pinset_lists_the_daemon_only_on_a_sign_of_loss() {
     let lab = lab().await;
     let failing = u16::try_from(audit::N_AT_ONCE).unwrap();
-    // the audit does not come to it during the test
+    // The lost pin is the last in pinset order, so background reconciliation does not reach it during the test.
     let lost = (0..failing).max_by_key(|n| key::of_cid(&cid(*n))).unwrap();
     lab.pinset.put_all((0..failing).map(pin));
     lab.daemon.hold((0..failing).filter(|n| *n != lost).map(cid), "recursive");
