@@ -21,11 +21,11 @@
 
 mod block;
 mod config;
-mod hold;
+mod gc_lock;
 mod http_proxy;
 mod inflate;
 mod json;
-mod keeper;
+mod temp_pin;
 mod local;
 mod ls;
 mod pin;
@@ -49,10 +49,10 @@ use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
-pub use self::hold::Hold;
+pub use self::gc_lock::Hold;
 use self::http_proxy::HttpProxy;
-use self::keeper::Keepers;
-pub use self::keeper::{AwaitedPins, DueKeeper, Kept, keeper_rows};
+use self::temp_pin::Keepers;
+pub use self::temp_pin::{AwaitedPins, DueKeeper, Kept, keeper_rows};
 pub use self::local::LocalContent;
 use self::local::LookupBreaker;
 pub use self::pin::Progress;

@@ -452,7 +452,7 @@ async fn addresses_that_cannot_be_read_are_left_out() {
     client.swarm_peers().await.unwrap_err();
 }
 
-mod keepers;
-mod limits;
+mod temp_pins;
+mod faults;
 mod pins;
 mod verify;

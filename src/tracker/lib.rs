@@ -26,18 +26,18 @@
 
 mod aborted;
 mod activity;
-mod audit;
-mod beside;
+mod reconcile;
+mod merge_join;
 mod failing;
 mod fingerprints;
 mod handover;
 mod index;
-mod journal;
+mod outbox;
 mod operation;
 mod ops;
 mod orphans;
 mod protect;
-mod put_off;
+mod spill;
 mod queue;
 mod recover;
 mod remotes;
@@ -45,7 +45,7 @@ mod retry;
 mod status;
 #[cfg(test)]
 mod tests;
-mod verify;
+mod scrub;
 mod worker;
 
 use std::collections::{HashMap, HashSet};
@@ -67,14 +67,14 @@ use wire::pin_pb;
 pub use self::failing::{Failing, Mark};
 pub use self::handover::ReplicaCheck;
 use self::handover::RetainedReplicas;
-use self::journal::Journal;
+use self::outbox::Journal;
 use self::operation::{Kind, OpId, Operation, Resumed};
 use self::ops::{Change, Lane, Limits, Ops, Outcome};
 use self::protect::Lookups;
-use self::put_off::PutOff;
+use self::spill::PutOff;
 pub use self::retry::Cause;
 use self::retry::{PAUSE_UNTRIED, Retry};
-use self::verify::Pace;
+use self::scrub::Pace;
 
 /// Go: `pintracker/stateless/stateless.go`, ErrFullQueue.
 const QUEUE_FULL: &str = "pin/unpin operation queue is full. Try increasing max_pin_queue_size";
@@ -258,7 +258,7 @@ impl Tracker {
             remotes_wait: Notify::new(),
             remotes_put_off: Notify::new(),
             remote_left: Notify::new(),
-            n_waiting_max: put_off::n_pins_in(args.memory_bytes),
+            n_waiting_max: spill::n_pins_in(args.memory_bytes),
             pins_put_off: Notify::new(),
             pins_left: Notify::new(),
             audit_wanted: Notify::new(),
@@ -278,11 +278,11 @@ impl Tracker {
         args.tasks.spawn("tracker journal", Arc::clone(&shared.journal).run(args.tasks.token()));
         args.tasks.spawn(
             "tracker verify",
-            verify::run(Arc::clone(&shared), Pace::of(&args.verify), args.tasks.token()),
+            scrub::run(Arc::clone(&shared), Pace::of(&args.verify), args.tasks.token()),
         );
-        args.tasks.spawn("tracker audit", audit::run(Arc::clone(&shared), args.tasks.token()));
+        args.tasks.spawn("tracker audit", reconcile::run(Arc::clone(&shared), args.tasks.token()));
         args.tasks.spawn("tracker remotes", remotes::run(Arc::clone(&shared), args.tasks.token()));
-        args.tasks.spawn("tracker waiting", put_off::run(Arc::clone(&shared), args.tasks.token()));
+        args.tasks.spawn("tracker waiting", spill::run(Arc::clone(&shared), args.tasks.token()));
         args.tasks.spawn_until_stopped("tracker aborted pins", aborted::run(Arc::clone(&shared)));
         let rechecking = Arc::clone(&shared);
         args.tasks

@@ -11,7 +11,7 @@ use futures::stream::{self, BoxStream};
 use futures::{FutureExt as _, StreamExt, future};
 use tracing::error;
 
-use super::beside::{Beside, Next};
+use super::merge_join::{Beside, Next};
 use super::operation::OpId;
 use super::{Error, Me, Shared, Tracker, UNEXPECTEDLY_UNPINNED};
 

@@ -1,10 +1,10 @@
 //! Tests of the tracker with a fake daemon and an in-memory pinset.
 
 mod daemon;
-mod durable;
+mod durability;
 mod handover;
-mod put_off;
-mod truth;
+mod spill;
+mod consistency;
 
 use std::time::Duration as Span;
 

@@ -16,7 +16,7 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 use tracing::warn;
 
-use super::hold::Hold;
+use super::gc_lock::Hold;
 use super::{Client, Error};
 
 /// Key prefix in [`Table::Meta`], followed by the root of a temporary pin. The value lists the CIDs that the temporary

@@ -77,13 +77,13 @@ async fn a_large_pinset_is_compared_by_parts_and_goes_on_where_it_was() {
 
     // A round fails while the daemon returns errors, and the next round resumes at the same cursor.
     lab.daemon.lock().list_error = Some("busy".into());
-    assert!(audit::round(&lab.tracker.shared).await.is_err());
+    assert!(reconcile::round(&lab.tracker.shared).await.is_err());
     lab.daemon.lock().list_error = None;
-    audit::round(&lab.tracker.shared).await.unwrap();
+    reconcile::round(&lab.tracker.shared).await.unwrap();
     for n in (0..200).filter(|n| is_lost(*n)) {
         lab.reaches(n, TrackerStatus::PINNED).await;
     }
-    let place = kv::read(&*lab.pinset.0, |view| view.has(Table::Meta, audit::PLACE));
+    let place = kv::read(&*lab.pinset.0, |view| view.has(Table::Meta, reconcile::PLACE));
     assert!(!place.unwrap(), "the round is over");
     // Reconciliation never requested a full listing.
     assert!(lab.daemon.kubo.saw("pin/ls").iter().all(|request| request.contains("arg=")));
@@ -117,7 +117,7 @@ async fn a_pin_under_way_is_shown_as_it_was_submitted_unless_another_took_its_pl
 #[tokio::test]
 async fn recovering_failed_pins_of_a_large_pinset_lists_the_daemon_only_on_a_sign_of_loss() {
     let lab = lab().await;
-    let failing = u16::try_from(audit::N_AT_ONCE).unwrap();
+    let failing = u16::try_from(reconcile::N_AT_ONCE).unwrap();
     // The lost pin is the last in pinset order, so background reconciliation does not reach it during the test.
     let lost = (0..failing).max_by_key(|n| key::of_cid(&cid(*n))).unwrap();
     lab.pinset.put_all((0..failing).map(pin));

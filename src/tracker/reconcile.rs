@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
-use super::{Error, Shared, Tracker, verify};
+use super::{Error, Shared, Tracker, scrub};
 
 /// Largest pinset that is compared with one full listing instead of incrementally.
 pub(super) const N_AT_ONCE: u64 = 20_000;
@@ -55,7 +55,7 @@ pub(super) async fn round(shared: &Arc<Shared>) -> Result<(), Error> {
     let mut after = place.map_err(|cause: store::Error| Error::State(cause.into()))?.map(Cursor::from_bytes);
     let (mut saved_at, mut n_lost) = (Instant::now(), 0);
     loop {
-        let (pins, next) = verify::page(shared, after.clone(), N_PER_PAGE).await?;
+        let (pins, next) = scrub::page(shared, after.clone(), N_PER_PAGE).await?;
         let began = Instant::now();
         let lost = tracker.compare(&pins).await;
         if lost.is_err() {
@@ -109,7 +109,7 @@ impl Tracker {
     /// Returns whether the daemon may have lost pins: a loss was seen recently, or a sample of the pinset cannot be
     /// confirmed, for example because the daemon's repository was wiped.
     pub(super) async fn suspects_losses(&self) -> bool {
-        let sample = async { self.lost_among(&verify::page(&self.shared, None, N_PER_PAGE).await?.0).await };
+        let sample = async { self.lost_among(&scrub::page(&self.shared, None, N_PER_PAGE).await?.0).await };
         self.shared.has_seen_loss.load(Ordering::Relaxed) || !sample.await.is_ok_and(|lost| lost.is_empty())
     }
 
