@@ -121,7 +121,7 @@ pub(super) async fn build(mut args: RunArgs) -> Result<RunningPeer, Error> {
     let ipfs =
         kubo::Client::new(&config.ipfshttp).map_err(Error::step("creating IPFS Connector component"))?;
     let daemon_rules = daemon_rules(config, &ipfs, node.is_some());
-    ipfs.open_keepers(Arc::new(db.clone())).map_err(Error::step("creating IPFS Connector component"))?;
+    ipfs.load_temp_pins(Arc::new(db.clone())).map_err(Error::step("creating IPFS Connector component"))?;
 
     let (alerts_tx, alerts) = mpsc::channel(ALERTS);
     let (events_tx, events) = mpsc::channel(PINSET_EVENTS);

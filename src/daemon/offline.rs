@@ -135,7 +135,7 @@ fn rebuild<R>(
             return Ok(output);
         }
     };
-    let rows = kubo::keeper_rows(&db)?;
+    let rows = kubo::temp_pin_rows(&db)?;
     db.rebuild(|old, next, scratch| {
         let output = job(next, scratch)?;
         orphan_candidates::carry_over(old, &SetReads(old.clone()), next)?;

@@ -14,7 +14,7 @@ use tracing::{debug, error, warn};
 
 use super::json::{self, Documents, Text};
 use super::request::Limit;
-use super::upload::{Outgoing, Sent, Upload};
+use super::upload::{Outgoing, Upload, UploadState};
 use super::{Client, Error};
 
 json::object! {
@@ -38,13 +38,13 @@ impl Client {
         let body = Outgoing::Blocks(Box::new(upload));
         let content_type = HeaderValue::try_from(format!("multipart/form-data; boundary={boundary}"))
             .map_err(|_| Error::Argument(format!("{boundary} is not a boundary")))?;
-        let silence = self.inner.options.ipfs_request_timeout;
+        let timeout = self.inner.options.ipfs_request_timeout;
         metrics::BLOCKS_PUT.inc();
         let result = tokio::select! {
             biased;
             result = self.put(&path, content_type, body, &sent) => result,
-            () = stalled(&sent, silence) => Err(Error::Reply(format!(
-                "block/put: the daemon took nothing for {} seconds", silence.as_secs_f64()
+            () = stalled(&sent, timeout) => Err(Error::Reply(format!(
+                "block/put: the daemon took nothing for {} seconds", timeout.as_secs_f64()
             ))),
         };
         if result.is_err() {
@@ -58,15 +58,15 @@ impl Client {
         path: &str,
         content_type: HeaderValue,
         body: Outgoing,
-        sent: &Mutex<Sent>,
+        sent: &Mutex<UploadState>,
     ) -> Result<(), Error> {
         let mut reply = self.inner.daemon.post(path, Some(content_type), body, Limit::NONE).await?;
         let mut documents = Documents::default();
-        let mut foreign = None;
-        while let Some(piece) = reply.piece().await? {
-            sent.lock().moved_at = Instant::now();
+        let mut unexpected_cid = None;
+        while let Some(chunk) = reply.chunk().await? {
+            sent.lock().active_at = Instant::now();
             let mut failure = None;
-            let read = documents.feed(&piece, |lines| {
+            let read = documents.feed(&chunk, |lines| {
                 while let Some(line) = lines.next::<PutLine<'_>>()? {
                     if !line.message.0.is_empty() {
                         failure = Some(line.message.0.into_owned());
@@ -79,7 +79,7 @@ impl Client {
                             "blockPut response CID ({key}) does not match the multihash of any blocks sent"
                         );
                         warn!(target: "ipfshttp", "{text}");
-                        foreign = Some(text);
+                        unexpected_cid = Some(text);
                     }
                 }
                 Ok(())
@@ -93,26 +93,26 @@ impl Client {
             }
         }
         documents.finish().map_err(Error::Reply)?;
-        if let Some(text) = foreign {
+        if let Some(text) = unexpected_cid {
             return Err(Error::Reply(text));
         }
-        sent.lock().verdict()
+        sent.lock().check_complete()
     }
 }
 
 /// Resolves when the upload has waited for the daemon for `timeout`. Time spent waiting for the caller's next block
 /// does not count. A zero timeout never expires.
-async fn stalled(sent: &Mutex<Sent>, silence: Duration) {
-    if silence.is_zero() {
+async fn stalled(sent: &Mutex<UploadState>, timeout: Duration) {
+    if timeout.is_zero() {
         return std::future::pending().await;
     }
     loop {
         let ends_at = {
             let mut sent = sent.lock();
             if sent.is_starved {
-                sent.moved_at = Instant::now();
+                sent.active_at = Instant::now();
             }
-            sent.moved_at.checked_add(silence)
+            sent.active_at.checked_add(timeout)
         };
         let Some(ends_at) = ends_at else { return std::future::pending().await };
         if ends_at <= Instant::now() {
@@ -141,7 +141,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_first_block_names_codec_and_hash() {
+    fn put_path_uses_codec_and_hash_of_first_block() {
         for (cid, expected) in [
             ("QmV4STRyo1dygxGhZcr877TQ1M9AZuXhfm6HrXjxW1TYNP", "cid-codec=dag-pb&mhlen=32&mhtype=sha2-256"),
             (
@@ -166,14 +166,14 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn an_upload_stalls_only_while_it_is_the_daemons_turn() {
-        let silence = Duration::from_secs(20);
-        let (sent, began) = (Mutex::new(Sent::new()), Instant::now());
+    async fn upload_times_out_only_while_waiting_for_daemon() {
+        let timeout = Duration::from_secs(20);
+        let (sent, began) = (Mutex::new(UploadState::new()), Instant::now());
         sent.lock().is_starved = true;
-        let waits_for_blocks = tokio::time::timeout(10 * silence, stalled(&sent, silence)).await;
-        assert!(waits_for_blocks.is_err(), "a slow source is no silent daemon");
+        let waits_for_blocks = tokio::time::timeout(10 * timeout, stalled(&sent, timeout)).await;
+        assert!(waits_for_blocks.is_err(), "waiting for the source must not count as a stall");
         sent.lock().is_starved = false;
-        stalled(&sent, silence).await;
-        assert!(began.elapsed() <= 11 * silence);
+        stalled(&sent, timeout).await;
+        assert!(began.elapsed() <= 11 * timeout);
     }
 }

@@ -77,7 +77,7 @@ mod tests {
     const CID: &str = "bafkreic5vdzd33hts6yt6t2vw35yuymtmi4l7yeo3hmqcezjoty35tgelq";
 
     #[test]
-    fn paths_are_cleaned_and_refused_as_boxo_does() {
+    fn path_parsing_matches_boxo() {
         let text = format!("/ipfs//{CID}/./a/../b c/");
         let path = parse(&text).unwrap();
         assert_eq!((path.to_string(), path.segments.len()), (format!("/ipfs/{CID}/b c/"), 3));

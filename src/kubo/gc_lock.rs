@@ -19,7 +19,7 @@ use tokio::sync::{mpsc, oneshot};
 use tracing::{debug, warn};
 
 use super::json::{self, Documents, Text};
-use super::request::{Begun, Later, Limit, Reply};
+use super::request::{Deferred, EarlyResponse, Limit, Reply};
 use super::upload::Outgoing;
 use super::{Client, Error};
 
@@ -27,7 +27,7 @@ use super::{Client, Error};
 const BOUNDARY: &str = "ipfs-cluster-roots";
 
 /// Lowest expected speed, in bytes per second, at which a daemon traverses a local DAG. Used to scale timeouts.
-const SLOWEST_WALK: u64 = 4 << 20;
+const MIN_WALK_BYTES_PER_SEC: u64 = 4 << 20;
 
 /// How long a request may wait for the GC lock before stalled pins are asked to release it.
 const CONTENDED_AFTER: Duration = Duration::from_secs(1);
@@ -47,7 +47,7 @@ json::object! {
 }
 
 /// A guard that keeps the daemon from collecting garbage. Dropping the guard releases the lock.
-pub struct Hold {
+pub struct GcLock {
     pub(super) client: Client,
     /// The open `dag/import` request, or `None` if the GC lock could not be acquired.
     import: Option<Import>,
@@ -59,22 +59,22 @@ struct Import {
 }
 
 enum State {
-    Waiting(Later),
-    Answering(Box<Reply>),
+    Waiting(Deferred),
+    Responding(Box<Reply>),
 }
 
 impl Client {
     /// Acquires the daemon's GC lock, waiting at most `timeout`. On failure, the returned guard holds no lock but can
     /// still pin.
-    pub async fn hold(&self, patience: Duration) -> Hold {
-        let import = match self.contending(self.begin(patience), || false).await {
+    pub async fn lock_gc(&self, timeout: Duration) -> GcLock {
+        let import = match self.signal_contention(self.open_import(timeout), || false).await {
             Ok(import) => Some(import),
             Err(failure) => {
                 debug!(target: "ipfshttp", "blocks are added without a lock: {failure}");
                 None
             }
         };
-        Hold { client: self.clone(), import }
+        GcLock { client: self.clone(), import }
     }
 
     /// Resolves when one of this client's requests has waited too long for the GC lock. The usual cause is a pin that
@@ -85,7 +85,7 @@ impl Client {
 
     /// Runs a request that needs the GC lock, and signals [`Client::lock_contended`] every second until `has_lock`
     /// returns true.
-    pub(super) async fn contending<T>(
+    pub(super) async fn signal_contention<T>(
         &self,
         request: impl Future<Output = T>,
         has_lock: impl Fn() -> bool,
@@ -119,7 +119,7 @@ impl Client {
         if span.is_zero() {
             return Limit::NONE;
         }
-        Limit::after(span.saturating_add(Duration::from_secs(n_bytes / SLOWEST_WALK)))
+        Limit::after(span.saturating_add(Duration::from_secs(n_bytes / MIN_WALK_BYTES_PER_SEC)))
     }
 
     /// Stores `blocks` with `block/put` and pins `roots` with `pin/add`, for daemons that lack `dag/import`.
@@ -137,25 +137,25 @@ impl Client {
         Ok(())
     }
 
-    async fn begin(&self, patience: Duration) -> Result<Import, Error> {
+    async fn open_import(&self, timeout: Duration) -> Result<Import, Error> {
         let (roots, body) = oneshot::channel();
         let content_type = HeaderValue::try_from(format!("multipart/form-data; boundary={BOUNDARY}"))
             .map_err(|_| Error::Argument(format!("{BOUNDARY} is not a boundary")))?;
         let path = "dag/import?pin-roots=true";
-        let limit = Limit::after(patience);
-        let mut later =
-            self.inner.daemon.post_later(path, content_type, Outgoing::Later(body), limit).await?;
-        let state = match limit.hold(later.begun()).await?? {
-            Begun::Reading => State::Waiting(later),
-            Begun::Answered(reply) => State::Answering(Box::new(reply.accepted().await?)),
+        let limit = Limit::after(timeout);
+        let mut deferred =
+            self.inner.daemon.post_deferred(path, content_type, Outgoing::Deferred(body), limit).await?;
+        let state = match limit.enforce(deferred.early_response()).await?? {
+            EarlyResponse::Continue => State::Waiting(deferred),
+            EarlyResponse::Final(reply) => State::Responding(Box::new(reply.error_for_status().await?)),
         };
         Ok(Import { roots, state })
     }
 }
 
-impl Hold {
+impl GcLock {
     /// Pins `roots`, whose DAGs total about `n_bytes`, and releases the GC lock. Fails if a block is missing.
-    pub async fn keep(self, roots: &[Cid], n_bytes: u64) -> Result<(), Error> {
+    pub async fn pin_roots(self, roots: &[Cid], n_bytes: u64) -> Result<(), Error> {
         self.finish(roots, &[], n_bytes).await
     }
 
@@ -168,20 +168,22 @@ impl Hold {
         // If the body's receiver is gone, the daemon has already responded, and that response is read below.
         let _ = import.roots.send(body(roots, blocks));
         let mut reply = match import.state {
-            State::Answering(reply) => *reply,
-            State::Waiting(later) => match limit.hold(later.reply()).await??.accepted().await {
-                Err(refusal) if is_not_offered(&refusal) => {
-                    debug!(target: "ipfshttp", "blocks were added without a lock: {refusal}");
-                    return self.client.pin_without_import(roots, blocks).await;
+            State::Responding(reply) => *reply,
+            State::Waiting(deferred) => {
+                match limit.enforce(deferred.reply()).await??.error_for_status().await {
+                    Err(refusal) if is_unsupported(&refusal) => {
+                        debug!(target: "ipfshttp", "blocks were added without a lock: {refusal}");
+                        return self.client.pin_without_import(roots, blocks).await;
+                    }
+                    reply => reply?,
                 }
-                reply => reply?,
-            },
+            }
         };
         reply.limit = limit;
         let mut documents = Documents::default();
         let (mut n_pinned, mut failure) = (0, None);
-        while let Some(piece) = reply.piece().await? {
-            let read = documents.feed(&piece, |lines| {
+        while let Some(chunk) = reply.chunk().await? {
+            let read = documents.feed(&chunk, |lines| {
                 while let Some(line) = lines.next::<ImportLine<'_>>()? {
                     match line.root {
                         Some(root) if root.pin_error.0.is_empty() => n_pinned += 1,
@@ -209,7 +211,7 @@ impl Hold {
 
 /// Returns whether the error means that the command is unknown or forbidden. A reverse proxy may send such a status
 /// only after it has read the whole body.
-fn is_not_offered(failure: &Error) -> bool {
+fn is_unsupported(failure: &Error) -> bool {
     let (Error::Daemon { status, .. } | Error::Refused { status, .. }) = failure else { return false };
     matches!(status, 401 | 403..=405 | 501)
 }

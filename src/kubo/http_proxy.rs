@@ -34,7 +34,7 @@ impl HttpProxy {
         let proxy = either("HTTP_PROXY", "http_proxy").filter(|text| !text.is_empty())?;
         let excluded = either("NO_PROXY", "no_proxy").unwrap_or_default();
         let excluded =
-            excluded.split(',').filter_map(|entry| as_curl_reads(entry, host, authority.port_u16()));
+            excluded.split(',').filter_map(|entry| to_curl_syntax(entry, host, authority.port_u16()));
         let excluded = excluded.collect::<Vec<_>>().join(",");
         let target =
             Uri::builder().scheme("http").authority(authority.clone()).path_and_query("/").build().ok()?;
@@ -56,7 +56,7 @@ impl HttpProxy {
 /// Translates a `NO_PROXY` entry from Go's syntax to curl's, which the matcher implements. Returns `None` if Go would
 /// not apply the entry to this daemon: an entry may name another port, and `.example.org` and `*.example.org` match
 /// subdomains only.
-fn as_curl_reads<'a>(entry: &'a str, host: &str, port: Option<u16>) -> Option<&'a str> {
+fn to_curl_syntax<'a>(entry: &'a str, host: &str, port: Option<u16>) -> Option<&'a str> {
     let entry = entry.trim();
     let name = match entry.rsplit_once(':') {
         Some((name, digits)) if !name.contains(':') || name.ends_with(']') => {
@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn hosts_are_excluded_as_go_excludes_them() {
+    fn no_proxy_matching_follows_go() {
         for (host, list, expected) in [
             ("localhost", "", true),
             ("127.0.0.1", "", true),
@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn the_proxy_of_a_daemon_comes_from_the_environment() {
+    fn proxy_is_read_from_environment() {
         let env = |name: &str| match name {
             "HTTP_PROXY" => Some("http://us%40er:pass@proxy:3128/".to_owned()),
             "no_proxy" => Some("inside".to_owned()),

@@ -12,24 +12,24 @@ const STEP_BYTES: usize = 4 * 1024;
 #[derive(Debug)]
 pub(super) struct Inflate {
     decoder: MultiGzDecoder<Vec<u8>>,
-    packed: Bytes,
+    compressed: Bytes,
 }
 
 impl Inflate {
     pub(super) fn new() -> Self {
-        Self { decoder: MultiGzDecoder::new(Vec::new()), packed: Bytes::new() }
+        Self { decoder: MultiGzDecoder::new(Vec::new()), compressed: Bytes::new() }
     }
 
     /// Supplies the next compressed chunk. The previous chunk must have been consumed.
-    pub(super) fn feed(&mut self, piece: Bytes) {
-        self.packed = piece;
+    pub(super) fn feed(&mut self, chunk: Bytes) {
+        self.compressed = chunk;
     }
 
     /// Returns the next decompressed bytes, or an empty buffer if more input is needed. Errors use Go's wording.
     pub(super) fn next(&mut self) -> Result<Bytes, String> {
-        while self.packed.has_remaining() {
-            let step = self.packed.split_to(STEP_BYTES.min(self.packed.len()));
-            self.decoder.write_all(&step).map_err(wording)?;
+        while self.compressed.has_remaining() {
+            let step = self.compressed.split_to(STEP_BYTES.min(self.compressed.len()));
+            self.decoder.write_all(&step).map_err(error_message)?;
             if !self.decoder.get_ref().is_empty() {
                 break;
             }
@@ -39,12 +39,12 @@ impl Inflate {
 
     /// Returns the remaining output at the end of the body. Fails if the gzip stream is truncated.
     pub(super) fn finish(&mut self) -> Result<Bytes, String> {
-        self.decoder.try_finish().map_err(wording)?;
+        self.decoder.try_finish().map_err(error_message)?;
         Ok(std::mem::take(self.decoder.get_mut()).into())
     }
 }
 
-fn wording(failure: io::Error) -> String {
+fn error_message(failure: io::Error) -> String {
     match failure.kind() {
         io::ErrorKind::UnexpectedEof => "unexpected EOF".into(),
         _ => format!("gzip: {failure}"),
@@ -58,53 +58,57 @@ mod tests {
 
     use super::*;
 
-    fn packed(text: &[u8]) -> Vec<u8> {
+    fn compressed(text: &[u8]) -> Vec<u8> {
         let mut encoder = GzEncoder::new(Vec::new(), Compression::best());
         encoder.write_all(text).unwrap();
         encoder.finish().unwrap()
     }
 
-    fn unpack(pieces: &[&[u8]]) -> Result<(Vec<u8>, usize), String> {
+    fn decompress(chunks: &[&[u8]]) -> Result<(Vec<u8>, usize), String> {
         let mut inflate = Inflate::new();
-        let (mut whole, mut longest) = (Vec::new(), 0);
-        for piece in pieces {
-            inflate.feed(Bytes::copy_from_slice(piece));
+        let (mut output, mut longest) = (Vec::new(), 0);
+        for chunk in chunks {
+            inflate.feed(Bytes::copy_from_slice(chunk));
             loop {
                 let out = inflate.next()?;
                 if out.is_empty() {
                     break;
                 }
                 longest = longest.max(out.len());
-                whole.extend_from_slice(&out);
+                output.extend_from_slice(&out);
             }
         }
-        whole.extend_from_slice(&inflate.finish()?);
-        Ok((whole, longest))
+        output.extend_from_slice(&inflate.finish()?);
+        Ok((output, longest))
     }
 
     #[test]
-    fn packed_pieces_come_out_whole() {
+    fn gzip_is_decoded_across_chunk_boundaries() {
         let text = b"{\"Message\":\"x\"}".repeat(1000);
-        let packed = packed(&text);
-        for cut in [1, 5, 11, packed.len() / 2, packed.len() - 1] {
-            assert_eq!(unpack(&[&packed[..cut], &packed[cut..]]).unwrap().0, text, "cut at {cut}");
+        let compressed = compressed(&text);
+        for cut in [1, 5, 11, compressed.len() / 2, compressed.len() - 1] {
+            assert_eq!(
+                decompress(&[&compressed[..cut], &compressed[cut..]]).unwrap().0,
+                text,
+                "cut at {cut}"
+            );
         }
     }
 
     #[test]
-    fn a_bomb_comes_out_in_bearable_portions() {
-        let packed = packed(&vec![0; 64 << 20]);
-        let (whole, longest) = unpack(&[&packed]).unwrap();
-        assert_eq!(whole.len(), 64 << 20);
+    fn gzip_bomb_is_decoded_in_bounded_chunks() {
+        let compressed = compressed(&vec![0; 64 << 20]);
+        let (output, longest) = decompress(&[&compressed]).unwrap();
+        assert_eq!(output.len(), 64 << 20);
         assert!(longest <= 8 << 20, "{longest}");
     }
 
     #[test]
-    fn what_is_cut_short_or_not_packed_is_an_error() {
-        let packed = packed(b"text");
+    fn truncated_or_invalid_gzip_is_an_error() {
+        let compressed = compressed(b"text");
         for n_missing in [1, 4, 10] {
-            assert!(unpack(&[&packed[..packed.len() - n_missing]]).is_err(), "{n_missing}");
+            assert!(decompress(&[&compressed[..compressed.len() - n_missing]]).is_err(), "{n_missing}");
         }
-        assert!(unpack(&[b"plain text, not packed"]).unwrap_err().starts_with("gzip: "));
+        assert!(decompress(&[b"plain text, not packed"]).unwrap_err().starts_with("gzip: "));
     }
 }

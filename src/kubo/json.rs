@@ -88,7 +88,7 @@ pub(super) use object;
 
 /// Parses a complete response body as one JSON document.
 pub(super) fn document<'a, T: Deserialize<'a>>(body: &'a [u8]) -> Result<T, String> {
-    serde_json::from_slice(body).map_err(|failure| wording(&failure, body, true))
+    serde_json::from_slice(body).map_err(|failure| error_message(&failure, body, true))
 }
 
 /// An incremental parser for concatenated JSON documents, with or without whitespace between them.
@@ -98,26 +98,26 @@ pub(super) struct Documents {
     buffer: Vec<u8>,
     /// Finds the end of a long document without parsing it, so that a document that arrives in many small chunks is not
     /// parsed again for each chunk.
-    end: End,
+    end: EndScanner,
 }
 
 impl Documents {
     /// Appends a chunk, and calls `each` with a reader of the complete documents. `each` may stop reading early.
     ///
     /// A callback is used because documents borrow from the buffer, which is drained afterwards.
-    pub(super) fn feed<R>(&mut self, piece: &[u8], each: R) -> Result<(), String>
+    pub(super) fn feed<R>(&mut self, chunk: &[u8], each: R) -> Result<(), String>
     where
         R: FnOnce(&mut Reader<'_>) -> Result<(), String>,
     {
-        self.buffer.extend_from_slice(piece);
-        if self.buffer.len() > EAGER_BYTES && !self.end.is_within(&self.buffer) {
+        self.buffer.extend_from_slice(chunk);
+        if self.buffer.len() > EAGER_BYTES && !self.end.has_end(&self.buffer) {
             return self.check_size();
         }
         let mut reader = Reader { bytes: &self.buffer, at: 0 };
         let result = each(&mut reader);
         let at = reader.at;
         self.buffer.drain(..at);
-        self.end = End::default();
+        self.end = EndScanner::default();
         result?;
         self.check_size()
     }
@@ -140,7 +140,7 @@ impl Documents {
 
 /// Finds the end of the first JSON document in a buffer by counting brackets.
 #[derive(Debug, Default)]
-struct End {
+struct EndScanner {
     /// Number of bytes scanned so far.
     at: usize,
     depth: usize,
@@ -148,9 +148,9 @@ struct End {
     is_escaped: bool,
 }
 
-impl End {
+impl EndScanner {
     /// Scans the new bytes, and returns whether the first document seems complete. The parser makes the final decision.
-    fn is_within(&mut self, buffer: &[u8]) -> bool {
+    fn has_end(&mut self, buffer: &[u8]) -> bool {
         for &byte in &buffer[self.at..] {
             self.at += 1;
             match byte {
@@ -193,13 +193,13 @@ impl<'a> Reader<'a> {
                 Ok(Some(document))
             }
             Some(Err(failure)) if failure.is_eof() => Ok(None),
-            Some(Err(failure)) => Err(wording(&failure, rest, false)),
+            Some(Err(failure)) => Err(error_message(&failure, rest, false)),
         }
     }
 }
 
 /// Returns Go's message for a syntax error, and serde's message for valid JSON of the wrong shape.
-fn wording(failure: &serde_json::Error, text: &[u8], alone: bool) -> String {
+fn error_message(failure: &serde_json::Error, text: &[u8], alone: bool) -> String {
     error_of(text, alone).unwrap_or_else(|| format!("json: {failure}"))
 }
 
@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn syntax_errors_read_as_go_prints_them() {
+    fn syntax_errors_match_go() {
         for (text, expected) in [
             ("", "unexpected end of JSON input"),
             ("{\"a\":", "unexpected end of JSON input"),
@@ -241,15 +241,15 @@ mod tests {
     }
 
     #[test]
-    fn documents_are_read_whole_wherever_the_pieces_are_cut() {
+    fn documents_are_parsed_across_chunk_boundaries() {
         let text =
             b"{\"cid\":\"a\",\"Extra\":{\"x\":[1,2]}}\n{\"CID\":\"b\\n\",\"progress\":7}{\"Cid\":null} null";
         for cut in 0..text.len() {
             let mut documents = Documents::default();
             let mut seen = Vec::new();
-            for piece in [&text[..cut], &text[cut..]] {
+            for chunk in [&text[..cut], &text[cut..]] {
                 documents
-                    .feed(piece, |reader| {
+                    .feed(chunk, |reader| {
                         while let Some(line) = reader.next::<Line<'_>>()? {
                             seen.push((line.cid.0.into_owned(), line.progress));
                         }
@@ -265,17 +265,17 @@ mod tests {
     }
 
     #[test]
-    fn an_endless_document_is_refused() {
+    fn oversized_document_is_rejected() {
         let mut documents = Documents::default();
-        let piece = vec![b'x'; 1 << 16];
+        let chunk = vec![b'x'; 1 << 16];
         documents.feed(b"{\"cid\":\"", |_| Ok(())).unwrap();
         let failure =
-            (0..32).find_map(|_| documents.feed(&piece, |r| r.next::<Line<'_>>().map(|_| ())).err());
+            (0..32).find_map(|_| documents.feed(&chunk, |r| r.next::<Line<'_>>().map(|_| ())).err());
         assert_eq!(failure.as_deref(), Some("a JSON value longer than 1048576 bytes"));
     }
 
     #[test]
-    fn a_long_document_that_trickles_in_is_not_parsed_at_every_byte() {
+    fn long_document_is_not_reparsed_for_every_chunk() {
         let text = format!("{{\"Extra\":\"{}\\\"}}\",\"Cid\":\"a\"}}", "}{".repeat(100_000));
         let mut documents = Documents::default();
         let (mut n_parsed, mut seen) = (0, None);
@@ -292,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn a_document_cut_short_is_an_unexpected_end() {
+    fn truncated_document_is_unexpected_eof() {
         let mut documents = Documents::default();
         documents
             .feed(b"{\"Cid\":\"a\"}\n{\"Ci", |r| {

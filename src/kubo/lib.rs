@@ -25,13 +25,14 @@ mod gc_lock;
 mod http_proxy;
 mod inflate;
 mod json;
-mod temp_pin;
 mod local;
 mod ls;
 mod pin;
+mod released;
 mod repo;
 mod request;
 mod swarm;
+mod temp_pin;
 mod throttle;
 mod traced;
 mod upload;
@@ -49,14 +50,14 @@ use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
-pub use self::gc_lock::Hold;
+pub use self::gc_lock::GcLock;
 use self::http_proxy::HttpProxy;
-use self::temp_pin::Keepers;
-pub use self::temp_pin::{AwaitedPins, DueKeeper, Kept, keeper_rows};
 pub use self::local::LocalContent;
 use self::local::LookupBreaker;
 pub use self::pin::Progress;
 use self::request::{Daemon, Limit};
+use self::temp_pin::TempPins;
+pub use self::temp_pin::{AwaitedPins, DueTempPin, TempPinGuard, temp_pin_rows};
 pub use self::verify::Verified;
 
 /// Delay between connection attempts while waiting for the daemon to start.
@@ -249,7 +250,7 @@ struct Inner {
     daemon: Arc<Daemon>,
     /// Number of events since the informers were last triggered.
     events: AtomicU64,
-    keepers: Keepers,
+    temp_pins: TempPins,
     lookup_breaker: LookupBreaker,
     /// Notified while a request waits for the daemon's GC lock.
     lock_contention: Notify,
@@ -282,17 +283,17 @@ impl Client {
         let address = endpoint(&parse_multiaddr(address).map_err(Error::Argument)?)
             .map_err(|_| Error::Argument(format!("{address} is not an address that can be dialled")))?;
         let proxy = HttpProxy::of(&address, http_proxy::process);
-        Self::reached(address, proxy, options)
+        Self::with_endpoint(address, proxy, options)
     }
 
-    fn reached(address: Endpoint, proxy: Option<HttpProxy>, options: Options) -> Result<Self, Error> {
+    fn with_endpoint(address: Endpoint, proxy: Option<HttpProxy>, options: Options) -> Result<Self, Error> {
         let daemon = Arc::new(Daemon::new(address, proxy, &options.api_auth)?);
-        let (events, keepers) = (AtomicU64::new(0), Keepers::default());
+        let (events, temp_pins) = (AtomicU64::new(0), TempPins::default());
         let inner = Inner {
             options,
             daemon,
             events,
-            keepers,
+            temp_pins,
             lookup_breaker: LookupBreaker::default(),
             lock_contention: Notify::new(),
             trigger: Arc::new(Notify::new()),
@@ -309,12 +310,12 @@ impl Client {
     pub async fn wait_ready(&self, stop: &CancellationToken) -> bool {
         let mut n_tries: u64 = 0;
         loop {
-            let answer = tokio::select! {
+            let response = tokio::select! {
                 biased;
                 () = stop.cancelled() => return false,
-                answer = self.id() => answer,
+                response = self.id() => response,
             };
-            if answer.is_ok() {
+            if response.is_ok() {
                 return true;
             }
             n_tries += 1;

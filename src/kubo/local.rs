@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 use tracing::{debug, info, warn};
 
-use super::pin::{Progress, Stall};
+use super::pin::{Progress, StallTimer};
 use super::request::Limit;
 use super::{Client, Error};
 
@@ -93,8 +93,8 @@ impl Client {
             Err(cause @ Error::Daemon { .. }) => {
                 debug!(target: "ipfshttp", "not all of {} is local: {cause}", pin.cid);
                 // A garbage collection may have removed the root in the meantime.
-                let is_gone = self.has_block(&pin.cid).await == Ok(false);
-                Ok(if is_gone { LocalContent::Absent } else { LocalContent::Incomplete })
+                let is_absent = self.has_block(&pin.cid).await == Ok(false);
+                Ok(if is_absent { LocalContent::Absent } else { LocalContent::Incomplete })
             }
             Err(cause) => Err(cause),
         }
@@ -107,7 +107,7 @@ impl Client {
         let progress = Progress::default();
         let has_lock = || progress.has_begun.load(Ordering::Relaxed);
         metrics::PIN_ADD.inc();
-        match self.contending(self.follow_pin(&path, LOCAL_TIMEOUT, &progress), has_lock).await {
+        match self.signal_contention(self.follow_pin(&path, LOCAL_TIMEOUT, &progress), has_lock).await {
             Err(cause) if cause.is_stall() && !has_lock() => return Err(Error::Reply(BUSY.to_owned())),
             pinned => pinned?,
         }
@@ -139,7 +139,7 @@ impl Client {
     async fn update_offline(&self, pin: &Pin) -> bool {
         let Some(from) = pin.options.pin_update else { return false };
         let path = format!("pin/update?arg={from}&arg={}&unpin=false&offline=true", pin.cid);
-        let stall = Stall { span: LOCAL_TIMEOUT, start: Instant::now() };
+        let stall = StallTimer { period: LOCAL_TIMEOUT, start: Instant::now() };
         let updated = self.inner.daemon.call(&path, stall.limit(stall.start)).await;
         updated.inspect(|_| metrics::IPFS_PINS.add(1)).is_ok()
     }

@@ -64,9 +64,9 @@ impl Client {
         };
         let mut documents = Documents::default();
         let mut found = None;
-        while let Some(piece) = reply.piece().await? {
+        while let Some(chunk) = reply.chunk().await? {
             let mut failure = None;
-            let read = documents.feed(&piece, |lines| {
+            let read = documents.feed(&chunk, |lines| {
                 if let Some(line) = lines.next::<LsLine<'_>>()? {
                     if line.message.0.is_empty() {
                         if !line.cid.0.is_empty() {
@@ -116,8 +116,8 @@ impl Client {
     async fn count_lines(&self, path: &str) -> Result<usize, Error> {
         let mut reply = self.inner.list(path, self.request_limit()).await?;
         let (mut documents, mut n_held, mut failure) = (Documents::default(), 0, None);
-        while let Some(piece) = reply.piece().await? {
-            let read = documents.feed(&piece, |lines| {
+        while let Some(chunk) = reply.chunk().await? {
+            let read = documents.feed(&chunk, |lines| {
                 while let Some(line) = lines.next::<LsLine<'_>>()? {
                     match &*line.message.0 {
                         "" => n_held += 1,
@@ -145,13 +145,13 @@ impl Client {
             reply: None,
             documents: Documents::default(),
             ready: VecDeque::new(),
-            is_over: false,
+            is_finished: false,
             n_listed: 0,
         });
         stream::unfold(listing, |mut listing| async move {
             let item = listing.next().await?;
             if item.is_err() {
-                listing.is_over = true;
+                listing.is_finished = true;
                 listing.reply = None;
             }
             Some((item, listing))
@@ -185,7 +185,7 @@ struct Listing {
     documents: Documents,
     /// Parsed lines of the last chunk that have not been yielded yet.
     ready: VecDeque<Result<(Cid, IpfsPinStatus), Error>>,
-    is_over: bool,
+    is_finished: bool,
     /// Number of pins listed so far.
     n_listed: i64,
 }
@@ -193,7 +193,7 @@ struct Listing {
 impl Listing {
     async fn next(&mut self) -> Option<Result<(Cid, IpfsPinStatus), Error>> {
         loop {
-            if self.is_over {
+            if self.is_finished {
                 return None;
             }
             if let Some(item) = self.ready.pop_front() {
@@ -209,7 +209,7 @@ impl Listing {
     async fn advance(&mut self) -> Result<(), Error> {
         let Some(reply) = self.reply.as_mut() else {
             let Some((kind, rest)) = self.types.split_first() else {
-                self.is_over = true;
+                self.is_finished = true;
                 metrics::IPFS_PINS.set(self.n_listed);
                 return Ok(());
             };
@@ -218,7 +218,7 @@ impl Listing {
                 Some(self.client.list(&format!("pin/ls?stream=true&type={kind}"), self.limit).await?);
             return Ok(());
         };
-        let piece = reply.piece().await.map_err(|failure| match failure {
+        let chunk = reply.chunk().await.map_err(|failure| match failure {
             Error::Limit(Cause::DeadlineExceeded) => {
                 let text = format!("aborting pin/ls operation: {}", Cause::DeadlineExceeded);
                 error!(target: "ipfshttp", "{text}");
@@ -228,13 +228,13 @@ impl Listing {
             failure => failure,
         })?;
         let undecodable = |text: String| Error::Reply(format!("error decoding ipfs pin: {text}"));
-        let Some(piece) = piece else {
+        let Some(chunk) = chunk else {
             self.documents.finish().map_err(undecodable)?;
             self.reply = None;
             return Ok(());
         };
         let (ready, n_listed) = (&mut self.ready, &mut self.n_listed);
-        let read = self.documents.feed(&piece, |lines| {
+        let read = self.documents.feed(&chunk, |lines| {
             while let Some(line) = lines.next::<LsLine<'_>>()? {
                 *n_listed += 1;
                 if !line.message.0.is_empty() {

@@ -66,7 +66,7 @@ impl Client {
         } else {
             self.connect_and_fetch(pin, progress).await?;
         }
-        self.inner.keepers.on_pinned(&pin.cid);
+        self.inner.temp_pins.on_pinned(&pin.cid);
         Ok(())
     }
 
@@ -125,7 +125,7 @@ impl Client {
     /// and adds. (`pin/add` fetches the root before it takes the lock.) Other errors are left for the next request to
     /// report.
     pub(super) async fn fetch_root(&self, root: &Cid) -> Result<(), Error> {
-        let stall = Stall { span: self.inner.options.pin_timeout, start: Instant::now() };
+        let stall = StallTimer { period: self.inner.options.pin_timeout, start: Instant::now() };
         match self.inner.daemon.call(&format!("block/stat?arg={root}"), stall.limit(stall.start)).await {
             Err(failure) if failure.is_stall() => Err(failure),
             Err(failure) => {
@@ -138,7 +138,7 @@ impl Client {
 
     async fn pin_update(&self, from: &Cid, to: &Cid) -> Result<(), Error> {
         let path = format!("pin/update?arg={from}&arg={to}&unpin=false");
-        let stall = Stall { span: self.inner.options.pin_timeout, start: Instant::now() };
+        let stall = StallTimer { period: self.inner.options.pin_timeout, start: Instant::now() };
         self.inner.daemon.call(&path, stall.limit(stall.start)).await?;
         metrics::IPFS_PINS.add(1);
         info!(target: "ipfshttp", "IPFS Pin Update request succeeded. {from} -> {to} (unpin=false)");
@@ -162,15 +162,15 @@ impl Client {
         first_timeout: Duration,
         progress: &Progress,
     ) -> Result<(), Error> {
-        let stall = Stall { span: self.inner.options.pin_timeout, start: Instant::now() };
-        let first = Stall { span: first_timeout, ..stall };
+        let stall = StallTimer { period: self.inner.options.pin_timeout, start: Instant::now() };
+        let first = StallTimer { period: first_timeout, ..stall };
         let mut reply = self.inner.daemon.post(path, None, Outgoing::Empty, first.limit(first.start)).await?;
         let mut documents = Documents::default();
         let mut highest = 0;
-        while let Some(piece) = reply.piece().await? {
+        while let Some(chunk) = reply.chunk().await? {
             let mut has_progress = false;
             let mut failure = None;
-            let read = documents.feed(&piece, |lines| {
+            let read = documents.feed(&chunk, |lines| {
                 while let Some(line) = lines.next::<ProgressLine<'_>>()? {
                     if !line.message.0.is_empty() {
                         failure = Some(line.message.0.into_owned());
@@ -224,21 +224,21 @@ impl Client {
 
 /// Stall detection for pins. A check runs every `period` after `start`, and aborts the pin if its last progress is at
 /// least one period old. A stall is therefore detected after one to two periods.
-pub(super) struct Stall {
+pub(super) struct StallTimer {
     /// Interval between checks. Zero disables stall detection.
-    pub(super) span: Duration,
+    pub(super) period: Duration,
     pub(super) start: Instant,
 }
 
-impl Stall {
+impl StallTimer {
     /// Returns the time of the check that aborts the pin if it makes no progress after `progress_at`.
     pub(super) fn limit(&self, progress_at: Instant) -> Limit {
-        let span = self.span.as_nanos();
-        if span == 0 {
+        let period = self.period.as_nanos();
+        if period == 0 {
             return Limit { at: None, cause: Cause::Canceled };
         }
-        let n_looks = progress_at.duration_since(self.start).as_nanos().div_ceil(span) + 1;
-        let at = u32::try_from(n_looks).ok().and_then(|n| self.span.checked_mul(n));
+        let n_checks = progress_at.duration_since(self.start).as_nanos().div_ceil(period) + 1;
+        let at = u32::try_from(n_checks).ok().and_then(|n| self.period.checked_mul(n));
         Limit { at: at.and_then(|after| self.start.checked_add(after)), cause: Cause::Canceled }
     }
 }
@@ -248,8 +248,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn silence_ends_a_pin_at_the_first_look_that_finds_it_old() {
-        let stall = Stall { span: Duration::from_secs(2), start: Instant::now() };
+    fn stall_is_detected_after_one_to_two_periods() {
+        let stall = StallTimer { period: Duration::from_secs(2), start: Instant::now() };
         for (progress_ms, end_ms) in [(0, 2000), (1, 4000), (1999, 4000), (2000, 4000), (2001, 6000)] {
             let limit = stall.limit(stall.start + Duration::from_millis(progress_ms));
             assert_eq!(
@@ -258,7 +258,7 @@ mod tests {
                 "progress at {progress_ms}"
             );
         }
-        let unlimited = Stall { span: Duration::ZERO, start: Instant::now() };
+        let unlimited = StallTimer { period: Duration::ZERO, start: Instant::now() };
         assert_eq!(unlimited.limit(unlimited.start).at, None);
     }
 }

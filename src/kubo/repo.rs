@@ -76,14 +76,14 @@ impl Client {
         let _event = self.event_at_end();
         let mut documents = Documents::default();
         loop {
-            let piece = match reply.piece().await {
-                Ok(Some(piece)) => piece,
+            let chunk = match reply.chunk().await {
+                Ok(Some(chunk)) => chunk,
                 Ok(None) => break,
                 Err(Error::Daemon { message, .. }) if is_summary(&message, keys) => break,
                 Err(failure) => return Err(failure),
             };
             let mut failure = None;
-            let read = documents.feed(&piece, |lines| {
+            let read = documents.feed(&chunk, |lines| {
                 while let Some(line) = lines.next::<GcLine<'_>>()? {
                     if !line.message.0.is_empty() {
                         failure = Some(line.message.0.into_owned());

@@ -39,7 +39,7 @@ const MAX_ERROR_BYTES: usize = 64 * 1024;
 const MAX_REPLY_BYTES: usize = 64 << 20;
 
 /// Number of immediately available response frames between two checks of the deadline.
-const FRAMES_PER_LOOK: u32 = 32;
+const FRAMES_PER_DEADLINE_CHECK: u32 = 32;
 
 /// Prefix of the `Server` header that a cluster's IPFS proxy sends. Go: `ipfsproxy.go`, `setHeaders`.
 const PROXY: &[u8] = b"ipfs-cluster/ipfsproxy/";
@@ -65,14 +65,14 @@ impl Limit {
         Self { at: Instant::now().checked_add(span), cause: Cause::DeadlineExceeded }
     }
 
-    fn is_over(self) -> bool {
+    fn is_expired(self) -> bool {
         self.at.is_some_and(|at| at <= Instant::now())
     }
 
-    pub(super) async fn hold<T>(self, work: impl Future<Output = T>) -> Result<T, Cause> {
+    pub(super) async fn enforce<T>(self, work: impl Future<Output = T>) -> Result<T, Cause> {
         match self.at {
             None => Ok(work.await),
-            Some(_) if self.is_over() => Err(self.cause),
+            Some(_) if self.is_expired() => Err(self.cause),
             Some(at) => tokio::time::timeout_at(at, work).await.map_err(|_| self.cause),
         }
     }
@@ -86,7 +86,7 @@ json::object! {
 }
 
 /// An HTTP response whose body has not been read yet.
-type Answer = Response<client::Reply<Outgoing>>;
+type RawResponse = Response<client::Reply<Outgoing>>;
 
 /// The HTTP endpoint of the daemon, with its connection pool and rate limiter.
 #[derive(Debug)]
@@ -107,20 +107,20 @@ pub(super) struct Daemon {
 /// A guard that reports a failure to the rate limiter if its request ends without a response.
 struct InFlight<'a> {
     throttle: &'a Throttle,
-    answered: bool,
+    has_response: bool,
 }
 
 impl Drop for InFlight<'_> {
     fn drop(&mut self) {
-        if !self.answered {
-            self.throttle.unanswered();
+        if !self.has_response {
+            self.throttle.on_no_response();
         }
     }
 }
 
 /// Optional request headers.
 #[derive(Clone)]
-struct Extra {
+struct ExtraHeaders {
     content_type: Option<HeaderValue>,
     traceparent: Option<HeaderValue>,
 }
@@ -129,7 +129,7 @@ struct Extra {
 struct Target {
     method: Method,
     /// The host that a redirect named, or `None` for the daemon itself.
-    elsewhere: Option<Endpoint>,
+    other_host: Option<Endpoint>,
     uri: Uri,
 }
 
@@ -154,25 +154,25 @@ impl Daemon {
 
     /// Whether the last request got a response.
     #[cfg(test)]
-    pub(super) fn is_answering(&self) -> bool {
+    pub(super) fn is_responding(&self) -> bool {
         self.throttle.is_open()
     }
 
     /// Sends a POST request without a body, and returns the complete response body.
     pub(super) async fn call(self: &Arc<Self>, path: &str, limit: Limit) -> Result<Bytes, Error> {
         let mut reply = self.post(path, None, Outgoing::Empty, limit).await?;
-        let Some(first) = reply.piece().await? else { return Ok(Bytes::new()) };
-        let Some(second) = reply.piece().await? else { return Ok(first) };
-        let mut whole = BytesMut::from(first);
+        let Some(first) = reply.chunk().await? else { return Ok(Bytes::new()) };
+        let Some(second) = reply.chunk().await? else { return Ok(first) };
+        let mut buffer = BytesMut::from(first);
         let mut next = Some(second);
-        while let Some(piece) = next {
-            if whole.len() + piece.len() > MAX_REPLY_BYTES {
+        while let Some(chunk) = next {
+            if buffer.len() + chunk.len() > MAX_REPLY_BYTES {
                 return Err(Error::Reply(format!("reply to {path} is longer than {MAX_REPLY_BYTES} bytes")));
             }
-            whole.extend_from_slice(&piece);
-            next = reply.piece().await?;
+            buffer.extend_from_slice(&chunk);
+            next = reply.chunk().await?;
         }
-        Ok(whole.freeze())
+        Ok(buffer.freeze())
     }
 
     /// Sends a POST request, and returns the response for streaming if its status is 200. `path` is the part of the URL
@@ -186,13 +186,13 @@ impl Daemon {
     ) -> Result<Reply, Error> {
         debug!(target: "ipfshttp", "posting /{path}");
         if !self.throttle.is_open() {
-            limit.hold(self.throttle.pass()).await?.map_err(|cause| self.unreachable(path, &*cause))?;
+            limit.enforce(self.throttle.pass()).await?.map_err(|cause| self.unreachable(path, &*cause))?;
         }
-        let mut in_flight = InFlight { throttle: &self.throttle, answered: false };
+        let mut in_flight = InFlight { throttle: &self.throttle, has_response: false };
         let mut traced = Traced::begin(path, body.n_sent());
         let traceparent = traced.as_ref().and_then(|traced| traced.traceparent());
-        let exchange = self.exchange(path, Extra { content_type, traceparent }, body, &mut in_flight);
-        let mut reply = match limit.hold(exchange).await {
+        let exchange = self.exchange(path, ExtraHeaders { content_type, traceparent }, body, &mut in_flight);
+        let mut reply = match limit.enforce(exchange).await {
             Ok(Ok(reply)) => reply,
             Ok(Err(failure)) => {
                 if let Some(traced) = &mut traced {
@@ -210,11 +210,11 @@ impl Daemon {
         };
         drop(in_flight);
         if let Some(traced) = &mut traced {
-            traced.answered(reply.status);
+            traced.on_response(reply.status);
         }
         reply.traced = traced;
         reply.limit = limit;
-        reply.accepted().await
+        reply.error_for_status().await
     }
 
     fn unreachable(&self, path: &str, cause: impl ToString) -> Error {
@@ -228,20 +228,20 @@ impl Daemon {
     async fn exchange(
         self: &Arc<Self>,
         path: &str,
-        extra: Extra,
+        extra: ExtraHeaders,
         mut body: Outgoing,
         in_flight: &mut InFlight<'_>,
     ) -> Result<Reply, Error> {
         let uri = format!("/api/v0/{path}");
         let uri =
             Uri::try_from(uri).map_err(|e| Error::Reply(format!("{path} is not part of a URL: {e}")))?;
-        let mut target = Target { method: Method::POST, elsewhere: None, uri };
+        let mut target = Target { method: Method::POST, other_host: None, uri };
         for _ in 0..=MAX_REDIRECTS {
             let is_streamed = !matches!(body, Outgoing::Empty);
             let request = self.request(&target, extra.clone(), std::mem::take(&mut body));
             let response = self.send(&target, request).await.map_err(|cause| self.failed(&target, cause))?;
-            in_flight.answered = true;
-            self.throttle.answered();
+            in_flight.has_response = true;
+            self.throttle.on_response();
             match self.redirect(&target, &response, is_streamed) {
                 Some(next) => target = next.map_err(|cause| self.failed(&target, cause))?,
                 None => return Ok(self.reply(path, response)),
@@ -250,9 +250,9 @@ impl Daemon {
         Err(self.failed(&target, format!("stopped after {MAX_REDIRECTS} redirects")))
     }
 
-    fn reply(&self, path: &str, response: Answer) -> Reply {
+    fn reply(&self, path: &str, response: RawResponse) -> Reply {
         let encoding = response.headers().get(CONTENT_ENCODING);
-        let is_packed = encoding.is_some_and(|name| name.as_bytes().eq_ignore_ascii_case(b"gzip"));
+        let is_compressed = encoding.is_some_and(|name| name.as_bytes().eq_ignore_ascii_case(b"gzip"));
         if path.starts_with("pin/ls") {
             let server = response.headers().get(SERVER);
             let is_cluster = server.is_some_and(|name| name.as_bytes().starts_with(PROXY));
@@ -262,29 +262,29 @@ impl Daemon {
             path: path.to_owned(),
             status: response.status().as_u16(),
             body: Some(response.into_body()),
-            inflate: is_packed.then(|| Box::new(Inflate::new())),
+            inflate: is_compressed.then(|| Box::new(Inflate::new())),
             n_frames: 0,
-            late: None,
+            trailer_error: None,
             traced: None,
             limit: Limit::NONE,
         }
     }
 
     /// Starts a request on a dedicated connection, with a body that is supplied later. Redirects are not followed.
-    pub(super) async fn post_later(
+    pub(super) async fn post_deferred(
         self: &Arc<Self>,
         path: &str,
         content_type: HeaderValue,
         body: Outgoing,
         limit: Limit,
-    ) -> Result<Later, Error> {
+    ) -> Result<Deferred, Error> {
         let uri = Uri::try_from(format!("/api/v0/{path}"))
             .map_err(|e| Error::Reply(format!("{path} is not part of a URL: {e}")))?;
-        let target = Target { method: Method::POST, elsewhere: None, uri };
-        let extra = Extra { content_type: Some(content_type), traceparent: None };
+        let target = Target { method: Method::POST, other_host: None, uri };
+        let extra = ExtraHeaders { content_type: Some(content_type), traceparent: None };
         let mut request = self.request(&target, extra, body);
         request.headers_mut().insert(EXPECT, HeaderValue::from_static("100-continue"));
-        let opened = limit.hold(self.server.connect()).await?;
+        let opened = limit.enforce(self.server.connect()).await?;
         let link = opened.map_err(|cause| self.failed(&target, cause))?;
         let has_received = link.has_received();
         let (daemon, path) = (Arc::clone(self), path.to_owned());
@@ -294,13 +294,13 @@ impl Daemon {
                 Err(cause) => Err(daemon.failed(&target, cause)),
             }
         });
-        Ok(Later { exchange, has_received })
+        Ok(Deferred { exchange, has_received })
     }
 
     fn failed(&self, target: &Target, cause: impl ToString) -> Error {
-        let origin = match &target.elsewhere {
+        let origin = match &target.other_host {
             None => self.origin.clone(),
-            Some(elsewhere) => format!("http://{}", elsewhere.authority()),
+            Some(other_host) => format!("http://{}", other_host.authority()),
         };
         let method = if target.method == Method::GET { "Get" } else { "Post" };
         Error::Unreachable { method, url: format!("{origin}{}", target.uri), cause: cause.to_string() }
@@ -310,7 +310,7 @@ impl Daemon {
     fn request(
         &self,
         target: &Target,
-        Extra { content_type, traceparent }: Extra,
+        ExtraHeaders { content_type, traceparent }: ExtraHeaders,
         body: Outgoing,
     ) -> Request<Outgoing> {
         let is_streamed = !matches!(body, Outgoing::Empty);
@@ -319,7 +319,7 @@ impl Daemon {
         *request.uri_mut() = target.uri.clone();
         let headers = request.headers_mut();
         headers.reserve(5);
-        let host = match &target.elsewhere {
+        let host = match &target.other_host {
             None => self.host.clone(),
             Some(address) => HeaderValue::try_from(address.authority()).unwrap_or_else(|_| self.host.clone()),
         };
@@ -335,13 +335,13 @@ impl Daemon {
             headers.insert(TRACEPARENT, traceparent);
         }
         // Credentials are sent only to the daemon, never to a host that a redirect names.
-        if let (Some(authorization), None) = (&self.authorization, &target.elsewhere) {
+        if let (Some(authorization), None) = (&self.authorization, &target.other_host) {
             headers.insert(AUTHORIZATION, authorization.clone());
         }
-        if !self.is_unix || target.elsewhere.is_some() {
+        if !self.is_unix || target.other_host.is_some() {
             headers.insert(ACCEPT_ENCODING, HeaderValue::from_static("gzip"));
         }
-        if let (Some(proxy), None) = (&self.proxy, &target.elsewhere) {
+        if let (Some(proxy), None) = (&self.proxy, &target.other_host) {
             if let Some(authorization) = &proxy.authorization {
                 headers.insert(PROXY_AUTHORIZATION, authorization.clone());
             }
@@ -352,9 +352,9 @@ impl Daemon {
         request
     }
 
-    async fn send(&self, target: &Target, request: Request<Outgoing>) -> Result<Answer, String> {
-        if let Some(elsewhere) = &target.elsewhere {
-            let server = Client::with_bodies(elsewhere.clone());
+    async fn send(&self, target: &Target, request: Request<Outgoing>) -> Result<RawResponse, String> {
+        if let Some(other_host) = &target.other_host {
+            let server = Client::with_bodies(other_host.clone());
             return server.send_as_is(request).await.map_err(|failure| failure.to_string());
         }
         self.server.send_as_is(request).await.map_err(|failure| {
@@ -364,7 +364,7 @@ impl Daemon {
             }
             let before = if self.proxy.is_some() { "proxyconnect tcp: " } else { "" };
             let cause = format!("{before}{failure}");
-            self.throttle.refused(&cause);
+            self.throttle.on_connect_error(&cause);
             cause
         })
     }
@@ -374,7 +374,7 @@ impl Daemon {
     fn redirect(
         &self,
         target: &Target,
-        response: &Answer,
+        response: &RawResponse,
         is_streamed: bool,
     ) -> Option<Result<Target, String>> {
         let method = match response.status().as_u16() {
@@ -398,37 +398,39 @@ impl Daemon {
                     None | Some("http") => {}
                     Some(scheme) => return Err(format!("unsupported protocol scheme {scheme:?}")),
                 }
-                let elsewhere = match uri.authority() {
+                let other_host = match uri.authority() {
                     Some(authority) => Some(Endpoint::of_authority(authority)),
-                    None => target.elsewhere.clone(),
+                    None => target.other_host.clone(),
                 };
                 let path = uri.path_and_query().map_or("/", |path| path.as_str());
-                Ok(Target { method, elsewhere, uri: Uri::try_from(path).map_err(|_| bad())? })
+                Ok(Target { method, other_host, uri: Uri::try_from(path).map_err(|_| bad())? })
             });
         Some(found)
     }
 }
 
 /// A request whose body has not been sent yet. Dropping this value aborts the request.
-pub(super) struct Later {
+pub(super) struct Deferred {
     exchange: BoxFuture<'static, Result<Reply, Error>>,
     has_received: Arc<AtomicBool>,
 }
 
 /// The daemon's reaction to request headers with `Expect: 100-continue`.
-pub(super) enum Begun {
+pub(super) enum EarlyResponse {
     /// The daemon has sent `100 Continue` and waits for the body.
-    Reading,
+    Continue,
     /// The daemon has sent its final response without waiting for the body.
-    Answered(Box<Reply>),
+    Final(Box<Reply>),
 }
 
-impl Later {
+impl Deferred {
     /// Waits until the daemon asks for the body or sends its final response.
-    pub(super) async fn begun(&mut self) -> Result<Begun, Error> {
+    pub(super) async fn early_response(&mut self) -> Result<EarlyResponse, Error> {
         std::future::poll_fn(|cx| match self.exchange.as_mut().poll(cx) {
-            Poll::Ready(reply) => Poll::Ready(reply.map(|reply| Begun::Answered(Box::new(reply)))),
-            Poll::Pending if self.has_received.load(Ordering::Relaxed) => Poll::Ready(Ok(Begun::Reading)),
+            Poll::Ready(reply) => Poll::Ready(reply.map(|reply| EarlyResponse::Final(Box::new(reply)))),
+            Poll::Pending if self.has_received.load(Ordering::Relaxed) => {
+                Poll::Ready(Ok(EarlyResponse::Continue))
+            }
             Poll::Pending => Poll::Pending,
         })
         .await
@@ -452,7 +454,7 @@ pub(super) struct Reply {
     /// Number of body frames read so far.
     n_frames: u32,
     /// The error message from the `X-Stream-Error` trailer.
-    late: Option<String>,
+    trailer_error: Option<String>,
     /// The span and counters of the request, if tracing is enabled.
     traced: Option<Box<Traced>>,
     /// The deadline for reading the body. Callers extend it when they see progress.
@@ -461,26 +463,26 @@ pub(super) struct Reply {
 
 impl Reply {
     /// Returns this response if its status is 200, and otherwise converts it to an error.
-    pub(super) async fn accepted(self) -> Result<Self, Error> {
+    pub(super) async fn error_for_status(self) -> Result<Self, Error> {
         match self.status {
             200 => Ok(self),
-            _ => Err(self.refusal().await),
+            _ => Err(self.into_error().await),
         }
     }
 
     /// Returns the next decompressed chunk of the body, or `None` at its end. A failure in the trailer becomes an
     /// error.
-    pub(super) async fn piece(&mut self) -> Result<Option<Bytes>, Error> {
+    pub(super) async fn chunk(&mut self) -> Result<Option<Bytes>, Error> {
         // The decoder is put back only after it has produced data, so it is dropped on an error and at the end.
         let Some(mut inflate) = self.inflate.take() else { return self.frame().await };
         loop {
-            let piece = inflate.next().map_err(Error::Reply)?;
-            if !piece.is_empty() {
+            let chunk = inflate.next().map_err(Error::Reply)?;
+            if !chunk.is_empty() {
                 self.inflate = Some(inflate);
-                return Ok(Some(piece));
+                return Ok(Some(chunk));
             }
             match self.frame().await? {
-                Some(packed) => inflate.feed(packed),
+                Some(compressed) => inflate.feed(compressed),
                 None => {
                     let rest = inflate.finish().map_err(Error::Reply)?;
                     return Ok(Some(rest).filter(|rest| !rest.is_empty()));
@@ -499,27 +501,28 @@ impl Reply {
             let frame = match std::future::poll_fn(|cx| Poll::Ready(body.as_mut().poll_frame(cx))).await {
                 Poll::Ready(frame) => {
                     self.n_frames = self.n_frames.wrapping_add(1);
-                    if self.n_frames.is_multiple_of(FRAMES_PER_LOOK) && self.limit.is_over() {
+                    if self.n_frames.is_multiple_of(FRAMES_PER_DEADLINE_CHECK) && self.limit.is_expired() {
                         return Err(self.limit.cause.into());
                     }
                     frame
                 }
                 Poll::Pending => {
-                    self.limit.hold(std::future::poll_fn(|cx| body.as_mut().poll_frame(cx))).await?
+                    self.limit.enforce(std::future::poll_fn(|cx| body.as_mut().poll_frame(cx))).await?
                 }
             };
             match frame {
                 Some(Ok(frame)) => match frame.into_data() {
-                    Ok(piece) if piece.is_empty() => {}
-                    Ok(piece) => {
+                    Ok(chunk) if chunk.is_empty() => {}
+                    Ok(chunk) => {
                         if let Some(traced) = &mut self.traced {
-                            traced.received(piece.len());
+                            traced.received(chunk.len());
                         }
-                        return Ok(Some(piece));
+                        return Ok(Some(chunk));
                     }
                     Err(frame) => {
                         let trailer = frame.trailers_ref().and_then(|trailers| trailers.get(STREAM_ERROR));
-                        self.late = trailer.map(|text| String::from_utf8_lossy(text.as_bytes()).into_owned());
+                        self.trailer_error =
+                            trailer.map(|text| String::from_utf8_lossy(text.as_bytes()).into_owned());
                     }
                 },
                 Some(Err(cause)) => {
@@ -528,7 +531,7 @@ impl Reply {
                 }
                 None => {
                     self.body = None;
-                    return match self.late.take() {
+                    return match self.trailer_error.take() {
                         Some(message) if !message.is_empty() => Err(self.failure(message)),
                         _ => Ok(None),
                     };
@@ -540,8 +543,8 @@ impl Reply {
     /// Reads the rest of the body, so that the connection can be reused and a failure in the trailer is noticed.
     pub(super) async fn finish(&mut self) -> Result<(), Error> {
         let mut n_bytes = 0;
-        while let Some(piece) = self.piece().await? {
-            n_bytes += piece.len();
+        while let Some(chunk) = self.chunk().await? {
+            n_bytes += chunk.len();
             if n_bytes > MAX_ERROR_BYTES {
                 self.body = None;
             }
@@ -555,11 +558,11 @@ impl Reply {
     }
 
     /// Reads the body of a response whose status is not 200, and converts it to an error.
-    async fn refusal(mut self) -> Error {
+    async fn into_error(mut self) -> Error {
         let mut body = Vec::new();
-        let is_whole = loop {
-            match self.piece().await {
-                Ok(Some(piece)) => body.extend_from_slice(&piece),
+        let is_complete = loop {
+            match self.chunk().await {
+                Ok(Some(chunk)) => body.extend_from_slice(&chunk),
                 Ok(None) => break true,
                 Err(_) => break false,
             }
@@ -569,7 +572,7 @@ impl Reply {
             }
         };
         let Self { path, status, .. } = self;
-        if is_whole && let Ok(reply) = json::document::<ErrorReply<'_>>(&body) {
+        if is_complete && let Ok(reply) = json::document::<ErrorReply<'_>>(&body) {
             return Error::Daemon { path, status, message: reply.message.0.into_owned() };
         }
         Error::Refused { path, status, body: String::from_utf8_lossy(&body).into_owned() }

@@ -16,16 +16,16 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 use tracing::warn;
 
-use super::gc_lock::Hold;
+use super::gc_lock::GcLock;
 use super::{Client, Error};
 
 /// Key prefix in [`Table::Meta`], followed by the root of a temporary pin. The value lists the CIDs that the temporary
 /// pin waits for: cluster pins, or another temporary pin. If the list starts with the root itself, another peer submits
 /// those cluster pins.
-const ROW: &[u8] = store::meta::TEMP_PIN_PREFIX;
+const KEY_PREFIX: &[u8] = store::meta::TEMP_PIN_PREFIX;
 
 /// How long submitted pins may take to appear in the pinset, whose writes can be batched.
-const SUBMITTED_FOR: Duration = Duration::from_secs(3600);
+const SUBMITTED_PINS_TIMEOUT: Duration = Duration::from_secs(3600);
 
 /// How long to wait for the cluster pins of blocks that another peer has sent.
 const REMOTE_PINS_TIMEOUT: Duration = Duration::from_secs(600);
@@ -45,15 +45,15 @@ const MAX_PINS: usize = 4096;
 
 /// The registry of all temporary pins.
 #[derive(Default)]
-pub(super) struct Keepers {
+pub(super) struct TempPins {
     /// The temporary pins by root CID. The lock is never held across an await.
-    by_root: Mutex<HashMap<Cid, Keeper>>,
-    journal: OnceLock<Arc<dyn Kv>>,
+    by_root: Mutex<HashMap<Cid, TempPin>>,
+    db: OnceLock<Arc<dyn Kv>>,
     /// Notified when a temporary pin needs to be checked.
     due: Notify,
 }
 
-struct Keeper {
+struct TempPin {
     /// The awaited CIDs that are not pinned yet.
     pins: Vec<Cid>,
     state: State,
@@ -64,10 +64,10 @@ struct Keeper {
     pause: Duration,
     /// Whether the request that creates the temporary pin got no response. The daemon may then still create the pin
     /// after the first unpin.
-    may_come: bool,
+    is_unconfirmed: bool,
 }
 
-impl Keeper {
+impl TempPin {
     fn new(pins: Vec<Cid>, state: State, is_remote: bool) -> Self {
         let now = Instant::now();
         let expected_until = is_remote.then(|| now + REMOTE_PINS_TIMEOUT);
@@ -77,7 +77,7 @@ impl Keeper {
             expected_until,
             check_at: now,
             pause: FIRST_PAUSE,
-            may_come: state == State::Used,
+            is_unconfirmed: state == State::InUse,
         }
     }
 }
@@ -103,7 +103,7 @@ impl AwaitedPins<'_> {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum State {
-    Used,
+    InUse,
     /// The temporary pin needs to be checked now.
     Due,
     /// The temporary pin is checked periodically, and when one of its awaited pins changes.
@@ -111,7 +111,7 @@ enum State {
 }
 
 /// A temporary pin that is due for a check.
-pub struct DueKeeper {
+pub struct DueTempPin {
     /// The CID that is pinned in the daemon.
     pub root: Cid,
     /// The CIDs that the temporary pin still waits for.
@@ -121,12 +121,12 @@ pub struct DueKeeper {
 }
 
 /// A guard that marks a temporary pin as in use. The pin is not considered for removal until the guard is dropped.
-pub struct Kept {
+pub struct TempPinGuard {
     client: Client,
     root: Cid,
 }
 
-impl Kept {
+impl TempPinGuard {
     /// Returns the root CID of the temporary pin.
     pub fn root(&self) -> &Cid {
         &self.root
@@ -134,39 +134,39 @@ impl Kept {
 
     /// Drops the guard and records that the awaited pins were submitted, so they may appear in the pinset later.
     pub fn submitted(self) {
-        if let Some(keeper) = self.client.inner.keepers.lock().get_mut(&self.root) {
-            keeper.expected_until = Some(Instant::now() + SUBMITTED_FOR);
+        if let Some(temp_pin) = self.client.inner.temp_pins.lock().get_mut(&self.root) {
+            temp_pin.expected_until = Some(Instant::now() + SUBMITTED_PINS_TIMEOUT);
         }
     }
 }
 
-impl Drop for Kept {
+impl Drop for TempPinGuard {
     fn drop(&mut self) {
-        let keepers = &self.client.inner.keepers;
-        if let Some(keeper) = keepers.lock().get_mut(&self.root) {
-            keeper.state = State::Due;
+        let temp_pins = &self.client.inner.temp_pins;
+        if let Some(temp_pin) = temp_pins.lock().get_mut(&self.root) {
+            temp_pin.state = State::Due;
         }
-        keepers.due.notify_one();
+        temp_pins.due.notify_one();
     }
 }
 
-impl Keepers {
-    fn lock(&self) -> MutexGuard<'_, HashMap<Cid, Keeper>> {
+impl TempPins {
+    fn lock(&self) -> MutexGuard<'_, HashMap<Cid, TempPin>> {
         self.by_root.lock()
     }
 
     /// Stops waiting for `pin`, whose content no longer needs a temporary pin.
     pub(super) fn on_pinned(&self, pin: &Cid) {
-        self.change(pin, |keeper| keeper.pins.retain(|awaited| awaited != pin));
+        self.change(pin, |temp_pin| temp_pin.pins.retain(|awaited| awaited != pin));
     }
 
-    fn change(&self, pin: &Cid, change: impl Fn(&mut Keeper)) {
-        for keeper in self.lock().values_mut().filter(|keeper| keeper.pins.contains(pin)) {
-            change(keeper);
-            keeper.expected_until = keeper.expected_until.map(|_| Instant::now() + NEXT_PIN_TIMEOUT);
-            keeper.pause = FIRST_PAUSE;
-            if keeper.state == State::Waiting {
-                keeper.state = State::Due;
+    fn change(&self, pin: &Cid, change: impl Fn(&mut TempPin)) {
+        for temp_pin in self.lock().values_mut().filter(|temp_pin| temp_pin.pins.contains(pin)) {
+            change(temp_pin);
+            temp_pin.expected_until = temp_pin.expected_until.map(|_| Instant::now() + NEXT_PIN_TIMEOUT);
+            temp_pin.pause = FIRST_PAUSE;
+            if temp_pin.state == State::Waiting {
+                temp_pin.state = State::Due;
                 self.due.notify_one();
             }
         }
@@ -174,11 +174,11 @@ impl Keepers {
 
     /// Writes the database rows of several temporary pins in one transaction. `None` deletes a row.
     async fn write(&self, values: Vec<(Cid, Option<Vec<u8>>)>) -> Result<(), Error> {
-        let Some(journal) = self.journal.get().cloned() else { return Ok(()) };
+        let Some(db) = self.db.get().cloned() else { return Ok(()) };
         let written = tokio::task::spawn_blocking(move || {
-            store::kv::write(&*journal, |rows| {
+            store::kv::write(&*db, |rows| {
                 values.iter().try_for_each(|(root, value)| {
-                    let key = [ROW, &root.to_bytes()].concat();
+                    let key = [KEY_PREFIX, &root.to_bytes()].concat();
                     match value {
                         Some(value) => rows.put(Table::Meta, &key, value),
                         None => rows.delete(Table::Meta, &key).map(drop),
@@ -195,10 +195,10 @@ impl Keepers {
 type Row = (Vec<u8>, Vec<u8>);
 
 /// Returns the database rows of all temporary pins.
-pub fn keeper_rows(journal: &dyn Kv) -> Result<Vec<Row>, store::Error> {
+pub fn temp_pin_rows(db: &dyn Kv) -> Result<Vec<Row>, store::Error> {
     let mut rows = Vec::new();
-    store::kv::read(journal, |view| {
-        view.scan(Table::Meta, ROW, None, &mut |key, value| {
+    store::kv::read(db, |view| {
+        view.scan(Table::Meta, KEY_PREFIX, None, &mut |key, value| {
             rows.push((key.to_vec(), value.to_vec()));
             ControlFlow::Continue(())
         })
@@ -207,8 +207,8 @@ pub fn keeper_rows(journal: &dyn Kv) -> Result<Vec<Row>, store::Error> {
 }
 
 /// Decodes a database row into the root of a temporary pin and the CIDs that it waits for.
-fn read_row(key: &[u8], mut pins: &[u8]) -> Result<(Cid, Vec<Cid>), cid::Error> {
-    let root = Cid::try_from(key.strip_prefix(ROW).unwrap_or(key))?;
+fn decode_row(key: &[u8], mut pins: &[u8]) -> Result<(Cid, Vec<Cid>), cid::Error> {
+    let root = Cid::try_from(key.strip_prefix(KEY_PREFIX).unwrap_or(key))?;
     let mut found = Vec::new();
     while !pins.is_empty() {
         found.push(Cid::read_bytes(&mut pins)?);
@@ -219,107 +219,108 @@ fn read_row(key: &[u8], mut pins: &[u8]) -> Result<(Cid, Vec<Cid>), cid::Error> 
 impl Client {
     /// Loads the temporary pins that are recorded in `db`, and records new ones there. Call this once. Performs
     /// blocking I/O.
-    pub fn open_keepers(&self, journal: Arc<dyn Kv>) -> Result<(), store::Error> {
-        let keepers = &self.inner.keepers;
-        for (key, value) in keeper_rows(&*journal)? {
-            let (root, mut pins) = read_row(&key, &value).map_err(|cause| store::Error::Damaged {
+    pub fn load_temp_pins(&self, db: Arc<dyn Kv>) -> Result<(), store::Error> {
+        let temp_pins = &self.inner.temp_pins;
+        for (key, value) in temp_pin_rows(&*db)? {
+            let (root, mut pins) = decode_row(&key, &value).map_err(|cause| store::Error::Damaged {
                 table: Table::Meta.name(),
                 message: format!("a keeper: {cause}"),
             })?;
             let is_remote = pins.first() == Some(&root);
             pins.retain(|pin| *pin != root);
-            keepers.lock().insert(root, Keeper::new(pins, State::Due, is_remote));
+            temp_pins.lock().insert(root, TempPin::new(pins, State::Due, is_remote));
         }
-        let _ = keepers.journal.set(journal);
-        keepers.due.notify_one();
+        let _ = temp_pins.db.set(db);
+        temp_pins.due.notify_one();
         Ok(())
     }
 
     /// Resolves when a temporary pin is due for a check.
-    pub async fn keeper_due(&self) {
-        let keepers = &self.inner.keepers;
-        let check_at = |keeper: &Keeper| (keeper.state == State::Waiting).then_some(keeper.check_at);
-        let next_at = keepers.lock().values().filter_map(check_at).min();
+    pub async fn temp_pin_due(&self) {
+        let temp_pins = &self.inner.temp_pins;
+        let check_at = |temp_pin: &TempPin| (temp_pin.state == State::Waiting).then_some(temp_pin.check_at);
+        let next_at = temp_pins.lock().values().filter_map(check_at).min();
         match next_at {
-            Some(at) => drop(tokio::time::timeout_at(at, keepers.due.notified()).await),
-            None => keepers.due.notified().await,
+            Some(at) => drop(tokio::time::timeout_at(at, temp_pins.due.notified()).await),
+            None => temp_pins.due.notified().await,
         }
     }
 
     /// Returns the temporary pins that are due, and schedules their next check. With `all`, returns every temporary pin
     /// that is not in use.
-    pub fn take_due_keepers(&self, all: bool) -> Vec<DueKeeper> {
+    pub fn take_due_temp_pins(&self, all: bool) -> Vec<DueTempPin> {
         let (mut due, now) = (Vec::new(), Instant::now());
-        for (root, keeper) in self.inner.keepers.lock().iter_mut() {
-            if keeper.state == State::Due || keeper.state == State::Waiting && (all || keeper.check_at <= now)
+        for (root, temp_pin) in self.inner.temp_pins.lock().iter_mut() {
+            if temp_pin.state == State::Due
+                || temp_pin.state == State::Waiting && (all || temp_pin.check_at <= now)
             {
-                keeper.state = State::Waiting;
-                keeper.check_at = now + keeper.pause;
-                keeper.pause = MAX_PAUSE.min(keeper.pause * 2);
-                let is_submitted = keeper.expected_until.is_some_and(|until| now < until);
-                due.push(DueKeeper { root: *root, pins: keeper.pins.clone(), is_submitted });
+                temp_pin.state = State::Waiting;
+                temp_pin.check_at = now + temp_pin.pause;
+                temp_pin.pause = MAX_PAUSE.min(temp_pin.pause * 2);
+                let is_submitted = temp_pin.expected_until.is_some_and(|until| now < until);
+                due.push(DueTempPin { root: *root, pins: temp_pin.pins.clone(), is_submitted });
             }
         }
         due
     }
 
     /// Returns whether `cid` is the root of a temporary pin.
-    pub fn is_keeper(&self, cid: &Cid) -> bool {
-        self.inner.keepers.lock().contains_key(cid)
+    pub fn is_temp_pin(&self, cid: &Cid) -> bool {
+        self.inner.temp_pins.lock().contains_key(cid)
     }
 
     /// Records that the content of `pin` is replicated, so that temporary pins stop waiting for it.
     pub fn on_replicated(&self, pin: &Cid) {
-        self.inner.keepers.on_pinned(pin);
+        self.inner.temp_pins.on_pinned(pin);
     }
 
     /// Triggers a check of the temporary pins that wait for `pin`, which was unpinned or refused. The pinset decides
     /// whether they keep waiting.
     pub fn on_unpinned(&self, pin: &Cid) {
-        self.inner.keepers.change(pin, |_| {});
+        self.inner.temp_pins.change(pin, |_| {});
     }
 
     /// Makes the temporary pins of one upload wait for its cluster pins. The last temporary pin waits for the cluster
     /// pins, and the earlier ones wait for the last, so that a long list of pins is stored only once.
-    pub async fn assign_keepers(
+    pub async fn assign_temp_pins(
         &self,
-        earlier: &[Kept],
-        last: &Kept,
+        earlier: &[TempPinGuard],
+        last: &TempPinGuard,
         pins: AwaitedPins<'_>,
     ) -> Result<(), Error> {
-        let keepers = &self.inner.keepers;
-        let mut rows: Vec<_> = earlier.iter().map(|kept| (kept.root, Some(last.root.to_bytes()))).collect();
+        let temp_pins = &self.inner.temp_pins;
+        let mut rows: Vec<_> = earlier.iter().map(|guard| (guard.root, Some(last.root.to_bytes()))).collect();
         rows.push((last.root, Some(pins.to_row(&last.root))));
-        keepers.write(rows).await?;
-        let mut by_root = keepers.lock();
-        for kept in earlier {
-            by_root.entry(kept.root).and_modify(|keeper| keeper.pins = vec![last.root]);
+        temp_pins.write(rows).await?;
+        let mut by_root = temp_pins.lock();
+        for guard in earlier {
+            by_root.entry(guard.root).and_modify(|temp_pin| temp_pin.pins = vec![last.root]);
         }
-        let assigned = Keeper::new(pins.last().to_vec(), State::Used, pins.is_remote);
-        by_root.insert(last.root, Keeper { may_come: false, ..assigned });
+        let assigned = TempPin::new(pins.last().to_vec(), State::InUse, pins.is_remote);
+        by_root.insert(last.root, TempPin { is_unconfirmed: false, ..assigned });
         Ok(())
     }
 
     /// Removes a temporary pin from the daemon and the database. If that fails, the pin is checked again later.
-    pub async fn dismiss_keeper(&self, root: &Cid) {
-        let keepers = &self.inner.keepers;
-        let mut gone = self.remove_pin(root).await;
-        if matches!(&gone, Err(Error::Daemon { message, .. }) if message == NOT_IN_PINSET) {
+    pub async fn release_temp_pin(&self, root: &Cid) {
+        let temp_pins = &self.inner.temp_pins;
+        let mut result = self.remove_pin(root).await;
+        if matches!(&result, Err(Error::Daemon { message, .. }) if message == NOT_IN_PINSET) {
             // The daemon is another cluster, which passed `dag/import` through and unpins only its own pins.
-            gone = async { self.pin_offline(root, -1).await.and(self.remove_pin(root).await) }.await;
+            result = async { self.pin_offline(root, -1).await.and(self.remove_pin(root).await) }.await;
         }
-        if gone.is_ok() {
-            if let Some(keeper) = keepers.lock().get_mut(root)
-                && std::mem::take(&mut keeper.may_come)
+        if result.is_ok() {
+            if let Some(temp_pin) = temp_pins.lock().get_mut(root)
+                && std::mem::take(&mut temp_pin.is_unconfirmed)
             {
                 return;
             }
-            gone = keepers.write(vec![(*root, None)]).await;
+            result = temp_pins.write(vec![(*root, None)]).await;
         }
-        match gone {
+        match result {
             Ok(()) => {
-                keepers.lock().remove(root);
-                keepers.change(root, |_| {});
+                temp_pins.lock().remove(root);
+                temp_pins.change(root, |_| {});
             }
             Err(cause) => {
                 warn!(target: "ipfshttp", "{root}, which kept added blocks, stays pinned for now: {cause}")
@@ -328,30 +329,35 @@ impl Client {
     }
 }
 
-impl Hold {
+impl GcLock {
     /// Creates a temporary pin that waits for `pins`, and releases the GC lock. `nodes` are the DAG nodes of the
     /// temporary pin, root first. Fails if a linked block is missing.
-    pub async fn keep_until(self, keeper: Vec<Block>, pins: &[Cid], n_bytes: u64) -> Result<Kept, Error> {
-        self.keep_for(keeper, AwaitedPins { cids: pins, is_remote: false }, n_bytes).await
+    pub async fn pin_temporarily(
+        self,
+        nodes: Vec<Block>,
+        pins: &[Cid],
+        n_bytes: u64,
+    ) -> Result<TempPinGuard, Error> {
+        self.pin_temporarily_for(nodes, AwaitedPins { cids: pins, is_remote: false }, n_bytes).await
     }
 
-    /// Like [`GcLock::keep_until`], but the awaited pins may be submitted by another peer.
-    pub async fn keep_for(
+    /// Like [`GcLock::pin_temporarily`], but the awaited pins may be submitted by another peer.
+    pub async fn pin_temporarily_for(
         self,
-        keeper: Vec<Block>,
+        nodes: Vec<Block>,
         pins: AwaitedPins<'_>,
         n_bytes: u64,
-    ) -> Result<Kept, Error> {
-        let root = keeper.first().ok_or(Error::NoBlocks)?.cid;
+    ) -> Result<TempPinGuard, Error> {
+        let root = nodes.first().ok_or(Error::NoBlocks)?.cid;
         let client = self.client.clone();
-        let keepers = &client.inner.keepers;
-        keepers.write(vec![(root, Some(pins.to_row(&root)))]).await?;
-        keepers.lock().insert(root, Keeper::new(pins.last().to_vec(), State::Used, pins.is_remote));
-        let kept = Kept { client: client.clone(), root };
-        self.finish(&[root], &keeper, n_bytes).await?;
-        if let Some(keeper) = keepers.lock().get_mut(&root) {
-            keeper.may_come = false;
+        let temp_pins = &client.inner.temp_pins;
+        temp_pins.write(vec![(root, Some(pins.to_row(&root)))]).await?;
+        temp_pins.lock().insert(root, TempPin::new(pins.last().to_vec(), State::InUse, pins.is_remote));
+        let guard = TempPinGuard { client: client.clone(), root };
+        self.finish(&[root], &nodes, n_bytes).await?;
+        if let Some(temp_pin) = temp_pins.lock().get_mut(&root) {
+            temp_pin.is_unconfirmed = false;
         }
-        Ok(kept)
+        Ok(guard)
     }
 }

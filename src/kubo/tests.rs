@@ -61,13 +61,13 @@ fn pin(text: &str, max_depth: i64) -> Pin {
 }
 
 /// Returns the request line and headers of the last request.
-async fn head_of(kubo: &FakeKubo) -> Vec<String> {
+async fn last_headers(kubo: &FakeKubo) -> Vec<String> {
     kubo.wait_for("", 1).await;
     kubo.requests().pop().unwrap().head.split("\r\n").map(str::to_owned).collect()
 }
 
 #[test]
-fn only_exact_types_of_pins_are_known() {
+fn pin_types_are_parsed() {
     for (text, expected) in [
         ("direct", IpfsPinStatus::Direct),
         ("recursive", IpfsPinStatus::Recursive),
@@ -83,7 +83,7 @@ fn only_exact_types_of_pins_are_known() {
 // The following tests check the bytes of requests.
 
 #[tokio::test]
-async fn a_call_without_a_body_has_the_head_that_go_writes() {
+async fn request_headers_match_go() {
     let (kubo, client) = fake().await;
     client.id().await.unwrap();
     let expected = [
@@ -94,13 +94,13 @@ async fn a_call_without_a_body_has_the_head_that_go_writes() {
         "Content-Type: ".into(),
         "Accept-Encoding: gzip".into(),
     ];
-    assert_eq!(head_of(&kubo).await, expected);
+    assert_eq!(last_headers(&kubo).await, expected);
 }
 
 #[tokio::test]
-async fn over_a_unix_socket_the_host_is_ipfs_and_nothing_is_compressed() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("api.sock");
+async fn unix_socket_requests_use_host_ipfs_without_gzip() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("api.sock");
     let kubo = FakeKubo::start_unix(&path).await.unwrap();
     let client = Client::with_options(options(&kubo)).unwrap();
     client.id().await.unwrap();
@@ -111,7 +111,7 @@ async fn over_a_unix_socket_the_host_is_ipfs_and_nothing_is_compressed() {
         "Content-Length: 0",
         "Content-Type: ",
     ];
-    assert_eq!(head_of(&kubo).await, expected);
+    assert_eq!(last_headers(&kubo).await, expected);
     kubo.stop().await;
     let failure = client.id().await.unwrap_err().to_string();
     let cause = format!("dial unix {}: connect: no such file or directory", path.display());
@@ -119,7 +119,7 @@ async fn over_a_unix_socket_the_host_is_ipfs_and_nothing_is_compressed() {
 }
 
 #[tokio::test]
-async fn queries_are_those_of_the_reference() {
+async fn request_queries_match_go() {
     let (kubo, client) = fake().await;
     kubo.set_path("/ipns/docs site/a", "/ipfs/bafkqaaa/x/y");
     let from = cid(ALPHA);
@@ -195,17 +195,20 @@ async fn redirects_are_followed_ten_times() {
 }
 
 #[tokio::test]
-async fn a_proxy_gets_requests_with_absolute_targets() {
+async fn http_proxy_receives_absolute_urls() {
     let (proxy, _) = fake().await;
     let body = format!("{{\"ID\":\"{PEER_ID}\"}}");
     proxy.set_rules(vec![Rule::reply("http://kubo.example:5001/api/v0/id", "200 OK", &body)]);
     let port = proxy.multiaddr().rsplit('/').next().unwrap().parse().unwrap();
     let before = HttpProxy { endpoint: Endpoint::Ip([127, 0, 0, 1].into(), port), authorization: None };
-    let client =
-        Client::reached(Endpoint::Name("kubo.example".into(), 5001, None), Some(before), options(&proxy))
-            .unwrap();
+    let client = Client::with_endpoint(
+        Endpoint::Name("kubo.example".into(), 5001, None),
+        Some(before),
+        options(&proxy),
+    )
+    .unwrap();
     assert_eq!(client.id().await.unwrap().id.unwrap().to_string(), PEER_ID);
-    assert_eq!(head_of(&proxy).await[1], "Host: kubo.example:5001");
+    assert_eq!(last_headers(&proxy).await[1], "Host: kubo.example:5001");
     let address = proxy.authority();
     proxy.stop().await;
     let failure = client.id().await.unwrap_err().to_string();
@@ -214,7 +217,7 @@ async fn a_proxy_gets_requests_with_absolute_targets() {
 }
 
 #[tokio::test]
-async fn many_calls_at_once_get_each_their_own_answer() {
+async fn concurrent_calls_get_their_own_responses() {
     let (kubo, client) = fake().await;
     let cids: Vec<Cid> = (0..500_u32)
         .map(|i| Cid::new_v1(0x55, multihash::Multihash::wrap(0, &i.to_be_bytes()).unwrap()))
@@ -238,21 +241,21 @@ async fn many_calls_at_once_get_each_their_own_answer() {
 }
 
 #[tokio::test]
-async fn packed_replies_are_unpacked() {
+async fn gzip_responses_are_decompressed() {
     let (kubo, client) = fake().await;
     let body = format!("{{\"ID\":\"{PEER_ID}\"}}");
     let mut encoder = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
     encoder.write_all(body.as_bytes()).unwrap();
-    let packed = encoder.finish().unwrap();
+    let compressed = encoder.finish().unwrap();
     let head =
-        format!("HTTP/1.1 200 OK\r\nContent-Encoding: gzip\r\nContent-Length: {}\r\n\r\n", packed.len());
-    let parts = vec![Part::Bytes(head.into_bytes()), Part::Bytes(packed)];
+        format!("HTTP/1.1 200 OK\r\nContent-Encoding: gzip\r\nContent-Length: {}\r\n\r\n", compressed.len());
+    let parts = vec![Part::Bytes(head.into_bytes()), Part::Bytes(compressed)];
     kubo.set_rules(vec![Rule::new("/id", parts)]);
     assert_eq!(client.id().await.unwrap().id.unwrap().to_string(), PEER_ID);
 }
 
 #[tokio::test]
-async fn connections_are_used_again() {
+async fn connections_are_reused() {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = format!("/ip4/127.0.0.1/tcp/{}", listener.local_addr().unwrap().port());
     let (kubo, _) = fake().await;
@@ -283,7 +286,7 @@ async fn connections_are_used_again() {
 // The following tests check failures and their messages.
 
 #[tokio::test]
-async fn statuses_become_the_errors_of_the_reference() {
+async fn error_messages_match_go() {
     let (kubo, client) = fake().await;
     for (status, body, expected) in [
         (
@@ -326,7 +329,7 @@ async fn statuses_become_the_errors_of_the_reference() {
 }
 
 #[tokio::test]
-async fn an_error_text_has_an_end() {
+async fn error_body_is_truncated() {
     let (kubo, client) = fake().await;
     let body = "x".repeat(1 << 20);
     kubo.set_rules(vec![Rule::reply("/id", "500 X", &body)]);
@@ -334,7 +337,7 @@ async fn an_error_text_has_an_end() {
 }
 
 #[tokio::test]
-async fn a_daemon_that_is_down_is_reported_as_go_does_and_lifted_by_any_response() {
+async fn unreachable_daemon_is_rate_limited_until_it_responds() {
     let (kubo, client) = fake().await;
     let authority = kubo.authority();
     let address = kubo.multiaddr().to_owned();
@@ -362,12 +365,12 @@ async fn a_daemon_that_is_down_is_reported_as_go_does_and_lifted_by_any_response
         let failure = client.id().await.unwrap_err().to_string();
         assert_eq!(failure, "IPFS request failed (is it running?) (id). Code 500: ");
     }
-    assert!(client.inner.daemon.is_answering());
+    assert!(client.inner.daemon.is_responding());
     server.join().unwrap();
 }
 
 #[tokio::test]
-async fn each_call_has_its_limit() {
+async fn each_call_has_a_timeout() {
     let (kubo, client) = fake_with(|options| {
         options.ipfs_request_timeout = Duration::from_millis(700);
         options.unpin_timeout = Duration::from_millis(700);
@@ -394,7 +397,7 @@ async fn each_call_has_its_limit() {
 }
 
 #[tokio::test]
-async fn a_limit_of_zero_fails_every_call_and_sends_nothing() {
+async fn zero_timeout_fails_without_sending_a_request() {
     let (kubo, client) = fake_with(|options| options.ipfs_request_timeout = Duration::ZERO).await;
     let url = format!("http://{}/api/v0/id", kubo.authority());
     let failure = client.id().await.unwrap_err().to_string();
@@ -420,7 +423,7 @@ async fn dropping_a_call_aborts_its_request() {
 // The following tests check the daemon's identity and peers.
 
 #[tokio::test]
-async fn the_daemon_is_asked_until_it_answers() {
+async fn wait_ready_polls_until_daemon_responds() {
     let (kubo, client) = fake().await;
     kubo.set_rules(vec![Rule::reply("/id", "500 X", "{}").times(1)]);
     assert!(client.wait_ready(&CancellationToken::new()).await);
@@ -435,7 +438,7 @@ async fn the_daemon_is_asked_until_it_answers() {
 }
 
 #[tokio::test]
-async fn addresses_that_cannot_be_read_are_left_out() {
+async fn invalid_addresses_are_skipped() {
     let (kubo, client) = fake().await;
     let addresses = "[\"/ip4/127.0.0.1/tcp/4001\",\"garbage\",\"/ip4/1.2.3.4/udp/4001/quic-v1\"]";
     let body = format!("{{\"ID\":\"{PEER_ID}\",\"Addresses\":{addresses}}}");
@@ -452,7 +455,7 @@ async fn addresses_that_cannot_be_read_are_left_out() {
     client.swarm_peers().await.unwrap_err();
 }
 
-mod temp_pins;
 mod faults;
 mod pins;
+mod temp_pins;
 mod verify;

@@ -27,14 +27,14 @@ pub(super) struct Throttle {
     /// Number of consecutive requests that got no response.
     failed: AtomicU64,
     /// Whether the start of rate limiting has been logged.
-    braking: AtomicBool,
+    is_limiting: AtomicBool,
     /// Earliest time for the next request. The lock is never held across an await.
     next_at: Mutex<Option<Instant>>,
     /// Serializes waiting requests, so that a cancelled request does not use up a time slot.
-    line: Semaphore,
+    turnstile: Semaphore,
     lifted: Notify,
     /// The error of the last failed connection attempt.
-    refused: watch::Sender<Arc<str>>,
+    connect_error: watch::Sender<Arc<str>>,
 }
 
 impl Throttle {
@@ -42,11 +42,11 @@ impl Throttle {
         Self {
             pause,
             failed: AtomicU64::new(0),
-            braking: AtomicBool::new(false),
+            is_limiting: AtomicBool::new(false),
             next_at: Mutex::new(None),
-            line: Semaphore::new(1),
+            turnstile: Semaphore::new(1),
             lifted: Notify::new(),
-            refused: watch::Sender::new("".into()),
+            connect_error: watch::Sender::new("".into()),
         }
     }
 
@@ -65,30 +65,30 @@ impl Throttle {
         if self.is_open() {
             return Ok(());
         }
-        let mut refused = self.refused.subscribe();
+        let mut connect_error = self.connect_error.subscribe();
         tokio::select! {
             biased;
             () = lifted => Ok(()),
             () = self.tick() => Ok(()),
             // `changed` cannot fail, because `self` owns the sender.
-            _ = refused.changed() => Err(Arc::clone(&refused.borrow())),
+            _ = connect_error.changed() => Err(Arc::clone(&connect_error.borrow())),
         }
     }
 
     /// Fails all waiting requests with the given connection error.
-    pub(super) fn refused(&self, cause: &str) {
-        self.refused.send_replace(cause.into());
+    pub(super) fn on_connect_error(&self, cause: &str) {
+        self.connect_error.send_replace(cause.into());
     }
 
     async fn tick(&self) {
         // The semaphore is never closed; if it were, nothing would need to wait.
-        let _turn = self.line.acquire().await;
+        let _turn = self.turnstile.acquire().await;
         let ready_at = *self.next_at.lock();
         if let Some(ready_at) = ready_at {
             tokio::time::sleep_until(ready_at).await;
         }
         let next = if self.failed.load(Ordering::Relaxed) > FREE_FAILURES {
-            if !self.braking.swap(true, Ordering::Relaxed) {
+            if !self.is_limiting.swap(true, Ordering::Relaxed) {
                 warn!(target: "ipfshttp", "Rate-limiting requests to 1req/s");
             }
             Some(Instant::now() + self.pause)
@@ -99,20 +99,20 @@ impl Throttle {
     }
 
     /// Records that a request got a response, which lifts the rate limit.
-    pub(super) fn answered(&self) {
+    pub(super) fn on_response(&self) {
         if self.is_open() {
             return;
         }
         self.failed.store(0, Ordering::Relaxed);
         *self.next_at.lock() = None;
-        if self.braking.swap(false, Ordering::Relaxed) {
+        if self.is_limiting.swap(false, Ordering::Relaxed) {
             warn!(target: "ipfshttp", "Lifting up rate limit");
         }
         self.lifted.notify_waiters();
     }
 
     /// Records that a request got no response.
-    pub(super) fn unanswered(&self) {
+    pub(super) fn on_no_response(&self) {
         self.failed.fetch_add(1, Ordering::Relaxed);
     }
 }
@@ -129,13 +129,13 @@ mod tests {
         let throttle = Throttle::new(pause);
         for _ in 0..n_failures {
             throttle.pass().await.unwrap();
-            throttle.unanswered();
+            throttle.on_no_response();
         }
         throttle
     }
 
     #[tokio::test]
-    async fn ten_failures_are_free_and_then_requests_keep_their_distance() {
+    async fn rate_limit_starts_after_ten_failures() {
         let start = Instant::now();
         let throttle = failing(Duration::from_secs(3600), 12).await;
         assert!(start.elapsed() < Duration::from_secs(60));
@@ -146,36 +146,36 @@ mod tests {
         let start = Instant::now();
         for _ in 0..5 {
             throttle.pass().await.unwrap();
-            throttle.unanswered();
+            throttle.on_no_response();
         }
         // The first of the five pauses began before `start`, with the twelfth request.
         assert!(start.elapsed() >= pause * 4, "{:?}", start.elapsed());
     }
 
     #[tokio::test]
-    async fn one_response_lets_all_who_wait_go() {
+    async fn response_releases_all_waiting_requests() {
         let throttle = Arc::new(failing(Duration::from_secs(3600), 12).await);
         let mut waiting = Box::pin(futures::future::join_all((0..50).map(|_| throttle.pass())));
         assert!(waiting.as_mut().now_or_never().is_none());
-        throttle.answered();
+        throttle.on_response();
         assert!(waiting.now_or_never().is_some());
         assert!(throttle.pass().now_or_never().is_some());
     }
 
     #[tokio::test]
-    async fn one_who_cannot_connect_answers_for_all_who_wait() {
+    async fn connect_error_fails_all_waiting_requests() {
         let throttle = failing(Duration::from_secs(3600), 12).await;
         let mut waiting = Box::pin(futures::future::join_all((0..50).map(|_| throttle.pass())));
         assert!(waiting.as_mut().now_or_never().is_none());
-        throttle.refused("connection refused");
-        let answers = waiting.now_or_never().unwrap();
-        assert!(answers.iter().all(|answer| answer == &Err("connection refused".into())), "{answers:?}");
+        throttle.on_connect_error("connection refused");
+        let results = waiting.now_or_never().unwrap();
+        assert!(results.iter().all(|response| response == &Err("connection refused".into())), "{results:?}");
         // Later requests wait for the next attempt instead of reusing the old error.
         assert!(throttle.pass().now_or_never().is_none());
     }
 
     #[tokio::test]
-    async fn one_who_gives_up_takes_no_tick_with_it() {
+    async fn cancelled_request_does_not_use_a_time_slot() {
         let pause = Duration::from_secs(1);
         let throttle = failing(pause, 12).await;
         let start = Instant::now();

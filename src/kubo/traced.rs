@@ -9,7 +9,7 @@ use base::observe::{metrics, trace};
 use http::HeaderValue;
 
 /// The status code that is recorded for a request without a response, as in the Go implementation.
-const NO_ANSWER: u16 = 500;
+const NO_RESPONSE_STATUS: u16 = 500;
 
 /// The span and byte counts of one request. The metrics are recorded when this value is dropped.
 #[derive(Debug)]
@@ -31,7 +31,7 @@ impl Traced {
             span.set("http.request.method", || Value::Text("POST".to_owned()));
             span.set("url.path", || Value::Text(format!("/api/v0/{endpoint}")));
             span.set("url.query", || Value::Text(query.to_owned()));
-            Box::new(Self { began: Instant::now(), sent, received: 0, status: NO_ANSWER, span })
+            Box::new(Self { began: Instant::now(), sent, received: 0, status: NO_RESPONSE_STATUS, span })
         })
     }
 
@@ -41,7 +41,7 @@ impl Traced {
     }
 
     /// Records the status code of the response.
-    pub(super) fn answered(&mut self, status: u16) {
+    pub(super) fn on_response(&mut self, status: u16) {
         self.status = status;
         self.span.set("http.response.status_code", || Value::Number(status.into()));
     }

@@ -23,10 +23,10 @@ use super::Error;
 const BOUNDARY_BYTES: usize = 30;
 
 /// Buffer size at which the collected parts are sent as one chunk.
-const PIECE_BYTES: usize = 64 * 1024;
+const CHUNK_BYTES: usize = 64 * 1024;
 
 /// Blocks up to this size are copied into the send buffer. Larger blocks are sent without copying.
-const COPIED_BYTES: usize = 16 * 1024;
+const MAX_COPIED_BYTES: usize = 16 * 1024;
 
 /// The body of a request.
 #[derive(Debug, Default)]
@@ -35,7 +35,7 @@ pub(super) enum Outgoing {
     Empty,
     Blocks(Box<Upload>),
     /// A single buffer that is supplied after the request has started.
-    Later(oneshot::Receiver<Bytes>),
+    Deferred(oneshot::Receiver<Bytes>),
 }
 
 /// A multipart body that streams blocks from a channel. Small blocks are coalesced with their part headers into one
@@ -54,14 +54,14 @@ pub(super) struct Upload {
     /// Number of block bytes sent so far.
     n_bytes: Arc<AtomicU64>,
     /// Upload state that is shared with the reader of the response. The lock is never held across an await.
-    pub(super) sent: Arc<Mutex<Sent>>,
+    pub(super) sent: Arc<Mutex<UploadState>>,
 }
 
 impl Outgoing {
     /// Returns the counter of uploaded bytes, if the body is a block stream.
     pub(super) fn n_sent(&self) -> Option<Arc<AtomicU64>> {
         match self {
-            Self::Empty | Self::Later(_) => None,
+            Self::Empty | Self::Deferred(_) => None,
             Self::Blocks(upload) => Some(Arc::clone(&upload.n_bytes)),
         }
     }
@@ -78,7 +78,7 @@ impl Upload {
             boundary: hex::encode(rand::random::<[u8; BOUNDARY_BYTES]>()),
             n_parts: 0,
             n_bytes: Arc::default(),
-            sent: Arc::new(Mutex::new(Sent::new())),
+            sent: Arc::new(Mutex::new(UploadState::new())),
         };
         upload.begin(batch);
         upload
@@ -92,28 +92,28 @@ impl Upload {
     /// Polls for the next batch of blocks. Returns `None` if the end of the channel was already seen.
     fn receive(&mut self, cx: &mut Context<'_>) -> Option<Poll<Option<Vec<Block>>>> {
         let mut sent = self.sent.lock();
-        sent.moved_at = Instant::now();
-        if sent.is_whole {
+        sent.active_at = Instant::now();
+        if sent.is_complete {
             return None;
         }
         let received = self.blocks.poll_recv(cx);
         sent.is_starved = received.is_pending();
-        sent.is_whole = matches!(received, Poll::Ready(None));
+        sent.is_complete = matches!(received, Poll::Ready(None));
         Some(received)
     }
 
     /// Encodes blocks into the buffer until it is full, a large block is reached or the batch ends.
     fn fill(&mut self) {
         while self.content.is_none()
-            && self.buffer.len() < PIECE_BYTES
+            && self.buffer.len() < CHUNK_BYTES
             && let Some(block) = self.batch.next()
         {
-            self.write_head(&block.cid);
+            self.write_part_header(&block.cid);
             let n_bytes = block.data.len() as u64;
             self.n_bytes.fetch_add(n_bytes, Ordering::Relaxed);
             metrics::BLOCKS_ADDED.inc();
             metrics::BLOCKS_ADDED_SIZE.add(n_bytes);
-            if block.data.len() <= COPIED_BYTES {
+            if block.data.len() <= MAX_COPIED_BYTES {
                 self.buffer.extend_from_slice(&block.data);
             } else {
                 self.content = Some(block.data);
@@ -122,7 +122,7 @@ impl Upload {
     }
 
     /// Writes the boundary and the headers of the next part.
-    fn write_head(&mut self, cid: &Cid) {
+    fn write_part_header(&mut self, cid: &Cid) {
         let name = cid_text(cid);
         let pieces: [&[u8]; 5] = [
             if self.n_parts == 0 { b"--" } else { b"\r\n--" },
@@ -131,8 +131,8 @@ impl Upload {
             name.as_bytes(),
             b"\"\r\nContent-Type: application/octet-stream\r\n\r\n",
         ];
-        for piece in pieces {
-            self.buffer.extend_from_slice(piece);
+        for chunk in pieces {
+            self.buffer.extend_from_slice(chunk);
         }
         self.n_parts += 1;
     }
@@ -149,16 +149,16 @@ impl Body for Outgoing {
         let upload = match &mut *self {
             Self::Empty => return Poll::Ready(None),
             Self::Blocks(upload) => upload,
-            Self::Later(piece) => {
-                let piece = ready!(Pin::new(piece).poll(cx)).ok();
+            Self::Deferred(chunk) => {
+                let chunk = ready!(Pin::new(chunk).poll(cx)).ok();
                 *self = Self::Empty;
-                return Poll::Ready(piece.map(|piece| Ok(Frame::data(piece))));
+                return Poll::Ready(chunk.map(|chunk| Ok(Frame::data(chunk))));
             }
         };
         loop {
             upload.fill();
-            let has_piece = upload.content.is_some() || upload.buffer.len() >= PIECE_BYTES;
-            let received = if has_piece { None } else { upload.receive(cx) };
+            let has_chunk = upload.content.is_some() || upload.buffer.len() >= CHUNK_BYTES;
+            let received = if has_chunk { None } else { upload.receive(cx) };
             match received {
                 Some(Poll::Ready(Some(batch))) => upload.begin(batch),
                 Some(Poll::Ready(None)) => {
@@ -167,12 +167,12 @@ impl Body for Outgoing {
                 }
                 Some(Poll::Pending) if upload.buffer.is_empty() => return Poll::Pending,
                 Some(Poll::Pending) | None => {
-                    let piece = if upload.buffer.is_empty() {
+                    let chunk = if upload.buffer.is_empty() {
                         upload.content.take()
                     } else {
                         Some(upload.buffer.split().freeze())
                     };
-                    return Poll::Ready(piece.map(|piece| Ok(Frame::data(piece))));
+                    return Poll::Ready(chunk.map(|chunk| Ok(Frame::data(chunk))));
                 }
             }
         }
@@ -185,16 +185,16 @@ impl Body for Outgoing {
     fn size_hint(&self) -> SizeHint {
         match self {
             Self::Empty => SizeHint::with_exact(0),
-            Self::Blocks(_) | Self::Later(_) => SizeHint::default(),
+            Self::Blocks(_) | Self::Deferred(_) => SizeHint::default(),
         }
     }
 }
 
 /// Tracks the activity of an upload, and the blocks that the daemon has not confirmed yet.
 #[derive(Debug)]
-pub(super) struct Sent {
+pub(super) struct UploadState {
     /// When the daemon last read or sent data.
-    pub(super) moved_at: Instant,
+    pub(super) active_at: Instant,
     /// Whether the upload is waiting for the caller's next batch rather than for the daemon.
     pub(super) is_starved: bool,
     /// Number of unconfirmed blocks per multihash. CIDs are not compared, because the daemon may confirm a block with
@@ -204,18 +204,18 @@ pub(super) struct Sent {
     /// Like `unconfirmed`, but for spare blocks, whose confirmation is optional.
     spare: HashMap<Multihash<64>, usize>,
     /// Whether the last block has been sent.
-    is_whole: bool,
+    is_complete: bool,
 }
 
-impl Sent {
+impl UploadState {
     pub(super) fn new() -> Self {
         Self {
-            moved_at: Instant::now(),
+            active_at: Instant::now(),
             is_starved: false,
             unconfirmed: HashMap::new(),
             n_unconfirmed: 0,
             spare: HashMap::new(),
-            is_whole: false,
+            is_complete: false,
         }
     }
 
@@ -240,8 +240,8 @@ impl Sent {
         take(&mut self.spare, cid.hash())
     }
 
-    pub(super) fn verdict(&self) -> Result<(), Error> {
-        if !self.is_whole {
+    pub(super) fn check_complete(&self) -> Result<(), Error> {
+        if !self.is_complete {
             return Err(Error::Reply(
                 "block/put: the daemon ended its reply before all blocks were sent".into(),
             ));

@@ -11,13 +11,13 @@ use multihash_codetable::{Code, MultihashDigest as _};
 use tokio::time::Instant;
 
 use super::json::{self, Documents, Text};
-use super::pin::{Progress, Stall};
+use super::pin::{Progress, StallTimer};
 use super::request::Limit;
 use super::upload::Outgoing;
 use super::{Client, Error};
 
 /// Timeout for checking one pin. A large DAG on a slow disk takes hours.
-const LONGEST_CHECK: Duration = Duration::from_secs(24 * 3600);
+const VERIFY_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 
 /// Messages that say nothing about a pin's blocks: the daemon is stopping or overloaded, or cannot walk this kind of
 /// DAG at all. Every other error of a check counts as damage.
@@ -59,8 +59,8 @@ fn has_bytes(cid: &Cid) -> Option<bool> {
     if hash.code() == IDENTITY {
         return Some(!hash.digest().is_empty());
     }
-    let of_nothing = Code::try_from(hash.code()).ok()?.digest(b"");
-    Some(!of_nothing.digest().starts_with(hash.digest()))
+    let empty_hash = Code::try_from(hash.code()).ok()?.digest(b"");
+    Some(!empty_hash.digest().starts_with(hash.digest()))
 }
 
 impl Client {
@@ -78,7 +78,7 @@ impl Client {
             // Kubo pins a shard recursively, whatever its depth.
             _ => format!("dag/stat?arg={}&progress=false&offline=true", pin.cid),
         };
-        match self.inner.daemon.call(&path, Limit::after(LONGEST_CHECK)).await {
+        match self.inner.daemon.call(&path, Limit::after(VERIFY_TIMEOUT)).await {
             Ok(_) => Ok(Verified::Whole),
             Err(failure @ Error::Daemon { .. }) if failure.to_string().ends_with(NO_BYTES) => {
                 match has_bytes(&pin.cid) {
@@ -101,7 +101,7 @@ impl Client {
     /// fetch nothing. There is no deadline as long as the repair makes progress.
     pub async fn repair(&self, pin: &Pin, progress: &Progress) -> Result<(), Error> {
         if pin.max_depth != 0 {
-            self.fetch_below(pin).await?;
+            self.fetch_dag(pin).await?;
         } else {
             self.fetch_root(&pin.cid).await?;
         }
@@ -116,15 +116,15 @@ impl Client {
         self.pin_add(&pin.cid, pin.max_depth, progress).await
     }
 
-    async fn fetch_below(&self, pin: &Pin) -> Result<(), Error> {
+    async fn fetch_dag(&self, pin: &Pin) -> Result<(), Error> {
         let path = format!("refs?arg={}&recursive=true&unique=true", pin.cid);
-        let stall = Stall { span: self.pin_timeout(), start: Instant::now() };
+        let stall = StallTimer { period: self.pin_timeout(), start: Instant::now() };
         let mut reply =
             self.inner.daemon.post(&path, None, Outgoing::Empty, stall.limit(stall.start)).await?;
         let mut documents = Documents::default();
-        while let Some(piece) = reply.piece().await? {
+        while let Some(chunk) = reply.chunk().await? {
             let mut failure = None;
-            let read = documents.feed(&piece, |lines| {
+            let read = documents.feed(&chunk, |lines| {
                 while let Some(line) = lines.next::<RefLine<'_>>()? {
                     if !line.error.0.is_empty() {
                         failure = Some(line.error.0.into_owned());

@@ -18,7 +18,7 @@ use super::Shared;
 use super::operation::{Kind, Operation, Phase};
 
 /// How long a daemon may continue with a request that was closed.
-const AFTERMATH: Duration = Duration::from_secs(3);
+const ABORT_GRACE: Duration = Duration::from_secs(3);
 
 /// Maximum number of CIDs that wait for a second unpin. Pins that leak beyond this limit are listed by `orphans ls
 /// --all`.
@@ -44,7 +44,7 @@ impl AbortedPins {
     pub(super) fn on_replaced(&self, operation: &Operation) {
         let was_requested = operation.n_attempts > 0 || operation.n_yields > 0;
         let age = Time::now().unix_nanos().saturating_sub(operation.changed_at.unix_nanos());
-        let is_recent = u128::try_from(age).is_ok_and(|age| age < AFTERMATH.as_nanos());
+        let is_recent = u128::try_from(age).is_ok_and(|age| age < ABORT_GRACE.as_nanos());
         let mut waiting = self.waiting.lock();
         if operation.kind == Kind::Pin
             && (operation.phase == Phase::InProgress || was_requested && is_recent)
@@ -53,7 +53,7 @@ impl AbortedPins {
             if !waiting.cids.insert(operation.pin.cid) {
                 waiting.by_deadline.retain(|(_, cid)| *cid != operation.pin.cid);
             }
-            waiting.by_deadline.push_back((Instant::now() + AFTERMATH, operation.pin.cid));
+            waiting.by_deadline.push_back((Instant::now() + ABORT_GRACE, operation.pin.cid));
             self.added.notify_one();
         }
     }

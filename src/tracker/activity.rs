@@ -12,7 +12,7 @@ use super::operation::Kind;
 use super::{Shared, Tracker};
 
 /// Sampling interval for download rates. The daemon reports progress twice a second.
-const COUNTED_FOR: Duration = Duration::from_secs(1);
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Tracker {
     /// Returns the current activity. If pins are running, this takes one second to measure their rates.
@@ -20,7 +20,7 @@ impl Tracker {
         let shared = &self.shared;
         let (began, before) = (Instant::now(), shared.fetching());
         if !before.is_empty() {
-            tokio::time::sleep(COUNTED_FOR).await;
+            tokio::time::sleep(SAMPLE_INTERVAL).await;
         }
         let seconds = began.elapsed().as_secs_f64();
         let before: HashMap<Cid, u64> = before.into_iter().map(|pin| (pin.cid, pin.blocks)).collect();

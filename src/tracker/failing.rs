@@ -6,7 +6,7 @@ use futures::StreamExt;
 use futures::stream::{self, BoxStream};
 
 use super::Tracker;
-use super::operation::{Kind, Operation, Trouble};
+use super::operation::{Kind, Operation, RetryState};
 use super::retry::Cause;
 
 /// Number of failures that are copied from the operation table at a time.
@@ -24,7 +24,7 @@ const N_PER_PAGE: usize = 256;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Failing {
     /// The position of the last failure. Pass it to [`Tracker::failing_after`] to continue after this record.
-    pub mark: Mark,
+    pub mark: FailureCursor,
     /// The CID of the operation.
     pub cid: Cid,
     /// The current status: failed, queued for a retry, or running.
@@ -49,21 +49,21 @@ pub struct Failing {
 
 /// A position in the sequence of failures since the process started. The default is before the first failure.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
-pub struct Mark(u64);
+pub struct FailureCursor(u64);
 
 impl Failing {
-    fn new(operation: &Operation, trouble: &Trouble) -> Self {
+    fn new(operation: &Operation, retry_state: &RetryState) -> Self {
         Self {
-            mark: Mark(trouble.number),
+            mark: FailureCursor(retry_state.number),
             cid: operation.pin.cid,
             status: operation.status(),
             n_attempts: operation.n_attempts,
-            n_failures: trouble.n_failures,
-            since: trouble.since,
-            failed_at: trouble.failed_at,
-            next_at: trouble.next_at,
-            cause: trouble.cause,
-            reason: trouble.reason.clone(),
+            n_failures: retry_state.n_failures,
+            since: retry_state.since,
+            failed_at: retry_state.failed_at,
+            next_at: retry_state.next_at,
+            cause: retry_state.cause,
+            reason: retry_state.reason.clone(),
             could_move: operation.kind == Kind::Pin && !operation.pin.is_pin_everywhere(),
         }
     }
@@ -71,27 +71,28 @@ impl Failing {
 
 impl Tracker {
     /// Returns up to `limit` failing operations whose last failure is after `mark`, in the order of those failures.
-    pub fn failing_after(&self, mark: Mark, limit: usize) -> Vec<Failing> {
+    pub fn failing_after(&self, mark: FailureCursor, limit: usize) -> Vec<Failing> {
         let state = self.shared.lock();
-        let found = state.ops.in_trouble(mark.0, limit);
-        found.map(|(operation, trouble)| Failing::new(operation, trouble)).collect()
+        let found = state.ops.failing(mark.0, limit);
+        found.map(|(operation, retry_state)| Failing::new(operation, retry_state)).collect()
     }
 
     /// Returns an endless stream of the current failures after `mark`, followed by new ones. Repeated failures of an
     /// operation that has not been read yet are coalesced.
-    pub fn failures_after(&self, mark: Mark) -> BoxStream<'static, Failing> {
-        let news = self.shared.n_failures.subscribe();
-        let pages = stream::unfold((self.clone(), news, mark), |(tracker, mut news, mark)| async move {
-            loop {
-                news.borrow_and_update();
-                let page = tracker.failing_after(mark, N_PER_PAGE);
-                if let Some(last) = page.last() {
-                    let mark = last.mark;
-                    return Some((stream::iter(page), (tracker, news, mark)));
+    pub fn failures_after(&self, mark: FailureCursor) -> BoxStream<'static, Failing> {
+        let changes = self.shared.n_failures.subscribe();
+        let pages =
+            stream::unfold((self.clone(), changes, mark), |(tracker, mut changes, mark)| async move {
+                loop {
+                    changes.borrow_and_update();
+                    let page = tracker.failing_after(mark, N_PER_PAGE);
+                    if let Some(last) = page.last() {
+                        let mark = last.mark;
+                        return Some((stream::iter(page), (tracker, changes, mark)));
+                    }
+                    changes.changed().await.ok()?;
                 }
-                news.changed().await.ok()?;
-            }
-        });
+            });
         pages.flatten().boxed()
     }
 
@@ -99,6 +100,6 @@ impl Tracker {
     pub fn failure_of(&self, cid: &Cid) -> Option<Failing> {
         let state = self.shared.lock();
         let operation = state.ops.get(cid)?;
-        Some(Failing::new(operation, operation.trouble.as_deref()?))
+        Some(Failing::new(operation, operation.retry_state.as_deref()?))
     }
 }

@@ -20,7 +20,7 @@ pub(super) struct Fingerprints {
 
 impl Fingerprints {
     /// Creates a set with capacity for `n_pins`, which avoids repeated rehashing.
-    pub(super) fn with_room(n_pins: usize) -> Self {
+    pub(super) fn with_capacity(n_pins: usize) -> Self {
         Self {
             pinned: HashSet::with_capacity_and_hasher(n_pins, BuildHasherDefault::default()),
             ..Self::default()
@@ -96,7 +96,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_cid_is_held_as_it_was_listed_and_in_no_other_version() {
+    fn fingerprints_distinguish_cid_versions_and_codecs() {
         let v0 = Cid::try_from("QmV4STRyo1dygxGhZcr877TQ1M9AZuXhfm6HrXjxW1TYNP").unwrap();
         let v1 = Cid::new_v1(v0.codec(), *v0.hash());
         let raw = Cid::new_v1(0x55, *v0.hash());

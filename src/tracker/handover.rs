@@ -14,11 +14,11 @@ use tokio::time::Instant;
 
 use super::{Shared, Tracker};
 
-/// Initial delay between checks of a retained replica. The delay backs off up to [`MAX_PAUSE`].
-const FIRST_PAUSE: Duration = Duration::from_millis(250);
-const MAX_PAUSE: Duration = Duration::from_secs(10);
+/// Initial delay between checks of a retained replica. The delay backs off up to [`MAX_BACKOFF`].
+const INITIAL_BACKOFF: Duration = Duration::from_millis(250);
+const MAX_BACKOFF: Duration = Duration::from_secs(10);
 
-/// Maximum number of retained replicas that are checked per [`FIRST_PAUSE`]. This limits the calls to other peers.
+/// Maximum number of retained replicas that are checked per [`INITIAL_BACKOFF`]. This limits the calls to other peers.
 const CHECKS_PER_ROUND: usize = 64;
 
 /// Maximum number of retained replicas in memory, at about 400 bytes each. Any others are only in the outbox.
@@ -65,7 +65,7 @@ impl RetainedReplicas {
             self.rescan_at.get_or_insert(now + RESCAN_EVERY);
             return false;
         }
-        let pause = before.map_or(FIRST_PAUSE, |pause| MAX_PAUSE.min(pause + pause / 2));
+        let pause = before.map_or(INITIAL_BACKOFF, |pause| MAX_BACKOFF.min(pause + pause / 2));
         self.schedule.insert((now + pause, cid));
         self.by_cid.insert(cid, RetainedReplica { retention, check_at: now + pause, pause });
         before.is_none()
@@ -88,7 +88,7 @@ impl RetainedReplicas {
         for cid in &due {
             if let Some(replica) = self.by_cid.get_mut(cid) {
                 self.schedule.remove(&(replica.check_at, *cid));
-                replica.check_at = now + MAX_PAUSE;
+                replica.check_at = now + MAX_BACKOFF;
                 self.schedule.insert((replica.check_at, *cid));
             }
         }
@@ -174,17 +174,17 @@ impl Shared {
             if is_idle {
                 self.replica_retained.notified().await;
             }
-            tokio::time::sleep(FIRST_PAUSE).await;
+            tokio::time::sleep(INITIAL_BACKOFF).await;
             let now = Instant::now();
             if self.lock().retained.rescan_at.take_if(|at| *at <= now).is_some() {
-                self.remotes_put_off.notify_one();
+                self.remotes_spilled.notify_one();
             }
             if self.lock().ops.n_remotes() > self.n_remotes_max() / 2 {
                 continue;
             }
             let due = self.lock().retained.take_due(now);
             for cid in due {
-                if self.is_for_others(&cid) && !matches!(self.journal.get(&cid), Ok(None)) {
+                if self.is_remote_pin(&cid) && !matches!(self.outbox.get(&cid), Ok(None)) {
                     self.sync(&cid, None);
                 } else {
                     self.lock().retained.remove(&cid);

@@ -6,14 +6,14 @@ use std::ops::Bound;
 
 use super::Counts;
 use super::operation::{Kind, OpId, Operation, Phase};
-use super::queue::Line;
+use super::queue::Priority;
 
 /// The indexed fields of one operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Entry {
     kind: Kind,
     phase: Phase,
-    line: Line,
+    priority: Priority,
     /// Time of the next retry, in nanoseconds since the Unix epoch.
     due_at: Option<i64>,
     /// Sequence number of the operation's last failure, if it has failed.
@@ -22,15 +22,16 @@ pub(super) struct Entry {
 
 impl Entry {
     pub(super) fn of(operation: &Operation) -> Self {
-        let trouble = operation.trouble.as_deref();
-        let next_at =
-            trouble.filter(|_| operation.phase == Phase::Failed).and_then(|trouble| trouble.next_at);
+        let retry_state = operation.retry_state.as_deref();
+        let next_at = retry_state
+            .filter(|_| operation.phase == Phase::Failed)
+            .and_then(|retry_state| retry_state.next_at);
         Self {
             kind: operation.kind,
             phase: operation.phase,
-            line: operation.place.line,
+            priority: operation.slot.priority,
             due_at: next_at.map(|at| at.unix_nanos()),
-            failure: trouble.map(|trouble| trouble.number),
+            failure: retry_state.map(|retry_state| retry_state.number),
         }
     }
 }
@@ -43,7 +44,7 @@ pub(super) struct Index {
     n_remotes: usize,
     due: BTreeSet<(i64, OpId)>,
     /// Failing operations, by the sequence number of their last failure.
-    in_trouble: BTreeMap<u64, OpId>,
+    failing: BTreeMap<u64, OpId>,
 }
 
 impl Index {
@@ -53,8 +54,8 @@ impl Index {
     }
 
     /// Returns the number of running operations of a priority class.
-    pub(super) fn n_running(&self, line: Line) -> usize {
-        self.n_running[line as usize]
+    pub(super) fn n_running(&self, priority: Priority) -> usize {
+        self.n_running[priority as usize]
     }
 
     /// Returns the number of operations for pins that are allocated to other peers.
@@ -68,8 +69,8 @@ impl Index {
     }
 
     /// Returns the failing operations whose last failure has a sequence number greater than `after`.
-    pub(super) fn in_trouble(&self, after: u64) -> impl Iterator<Item = OpId> {
-        self.in_trouble.range((Bound::Excluded(after), Bound::Unbounded)).map(|(_, id)| *id)
+    pub(super) fn failing(&self, after: u64) -> impl Iterator<Item = OpId> {
+        self.failing.range((Bound::Excluded(after), Bound::Unbounded)).map(|(_, id)| *id)
     }
 
     pub(super) fn add(&mut self, id: OpId, entry: Entry) {
@@ -77,11 +78,11 @@ impl Index {
             *n += 1;
         }
         if entry.phase == Phase::InProgress {
-            self.n_running[entry.line as usize] += 1;
+            self.n_running[entry.priority as usize] += 1;
         }
         self.n_remotes += usize::from(entry.kind == Kind::Remote);
         self.due.extend(entry.due_at.map(|at| (at, id)));
-        self.in_trouble.extend(entry.failure.map(|number| (number, id)));
+        self.failing.extend(entry.failure.map(|number| (number, id)));
     }
 
     pub(super) fn remove(&mut self, id: OpId, entry: Entry) {
@@ -89,14 +90,14 @@ impl Index {
             *n -= 1;
         }
         if entry.phase == Phase::InProgress {
-            self.n_running[entry.line as usize] -= 1;
+            self.n_running[entry.priority as usize] -= 1;
         }
         self.n_remotes -= usize::from(entry.kind == Kind::Remote);
         if let Some(at) = entry.due_at {
             self.due.remove(&(at, id));
         }
         if let Some(number) = entry.failure {
-            self.in_trouble.remove(&number);
+            self.failing.remove(&number);
         }
     }
 

@@ -26,26 +26,26 @@
 
 mod aborted;
 mod activity;
-mod reconcile;
-mod merge_join;
 mod failing;
 mod fingerprints;
 mod handover;
 mod index;
-mod outbox;
+mod merge_join;
 mod operation;
 mod ops;
 mod orphans;
+mod outbox;
 mod protect;
-mod spill;
 mod queue;
+mod reconcile;
 mod recover;
 mod remotes;
 mod retry;
+mod scrub;
+mod spill;
 mod status;
 #[cfg(test)]
 mod tests;
-mod scrub;
 mod worker;
 
 use std::collections::{HashMap, HashSet};
@@ -64,17 +64,17 @@ use tokio_util::sync::CancellationToken;
 use tracing::{debug, error, info};
 use wire::pin_pb;
 
-pub use self::failing::{Failing, Mark};
+pub use self::failing::{Failing, FailureCursor};
 pub use self::handover::ReplicaCheck;
 use self::handover::RetainedReplicas;
-use self::outbox::Journal;
 use self::operation::{Kind, OpId, Operation, Resumed};
 use self::ops::{Change, Lane, Limits, Ops, Outcome};
+use self::outbox::Outbox;
 use self::protect::Lookups;
-use self::spill::PutOff;
 pub use self::retry::Cause;
-use self::retry::{PAUSE_UNTRIED, Retry};
+use self::retry::{NOT_TRIED_BACKOFF, RetryPolicy};
 use self::scrub::Pace;
+use self::spill::SpillState;
 
 /// Go: `pintracker/stateless/stateless.go`, ErrFullQueue.
 const QUEUE_FULL: &str = "pin/unpin operation queue is full. Try increasing max_pin_queue_size";
@@ -144,11 +144,11 @@ struct Shared {
     ipfs: kubo::Client,
     pinset: Pinset,
     kv: Arc<dyn Kv>,
-    journal: Arc<Journal>,
+    outbox: Arc<Outbox>,
     ipfs_id: IpfsIdOf,
     /// Held from reading a pin until the operation table is updated, so that an older read cannot overwrite a newer
     /// one. Acquired before `state`, and never held across an await.
-    looking: Mutex<()>,
+    sync_lock: Mutex<()>,
     /// The mutable state. The lock is held briefly, and never across an await.
     state: Mutex<State>,
     /// Peak number of daemon pins that the last merge join buffered. Used to size the next join's buffer.
@@ -158,19 +158,19 @@ struct Shared {
     unpins_wait: Notify,
     remotes_wait: Notify,
     /// Notified when a pin that is allocated to other peers has been spilled.
-    remotes_put_off: Notify,
+    remotes_spilled: Notify,
     /// Notified when an operation for a pin that is allocated to other peers finishes.
-    remote_left: Notify,
+    remote_finished: Notify,
     /// Maximum number of queued pins in memory. Further pins are spilled, which means that they wait only in the
     /// outbox.
     n_waiting_max: usize,
     /// Capacity of each queue, from `max_pin_queue_size`.
     n_queued_max: usize,
-    pins_put_off: Notify,
+    pins_spilled: Notify,
     /// Notified when the pin queues have drained enough to reload spilled pins.
-    pins_left: Notify,
+    pins_drained: Notify,
     /// Requests a round of background reconciliation.
-    audit_wanted: Notify,
+    reconcile_requested: Notify,
     /// Whether a lost pin was seen since `recover_all` last compared the whole pinset with the daemon.
     has_seen_loss: AtomicBool,
     /// Wakes the retry task after a failure, whose retry may be due before all others.
@@ -178,9 +178,9 @@ struct Shared {
     /// Number of failures since the start, for subscribers that wait for the next failure.
     n_failures: watch::Sender<u64>,
     /// Whether the last job could not reach the daemon. Retries are suspended until the daemon responds again.
-    is_daemon_away: AtomicBool,
+    is_daemon_unreachable: AtomicBool,
     /// Interval between probes of an unreachable daemon.
-    daemon_pause: Duration,
+    probe_interval: Duration,
     reports: OnceLock<Reports>,
     replica_check: OnceLock<Arc<dyn ReplicaCheck>>,
     replica_retained: Notify,
@@ -192,7 +192,7 @@ struct Shared {
 
 struct State {
     ops: Ops,
-    put_off: PutOff,
+    spill: SpillState,
     /// The daemon requests of the running operations.
     running: HashMap<OpId, Running>,
     retained: RetainedReplicas,
@@ -232,7 +232,7 @@ impl Tracker {
             priority_max_age: config.priority_pin_max_age,
             n_priority_retries_max: u64::try_from(config.priority_pin_max_retries).unwrap_or(0),
             n_pin_workers,
-            retry: Retry { max_pause: args.max_retry_pause, pin_timeout: Duration(pin_timeout) },
+            retry: RetryPolicy { max_pause: args.max_retry_pause, pin_timeout: Duration(pin_timeout) },
         };
         let shared = Arc::new(Shared {
             n_queued_max: limits.n_queued_max,
@@ -240,13 +240,13 @@ impl Tracker {
             peername: args.peername,
             ipfs: args.ipfs,
             pinset: args.pinset,
-            journal: Arc::new(Journal::new(Arc::clone(&args.kv))),
+            outbox: Arc::new(Outbox::new(Arc::clone(&args.kv))),
             kv: args.kv,
             ipfs_id: args.ipfs_id,
-            looking: Mutex::new(()),
+            sync_lock: Mutex::new(()),
             state: Mutex::new(State {
                 ops: Ops::new(limits),
-                put_off: PutOff::default(),
+                spill: SpillState::default(),
                 running: HashMap::new(),
                 retained: RetainedReplicas::default(),
                 releasing: HashSet::new(),
@@ -256,17 +256,17 @@ impl Tracker {
             pins_wait: Notify::new(),
             unpins_wait: Notify::new(),
             remotes_wait: Notify::new(),
-            remotes_put_off: Notify::new(),
-            remote_left: Notify::new(),
+            remotes_spilled: Notify::new(),
+            remote_finished: Notify::new(),
             n_waiting_max: spill::n_pins_in(args.memory_bytes),
-            pins_put_off: Notify::new(),
-            pins_left: Notify::new(),
-            audit_wanted: Notify::new(),
+            pins_spilled: Notify::new(),
+            pins_drained: Notify::new(),
+            reconcile_requested: Notify::new(),
             has_seen_loss: AtomicBool::new(false),
             next_retry_changed: Notify::new(),
             n_failures: watch::Sender::new(0),
-            is_daemon_away: AtomicBool::new(false),
-            daemon_pause: Duration(args.max_retry_pause.0.min(PAUSE_UNTRIED.0)),
+            is_daemon_unreachable: AtomicBool::new(false),
+            probe_interval: Duration(args.max_retry_pause.0.min(NOT_TRIED_BACKOFF.0)),
             reports: OnceLock::new(),
             replica_check: OnceLock::new(),
             replica_retained: Notify::new(),
@@ -275,7 +275,7 @@ impl Tracker {
             tasks: args.tasks.clone(),
         });
         worker::start(&shared, &args.tasks, n_pin_workers);
-        args.tasks.spawn("tracker journal", Arc::clone(&shared.journal).run(args.tasks.token()));
+        args.tasks.spawn("tracker journal", Arc::clone(&shared.outbox).run(args.tasks.token()));
         args.tasks.spawn(
             "tracker verify",
             scrub::run(Arc::clone(&shared), Pace::of(&args.verify), args.tasks.token()),
@@ -331,11 +331,11 @@ impl Tracker {
     /// Returns the number of pins that wait for a worker. The number is approximate while pins are spilled.
     pub fn pin_queue_size(&self) -> u64 {
         let state = self.shared.lock();
-        let (n_queued, are_all) = (state.ops.n_queued_pins() as u64, !state.put_off.is_any);
+        let (n_queued, are_all) = (state.ops.n_queued_pins() as u64, !state.spill.has_spilled);
         drop(state);
         // While pins are spilled, the size of the outbox is a good estimate, because few of its rows are of another
         // kind.
-        if are_all { n_queued } else { n_queued.max(self.shared.journal.len().unwrap_or(0)) }
+        if are_all { n_queued } else { n_queued.max(self.shared.outbox.len().unwrap_or(0)) }
     }
 }
 
@@ -352,19 +352,19 @@ impl Shared {
         }
     }
 
-    fn looking(&self) -> MutexGuard<'_, ()> {
-        self.looking.lock()
+    fn sync_lock(&self) -> MutexGuard<'_, ()> {
+        self.sync_lock.lock()
     }
 
     /// Loads the work that an earlier run left in the outbox. Performs blocking I/O.
     fn resume(&self, stop: &CancellationToken) {
         let (mut after, mut n_left) = (None, 0);
         while !stop.is_cancelled() {
-            let (cids, last) = match self.journal.page(after.as_deref()) {
+            let (cids, last) = match self.outbox.page(after.as_deref()) {
                 Ok(page) => page,
                 Err(cause) => return error!(target: "pintracker", "reading what was left to do: {cause}"),
             };
-            cids.iter().for_each(|cid| self.sync_within(cid, None, self.n_from_disk()));
+            cids.iter().for_each(|cid| self.sync_within(cid, None, self.reload_target()));
             n_left += cids.len();
             after = last;
             if after.is_none() {
@@ -384,22 +384,22 @@ impl Shared {
 
     /// Like [`Shared::sync`], but spills the pin if `n_waiting_max` pins are already queued.
     fn sync_within(&self, cid: &Cid, written: Option<Pin>, n_waiting_max: usize) {
-        let _turn = self.looking();
-        let row = match self.journal.get(cid) {
+        let _guard = self.sync_lock();
+        let row = match self.outbox.get(cid) {
             Ok(Some(row)) => row,
             // An earlier call has already processed the change.
             Ok(None) => return,
             Err(cause) => return error!(target: "pintracker", %cid, "{cause}"),
         };
         let (kind, pin) = match self.pinset.get(cid) {
-            Ok(Some(pin)) if pin.pin_type == PinType::Meta => return self.journal.settle(cid, row.noted_by),
+            Ok(Some(pin)) if pin.pin_type == PinType::Meta => return self.outbox.ack(cid, row.noted_by),
             Ok(Some(pin)) if pin.is_remote(&self.peer) => {
-                if row.failure.is_none() && self.puts_off_remote(cid) {
+                if row.failure.is_none() && self.spill_remote_if_full(cid) {
                     return;
                 }
                 (Kind::Remote, pin)
             }
-            Ok(Some(_)) if row.failure.is_none() && self.puts_off_pin(cid, n_waiting_max) => return,
+            Ok(Some(_)) if row.failure.is_none() && self.spill_pin_if_full(cid, n_waiting_max) => return,
             Ok(Some(pin)) => {
                 let written = written.filter(|written| pin_pb::encode(written) == pin_pb::encode(&pin));
                 (Kind::Pin, written.unwrap_or(pin))
@@ -414,18 +414,18 @@ impl Shared {
                 self.on_failure(state);
             }
             // The only possible error is a full queue, which has already been logged.
-            _ => drop(self.enter(kind, pin, Some(row.noted_by), |_| ())),
+            _ => drop(self.submit(kind, pin, Some(row.noted_by), |_| ())),
         }
     }
 
     /// Adds an operation to the table, aborts the request that it replaces and wakes a worker. `inspect` sees the
     /// operation before any worker can take it.
-    fn enter<T>(
+    fn submit<T>(
         &self,
         kind: Kind,
         pin: Pin,
         noted_by: Option<u64>,
-        look: impl FnOnce(&Operation) -> T,
+        inspect: impl FnOnce(&Operation) -> T,
     ) -> Result<Option<T>, Error> {
         let cid = pin.cid;
         let mut state = self.lock();
@@ -447,7 +447,7 @@ impl Shared {
         if let Some(operation) = state.ops.get(&cid).filter(|_| outcome != Outcome::Absorbed) {
             self.report(operation);
         }
-        let seen = state.ops.get(&cid).map(look);
+        let seen = state.ops.get(&cid).map(inspect);
         match outcome {
             Outcome::Queued(lane) => self.waiters(lane).notify_one(),
             Outcome::Absorbed => {}
@@ -475,21 +475,21 @@ impl Shared {
         self.next_retry_changed.notify_one();
     }
 
-    fn me(&self) -> Me {
+    fn me(&self) -> LocalPeer {
         let (ipfs_id, ipfs_addresses) = (self.ipfs_id)();
-        Me { peer: self.peer, peername: self.peername.clone(), ipfs_id, ipfs_addresses }
+        LocalPeer { peer: self.peer, peername: self.peername.clone(), ipfs_id, ipfs_addresses }
     }
 }
 
 /// The identity of this peer and its daemon, as included in every status.
-struct Me {
+struct LocalPeer {
     peer: PeerId,
     peername: String,
     ipfs_id: Option<PeerId>,
     ipfs_addresses: Vec<Multiaddr>,
 }
 
-impl Me {
+impl LocalPeer {
     fn short(&self, status: TrackerStatus, timestamp: Time) -> PinInfoShort {
         PinInfoShort {
             peername: self.peername.clone(),
@@ -505,7 +505,7 @@ impl Me {
     }
 
     /// Builds the status of a CID for which no pin is available.
-    fn about_cid(&self, cid: Cid, status: TrackerStatus) -> PinInfo {
+    fn cid_info(&self, cid: Cid, status: TrackerStatus) -> PinInfo {
         PinInfo {
             cid,
             name: String::new(),
@@ -519,7 +519,7 @@ impl Me {
     }
 
     /// Builds the status of a pin from the pinset.
-    fn about_pin(&self, pin: Pin, status: TrackerStatus) -> PinInfo {
+    fn pin_info(&self, pin: Pin, status: TrackerStatus) -> PinInfo {
         PinInfo {
             cid: pin.cid,
             name: pin.options.name,
@@ -533,8 +533,8 @@ impl Me {
     }
 
     /// Builds the status of a queued, running or failed operation.
-    fn about_operation(&self, operation: &Operation) -> PinInfo {
-        let mut info = self.about_pin(Pin::clone(&operation.pin), operation.status());
+    fn operation_info(&self, operation: &Operation) -> PinInfo {
+        let mut info = self.pin_info(Pin::clone(&operation.pin), operation.status());
         info.short.timestamp = operation.changed_at;
         operation.error().clone_into(&mut info.short.error);
         info.short.attempt_count = operation.n_attempts;

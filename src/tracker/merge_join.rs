@@ -28,7 +28,7 @@ use super::fingerprints::Fingerprints;
 use super::status::LISTED_TYPES;
 
 /// How long only the daemon's listing is read before the join starts. A listing that fails sooner yields no pins.
-const BESIDE_AFTER: Duration = Duration::from_millis(20);
+const JOIN_DELAY: Duration = Duration::from_millis(20);
 
 /// Number of pins that are processed in one step.
 const N_PER_PAGE: usize = 256;
@@ -37,16 +37,16 @@ const N_PER_PAGE: usize = 256;
 const PAGES_AHEAD: usize = 16;
 
 /// How many pins the daemon's listing is read ahead of the pinset, so that most pins match on the first try.
-const N_AHEAD: usize = if cfg!(test) { 64 } else { 32_768 };
+const READ_AHEAD_PINS: usize = if cfg!(test) { 64 } else { 32_768 };
 
 /// Maximum number of pinset entries that wait for the daemon to list them. Each is read from the pinset again later.
-const N_WAITING: usize = if cfg!(test) { 32 } else { 16_384 };
+const MAX_WAITING: usize = if cfg!(test) { 32 } else { 16_384 };
 
 /// One pin of the daemon's listing, or the error that ends the listing.
 type Item = Result<(Cid, kubo::IpfsPinStatus), kubo::Error>;
 
 /// The state of a merge join between the daemon's listing and the pinset.
-pub(super) struct Beside {
+pub(super) struct MergeJoin {
     /// The rest of the daemon's listing, or `None` after its end.
     listed: Option<BoxStream<'static, Vec<Item>>>,
     /// The rest of the pinset, or `None` after its end.
@@ -58,12 +58,12 @@ pub(super) struct Beside {
     /// CIDs from `waiting` that the daemon has now listed.
     found: Vec<Cid>,
     /// When to start reading the pinset even if the daemon's listing has not ended.
-    beside_at: Instant,
-    is_beside: bool,
+    join_at: Instant,
+    is_joining: bool,
     /// The first pins of the daemon's listing, collected until the join starts.
     first: Vec<Cid>,
     /// Pins that were emitted early, and must be skipped when the pinset reaches them.
-    shown: HashSet<Cid>,
+    emitted_early: HashSet<Cid>,
 }
 
 /// The result of one step of the merge join.
@@ -80,20 +80,20 @@ pub(super) enum Next {
     End,
 }
 
-impl Beside {
+impl MergeJoin {
     /// Starts a join. `n_held` is the initial buffer capacity, taken from the peak of the previous join.
     pub(super) fn new(shared: &Shared, n_held: usize) -> Self {
         Self {
             listed: Some(shared.ipfs.pin_ls(LISTED_TYPES).ready_chunks(N_PER_PAGE).boxed()),
             pages: Some(shared.pinset.pages()),
-            held: Fingerprints::with_room(n_held),
+            held: Fingerprints::with_capacity(n_held),
             n_held_max: 0,
             waiting: HashSet::new(),
             found: Vec::new(),
-            beside_at: Instant::now() + BESIDE_AFTER,
-            is_beside: false,
+            join_at: Instant::now() + JOIN_DELAY,
+            is_joining: false,
             first: Vec::new(),
-            shown: HashSet::new(),
+            emitted_early: HashSet::new(),
         }
     }
 
@@ -109,7 +109,7 @@ impl Beside {
 
     /// Defers an unmatched pin if the daemon's listing is still running, and returns whether it did. A deferred pin is
     /// emitted again later.
-    pub(super) fn waits_for(&mut self, cid: &Cid) -> bool {
+    pub(super) fn defer(&mut self, cid: &Cid) -> bool {
         self.listed.is_some() && {
             self.waiting.insert(*cid);
             true
@@ -117,7 +117,7 @@ impl Beside {
     }
 
     /// Abandons the daemon's listing and discards its buffered entries.
-    pub(super) fn forget_daemon(&mut self) {
+    pub(super) fn abandon_listing(&mut self) {
         (self.listed, self.held) = (None, Fingerprints::default());
     }
 
@@ -127,19 +127,19 @@ impl Beside {
             let found = std::mem::take(&mut self.found);
             return read(shared, found);
         }
-        let Some(listed) = &mut self.listed else { return self.next_known(shared).await };
-        let may_begin = !self.is_beside && !self.first.is_empty();
+        let Some(listed) = &mut self.listed else { return self.next_after_listing(shared).await };
+        let may_begin = !self.is_joining && !self.first.is_empty();
         // The clock is checked directly, because the timer below may not fire while the daemon sends without a pause.
-        if may_begin && Instant::now() >= self.beside_at {
-            return self.begin_beside(shared);
+        if may_begin && Instant::now() >= self.join_at {
+            return self.begin_join(shared);
         }
-        let reads_pinset = self.is_beside && self.pages.is_some() && self.waiting.len() < N_WAITING;
-        let is_ahead = self.held.len() >= N_AHEAD;
+        let reads_pinset = self.is_joining && self.pages.is_some() && self.waiting.len() < MAX_WAITING;
+        let is_ahead = self.held.len() >= READ_AHEAD_PINS;
         let pages = &mut self.pages;
         let page = async {
             if !is_ahead {
                 // The daemon gets time to catch up, because otherwise most pins would be deferred.
-                tokio::time::sleep(BESIDE_AFTER).await;
+                tokio::time::sleep(JOIN_DELAY).await;
             }
             match pages {
                 Some(pages) => pages.next().await,
@@ -148,7 +148,7 @@ impl Beside {
         };
         tokio::select! {
             biased;
-            () = tokio::time::sleep_until(self.beside_at), if may_begin => self.begin_beside(shared),
+            () = tokio::time::sleep_until(self.join_at), if may_begin => self.begin_join(shared),
             items = listed.next(), if !reads_pinset || !is_ahead => self.on_listed(items),
             page = page, if reads_pinset => match page {
                 Some(page) => self.on_page(page),
@@ -161,13 +161,13 @@ impl Beside {
     }
 
     /// Starts reading the pinset concurrently with the listing, and emits the daemon's first pins.
-    fn begin_beside(&mut self, shared: &Shared) -> Next {
-        self.is_beside = true;
+    fn begin_join(&mut self, shared: &Shared) -> Next {
+        self.is_joining = true;
         self.listed =
             self.listed.take().map(|listed| shared.tasks.read_ahead("tracker list", listed, PAGES_AHEAD));
         let next = read(shared, std::mem::take(&mut self.first));
         if let Next::Pins(pins) = &next {
-            self.shown = pins.iter().map(|pin| pin.cid).collect();
+            self.emitted_early = pins.iter().map(|pin| pin.cid).collect();
         }
         next
     }
@@ -175,8 +175,8 @@ impl Beside {
     fn on_page(&mut self, page: Result<Vec<Pin>, state::Error>) -> Next {
         match page {
             Ok(mut pins) => {
-                if !self.shown.is_empty() {
-                    pins.retain(|pin| !self.shown.remove(&pin.cid));
+                if !self.emitted_early.is_empty() {
+                    pins.retain(|pin| !self.emitted_early.remove(&pin.cid));
                 }
                 Next::Pins(pins)
             }
@@ -195,7 +195,7 @@ impl Beside {
                 Err(cause) => return Next::DaemonFailed(cause),
             };
             self.held.insert(&cid, status.to_tracker_status());
-            if !self.is_beside && self.first.len() < N_PER_PAGE {
+            if !self.is_joining && self.first.len() < N_PER_PAGE {
                 self.first.push(cid);
             }
             if !self.waiting.is_empty() && self.waiting.remove(&cid) {
@@ -207,11 +207,11 @@ impl Beside {
     }
 
     /// Emits the deferred pins and then the rest of the pinset, after the daemon's listing has ended.
-    async fn next_known(&mut self, shared: &Shared) -> Next {
+    async fn next_after_listing(&mut self, shared: &Shared) -> Next {
         if !self.waiting.is_empty() {
-            let some: Vec<Cid> = self.waiting.iter().take(N_PER_PAGE).copied().collect();
-            some.iter().for_each(|cid| _ = self.waiting.remove(cid));
-            return read(shared, some);
+            let batch: Vec<Cid> = self.waiting.iter().take(N_PER_PAGE).copied().collect();
+            batch.iter().for_each(|cid| _ = self.waiting.remove(cid));
+            return read(shared, batch);
         }
         let Some(pages) = &mut self.pages else { return Next::End };
         match pages.next().await {

@@ -6,7 +6,7 @@ use cluster_compat::go::time::Time;
 use cluster_compat::types::{Pin, TrackerStatus};
 use store::outbox;
 
-use super::queue::Place;
+use super::queue::Slot;
 use super::retry::Cause;
 
 /// The identifier of an operation. Identifiers increase and are never reused within a process.
@@ -48,7 +48,7 @@ pub(super) enum Phase {
 
 /// The failure history and backoff of an operation. It is kept while the operation is retried.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Trouble {
+pub(super) struct RetryState {
     /// Sequence number of the last failure, among all failures since the process started.
     pub(super) number: u64,
     /// The cause of the last failure.
@@ -74,7 +74,7 @@ pub(super) struct Resumed {
     pub(super) n_attempts: u64,
     /// Whether the daemon has the pin but lacks some of its blocks.
     pub(super) is_damaged: bool,
-    pub(super) trouble: Trouble,
+    pub(super) retry_state: RetryState,
 }
 
 /// A queued, running or failed operation on one CID.
@@ -93,9 +93,9 @@ pub(super) struct Operation {
     /// The version of the operation's outbox row, or `None` if it has no row.
     pub(super) noted_by: Option<u64>,
     /// The failure history, if the operation has failed before.
-    pub(super) trouble: Option<Box<Trouble>>,
+    pub(super) retry_state: Option<Box<RetryState>>,
     /// The operation's current or most recent position in a queue.
-    pub(super) place: Place,
+    pub(super) slot: Slot,
     /// How often the operation was preempted since its last failure.
     pub(super) n_yields: u32,
     /// Whether the daemon has the pin but lacks some of its blocks. `pin/add` alone would not fetch them.
@@ -118,24 +118,24 @@ impl Operation {
 
     /// Returns the last error message, or an empty string while the operation is queued or running.
     pub(super) fn error(&self) -> &str {
-        match &self.trouble {
-            Some(trouble) if self.phase == Phase::Failed => &trouble.reason,
+        match &self.retry_state {
+            Some(retry_state) if self.phase == Phase::Failed => &retry_state.reason,
             _ => "",
         }
     }
 
     /// Converts the operation to its outbox row.
     pub(super) fn to_row(&self) -> outbox::Row {
-        let failure = self.trouble.as_ref().map(|trouble| outbox::Failure {
+        let failure = self.retry_state.as_ref().map(|retry_state| outbox::Failure {
             kind: self.kind.number(),
-            cause: trouble.cause.number(),
+            cause: retry_state.cause.number(),
             is_damaged: self.is_damaged,
             n_attempts: self.n_attempts,
-            n_failures: trouble.n_failures,
-            since: trouble.since.unix_nanos(),
-            failed_at: trouble.failed_at.unix_nanos(),
-            next_at: trouble.next_at.map_or(0, Time::unix_nanos),
-            reason: trouble.reason.clone(),
+            n_failures: retry_state.n_failures,
+            since: retry_state.since.unix_nanos(),
+            failed_at: retry_state.failed_at.unix_nanos(),
+            next_at: retry_state.next_at.map_or(0, Time::unix_nanos),
+            reason: retry_state.reason.clone(),
         });
         outbox::Row { noted_by: self.noted_by.unwrap_or(0), failure }
     }
@@ -145,15 +145,15 @@ impl Resumed {
     /// Restores the retry state that an earlier run stored in an outbox row.
     pub(super) fn new(noted_by: u64, failure: outbox::Failure) -> Self {
         let time = |nanos| Time::from_unix_nanos(nanos).local();
-        let trouble = Trouble {
+        let retry_state = RetryState {
             number: 0,
-            cause: Cause::of_number(failure.cause),
+            cause: Cause::from_number(failure.cause),
             n_failures: failure.n_failures,
             since: time(failure.since),
             failed_at: time(failure.failed_at),
             next_at: (failure.next_at != 0).then(|| time(failure.next_at)),
             reason: failure.reason,
         };
-        Self { noted_by, n_attempts: failure.n_attempts, is_damaged: failure.is_damaged, trouble }
+        Self { noted_by, n_attempts: failure.n_attempts, is_damaged: failure.is_damaged, retry_state }
     }
 }

@@ -25,23 +25,23 @@ use cluster_compat::types::{Cid, Pin, TrackerStatus};
 
 use super::QUEUE_FULL;
 use super::index::{Entry, Index};
-use super::operation::{Kind, OpId, Operation, Phase, Resumed, Trouble};
-use super::queue::{Line, PINS, Queue};
-use super::retry::{Cause, Failure, Retry};
+use super::operation::{Kind, OpId, Operation, Phase, Resumed, RetryState};
+use super::queue::{PIN_PRIORITIES, Priority, Queue};
+use super::retry::{Cause, Failure, RetryPolicy};
 
 /// Maximum number of finished pins that are remembered for running listings. Beyond that, a listing may show a stale
 /// status.
-const N_FINISHED_MAX: usize = 100_000;
+const MAX_FINISHED: usize = 100_000;
 
 /// Lower and upper bound of the time slice: how long a pin may wait for its first block before it can be preempted. The
 /// slice quadruples with each preemption of a pin, until `pin_timeout` ends the attempt first.
-const FIRST_LOOK: [Duration; 2] = [Duration::from_millis(100), Duration::from_secs(2)];
+const TIME_SLICE_BOUNDS: [Duration; 2] = [Duration::from_millis(100), Duration::from_secs(2)];
 
 /// The time slice is this multiple of the average time to a pin's first block.
-const STARTS_PER_LOOK: i64 = 5;
+const TIME_SLICE_FACTOR: i64 = 5;
 
 /// The newest sample has a weight of one over this number in the moving average of the time to the first block.
-const N_AVERAGED: i64 = 4;
+const SMOOTHING_DIVISOR: i64 = 4;
 
 /// A pool of workers, which serves one kind of operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -119,7 +119,7 @@ pub(super) struct Limits {
     pub(super) n_priority_retries_max: u64,
     /// Number of pins that run concurrently.
     pub(super) n_pin_workers: usize,
-    pub(super) retry: Retry,
+    pub(super) retry: RetryPolicy,
 }
 
 /// The operation table, with its queues and indexes.
@@ -131,7 +131,7 @@ pub(super) struct Ops {
     next_id: u64,
     n_failures: u64,
     /// Moving average of the time until a pin receives its first block.
-    usual_start: Duration,
+    mean_first_block_time: Duration,
     queue: Queue,
     index: Index,
     limits: Limits,
@@ -148,7 +148,7 @@ impl Ops {
             by_cid: HashMap::new(),
             next_id: 0,
             n_failures: 0,
-            usual_start: Duration(FIRST_LOOK[1].0 / STARTS_PER_LOOK),
+            mean_first_block_time: Duration(TIME_SLICE_BOUNDS[1].0 / TIME_SLICE_FACTOR),
             queue: Queue::new(limits.n_queued_max),
             index: Index::default(),
             limits,
@@ -179,13 +179,13 @@ impl Ops {
         let n_attempts = before.as_ref().map_or(0, |before| before.n_attempts);
         let is_damaged = before.as_ref().is_some_and(|before| before.is_damaged);
         // A new change to the pinset resets the backoff. A manual retry has no row version, and keeps the backoff.
-        let trouble = before.and_then(|before| before.trouble).filter(|_| noted_by.is_none());
+        let retry_state = before.and_then(|before| before.retry_state).filter(|_| noted_by.is_none());
 
-        let mut operation = self.operation(kind, pin, n_attempts, trouble, now);
+        let mut operation = self.operation(kind, pin, n_attempts, retry_state, now);
         operation.noted_by = noted_by.or(row_before);
         operation.is_damaged = is_damaged;
         let id = self.next_id();
-        let outcome = match self.queue.push(operation.place, id) {
+        let outcome = match self.queue.push(operation.slot, id) {
             Ok(()) => Outcome::Queued(Lane::of(kind)),
             Err(_) => {
                 let failure = Failure { cause: Cause::NotTried, text: QUEUE_FULL.to_owned() };
@@ -205,11 +205,11 @@ impl Ops {
         }
         // The stored retry time is capped, in case the clock was wrong when it was written.
         let latest = now.add(self.limits.retry.max_pause);
-        let next_at = row.trouble.next_at.map(|at| if at < latest { at } else { latest });
+        let next_at = row.retry_state.next_at.map(|at| if at < latest { at } else { latest });
         self.n_failures += 1;
-        let trouble = Trouble { next_at, number: self.n_failures, ..row.trouble };
-        let changed_at = trouble.failed_at;
-        let mut operation = self.operation(kind, pin, row.n_attempts, Some(Box::new(trouble)), now);
+        let retry_state = RetryState { next_at, number: self.n_failures, ..row.retry_state };
+        let changed_at = retry_state.failed_at;
+        let mut operation = self.operation(kind, pin, row.n_attempts, Some(Box::new(retry_state)), now);
         operation.phase = Phase::Failed;
         operation.changed_at = changed_at;
         operation.noted_by = Some(row.noted_by);
@@ -220,7 +220,7 @@ impl Ops {
 
     /// Records a pin with missing blocks as failed, which schedules its repair. Returns false if the CID already has an
     /// operation.
-    pub(super) fn damaged(&mut self, pin: Arc<Pin>, message: String, now: Time, chance: f64) -> bool {
+    pub(super) fn damaged(&mut self, pin: Arc<Pin>, message: String, now: Time, jitter: f64) -> bool {
         if self.by_cid.contains_key(&pin.cid) {
             return false;
         }
@@ -229,7 +229,7 @@ impl Ops {
         operation.is_damaged = true;
         let failure = Failure { cause: Cause::Damaged, text: message };
         self.n_failures += 1;
-        self.limits.retry.fail(&mut operation, failure, self.n_failures, now, chance);
+        self.limits.retry.fail(&mut operation, failure, self.n_failures, now, jitter);
         let id = self.next_id();
         self.insert(id, operation);
         true
@@ -241,19 +241,19 @@ impl Ops {
         kind: Kind,
         pin: Arc<Pin>,
         n_attempts: u64,
-        trouble: Option<Box<Trouble>>,
+        retry_state: Option<Box<RetryState>>,
         now: Time,
     ) -> Operation {
         Operation {
             kind,
             phase: Phase::Queued,
             is_priority: self.is_priority(kind, &pin, n_attempts, now),
-            place: self.queue.place(self.line(kind, &pin, trouble.as_deref(), now)),
+            slot: self.queue.slot(self.priority(kind, &pin, retry_state.as_deref(), now)),
             pin,
             n_attempts,
             changed_at: now,
             noted_by: None,
-            trouble,
+            retry_state,
             n_yields: 0,
             is_damaged: false,
         }
@@ -270,17 +270,18 @@ impl Ops {
             let Some(operation) = self.by_id.get(&id) else { break };
             let (kind, is_priority) = (operation.kind, operation.is_priority);
             let is_young = self.is_priority(kind, &operation.pin, operation.n_attempts, now);
-            let place = self.queue.place(self.line(kind, &operation.pin, operation.trouble.as_deref(), now));
-            let is_queued = self.queue.push(place, id).is_ok();
+            let slot =
+                self.queue.slot(self.priority(kind, &operation.pin, operation.retry_state.as_deref(), now));
+            let is_queued = self.queue.push(slot, id).is_ok();
             let retry = self.limits.retry;
             self.change(id, |operation| {
                 if is_queued {
                     operation.phase = Phase::Queued;
                     operation.changed_at = now;
-                    operation.place = place;
+                    operation.slot = slot;
                     operation.is_priority = is_priority && is_young;
-                } else if let Some(trouble) = &mut operation.trouble {
-                    trouble.next_at = retry.next_at(Cause::NotTried, 0, now, 1.0);
+                } else if let Some(retry_state) = &mut operation.retry_state {
+                    retry_state.next_at = retry.next_at(Cause::NotTried, 0, now, 1.0);
                 }
             });
             if is_queued && !lanes.contains(&Lane::of(kind)) {
@@ -300,28 +301,28 @@ impl Ops {
     }
 
     /// Returns the priority class of an operation.
-    fn line(&self, kind: Kind, pin: &Pin, trouble: Option<&Trouble>, now: Time) -> Line {
-        let n_failures = trouble.map_or(0, |trouble| trouble.n_failures);
+    fn priority(&self, kind: Kind, pin: &Pin, retry_state: Option<&RetryState>, now: Time) -> Priority {
+        let n_failures = retry_state.map_or(0, |retry_state| retry_state.n_failures);
         match kind {
-            Kind::Unpin => Line::Unpins,
-            Kind::Remote => Line::Remotes,
-            Kind::Pin if n_failures > self.limits.n_priority_retries_max => Line::Hopeless,
-            Kind::Pin if n_failures > 0 => Line::Retries,
-            Kind::Pin if self.is_young(pin, now) => Line::New,
-            Kind::Pin => Line::Old,
+            Kind::Unpin => Priority::Unpins,
+            Kind::Remote => Priority::Remotes,
+            Kind::Pin if n_failures > self.limits.n_priority_retries_max => Priority::RetriesExceeded,
+            Kind::Pin if n_failures > 0 => Priority::Retries,
+            Kind::Pin if self.is_young(pin, now) => Priority::New,
+            Kind::Pin => Priority::Old,
         }
     }
 
     /// Dequeues the next job for a worker pool, and marks its operation as running.
     pub(super) fn take(&mut self, lane: Lane, now: Time) -> Option<Job> {
-        let (id, place) = match lane {
+        let (id, slot) = match lane {
             Lane::Pins => self.queue.pop_pin(),
-            Lane::Unpins => self.queue.pop(Line::Unpins),
-            Lane::Remotes => self.queue.pop(Line::Remotes),
+            Lane::Unpins => self.queue.pop(Priority::Unpins),
+            Lane::Remotes => self.queue.pop(Priority::Remotes),
         }?;
         self.change(id, |operation| {
             operation.phase = Phase::InProgress;
-            operation.place = place;
+            operation.slot = slot;
             if operation.kind != Kind::Remote {
                 operation.n_attempts += 1;
                 operation.changed_at = now;
@@ -335,22 +336,24 @@ impl Ops {
     pub(super) fn has_jobs(&self, lane: Lane) -> bool {
         let n_waiting = match lane {
             Lane::Pins => self.n_queued_pins(),
-            Lane::Unpins => self.queue.len(Line::Unpins),
-            Lane::Remotes => self.queue.len(Line::Remotes),
+            Lane::Unpins => self.queue.len(Priority::Unpins),
+            Lane::Remotes => self.queue.len(Priority::Remotes),
         };
         n_waiting > 0
     }
 
     /// Returns the base time slice: how long a pin may wait for its first block while other pins are queued.
-    pub(super) fn first_look(&self) -> Duration {
-        let [shortest, longest] = FIRST_LOOK;
-        Duration(self.usual_start.0.saturating_mul(STARTS_PER_LOOK).clamp(shortest.0, longest.0))
+    pub(super) fn time_slice(&self) -> Duration {
+        let [shortest, longest] = TIME_SLICE_BOUNDS;
+        Duration(self.mean_first_block_time.0.saturating_mul(TIME_SLICE_FACTOR).clamp(shortest.0, longest.0))
     }
 
     /// Adds a sample to the moving average of the time until a pin receives its first block or finishes.
-    pub(super) fn started_after(&mut self, span: Duration) {
-        let span = span.0.min(FIRST_LOOK[1].0);
-        self.usual_start = Duration(self.usual_start.0 + (span - self.usual_start.0) / N_AVERAGED);
+    pub(super) fn record_first_block_time(&mut self, span: Duration) {
+        let span = span.0.min(TIME_SLICE_BOUNDS[1].0);
+        self.mean_first_block_time = Duration(
+            self.mean_first_block_time.0 + (span - self.mean_first_block_time.0) / SMOOTHING_DIVISOR,
+        );
     }
 
     /// Returns whether a pin that has waited `ran_for` for its first block must yield its worker. It yields after the
@@ -358,36 +361,39 @@ impl Ops {
     /// time slice, it also yields to waiting pins of equal priority or in [`Priority::Retries`] and above.
     pub(super) fn has_to_yield(&self, id: OpId, ran_for: Duration) -> bool {
         let Some(operation) = self.by_id.get(&id) else { return false };
-        let line = operation.place.line;
-        let waits_up_to = |last: Line| PINS.into_iter().any(|line| line <= last && self.queue.len(line) > 0);
-        let own_time = Duration(self.first_look().0.saturating_mul(1 << (2 * operation.n_yields.min(8))));
-        if ran_for >= own_time && waits_up_to(line.max(Line::Retries)) {
+        let priority = operation.slot.priority;
+        let waits_up_to = |last: Priority| {
+            PIN_PRIORITIES.into_iter().any(|priority| priority <= last && self.queue.len(priority) > 0)
+        };
+        let own_slice = Duration(self.time_slice().0.saturating_mul(1 << (2 * operation.n_yields.min(8))));
+        if ran_for >= own_slice && waits_up_to(priority.max(Priority::Retries)) {
             return true;
         }
-        let has_better = PINS.into_iter().any(|other| other < line && self.queue.len(other) > 0);
-        ran_for >= self.first_look()
+        let has_better =
+            PIN_PRIORITIES.into_iter().any(|other| other < priority && self.queue.len(other) > 0);
+        ran_for >= self.time_slice()
             && has_better
-            && self.index.n_running(line) > line.share(self.limits.n_pin_workers)
+            && self.index.n_running(priority) > priority.share(self.limits.n_pin_workers)
     }
 
     /// Requeues a preempted pin among the retries, without counting an attempt or a failure.
     pub(super) fn yielded(&mut self, id: OpId, now: Time) {
         let Some(operation) = self.by_id.get(&id) else { return };
-        let was = operation.place;
-        self.queue.was_in_vain(was);
-        let place = self.queue.place(was.line.max(Line::Retries));
-        self.queue.push_back(place, id);
+        let was = operation.slot;
+        self.queue.switch_end(was);
+        let slot = self.queue.slot(was.priority.max(Priority::Retries));
+        self.queue.push_unbounded(slot, id);
         self.change(id, |operation| {
             operation.phase = Phase::Queued;
             operation.changed_at = now;
-            operation.place = place;
+            operation.slot = slot;
             operation.n_attempts -= 1;
             operation.n_yields += 1;
         });
     }
 
     /// Records the result of a job. The result is ignored if the operation has been replaced.
-    pub(super) fn finish(&mut self, id: OpId, failure: Option<Failure>, now: Time, chance: f64) -> Finished {
+    pub(super) fn finish(&mut self, id: OpId, failure: Option<Failure>, now: Time, jitter: f64) -> Finished {
         if !self.by_id.contains_key(&id) {
             return Finished::Replaced;
         }
@@ -396,7 +402,7 @@ impl Ops {
             self.n_failures += 1;
             let number = self.n_failures;
             self.change(id, |operation| {
-                retry.fail(operation, failure, number, now, chance);
+                retry.fail(operation, failure, number, now, jitter);
                 // The retry of a lost pin has no outbox row yet. Version 0 lets its failure be persisted.
                 operation.noted_by.get_or_insert(0);
             });
@@ -405,7 +411,7 @@ impl Ops {
         let done = self.remove(id);
         if let Some(pin) = done.as_ref().filter(|done| done.kind == Kind::Pin)
             && self.n_lists > 0
-            && self.finished.len() < N_FINISHED_MAX
+            && self.finished.len() < MAX_FINISHED
         {
             self.finished.insert(pin.pin.cid);
         }
@@ -455,13 +461,13 @@ impl Ops {
 
     /// Returns up to `limit` failing operations whose last failure has a sequence number greater than `after`, in that
     /// order.
-    pub(super) fn in_trouble(
+    pub(super) fn failing(
         &self,
         after: u64,
         limit: usize,
-    ) -> impl Iterator<Item = (&Operation, &Trouble)> {
-        let found = self.index.in_trouble(after).take(limit).filter_map(|id| self.by_id.get(&id));
-        found.filter_map(|operation| Some((operation, operation.trouble.as_deref()?)))
+    ) -> impl Iterator<Item = (&Operation, &RetryState)> {
+        let found = self.index.failing(after).take(limit).filter_map(|id| self.by_id.get(&id));
+        found.filter_map(|operation| Some((operation, operation.retry_state.as_deref()?)))
     }
 
     /// Registers a listing. Pins that finish are remembered until all listings have ended.
@@ -484,7 +490,7 @@ impl Ops {
 
     /// Like [`Ops::has_finished`], but also returns true if too many pins have finished to remember them all.
     pub(super) fn may_have_finished(&self, cid: &Cid) -> bool {
-        self.finished.len() >= N_FINISHED_MAX || self.has_finished(cid)
+        self.finished.len() >= MAX_FINISHED || self.has_finished(cid)
     }
 
     fn next_id(&mut self) -> OpId {
@@ -517,7 +523,7 @@ impl Ops {
         self.index.remove(id, Entry::of(&operation));
         self.by_cid.remove(&operation.pin.cid);
         if operation.phase == Phase::Queued {
-            self.queue.remove(operation.place);
+            self.queue.remove(operation.slot);
         }
         Some(operation)
     }
@@ -528,25 +534,26 @@ impl Operation {
     /// version or will complete soon. A running direct pin does not cover a recursive one.
     fn covers(&self, noted_by: Option<u64>, pin: &Pin) -> bool {
         let is_known = noted_by.is_some() && self.noted_by == noted_by;
-        let is_put_off = matches!(self.place.line, Line::Retries | Line::Hopeless) && noted_by.is_some();
+        let is_demoted =
+            matches!(self.slot.priority, Priority::Retries | Priority::RetriesExceeded) && noted_by.is_some();
         match self.phase {
             // The daemon may have gained the pin since the worker checked.
             Phase::InProgress if self.kind == Kind::Remote => is_known,
             Phase::InProgress => self.pin.max_depth == pin.max_depth,
-            Phase::Queued => is_known || !is_put_off,
+            Phase::Queued => is_known || !is_demoted,
             Phase::Failed => is_known,
         }
     }
 }
 
-impl Retry {
+impl RetryPolicy {
     /// Marks an operation as failed and schedules its retry.
-    fn fail(&self, operation: &mut Operation, failure: Failure, number: u64, now: Time, chance: f64) {
-        let before = operation.trouble.take();
+    fn fail(&self, operation: &mut Operation, failure: Failure, number: u64, now: Time, jitter: f64) {
+        let before = operation.retry_state.take();
         let is_counted = failure.cause != Cause::NotTried;
         let n_failures = before.as_ref().map_or(0, |before| before.n_failures) + u64::from(is_counted);
-        let next_at = self.next_at(failure.cause, n_failures, now, chance);
-        operation.trouble = Some(Box::new(Trouble {
+        let next_at = self.next_at(failure.cause, n_failures, now, jitter);
+        operation.retry_state = Some(Box::new(RetryState {
             number,
             cause: failure.cause,
             n_failures,

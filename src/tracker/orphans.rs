@@ -18,7 +18,7 @@ use super::status::LISTED_TYPES;
 use super::{Error, Shared, Tracker};
 
 /// The error for a request to remove a pin that the cluster did not create.
-const FROM_OTHERS: &str = "the cluster did not pin it, so it stays: `ipfs pin rm` removes it";
+const NOT_FROM_CLUSTER: &str = "the cluster did not pin it, so it stays: `ipfs pin rm` removes it";
 
 impl Tracker {
     /// Lists orphans. With `wanted.removes`, unpins the orphans that the cluster created and lists only those.
@@ -27,15 +27,15 @@ impl Tracker {
         let listed = match wanted.cid {
             None => shared.ipfs.pin_ls(LISTED_TYPES).map_ok(|(cid, _)| cid).left_stream(),
             Some(cid) => {
-                let asked = Arc::clone(&shared);
+                let shared = Arc::clone(&shared);
                 let held = async move {
-                    let status = asked.ipfs.pin_ls_cid(&cid, -1).await;
+                    let status = shared.ipfs.pin_ls_cid(&cid, -1).await;
                     status.map(|status| status.is_pinned(-1).then_some(cid)).transpose()
                 };
                 stream::once(held).filter_map(std::future::ready).right_stream()
             }
         };
-        let judged = listed.map_err(Error::Listing).try_filter_map(move |cid| {
+        let orphans = listed.map_err(Error::Listing).try_filter_map(move |cid| {
             let shared = Arc::clone(&shared);
             async move {
                 // A retained replica is not an orphan. A request to remove it by CID is answered with an explanation.
@@ -47,13 +47,13 @@ impl Tracker {
                     (false, _) => Ok(Some(orphan)),
                     (true, true) => shared.remove_orphan(orphan).await.map(Some),
                     (true, false) if wanted.cid.is_some() => {
-                        Ok(Some(Orphan { error: FROM_OTHERS.into(), ..orphan }))
+                        Ok(Some(Orphan { error: NOT_FROM_CLUSTER.into(), ..orphan }))
                     }
                     (true, false) => Ok(None),
                 }
             }
         });
-        judged.boxed()
+        orphans.boxed()
     }
 }
 
@@ -61,21 +61,21 @@ impl Shared {
     /// Classifies a CID that the daemon pins. Returns `None` if the daemon is supposed to pin it.
     fn orphan(&self, cid: &Cid) -> Result<Option<Orphan>, Error> {
         let is_wanted = |pin: &Pin| pin.pin_type == PinType::Meta || !pin.is_remote(&self.peer);
-        if self.ipfs.is_keeper(cid) || self.pinset.get(cid)?.as_ref().is_some_and(is_wanted) {
+        if self.ipfs.is_temp_pin(cid) || self.pinset.get(cid)?.as_ref().is_some_and(is_wanted) {
             return Ok(None);
         }
         let key = key::of_cid(cid);
-        let former = kv::read(&*self.kv, |view| {
+        let candidate = kv::read(&*self.kv, |view| {
             let value = orphan_candidates::get(view, key.as_bytes())?;
             // A record that cannot be decoded is no evidence that the cluster created the pin.
             Ok::<_, store::Error>(value.and_then(|value| pin_pb::decode_as(*cid, value).ok()))
         });
-        let former = former.map_err(state::Error::from)?.filter(|pin| !pin.is_remote(&self.peer));
-        let is_pending = self.journal.get(cid).map_err(state::Error::from)?.is_some();
+        let candidate = candidate.map_err(state::Error::from)?.filter(|pin| !pin.is_remote(&self.peer));
+        let is_pending = self.outbox.get(cid).map_err(state::Error::from)?.is_some();
         Ok(Some(Orphan {
             cid: Some(*cid),
-            from_cluster: is_pending || former.is_some(),
-            name: former.map(|pin| pin.options.name).unwrap_or_default(),
+            from_cluster: is_pending || candidate.is_some(),
+            name: candidate.map(|pin| pin.options.name).unwrap_or_default(),
             peer: self.peer,
             peername: self.peername.clone(),
             error: String::new(),
@@ -92,18 +92,18 @@ impl Shared {
             return Ok(Orphan { error, ..orphan });
         }
         let is_unwanted = |_: &_| {
-            self.pinset.get(&cid).is_ok_and(|now| now.is_none() || read.is_some() && self.is_for_others(&cid))
+            self.pinset.get(&cid).is_ok_and(|now| now.is_none() || read.is_some() && self.is_remote_pin(&cid))
         };
         if let Err(cause) = self.release(&cid, is_unwanted).await {
             warn!(target: "pintracker", %cid, "removing a pin that the pinset does not have: {cause}");
             return Ok(Orphan { error: cause.to_string(), ..orphan });
         }
         info!(target: "pintracker", "removed the pin of {cid}, which the pinset does not have");
-        self.journal.forget(&cid);
+        self.outbox.on_orphan_removed(&cid);
         // The CID may have been added to the pinset during the unpin.
         if let Some(pin) = self.pinset.get(&cid)?.filter(|pin| !pin.is_remote(&self.peer)) {
-            let _turn = self.looking();
-            self.enter(Kind::Pin, pin, None, |_| ())?;
+            let _guard = self.sync_lock();
+            self.submit(Kind::Pin, pin, None, |_| ())?;
         }
         Ok(orphan)
     }

@@ -18,7 +18,7 @@ use tracing::error;
 use wire::key;
 
 /// How long outcomes are collected before they are written.
-const GATHER: Duration = Duration::from_millis(500);
+const BATCH_WINDOW: Duration = Duration::from_millis(500);
 
 /// Delay before a failed database write is retried.
 const STORE_PAUSE: Duration = Duration::from_secs(5);
@@ -31,26 +31,26 @@ type Rows = (Vec<(Vec<u8>, Cid, Row)>, Option<Vec<u8>>);
 
 /// A pending change to an outbox row.
 #[derive(Debug, Clone)]
-enum News {
+enum Outcome {
     /// The daemon reflects the change that the transaction with this id enqueued, so the row can be deleted.
-    Settled(u64),
+    Ack(u64),
     /// The row stays in the outbox with this content, which normally describes a failed attempt.
-    Failed(Row),
+    Update(Row),
     /// The daemon no longer pins the CID, so it stops being an orphan candidate. A transaction id also acknowledges the
     /// row.
-    Gone(Option<u64>),
+    Unpinned(Option<u64>),
 }
 
-pub(super) struct Journal {
+pub(super) struct Outbox {
     kv: Arc<dyn Kv>,
     /// The latest unwritten outcome per key. The lock is never held across an await or a database write.
-    news: Mutex<HashMap<String, News>>,
-    has_news: Notify,
+    outcomes: Mutex<HashMap<String, Outcome>>,
+    added: Notify,
 }
 
-impl Journal {
+impl Outbox {
     pub(super) fn new(kv: Arc<dyn Kv>) -> Self {
-        Self { kv, news: Mutex::default(), has_news: Notify::new() }
+        Self { kv, outcomes: Mutex::default(), added: Notify::new() }
     }
 
     /// Reads the outbox row of a CID. This is a point lookup that takes microseconds.
@@ -59,7 +59,7 @@ impl Journal {
     }
 
     /// Adds an outbox row for a CID, as a write to the pinset does. Performs blocking I/O.
-    pub(super) fn note(&self, cid: &Cid) -> Result<(), Error> {
+    pub(super) fn enqueue(&self, cid: &Cid) -> Result<(), Error> {
         kv::write(&*self.kv, |transaction| outbox::enqueue(transaction, key::of_cid(cid).as_bytes()))
     }
 
@@ -71,12 +71,12 @@ impl Journal {
     }
 
     /// Returns whether an unwritten outcome will update or delete the given version of a CID's row.
-    pub(super) fn has_news(&self, cid: &Cid, noted_by: u64) -> bool {
-        self.lock().get(&key::of_cid(cid)).is_some_and(|news| match news {
-            News::Settled(by) | News::Gone(Some(by)) | News::Failed(Row { noted_by: by, .. }) => {
+    pub(super) fn has_pending_outcome(&self, cid: &Cid, noted_by: u64) -> bool {
+        self.lock().get(&key::of_cid(cid)).is_some_and(|outcome| match outcome {
+            Outcome::Ack(by) | Outcome::Unpinned(Some(by)) | Outcome::Update(Row { noted_by: by, .. }) => {
                 *by == noted_by
             }
-            News::Gone(None) => false,
+            Outcome::Unpinned(None) => false,
         })
     }
 
@@ -109,7 +109,7 @@ impl Journal {
     }
 
     /// Acknowledges the given row versions immediately, for CIDs that the daemon does not pin. Performs blocking I/O.
-    pub(super) fn settle_now(&self, rows: &[(Vec<u8>, u64)]) -> Result<(), Error> {
+    pub(super) fn ack_now(&self, rows: &[(Vec<u8>, u64)]) -> Result<(), Error> {
         if rows.is_empty() {
             return Ok(());
         }
@@ -122,38 +122,38 @@ impl Journal {
     }
 
     /// Records that an orphan was unpinned from the daemon.
-    pub(super) fn forget(&self, cid: &Cid) {
-        self.add(cid, News::Gone(None));
+    pub(super) fn on_orphan_removed(&self, cid: &Cid) {
+        self.add(cid, Outcome::Unpinned(None));
     }
 
     /// Acknowledges the row of a completed unpin.
-    pub(super) fn settle_unpin(&self, cid: &Cid, noted_by: u64) {
-        self.add(cid, News::Gone(Some(noted_by)));
+    pub(super) fn ack_unpin(&self, cid: &Cid, noted_by: u64) {
+        self.add(cid, Outcome::Unpinned(Some(noted_by)));
     }
 
     /// Acknowledges the row of a CID for which no work is left.
-    pub(super) fn settle(&self, cid: &Cid, noted_by: u64) {
-        self.add(cid, News::Settled(noted_by));
+    pub(super) fn ack(&self, cid: &Cid, noted_by: u64) {
+        self.add(cid, Outcome::Ack(noted_by));
     }
 
     /// Stores or clears the retry state in the row of a CID.
-    pub(super) fn keep(&self, cid: &Cid, row: Row) {
-        self.add(cid, News::Failed(row));
+    pub(super) fn update(&self, cid: &Cid, row: Row) {
+        self.add(cid, Outcome::Update(row));
     }
 
-    fn add(&self, cid: &Cid, news: News) {
-        self.lock().insert(key::of_cid(cid), news);
-        self.has_news.notify_one();
+    fn add(&self, cid: &Cid, outcome: Outcome) {
+        self.lock().insert(key::of_cid(cid), outcome);
+        self.added.notify_one();
     }
 
-    fn lock(&self) -> MutexGuard<'_, HashMap<String, News>> {
-        self.news.lock()
+    fn lock(&self) -> MutexGuard<'_, HashMap<String, Outcome>> {
+        self.outcomes.lock()
     }
 
     /// Writes batches of outcomes until `stop` is cancelled, and then flushes the remainder.
     pub(super) async fn run(self: Arc<Self>, stop: CancellationToken) {
-        while stop.run_until_cancelled(self.has_news.notified()).await.is_some() {
-            stop.run_until_cancelled(tokio::time::sleep(GATHER)).await;
+        while stop.run_until_cancelled(self.added.notified()).await.is_some() {
+            stop.run_until_cancelled(tokio::time::sleep(BATCH_WINDOW)).await;
             if !Arc::clone(&self).write().await {
                 stop.run_until_cancelled(tokio::time::sleep(STORE_PAUSE)).await;
             }
@@ -163,29 +163,29 @@ impl Journal {
 
     /// Writes the collected outcomes in one transaction. Returns false if the write failed.
     async fn write(self: Arc<Self>) -> bool {
-        let news = std::mem::take(&mut *self.lock());
-        if news.is_empty() {
+        let outcomes = std::mem::take(&mut *self.lock());
+        if outcomes.is_empty() {
             return true;
         }
         let written = tokio::task::spawn_blocking(move || {
             let written = kv::write(&*self.kv, |t| {
-                news.iter().try_for_each(|(key, news)| match news {
-                    News::Settled(noted_by) => outbox::ack(t, key.as_bytes(), *noted_by),
-                    News::Failed(row) => outbox::update(t, key.as_bytes(), row),
-                    News::Gone(noted_by) => {
+                outcomes.iter().try_for_each(|(key, outcome)| match outcome {
+                    Outcome::Ack(noted_by) => outbox::ack(t, key.as_bytes(), *noted_by),
+                    Outcome::Update(row) => outbox::update(t, key.as_bytes(), row),
+                    Outcome::Unpinned(noted_by) => {
                         orphan_candidates::remove(t, key.as_bytes())?;
                         noted_by.map_or(Ok(()), |noted_by| outbox::ack(t, key.as_bytes(), noted_by))
                     }
                 })
             });
             if let Err(cause) = &written {
-                error!(target: "pintracker", "writing down the state of {} operations: {cause}", news.len());
+                error!(target: "pintracker", "writing down the state of {} operations: {cause}", outcomes.len());
                 let mut later = self.lock();
-                for (key, news) in news {
+                for (key, outcome) in outcomes {
                     // An outcome that arrived during the failed write is newer, and takes precedence.
-                    later.entry(key).or_insert(news);
+                    later.entry(key).or_insert(outcome);
                 }
-                self.has_news.notify_one();
+                self.added.notify_one();
             }
             written.is_ok()
         });

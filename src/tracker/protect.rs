@@ -91,10 +91,10 @@ impl Tracker {
     /// pin is allocated to this peer, and otherwise hands it over.
     pub async fn resync(&self, cid: Cid) {
         let tracker = self.clone();
-        let noted = tokio::task::spawn_blocking(move || {
-            tracker.shared.journal.note(&cid).map(|()| tracker.sync(&cid))
+        let enqueued = tokio::task::spawn_blocking(move || {
+            tracker.shared.outbox.enqueue(&cid).map(|()| tracker.sync(&cid))
         });
-        if let Ok(Err(cause)) = noted.await {
+        if let Ok(Err(cause)) = enqueued.await {
             warn!(target: "pintracker", %cid, "the IPFS daemon may keep a surplus replica: {cause}");
         }
     }
@@ -111,7 +111,7 @@ impl Tracker {
 impl Shared {
     /// Waits until an earlier unpin cannot remove the pin that is about to be made.
     async fn wait_for_unpin(&self, cid: &Cid) {
-        if matches!(self.journal.get(cid), Ok(Some(_))) && matches!(self.pinset.contains(cid), Ok(false)) {
+        if matches!(self.outbox.get(cid), Ok(Some(_))) && matches!(self.pinset.contains(cid), Ok(false)) {
             self.sync(cid, None);
         }
         let is_unpinning =

@@ -18,13 +18,13 @@ use tracing::{info, warn};
 use super::{Error, Shared, Tracker, scrub};
 
 /// Largest pinset that is compared with one full listing instead of incrementally.
-pub(super) const N_AT_ONCE: u64 = 20_000;
+pub(super) const MAX_FULL_LISTING_PINS: u64 = 20_000;
 
 /// Number of pins that are checked in one step.
 const N_PER_PAGE: usize = 64;
 
 /// After each step, reconciliation sleeps for this multiple of the step's duration.
-const RESTS: u32 = 20;
+const IDLE_FACTOR: u32 = 20;
 
 /// Minimum delay between two steps. At this rate, ten million pins take about two hours.
 const MIN_PAUSE: Duration = Duration::from_millis(50);
@@ -33,13 +33,13 @@ const MIN_PAUSE: Duration = Duration::from_millis(50);
 const SAVE_EVERY: Duration = Duration::from_secs(60);
 
 /// Key of the reconciliation cursor in [`Table::Meta`].
-pub(super) const PLACE: &[u8] = store::meta::TRACKER_RECONCILE_CURSOR;
+pub(super) const CURSOR_KEY: &[u8] = store::meta::TRACKER_RECONCILE_CURSOR;
 
 /// Runs a reconciliation round whenever one is requested, until `stop` is cancelled.
 pub(super) async fn run(shared: Arc<Shared>, stop: CancellationToken) {
     let rounds = async {
         loop {
-            shared.audit_wanted.notified().await;
+            shared.reconcile_requested.notified().await;
             if let Err(cause) = round(&shared).await {
                 warn!(target: "pintracker", "comparing the daemon's pins with the pinset: {cause}; it goes on later");
             }
@@ -51,13 +51,13 @@ pub(super) async fn run(shared: Arc<Shared>, stop: CancellationToken) {
 /// Reconciles the pinset from the saved cursor to its end.
 pub(super) async fn round(shared: &Arc<Shared>) -> Result<(), Error> {
     let tracker = Tracker { shared: Arc::clone(shared) };
-    let place = kv::read(&*shared.kv, |view| Ok(view.get(Table::Meta, PLACE)?.map(<[u8]>::to_vec)));
-    let mut after = place.map_err(|cause: store::Error| Error::State(cause.into()))?.map(Cursor::from_bytes);
+    let cursor = kv::read(&*shared.kv, |view| Ok(view.get(Table::Meta, CURSOR_KEY)?.map(<[u8]>::to_vec)));
+    let mut after = cursor.map_err(|cause: store::Error| Error::State(cause.into()))?.map(Cursor::from_bytes);
     let (mut saved_at, mut n_lost) = (Instant::now(), 0);
     loop {
         let (pins, next) = scrub::page(shared, after.clone(), N_PER_PAGE).await?;
         let began = Instant::now();
-        let lost = tracker.compare(&pins).await;
+        let lost = tracker.requeue_lost(&pins).await;
         if lost.is_err() {
             save(shared, after).await;
         }
@@ -72,17 +72,17 @@ pub(super) async fn round(shared: &Arc<Shared>) -> Result<(), Error> {
             save(shared, after.clone()).await;
             saved_at = Instant::now();
         }
-        tokio::time::sleep((began.elapsed() * RESTS).max(MIN_PAUSE)).await;
+        tokio::time::sleep((began.elapsed() * IDLE_FACTOR).max(MIN_PAUSE)).await;
     }
 }
 
 /// Persists the reconciliation cursor. `None` deletes it, which marks the round as complete.
-async fn save(shared: &Arc<Shared>, place: Option<Cursor>) {
+async fn save(shared: &Arc<Shared>, cursor: Option<Cursor>) {
     let kv = Arc::clone(&shared.kv);
     let saved = tokio::task::spawn_blocking(move || {
-        kv::write(&*kv, |t| match &place {
-            Some(place) => t.put(Table::Meta, PLACE, place.as_bytes()),
-            None => t.delete(Table::Meta, PLACE).map(drop),
+        kv::write(&*kv, |t| match &cursor {
+            Some(cursor) => t.put(Table::Meta, CURSOR_KEY, cursor.as_bytes()),
+            None => t.delete(Table::Meta, CURSOR_KEY).map(drop),
         })
     });
     if let Ok(Err(cause)) = saved.await {
@@ -93,12 +93,13 @@ async fn save(shared: &Arc<Shared>, place: Option<Cursor>) {
 impl Tracker {
     /// Returns whether the pinset is large enough for incremental reconciliation. A nested cluster is always listed in
     /// full, because it reports a status for each pin.
-    pub(super) fn is_compared_by_parts(&self) -> bool {
-        !self.shared.ipfs.is_cluster() && self.shared.pinset.len().is_ok_and(|n_pins| n_pins > N_AT_ONCE)
+    pub(super) fn reconciles_incrementally(&self) -> bool {
+        !self.shared.ipfs.is_cluster()
+            && self.shared.pinset.len().is_ok_and(|n_pins| n_pins > MAX_FULL_LISTING_PINS)
     }
 
     /// Requeues the pins among `pins` that the daemon has lost, and returns their number.
-    pub(super) async fn compare(&self, pins: &[Pin]) -> Result<usize, Error> {
+    pub(super) async fn requeue_lost(&self, pins: &[Pin]) -> Result<usize, Error> {
         let lost = self.lost_among(pins).await?;
         for cid in &lost {
             self.retry(cid, TrackerStatus::UNEXPECTEDLY_UNPINNED).await?;
@@ -116,10 +117,10 @@ impl Tracker {
     async fn lost_among(&self, pins: &[Pin]) -> Result<Vec<Cid>, Error> {
         let shared = &self.shared;
         let mut lost = Vec::new();
-        let is_asked =
+        let needs_check =
             |pin: &&Pin| shared.status_by_pin(pin).is_none() && shared.lock().ops.get(&pin.cid).is_none();
         let (direct, recursive): (Vec<&Pin>, Vec<&Pin>) =
-            pins.iter().filter(is_asked).partition(|pin| pin.max_depth == 0);
+            pins.iter().filter(needs_check).partition(|pin| pin.max_depth == 0);
         for (pins, depth) in [(direct, 0), (recursive, -1)] {
             let cids: Vec<Cid> = pins.iter().map(|pin| pin.cid).collect();
             if shared.ipfs.holds_all(&cids, depth).await.map_err(Error::Listing)? {

@@ -43,7 +43,7 @@ impl Tracker {
     pub fn recover_all(&self) -> BoxStream<'static, Result<PinInfo, Error>> {
         // Failed unpins come first, because they can be found without the daemon.
         let unpins = self.retry_failed(TrackerStatus::UNPIN_ERROR);
-        if !self.is_compared_by_parts() {
+        if !self.reconciles_incrementally() {
             return Self::until_error(unpins.chain(self.retry_listed(RECOVERABLE)));
         }
         // Failed pins are in the table, so their retry need not wait for the comparison of a large pinset with the
@@ -51,7 +51,7 @@ impl Tracker {
         let (tracker, has_failures) = (self.clone(), self.counts().errors > 0);
         let lost = stream::once(async move {
             if has_failures && !tracker.suspects_losses().await {
-                tracker.shared.audit_wanted.notify_one();
+                tracker.shared.reconcile_requested.notify_one();
                 return stream::empty().boxed();
             }
             tracker.shared.has_seen_loss.store(false, Ordering::Relaxed);
@@ -63,8 +63,8 @@ impl Tracker {
     /// Requeues the pins that the daemon has lost, and leaves failed operations to their backoff. For a large pinset,
     /// this starts background reconciliation and returns an empty stream.
     pub fn recover_lost(&self) -> BoxStream<'static, Result<PinInfo, Error>> {
-        if self.is_compared_by_parts() {
-            self.shared.audit_wanted.notify_one();
+        if self.reconciles_incrementally() {
+            self.shared.reconcile_requested.notify_one();
             return stream::empty().boxed();
         }
         Self::until_error(self.retry_listed(TrackerStatus::UNEXPECTEDLY_UNPINNED))
@@ -130,7 +130,7 @@ impl Tracker {
 
     fn requeue(&self, cid: &Cid, status: TrackerStatus) -> Result<Retried, Error> {
         let me = self.shared.me();
-        let _turn = self.shared.looking();
+        let _guard = self.shared.sync_lock();
         let (kind, pin) = match status {
             TrackerStatus::PIN_ERROR | TrackerStatus::UNEXPECTEDLY_UNPINNED => {
                 match self.shared.pinset.get(cid) {
@@ -150,7 +150,7 @@ impl Tracker {
         };
         let word = if kind == Kind::Pin { "pin" } else { "unpin" };
         info!(target: "pintracker", "Restarting {word} operation for {cid}");
-        let queued = self.shared.enter(kind, pin, None, |operation| me.about_operation(operation))?;
+        let queued = self.shared.submit(kind, pin, None, |operation| me.operation_info(operation))?;
         Ok(queued.map_or(Retried::Outdated, |info| Retried::Queued(Box::new(info))))
     }
 

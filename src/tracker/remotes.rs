@@ -14,21 +14,21 @@ use tracing::{debug, error};
 
 use super::Shared;
 use super::fingerprints::Fingerprints;
-use super::status::{LISTED_TYPES, Listing};
+use super::status::{LISTED_TYPES, ListingGuard};
 
 /// Maximum number of operations for remote pins in the table, whether queued, running or failed.
-pub(super) const N_IN_TABLE: usize = 1024;
+pub(super) const MAX_IN_TABLE: usize = 1024;
 
 /// Number of outbox rows that are read at a time and acknowledged in one transaction.
 const ROWS_PER_PAGE: usize = 8192;
 
 /// How long to wait for half of the capacity to become free before accepting a single free slot.
-const LONGEST_PAUSE: Duration = Duration::from_millis(100);
+const DRAIN_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// Processes the spilled remote pins whenever there are new ones, until `stop` is cancelled.
 pub(super) async fn run(shared: Arc<Shared>, stop: CancellationToken) {
-    while stop.run_until_cancelled(shared.remotes_put_off.notified()).await.is_some() {
-        if stop.run_until_cancelled(shared.work_off_remotes()).await.is_none() {
+    while stop.run_until_cancelled(shared.remotes_spilled.notified()).await.is_some() {
+        if stop.run_until_cancelled(shared.drain_remotes()).await.is_none() {
             return;
         }
     }
@@ -37,34 +37,34 @@ pub(super) async fn run(shared: Arc<Shared>, stop: CancellationToken) {
 impl Shared {
     /// Returns how many operations for remote pins the table can hold without rejecting one.
     pub(super) fn n_remotes_max(&self) -> usize {
-        N_IN_TABLE.min(self.n_queued_max)
+        MAX_IN_TABLE.min(self.n_queued_max)
     }
 
     /// Spills a remote pin if the table is full, and returns whether it did. A CID that already has an operation is
     /// never spilled.
-    pub(super) fn puts_off_remote(&self, cid: &Cid) -> bool {
+    pub(super) fn spill_remote_if_full(&self, cid: &Cid) -> bool {
         let state = self.lock();
-        let puts_off = state.ops.n_remotes() >= self.n_remotes_max() && state.ops.get(cid).is_none();
+        let is_spilled = state.ops.n_remotes() >= self.n_remotes_max() && state.ops.get(cid).is_none();
         drop(state);
-        if puts_off {
-            self.remotes_put_off.notify_one();
+        if is_spilled {
+            self.remotes_spilled.notify_one();
         }
-        puts_off
+        is_spilled
     }
 
     /// Returns whether the CID is in the pinset and allocated to other peers.
-    pub(super) fn is_for_others(&self, cid: &Cid) -> bool {
+    pub(super) fn is_remote_pin(&self, cid: &Cid) -> bool {
         matches!(self.pinset.get(cid), Ok(Some(pin)) if pin.is_remote(&self.peer))
     }
 
-    async fn work_off_remotes(self: &Arc<Self>) {
-        let listing = Listing::begin(Arc::clone(self));
+    async fn drain_remotes(self: &Arc<Self>) {
+        let listing = ListingGuard::begin(Arc::clone(self));
         let held = loop {
             match self.list_held().await {
                 Ok(held) => break Arc::new(held),
                 Err(cause) => {
                     debug!(target: "pintracker", "what is for other peers waits: {cause}");
-                    tokio::time::sleep(self.daemon_pause.to_std()).await;
+                    tokio::time::sleep(self.probe_interval.to_std()).await;
                 }
             }
         };
@@ -72,7 +72,7 @@ impl Shared {
         loop {
             self.wait_for_remotes().await;
             let (shared, held) = (Arc::clone(self), Arc::clone(&held));
-            let page = tokio::task::spawn_blocking(move || shared.work_off_page(after.as_deref(), &held));
+            let page = tokio::task::spawn_blocking(move || shared.drain_page(after.as_deref(), &held));
             match page.await {
                 Ok(Ok(Some(last))) => after = Some(last),
                 Ok(Ok(None)) => break,
@@ -92,10 +92,10 @@ impl Shared {
     async fn wait_for_remotes(&self) {
         let fewer_than = |n_remotes| async move {
             while self.lock().ops.n_remotes() >= n_remotes {
-                self.remote_left.notified().await;
+                self.remote_finished.notified().await;
             }
         };
-        if tokio::time::timeout(LONGEST_PAUSE, fewer_than(self.n_remotes_max().div_ceil(2))).await.is_err() {
+        if tokio::time::timeout(DRAIN_TIMEOUT, fewer_than(self.n_remotes_max().div_ceil(2))).await.is_err() {
             fewer_than(self.n_remotes_max()).await;
         }
     }
@@ -112,24 +112,20 @@ impl Shared {
 
     /// Processes one page of the outbox. Acknowledges remote pins that the daemon does not hold, and queues the others
     /// while there is capacity. Returns the key to continue after, or `None` at the end.
-    fn work_off_page(
-        &self,
-        after: Option<&[u8]>,
-        held: &Fingerprints,
-    ) -> Result<Option<Vec<u8>>, store::Error> {
-        let (rows, last) = self.journal.rows(after, ROWS_PER_PAGE)?;
-        let (mut settled, mut stopped_at, mut before) = (Vec::new(), None, after.map(<[u8]>::to_vec));
+    fn drain_page(&self, after: Option<&[u8]>, held: &Fingerprints) -> Result<Option<Vec<u8>>, store::Error> {
+        let (rows, last) = self.outbox.rows(after, ROWS_PER_PAGE)?;
+        let (mut acked, mut stopped_at, mut before) = (Vec::new(), None, after.map(<[u8]>::to_vec));
         for (key, cid, row) in rows {
-            if row.failure.is_none() && self.is_for_others(&cid) {
+            if row.failure.is_none() && self.is_remote_pin(&cid) {
                 let state = self.lock();
                 let is_known = state.ops.get(&cid).is_some();
-                let has_room = state.ops.n_remotes() < self.n_remotes_max();
+                let has_capacity = state.ops.n_remotes() < self.n_remotes_max();
                 let may_be_held = held.get(&cid).is_some() || state.ops.may_have_finished(&cid);
                 drop(state);
                 match (is_known, may_be_held) {
                     (true, _) => {}
-                    (false, false) => settled.push((key.clone(), row.noted_by)),
-                    (false, true) if has_room => self.sync(&cid, None),
+                    (false, false) => acked.push((key.clone(), row.noted_by)),
+                    (false, true) if has_capacity => self.sync(&cid, None),
                     (false, true) => {
                         stopped_at = Some(before.unwrap_or_default());
                         break;
@@ -138,7 +134,7 @@ impl Shared {
             }
             before = Some(key);
         }
-        self.journal.settle_now(&settled)?;
+        self.outbox.ack_now(&acked)?;
         Ok(stopped_at.or(last))
     }
 }

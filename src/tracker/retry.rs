@@ -3,10 +3,10 @@
 use cluster_compat::go::time::{Duration, Time};
 
 /// Backoff after the first failure. It doubles with each further failure, up to `pin_recover_interval`.
-const FIRST_PAUSE: Duration = Duration::from_mins(1);
+const INITIAL_BACKOFF: Duration = Duration::from_mins(1);
 
 /// Fixed backoff if the daemon was unreachable or the queue was full, since those conditions often pass quickly.
-pub(super) const PAUSE_UNTRIED: Duration = Duration::from_secs(10);
+pub(super) const NOT_TRIED_BACKOFF: Duration = Duration::from_secs(10);
 
 /// The cause of a failed operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -35,7 +35,7 @@ impl Cause {
     }
 
     /// Decodes a stored cause. An unknown number from a newer version maps to the most general cause, `Refused`.
-    pub(super) fn of_number(number: u8) -> Self {
+    pub(super) fn from_number(number: u8) -> Self {
         Self::ALL.get(usize::from(number)).copied().unwrap_or(Self::Refused)
     }
 }
@@ -63,46 +63,46 @@ impl From<kubo::Error> for Failure {
 
 /// The configured parameters of the retry policy.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Retry {
+pub(super) struct RetryPolicy {
     /// Maximum backoff between two attempts, from `pin_recover_interval`.
     pub(super) max_pause: Duration,
     /// The configured `pin_timeout`, which is quoted in the error message of a stalled pin.
     pub(super) pin_timeout: Duration,
 }
 
-impl Retry {
+impl RetryPolicy {
     /// Returns the time of the retry after `n_failures` consecutive failures, or `None` for no retry. `jitter`, from 0
     /// to 1, selects a point in the second half of the backoff, which spreads out operations that failed together.
-    pub(super) fn next_at(&self, cause: Cause, n_failures: u64, now: Time, chance: f64) -> Option<Time> {
+    pub(super) fn next_at(&self, cause: Cause, n_failures: u64, now: Time, jitter: f64) -> Option<Time> {
         let pause = match cause {
             Cause::Forbidden => return None,
-            Cause::NotTried => PAUSE_UNTRIED.0,
+            Cause::NotTried => NOT_TRIED_BACKOFF.0,
             Cause::Stalled | Cause::Unanswered | Cause::Refused | Cause::Damaged => {
                 let n_doublings = u32::try_from(n_failures.saturating_sub(1)).unwrap_or(u32::MAX).min(30);
-                FIRST_PAUSE.0.saturating_mul(1 << n_doublings)
+                INITIAL_BACKOFF.0.saturating_mul(1 << n_doublings)
             }
         };
         let half = pause.min(self.max_pause.0) / 2;
-        Some(now.add(Duration(half + (half as f64 * chance) as i64)))
+        Some(now.add(Duration(half + (half as f64 * jitter) as i64)))
     }
 
     /// Builds the error message of a failed attempt. An error that the daemon returned is passed on unchanged.
     pub(super) fn reason(&self, failure: Failure, n_attempts: u64, next_at: Option<Time>) -> String {
         let what = match failure.cause {
-            Cause::Stalled => format!("no peer has served a block for {}", span(self.pin_timeout)),
+            Cause::Stalled => format!("no peer has served a block for {}", format_duration(self.pin_timeout)),
             Cause::Unanswered => "the IPFS daemon has not answered in time".to_owned(),
             Cause::Damaged => format!("blocks are missing or damaged in the IPFS daemon: {}", failure.text),
             Cause::NotTried | Cause::Forbidden | Cause::Refused => return failure.text,
         };
         let attempt = if n_attempts > 0 { format!(", attempt {n_attempts}") } else { String::new() };
-        let next = next_at.map(|at| format!(", next at {}", clock(at))).unwrap_or_default();
+        let next = next_at.map(|at| format!(", next at {}", format_clock(at))).unwrap_or_default();
         format!("{what}{attempt}{next}")
     }
 }
 
 /// Formats a duration in the largest unit that divides it, for example `2 min`.
-fn span(span: Duration) -> String {
-    let millis = span.0 / 1_000_000;
+fn format_duration(duration: Duration) -> String {
+    let millis = duration.0 / 1_000_000;
     match millis {
         _ if millis >= 3_600_000 && millis % 3_600_000 == 0 => format!("{} h", millis / 3_600_000),
         _ if millis >= 60_000 && millis % 60_000 == 0 => format!("{} min", millis / 60_000),
@@ -112,7 +112,7 @@ fn span(span: Duration) -> String {
 }
 
 /// Formats a time as `HH:MM` in its own time zone.
-fn clock(at: Time) -> String {
+fn format_clock(at: Time) -> String {
     let minutes = (at.unix() + i64::from(at.offset_secs())).div_euclid(60);
     format!("{:02}:{:02}", minutes.div_euclid(60).rem_euclid(24), minutes.rem_euclid(60))
 }
@@ -124,33 +124,33 @@ mod tests {
     /// A fixed time, 2026-01-02T13:04:05Z.
     const NOW: Time = Time::from_unix(1_767_359_045, 0);
 
-    fn retry() -> Retry {
-        Retry { max_pause: Duration::from_mins(12), pin_timeout: Duration::from_mins(2) }
+    fn retry() -> RetryPolicy {
+        RetryPolicy { max_pause: Duration::from_mins(12), pin_timeout: Duration::from_mins(2) }
     }
 
     #[test]
-    fn pauses_double_up_to_the_interval_and_are_spread() {
-        let pause = |cause, n_failures, chance| {
-            let next_at = retry().next_at(cause, n_failures, NOW, chance);
+    fn backoff_doubles_up_to_maximum_with_jitter() {
+        let pause = |cause, n_failures, jitter| {
+            let next_at = retry().next_at(cause, n_failures, NOW, jitter);
             next_at.map(|at| at.unix() - NOW.unix())
         };
-        let whole = [1, 2, 3, 4, 5, 6, u64::MAX].map(|n| pause(Cause::Refused, n, 1.0));
-        assert_eq!(whole, [60, 120, 240, 480, 720, 720, 720].map(Some));
+        let backoffs = [1, 2, 3, 4, 5, 6, u64::MAX].map(|n| pause(Cause::Refused, n, 1.0));
+        assert_eq!(backoffs, [60, 120, 240, 480, 720, 720, 720].map(Some));
         assert_eq!(pause(Cause::Stalled, 2, 0.0), Some(60));
         assert_eq!(pause(Cause::NotTried, 9, 1.0), Some(10));
         assert_eq!(pause(Cause::Forbidden, 1, 1.0), None);
     }
 
     #[test]
-    fn every_cause_is_read_as_it_was_written() {
+    fn cause_numbers_round_trip() {
         for cause in Cause::ALL {
-            assert_eq!(Cause::of_number(cause.number()), cause);
+            assert_eq!(Cause::from_number(cause.number()), cause);
         }
-        assert_eq!(Cause::of_number(200), Cause::Refused);
+        assert_eq!(Cause::from_number(200), Cause::Refused);
     }
 
     #[test]
-    fn calls_that_were_ended_here_have_a_cause_of_their_own() {
+    fn client_errors_map_to_causes() {
         let cause = |error: kubo::Error| Failure::from(error).cause;
         let unreachable = |cause: &str| kubo::Error::Unreachable {
             method: "Post",
@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stalled_pin_is_reported_in_a_sentence_and_the_daemons_message_is_kept() {
+    fn timeouts_are_explained_and_daemon_errors_are_unchanged() {
         let failure = |cause| Failure { cause, text: "context canceled".into() };
         let next_at = Some(NOW.add(Duration::from_mins(1)));
         assert_eq!(
@@ -180,7 +180,8 @@ mod tests {
             "the IPFS daemon has not answered in time, attempt 1, next at 13:05"
         );
         assert_eq!(retry().reason(failure(Cause::Refused), 3, next_at), "context canceled");
-        let spans = [500, 1500, 2000, 90_000, 120_000, 7_200_000].map(|ms| span(Duration(ms * 1_000_000)));
+        let spans =
+            [500, 1500, 2000, 90_000, 120_000, 7_200_000].map(|ms| format_duration(Duration(ms * 1_000_000)));
         assert_eq!(spans, ["500 ms", "1500 ms", "2 s", "90 s", "2 min", "2 h"]);
     }
 }

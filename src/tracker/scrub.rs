@@ -20,7 +20,7 @@ use tracing::{debug, error, warn};
 use super::Shared;
 
 /// Key in [`Table::Meta`] of the current round's start time and cursor.
-const ROUND: &[u8] = store::meta::TRACKER_SCRUB_ROUND;
+const ROUND_KEY: &[u8] = store::meta::TRACKER_SCRUB_ROUND;
 
 /// Number of pins that are read from the pinset at a time.
 const N_PER_PAGE: usize = 64;
@@ -58,7 +58,7 @@ impl Pace {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Check {
     /// The daemon processed the check.
-    Made,
+    Ran,
     /// The pin did not need a check.
     Skipped,
     /// The daemon could not be reached.
@@ -96,14 +96,14 @@ pub(super) async fn run(shared: Arc<Shared>, pace: Pace, stop: CancellationToken
 }
 
 async fn rounds(shared: &Arc<Shared>, pace: Pace) {
-    let known = kv::read(&*shared.kv, |view| {
-        Ok::<_, store::Error>(view.get(Table::Meta, ROUND)?.and_then(Round::decode))
+    let saved = kv::read(&*shared.kv, |view| {
+        Ok::<_, store::Error>(view.get(Table::Meta, ROUND_KEY)?.and_then(Round::decode))
     });
-    let known = known.unwrap_or_else(|cause| {
+    let saved = saved.unwrap_or_else(|cause| {
         warn!(target: "pintracker", "checking pins from the first one on: {cause}");
         None
     });
-    let mut round = match known {
+    let mut round = match saved {
         Some(round) => round,
         // A new peer has only just fetched its pins, so its first round starts after a full interval.
         None => save(shared, Round { began_at: Time::now(), after: None }).await,
@@ -115,25 +115,25 @@ async fn rounds(shared: &Arc<Shared>, pace: Pace) {
             tokio::time::sleep(pace.interval.saturating_sub(since)).await;
             round.began_at = Time::now();
         }
-        round = save(shared, go_on(shared, pace, round).await).await;
+        round = save(shared, finish_round(shared, pace, round).await).await;
     }
 }
 
 /// Checks the remaining pins of a round, and returns the completed round.
-async fn go_on(shared: &Arc<Shared>, pace: Pace, mut round: Round) -> Round {
+async fn finish_round(shared: &Arc<Shared>, pace: Pace, mut round: Round) -> Round {
     let mut saved_at = Instant::now();
     loop {
         match page(shared, round.after.clone(), N_PER_PAGE).await {
             Ok((pins, next)) => {
                 for pin in pins {
                     let mut start = Instant::now();
-                    let mut check = shared.verify(&pin).await;
+                    let mut check = shared.scrub(&pin).await;
                     while check == Check::Failed {
                         tokio::time::sleep(FAILURE_PAUSE).await;
                         start = Instant::now();
-                        check = shared.verify(&pin).await;
+                        check = shared.scrub(&pin).await;
                     }
-                    if check == Check::Made {
+                    if check == Check::Ran {
                         tokio::time::sleep(pace.pause(start.elapsed())).await;
                     }
                 }
@@ -170,7 +170,7 @@ pub(super) async fn page(
 async fn save(shared: &Arc<Shared>, round: Round) -> Round {
     let (kv, row) = (Arc::clone(&shared.kv), round.encode());
     let saved =
-        tokio::task::spawn_blocking(move || kv::write(&*kv, |t| t.put(Table::Meta, ROUND, &row))).await;
+        tokio::task::spawn_blocking(move || kv::write(&*kv, |t| t.put(Table::Meta, ROUND_KEY, &row))).await;
     if let Ok(Err(cause)) = saved {
         warn!(target: "pintracker", "noting how far the check of pins is: {cause}");
     }
@@ -179,7 +179,7 @@ async fn save(shared: &Arc<Shared>, round: Round) -> Round {
 
 impl Shared {
     /// Checks one pin that the daemon should hold. A damaged pin is marked as failed and scheduled for repair.
-    async fn verify(&self, pin: &Pin) -> Check {
+    async fn scrub(&self, pin: &Pin) -> Check {
         let cid = pin.cid;
         let is_elsewhere = pin.pin_type == PinType::Meta || pin.is_remote(&self.peer);
         // The peers of a nested cluster scrub their own daemons.
@@ -194,22 +194,22 @@ impl Shared {
             Err(cause @ kubo::Error::Unreachable { .. }) if !cause.is_late() => return Check::Failed,
             Err(cause) => debug!(target: "pintracker", %cid, "could not be checked: {cause}"),
         }
-        Check::Made
+        Check::Ran
     }
 
     fn on_damaged(&self, cid: Cid, message: String) {
-        let _turn = self.looking();
+        let _guard = self.sync_lock();
         // Missing blocks are expected if the pin was removed or allocated to other peers during the check.
         match self.pinset.get(&cid) {
             Ok(Some(pin)) if !pin.is_remote(&self.peer) => {
                 error!(target: "pintracker", %cid, "blocks of a pin are missing or damaged: {message}");
-                let chance = rand::rng().random_range(0.0..1.0);
+                let jitter = rand::rng().random_range(0.0..1.0);
                 let mut state = self.lock();
-                if state.ops.damaged(Arc::new(pin), message, Time::now(), chance)
+                if state.ops.damaged(Arc::new(pin), message, Time::now(), jitter)
                     && let Some(operation) = state.ops.get(&cid)
                 {
                     self.report(operation);
-                    self.journal.keep(&cid, operation.to_row());
+                    self.outbox.update(&cid, operation.to_row());
                 }
                 self.on_failure(state);
             }
@@ -224,7 +224,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pauses_keep_to_the_budget_of_a_day() {
+    fn scrub_delays_respect_daily_budget() {
         let pause = |budget, took| {
             let pace = Pace { interval: DAY, budget: Duration::from_secs(budget) };
             pace.pause(Duration::from_millis(took)).as_millis()
@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn a_round_is_read_as_it_was_written() {
+    fn scrub_round_encoding_round_trips() {
         for after in [None, Some(Cursor::from_bytes(b"/KEY".to_vec()))] {
             let round = Round { began_at: Time::from_unix(1_700_000_000, 5), after };
             assert_eq!(Round::decode(&round.encode()), Some(round));

@@ -18,38 +18,38 @@ use super::{Shared, Tracker};
 const PIN_BYTES: u64 = 1024;
 
 /// Minimum number of queued pins that any memory budget allows. It must exceed [`ROWS_PER_PAGE`].
-const N_LEAST: usize = 2048;
+const MIN_QUEUED_PINS: usize = 2048;
 
 /// Target number of queued pins while reloading, which is enough to keep the workers busy.
-const N_FROM_DISK: usize = 8192;
+const RELOAD_TARGET: usize = 8192;
 
 /// Number of outbox rows that are reloaded at a time.
 const ROWS_PER_PAGE: usize = 512;
 
 /// Maximum time to wait for the queues to drain before checking for spare capacity.
-const LONGEST_PAUSE: Duration = Duration::from_secs(1);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Tracks whether any pins are spilled.
 #[derive(Debug, Default, Clone, Copy)]
-pub(super) struct PutOff {
+pub(super) struct SpillState {
     /// Whether some pending pins may be in the outbox only.
-    pub(super) is_any: bool,
+    pub(super) has_spilled: bool,
     /// Whether pins were spilled since the current scan of the outbox began.
-    is_new: bool,
+    needs_rescan: bool,
 }
 
 /// Returns how many queued pins fit into a memory budget. A budget of zero means unlimited.
 pub(super) fn n_pins_in(memory_bytes: u64) -> usize {
     match memory_bytes {
         0 => usize::MAX,
-        bytes => usize::try_from(bytes / PIN_BYTES).unwrap_or(usize::MAX).max(N_LEAST),
+        bytes => usize::try_from(bytes / PIN_BYTES).unwrap_or(usize::MAX).max(MIN_QUEUED_PINS),
     }
 }
 
 /// Reloads spilled pins as capacity becomes available, until `stop` is cancelled.
 pub(super) async fn run(shared: Arc<Shared>, stop: CancellationToken) {
-    while stop.run_until_cancelled(shared.pins_put_off.notified()).await.is_some() {
-        if stop.run_until_cancelled(shared.take_up_pins()).await.is_none() {
+    while stop.run_until_cancelled(shared.pins_spilled.notified()).await.is_some() {
+        if stop.run_until_cancelled(shared.reload_pins()).await.is_none() {
             return;
         }
     }
@@ -58,79 +58,79 @@ pub(super) async fn run(shared: Arc<Shared>, stop: CancellationToken) {
 impl Tracker {
     /// Announces a bulk write of pins without calls to [`Tracker::sync`], so that they are reported as `pin_queued`.
     pub fn expect_pending(&self) {
-        self.shared.lock().put_off = PutOff { is_any: true, is_new: true };
+        self.shared.lock().spill = SpillState { has_spilled: true, needs_rescan: true };
     }
 
     /// Starts loading the pins of a bulk write from the outbox.
     pub fn sync_pending(&self) {
         self.expect_pending();
-        self.shared.remotes_put_off.notify_one();
-        self.shared.pins_put_off.notify_one();
+        self.shared.remotes_spilled.notify_one();
+        self.shared.pins_spilled.notify_one();
     }
 }
 
 impl Shared {
     /// Returns how many pins can be queued before one is rejected or spilled.
-    fn n_room(&self) -> usize {
+    fn capacity(&self) -> usize {
         self.n_waiting_max.min(self.n_queued_max)
     }
 
     /// Returns the target number of queued pins while reloading.
-    pub(super) fn n_from_disk(&self) -> usize {
-        self.n_room().min(N_FROM_DISK)
+    pub(super) fn reload_target(&self) -> usize {
+        self.capacity().min(RELOAD_TARGET)
     }
 
     /// Spills a pin if `n_waiting_max` pins are queued, and returns whether it did. A CID that already has an operation
     /// is never spilled.
-    pub(super) fn puts_off_pin(&self, cid: &Cid, n_waiting_max: usize) -> bool {
+    pub(super) fn spill_pin_if_full(&self, cid: &Cid, n_waiting_max: usize) -> bool {
         let mut state = self.lock();
-        let puts_off = state.ops.n_queued_pins() >= n_waiting_max && state.ops.get(cid).is_none();
-        if puts_off {
-            state.put_off = PutOff { is_any: true, is_new: true };
+        let is_spilled = state.ops.n_queued_pins() >= n_waiting_max && state.ops.get(cid).is_none();
+        if is_spilled {
+            state.spill = SpillState { has_spilled: true, needs_rescan: true };
             drop(state);
-            self.pins_put_off.notify_one();
+            self.pins_spilled.notify_one();
         }
-        puts_off
+        is_spilled
     }
 
     /// Returns whether a CID has an outbox row without a failure. If the CID has no operation, it is a spilled pin.
     pub(super) fn waits_on_disk(&self, cid: &Cid) -> bool {
-        matches!(self.journal.get(cid), Ok(Some(row)) if row.failure.is_none())
+        matches!(self.outbox.get(cid), Ok(Some(row)) if row.failure.is_none())
     }
 
-    async fn wait_for_room(&self) {
-        let mut n_max = self.n_from_disk();
+    async fn wait_for_capacity(&self) {
+        let mut n_max = self.reload_target();
         while self.lock().ops.n_queued_pins() > n_max / 2 {
-            if tokio::time::timeout(LONGEST_PAUSE, self.pins_left.notified()).await.is_err() {
-                n_max = self.n_room();
+            if tokio::time::timeout(DRAIN_TIMEOUT, self.pins_drained.notified()).await.is_err() {
+                n_max = self.capacity();
             }
         }
     }
 
     /// Loads one page of outbox rows that are not in the table yet, and returns the key to continue after. Performs
     /// blocking I/O.
-    fn take_up_page(&self, after: Option<&[u8]>) -> Result<Option<Vec<u8>>, store::Error> {
-        let (rows, last) = self.journal.rows(after, ROWS_PER_PAGE.min(self.n_room().div_ceil(2)))?;
+    fn reload_page(&self, after: Option<&[u8]>) -> Result<Option<Vec<u8>>, store::Error> {
+        let (rows, last) = self.outbox.rows(after, ROWS_PER_PAGE.min(self.capacity().div_ceil(2)))?;
         for (_, cid, row) in rows {
             let in_table = self.lock().ops.get(&cid).and_then(|operation| operation.noted_by);
-            if in_table.is_none() && self.is_for_others(&cid) {
+            if in_table.is_none() && self.is_remote_pin(&cid) {
                 // The `remotes` module handles other peers' pins in bulk, with one listing of the daemon.
                 continue;
             }
-            if in_table != Some(row.noted_by) && !self.journal.has_news(&cid, row.noted_by) {
-                self.sync_within(&cid, None, self.n_room());
+            if in_table != Some(row.noted_by) && !self.outbox.has_pending_outcome(&cid, row.noted_by) {
+                self.sync_within(&cid, None, self.capacity());
             }
         }
         Ok(last)
     }
 
-    async fn take_up_pins(self: &Arc<Self>) {
-        self.lock().put_off.is_new = false;
+    async fn reload_pins(self: &Arc<Self>) {
+        self.lock().spill.needs_rescan = false;
         let mut after = None;
         loop {
-            self.wait_for_room().await;
+            self.wait_for_capacity().await;
             let shared = Arc::clone(self);
-            let page = tokio::task::spawn_blocking(move || shared.take_up_page(after.as_deref()));
+            let page = tokio::task::spawn_blocking(move || shared.reload_page(after.as_deref()));
             match page.await {
                 Ok(Ok(Some(last))) => after = Some(last),
                 Ok(Ok(None)) => break,
@@ -140,6 +140,6 @@ impl Shared {
             }
         }
         let mut state = self.lock();
-        state.put_off.is_any = state.put_off.is_new;
+        state.spill.has_spilled = state.spill.needs_rescan;
     }
 }

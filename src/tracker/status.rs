@@ -11,12 +11,12 @@ use futures::stream::{self, BoxStream};
 use futures::{FutureExt as _, StreamExt, future};
 use tracing::error;
 
-use super::merge_join::{Beside, Next};
+use super::merge_join::{MergeJoin, Next};
 use super::operation::OpId;
-use super::{Error, Me, Shared, Tracker, UNEXPECTEDLY_UNPINNED};
+use super::{Error, LocalPeer, Shared, Tracker, UNEXPECTEDLY_UNPINNED};
 
 /// Statuses that require a scan of the pinset. Filters without them are normally served from the operation table.
-const OF_THE_PINSET: TrackerStatus = TrackerStatus(
+const NEEDS_PINSET: TrackerStatus = TrackerStatus(
     TrackerStatus::PINNED.0
         | TrackerStatus::UNEXPECTEDLY_UNPINNED.0
         | TrackerStatus::SHARDED.0
@@ -24,15 +24,15 @@ const OF_THE_PINSET: TrackerStatus = TrackerStatus(
 );
 
 /// Statuses that require the daemon's listing.
-const OF_THE_DAEMON: TrackerStatus =
+const NEEDS_DAEMON: TrackerStatus =
     TrackerStatus(TrackerStatus::PINNED.0 | TrackerStatus::UNEXPECTEDLY_UNPINNED.0);
 
 /// Additional statuses that require the daemon's listing if the daemon is a nested cluster.
-const OF_A_CLUSTER: TrackerStatus =
+const NEEDS_NESTED_CLUSTER: TrackerStatus =
     TrackerStatus(TrackerStatus::PIN_ERROR.0 | TrackerStatus::PIN_QUEUED.0 | TrackerStatus::PINNING.0);
 
 /// The generic error for a pin that failed in a nested cluster. A listing does not buffer the individual messages.
-const FAILED_BELOW: &str =
+const NESTED_PIN_FAILED: &str =
     "the cluster in place of the IPFS daemon failed to pin it; its own status says why";
 
 /// The pin types that are listed from the daemon. Shards are pinned recursively.
@@ -46,17 +46,17 @@ impl Tracker {
     pub async fn status(&self, cid: &Cid) -> PinInfo {
         let me = self.shared.me();
         match self.shared.look_up(&me, cid) {
-            Known::Status(info) => info,
-            Known::Pin(pin) => self.shared.ask_daemon(&me, pin).await,
+            LocalStatus::Status(info) => info,
+            LocalStatus::Pin(pin) => self.shared.query_daemon(&me, pin).await,
         }
     }
 
     /// Returns the statuses of up to a few dozen CIDs, in order. Recursive pins need only one request if none is lost.
     pub async fn statuses(&self, cids: &[Cid]) -> Vec<PinInfo> {
         let (shared, me) = (&self.shared, &self.shared.me());
-        let known: Vec<Known> = cids.iter().map(|cid| shared.look_up(me, cid)).collect();
-        let recursive = known.iter().filter_map(|known| match known {
-            Known::Pin(pin) if pin.max_depth != 0 => Some(pin.cid),
+        let local: Vec<LocalStatus> = cids.iter().map(|cid| shared.look_up(me, cid)).collect();
+        let recursive = local.iter().filter_map(|local| match local {
+            LocalStatus::Pin(pin) if pin.max_depth != 0 => Some(pin.cid),
             _ => None,
         });
         let recursive: Vec<Cid> = recursive.collect();
@@ -64,12 +64,12 @@ impl Tracker {
         let are_held = !shared.ipfs.is_cluster()
             && matches!(shared.ipfs.holds_all(&recursive, -1).await, Ok(true))
             && !shared.ipfs.is_cluster();
-        let statuses = known.into_iter().map(|known| match known {
-            Known::Status(info) => future::ready(info).left_future(),
-            Known::Pin(pin) if are_held && pin.max_depth != 0 => {
-                future::ready(me.about_pin(pin, TrackerStatus::PINNED)).left_future()
+        let statuses = local.into_iter().map(|local| match local {
+            LocalStatus::Status(info) => future::ready(info).left_future(),
+            LocalStatus::Pin(pin) if are_held && pin.max_depth != 0 => {
+                future::ready(me.pin_info(pin, TrackerStatus::PINNED)).left_future()
             }
-            Known::Pin(pin) => Box::pin(shared.ask_daemon(me, pin)).right_future(),
+            LocalStatus::Pin(pin) => Box::pin(shared.query_daemon(me, pin)).right_future(),
         });
         future::join_all(statuses).await
     }
@@ -84,54 +84,54 @@ impl Tracker {
     /// affected pins as `cluster_error`.
     pub fn status_of_pinset(&self) -> BoxStream<'static, Result<PinInfo, Error>> {
         let mut list = List::new(Arc::clone(&self.shared), TrackerStatus::UNDEFINED);
-        list.is_whole = true;
+        list.tolerates_daemon_failure = true;
         list.into_stream()
     }
 }
 
 /// The result of looking up a CID in the operation table and the pinset.
-enum Known {
+enum LocalStatus {
     Status(PinInfo),
     /// The pin is allocated to this peer and has no operation, so its status depends on the daemon.
     Pin(Pin),
 }
 
 impl Shared {
-    fn look_up(&self, me: &Me, cid: &Cid) -> Known {
+    fn look_up(&self, me: &LocalPeer, cid: &Cid) -> LocalStatus {
         let (are_all_in_table, retained) = {
             let state = self.lock();
             let retained = state.retained.get(cid);
             if let Some(operation) = state.ops.get(cid) {
-                return Known::Status(with_retention(me.about_operation(operation), retained));
+                return LocalStatus::Status(with_retention(me.operation_info(operation), retained));
             }
-            (!state.put_off.is_any, retained)
+            (!state.spill.has_spilled, retained)
         };
-        Known::Status(match self.pinset.get(cid) {
+        LocalStatus::Status(match self.pinset.get(cid) {
             Ok(Some(pin)) => match self.status_by_pin(&pin) {
-                Some(status) => with_retention(me.about_pin(pin, status), retained),
+                Some(status) => with_retention(me.pin_info(pin, status), retained),
                 None if !are_all_in_table && self.waits_on_disk(cid) => {
-                    me.about_pin(pin, TrackerStatus::PIN_QUEUED)
+                    me.pin_info(pin, TrackerStatus::PIN_QUEUED)
                 }
-                None => return Known::Pin(pin),
+                None => return LocalStatus::Pin(pin),
             },
-            Ok(None) => me.about_cid(*cid, TrackerStatus::UNPINNED),
+            Ok(None) => me.cid_info(*cid, TrackerStatus::UNPINNED),
             Err(e) => {
                 error!(target: "pintracker", %cid, "{e}");
-                with_error(me.about_cid(*cid, TrackerStatus::CLUSTER_ERROR), e.to_string())
+                with_error(me.cid_info(*cid, TrackerStatus::CLUSTER_ERROR), e.to_string())
             }
         })
     }
 
-    async fn ask_daemon(&self, me: &Me, pin: Pin) -> PinInfo {
+    async fn query_daemon(&self, me: &LocalPeer, pin: Pin) -> PinInfo {
         let cid = pin.cid;
         match self.ipfs.pin_state(&cid, pin.max_depth).await {
             Ok((held, reason)) => match held.to_tracker_status() {
-                TrackerStatus::UNPINNED => self.about_lost(me, pin),
-                status => with_error(me.about_pin(pin, status), reason),
+                TrackerStatus::UNPINNED => self.lost_pin_info(me, pin),
+                status => with_error(me.pin_info(pin, status), reason),
             },
             Err(e) => {
                 error!(target: "pintracker", %cid, "{e}");
-                with_error(me.about_pin(pin, TrackerStatus::CLUSTER_ERROR), e.to_string())
+                with_error(me.pin_info(pin, TrackerStatus::CLUSTER_ERROR), e.to_string())
             }
         }
     }
@@ -148,9 +148,9 @@ impl Shared {
     }
 
     /// Builds the status of a pin that the daemon has lost, and records that a loss was seen.
-    fn about_lost(&self, me: &Me, pin: Pin) -> PinInfo {
+    fn lost_pin_info(&self, me: &LocalPeer, pin: Pin) -> PinInfo {
         self.has_seen_loss.store(true, Ordering::Relaxed);
-        with_error(me.about_pin(pin, TrackerStatus::UNEXPECTEDLY_UNPINNED), UNEXPECTEDLY_UNPINNED.to_owned())
+        with_error(me.pin_info(pin, TrackerStatus::UNEXPECTEDLY_UNPINNED), UNEXPECTEDLY_UNPINNED.to_owned())
     }
 }
 
@@ -177,30 +177,30 @@ type Page = Vec<Result<PinInfo, Error>>;
 /// The state of a status listing in progress.
 struct List {
     shared: Arc<Shared>,
-    me: Me,
+    me: LocalPeer,
     filter: TrackerStatus,
     stage: Stage,
     /// The newest operation id that the operations stage covered, if that stage ran. Used to avoid duplicates.
     listed_until: Option<OpId>,
     /// Whether the listing continues if the daemon fails.
-    is_whole: bool,
+    tolerates_daemon_failure: bool,
     /// The error that ended the daemon's listing.
     daemon_failure: Option<String>,
-    _listing: Listing,
+    _listing: ListingGuard,
 }
 
 /// A guard for the duration of a daemon listing. While it exists, the table remembers the pins that finish, because the
 /// listing may not include them.
-pub(super) struct Listing(Arc<Shared>);
+pub(super) struct ListingGuard(Arc<Shared>);
 
-impl Listing {
+impl ListingGuard {
     pub(super) fn begin(shared: Arc<Shared>) -> Self {
         shared.lock().ops.list_begins();
         Self(shared)
     }
 }
 
-impl Drop for Listing {
+impl Drop for ListingGuard {
     fn drop(&mut self) {
         self.0.lock().ops.list_ends();
     }
@@ -210,7 +210,7 @@ enum Stage {
     /// Lists the operation table, continuing after this id.
     Operations(Option<OpId>),
     /// Joins the pinset with the daemon's listing.
-    Beside(Box<Beside>),
+    MergeJoin(Box<MergeJoin>),
     /// Lists the pinset without contacting the daemon.
     Pinset(BoxStream<'static, Result<Vec<Pin>, state::Error>>),
     /// The listing has ended.
@@ -219,24 +219,24 @@ enum Stage {
 
 impl List {
     fn new(shared: Arc<Shared>, filter: TrackerStatus) -> Self {
-        let stage = if !filter.matches(OF_THE_PINSET) {
+        let stage = if !filter.matches(NEEDS_PINSET) {
             Stage::Operations(None)
-        } else if filter.matches(OF_THE_DAEMON) {
-            Stage::beside(&shared)
+        } else if filter.matches(NEEDS_DAEMON) {
+            Stage::merge_join(&shared)
         } else if filter == TrackerStatus::SHARDED {
             let types = PinTypes(PinType::Meta.bit());
             Stage::Pinset(shared.pinset.pages_of(PinQuery { types, ..PinQuery::default() }))
         } else {
             Stage::Pinset(shared.pinset.pages())
         };
-        let (listing, me) = (Listing::begin(Arc::clone(&shared)), shared.me());
+        let (listing, me) = (ListingGuard::begin(Arc::clone(&shared)), shared.me());
         Self {
             shared,
             me,
             filter,
             stage,
             listed_until: None,
-            is_whole: false,
+            tolerates_daemon_failure: false,
             daemon_failure: None,
             _listing: listing,
         }
@@ -256,29 +256,30 @@ impl List {
         match &mut self.stage {
             Stage::Operations(after) => {
                 let state = self.shared.lock();
-                let (page, next) = state.ops.page(*after, N_PER_PAGE, self.filter, |operation| {
-                    Ok(self.me.about_operation(operation))
-                });
+                let (page, next) = state
+                    .ops
+                    .page(*after, N_PER_PAGE, self.filter, |operation| Ok(self.me.operation_info(operation)));
                 self.listed_until = Some(state.ops.newest());
-                let waits_on_disk = state.put_off.is_any;
+                let waits_on_disk = state.spill.has_spilled;
                 drop(state);
                 self.stage = match next {
                     Some(id) => Stage::Operations(Some(id)),
-                    None if self.shared.ipfs.is_cluster() && self.filter.matches(OF_A_CLUSTER) => {
-                        Stage::beside(&self.shared)
+                    None if self.shared.ipfs.is_cluster() && self.filter.matches(NEEDS_NESTED_CLUSTER) => {
+                        Stage::merge_join(&self.shared)
                     }
                     None if waits_on_disk && self.filter.matches(TrackerStatus::PIN_QUEUED) => {
-                        Stage::beside(&self.shared)
+                        Stage::merge_join(&self.shared)
                     }
                     None => Stage::Done,
                 };
                 Some(page)
             }
-            Stage::Beside(beside) => match beside.next(&self.shared).await {
+            Stage::MergeJoin(join) => match join.next(&self.shared).await {
                 Next::Progress => Some(Vec::new()),
                 Next::Pins(pins) => {
                     let (me, filter) = (&self.me, self.filter);
-                    let mut page = self.shared.join(me, filter, Some(&mut **beside), pins, self.listed_until);
+                    let mut page =
+                        self.shared.statuses_of_page(me, filter, Some(&mut **join), pins, self.listed_until);
                     if let Some(cause) = &self.daemon_failure {
                         page.iter_mut().flatten().for_each(|info| without_daemon(info, cause));
                     }
@@ -286,9 +287,9 @@ impl List {
                 }
                 Next::DaemonFailed(e) => {
                     error!(target: "pintracker", "could not get pinset from IPFS: {e}");
-                    if self.is_whole {
+                    if self.tolerates_daemon_failure {
                         self.daemon_failure = Some(e.to_string());
-                        beside.forget_daemon();
+                        join.abandon_listing();
                         return Some(Vec::new());
                     }
                     self.stage = Stage::Done;
@@ -296,12 +297,14 @@ impl List {
                 }
                 Next::PinsetFailed(e) => Some(self.fail(e)),
                 Next::End => {
-                    self.shared.n_held.store(beside.n_held_max(), Ordering::Relaxed);
+                    self.shared.n_held.store(join.n_held_max(), Ordering::Relaxed);
                     None
                 }
             },
             Stage::Pinset(pages) => match pages.next().await? {
-                Ok(pins) => Some(self.shared.join(&self.me, self.filter, None, pins, self.listed_until)),
+                Ok(pins) => {
+                    Some(self.shared.statuses_of_page(&self.me, self.filter, None, pins, self.listed_until))
+                }
                 Err(e) => Some(self.fail(e)),
             },
             Stage::Done => None,
@@ -317,19 +320,19 @@ impl List {
 }
 
 impl Stage {
-    fn beside(shared: &Shared) -> Self {
-        Self::Beside(Box::new(Beside::new(shared, shared.n_held.load(Ordering::Relaxed))))
+    fn merge_join(shared: &Shared) -> Self {
+        Self::MergeJoin(Box::new(MergeJoin::new(shared, shared.n_held.load(Ordering::Relaxed))))
     }
 }
 
 impl Shared {
     /// Returns the statuses of `pins` that match `filter`, in order. Skips operations that were already listed, and
     /// defers pins that the daemon may still list.
-    fn join(
+    fn statuses_of_page(
         &self,
-        me: &Me,
+        me: &LocalPeer,
         filter: TrackerStatus,
-        mut beside: Option<&mut Beside>,
+        mut join: Option<&mut MergeJoin>,
         pins: Vec<Pin>,
         listed_until: Option<OpId>,
     ) -> Page {
@@ -342,32 +345,32 @@ impl Shared {
                 // filter.
                 let is_listed = state.ops.id(&pin.cid) <= listed_until;
                 if !is_listed && operation.status().matches(filter) {
-                    items.push(Ok(with_retention(
-                        me.about_operation(operation),
-                        state.retained.get(&pin.cid),
-                    )));
+                    items
+                        .push(Ok(with_retention(me.operation_info(operation), state.retained.get(&pin.cid))));
                 }
                 continue;
             }
-            let listed = || beside.as_mut().and_then(|beside| beside.take(&pin.cid));
+            let listed = || join.as_mut().and_then(|join| join.take(&pin.cid));
             let status = match self.status_by_pin(&pin).or_else(listed) {
                 Some(status) => status,
                 None if state.ops.has_finished(&pin.cid) => TrackerStatus::PINNED,
-                None if beside.as_mut().is_some_and(|beside| beside.waits_for(&pin.cid)) => continue,
-                None if state.put_off.is_any && self.waits_on_disk(&pin.cid) => TrackerStatus::PIN_QUEUED,
+                None if join.as_mut().is_some_and(|join| join.defer(&pin.cid)) => continue,
+                None if state.spill.has_spilled && self.waits_on_disk(&pin.cid) => TrackerStatus::PIN_QUEUED,
                 None => TrackerStatus::UNEXPECTEDLY_UNPINNED,
             };
             if !status.matches(filter) {
                 continue;
             }
             items.push(Ok(match status {
-                TrackerStatus::UNEXPECTEDLY_UNPINNED => self.about_lost(me, pin),
-                TrackerStatus::PIN_ERROR => with_error(me.about_pin(pin, status), FAILED_BELOW.to_owned()),
+                TrackerStatus::UNEXPECTEDLY_UNPINNED => self.lost_pin_info(me, pin),
+                TrackerStatus::PIN_ERROR => {
+                    with_error(me.pin_info(pin, status), NESTED_PIN_FAILED.to_owned())
+                }
                 TrackerStatus::REMOTE => {
                     let retained = state.retained.get(&pin.cid);
-                    with_retention(me.about_pin(pin, status), retained)
+                    with_retention(me.pin_info(pin, status), retained)
                 }
-                status => me.about_pin(pin, status),
+                status => me.pin_info(pin, status),
             }));
         }
         items

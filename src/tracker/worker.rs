@@ -27,7 +27,7 @@ const N_UNPIN_WORKERS: usize = 1;
 const N_RETRIES_PER_PAGE: usize = 256;
 
 /// Maximum sleep of the retry task. Retry times use the wall clock, which can be adjusted.
-const LONGEST_SLEEP: Duration = Duration::from_mins(1);
+const MAX_SLEEP: Duration = Duration::from_mins(1);
 
 /// How long a pin may go without a new block while it keeps other requests from the daemon's GC lock.
 const STALLED_AFTER: std::time::Duration = std::time::Duration::from_secs(1);
@@ -53,18 +53,18 @@ impl Shared {
     async fn retry_when_due(&self) {
         loop {
             // While the daemon is unreachable, one `id` probe replaces the retries of all failed operations.
-            if self.is_daemon_away.load(Ordering::Relaxed)
+            if self.is_daemon_unreachable.load(Ordering::Relaxed)
                 && matches!(self.ipfs.id().await, Err(kubo::Error::Unreachable { .. }))
             {
-                tokio::time::sleep(self.daemon_pause.to_std()).await;
+                tokio::time::sleep(self.probe_interval.to_std()).await;
                 continue;
             }
-            self.is_daemon_away.store(false, Ordering::Relaxed);
+            self.is_daemon_unreachable.store(false, Ordering::Relaxed);
             let now = Time::now();
             let (lanes, next_at) = self.lock().ops.retry_due(N_RETRIES_PER_PAGE, now);
             lanes.into_iter().for_each(|lane| self.waiters(lane).notify_one());
-            let pause = next_at.map_or(LONGEST_SLEEP.0, |at| at.unix_nanos() - now.unix_nanos());
-            let pause = Duration(pause.clamp(0, LONGEST_SLEEP.0)).to_std();
+            let pause = next_at.map_or(MAX_SLEEP.0, |at| at.unix_nanos() - now.unix_nanos());
+            let pause = Duration(pause.clamp(0, MAX_SLEEP.0)).to_std();
             tokio::select! {
                 () = tokio::time::sleep(pause) => {}
                 () = self.next_retry_changed.notified() => {}
@@ -94,7 +94,7 @@ impl Run {
 }
 
 /// The result of the part of a job that can be aborted.
-enum Worked {
+enum WorkResult {
     Done,
     /// The daemon keeps a replica of a pin that is allocated to other peers.
     Retained(Retention),
@@ -126,13 +126,13 @@ impl Worker {
             () = self.has_to_yield(job, run) => return self.on_yield(job),
             () = self.blocks_others(run), if job.kind == Kind::Pin => return self.on_yield(job),
         };
-        if matches!(result, Ok(Worked::HandedOver)) {
+        if matches!(result, Ok(WorkResult::HandedOver)) {
             let released =
                 Box::pin(self.shared.release(cid, |state| state.ops.id(cid) == Some(job.id))).await;
-            result = released.map(|()| Worked::Done);
+            result = released.map(|()| WorkResult::Done);
         }
         match result {
-            Ok(Worked::Retained(retention)) => self.on_retained(job, retention),
+            Ok(WorkResult::Retained(retention)) => self.on_retained(job, retention),
             result => self.on_done(job, result.err().map(Failure::from), run),
         }
     }
@@ -146,8 +146,9 @@ impl Worker {
                     if state.ops.has_jobs(self.lane) {
                         waiters.notify_one();
                     }
-                    if state.put_off.is_any && state.ops.n_queued_pins() == self.shared.n_from_disk() / 2 {
-                        self.shared.pins_left.notify_one();
+                    if state.spill.has_spilled && state.ops.n_queued_pins() == self.shared.reload_target() / 2
+                    {
+                        self.shared.pins_drained.notify_one();
                     }
                     if let Some(operation) = state.ops.get(&job.pin.cid) {
                         self.shared.report(operation);
@@ -163,7 +164,7 @@ impl Worker {
 
     /// Runs the abortable part of a job. Rare paths are boxed to keep the future small, because it is moved for every
     /// job.
-    async fn work(&self, job: &Job, progress: &kubo::Progress) -> Result<Worked, kubo::Error> {
+    async fn work(&self, job: &Job, progress: &kubo::Progress) -> Result<WorkResult, kubo::Error> {
         let (ipfs, cid) = (&self.shared.ipfs, &job.pin.cid);
         debug!(target: "pintracker", %cid, kind = ?job.kind, "asking the daemon");
         self.shared.wait_for_release(cid).await;
@@ -176,18 +177,18 @@ impl Worker {
             Kind::Unpin => ipfs.unpin(cid).await?,
             Kind::Remote => return Box::pin(self.check_handover(&job.pin)).await,
         }
-        Ok(Worked::Done)
+        Ok(WorkResult::Done)
     }
 
     /// Applies the handover rule to a remote pin. Other peers are contacted only if the daemon has the pin.
-    async fn check_handover(&self, pin: &Pin) -> Result<Worked, kubo::Error> {
+    async fn check_handover(&self, pin: &Pin) -> Result<WorkResult, kubo::Error> {
         let shared = &self.shared;
         shared.protect_late(pin).await?;
         if !shared.ipfs.has_pin(&pin.cid).await? {
             shared.ipfs.on_unpinned(&pin.cid);
-            return Ok(Worked::Done);
+            return Ok(WorkResult::Done);
         }
-        Ok(shared.retention_of(pin).await.map_or(Worked::HandedOver, Worked::Retained))
+        Ok(shared.retention_of(pin).await.map_or(WorkResult::HandedOver, WorkResult::Retained))
     }
 
     /// Waits until the job's pin is stalled while another request waits for the GC lock. Kubo holds that lock during a
@@ -208,11 +209,11 @@ impl Worker {
         let (shared, cid) = (&self.shared, job.pin.cid);
         let mut state = shared.lock();
         state.running.remove(&job.id);
-        shared.remote_left.notify_one();
-        let had_failed = state.ops.by_id(job.id).is_some_and(|operation| operation.trouble.is_some());
+        shared.remote_finished.notify_one();
+        let had_failed = state.ops.by_id(job.id).is_some_and(|operation| operation.retry_state.is_some());
         let Finished::Done { noted_by } = state.ops.finish(job.id, None, Time::now(), 0.0) else { return };
         if let Some(noted_by) = noted_by.filter(|_| had_failed) {
-            shared.journal.keep(&cid, Row { noted_by, failure: None });
+            shared.outbox.update(&cid, Row { noted_by, failure: None });
         }
         let waits_for = retention.describe(ToString::to_string);
         if state.retained.insert(cid, retention, Instant::now()) {
@@ -224,12 +225,12 @@ impl Worker {
     /// Resolves when the job must yield its worker. Never resolves once the pin has received its first block.
     async fn has_to_yield(&self, job: &Job, run: &Run) {
         loop {
-            let look_after = self.shared.lock().ops.first_look();
-            tokio::time::sleep(look_after.to_std()).await;
+            let time_slice = self.shared.lock().ops.time_slice();
+            tokio::time::sleep(time_slice.to_std()).await;
             let mut state = self.shared.lock();
             if run.progress.has_begun.load(Ordering::Relaxed) {
                 if !run.is_counted.swap(true, Ordering::Relaxed) {
-                    state.ops.started_after(run.lasted());
+                    state.ops.record_first_block_time(run.lasted());
                 }
                 break;
             }
@@ -251,24 +252,24 @@ impl Worker {
     }
 
     fn on_done(&self, job: &Job, failure: Option<Failure>, run: &Run) {
-        let is_away = failure.as_ref().is_some_and(|failure| failure.cause == Cause::NotTried);
-        self.shared.is_daemon_away.store(is_away, Ordering::Relaxed);
-        let chance = rand::rng().random_range(0.0..1.0);
+        let is_unreachable = failure.as_ref().is_some_and(|failure| failure.cause == Cause::NotTried);
+        self.shared.is_daemon_unreachable.store(is_unreachable, Ordering::Relaxed);
+        let jitter = rand::rng().random_range(0.0..1.0);
         let mut state = self.shared.lock();
         state.running.remove(&job.id);
         if job.kind == Kind::Remote {
-            self.shared.remote_left.notify_one();
+            self.shared.remote_finished.notify_one();
         }
         if failure.is_none() && !run.is_counted.load(Ordering::Relaxed) {
-            state.ops.started_after(run.lasted());
+            state.ops.record_first_block_time(run.lasted());
         }
         let cid = &job.pin.cid;
-        match state.ops.finish(job.id, failure, Time::now(), chance) {
+        match state.ops.finish(job.id, failure, Time::now(), jitter) {
             Finished::Done { noted_by } => {
                 match noted_by {
-                    Some(noted_by) if job.kind == Kind::Pin => self.shared.journal.settle(cid, noted_by),
+                    Some(noted_by) if job.kind == Kind::Pin => self.shared.outbox.ack(cid, noted_by),
                     Some(_) if self.shared.aborted_pins.contains(cid) => {}
-                    Some(noted_by) => self.shared.journal.settle_unpin(cid, noted_by),
+                    Some(noted_by) => self.shared.outbox.ack_unpin(cid, noted_by),
                     None => {}
                 }
                 let status = match job.kind {
@@ -286,7 +287,7 @@ impl Worker {
             Finished::Failed => {
                 if let Some(operation) = state.ops.get(cid) {
                     self.shared.report(operation);
-                    self.shared.journal.keep(cid, operation.to_row());
+                    self.shared.outbox.update(cid, operation.to_row());
                 }
                 self.shared.on_failure(state);
             }

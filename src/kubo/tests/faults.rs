@@ -6,7 +6,7 @@ const HEAD: &[u8] =
     b"HTTP/1.1 200 OK\r\nContent-Type: application/json\r\nTransfer-Encoding: chunked\r\n\r\n";
 
 #[tokio::test]
-async fn an_update_that_sends_nothing_is_ended_and_becomes_a_pin() {
+async fn stalled_update_falls_back_to_pin_add() {
     let stall = Duration::from_millis(300);
     let (kubo, client) = fake_with(|options| options.pin_timeout = stall).await;
     kubo.set_pinned(ALPHA, "recursive");
@@ -33,7 +33,7 @@ async fn an_update_that_sends_nothing_is_ended_and_becomes_a_pin() {
 }
 
 #[tokio::test]
-async fn an_update_to_a_root_that_no_peer_has_is_not_begun() {
+async fn update_is_not_started_if_root_is_unavailable() {
     let (kubo, client) = fake_with(|options| options.pin_timeout = Duration::from_millis(300)).await;
     kubo.set_pinned(ALPHA, "recursive");
     kubo.set_rules(vec![Rule::new("block/stat", vec![Part::Hang])]);
@@ -45,7 +45,7 @@ async fn an_update_to_a_root_that_no_peer_has_is_not_begun() {
 }
 
 #[tokio::test]
-async fn a_daemon_that_refuses_blocks_unread_has_its_answer_passed_on() {
+async fn early_upload_rejection_is_reported() {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = format!("/ip4/127.0.0.1/tcp/{}", listener.local_addr().unwrap().port());
     std::thread::spawn(move || {
@@ -58,9 +58,9 @@ async fn a_daemon_that_refuses_blocks_unread_has_its_answer_passed_on() {
             }
             let body = "{\"Message\":\"no space left on device\",\"Code\":0,\"Type\":\"error\"}";
             let length = body.len();
-            let answer =
+            let response =
                 format!("HTTP/1.1 500 X\r\nConnection: close\r\nContent-Length: {length}\r\n\r\n{body}");
-            stream.write_all(answer.as_bytes()).unwrap();
+            stream.write_all(response.as_bytes()).unwrap();
         }
     });
     let (kubo, _) = fake().await;
@@ -79,7 +79,7 @@ async fn a_daemon_that_refuses_blocks_unread_has_its_answer_passed_on() {
 }
 
 #[tokio::test]
-async fn the_token_is_sent_to_the_daemon_alone() {
+async fn token_is_not_sent_to_redirect_targets() {
     let (kubo, client) = fake_with(|options| options.api_auth = ApiAuth::new("bearer:s3cret")).await;
     client.id().await.unwrap();
     let elsewhere = FakeKubo::start().await.unwrap();
@@ -100,25 +100,25 @@ async fn the_token_is_sent_to_the_daemon_alone() {
 }
 
 #[tokio::test]
-async fn roots_are_pinned_by_the_hold_or_it_reports_what_is_missing() {
+async fn gc_lock_pins_roots_or_reports_missing_blocks() {
     let (kubo, client) = fake().await;
     let limit = Duration::from_secs(20);
     let roots = [cid(ALPHA), cid(BRAVO_RAW)];
-    client.hold(limit).await.keep(&roots, 10).await.unwrap();
+    client.lock_gc(limit).await.pin_roots(&roots, 10).await.unwrap();
     assert_eq!(kubo.saw(""), ["POST /api/v0/dag/import?pin-roots=true"]);
     assert!(kubo.pins().contains_key(ALPHA) && kubo.pins().contains_key(BRAVO_RAW));
 
     let line = format!("{{\"Root\":{{\"Cid\":{{\"/\":\"{ALPHA}\"}},\"PinErrorMsg\":\"it is gone\"}}}}\n");
     kubo.set_rules(vec![Rule::stream("dag/import", &[&line], None)]);
-    let failure = client.hold(limit).await.keep(&roots[..1], 10).await.unwrap_err().to_string();
+    let failure = client.lock_gc(limit).await.pin_roots(&roots[..1], 10).await.unwrap_err().to_string();
     assert!(failure.ends_with("Message: it is gone"), "{failure}");
     kubo.set_rules(vec![Rule::stream("dag/import", &[], None)]);
-    let failure = client.hold(limit).await.keep(&roots, 10).await.unwrap_err().to_string();
+    let failure = client.lock_gc(limit).await.pin_roots(&roots, 10).await.unwrap_err().to_string();
     assert_eq!(failure, "dag/import: 0 of 2 roots were pinned");
 }
 
 #[tokio::test]
-async fn a_daemon_that_cannot_be_held_is_asked_whether_all_is_there() {
+async fn daemon_without_dag_import_gets_offline_pin_add() {
     // This server rejects `dag/import` with 404 before it reads the body.
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = format!("/ip4/127.0.0.1/tcp/{}", listener.local_addr().unwrap().port());
@@ -140,15 +140,15 @@ async fn a_daemon_that_cannot_be_held_is_asked_whether_all_is_there() {
             };
             lines.send(head.lines().next().unwrap_or_default().to_owned()).unwrap();
             let length = body.len();
-            let answer =
+            let response =
                 format!("HTTP/1.1 {status}\r\nConnection: close\r\nContent-Length: {length}\r\n\r\n{body}");
-            stream.write_all(answer.as_bytes()).unwrap();
+            stream.write_all(response.as_bytes()).unwrap();
         }
     });
     let (kubo, _) = fake().await;
     let client = Client::with_options(Options { node_multiaddress: address, ..options(&kubo) }).unwrap();
-    let hold = client.hold(Duration::from_secs(20)).await;
-    let failure = hold.keep(&[cid(ALPHA)], 10).await.unwrap_err().to_string();
+    let lock = client.lock_gc(Duration::from_secs(20)).await;
+    let failure = lock.pin_roots(&[cid(ALPHA)], 10).await.unwrap_err().to_string();
     assert!(failure.ends_with("not found locally (offline)"), "{failure}");
     let seen: Vec<String> = seen.try_iter().collect();
     assert!(seen[0].contains("dag/import") && seen[1].contains("recursive=true&offline=true"), "{seen:?}");

@@ -12,7 +12,7 @@ fn chunk(text: &str) -> Part {
 // The following tests check pinning.
 
 #[tokio::test]
-async fn what_the_daemon_already_holds_is_not_pinned_again() {
+async fn existing_pin_is_not_added_again() {
     let (kubo, client) = fake_with(|options| options.informer_trigger_interval = 1).await;
     kubo.set_pinned(ALPHA, "recursive");
     kubo.set_pinned(BRAVO, "direct");
@@ -23,7 +23,7 @@ async fn what_the_daemon_already_holds_is_not_pinned_again() {
 }
 
 #[tokio::test]
-async fn a_pin_that_cannot_be_looked_up_is_not_added() {
+async fn pin_fails_if_its_lookup_fails() {
     let (kubo, client) = fake().await;
     for message in ["something else", "is not pinned at all"] {
         let body = format!("{{\"Message\":\"{message}\",\"Code\":0,\"Type\":\"error\"}}");
@@ -36,7 +36,7 @@ async fn a_pin_that_cannot_be_looked_up_is_not_added() {
 }
 
 #[tokio::test]
-async fn the_first_ten_origins_are_connected_and_let_go_at_the_end() {
+async fn first_ten_origins_are_dialed_until_pin_ends() {
     let (kubo, client) = fake().await;
     let mut pin = pin(ALPHA, -1);
     let origins = (1..=12).map(|port| format!("/ip4/127.0.0.1/tcp/{port}").parse().unwrap());
@@ -57,7 +57,7 @@ async fn the_first_ten_origins_are_connected_and_let_go_at_the_end() {
 }
 
 #[tokio::test]
-async fn a_pin_is_updated_only_from_what_is_held_recursively() {
+async fn pin_update_requires_recursive_source_pin() {
     let (kubo, client) = fake().await;
     let mut pin = pin(BRAVO, -1);
     pin.options.pin_update = Some(cid(ALPHA));
@@ -79,7 +79,7 @@ async fn a_pin_is_updated_only_from_what_is_held_recursively() {
 }
 
 #[tokio::test]
-async fn answers_to_pin_add_decide_what_becomes_of_a_pin() {
+async fn pin_add_responses_map_to_results() {
     let (kubo, client) = fake().await;
     let path = format!("pin/add?arg={ALPHA}&recursive=true&progress=true");
     let daemon = |code: u16, message: &str| format!("IPFS error ({path}). Code: {code}. Message: {message}");
@@ -145,7 +145,7 @@ async fn answers_to_pin_add_decide_what_becomes_of_a_pin() {
 }
 
 #[tokio::test]
-async fn a_pin_without_progress_is_ended() {
+async fn pin_without_progress_times_out() {
     let stall = Duration::from_millis(700);
     let (kubo, client) = fake_with(|options| options.pin_timeout = stall).await;
     let url = format!("http://{}/api/v0/pin/add?arg={ALPHA}&recursive=true&progress=true", kubo.authority());
@@ -169,7 +169,7 @@ async fn a_pin_without_progress_is_ended() {
 }
 
 #[tokio::test]
-async fn a_pin_with_progress_goes_on_for_many_limits() {
+async fn pin_with_progress_outlasts_pin_timeout() {
     let stall = Duration::from_millis(1000);
     let (kubo, client) = fake_with(|options| options.pin_timeout = stall).await;
     let mut parts = vec![Part::Bytes(HEAD.to_vec())];
@@ -184,7 +184,7 @@ async fn a_pin_with_progress_goes_on_for_many_limits() {
 }
 
 #[tokio::test]
-async fn without_a_stall_limit_a_pin_may_be_silent() {
+async fn zero_pin_timeout_disables_stall_detection() {
     let (kubo, client) = fake_with(|options| options.pin_timeout = Duration::ZERO).await;
     let end = Part::Bytes(b"0\r\n\r\n".to_vec());
     let parts = vec![Part::Bytes(HEAD.to_vec()), Part::Pause(Duration::from_millis(50)), end];
@@ -195,7 +195,7 @@ async fn without_a_stall_limit_a_pin_may_be_silent() {
 // The following tests check unpinning and listing.
 
 #[tokio::test]
-async fn answers_to_pin_rm_decide_what_becomes_of_an_unpin() {
+async fn pin_rm_responses_map_to_results() {
     let (kubo, client) = fake().await;
     client.unpin(&cid(ALPHA)).await.unwrap();
     let body = "{\"Message\":\"not pinned or pinned indirectly, really\",\"Code\":0,\"Type\":\"error\"}";
@@ -213,7 +213,7 @@ async fn answers_to_pin_rm_decide_what_becomes_of_an_unpin() {
 }
 
 #[tokio::test]
-async fn answers_to_pin_ls_of_one_cid_are_statuses() {
+async fn pin_ls_responses_map_to_statuses() {
     let (kubo, client) = fake().await;
     let line = |kind: &str| format!("{{\"Cid\":\"{ALPHA}\",\"Type\":\"{kind}\"}}\n");
     let path = format!("pin/ls?stream=true&arg={ALPHA}&type=recursive");
@@ -228,8 +228,8 @@ async fn answers_to_pin_ls_of_one_cid_are_statuses() {
         ("not json".into(), Err("invalid character 'o' in literal null (expecting 'u')")),
     ] {
         kubo.set_rules(vec![Rule::reply("pin/ls", "200 OK", &body)]);
-        let answer = client.pin_ls_cid(&cid(ALPHA), -1).await.map_err(|failure| failure.to_string());
-        assert_eq!(answer, expected.map_err(str::to_owned), "{body}");
+        let response = client.pin_ls_cid(&cid(ALPHA), -1).await.map_err(|failure| failure.to_string());
+        assert_eq!(response, expected.map_err(str::to_owned), "{body}");
     }
     for message in ["path 'x' is not pinned", "Error: path 'x' is not pinned"] {
         let body = format!("{{\"message\":\"{message}\"}}");
@@ -242,7 +242,7 @@ async fn answers_to_pin_ls_of_one_cid_are_statuses() {
 }
 
 #[tokio::test]
-async fn a_listing_delivers_what_came_before_its_failure() {
+async fn listing_yields_pins_before_its_error() {
     let (kubo, client) = fake().await;
     let line = format!("{{\"Cid\":\"{ALPHA}\",\"Type\":\"recursive\"}}\n");
     for (rule, expected) in [
@@ -281,7 +281,7 @@ async fn a_listing_delivers_what_came_before_its_failure() {
 }
 
 #[tokio::test]
-async fn a_long_listing_is_read_whole_and_in_order() {
+async fn long_listing_is_complete_and_ordered() {
     let (kubo, client) = fake().await;
     let n_pins = 20_000;
     let mut body = String::new();
@@ -303,7 +303,7 @@ async fn a_long_listing_is_read_whole_and_in_order() {
 // The following tests check the configuration, repository and path commands.
 
 #[tokio::test]
-async fn configuration_keys_are_found_two_deep() {
+async fn config_keys_are_resolved_two_levels_deep() {
     let (_kubo, client) = fake().await;
     assert_eq!(client.config_key("Datastore/GCPeriod").await.unwrap(), "1h");
     assert!(client.config_key("Datastore").await.unwrap().is_object());
@@ -320,7 +320,7 @@ async fn configuration_keys_are_found_two_deep() {
 }
 
 #[tokio::test]
-async fn sizes_of_a_repository_are_whole_64_bits() {
+async fn repo_sizes_use_all_64_bits() {
     let (kubo, client) = fake().await;
     kubo.set_repo(12345, u64::MAX);
     let stat = client.repo_stat().await.unwrap();
@@ -330,7 +330,7 @@ async fn sizes_of_a_repository_are_whole_64_bits() {
 }
 
 #[tokio::test]
-async fn a_collection_lists_keys_and_failures() {
+async fn repo_gc_returns_keys_and_errors() {
     let (kubo, client) = fake().await;
     let key = |cid: &str| format!("{{\"Key\":{{\"/\":\"{cid}\"}}}}\n");
     let body = format!(
@@ -363,7 +363,7 @@ async fn a_collection_lists_keys_and_failures() {
 }
 
 #[tokio::test]
-async fn only_paths_that_lead_somewhere_are_asked_for() {
+async fn resolve_contacts_daemon_only_if_necessary() {
     let (kubo, client) = fake().await;
     for path in
         [ALPHA.to_owned(), format!("/ipfs/{ALPHA}"), format!("/ipfs/{ALPHA}/"), format!("/ipld/{ALPHA}")]
@@ -399,7 +399,7 @@ async fn put(client: &Client, blocks: &[(&str, &[u8])]) -> Result<(), Error> {
 }
 
 #[tokio::test]
-async fn blocks_go_out_as_parts_of_one_form() {
+async fn blocks_are_sent_as_one_multipart_body() {
     let (kubo, client) = fake().await;
     put(&client, &[(ALPHA, b"alpha"), (BRAVO_RAW, b""), (ALPHA, b"alpha")]).await.unwrap();
     let request = kubo.requests().pop().unwrap();
@@ -424,7 +424,7 @@ async fn blocks_go_out_as_parts_of_one_form() {
 }
 
 #[tokio::test]
-async fn a_large_block_is_stored() {
+async fn large_block_is_stored() {
     let (kubo, client) = fake().await;
     let data = vec![7; 5 << 20];
     put(&client, &[(ALPHA_RAW, &data)]).await.unwrap();
@@ -432,7 +432,7 @@ async fn a_large_block_is_stored() {
 }
 
 #[tokio::test]
-async fn blocks_count_only_once_the_daemon_confirms_them() {
+async fn upload_succeeds_only_if_all_blocks_are_confirmed() {
     let (kubo, client) = fake().await;
     let line = |cid: &str| format!("{{\"Key\":\"{cid}\",\"Size\":6}}\n");
     let foreign = format!("blockPut response CID ({BRAVO}) does not match the multihash of any blocks sent");
@@ -462,7 +462,7 @@ async fn blocks_count_only_once_the_daemon_confirms_them() {
 }
 
 #[tokio::test]
-async fn a_daemon_that_gives_up_on_an_upload_does_not_block_the_sender() {
+async fn rejected_upload_does_not_block_sender() {
     let (kubo, client) = fake().await;
     // `FakeKubo` reads the whole request before it responds, so this test uses a server that responds immediately.
     drop(kubo);
@@ -487,7 +487,7 @@ async fn a_daemon_that_gives_up_on_an_upload_does_not_block_the_sender() {
 }
 
 #[tokio::test]
-async fn a_daemon_that_takes_nothing_ends_an_upload() {
+async fn upload_to_hanging_daemon_times_out() {
     let (kubo, client) = fake_with(|options| options.ipfs_request_timeout = Duration::from_millis(700)).await;
     kubo.set_rules(vec![Rule::new("block/put", vec![Part::Hang])]);
     let failure = put(&client, &[(ALPHA, b"alpha\n")]).await.unwrap_err().to_string();
@@ -511,7 +511,7 @@ async fn every_second_event_triggers_when_the_interval_is_two() {
 // The following test replays responses that were recorded from Kubo.
 
 #[tokio::test]
-async fn recorded_answers_of_kubo_are_understood() {
+async fn recorded_kubo_responses_are_parsed() {
     let (kubo, client) = fake().await;
     let files = [
         include_str!("../../../fixtures/kubo/pins.json"),
@@ -535,8 +535,8 @@ async fn recorded_answers_of_kubo_are_understood() {
         "{failure}"
     );
     assert_eq!(client.config_key("Datastore/StorageGCWatermark").await.unwrap(), 90);
-    let folder = "QmQRiXcmgocXXUZHXdndiE9LSKM45YJnCFsyjjPmg2p8MN";
-    assert_eq!(client.resolve(&format!("{folder}/a.txt")).await.unwrap(), cid(ALPHA));
+    let dir = "QmQRiXcmgocXXUZHXdndiE9LSKM45YJnCFsyjjPmg2p8MN";
+    assert_eq!(client.resolve(&format!("{dir}/a.txt")).await.unwrap(), cid(ALPHA));
     assert_eq!(client.repo_stat().await.unwrap().storage_max, 10_000_000_000);
     assert_eq!(client.repo_gc().await.0.len(), 0);
     assert_eq!(client.repo_gc().await.0.len(), 4);

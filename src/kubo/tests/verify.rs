@@ -3,7 +3,7 @@
 use super::*;
 
 #[tokio::test]
-async fn messages_about_blocks_that_cannot_be_read_are_signs_of_damage() {
+async fn block_read_errors_count_as_damage() {
     let (kubo, client) = fake().await;
     kubo.set_pinned(ALPHA, "recursive");
     for (message, is_damage) in [
@@ -28,7 +28,7 @@ async fn messages_about_blocks_that_cannot_be_read_are_signs_of_damage() {
 }
 
 #[tokio::test]
-async fn a_pin_that_has_no_bytes_is_whole_where_it_shall_have_none() {
+async fn empty_file_is_not_damaged() {
     let (kubo, client) = fake().await;
     // This is the CID of an empty file.
     let empty = "bafkreihdwdcefgh4dqkjv67uzcmw7ojee6xedzdetojuzjevtenxquvyku";

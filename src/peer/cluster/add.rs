@@ -128,7 +128,7 @@ impl LocalDestination {
 
 /// The temporary pin that protects an upload until its cluster pin is submitted. It is `None` if the local daemon
 /// failed and only other destinations have the blocks.
-struct TempPinGuard(Option<kubo::Kept>);
+struct TempPinGuard(Option<kubo::TempPinGuard>);
 
 impl adder::Guard for TempPinGuard {
     fn submitted(self: Box<Self>) {

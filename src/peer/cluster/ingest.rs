@@ -15,7 +15,7 @@ use std::time::Duration;
 use base::task::Tasks;
 use cluster_compat::types::Cid;
 use ipld::adder::{Batch, TempPinBuilder};
-use kubo::{AwaitedPins, Error, Hold, Kept};
+use kubo::{AwaitedPins, Error, GcLock, TempPinGuard};
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep_until, timeout_at};
@@ -38,7 +38,7 @@ pub(super) struct Ingest {
 #[derive(Default)]
 struct Segments {
     /// The temporary pins of the sealed segments.
-    sealed: Vec<Kept>,
+    sealed: Vec<TempPinGuard>,
     /// The segment whose blocks were written last.
     last: Option<ClosedSegment>,
     /// The error with which sealing a segment failed. Once it is set, the upload is incomplete.
@@ -47,7 +47,7 @@ struct Segments {
 
 /// A run of an upload's blocks that is protected by the daemon's GC lock.
 struct Segment {
-    lock: Hold,
+    lock: GcLock,
     blocks: TempPinBuilder,
     n_bytes: u64,
     deadline: Instant,
@@ -56,7 +56,7 @@ struct Segment {
 /// A segment that gets no more blocks. A task seals it at its deadline, unless the upload claims it first.
 struct ClosedSegment {
     unclaimed: Arc<Mutex<Option<Segment>>>,
-    sealed: oneshot::Receiver<Result<Kept, Error>>,
+    sealed: oneshot::Receiver<Result<TempPinGuard, Error>>,
 }
 
 impl Ingest {
@@ -68,7 +68,7 @@ impl Ingest {
     pub(super) async fn store(&self, mut blocks: mpsc::Receiver<Batch>) -> Result<(), Error> {
         let mut next = Some(blocks.recv().await.ok_or(Error::NoBlocks)?);
         while let Some(first) = next {
-            let lock = self.ipfs.hold(LOCK_TIMEOUT).await;
+            let lock = self.ipfs.lock_gc(LOCK_TIMEOUT).await;
             let deadline = Instant::now() + SEGMENT_DURATION;
             let mut segment = Segment { lock, blocks: TempPinBuilder::default(), n_bytes: 0, deadline };
             let (tx, rx) = mpsc::channel(1);
@@ -90,7 +90,7 @@ impl Ingest {
     pub(super) async fn pin_roots(&self, roots: &[Cid]) -> Result<(), Error> {
         let is_short = self.segments.lock().sealed.is_empty();
         if is_short && let Some(segment) = self.claim_last().await? {
-            return segment.lock.keep(roots, segment.n_bytes).await;
+            return segment.lock.pin_roots(roots, segment.n_bytes).await;
         }
         // Walking a large DAG takes long. `pin/add` reports progress meanwhile, whereas `dag/import` would be silent.
         self.seal_last().await?;
@@ -103,7 +103,7 @@ impl Ingest {
                     return self
                         .keep_until(AwaitedPins { cids: roots, is_remote: false })
                         .await
-                        .map(Kept::submitted);
+                        .map(TempPinGuard::submitted);
                 }
             }
         }
@@ -112,7 +112,7 @@ impl Ingest {
 
     /// Keeps all blocks under temporary pins until the IPFS daemon has pinned `pins`. The blocks may link to missing
     /// blocks.
-    pub(super) async fn keep_until(&self, pins: AwaitedPins<'_>) -> Result<Kept, Error> {
+    pub(super) async fn keep_until(&self, pins: AwaitedPins<'_>) -> Result<TempPinGuard, Error> {
         let open = self.claim_last().await?;
         let mut earlier = std::mem::take(&mut self.segments.lock().sealed);
         let last = match open {
@@ -120,7 +120,7 @@ impl Ingest {
             Some(segment) => segment.seal(AwaitedPins::default()).await?,
             None => earlier.pop().ok_or(Error::NoBlocks)?,
         };
-        self.ipfs.assign_keepers(&earlier, &last, pins).await?;
+        self.ipfs.assign_temp_pins(&earlier, &last, pins).await?;
         Ok(last)
     }
 
@@ -159,7 +159,7 @@ impl Ingest {
         }
     }
 
-    fn record(&self, sealed: Result<Kept, Error>) -> Result<(), Error> {
+    fn record(&self, sealed: Result<TempPinGuard, Error>) -> Result<(), Error> {
         let mut segments = self.segments.lock();
         let protected = sealed.inspect_err(|cause| segments.failure = Some(cause.clone()))?;
         segments.sealed.push(protected);
@@ -188,7 +188,7 @@ impl Segment {
     }
 
     /// Protects the segment's blocks with a temporary pin and releases the GC lock.
-    async fn seal(self, pins: AwaitedPins<'_>) -> Result<Kept, Error> {
-        self.lock.keep_for(self.blocks.into_nodes(), pins, self.n_bytes).await
+    async fn seal(self, pins: AwaitedPins<'_>) -> Result<TempPinGuard, Error> {
+        self.lock.pin_temporarily_for(self.blocks.into_nodes(), pins, self.n_bytes).await
     }
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use base::task::Tasks;
 use cluster_compat::types::{PeerId, Pin, PinType};
-use kubo::DueKeeper;
+use kubo::DueTempPin;
 use tracker::Tracker;
 
 use super::reader::PinReader;
@@ -37,12 +37,12 @@ impl TempPinReleaser {
         self.tasks.spawn("keepers", async move {
             stop.run_until_cancelled(async {
                 loop {
-                    for temp_pin in this.ipfs.take_due_keepers(false) {
+                    for temp_pin in this.ipfs.take_due_temp_pins(false) {
                         if !this.is_needed(&temp_pin).await {
-                            this.ipfs.dismiss_keeper(&temp_pin.root).await;
+                            this.ipfs.release_temp_pin(&temp_pin.root).await;
                         }
                     }
-                    this.ipfs.keeper_due().await;
+                    this.ipfs.temp_pin_due().await;
                 }
             })
             .await;
@@ -50,12 +50,12 @@ impl TempPinReleaser {
     }
 
     /// Whether a temporary pin is still needed, because one of the pins that it protects is not safely stored yet.
-    async fn is_needed(&self, temp_pin: &DueKeeper) -> bool {
+    async fn is_needed(&self, temp_pin: &DueTempPin) -> bool {
         let mut has_absent_pins = false;
         for cid in &temp_pin.pins {
             match self.reader.get_local(cid) {
                 Ok(Some(pin)) if !self.needs_protection(&pin).await => {}
-                Ok(None) if !self.ipfs.is_keeper(cid) => has_absent_pins = true,
+                Ok(None) if !self.ipfs.is_temp_pin(cid) => has_absent_pins = true,
                 _ => return true,
             }
         }

@@ -15,7 +15,7 @@ use futures::StreamExt as _;
 use parking_lot::Mutex;
 use tokio::time::sleep;
 use tracing::{error, info, warn};
-use tracker::Mark;
+use tracker::FailureCursor;
 
 use super::closest::n_closer;
 use super::context::Context;
@@ -219,7 +219,7 @@ impl Scanner {
 
     /// Checks the watched pins and this peer's failed replicas in every ping interval. Never returns.
     pub(super) async fn run_checks(&self) {
-        let mut mark = Mark::default();
+        let mut mark = FailureCursor::default();
         loop {
             sleep(self.context.config.monitor_ping_interval.to_std()).await;
             self.check_watched().await;
@@ -247,7 +247,7 @@ impl Scanner {
     }
 
     /// Submits the pins that this peer has failed to fetch for a grace period. Returns the cursor for the next call.
-    async fn check_failures(&self, mut mark: Mark) -> Mark {
+    async fn check_failures(&self, mut mark: FailureCursor) -> FailureCursor {
         let context = &self.context;
         let grace = i64::try_from(context.membership.detector().base_grace().as_nanos()).unwrap_or(i64::MAX);
         for failing in context.tracker.failing_after(mark, FAILURES_PER_PING) {

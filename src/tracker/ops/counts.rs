@@ -4,7 +4,7 @@ use cluster_compat::go::time::Time;
 use cluster_compat::types::Waiting;
 
 use super::super::Counts;
-use super::super::queue::{Line, PINS};
+use super::super::queue::{PIN_PRIORITIES, Priority};
 use super::Ops;
 
 impl Ops {
@@ -15,7 +15,7 @@ impl Ops {
 
     /// Returns the number of queued pins in all priority classes.
     pub(in super::super) fn n_queued_pins(&self) -> usize {
-        PINS.into_iter().map(|line| self.queue.len(line)).sum()
+        PIN_PRIORITIES.into_iter().map(|priority| self.queue.len(priority)).sum()
     }
 
     /// Returns whether there are no queued, running or failed operations.
@@ -35,11 +35,13 @@ impl Ops {
 
     /// Returns the queue lengths for the activity report.
     pub(in super::super) fn waiting(&self) -> Waiting {
-        let n = |lines: [Line; 2]| lines.into_iter().map(|line| self.queue.len(line) as u64).sum();
+        let n = |classes: [Priority; 2]| {
+            classes.into_iter().map(|priority| self.queue.len(priority) as u64).sum()
+        };
         Waiting {
-            new: n([Line::New, Line::Old]),
-            retries: n([Line::Retries, Line::Hopeless]),
-            unpins: n([Line::Unpins, Line::Remotes]),
+            new: n([Priority::New, Priority::Old]),
+            retries: n([Priority::Retries, Priority::RetriesExceeded]),
+            unpins: n([Priority::Unpins, Priority::Remotes]),
             failed: self.counts().errors,
         }
     }

@@ -11,7 +11,7 @@ fn ops(n_queued_max: usize) -> Ops {
         priority_max_age: Duration::from_secs(86_400),
         n_priority_retries_max: 5,
         n_pin_workers: 10,
-        retry: Retry { max_pause: Duration::from_mins(12), pin_timeout: Duration::from_mins(2) },
+        retry: RetryPolicy { max_pause: Duration::from_mins(12), pin_timeout: Duration::from_mins(2) },
     })
 }
 
@@ -46,7 +46,7 @@ fn operations_are_counted_by_phase() {
     for n in 0..3 {
         ops.add(Kind::Pin, pin(n), None, NOW);
     }
-    assert_eq!(ops.counts(), counts(2, 0, 1), "the third finds the line full");
+    assert_eq!(ops.counts(), counts(2, 0, 1), "the third pin finds the queue full");
     let job = ops.take(Lane::Pins, NOW).unwrap();
     ops.add(Kind::Unpin, pin(9), None, NOW);
     assert_eq!(ops.counts(), counts(1, 1, 1));
@@ -59,7 +59,7 @@ fn operations_are_counted_by_phase() {
 }
 
 #[test]
-fn a_pin_waits_runs_and_leaves() {
+fn pin_is_queued_run_and_removed() {
     let mut ops = ops(10);
     assert_eq!(ops.add(Kind::Pin, pin(1), None, NOW), queued(Lane::Pins));
     assert_eq!((status(&ops, 1), ops.n_queued_pins()), (TrackerStatus::PIN_QUEUED, 1));
@@ -73,7 +73,7 @@ fn a_pin_waits_runs_and_leaves() {
 }
 
 #[test]
-fn the_same_pin_twice_is_one_operation_with_the_latest_options() {
+fn duplicate_pins_merge_and_keep_latest_options() {
     let mut ops = ops(10);
     ops.add(Kind::Pin, pin(1), None, NOW);
     let mut renamed = Pin { timestamp: NOW, ..Pin::new(cid(1)) };
@@ -86,11 +86,14 @@ fn the_same_pin_twice_is_one_operation_with_the_latest_options() {
     assert!(ops.take(Lane::Pins, NOW).is_none());
     let direct = Pin { max_depth: 0, ..Pin::clone(&pin(1)) };
     let change = ops.add(Kind::Pin, Arc::new(direct), None, NOW);
-    assert!(change.aborted.is_some() && ops.take(Lane::Pins, NOW).is_some(), "it pins something else");
+    assert!(
+        change.aborted.is_some() && ops.take(Lane::Pins, NOW).is_some(),
+        "another depth needs a new request"
+    );
 }
 
 #[test]
-fn an_unpin_aborts_a_running_pin_and_replaces_a_waiting_one() {
+fn unpin_aborts_running_pin_and_replaces_queued_pin() {
     let mut ops = ops(10);
     ops.add(Kind::Pin, pin(1), None, NOW);
     let running = ops.take(Lane::Pins, NOW).unwrap();
@@ -105,7 +108,7 @@ fn an_unpin_aborts_a_running_pin_and_replaces_a_waiting_one() {
 }
 
 #[test]
-fn attempts_carry_over_and_end_the_priority_after_six() {
+fn pin_loses_priority_after_six_attempts() {
     let mut ops = ops(10);
     for attempt in 1..=8 {
         ops.add(Kind::Pin, pin(1), None, NOW);
@@ -132,7 +135,7 @@ fn new_pins_overtake_old_ones() {
 }
 
 #[test]
-fn a_full_queue_fails_the_operation_and_a_cancelled_one_gives_its_place_back() {
+fn full_queue_rejects_operations_until_one_is_cancelled() {
     let mut ops = ops(1);
     ops.add(Kind::Pin, pin(1), None, NOW);
     ops.take(Lane::Pins, NOW).unwrap();
@@ -149,7 +152,7 @@ fn a_full_queue_fails_the_operation_and_a_cancelled_one_gives_its_place_back() {
 }
 
 #[test]
-fn a_failed_remote_stays_remote_with_its_error() {
+fn failed_handover_keeps_remote_status_and_error() {
     let mut ops = ops(10);
     assert_eq!(ops.add(Kind::Remote, pin(1), None, NOW), queued(Lane::Remotes));
     assert_eq!(status(&ops, 1), TrackerStatus::REMOTE);
@@ -162,7 +165,7 @@ fn a_failed_remote_stays_remote_with_its_error() {
 }
 
 #[test]
-fn pages_go_through_all_operations_once() {
+fn paging_visits_each_operation_once() {
     let mut ops = ops(200);
     for n in 0..100 {
         ops.add(if n % 10 == 0 { Kind::Unpin } else { Kind::Pin }, pin(n), None, NOW);
@@ -227,7 +230,7 @@ impl Workers {
         for (job, start) in std::mem::take(&mut self.running) {
             let ran_for = Duration::from_millis(now_ms - start);
             if !self.is_dead(&job) {
-                self.ops.started_after(Duration::from_millis(20));
+                self.ops.record_first_block_time(Duration::from_millis(20));
                 self.ops.finish(job.id, None, now, 0.5);
             } else if ran_for >= Duration::from_mins(2) {
                 let failure = Failure { cause: Cause::Stalled, text: "context canceled".into() };
@@ -250,7 +253,7 @@ impl Workers {
         let mut now_ms = start_ms;
         while pins.clone().any(|n| self.ops.get(&Self::pin(n).cid).is_some()) {
             now_ms += 100;
-            assert!(now_ms - start_ms < 3_600_000, "it takes more than an hour");
+            assert!(now_ms - start_ms < 3_600_000, "the pins took more than an hour");
             self.work(now_ms);
         }
         (now_ms - start_ms) / 1000
@@ -262,13 +265,13 @@ fn at(ms: i64) -> Time {
 }
 
 #[test]
-fn thousands_of_dead_pins_hold_up_no_good_ones() {
+fn unavailable_pins_do_not_starve_available_pins() {
     let n_dead = 20_000;
     let good = n_dead..n_dead + 200;
     let mut workers = Workers::new(n_dead);
     workers.add(0..good.end, 0);
     let together = workers.until_done(good.clone(), 0);
-    assert!(together <= 60, "{together} s beside pins that are as new");
+    assert!(together <= 60, "{together} s among unavailable new pins");
 
     // After a simulated day, every unavailable pin has been tried.
     for now in together..86_400 {
@@ -276,11 +279,11 @@ fn thousands_of_dead_pins_hold_up_no_good_ones() {
     }
     workers.add(good.clone(), 86_400_000);
     let later = workers.until_done(good, 86_400_000);
-    assert!(later <= 60, "{later} s beside pins that failed");
+    assert!(later <= 60, "{later} s among failed pins");
 }
 
 #[test]
-fn good_pins_among_thousands_of_dead_ones_are_found_in_a_quarter_of_an_hour() {
+fn available_pins_mixed_with_unavailable_pins_finish_in_15_minutes() {
     let n_dead = 20_000;
     let good = n_dead..n_dead + 200;
     let mut workers = Workers::new(n_dead);
@@ -292,7 +295,7 @@ fn good_pins_among_thousands_of_dead_ones_are_found_in_a_quarter_of_an_hour() {
 }
 
 #[test]
-fn dead_pins_alone_have_all_workers_and_end_with_a_sentence() {
+fn pins_without_competition_run_until_pin_timeout() {
     let mut workers = Workers::new(10);
     workers.add(0..10, 0);
     for now in 0..=120 {
@@ -306,7 +309,7 @@ fn dead_pins_alone_have_all_workers_and_end_with_a_sentence() {
 }
 
 #[test]
-fn what_failed_waits_for_its_time_and_stays_in_trouble_until_it_is_done() {
+fn failed_operation_backs_off_and_is_listed_until_it_succeeds() {
     let mut ops = ops(10);
     ops.add(Kind::Pin, pin(1), Some(7), NOW);
     ops.add(Kind::Unpin, pin(2), Some(8), NOW);
@@ -315,20 +318,20 @@ fn what_failed_waits_for_its_time_and_stays_in_trouble_until_it_is_done() {
         assert_eq!(ops.finish(job.id, failed("no"), NOW, 1.0), Finished::Failed);
     }
     let after = |ops: &Ops, number| {
-        let found = ops.in_trouble(number, 9);
-        found.map(|(found, trouble)| (found.pin.cid, trouble.n_failures)).collect::<Vec<_>>()
+        let found = ops.failing(number, 9);
+        found.map(|(found, retry_state)| (found.pin.cid, retry_state.n_failures)).collect::<Vec<_>>()
     };
-    let in_trouble = |ops: &Ops| after(ops, 0);
-    assert_eq!(in_trouble(&ops), [(cid(1), 1), (cid(2), 1)]);
+    let failing = |ops: &Ops| after(ops, 0);
+    assert_eq!(failing(&ops), [(cid(1), 1), (cid(2), 1)]);
     assert_eq!(ops.retry_due(9, later(59)), (Vec::new(), Some(later(60))));
     assert_eq!(ops.retry_due(9, later(60)), (vec![Lane::Pins, Lane::Unpins], None));
     assert_eq!((status(&ops, 1), status(&ops, 2)), (TrackerStatus::PIN_QUEUED, TrackerStatus::UNPIN_QUEUED));
-    assert_eq!(in_trouble(&ops).len(), 2);
+    assert_eq!(failing(&ops).len(), 2);
     let job = ops.take(Lane::Pins, later(61)).unwrap();
     assert_eq!(ops.finish(job.id, None, later(62), 1.0), Finished::Done { noted_by: Some(7) });
     let job = ops.take(Lane::Unpins, later(61)).unwrap();
     ops.finish(job.id, failed("no"), later(62), 1.0);
-    assert_eq!(in_trouble(&ops), [(cid(2), 2)]);
+    assert_eq!(failing(&ops), [(cid(2), 2)]);
     assert_eq!(
         (after(&ops, 2), after(&ops, 3)),
         (vec![(cid(2), 2)], vec![]),
@@ -338,7 +341,7 @@ fn what_failed_waits_for_its_time_and_stays_in_trouble_until_it_is_done() {
 }
 
 #[test]
-fn a_pin_that_is_asked_for_anew_is_new() {
+fn new_pinset_change_resets_backoff_and_priority() {
     let mut ops = ops(10);
     ops.add(Kind::Pin, pin(1), Some(1), NOW);
     for n in 0..9 {
@@ -346,22 +349,27 @@ fn a_pin_that_is_asked_for_anew_is_new() {
         ops.finish(job.id, failed("no"), NOW, 1.0);
         assert_eq!(ops.add(Kind::Pin, pin(1), Some(1), NOW).outcome, Outcome::Absorbed, "the same row");
         ops.add(Kind::Pin, pin(1), None, NOW);
-        let line = ops.get(&cid(1)).unwrap().place.line;
-        assert_eq!(line, if n < 5 { Line::Retries } else { Line::Hopeless }, "after {} failures", n + 1);
+        let priority = ops.get(&cid(1)).unwrap().slot.priority;
+        assert_eq!(
+            priority,
+            if n < 5 { Priority::Retries } else { Priority::RetriesExceeded },
+            "after {} failures",
+            n + 1
+        );
     }
     ops.add(Kind::Pin, pin(1), Some(2), NOW);
     let operation = ops.get(&cid(1)).unwrap();
     assert_eq!(
-        (operation.place.line, operation.n_attempts, operation.trouble.is_none()),
-        (Line::New, 9, true)
+        (operation.slot.priority, operation.n_attempts, operation.retry_state.is_none()),
+        (Priority::New, 9, true)
     );
     assert_eq!(ops.n_queued_pins(), 1);
 }
 
 #[test]
-fn a_failure_of_an_earlier_run_is_taken_up_and_put_off_no_longer_than_usual() {
+fn resumed_failure_has_its_backoff_capped() {
     let mut ops = ops(10);
-    let trouble = Trouble {
+    let retry_state = RetryState {
         number: 0,
         cause: Cause::Refused,
         n_failures: 3,
@@ -370,7 +378,7 @@ fn a_failure_of_an_earlier_run_is_taken_up_and_put_off_no_longer_than_usual() {
         next_at: Some(later(86_400)),
         reason: "no".into(),
     };
-    let row = Resumed { noted_by: 4, n_attempts: 3, is_damaged: false, trouble };
+    let row = Resumed { noted_by: 4, n_attempts: 3, is_damaged: false, retry_state };
     ops.resume(Kind::Unpin, pin(1), row, NOW);
     let operation = ops.get(&cid(1)).unwrap();
     assert_eq!((operation.status(), operation.error()), (TrackerStatus::UNPIN_ERROR, "no"));
@@ -379,10 +387,10 @@ fn a_failure_of_an_earlier_run_is_taken_up_and_put_off_no_longer_than_usual() {
 }
 
 #[test]
-fn a_damaged_pin_is_fetched_anew_until_it_is_whole() {
+fn damaged_pin_stays_marked_across_retries() {
     let mut ops = ops(10);
     assert!(ops.damaged(pin(1), "could not find QmX".into(), NOW, 1.0));
-    assert!(!ops.damaged(pin(1), "could not find QmX".into(), NOW, 1.0), "there is one already");
+    assert!(!ops.damaged(pin(1), "could not find QmX".into(), NOW, 1.0), "the CID already has an operation");
     let operation = ops.get(&cid(1)).unwrap();
     let expected = "blocks are missing or damaged in the IPFS daemon: could not find QmX, next at 22:14";
     assert_eq!((operation.status(), operation.error()), (TrackerStatus::PIN_ERROR, expected));

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::*;
 
 #[tokio::test]
-async fn lost_blocks_are_found_over_a_restart_too_and_fetched_again() {
+async fn scrub_finds_damage_and_repair_survives_restart() {
     let mut verify = Verify::default();
     verify.interval = Duration::from_millis(5);
     verify.daily_budget = Duration::from_hours(24);
@@ -27,13 +27,13 @@ async fn lost_blocks_are_found_over_a_restart_too_and_fetched_again() {
     lab.reaches(1, TrackerStatus::PINNED).await;
     assert!(
         lab.daemon.lock().damaged == Some([].into()),
-        "the daemon believes to hold it: pin/add would not fetch"
+        "the repair must fetch the missing blocks"
     );
     assert_eq!(lab.status(2).await, TrackerStatus::PINNED);
 }
 
 #[tokio::test]
-async fn pins_of_a_cluster_below_are_as_far_as_they_are_there() {
+async fn nested_cluster_statuses_are_passed_through() {
     let lab = lab().await;
     let states = [(1, "pinning", ""), (2, "pin_error", "one: no"), (3, "pin_queued", "")];
     let states = states.map(|(n, status, error)| (cid(n).to_string(), (status, error)));
@@ -65,7 +65,7 @@ async fn pins_of_a_cluster_below_are_as_far_as_they_are_there() {
 }
 
 #[tokio::test]
-async fn a_large_pinset_is_compared_by_parts_and_goes_on_where_it_was() {
+async fn reconciliation_finds_lost_pins_without_full_listing() {
     let lab = lab().await;
     let pins = (0..200).map(|n| if n % 10 == 0 { direct_pin(n) } else { pin(n) });
     lab.pinset.put_all(pins.collect::<Vec<_>>());
@@ -83,14 +83,14 @@ async fn a_large_pinset_is_compared_by_parts_and_goes_on_where_it_was() {
     for n in (0..200).filter(|n| is_lost(*n)) {
         lab.reaches(n, TrackerStatus::PINNED).await;
     }
-    let place = kv::read(&*lab.pinset.0, |view| view.has(Table::Meta, reconcile::PLACE));
-    assert!(!place.unwrap(), "the round is over");
+    let cursor = kv::read(&*lab.pinset.0, |view| view.has(Table::Meta, reconcile::CURSOR_KEY));
+    assert!(!cursor.unwrap(), "the round is over");
     // Reconciliation never requested a full listing.
     assert!(lab.daemon.kubo.saw("pin/ls").iter().all(|request| request.contains("arg=")));
 }
 
 #[tokio::test]
-async fn a_pin_under_way_is_shown_as_it_was_submitted_unless_another_took_its_place() {
+async fn running_pin_is_shown_as_submitted_unless_superseded() {
     let lab = lab().await;
     lab.stall([1, 2]);
     let submitted = |n, name: &str| {
@@ -117,7 +117,7 @@ async fn a_pin_under_way_is_shown_as_it_was_submitted_unless_another_took_its_pl
 #[tokio::test]
 async fn recovering_failed_pins_of_a_large_pinset_lists_the_daemon_only_on_a_sign_of_loss() {
     let lab = lab().await;
-    let failing = u16::try_from(reconcile::N_AT_ONCE).unwrap();
+    let failing = u16::try_from(reconcile::MAX_FULL_LISTING_PINS).unwrap();
     // The lost pin is the last in pinset order, so background reconciliation does not reach it during the test.
     let lost = (0..failing).max_by_key(|n| key::of_cid(&cid(*n))).unwrap();
     lab.pinset.put_all((0..failing).map(pin));
@@ -136,7 +136,7 @@ async fn recovering_failed_pins_of_a_large_pinset_lists_the_daemon_only_on_a_sig
 }
 
 #[tokio::test]
-async fn a_daemon_that_has_lost_everything_is_noticed_by_a_sample() {
+async fn sample_detects_wiped_daemon() {
     let lab = lab().await;
     lab.pinset.put_all((0..100).map(pin));
     assert!(lab.tracker.suspects_losses().await);

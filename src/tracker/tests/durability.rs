@@ -3,7 +3,7 @@
 use super::*;
 
 #[tokio::test]
-async fn a_restart_goes_on_with_pins_and_unpins_that_were_not_done() {
+async fn restart_resumes_unfinished_pins_and_unpins() {
     let mut lab = lab().await;
     lab.daemon.hold((1..=50).map(cid), "recursive");
     lab.stall(1..=100);
@@ -24,7 +24,7 @@ async fn a_restart_goes_on_with_pins_and_unpins_that_were_not_done() {
 }
 
 #[tokio::test]
-async fn failures_keep_their_count_reason_and_time_over_a_restart() {
+async fn retry_state_survives_restart() {
     let mut lab = lab().await;
     lab.fail(1, "merkledag: not found");
     lab.fail(2, "no");
@@ -36,8 +36,8 @@ async fn failures_keep_their_count_reason_and_time_over_a_restart() {
     lab.tracker.recover(&cid(1)).await.unwrap();
     lab.reaches(1, TrackerStatus::PIN_ERROR).await;
     let failing = |lab: &Lab| {
-        let mut all = lab.tracker.failing_after(Mark::default(), 9);
-        all.iter_mut().for_each(|failing| failing.mark = Mark::default());
+        let mut all = lab.tracker.failing_after(FailureCursor::default(), 9);
+        all.iter_mut().for_each(|failing| failing.mark = FailureCursor::default());
         all.sort_by_key(|failing| failing.cid);
         all
     };
@@ -63,12 +63,12 @@ async fn failures_keep_their_count_reason_and_time_over_a_restart() {
 }
 
 #[tokio::test]
-async fn failures_are_read_page_by_page_and_as_they_come() {
+async fn failures_can_be_paged_and_streamed() {
     let lab = lab().await;
     for n in 1..=5 {
         lab.fail(n, "no");
     }
-    let mut failures = lab.tracker.failures_after(Mark::default());
+    let mut failures = lab.tracker.failures_after(FailureCursor::default());
     let everywhere = pin(1);
     let mut of_two = pin(2);
     (of_two.options.replication_factor_min, of_two.options.replication_factor_max) = (1, 2);
@@ -86,7 +86,7 @@ async fn failures_are_read_page_by_page_and_as_they_come() {
         let page = lab.tracker.failing_after(mark, limit);
         page.into_iter().map(|failing| failing.cid).collect::<Vec<_>>()
     };
-    assert_eq!(page(Mark::default(), 2), [cid(1), cid(2)]);
+    assert_eq!(page(FailureCursor::default(), 2), [cid(1), cid(2)]);
     assert_eq!((page(marks[1], 2), page(marks[2], 2)), (vec![cid(3)], vec![]));
 
     // An operation that fails again moves to the end of the list, and one that succeeds is removed.
@@ -96,12 +96,12 @@ async fn failures_are_read_page_by_page_and_as_they_come() {
     lab.daemon.lock().failing.clear();
     lab.tracker.recover(&cid(2)).await.unwrap();
     lab.reaches(2, TrackerStatus::PINNED).await;
-    assert_eq!(page(Mark::default(), 9), [cid(3), cid(1)]);
+    assert_eq!(page(FailureCursor::default(), 9), [cid(3), cid(1)]);
     assert_eq!(lab.tracker.failure_of(&cid(2)), None);
 }
 
 #[tokio::test]
-async fn what_failed_is_tried_again_by_itself() {
+async fn failed_operations_are_retried_automatically() {
     let max_retry_pause = Some(Duration::from_millis(20));
     let lab = lab_with(Settings { max_retry_pause, ..Settings::default() }).await;
     lab.fail(1, "no");
@@ -119,19 +119,23 @@ async fn what_failed_is_tried_again_by_itself() {
 }
 
 #[tokio::test]
-async fn what_waits_for_the_daemon_is_done_when_it_is_back() {
+async fn retries_resume_when_daemon_returns() {
     let max_retry_pause = Some(Duration::from_millis(20));
     let mut lab = lab_with(Settings { max_retry_pause, ..Settings::default() }).await;
     lab.daemon.kubo.go_offline().await;
     lab.add(pin(1)).await;
     lab.reaches(1, TrackerStatus::PIN_ERROR).await;
-    assert_eq!(lab.tracker.failure_of(&cid(1)).unwrap().n_failures, 0, "it is not due to the pin");
+    assert_eq!(
+        lab.tracker.failure_of(&cid(1)).unwrap().n_failures,
+        0,
+        "an unreachable daemon does not count as a failure"
+    );
     lab.daemon.kubo.go_online().await.unwrap();
     lab.reaches(1, TrackerStatus::PINNED).await;
 }
 
 #[tokio::test]
-async fn a_pin_without_a_block_leaves_its_worker_to_others() {
+async fn pin_without_first_block_is_preempted() {
     let lab = lab_with(Settings { concurrent_pins: Some(2), ..Settings::default() }).await;
     lab.stall(1..=20);
     for n in 1..=30 {
@@ -148,9 +152,9 @@ async fn a_pin_without_a_block_leaves_its_worker_to_others() {
 }
 
 #[tokio::test]
-async fn many_pins_for_other_peers_cost_one_list() {
+async fn spilled_remote_pins_are_resolved_by_one_listing() {
     let mut lab = lab().await;
-    let n_pins = 4 * u16::try_from(super::super::remotes::N_IN_TABLE).unwrap();
+    let n_pins = 4 * u16::try_from(super::super::remotes::MAX_IN_TABLE).unwrap();
     let is_held = |n: u16| n.is_multiple_of(3);
     lab.daemon.hold((1..=n_pins).filter(|n| is_held(*n)).map(cid), "recursive");
     // A daemon pin that is not in the pinset must be left alone.
@@ -159,7 +163,7 @@ async fn many_pins_for_other_peers_cost_one_list() {
     for n in 1..=n_pins {
         lab.add(remote_pin(n)).await;
     }
-    assert!(lab.tracker.shared.lock().ops.n_remotes() <= super::super::remotes::N_IN_TABLE);
+    assert!(lab.tracker.shared.lock().ops.n_remotes() <= super::super::remotes::MAX_IN_TABLE);
     lab.restart().await;
     lab.daemon.release();
     wait_for("the last row to go", async || lab.n_pending() == 0).await;

@@ -3,7 +3,7 @@
 use super::*;
 
 #[tokio::test]
-async fn a_pin_for_others_is_unpinned_here_and_stays_remote() {
+async fn remote_pin_is_unpinned_and_reported_as_remote() {
     let lab = lab().await;
     lab.daemon.hold([cid(1)], "recursive");
     lab.add(remote_pin(1)).await;
@@ -13,7 +13,7 @@ async fn a_pin_for_others_is_unpinned_here_and_stays_remote() {
 }
 
 #[tokio::test]
-async fn a_remote_that_cannot_be_unpinned_reports_why() {
+async fn remote_pin_reports_unpin_error() {
     let lab = lab_with(Settings { unpin_disable: true, ..Settings::default() }).await;
     lab.daemon.hold([cid(1)], "recursive");
     lab.add(remote_pin(1)).await;
@@ -33,7 +33,7 @@ async fn no_peer_is_asked_about_a_pin_that_the_daemon_does_not_have() {
 }
 
 #[tokio::test]
-async fn a_replica_is_released_when_the_minimum_is_confirmed() {
+async fn replica_is_released_when_minimum_is_confirmed() {
     let lab = lab().await;
     let mut pin = Pin { allocations: Some(vec![peer(7), peer(8), peer(9)]), ..remote_pin(1) };
     (pin.options.replication_factor_min, pin.options.replication_factor_max) = (2, 3);
@@ -49,7 +49,7 @@ async fn a_replica_is_released_when_the_minimum_is_confirmed() {
 }
 
 #[tokio::test]
-async fn a_pin_that_comes_back_during_its_release_is_not_reported_until_it_is_pinned_again() {
+async fn pin_reallocated_during_release_is_pinned_again() {
     let lab = lab().await;
     lab.daemon.hold([cid(1)], "recursive");
     lab.stall([1]);
@@ -63,7 +63,7 @@ async fn a_pin_that_comes_back_during_its_release_is_not_reported_until_it_is_pi
 }
 
 #[tokio::test]
-async fn a_pin_that_the_daemon_completes_after_it_was_aborted_is_removed() {
+async fn pin_completed_after_abort_is_unpinned_again() {
     for restarts in [false, true] {
         let mut lab = lab().await;
         lab.stall([1]);

@@ -1,10 +1,10 @@
 //! Tests of the tracker with a fake daemon and an in-memory pinset.
 
+mod consistency;
 mod daemon;
 mod durability;
 mod handover;
 mod spill;
-mod consistency;
 
 use std::time::Duration as Span;
 
@@ -115,7 +115,7 @@ struct Settings {
     max_retry_pause: Option<Duration>,
     verify: Option<Verify>,
     memory_bytes: u64,
-    others: Arc<Others>,
+    others: Arc<FakePeers>,
 }
 
 async fn lab_with(settings: Settings) -> Lab {
@@ -149,13 +149,13 @@ fn track(daemon: &Daemon, pinset: &TestPinset, settings: &Settings, tasks: &Task
 
 /// Fake cluster peers. Each confirms every pin unless it is listed in `lacking`.
 #[derive(Default)]
-struct Others {
+struct FakePeers {
     lacking: Mutex<Vec<PeerId>>,
     n_calls: AtomicUsize,
 }
 
 #[async_trait::async_trait]
-impl ReplicaCheck for Others {
+impl ReplicaCheck for FakePeers {
     async fn confirm(&self, _: &Cid, peers: &[PeerId]) -> Vec<PeerId> {
         self.n_calls.fetch_add(1, Ordering::Relaxed);
         peers.iter().copied().filter(|peer| !self.lacking.lock().contains(peer)).collect()
@@ -167,8 +167,8 @@ async fn lab() -> Lab {
 }
 
 /// Waits until `condition` holds. On a timeout, panics with a message that names `what`.
-async fn wait_for(what: &str, is_so: impl AsyncFnMut() -> bool) {
-    eventually_within(LIMIT, what, is_so).await.unwrap();
+async fn wait_for(what: &str, condition: impl AsyncFnMut() -> bool) {
+    eventually_within(LIMIT, what, condition).await.unwrap();
 }
 
 impl Lab {
@@ -228,7 +228,7 @@ fn numbered(items: impl IntoIterator<Item = PinInfo>) -> Vec<(u16, TrackerStatus
 }
 
 #[tokio::test]
-async fn a_tracked_pin_gets_pinned_and_an_untracked_one_unpinned() {
+async fn daemon_follows_pinset_changes() {
     let lab = lab().await;
     lab.add(pin(1)).await;
     lab.reaches(1, TrackerStatus::PINNED).await;
@@ -239,7 +239,7 @@ async fn a_tracked_pin_gets_pinned_and_an_untracked_one_unpinned() {
 }
 
 #[tokio::test]
-async fn the_status_of_a_cid_without_an_operation_comes_from_pinset_and_daemon() {
+async fn status_without_operation_comes_from_pinset_and_daemon() {
     let lab = lab().await;
     let shown = async |n: u16| {
         let info = lab.tracker.status(&cid(n)).await;
@@ -278,7 +278,7 @@ async fn the_status_of_a_cid_without_an_operation_comes_from_pinset_and_daemon()
 }
 
 #[tokio::test]
-async fn an_unpin_aborts_the_pin_it_overtakes() {
+async fn unpin_aborts_running_pin_request() {
     let lab = lab().await;
     lab.stall([1]);
     lab.add(pin(1)).await;
@@ -292,7 +292,7 @@ async fn an_unpin_aborts_the_pin_it_overtakes() {
 }
 
 #[tokio::test]
-async fn as_many_pins_run_as_configured_and_one_unpin() {
+async fn concurrency_of_pins_and_unpins_is_limited() {
     let lab = lab_with(Settings { concurrent_pins: Some(4), ..Settings::default() }).await;
     lab.stall(1..=20);
     lab.daemon.hold((11..=20).map(cid), "recursive");
@@ -314,7 +314,7 @@ async fn as_many_pins_run_as_configured_and_one_unpin() {
 }
 
 #[tokio::test]
-async fn a_full_queue_shows_as_an_error_of_the_pin() {
+async fn full_queue_is_reported_as_pin_error() {
     let lab =
         lab_with(Settings { concurrent_pins: Some(1), max_pin_queue_size: Some(1), ..Settings::default() })
             .await;
@@ -334,7 +334,7 @@ async fn a_full_queue_shows_as_an_error_of_the_pin() {
 }
 
 #[tokio::test]
-async fn recover_tries_again_what_failed_and_counts() {
+async fn recover_retries_failed_pin_and_counts_attempts() {
     let lab = lab().await;
     lab.fail(1, "merkledag: not found");
     lab.add(pin(1)).await;
@@ -354,7 +354,7 @@ async fn recover_tries_again_what_failed_and_counts() {
 }
 
 #[tokio::test]
-async fn recover_all_tries_again_what_failed_what_was_lost_and_failed_unpins() {
+async fn recover_all_retries_failed_operations_and_lost_pins() {
     let lab = lab().await;
     lab.fail(1, "no");
     lab.fail(2, "no");
@@ -376,7 +376,7 @@ async fn recover_all_tries_again_what_failed_what_was_lost_and_failed_unpins() {
 }
 
 #[tokio::test]
-async fn a_failed_unpin_of_what_was_pinned_again_is_left_alone() {
+async fn failed_unpin_is_not_retried_after_repin() {
     let lab = lab().await;
     lab.fail(1, "no");
     lab.daemon.hold([cid(1)], "recursive");
@@ -389,7 +389,7 @@ async fn a_failed_unpin_of_what_was_pinned_again_is_left_alone() {
 }
 
 #[tokio::test]
-async fn lists_show_each_pin_once_as_it_is_and_only_what_matches() {
+async fn status_listing_yields_each_matching_pin_once() {
     let lab = lab_with(Settings { concurrent_pins: Some(1), ..Settings::default() }).await;
     lab.stall([4]);
     lab.fail(3, "no");
@@ -443,7 +443,7 @@ async fn lists_show_each_pin_once_as_it_is_and_only_what_matches() {
 }
 
 #[tokio::test]
-async fn lists_of_operations_ask_the_daemon_nothing() {
+async fn operation_filters_do_not_query_daemon() {
     let lab = lab().await;
     lab.pinset.put(pin(1));
     lab.pinset.put(remote_pin(2));
@@ -456,7 +456,7 @@ async fn lists_of_operations_ask_the_daemon_nothing() {
 }
 
 #[tokio::test]
-async fn without_the_daemons_list_nothing_is_listed_and_nothing_recovered() {
+async fn failed_daemon_listing_yields_only_an_error() {
     let lab = lab().await;
     lab.pinset.put(pin(1));
     lab.daemon.lock().list_error = Some("no".into());
@@ -469,7 +469,7 @@ async fn without_the_daemons_list_nothing_is_listed_and_nothing_recovered() {
 }
 
 #[tokio::test]
-async fn the_first_pins_come_while_the_daemon_still_lists_and_none_comes_twice() {
+async fn statuses_stream_during_daemon_listing_without_duplicates() {
     let lab = lab().await;
     lab.daemon.hold((0..500).map(cid), "recursive");
     lab.pinset.put_all((0..600).map(pin));
@@ -485,7 +485,7 @@ async fn the_first_pins_come_while_the_daemon_still_lists_and_none_comes_twice()
 }
 
 #[tokio::test]
-async fn a_pin_that_finishes_while_the_daemon_lists_is_not_called_lost() {
+async fn pin_finished_during_listing_is_not_reported_lost() {
     let lab = lab().await;
     lab.daemon.lock().list_stalls_after = Some(0);
     let list = lab.tracker.status_all(TrackerStatus::UNDEFINED);
@@ -501,7 +501,7 @@ async fn a_pin_that_finishes_while_the_daemon_lists_is_not_called_lost() {
 }
 
 #[tokio::test]
-async fn a_reader_that_leaves_ends_the_daemons_list() {
+async fn dropping_status_stream_aborts_daemon_listing() {
     let lab = lab().await;
     lab.daemon.hold((0..300).map(cid), "recursive");
     lab.daemon.lock().list_stalls_after = Some(300);
@@ -513,7 +513,7 @@ async fn a_reader_that_leaves_ends_the_daemons_list() {
 }
 
 #[tokio::test]
-async fn stopping_aborts_what_runs() {
+async fn stopping_aborts_running_requests() {
     let lab = lab().await;
     lab.stall([1]);
     lab.add(pin(1)).await;

@@ -5,7 +5,7 @@ use super::*;
 const N_PINS: u16 = 3000;
 
 #[tokio::test]
-async fn pins_beyond_the_memory_wait_on_disk_and_are_pinned_in_the_end() {
+async fn pins_beyond_memory_budget_are_spilled_and_reloaded() {
     let settings = Settings { memory_bytes: 1, concurrent_pins: Some(8), ..Settings::default() };
     let mut lab = lab_with(settings).await;
     lab.stall(0..N_PINS);
@@ -34,7 +34,7 @@ async fn pins_beyond_the_memory_wait_on_disk_and_are_pinned_in_the_end() {
 }
 
 #[tokio::test]
-async fn a_whole_pinset_is_pinned_through_a_queue_that_is_shorter() {
+async fn bulk_load_larger_than_queue_is_not_rejected() {
     let mut lab = lab_with(Settings { max_pin_queue_size: Some(20), ..Settings::default() }).await;
     // `sync` is not called for these pins. They are loaded by `sync_pending` in the first pass, and by a restart in the
     // second.
