@@ -427,6 +427,7 @@ impl Shared {
         noted_by: Option<u64>,
         inspect: impl FnOnce(&Operation) -> T,
     ) -> Result<Option<T>, Error> {
+        debug_assert!(self.sync_lock.is_locked(), "callers hold `sync_lock` while they read the pinset");
         let cid = pin.cid;
         let mut state = self.lock();
         if kind != Kind::Remote {

@@ -315,12 +315,18 @@ impl Ops {
 
     /// Dequeues the next job for a worker pool, and marks its operation as running.
     pub(super) fn take(&mut self, lane: Lane, now: Time) -> Option<Job> {
+        debug_assert_eq!(
+            self.counts().queued,
+            self.n_queued_pins() as u64,
+            "each queued pin is in one queue"
+        );
         let (id, slot) = match lane {
             Lane::Pins => self.queue.pop_pin(),
             Lane::Unpins => self.queue.pop(Priority::Unpins),
             Lane::Remotes => self.queue.pop(Priority::Remotes),
         }?;
         self.change(id, |operation| {
+            debug_assert_eq!(operation.phase, Phase::Queued, "only queued operations are in a queue");
             operation.phase = Phase::InProgress;
             operation.slot = slot;
             if operation.kind != Kind::Remote {
@@ -379,6 +385,11 @@ impl Ops {
     /// Requeues a preempted pin among the retries, without counting an attempt or a failure.
     pub(super) fn yielded(&mut self, id: OpId, now: Time) {
         let Some(operation) = self.by_id.get(&id) else { return };
+        debug_assert_eq!(
+            (operation.kind, operation.phase),
+            (Kind::Pin, Phase::InProgress),
+            "only running pins yield"
+        );
         let was = operation.slot;
         self.queue.switch_end(was);
         let slot = self.queue.slot(was.priority.max(Priority::Retries));
@@ -394,9 +405,8 @@ impl Ops {
 
     /// Records the result of a job. The result is ignored if the operation has been replaced.
     pub(super) fn finish(&mut self, id: OpId, failure: Option<Failure>, now: Time, jitter: f64) -> Finished {
-        if !self.by_id.contains_key(&id) {
-            return Finished::Replaced;
-        }
+        let Some(operation) = self.by_id.get(&id) else { return Finished::Replaced };
+        debug_assert_eq!(operation.phase, Phase::InProgress, "only running operations finish");
         if let Some(failure) = failure {
             let retry = self.limits.retry;
             self.n_failures += 1;
@@ -499,6 +509,7 @@ impl Ops {
     }
 
     fn insert(&mut self, id: OpId, operation: Operation) {
+        debug_assert!(!self.by_cid.contains_key(&operation.pin.cid), "a CID has at most one operation");
         self.index.add(id, Entry::of(&operation));
         self.by_cid.insert(operation.pin.cid, id);
         self.by_id.insert(id, operation);

@@ -38,7 +38,7 @@ impl Tracker {
         let orphans = listed.map_err(Error::Listing).try_filter_map(move |cid| {
             let shared = Arc::clone(&shared);
             async move {
-                // A retained replica is not an orphan. A request to remove it by CID is answered with an explanation.
+                // A retained replica is not an orphan. A request to remove it by CID gets an explanation.
                 if wanted.cid.is_none() && shared.lock().retained.get(&cid).is_some() {
                     return Ok(None);
                 }
