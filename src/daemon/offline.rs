@@ -23,6 +23,7 @@ const DAMAGED_BACKUPS: usize = 6;
 pub struct Offline {
     db: Arc<dyn Kv>,
     pinset: Pinset,
+    config: config::Config,
 }
 
 impl Offline {
@@ -33,7 +34,7 @@ impl Offline {
             Some(Consensus::Raft) => Pinset::new(Arc::new(db.clone())),
             _ => Pinset::new(Arc::new(SetReads(db.clone()))),
         };
-        Ok(Self { db: Arc::new(db), pinset })
+        Ok(Self { db: Arc::new(db), pinset, config: config.clone() })
     }
 
     /// Like [`Offline::open`], but first checks all pages that hold pins for corruption. The peer must not be running.
@@ -48,7 +49,16 @@ impl Offline {
         if store::exists(&path) || backups::is_go_state(&path) {
             return Self::open_checked(config);
         }
-        Ok(Self { db: Arc::new(Mem::new()), pinset: Pinset::new(Arc::new(Mem::new())) })
+        Ok(Self {
+            db: Arc::new(Mem::new()),
+            pinset: Pinset::new(Arc::new(Mem::new())),
+            config: config.clone(),
+        })
+    }
+
+    /// Closes the database, and returns the configuration that it was opened with.
+    pub(crate) fn close(self) -> config::Config {
+        self.config
     }
 
     /// Returns a handle for reading the pinset.
@@ -86,14 +96,22 @@ pub fn import(
     reader: impl Read,
     overrides: &Overrides,
 ) -> Result<u64, consensus::Error> {
-    let pins = state::import(reader);
     if config.consensus() != Some(Consensus::Raft) {
-        return rebuild(config, |next, scratch| offline::import(next, pins, overrides, scratch));
+        return import_crdt(config, reader, overrides);
     }
     // If the old Raft state lists no members, this peer and the peers in the peerstore file become the members.
     let addrs = peerstore::read(&config.peerstore_path()).unwrap_or_default();
     let members: Vec<PeerId> = addrs.iter().filter_map(multiaddr_peer).chain([peer]).collect();
-    raft::offline::import(&raft_folder(config), &members, pins, overrides)
+    raft::offline::import(&raft_folder(config), &members, state::import(reader), overrides)
+}
+
+/// [`import`] for a peer in CRDT mode.
+pub(crate) fn import_crdt(
+    config: &config::Config,
+    reader: impl Read,
+    overrides: &Overrides,
+) -> Result<u64, consensus::Error> {
+    rebuild(config, |next, scratch| offline::import(next, state::import(reader), overrides, scratch))
 }
 
 /// Deletes the pinset of a stopped peer and frees its disk space. In Raft mode the old state is kept as a backup.

@@ -40,6 +40,7 @@ mod observed;
 mod peerstore;
 mod plan;
 pub mod ports;
+mod released;
 pub mod rpc;
 mod secret_mismatch;
 mod stats;

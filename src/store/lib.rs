@@ -25,7 +25,7 @@ pub mod move_requests;
 pub mod orphan_candidates;
 pub mod outbox;
 pub mod pages;
-mod released;
+pub mod released;
 mod rows;
 #[cfg(test)]
 pub(crate) mod suite;

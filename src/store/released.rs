@@ -1,6 +1,14 @@
-//! Deprecated names of methods that earlier releases made public.
+//! Deprecated names that earlier releases made public.
 
-use crate::{Db, Error};
+use std::borrow::Cow;
+
+use crate::{Db, Error, rows};
+
+/// Returns the form in which a key is stored.
+#[deprecated(note = "the store shortens long keys by itself")]
+pub fn physical(key: &[u8]) -> Cow<'_, [u8]> {
+    rows::stored_key(key)
+}
 
 impl Db {
     /// The former name of [`Db::punch_holes`].

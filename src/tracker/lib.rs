@@ -39,6 +39,7 @@ mod protect;
 mod queue;
 mod reconcile;
 mod recover;
+mod released;
 mod remotes;
 mod retry;
 mod scrub;
