@@ -3,8 +3,9 @@
 //! The lists were taken from the rustdoc output of those commits. They check names, not signatures. Never remove an
 //! entry: keep the old name in the package's `released.rs` instead.
 //!
-//! Two error variants of 5df4f1c are missing: `adder::Error::CidVersion` and `daemon::Error::Unserved`. c789ec4 removed
-//! them, and adding them again would break exhaustive matches that were written against c789ec4.
+//! Five error variants of 5df4f1c are missing: `daemon::Error::Unserved`, and `CidVersion`, `UnknownHash`,
+//! `UnregisteredHash` and `HamtTooDeep` of `adder::Error`. c789ec4 removed them, and adding them again would break
+//! exhaustive matches that were written against c789ec4.
 #![allow(deprecated, unused_imports, dead_code, reason = "the paths are named, not used")]
 
 /// Names the items of a module.

@@ -107,8 +107,7 @@ items!(ipfs_cluster::wire::why => Known, MAX_METRICS, decode, encode);
 
 fields!(adder::DirectoryEntry => name, cid, tsize);
 variants!(adder::Error => Api, AllDestinationsFailed, Chunker, Cids, NotSupported, MissingPath, NoParts, Car, NoBlocks,
-    EntryExists, NotADirectory, TooDeep, TooManyEntries, Hamt, BlockTooLarge, NoShard, PartedDirectory, Interrupted,
-    UnknownHash, UnregisteredHash, HamtTooDeep);
+    EntryExists, NotADirectory, TooDeep, TooManyEntries, Hamt, BlockTooLarge, NoShard, PartedDirectory, Interrupted);
 trait_methods!(adder::Guard => submitted);
 trait_methods!(adder::Hold => store, keep, keep_until);
 trait_methods!(adder::Host => local_peer, allocate, put_blocks, hold, let_go, pin, is_pinned, take_back);
