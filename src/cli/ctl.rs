@@ -53,7 +53,7 @@ pub fn main() -> ExitCode {
     ExitCode::from(code)
 }
 
-/// Sets up logging. The shell draws on the terminal, so it logs only if the user asks for a log.
+/// Sets up logging. The interactive shell draws on the terminal, so it logs only if the user asks for a log.
 pub(in crate::cli) fn start_log(env: &dyn Fn(&str) -> Option<String>, debug: bool, is_shell: bool) {
     let is_asked_for =
         ["GOLOG_LOG_LEVEL", "IPFS_LOGGING"].into_iter().filter_map(env).any(|text| !text.is_empty());

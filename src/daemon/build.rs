@@ -34,13 +34,14 @@ use super::peerstore::PeerstoreWriter;
 use super::tunnel::Tunnel;
 use super::{Error, RunArgs, data, metrics, notify, ports, usage};
 
-/// The tracker's queues may use `memory_limit` divided by this number. The rest is for uploads and pin listings.
+/// The pin tracker's queues may use `memory_limit` divided by this number. The rest is for uploads and pin listings.
 const QUEUE_MEMORY_DIVISOR: u64 = 4;
 
 /// Capacity of the channel that carries pinset changes to the tracker. Bursts of writes and long imports fill it.
 const PINSET_EVENTS: usize = 1024;
 
-/// Capacity of the queue of incoming API token exchanges. It fills when many peers connect at once.
+/// Capacity of the queue of incoming streams on which peers exchange API tokens. It fills when many peers connect at
+/// once.
 const TOKEN_STREAMS: usize = 64;
 
 /// Capacity of the channel that carries the monitor's alerts. Go: `monitor/metrics`, `alertChannelCap`.
@@ -53,7 +54,7 @@ const SLOW_START_WARNING_AFTER: Duration = Duration::from_secs(5);
 pub(super) struct RunningPeer {
     pub(super) cluster: Cluster,
     pub(super) consensus: Arc<dyn Consensus>,
-    /// The concrete type behind `consensus` in Raft mode; `None` in CRDT mode.
+    /// The Raft component (the same object as `consensus`), or `None` in CRDT mode.
     pub(super) raft: Option<Arc<Raft>>,
     pub(super) config: Config,
     pub(super) db: Db,
@@ -105,8 +106,8 @@ pub(super) async fn build(mut args: RunArgs) -> Result<RunningPeer, Error> {
     let rest_addrs = config.restapi.present.then_some(&config.restapi.http_listen_multiaddress);
     let rest_listeners = bind(rest_addrs, "creating REST API component").await?;
     let rest_tunnel = tunnel(&config.restapi, "creating REST API component", &network_tasks).await?;
-    // Only Raft serves the API on the cluster's libp2p host. Every Raft member may write anyway, whereas the secret of
-    // a CRDT cluster may be public.
+    // The REST API is served on the cluster's libp2p host only in Raft mode, where everyone who has the cluster secret
+    // may write anyway. The secret of a CRDT cluster may be public.
     let is_shared = config.restapi.present && rest_tunnel.is_none() && config.consensus() == Some(Kind::Raft);
     let rest_tunnel = match is_shared {
         true => Some(Tunnel::on(&network).map_err(Error::step("creating REST API component"))?),
@@ -296,8 +297,8 @@ impl RunningPeer {
         }
     }
 
-    /// Makes a Raft peer join the cluster that it chose at startup. Returns only if the peer must stop, with the
-    /// reason.
+    /// In Raft mode, completes the member's startup, joining a cluster if necessary. Returns only if the peer must
+    /// stop, and then returns the reason.
     pub(super) async fn supervise_raft(&self) -> String {
         match &self.raft {
             Some(raft) => raft.supervise(|addrs| self.cluster.join_in_background(addrs)).await,
@@ -311,7 +312,8 @@ impl RunningPeer {
         if tokio::time::timeout(SLOW_START_WARNING_AFTER, self.cluster.ready()).await.is_err() {
             let waiting_message = self.waiting_message();
             warn!(target: "service", "{waiting_message}");
-            // The APIs are already serving, so `systemctl start` should not keep the user waiting.
+            // Readiness is reported to systemd early, because the APIs are already serving and `systemctl start` would
+            // block.
             notify_ready(&waiting_message);
             self.cluster.ready().await;
         }
@@ -361,7 +363,7 @@ fn knows_peers(RunArgs { config, bootstrap, .. }: &RunArgs) -> bool {
         || peerstore::read(&config.peerstore_path()).is_ok_and(|addrs| !addrs.is_empty())
 }
 
-/// Returns the access rules of the IPFS daemon that the proxy needs to know.
+/// Returns the access settings for the IPFS proxy: the IPFS daemon's credentials, and whether the daemon is private.
 fn daemon_rules(config: &Config, ipfs: &kubo::Client, is_embedded: bool) -> proxy::Daemon {
     let mut rules = proxy::Daemon::default();
     rules.secret = ipfs.authorization();

@@ -35,11 +35,12 @@ pub(super) struct ConsensusDeps<'a> {
 pub(super) struct StartedConsensus {
     pub(super) monitor: Monitor,
     pub(super) consensus: Arc<dyn Consensus>,
-    /// The concrete type behind `consensus` in Raft mode; `None` in CRDT mode.
+    /// The Raft component (the same object as `consensus`), or `None` in CRDT mode.
     pub(super) raft: Option<Arc<Raft>>,
 }
 
-/// In Raft mode, decides which cluster the peer starts in. Must be called before the database is opened.
+/// In Raft mode, decides whether the peer resumes, creates or joins a cluster. Must be called before the database is
+/// opened.
 pub(super) async fn prepare(
     args: &RunArgs,
     peerstore: Vec<Multiaddr>,
@@ -142,7 +143,7 @@ pub(super) async fn leave(consensus: &dyn Consensus, peer: PeerId) -> bool {
 /// explicit membership. Performs blocking I/O.
 pub(super) fn wipe(config: &Config, db: Db) {
     let wiped = if config.consensus() == Some(Kind::Raft) {
-        // The last task of the Raft engine may hold the database briefly after its shutdown was awaited.
+        // A Raft task may keep the database open briefly after Raft has shut down, so closing waits for it.
         if !db.close(GRACE) {
             error!(target: "cluster", "the database is still in use after {} s", GRACE.as_secs());
         }

@@ -42,7 +42,7 @@ use tracing::error;
 /// The reason why a peer failed to start or stopped with an error.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// A step failed, usually during startup. The step names match the Go implementation.
+    /// A named step, usually of the peer's startup, failed. The step names match the Go implementation.
     #[error("error {step}: {cause}")]
     Step {
         /// The failed operation, such as `opening datastore` or `creating REST API component`.

@@ -16,7 +16,7 @@ use store::{Db, Kv, Mem, Staged, Table, backups, orphan_candidates};
 
 use super::data;
 
-/// Number of corrupt CRDT databases that are kept as backups.
+/// Maximum number of corrupt CRDT databases that are kept as backups.
 const DAMAGED_BACKUPS: usize = 6;
 
 /// The database of a stopped peer. The caller must hold the lock of the configuration directory.
@@ -105,7 +105,7 @@ pub fn import(
     raft::offline::import(&raft_folder(config), &members, state::import(reader), overrides)
 }
 
-/// [`import`] for a peer in CRDT mode.
+/// Replaces the pinset of a stopped CRDT peer with pins read as JSON. See [`import`].
 pub(crate) fn import_crdt(
     config: &config::Config,
     reader: impl Read,
@@ -122,8 +122,9 @@ pub fn clean(config: &config::Config) -> Result<(), consensus::Error> {
     }
 }
 
-/// Replaces the database of a CRDT peer with a new one that `job` fills. The records of temporary pins are carried
-/// over, and the old pins are recorded as orphan candidates. A corrupt database is moved to a backup instead.
+/// Replaces the database of a CRDT peer with a new one that `job` fills. The records of temporary pins are copied over.
+/// Pins that the new pinset lacks are recorded as possible orphans, because the IPFS daemon may still pin them. A
+/// corrupt database is moved to a backup, and nothing is copied from it.
 fn rebuild<R>(
     config: &config::Config,
     job: impl FnOnce(&Db, &Path) -> Result<R, consensus::Error>,

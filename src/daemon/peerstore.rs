@@ -29,7 +29,7 @@ pub(super) struct PeerstoreWriter {
     cluster: Cluster,
     network: Network,
     file: PathBuf,
-    /// The lines that were last saved. The lock is held while the file is written.
+    /// The lines that were last written to the peerstore file. The lock is held while the file is written.
     written: Arc<Mutex<Vec<String>>>,
 }
 
@@ -50,7 +50,7 @@ impl PeerstoreWriter {
             }
             loop {
                 let saving = saving.clone();
-                // The error can be ignored: a runtime that is shutting down does not run the save.
+                // The join error is ignored. It occurs if the runtime is shutting down and no longer runs the save.
                 let _ = tokio::task::spawn_blocking(move || saving.save()).await;
                 tokio::time::sleep(every).await;
             }
@@ -58,8 +58,8 @@ impl PeerstoreWriter {
         writer
     }
 
-    /// Writes the file if its content has changed or it is missing, even if there are no addresses. Does nothing if the
-    /// peer never became ready, because it has learned no addresses. Performs blocking I/O.
+    /// Writes the peerstore file if it is missing or outdated, even if there are no addresses. Does nothing if the peer
+    /// never became ready, because it has then learned no addresses. Performs blocking I/O.
     pub(super) fn save(&self) {
         if !self.cluster.is_ready() {
             return;

@@ -10,8 +10,8 @@ use net::ports::{check_free, moved};
 
 use super::Error;
 
-/// Configuration key of the libp2p listen addresses. Conflicts there have a different error message than HTTP
-/// listeners.
+/// Configuration key of the libp2p listen addresses. Their port conflicts get a different error message than those of
+/// HTTP listeners.
 const SWARM: &str = "cluster.listen_multiaddress";
 
 /// A setting with listen addresses: its startup step, configuration key, environment variable and value.
@@ -34,7 +34,8 @@ pub(super) fn check(config: &Config) -> Result<(), Error> {
         Err(cause) if setting.key == SWARM => cause.to_string(),
         _ => HttpError::Bind { address: addr.clone(), source: AddrInUse.into() }.to_string(),
     };
-    // Free ports are chosen for all addresses together, so that no listener is offered a port of another listener.
+    // Replacement ports are chosen for all addresses together, so that the error never suggests another listener's
+    // port.
     let all: Vec<Multiaddr> = listen_settings
         .iter()
         .flat_map(|setting| setting.addrs)
@@ -53,7 +54,7 @@ pub(super) fn check(config: &Config) -> Result<(), Error> {
         }
     }
     if keys.is_empty() {
-        // The conflicting program has released the port in the meantime.
+        // No conflict remains, because the other program released the port after the first check.
         return Ok(());
     }
     let file = config.folder.join("service.json");

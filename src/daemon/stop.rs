@@ -13,7 +13,7 @@ impl RunningPeer {
         info!(target: "cluster", "shutting down Cluster");
         // The APIs stop first, so that clients cannot start new requests.
         self.apis.stop();
-        // Event streams never end by themselves, so they are closed before the APIs are awaited.
+        // Event streams never end by themselves, so they are closed before waiting for the API servers to stop.
         self.cluster.end_feeds();
         self.apis.join(GRACE).await;
         // The peerstore file is saved while the network still knows the addresses of the other peers.
@@ -29,7 +29,8 @@ impl RunningPeer {
         } else {
             has_left |= was_removed;
         }
-        // Stopping the background jobs ends this peer's own writes, its alert handling and the events to the tracker.
+        // Stopping the background jobs ends the pinset writes that this peer initiates, its alert handling, and the
+        // delivery of pinset changes to the pin tracker.
         self.jobs.stop();
         self.jobs.join(GRACE).await;
         // Stopping the consensus commits the pending CRDT batch.
@@ -53,8 +54,8 @@ impl RunningPeer {
             node.stop().await;
         }
         drop((self.cluster, self.consensus, self.raft, self.peerstore_writer));
-        // A task may keep the database open until the process exits, so the checkpoint is explicit. If the runtime is
-        // already shutting down, the next start replays the write-ahead log instead.
+        // The write-ahead log is checkpointed explicitly, because a task may keep the database open until the process
+        // exits. If the runtime is already shutting down, the next start replays the log instead.
         let db = self.db.clone();
         let _ = tokio::task::spawn_blocking(move || db.checkpoint()).await;
         if has_left {

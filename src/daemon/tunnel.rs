@@ -16,8 +16,7 @@ use tokio::sync::mpsc;
 use tokio_util::compat::FuturesAsyncReadCompatExt as _;
 use tokio_util::sync::CancellationToken;
 
-/// Maximum number of streams served at a time, across all peers. A further stream evicts an idle one, as on TCP
-/// listeners.
+/// Maximum number of HTTP streams served at a time, across all peers. At this limit, a new stream evicts an idle one.
 const MAX_STREAMS: usize = 1024;
 /// Capacity of the queue of incoming streams. It fills when many clients connect at once.
 const MAX_WAITING: usize = 64;
@@ -71,7 +70,8 @@ impl Tunnel {
         };
         for addr in listening {
             addrs.push_str(&format!("        {addr}\n"));
-            // The cluster's own host is protected by the cluster secret.
+            // Only a dedicated host gets the open-access warning, because the cluster secret protects the cluster's
+            // host.
             if matches!(host, TunnelHost::Dedicated(_)) && !listen::is_local(&addr) {
                 server.warn_of_open_access(&addr);
             }

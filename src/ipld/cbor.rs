@@ -18,7 +18,7 @@ pub fn decode(bytes: &[u8], links: bool) -> Result<Value, String> {
     read(bytes, links, Sink::Values(0))
 }
 
-/// Decodes a CBOR block into a sink.
+/// Decodes a CBOR block into a sink, which collects either its values or only its links.
 pub(super) fn read(mut bytes: &[u8], links: bool, mut sink: Sink<'_>) -> Result<Value, String> {
     let value = item(&mut bytes, links, &mut sink, 0)?;
     expect_end(bytes).map(|()| value)

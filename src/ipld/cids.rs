@@ -100,7 +100,8 @@ mod tests {
         assert_eq!(CidBuilder::new(0, "SHA2-512").unwrap().version(), 1);
     }
 
-    /// Covers test vectors D08 and A04, and the recording `hashes-refused.json`.
+    /// Checks the CIDs for various hash functions against test vectors D08 and A04 and the recording
+    /// `hashes-refused.json`.
     #[test]
     fn digests_carry_their_code_and_length() {
         let raw = |hash, data: &str| CidBuilder::new(1, hash).unwrap().raw(data.as_bytes()).to_string();

@@ -68,8 +68,8 @@ impl Trie {
         link: Link,
         mut out: impl FnMut(Node),
     ) -> Result<(), TooDeep> {
-        // The open nodes cover the hash prefix shared with the previous entry. A longer prefix shared with the next
-        // entry needs deeper nodes.
+        // An entry goes one level deeper for each hash byte that it shares with a neighbour. The nodes for the bytes
+        // shared with the previous entry already exist, so only those shared with the next entry are added.
         let n_shared = next.map_or(0, |next| ((hash ^ next).leading_zeros() / 8) as usize);
         if n_shared == LEVELS {
             return Err(TooDeep);

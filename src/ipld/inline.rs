@@ -19,7 +19,8 @@ type Long = CidGeneric<MAX_BYTES>;
 /// The binary form of an identity CID whose inline data does not fit in a `Cid`.
 pub type LongCid = Box<[u8]>;
 
-/// Decodes the CID of a link. For a long identity CID, returns its SHA2-256 substitute and its original bytes.
+/// Decodes the CID of a link. For an identity CID that is too long for `Cid`, returns the SHA2-256 CID of its inline
+/// data together with the original bytes.
 pub(crate) fn read(bytes: &[u8]) -> Result<(Cid, Option<LongCid>), String> {
     let cause = match Cid::try_from(bytes) {
         Ok(cid) => return Ok((cid, None)),
@@ -33,7 +34,7 @@ pub(crate) fn read(bytes: &[u8]) -> Result<(Cid, Option<LongCid>), String> {
     }
 }
 
-/// Parses a long identity CID from text, and returns its inline block and its binary form.
+/// Parses the text of an identity CID that is too long for `Cid`. Returns its inline block and its binary form.
 pub fn parse(text: &str) -> Option<(Block, LongCid)> {
     cluster_compat::types::check_id_length(text).ok()?;
     let (_, bytes) = multibase::decode(text).ok()?;
@@ -41,7 +42,8 @@ pub fn parse(text: &str) -> Option<(Block, LongCid)> {
     Some((inlined(&long), long.to_bytes().into()))
 }
 
-/// Reads the CID that precedes a block. Returns `None` for a long identity CID, whose block need not be stored.
+/// Reads the CID that precedes a block. Returns `None` for an identity CID that is too long for `Cid`; such a block
+/// need not be stored.
 pub fn take(bytes: &mut &[u8]) -> Result<Option<Cid>, String> {
     let mut rest = *bytes;
     match Cid::read_bytes(&mut rest) {
@@ -64,7 +66,8 @@ fn inlined(long: &Long) -> Block {
     Block { cid: substitute_cid(long), data: Bytes::copy_from_slice(long.hash().digest()), is_spare: false }
 }
 
-/// Returns the blocks that are inlined in the long identity CIDs of `block`. They must be stored along with `block`.
+/// Returns the blocks that are inlined in those links of `block` whose identity CIDs are too long for `Cid`. They must
+/// be stored along with `block`.
 pub fn stored_apart(block: &Block) -> Vec<Block> {
     if block.cid.codec() == RAW || !may_have_long_cid(&block.data) {
         return Vec::new();
@@ -81,7 +84,7 @@ pub fn stored_apart(block: &Block) -> Vec<Block> {
     decoded.map(|()| found).unwrap_or_default()
 }
 
-/// Whether a block may contain a long identity CID. This quick scan avoids decoding most blocks.
+/// Whether a block may contain an identity CID that is too long for `Cid`. This quick scan avoids decoding most blocks.
 fn may_have_long_cid(data: &[u8]) -> bool {
     memchr::memchr_iter(1, data).any(|at| {
         let rest = &data[at..];
@@ -131,7 +134,8 @@ mod tests {
         assert!(read(&identity_cid(129)).is_err());
     }
 
-    /// The length of a CID must be bounded, because base58 encoding and decoding take quadratic time.
+    /// Trailing bytes must not become part of a CID. Its length must be bounded, because base58 conversion takes
+    /// quadratic time.
     #[test]
     fn long_cid_never_includes_trailing_bytes() {
         let padded = [identity_cid(100), vec![7; 10_000]].concat();

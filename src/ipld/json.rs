@@ -14,7 +14,7 @@ pub fn decode(text: &[u8], links: bool) -> Result<Value, String> {
     read(text, links, Sink::Values(0))
 }
 
-/// Decodes a JSON document into a sink.
+/// Decodes a JSON document into a sink, which collects either its values or only its links.
 pub(super) fn read(text: &[u8], links: bool, sink: Sink<'_>) -> Result<Value, String> {
     let mut reader = Reader { bytes: text, at: 0, links, sink };
     let value = reader.value(0)?;

@@ -59,12 +59,14 @@ pub enum Value {
     Map(Vec<(Vec<u8>, Value)>),
     /// A link. The CID is boxed because it is three times as large as any other value.
     Link(Box<Cid>),
-    /// A link with an identity CID that does not fit in a `Cid`: its SHA2-256 substitute and its original bytes.
+    /// A link whose identity CID does not fit in a `Cid`. It holds the SHA2-256 CID of the inline data, and the
+    /// original bytes.
     LongLink(Box<Cid>, LongCid),
 }
 
 impl Value {
-    /// Creates a link. `long` holds the original bytes if `cid` is the substitute for a long identity CID.
+    /// Creates a link. If the real CID is an identity CID too long for `Cid`, `long` holds its bytes and `cid` is a
+    /// substitute.
     pub fn link(cid: Cid, long: Option<LongCid>) -> Self {
         let cid = Box::new(cid);
         match long {

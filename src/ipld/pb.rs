@@ -20,7 +20,8 @@ pub struct PbLink {
     pub tsize: u64,
     has_name: bool,
     has_tsize: bool,
-    /// The original CID bytes, if `cid` is the substitute for a long identity CID.
+    /// The original CID bytes, if the link has an identity CID that is too long for `Cid` and `cid` is only a
+    /// substitute.
     pub long_cid: Option<Box<[u8]>>,
 }
 

@@ -72,7 +72,8 @@ impl Sink<'_> {
                 check_count(*n_values)?;
                 map.entries.push((key, value));
             }
-            // DAG-JSON recognises links and bytes by the first entry, and by whether there is a second one.
+            // The first two entries of a map are kept, because DAG-JSON needs them to tell a link or bytes from an
+            // ordinary map.
             Self::Links(_) => match map.entries.len() {
                 0 if key == b"/" || key == b"bytes" => map.entries.push((key, value)),
                 0 | 1 => map.entries.push((key, Value::Null)),

@@ -52,7 +52,7 @@ pub(super) struct Walk {
     pending: LinkList<ExportScope>,
     /// Blocks that the traversal has reached.
     seen: Visited,
-    /// Pairs of block and scope whose links have been followed.
+    /// The blocks whose links have already been followed, each combined with the export scope that applied.
     followed: Visited,
     spec: ExportSpec,
 }
@@ -112,7 +112,8 @@ impl Walk {
                 return Ok(Some((cid, scope, true)));
             }
             let is_new = self.seen.insert(Fingerprint::of(&cid), ())?;
-            // A block that was written as part of the path may also be the target, whose links must still be followed.
+            // A block that was already written while resolving the path may also be the root of the exported DAG. Its
+            // links must then still be followed.
             let must_follow = cid.codec() != ipld::RAW
                 && scope != ExportScope::Block
                 && self.followed.insert(fingerprint(&cid, &scope), ())?;
@@ -137,8 +138,8 @@ impl Walk {
     }
 }
 
-/// Hashes a CID together with its byte range. The scope's kind is omitted, because a traversal never mixes `All` and
-/// `Entity`.
+/// Hashes a CID together with the byte range to export from it, as a key for the visited set. The scope's variant is
+/// not hashed, because one traversal never mixes `All` and `Entity`.
 fn fingerprint(cid: &Cid, scope: &ExportScope) -> Fingerprint {
     let mut hasher = Sha256::new_with_prefix(cid.to_bytes());
     if let ExportScope::Entity(range) = scope {
@@ -148,7 +149,8 @@ fn fingerprint(cid: &Cid, scope: &ExportScope) -> Fingerprint {
     Fingerprint::from_hasher(hasher)
 }
 
-/// Returns the links of a block that belong to the same UnixFS entity. A block that is not UnixFS has none.
+/// Returns the links of a block that lead to other parts of the same UnixFS file or directory. A block that is not
+/// UnixFS has none.
 fn entity(cid: Cid, block: &[u8], range: &Range<u64>) -> Result<LinkList<ExportScope>, String> {
     let mut next = LinkList::new();
     if cid.codec() != ipld::DAG_PB {

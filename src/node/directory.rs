@@ -50,7 +50,7 @@ pub(super) async fn child(source: &Source, mut cid: Cid, name: &str) -> Result<C
     }
 }
 
-/// What a pending link of a directory points to.
+/// Whether a not yet visited link of a directory points to an entry or to a HAMT shard.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Target {
     /// A directory entry, with the cumulative size of its DAG.
@@ -130,7 +130,7 @@ impl Entries {
         Ok(sorted.await?.into_links().map(|link| link.map(|(link, ())| link)))
     }
 
-    /// Returns the names of the pending entries whose DAG nodes have already been read.
+    /// Returns the names of the upcoming directory entries that are known without reading further shards.
     pub(super) fn known_names(&self) -> impl Iterator<Item = &[u8]> {
         self.pending.names().filter(|(_, target)| **target != Target::Shard).map(|(name, _)| name)
     }

@@ -38,7 +38,7 @@ const MAX_IN_FLIGHT_KIB: usize = 64 << 10;
 /// Block size estimate of a session that has not received a block yet: the default chunk size of files.
 const INITIAL_ESTIMATE_KIB: u32 = 256;
 
-/// Lower bound of the block size estimate, which accounts for the overhead of a want on both peers.
+/// Lower bound of the block size estimate. It accounts for the overhead of a Bitswap request on both peers.
 const MIN_ESTIMATE_KIB: u32 = 8;
 
 /// Upper bound of the block size estimate: the largest block that Bitswap transfers.
@@ -190,7 +190,8 @@ impl Session {
                 () = tokio::time::sleep(SEARCH_AFTER) => {}
             }
             let Ok(_search_guard) = self.state.search_lock.acquire().await else { return };
-            // While the session is receiving blocks, a provider found for another block may have this block too.
+            // The search is delayed while the session is receiving blocks, because their senders may have this block
+            // too.
             let idle = self.state.active_at.lock().elapsed();
             if idle < SEARCH_AFTER {
                 tokio::time::sleep(SEARCH_AFTER - idle).await;

@@ -274,7 +274,8 @@ enum Lookup {
     Content(Resolved),
     /// A response produced by the website's `_redirects` rules.
     Response(Response),
-    /// The path of a CAR request does not exist below this root. The blocks read during resolution prove the absence.
+    /// The path of a CAR request does not exist below this root CID. The blocks read during resolution prove the
+    /// absence.
     Absent(super::Cid),
 }
 
@@ -356,7 +357,8 @@ async fn respond(
     Ok(response)
 }
 
-/// Returns the entity tags that the response may have. The first is the default; a directory listing has the second.
+/// Returns the possible `ETag` values of the response. The first is the default, and the second, if any, applies to a
+/// directory listing.
 fn etags(
     resolved: &Resolved,
     native_format: Option<Format>,

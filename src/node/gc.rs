@@ -14,7 +14,7 @@ use super::lease::key;
 use super::repo::{PinKind, Repo};
 use super::walk::Fingerprint;
 
-/// Number of blocks marked per acquisition of the lease lock.
+/// Number of blocks that the collector marks as live each time it locks the set of marks.
 const CHUNK: usize = 64;
 
 /// Removes all unreachable blocks. Calls `removed` for each with a CID of the raw codec, as Kubo reports it. Performs
@@ -39,17 +39,18 @@ pub(super) fn collect(repo: &Repo, mut removed: impl FnMut(Cid)) -> Result<(), E
         }
     }
     drop(start.guard);
-    // If hole punching fails, the blocks are still removed and the database reuses their space.
+    // An error from returning disk space to the file system is not fatal. The blocks are removed anyway, and the
+    // database reuses their space.
     if let Err(cause) = repo.reclaim_space() {
         warn!(target: "node", "the disk does not get the place of removed blocks: {cause}");
     }
     Ok(())
 }
 
-/// Marks the local blocks of a DAG that is about to become reachable, if a collection is running. Performs blocking
-/// I/O.
+/// Marks the local blocks of a DAG as live if a garbage collection is running, because the DAG is about to become
+/// reachable. Performs blocking I/O.
 pub(super) fn protect(repo: &Repo, root: Cid) -> Result<(), Error> {
-    // If no collection is running, every block counts as marked.
+    // If no garbage collection is running, every block counts as marked, so the traversal is skipped.
     match repo.leases().is_marked(&key(&root)) {
         true => Ok(()),
         false => walk(repo, root, &mut HashSet::new(), false),
@@ -61,7 +62,8 @@ pub(super) fn raw_cid(key: &[u8]) -> Option<Cid> {
     Multihash::from_bytes(key).ok().map(|hash| Cid::new_v1(ipld::RAW, hash))
 }
 
-/// Marks the blocks reachable from pins, and the local blocks reachable from the MFS root and the leased `roots`.
+/// Marks as live all blocks that are reachable from pins, from the mutable file system (MFS), or from `roots`, the DAGs
+/// that running operations protect.
 fn mark(repo: &Repo, roots: &[Cid]) -> Result<(), Error> {
     let mut seen = HashSet::new();
     for pin in repo.pins() {
@@ -71,7 +73,8 @@ fn mark(repo: &Repo, roots: &[Cid]) -> Result<(), Error> {
             PinKind::Recursive => walk(repo, cid, &mut seen, true)?,
         }
     }
-    // MFS and leased DAGs may be incomplete, so their missing blocks are ignored. Kubo treats MFS the same way.
+    // The mutable file system and the DAGs of running operations may be incomplete, so their missing blocks are
+    // ignored. Kubo treats its mutable file system the same way.
     for root in repo.mfs_root()?.iter().chain(roots) {
         walk(repo, *root, &mut seen, false)?;
     }

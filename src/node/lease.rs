@@ -25,8 +25,8 @@ pub(super) struct Leases {
 struct Inner {
     /// Sequence number of the most recent repository transaction.
     sequence: AtomicU64,
-    /// Locked to acquire or release a lease, to mark blocks, and by the writer thread for a whole sweep transaction.
-    /// Never held across an await.
+    /// The active leases and the garbage collector's marks. The writer thread holds this lock for a whole sweep
+    /// transaction. It is never held across an await.
     state: Mutex<State>,
 }
 
@@ -55,7 +55,7 @@ pub(super) struct Lease {
 
 /// The state of the leases at the start of a garbage collection.
 pub(super) struct CollectionStart {
-    /// Blocks written at or after this sequence number are not collected.
+    /// Garbage collection keeps all blocks that were written by this repository transaction or a later one.
     pub(super) horizon: u64,
     /// Roots of the DAGs that leases protect.
     pub(super) roots: Vec<Cid>,
@@ -68,7 +68,7 @@ pub(super) struct CollectionGuard {
     inner: Arc<Inner>,
 }
 
-/// Lock guard that freezes the marks during a sweep transaction.
+/// Lock guard that prevents blocks from being marked as live while a garbage collection transaction deletes blocks.
 pub(super) struct SweepGuard<'a>(MutexGuard<'a, State>);
 
 /// Returns the storage key of a block, which is its multihash.
@@ -76,7 +76,8 @@ pub(super) fn key(cid: &Cid) -> Vec<u8> {
     cid.hash().to_bytes()
 }
 
-/// Returns the 64-bit suffix of a multihash that serves as its mark. A collision only keeps a garbage block.
+/// Returns the last 64 bits of a multihash, which represent the block in the set of live blocks. A collision only keeps
+/// a garbage block.
 fn mark_of(key: &[u8]) -> u64 {
     key.last_chunk::<8>().map_or(0, |bytes| u64::from_le_bytes(*bytes))
 }
@@ -92,7 +93,8 @@ impl Leases {
         self.inner.sequence.fetch_add(1, Ordering::SeqCst) + 1
     }
 
-    /// Acquires a lease that protects all blocks written from now on, and the DAG below `root`.
+    /// Acquires a lease, which protects the DAG below `root` and all blocks written from now on from garbage
+    /// collection.
     pub(super) fn acquire(&self, root: Option<Cid>) -> Lease {
         let mut state = self.inner.state.lock();
         let id = state.next_id;
@@ -102,7 +104,8 @@ impl Leases {
         Lease { inner: Arc::clone(&self.inner), id }
     }
 
-    /// Returns the sequence number below which an existing block must be rewritten by a put to be safe from collection.
+    /// Returns the transaction number below which a stored block may be garbage collected. Putting such a block again
+    /// must rewrite it, to update its number.
     pub(super) fn refresh_below(&self) -> u64 {
         let state = self.inner.state.lock();
         let leases = state.leases.values().map(|lease| lease.first_sequence).max().unwrap_or(0);
@@ -141,7 +144,7 @@ impl Leases {
         is_marked(&self.inner.state.lock(), key)
     }
 
-    /// Locks the marks for the duration of a sweep transaction.
+    /// Locks the set of live blocks for the duration of a transaction that deletes garbage.
     pub(super) fn sweeping(&self) -> SweepGuard<'_> {
         SweepGuard(self.inner.state.lock())
     }
@@ -154,7 +157,7 @@ impl SweepGuard<'_> {
     }
 }
 
-/// Returns whether a block is marked. If no collection is running, every block counts as marked.
+/// Returns whether a block is marked as live. If no garbage collection is running, every block counts as marked.
 fn is_marked(state: &State, key: &[u8]) -> bool {
     state.collection.as_ref().is_none_or(|collection| collection.marks.contains(&mark_of(key)))
 }

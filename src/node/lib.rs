@@ -184,8 +184,8 @@ impl Core {
         self.source_with(is_offline, is_offline)
     }
 
-    /// Returns a block source for a gateway request. Without connected peers, it resolves names from local IPNS
-    /// records.
+    /// Returns a block source for a gateway request. If the node has no connected peers, the source resolves IPNS names
+    /// from local records.
     fn gateway_source(&self, is_offline: bool) -> Source {
         self.source_with(is_offline, is_offline || self.swarm.connections().is_empty())
     }
@@ -210,7 +210,7 @@ impl Core {
         self.swarm.provide(cids);
     }
 
-    /// Notifies Bitswap that blocks were stored, so that pending wants for them are served.
+    /// Notifies Bitswap that blocks were stored, so that it sends them to the peers that are waiting for them.
     fn stored(&self, cids: &[Cid]) {
         self.swarm.stored(cids);
     }
@@ -375,7 +375,7 @@ fn open(dir: &Path, max_bytes: u64) -> Result<Repo, Error> {
     Ok(repo)
 }
 
-/// Returns the callback that lists the CIDs to announce under the provide strategy.
+/// Returns the callback that lists the CIDs to announce to the DHTs, according to the configured provide strategy.
 fn provided_cids(repo: Repo, strategy: ProvideStrategy) -> providers::ProvidedCids {
     Arc::new(move |root| match root {
         Some(root) => provide_strategy::descendants(&repo, strategy, root),

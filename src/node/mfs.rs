@@ -66,7 +66,7 @@ pub(super) struct Mfs {
     edit_lock: Arc<Semaphore>,
 }
 
-/// An exclusive edit of the MFS tree. Its lease protects the blocks that it writes from garbage collection.
+/// An exclusive edit of the MFS tree. The blocks that it writes are protected from garbage collection until it ends.
 pub(super) struct Edit {
     source: Source,
     _edit_guard: OwnedSemaphorePermit,
@@ -78,8 +78,8 @@ impl Mfs {
         Self { edit_lock: Arc::new(Semaphore::new(1)) }
     }
 
-    /// Waits for earlier edits and starts a new one. `protected` is an existing DAG that the edit will link into the
-    /// tree.
+    /// Waits for earlier MFS edits to finish and starts a new one. `protected` is an existing DAG that the edit will
+    /// link into the tree, and that must not be garbage collected meanwhile.
     pub(super) async fn edit(&self, source: Source, protected: Option<Cid>) -> Result<Edit, Error> {
         let edit_lock = Arc::clone(&self.edit_lock).acquire_owned().await.map_err(|_| Error::Stopped)?;
         let lease = source.repo().leases().acquire(protected);

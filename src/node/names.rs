@@ -59,7 +59,8 @@ pub(super) struct Names {
     published: Arc<Mutex<HashMap<PeerId, Instant>>>,
     /// Names whose keys were imported since the node started. The lock is never held across an await.
     imported: Arc<Mutex<HashSet<PeerId>>>,
-    /// Wakes the republish task after a publication, because the new record may be due sooner than the others.
+    /// Wakes the republish task after a publication, because the new record may need republishing sooner than the
+    /// others.
     changed: Arc<Notify>,
 }
 
@@ -421,7 +422,8 @@ impl Names {
             let (repo, row, remaining) =
                 (self.repo.clone(), name.to_bytes(), record.remaining_lifetime(SystemTime::now()));
             let lifetime = blocking(move || repo.name_lifetime(&row)).await?;
-            // If no lifetime was stored, republishing must not shorten a record that expires later than the default.
+            // A record without a stored lifetime gets the default lifetime, or its remaining lifetime if that is
+            // longer.
             let lifetime = lifetime.unwrap_or_else(|| LIFETIME.max(remaining));
             let every = REPUBLISH_EVERY.min(lifetime / 3).max(MIN_REPUBLISH_INTERVAL);
             let published = self.published.lock().get(&name).copied();

@@ -17,9 +17,10 @@ use super::{Error, blocking};
 
 /// Maximum number of blocks looked up in the repository in one batch.
 const CHUNK: usize = 64;
-/// Number of bytes read after which the remaining blocks of a lookup batch are postponed.
+/// Maximum number of bytes read for one batch of local block lookups. The batch's remaining blocks are queued again.
 const MAX_CHUNK_BYTES: usize = 4 << 20;
-/// Memory limit for the pending links of a pin. It exceeds the usual limit, because pinning expands many nodes at once.
+/// Memory limit for the links that a pin's DAG traversal has yet to visit. It is higher than for other traversals,
+/// because pinning reads many DAG nodes at once.
 const MAX_PENDING_BYTES: usize = 512 << 20;
 /// Maximum number of concurrent fetches for one pin. The fetcher separately limits the bytes of all fetches.
 const MAX_WANTS: usize = 512;
@@ -48,7 +49,7 @@ enum BlockLookup {
     /// The block is stored locally, with this size and these links.
     Block(u64, LinkList<()>),
     Missing,
-    /// The block was not looked up, because the batch had reached its size limit.
+    /// The block must be looked up again later, because its batch of repository reads had reached the byte limit.
     Postponed,
 }
 
@@ -58,7 +59,7 @@ impl BlockLookup {
     }
 }
 
-/// Result of one repository lookup batch or one network fetch.
+/// Result of looking up a batch of blocks in the repository, or of fetching one block from the network.
 struct Step {
     blocks: Vec<(Cid, BlockLookup)>,
     /// True for a repository lookup, and false for a network fetch.
@@ -75,7 +76,7 @@ pub(super) async fn walk(source: &Source, root: Cid, progress: &Progress) -> Res
     let mut steps: FuturesUnordered<BoxFuture<'_, Result<Step, Error>>> = FuturesUnordered::new();
     let mut has_lookup = false;
     loop {
-        // Only one local lookup runs at a time, so that pending links accumulate into larger batches.
+        // Only one batch of repository lookups runs at a time, so that unvisited links accumulate into larger batches.
         if !has_lookup && todo.len() > 0 && steps.len() + CHUNK <= MAX_WANTS {
             let mut chunk = Vec::new();
             while chunk.len() < CHUNK
@@ -116,7 +117,8 @@ async fn fetch(source: &Source, cid: Cid) -> Result<Step, Error> {
     Ok(Step { blocks: vec![(cid, found)], was_local: false })
 }
 
-/// Marks blocks as live for a running collection and looks them up in the repository. Raw leaves are not read.
+/// Looks up blocks in the repository, after marking them as live for any running garbage collection. Of raw blocks,
+/// only the size is read.
 async fn lookup_local(source: &Source, cids: Vec<Cid>) -> Result<Step, Error> {
     let repo = source.repo().clone();
     blocking(move || {

@@ -12,10 +12,10 @@ use super::repo::{PinKind, Repo};
 use super::walk::Fingerprint;
 use super::{Error, gc, unixfs};
 
-/// Number of CIDs in one page of a DAG traversal.
+/// Number of CIDs that the traversal of DAGs to announce yields at a time.
 const PAGE: usize = 1024;
 
-/// Returns pages of all CIDs that the provide strategy announces. Performs blocking I/O.
+/// Lists, page by page, all CIDs to announce to the DHTs under the configured strategy. Performs blocking I/O.
 pub(super) fn all(repo: &Repo, strategy: ProvideStrategy) -> Box<dyn Iterator<Item = Vec<Cid>> + Send> {
     let pins = Pins { repo: repo.clone(), after: None };
     let files = || strategy.has_files.then(|| repo.mfs_root().ok().flatten()).flatten();

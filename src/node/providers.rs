@@ -25,13 +25,15 @@ const MAX_QUEUED: usize = 65_536;
 /// Maximum number of concurrent announcements.
 const MAX_RUNNING: usize = 16;
 
-/// Interval between reprovide rounds. Provider records expire after two days. Go: Kubo `Provide.DHT.Interval`.
+/// Interval at which all blocks are announced to the DHTs again. Provider records expire after two days. Go: Kubo
+/// `Provide.DHT.Interval`.
 const REPROVIDE_EVERY: Duration = Duration::from_secs(22 * 60 * 60);
 
 /// Delay before announcements are retried if no DHT peer is connected or the network is busy.
 const RETRY_EVERY: Duration = Duration::from_secs(10);
 
-/// Maximum number of new roots whose descendants await announcement. Others wait for the next reprovide round.
+/// Maximum number of new DAG roots whose descendants are waiting to be announced. The descendants of further roots are
+/// announced with the next periodic announcement of all blocks.
 const MAX_NEW_ROOTS: usize = 4096;
 
 /// Iterator over pages of CIDs. It must be advanced on a blocking thread.
@@ -58,7 +60,7 @@ struct Shared {
 
 #[derive(Default)]
 struct Queues {
-    /// Explicitly provided CIDs, which are announced before those in `queue`.
+    /// CIDs whose announcement was explicitly requested. They are announced before those in `queue`.
     priority: VecDeque<Cid>,
     queue: VecDeque<Cid>,
     /// New roots whose descendants have not been queued yet.
@@ -103,7 +105,8 @@ impl Queues {
 }
 
 impl Announcer {
-    /// Starts the task that announces queued CIDs, and the task that periodically queues all provided CIDs.
+    /// Starts two tasks: one announces queued CIDs to the DHTs, and the other periodically queues all CIDs that the
+    /// node provides.
     pub(super) fn start(network: Network, announced: ProvidedCids, tasks: &Tasks) -> Self {
         let announcer = Self { shared: Arc::default() };
         let worker = Worker { network, shared: Arc::clone(&announcer.shared) };
@@ -126,16 +129,17 @@ impl Announcer {
         self.shared.roots_added.notify_one();
     }
 
-    /// Requests an immediate reprovide round.
+    /// Requests that all provided blocks be announced to the DHTs again now.
     pub(super) fn reprovide(&self) {
         self.shared.reprovide.notify_one();
     }
 }
 
-/// Queues all provided CIDs periodically, and the descendants of new roots in between.
+/// Periodically queues all provided CIDs for announcement. In between, it queues the descendants of newly added roots.
 async fn reprovide_loop(shared: &Shared, announced: ProvidedCids) {
     loop {
-        // The first round starts immediately, because the time of the last round before a restart is unknown.
+        // All blocks are announced at startup, because the time of their last announcement before the restart is
+        // unknown.
         queue(shared, &announced, None).await;
         let next = tokio::time::Instant::now() + REPROVIDE_EVERY;
         loop {
@@ -156,7 +160,8 @@ async fn queue_new(shared: &Shared, announced: &ProvidedCids) {
     }
 }
 
-/// Queues the CIDs below `root`, or all provided CIDs. For backpressure, it pauses while the queue is over half full.
+/// Queues the CIDs below `root` for announcement, or all provided CIDs if there is no root. For backpressure, it pauses
+/// while the queue is over half full.
 fn queue<'a>(shared: &'a Shared, announced: &'a ProvidedCids, root: Option<Cid>) -> BoxFuture<'a, ()> {
     async move {
         let mut pages = announced(root);
@@ -170,7 +175,7 @@ fn queue<'a>(shared: &'a Shared, announced: &'a ProvidedCids, root: Option<Cid>)
             shared.wake.notify_one();
             while shared.queues.lock().queue.len() > MAX_QUEUED / 2 {
                 tokio::time::sleep(RETRY_EVERY).await;
-                // New DAGs are queued during a long reprovide round, so that the round does not delay them.
+                // Announcing all blocks can take long, so newly added DAGs are queued in between instead of afterwards.
                 if root.is_none() {
                     queue_new(shared, announced).await;
                 }

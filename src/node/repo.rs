@@ -117,7 +117,8 @@ struct Job {
 
 enum Change {
     Put(Vec<Block>),
-    /// Removes the listed blocks if they are unmarked and were written before the horizon.
+    /// Garbage collects the listed blocks, except those marked as live or written by transaction number `horizon` or
+    /// later.
     Sweep {
         keys: Vec<Vec<u8>>,
         horizon: u64,
@@ -236,8 +237,8 @@ impl Repo {
         self.change(Change::Put(missing)).map(drop)
     }
 
-    /// Selects the blocks that must be written: new blocks, and existing blocks whose sequence number must be
-    /// refreshed.
+    /// Selects the blocks that must be written: new blocks, and stored blocks whose last write is so old that garbage
+    /// collection could remove them.
     fn missing(&self, blocks: &[Block]) -> Result<Vec<Block>, Error> {
         let refresh_below = self.leases().refresh_below();
         self.read(|view| {
@@ -429,7 +430,7 @@ fn u64_of(row: &[u8]) -> u64 {
     row.first_chunk::<8>().map_or(0, |bytes| u64::from_be_bytes(*bytes))
 }
 
-/// Extracts the sequence number of a block's last write from its row in [`Table::Sizes`].
+/// Extracts the number of the transaction that last wrote a block from the block's row in [`Table::Sizes`].
 fn sequence_of(row: &[u8]) -> u64 {
     row.get(8..).map_or(0, u64_of)
 }

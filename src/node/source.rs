@@ -43,8 +43,8 @@ pub(super) struct Source {
     names: Option<(Names, bool)>,
     /// CIDs requested so far, if recording is enabled. The lock is never held across an await.
     path_blocks: Option<Arc<Mutex<Vec<Cid>>>>,
-    /// Blocks inlined in the request's long identity CIDs, which are stored only if they are pinned. The lock is never
-    /// held across an await.
+    /// Blocks inlined in those identity CIDs of the request that are too long for `Cid`. They reach the repository only
+    /// if they are pinned. The lock is never held across an await.
     inlined: Arc<Mutex<Vec<Block>>>,
     /// Allows one large block to be decoded at a time, because decoding can use many times the block's size in memory.
     decoding: Arc<Semaphore>,
@@ -79,7 +79,8 @@ impl Source {
         path_blocks.unwrap_or_default()
     }
 
-    /// Registers a block that is inlined in a long identity CID and is not in the repository.
+    /// Makes a block readable through this source without storing it. Used for blocks that are inlined in identity CIDs
+    /// too long for `Cid`.
     pub(super) fn add_inlined(&self, block: Block) {
         self.inlined.lock().push(block);
     }

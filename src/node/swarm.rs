@@ -176,7 +176,7 @@ impl Swarm {
         self.network.get_values(key).await
     }
 
-    /// Starts a reprovide round, which announces all provided blocks to the DHTs again.
+    /// Starts announcing all provided blocks to the DHTs again.
     pub(super) fn reprovide(&self) {
         self.announcer.reprovide();
     }

@@ -91,7 +91,8 @@ impl State {
             }
             self.body = None;
             if self.left > 0 {
-                // The archive must fail here, because an extractor would read the next header as file content.
+                // The file is shorter than its tar header declares. The archive must fail, because an extractor would
+                // read the next header as file content.
                 return Err(Error::message(format!("a file has {} bytes less than it says", self.left)));
             }
             if self.padding > 0 {
@@ -147,7 +148,8 @@ impl State {
         if target.is_some_and(|target| target.contains(&0)) {
             return Err("its target has a NUL byte".into());
         }
-        // The stack depth and the path depth can differ, because entry names may contain `..` or `/`.
+        // The limit applies to both the number of open directories and the depth of the path. They can differ, because
+        // entry names may contain `..` or `/`.
         if entry.kind == EntryKind::Directory && self.open.len().max(paths::depth(path)) >= MAX_DEPTH {
             return Err(format!("the tree is nested too deep, the limit is {MAX_DEPTH} levels"));
         }

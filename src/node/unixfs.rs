@@ -19,8 +19,8 @@ use super::walk::LinkList;
 const PREFETCH: usize = 8;
 /// Maximum depth of the DAG of a file.
 const MAX_DEPTH: usize = 128;
-/// Maximum number of consecutive blocks of a file without content. Through repeated links, a small DAG can have
-/// billions.
+/// Maximum number of consecutive blocks without content while reading a file. By linking to the same blocks repeatedly,
+/// a small DAG can contain billions of them.
 const MAX_EMPTY_BLOCKS: usize = 1024;
 
 /// Metadata of a UnixFS file, directory or symbolic link.
@@ -163,8 +163,8 @@ impl FileReader {
         let range = self.range.clone();
         let (data, children) = compute(block.len(), move || open(&cid, position, &block, &range)).await?;
         if children.len() > 0 {
-            // Prefetched blocks are dropped and read again later, because holding them would take memory at every
-            // level.
+            // Blocks that were prefetched for later siblings are dropped and read again later, because keeping them
+            // would use memory at every level of the DAG.
             self.blocks = FuturesOrdered::new();
             while let Some((cid, position)) = self.ahead.pop_back() {
                 self.pending.push_cid(&cid, position)?;

@@ -58,7 +58,7 @@ impl<T> LinkList<T> {
         self.items.len()
     }
 
-    /// Returns the part of the memory limit that the list has never used.
+    /// Returns the list's memory limit minus its peak memory use.
     pub(super) fn unused_bytes(&self) -> usize {
         self.max_bytes.saturating_sub(self.peak_bytes)
     }
@@ -81,7 +81,8 @@ impl<T> LinkList<T> {
         let (name_start, end) = (start + cid.len(), start + cid.len() + name.len());
         let n_bytes = end + (self.items.len() + 1) * size_of::<Item<T>>();
         if n_bytes > self.max_bytes {
-            // A subdirectory's list has only the remainder of its parents' budget, so the error reports the full limit.
+            // The error reports the limit of the whole request, because a subdirectory's list gets only what its
+            // parents left over.
             let limit = self.max_bytes.max(MAX_LINK_BYTES) >> 20;
             return Err(format!(
                 "the DAG is too wide: its links exceed the limit of {limit} MiB for one request"

@@ -151,7 +151,7 @@ fn program(home: &Path) -> App {
                 home.to_string_lossy(),
             )
             .env("IPFS_CLUSTER_PATH"),
-            // These are flags and not subcommands, because any first argument could be the name of a cluster.
+            // These options are flags and not subcommands, because any first argument could be the name of a cluster.
             Flag::string("completion", "print a completion script for bash, zsh or fish", ""),
             Flag::bool("man", "print the manual page"),
         ],

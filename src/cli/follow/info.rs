@@ -107,11 +107,12 @@ pub(super) async fn list(follower: &Follower) -> Result<(), Failure> {
         match item {
             Ok(info) => {
                 has_printed = true;
-                // The request is local, so the map has only this peer's status.
+                // The status request is local, so the map of statuses by peer contains only this peer.
                 let view = info.peer_map.iter().next().map(|(_, view)| view);
                 print(&line(info.cid.as_ref(), &info.name, view));
             }
-            // Falling back to the disk after some pins were printed would list those pins twice.
+            // If the running peer fails after some pins were printed, reading the pinset from disk would list those
+            // pins twice.
             Err(cause) if has_printed => {
                 return Err(failure(cause, "error obtaining the pinset"));
             }
@@ -135,8 +136,8 @@ fn row(status: &str, cid: Option<&Cid>, name: &str, error: &str) -> String {
     format!("{status:<20} {cid} {}{}\n", one_line(name), one_line(&error))
 }
 
-/// Prints the pins on disk. The remote configuration is not fetched, because it may be served by an IPFS daemon that is
-/// not running either.
+/// Prints the pinset from the stopped peer's database. The remote configuration is not fetched, because it may be
+/// served by an IPFS daemon that is not running either.
 fn list_offline(follower: &Follower) -> Result<(), Failure> {
     let operation = "error obtaining the pinset";
     let mut config = Config::defaults(Consensus::Crdt, Engine::Pebble, &follower.folder);

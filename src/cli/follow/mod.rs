@@ -78,7 +78,8 @@ impl Follower {
         Ok((config, identity))
     }
 
-    /// Like [`Follower::load`], but for starting the peer, which must also work while the template is unreachable.
+    /// Loads the configuration and identity for starting the peer. Unlike [`Follower::load`], it uses a cached copy if
+    /// the remote configuration is unreachable.
     async fn load_to_run(&self) -> Result<(Config, Identity), Error> {
         let config = Config::load_to_run(&self.service_json(), &self.env).await?;
         let (identity, _) = Identity::load(&self.identity_json(), &self.service_json(), &self.env)?;
@@ -100,7 +101,8 @@ impl Follower {
     async fn client(&self) -> Result<RestClient, Failure> {
         let operation = "error creating client";
         let addr = match self.env.get(API_VARIABLE).filter(|value| !value.is_empty()) {
-            // The peer listens on every address in the list, and the client uses the first.
+            // The variable may list several API addresses. The peer listens on all of them, and the client uses the
+            // first.
             Some(list) => {
                 let first = list.split(',').next().unwrap_or_default();
                 parse_multiaddr(first).map_err(|cause| {

@@ -64,7 +64,7 @@ pub(super) async fn run(
     }
 }
 
-/// Waits for the IPFS daemon, loads the configuration, and applies the settings that a template cannot override.
+/// Waits for the IPFS daemon, loads the remote configuration, and applies the fixed settings of a follower over it.
 async fn prepare(
     follower: &Follower,
     is_embedded: bool,
@@ -90,8 +90,8 @@ async fn prepare(
     })
 }
 
-/// Waits until the IPFS daemon responds, because the template may be served by its gateway. Returns early if the
-/// template is available without the daemon and enables the embedded node.
+/// Waits until the IPFS daemon responds, because its gateway may serve the remote configuration. Returns early if that
+/// configuration is available without the daemon and enables the embedded IPFS node.
 async fn wait_for_daemon(follower: &Follower) -> Result<(), Failure> {
     print("Checking if IPFS is online (will wait for 2 minutes)...\n");
     let config = IpfsHttp::from_env(&follower.env).unwrap_or_default();
@@ -118,9 +118,9 @@ async fn wait_for_daemon(follower: &Follower) -> Result<(), Failure> {
     tokio::time::timeout(DAEMON_TIMEOUT, waiting).await.map_err(timed_out)
 }
 
-/// Applies the settings that every follower has, regardless of its template: no writes, no metrics, no tracing, and no
-/// API except the REST API on its Unix socket. Only `CLUSTER_RESTAPI_*` environment variables can change that API's
-/// settings. Go: `runCmd`.
+/// Applies the settings that every follower has, regardless of its remote configuration: no writes, no metrics, no
+/// tracing, and no API except the REST API on its Unix socket. Only `CLUSTER_RESTAPI_*` environment variables can
+/// change that API's settings. Go: `runCmd`.
 fn apply_follower_settings(follower: &Follower, config: &mut Config) -> Result<(), Failure> {
     config.crdt.present = true;
     config.raft.present = false;

@@ -119,8 +119,8 @@ pub(super) fn write_defaults(context: &Context, embedded: bool) -> Result<(), Fa
     save(context, &config, &[])
 }
 
-/// Adds the embedded node's section to a new configuration and omits the `ipfshttp` section. The `ipfshttp` defaults
-/// still apply, and its address would be ignored.
+/// Adds the embedded IPFS node's section to a new configuration. The `ipfshttp` section is omitted, because its daemon
+/// address would be ignored and its other settings have defaults.
 fn embed(config: &mut Config) {
     config.embedded.present = true;
     config.ipfshttp.present = false;
@@ -217,7 +217,7 @@ fn randomize_ports(config: &mut Config) -> Result<(), String> {
         &mut config.pinsvcapi.http_listen_multiaddress,
         &mut config.embedded.swarm_listen_multiaddress,
     ] {
-        // The sockets stay bound until the whole list is done, so that no port is chosen twice within it.
+        // The sockets stay bound until every address of this setting has a port, so that no port is chosen twice.
         let mut reserved = Vec::new();
         for addr in addrs {
             *addr = with_free_ports(addr, &mut reserved)?;

@@ -45,7 +45,7 @@ impl Context {
         self.folder.join("identity.json")
     }
 
-    /// Locks the configuration directory. Also fails if a follower has locked the database directory.
+    /// Locks the configuration directory. Also fails if `ipfs-cluster-follow` has locked the database directory.
     fn lock(&self) -> Result<Lock, Failure> {
         let refused = |folder: &Path, why: String| {
             let path = folder.join("cluster.lock");
@@ -67,8 +67,8 @@ impl Context {
         self.with_identity(Config::load(&self.service_json(), &self.env).await)
     }
 
-    /// Like [`Context::load`], but for starting the peer, which must also work while the remote `source` is
-    /// unreachable.
+    /// Loads the configuration and identity for starting the peer. Unlike [`Context::load`], it uses a cached copy if
+    /// the remote configuration is unreachable.
     async fn load_to_run(&self) -> Result<(Config, Identity), Failure> {
         self.with_identity(Config::load_to_run(&self.service_json(), &self.env).await)
     }
@@ -89,7 +89,7 @@ impl Context {
     }
 }
 
-/// Releases the lock after a command, and combines the errors of the command and of the release.
+/// Releases the configuration directory's lock after a command, and combines the errors of the command and the release.
 fn release_lock(lock: Lock, result: Result<(), Failure>) -> Result<(), Failure> {
     let release = lock.release();
     match (result, release) {

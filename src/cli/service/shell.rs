@@ -55,7 +55,7 @@ async fn run_shell(api: Arc<dyn ClusterApi>) {
             }
             Err(error) => exit::print_error(&format!("{error}\n")),
         }
-        // The receiver is dropped if the peer has already stopped.
+        // The send error is ignored. It only means that the peer stopped before the shell did.
         let _ = tx.send(());
     });
     let _ = rx.await;

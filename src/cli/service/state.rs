@@ -154,8 +154,8 @@ fn check_datastore(config: &Config, operation: &str) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Fails if the only pinset in the directory is a Go datastore. That format cannot be read, so the export would be
-/// empty.
+/// Fails if the directory's only pinset is in a datastore of the Go implementation. That format cannot be read, so the
+/// export would be empty.
 fn refuse_go_datastore(config: &Config) -> Result<(), Failure> {
     if config.consensus() == Some(Consensus::Raft)
         || store::exists(&config.datastore.lmdb.path(&config.folder))

@@ -16,7 +16,7 @@ const MAX_IDLE_BYTES: usize = 4 * 1024 * 1024;
 /// The idle buffers of one import. Clones share the buffers.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Pool {
-    /// The lock is held only to push or pop one buffer.
+    /// The idle buffers. The lock is held only to push or pop one buffer.
     free: Arc<Mutex<FreeList>>,
 }
 

@@ -16,8 +16,8 @@ use super::{Error, decode, paths};
 use crate::car;
 use crate::car::{Sections, check};
 
-/// Sizes of the sections that are verified on a blocking thread. Smaller sections are not worth the handoff, and larger
-/// ones would queue too much memory.
+/// Size range of the CAR sections that are verified on a blocking thread. Smaller sections are not worth the thread
+/// switch, and larger ones would use too much memory while queued.
 const OFFLOADED_SIZES: std::ops::Range<usize> = 128 * 1024..4 * 1024 * 1024;
 
 /// Maximum number of sections that are being verified while the next section is read.
@@ -62,13 +62,13 @@ pub(super) async fn read(
             size: sizes.get(root).copied().unwrap_or_default(),
             allocations: sink.allocations(),
         };
-        // A send error is ignored, because dropping the event stream also drops the import.
+        // A send error is ignored. It means that the client dropped the event stream, which also cancels the import.
         let _ = outputs.send(output).await;
     }
     Ok(roots)
 }
 
-/// Forwards the verified blocks of a CAR file to the sink and counts them.
+/// Forwards the verified blocks of a CAR file to the import's block sink, and counts them.
 struct BlockWriter<'a> {
     sink: &'a mut Sink,
     /// The UnixFS file size of each root. It is 0 if the root is not a file or its block has not arrived.

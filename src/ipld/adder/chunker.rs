@@ -12,7 +12,7 @@ use crate::builder::{LEAF_HEAD, LEAF_TAIL};
 const DEFAULT_SIZE: usize = 262_144;
 /// Maximum chunk size: 2 MiB minus 256 bytes for the headers of a leaf. Go: `boxo/chunker`.
 const MAX_SIZE: i64 = 2_096_896;
-/// Maximum block size. It also limits the chunk of a chunker that never splits. Go: `boxo/chunker`.
+/// Maximum block size. It also limits the file size for a chunker that never splits. Go: `boxo/chunker`.
 const MAX_BLOCK_BYTES: usize = 2 * 1024 * 1024;
 /// Number of bytes between two progress events. Go: `adder/ipfsadd`.
 const PROGRESS_EVERY: u64 = 262_144;
@@ -167,7 +167,7 @@ pub(super) struct Chunks<'a> {
 pub(super) enum Next {
     /// A buffer with [`LEAF_HEAD`] reserved bytes followed by a non-empty chunk.
     Chunk(Buffer),
-    /// A progress event is due for this total number of bytes read. The caller should then continue reading.
+    /// The caller should report progress with this total number of bytes read, and then continue reading.
     Progress(u64),
     /// The end of the file was reached.
     End,
@@ -221,7 +221,8 @@ impl<'a> Chunks<'a> {
         }
     }
 
-    /// Reads up to the next chunk or progress event. `buffer` must be empty or unchanged since the previous call.
+    /// Reads until a chunk is complete or a progress event is due. `buffer` must be empty or unchanged since the
+    /// previous call.
     pub(super) async fn next(&mut self, buffer: &mut Buffer) -> Result<Next, Error> {
         let full = LEAF_HEAD + self.chunker.max();
         loop {

@@ -45,8 +45,8 @@ pub fn directory_of(
     Ok(nodes.into_iter().map(|node| (node.block, node.tsize)).collect())
 }
 
-/// Yields the nodes of a directory tree in post-order. It is incremental so that the caller can wait for backpressure
-/// between nodes. It holds the unfinished nodes, 4 bytes per entry, and 16 more bytes per entry of an open HAMT.
+/// Yields the DAG nodes of a directory tree in post-order, one at a time so that the caller can apply backpressure. Its
+/// memory use is the unfinished nodes, 4 bytes per entry, and 16 more bytes per entry of an unfinished HAMT.
 pub(super) struct DirectoryNodes<'a> {
     tree: &'a Tree,
     /// IDs of all entries, grouped by parent directory.
@@ -70,7 +70,7 @@ struct OpenDirectory {
     remaining: Remaining,
 }
 
-/// The unvisited entries of an open directory and the links built so far.
+/// The unvisited entries of an unfinished directory, and the links built for its visited entries.
 enum Remaining {
     /// A single-node directory, whose entries are visited in name order.
     Basic { rest: Range<usize>, links: Vec<Link> },
@@ -88,7 +88,7 @@ pub(super) enum Step {
         path: Vec<u8>,
         /// The directory's root node.
         root: Node,
-        /// Whether the directory is a HAMT. Its other nodes were returned earlier.
+        /// Whether the directory is a HAMT. If so, its non-root nodes have already been returned.
         is_sharded: bool,
     },
 }
@@ -170,7 +170,7 @@ impl<'a> DirectoryNodes<'a> {
         }
     }
 
-    /// Adds a finished entry to the innermost directory.
+    /// Adds a finished entry to the directory that is currently being built.
     fn link(&mut self, id: u32, hash: u64, cid: Cid, tsize: u64) -> Result<(), Error> {
         let link = Link { name: self.tree.name(id).to_vec(), cid, tsize };
         match self.open.last_mut().map(|open| &mut open.remaining) {

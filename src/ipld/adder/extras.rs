@@ -18,7 +18,7 @@ use crate::cids::{CidBuilder, identifies_block};
 /// Number of times that the Go implementation writes each directory.
 const N_PASSES: usize = 3;
 
-/// Sends the extra blocks of one import.
+/// Sends the redundant blocks that the Go implementation sends during an import in addition to the DAG.
 pub(super) struct Extras {
     cids: CidBuilder,
     empty: Block,
@@ -31,12 +31,13 @@ impl Extras {
         Self { cids, empty: spare(directory(cids, &[]).block), is_unused: true }
     }
 
-    /// Whether no entry has been added to the tree yet.
+    /// Whether no entry has been added to the import's directory tree yet.
     pub(super) fn is_unused(&self) -> bool {
         self.is_unused
     }
 
-    /// Called before an entry is added to the tree. The first call sends the tree's empty root directory.
+    /// Called before an entry is added to the import's directory tree. The first call sends an empty directory block,
+    /// as Go does for the tree's root.
     pub(super) async fn entry(&mut self, sink: &mut Sink) -> Result<(), Error> {
         if std::mem::take(&mut self.is_unused) {
             sink.put(self.empty.clone()).await?;
@@ -44,8 +45,8 @@ impl Extras {
         Ok(())
     }
 
-    /// Called after a directory was opened at `depth`, counted from 1. An unwrapped top-level directory is the tree's
-    /// own root, so nothing is sent for it.
+    /// Sends an empty directory block for a newly created directory at `depth` (counted from 1), as Go does. Nothing is
+    /// sent for a top-level directory unless the upload is wrapped in a directory.
     pub(super) async fn directory(
         &mut self,
         is_new: bool,
@@ -62,8 +63,8 @@ impl Extras {
         Ok(())
     }
 
-    /// Called after a top-level file or symlink. Sends a directory that contains the entry under its CID as the name,
-    /// and then the entry's root again.
+    /// Sends the two redundant blocks that Go sends after a top-level file or symlink: a directory that lists the entry
+    /// under its CID, and a second copy of the entry's root block.
     pub(super) async fn after_single_file(
         &mut self,
         root: Block,

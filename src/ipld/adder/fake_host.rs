@@ -34,7 +34,7 @@ pub(super) struct Recorded {
     pub(super) blocks: HashMap<Cid, Bytes>,
     /// CIDs of all blocks in arrival order.
     pub(super) puts: Vec<Cid>,
-    /// CIDs of the spare blocks, which need no protection from garbage collection.
+    /// CIDs of the blocks that were flagged as redundant, which need no protection from garbage collection.
     pub(super) spare: HashSet<Cid>,
     /// Destinations of the most recent transfer.
     pub(super) destinations: Vec<PeerId>,

@@ -19,17 +19,19 @@ pub trait Hold: Send + Sync {
     async fn store(&self, blocks: mpsc::Receiver<Batch>) -> Result<(), String>;
 
     /// Pins `roots` in the local IPFS daemon and returns the roots that were not pinned there before. A missing block
-    /// is an error unless `may_lack` is set, in which case the cluster pin fetches the block later.
+    /// is an error unless `may_lack` is set. In that case, the block is fetched later, when the cluster pins the root.
     async fn keep(&self, roots: &[Cid], may_lack: bool) -> Result<Vec<Cid>, Error>;
 
-    /// Protects the stored blocks until the IPFS daemon has pinned `pin`, which the caller submits next. The blocks may
-    /// link to blocks that only other peers have.
+    /// Protects the stored blocks from garbage collection until the IPFS daemon has pinned `pin`, which the caller
+    /// submits to the cluster next. The blocks may link to blocks that only other peers have.
     async fn keep_until(&self, pin: Cid) -> Result<Box<dyn Guard>, Error>;
 }
 
-/// Protects blocks whose cluster pin has not been submitted yet. Dropping it before then releases the blocks.
+/// Protects blocks from garbage collection before their pin is submitted to the cluster. Dropping the guard before the
+/// submission ends the protection.
 pub trait Guard: Send + Sync {
-    /// Reports that the cluster pin was submitted, so the protection must last until that pin takes effect.
+    /// Reports that the pin was submitted to the cluster, so its blocks must stay protected from garbage collection
+    /// until the pin takes effect.
     fn submitted(self: Box<Self>);
 }
 

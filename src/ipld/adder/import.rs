@@ -25,10 +25,10 @@ use super::{BATCH_BYTES, Error, Host, MAX_QUEUED_BATCHES, MAX_QUEUED_OUTPUTS, ca
 use crate::builder::{LEAF_HEAD, LeafKind, Node, leaf, symlink};
 use crate::cids::CidBuilder;
 
-/// Minimum size of a chunk that is hashed on a blocking thread. Smaller chunks are not worth the handoff.
+/// Minimum size of a chunk that is hashed on a blocking thread. Smaller chunks are not worth the thread switch.
 const MIN_OFFLOADED_BYTES: usize = 128 * 1024;
 
-/// Maximum number of chunks that are hashed concurrently. Below this limit, there is one chunk per core.
+/// Upper bound on the number of chunks that are hashed concurrently, which is otherwise one per CPU core.
 const MAX_HASHING: usize = 16;
 
 fn max_hashing() -> usize {
@@ -40,9 +40,10 @@ const FIXED_BYTES: usize = 4 << 20;
 
 /// Estimates the memory that an import needs in bytes, excluding the names of its entries.
 pub fn memory_of(params: &AddParams) -> u64 {
-    // An invalid chunker fails at the first file, so it needs no chunk memory.
+    // With an invalid chunker, the import fails at its first file, so no memory is counted for chunks.
     let chunk = Chunker::parse(&params.chunker).map_or(0, Chunker::max);
-    // Batches queue twice: in the importer's channel and in the connection to the slowest destination.
+    // Block batches are counted twice, because they queue both in the importer's channel and in the connection to the
+    // slowest destination.
     let n_chunks = max_hashing() + 2 * MAX_QUEUED_BATCHES;
     (FIXED_BYTES + n_chunks * chunk.max(BATCH_BYTES)) as u64
 }
@@ -112,7 +113,8 @@ impl Stream for Import {
                         self.work = None;
                         self.failure = result.err();
                     }
-                    // If this poll sent an event, the channel has already woken the task, so no event is missed.
+                    // If polling the import sent an event, the event channel has already woken this task, so no event
+                    // is missed.
                     Poll::Pending => return Poll::Pending,
                 },
                 None => return Poll::Pending,
@@ -172,7 +174,7 @@ struct Importer {
     sink: Sink,
     outputs: mpsc::Sender<AddedOutput>,
     cids: CidBuilder,
-    /// An invalid chunker is reported only when the first file arrives, as in the Go implementation.
+    /// The parsed chunker, or its parse error. As in Go, the error is reported only when the first file arrives.
     chunker: Result<Chunker, Error>,
     layout: LayoutParam,
     max_file_links: usize,
@@ -181,10 +183,10 @@ struct Importer {
     no_copy: bool,
     wrap: bool,
     walk: Walk,
-    /// The tree IDs of the directories that are open in `walk`.
+    /// For each directory that is open in `walk`, its ID in `tree`.
     dirs: Vec<Dir>,
     tree: Tree,
-    /// The most recently written block. After a file or symlink is finished, this is its root.
+    /// The most recently written block. After a file or symlink is finished, this is that entry's root block.
     last: Option<Block>,
     extras: Extras,
     roots: Vec<Cid>,
@@ -264,7 +266,8 @@ impl Importer {
         Ok(())
     }
 
-    /// Closes the innermost directory. A top-level directory is written as a root unless the upload is wrapped.
+    /// Closes the innermost open directory. A top-level directory is then written as a root, unless the whole upload is
+    /// wrapped in a directory.
     async fn leave(&mut self) -> Result<(), Error> {
         let is_root = self.walk.depth() == 1 && !self.wrap;
         let path = if is_root { self.walk.name().to_vec() } else { Vec::new() };
@@ -326,7 +329,8 @@ impl Importer {
         Ok(())
     }
 
-    /// Starts a new root in a sharded sink. Called before the first block of each top-level entry.
+    /// Tells a sharded import that the blocks of a new root follow. Called before the first block of each top-level
+    /// entry.
     async fn begin_root(&mut self, path: &[Vec<u8>], is_new: bool) -> Result<(), Error> {
         if self.wrap || !self.sink.needs_contiguous_roots() {
             return Ok(());
@@ -349,7 +353,7 @@ impl Importer {
         if self.no_copy && entry.abspath.as_ref().is_none_or(String::is_empty) {
             return Err(Error::MissingPath);
         }
-        // Names in progress events omit the top-level entry. Go: `adder/ipfsadd`.
+        // Paths in progress events omit their first component. Go: `adder/ipfsadd`.
         let skipped = usize::from(!self.wrap);
         let progress_name = paths::text(&paths::join(
             self.walk.names().chain([name]).skip(skipped).collect::<Vec<_>>().into_iter(),
@@ -397,8 +401,8 @@ impl Importer {
         Ok(Root { cid, tsize })
     }
 
-    /// Waits until the oldest leaf is hashed and adds it to the layout. Sends the inner nodes that this closes, then
-    /// the leaf.
+    /// Waits until the oldest pending leaf is hashed, and adds it to the file's DAG. Sends any inner nodes that are now
+    /// complete, and then the leaf.
     async fn push_oldest(
         &mut self,
         layout: &mut Layout,
@@ -427,7 +431,8 @@ impl Importer {
     /// Writes the directory `dir` at `path` and all its subdirectories, children first, and records `dir` as a root.
     async fn finish_directory(&mut self, dir: Dir, path: Vec<u8>) -> Result<(), Error> {
         self.extras.entry(&mut self.sink).await?;
-        // The tree is put back afterwards, because a later part may add to the same directory.
+        // The tree is moved out of `self` only temporarily, because a later part of the upload may add to the same
+        // directory.
         let tree = std::mem::take(&mut self.tree);
         let mut nodes = DirectoryNodes::new(&tree, dir, path, self.cids);
         let mut to_resend = nodes.is_chain().then(Vec::new);
@@ -463,8 +468,8 @@ impl Importer {
         }
     }
 
-    /// Sends the event for a finished entry. A send error is ignored, because dropping the stream also drops the
-    /// import.
+    /// Reports a finished entry to the client. A send error is ignored, because dropping the event stream also cancels
+    /// the import.
     async fn report(&self, path: &[u8], root: &Root) {
         let output = AddedOutput {
             name: paths::text(path),

@@ -44,7 +44,8 @@ impl Layout {
         }
     }
 
-    /// Adds the next leaf. Nodes that cannot take the leaf are closed and appended to `out`, to be written before it.
+    /// Adds the file's next leaf. Inner nodes that are full are finished and appended to `out`, to be written before
+    /// the leaf.
     pub(super) fn push(&mut self, leaf: &Node, out: &mut Vec<Node>) {
         match self {
             Self::Balanced(layout) => layout.push(leaf, out),
@@ -52,7 +53,8 @@ impl Layout {
         }
     }
 
-    /// Closes all open nodes. Returns `None` for an empty balanced file, whose root is an empty leaf.
+    /// Finishes all remaining inner nodes of the file's DAG. Returns `None` for an empty file in the balanced layout,
+    /// whose root is an empty leaf.
     pub(super) fn finish(self, out: &mut Vec<Node>) -> Option<Finished> {
         match self {
             Self::Balanced(layout) => layout.finish(out),
@@ -82,7 +84,8 @@ impl Balanced {
 
     fn push(&mut self, leaf: &Node, out: &mut Vec<Node>) {
         let mut level = 0;
-        // A full node is closed only when another leaf arrives, because otherwise it may be the root.
+        // A full node is finished only when another leaf arrives, because it may turn out to be the root if the file
+        // ends.
         while let Some(full) = self.levels.get_mut(level).filter(|open| open.len() == self.max_links) {
             let node = file_node(self.cids, &std::mem::take(full));
             level += 1;
@@ -110,7 +113,8 @@ impl Balanced {
             let is_top = level + 1 == self.levels.len();
             let children = std::mem::take(self.levels.get_mut(level)?);
             if let (true, &[(cid, tsize, _)]) = (is_top, &children[..]) {
-                // Only a single-leaf file gets here, because any higher top level has at least two children.
+                // A top level with one child means a single-leaf file, whose leaf is the root. Larger files have at
+                // least two.
                 return Some(Finished { cid, tsize, reads_at_end });
             }
             reads_at_end += usize::from(children.len() < self.max_links);
@@ -215,8 +219,8 @@ impl Trickle {
         while let Some(closed) = self.close(out) {
             root = Some(closed);
             if let Some(parent) = self.open.last() {
-                // After closing a child, Go reads once for another subtree of the same depth and once for the next
-                // depth.
+                // Count the reads that Go attempts at the end of the file: after finishing a child, one for another
+                // subtree of the same depth and one for the next depth.
                 reads_at_end += usize::from(parent.repeats > 0);
                 let next = parent.depth + usize::from(parent.repeats > 0);
                 reads_at_end += usize::from(parent.max_depth.is_none_or(|max| next < max));

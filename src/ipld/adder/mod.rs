@@ -59,7 +59,7 @@ use crate::{cids, hamt};
 /// and 16 MiB at the largest.
 const MAX_QUEUED_BATCHES: usize = 8;
 
-/// A batch is sent as soon as it holds this many bytes.
+/// A batch of blocks is sent as soon as it holds this many bytes.
 const BATCH_BYTES: usize = 128 * 1024;
 
 /// A batch is sent as soon as it holds this many blocks, regardless of their size.
@@ -122,7 +122,7 @@ pub enum Error {
     /// A sharded upload has no parts. Go: `adder/sharding/dag_service.go`.
     #[error("cannot flush a nil shard")]
     NoShard,
-    /// The parts of a top-level directory are not contiguous in a sharded upload.
+    /// In a sharded upload, the multipart parts of one top-level directory were not consecutive.
     #[error("the parts of {0} must follow each other in an upload with shard=true")]
     PartedDirectory(String),
     /// A hashing task or block transfer was aborted, for example because the process is shutting down.

@@ -21,22 +21,24 @@ pub(super) struct Walk {
 struct Frame {
     /// The directory's name in its parent. It is empty if the part's path was the root path.
     name: Vec<u8>,
-    /// Number of components in the directory's path. An unnamed directory adds a frame but no component.
+    /// Number of components in the directory's path. A directory without a name does not count as a component.
     depth: usize,
     /// Name of the directory's most recent entry.
     last: Option<Vec<u8>>,
 }
 
-/// The next action for a part. After [`Step::Leave`] and [`Step::Enter`], the caller asks again for the same part.
+/// The next action for a part of a multipart upload. After [`Step::Leave`] and [`Step::Enter`], the caller requests
+/// another step for the same part.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Step {
     /// The innermost open directory is complete.
     Leave,
-    /// An implied directory was opened. Its name is the last of [`Walk::names`].
+    /// A directory that has no part of its own, but appears in this part's path, was opened. Its name is the last of
+    /// [`Walk::names`].
     Enter,
     /// The part is an entry with this name in the innermost open directory.
     Entry(Vec<u8>),
-    /// The part is ignored because its path is below a file.
+    /// The uploaded part is ignored, because one of the parent directories in its path is a file.
     Skip,
 }
 
@@ -69,7 +71,7 @@ impl Walk {
         };
         let rest = &path[depth..];
         let [name, below @ ..] = rest else {
-            // The root path denotes an entry without a name.
+            // A part whose path is `/` is an entry without a name.
             *last = Some(Vec::new());
             return Step::Entry(Vec::new());
         };

@@ -1,4 +1,4 @@
-//! Code shared by the single-pin and sharded sinks: their arguments, peer allocation and the rollback of pins.
+//! Code shared by sharded and unsharded imports: their arguments, peer allocation and the rollback of pins.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use tokio::sync::mpsc;
 use super::transfer::{RequestSender, Transfer};
 use super::{Error, Host};
 
-/// Arguments common to the single-pin and sharded sinks.
+/// Arguments common to the block sinks of sharded and unsharded imports.
 pub(super) struct SinkArgs {
     pub(super) host: Arc<dyn Host>,
     pub(super) options: PinOptions,
@@ -39,8 +39,9 @@ pub(super) struct Allocated {
 }
 
 impl Allocated {
-    /// Requests allocations from the host. For a local add, this peer is the only destination. It also replaces the
-    /// last allocation, unless it is already allocated or the user chose the peers. Go: `adder/single/dag_service.go`.
+    /// Chooses the peers that a pin is allocated to and the peers that receive its blocks. With `local=true`, only this
+    /// peer receives blocks. It then also replaces the last allocated peer, unless it is already allocated or the user
+    /// chose the peers. Go: `adder/single/dag_service.go`.
     pub(super) async fn new(host: &dyn Host, options: &PinOptions, is_local: bool) -> Result<Self, Error> {
         let mut allocations = host.allocate(options).await?;
         if !is_local {
@@ -59,7 +60,7 @@ impl Allocated {
 /// The pins that an unfinished import has created. Dropping this value without committing rolls them back.
 pub(super) struct PinRollback {
     pub(super) host: Arc<dyn Host>,
-    /// The lock is never held across an await.
+    /// CIDs of the pins to roll back. The lock is never held across an await.
     cids: Mutex<Vec<Cid>>,
 }
 
@@ -86,7 +87,7 @@ impl PinRollback {
     pub(super) async fn roll_back_from(&self, n: usize) {
         let cids = self.cids.lock().split_off(n);
         if !cids.is_empty() {
-            // The host drops the sender if it cannot confirm the rollback, for example during shutdown.
+            // The error is ignored. It means that the peer cannot confirm the rollback, for example during shutdown.
             let _ = self.host.take_back(cids).await;
         }
     }

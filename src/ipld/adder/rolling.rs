@@ -123,7 +123,8 @@ pub(super) fn buzhash_cut(data: &[u8]) -> usize {
         if state & BUZ_MASK == 0 {
             return BUZ_MIN + at;
         }
-        // The leaving byte's term has been rotated 32 times, a full turn, so XORing its table entry removes it.
+        // The hash of the byte that leaves the window has been rotated by a full 32 bits, so XORing its table entry
+        // removes it.
         state = roll(state, leaves) ^ BUZ_TABLE[usize::from(enters)];
     }
     data.len()
@@ -177,7 +178,7 @@ mod tests {
         }
     }
 
-    /// Covers test vectors F19 and F20.
+    /// Both chunkers split a run of zeros at the minimum chunk length. Covers test vectors F19 and F20.
     #[test]
     fn zeros_are_cut_at_the_minimum() {
         let zeros = vec![0; BUZ_MAX];

@@ -19,7 +19,8 @@ pub struct RootFinder {
     awaited: HashSet<Cid>,
     n_seen: u64,
     last: Option<Cid>,
-    /// Whether the tracking limit was exceeded. The root is then assumed to be a shard index or the last block.
+    /// Whether there were too many root candidates to track. The root is then assumed to be a shard's index node or the
+    /// last block.
     has_overflowed: bool,
 }
 
@@ -33,7 +34,8 @@ impl RootFinder {
             return;
         }
         for link in index.unwrap_or_else(|| decode::dag_pb_links(block)) {
-            // A shard index comes after its content, so only its links to other index nodes can arrive later.
+            // A shard's index node arrives after the content blocks that it links to, so only linked index nodes can
+            // still follow.
             let may_arrive_later = block.cid.codec() != DAG_CBOR || link.codec() == DAG_CBOR;
             if self.candidates.remove(&link).is_none() && may_arrive_later {
                 self.awaited.insert(link);

@@ -24,7 +24,7 @@ use super::shard_dag::Index;
 use super::transfer::Transfer;
 use super::{Error, Guard};
 
-/// Maximum number of blocks in a shard, which is the capacity of a two-level index.
+/// Maximum number of blocks in a shard, which is as many links as two levels of shard index nodes can hold.
 const MAX_BLOCKS: usize = 5984 * 5984;
 
 /// A sink that splits each root into separately pinned shards.
@@ -41,7 +41,7 @@ struct CurrentRoot {
     cid: Option<Cid>,
     seen: SeenBlocks,
     shard: Option<Shard>,
-    /// Index of this root's finished shards.
+    /// Index node builder with a link to each finished shard of this root.
     shards: Index,
     n_bytes: u64,
     last_shard: Option<Cid>,
@@ -89,7 +89,8 @@ impl Sharded {
             {
                 shard.blocks.push(&block.cid);
                 shard.n_bytes += len;
-                // The shard's index links to every block, so even a spare block is required by the shard's pin.
+                // The redundant flag is cleared, because the shard's index links to every block and pinning the shard
+                // needs them all.
                 return shard.transfer.put(Block { is_spare: false, ..block }).await;
             }
             if shard.n_bytes == 0 {
@@ -134,7 +135,8 @@ impl Sharded {
     pub(super) async fn begin_root(&mut self) -> Result<(), Error> {
         let Some(root) = self.current.cid else { return Ok(()) };
         if self.complete.iter().any(|complete| complete.root == root) {
-            // This root is a duplicate. Its new shard pins are rolled back, because no unpin would ever reach them.
+            // The upload already contained this root. Its second set of shards is unpinned now, because no meta pin
+            // will refer to them.
             self.args.rollback.roll_back_from(self.current.n_pins_before).await;
             self.current.shard = None;
         } else {
@@ -150,8 +152,8 @@ impl Sharded {
         self.current.cid = Some(root);
     }
 
-    /// Flushes the last shard. Then, for each root, writes the cluster DAG and submits the cluster DAG pin and meta
-    /// pin.
+    /// Finishes the last shard. Then, for each root, writes and pins the cluster DAG (the list of its shards) and
+    /// submits the meta pin (the pin of the root itself).
     pub(super) async fn finish(mut self) -> Result<(), Error> {
         self.begin_root().await?;
         for ShardedRoot { root, shards, n_bytes } in std::mem::take(&mut self.complete) {
@@ -198,7 +200,8 @@ impl Sharded {
         Ok(())
     }
 
-    /// Sends the index nodes of `pin`, waits for the transfer to finish, and protects the blocks until they are pinned.
+    /// Sends the index nodes of `pin` and waits for the transfer to finish. Protects the sent blocks from garbage
+    /// collection until they are pinned.
     async fn write(
         &self,
         transfer: &mut Transfer,
@@ -230,7 +233,8 @@ impl Sharded {
         Ok(())
     }
 
-    /// Sends an event. A send error is ignored, because dropping the stream also drops the import.
+    /// Sends an event to the client. A send error is ignored, because dropping the event stream also cancels the
+    /// import.
     async fn report(&self, output: AddedOutput) {
         let _ = self.args.outputs.send(output).await;
     }

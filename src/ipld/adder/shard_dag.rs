@@ -139,7 +139,7 @@ mod tests {
         nodes.iter().map(|node| (node.cid.to_string(), node.data.len())).collect()
     }
 
-    /// Covers test vectors E01, E02, F23 and F24.
+    /// An index with few links consists of one node. Covers test vectors E01, E02, F23 and F24.
     #[test]
     fn small_indexes_are_one_node() {
         let hex = "a16130d82a58230012209273fd63ec94bed5abb219b2d9cb010cabe4af7b0177292d4335eff50464060a";
@@ -156,7 +156,8 @@ mod tests {
         assert_eq!(sizes(&nodes(&files(1, 3))), [raw]);
     }
 
-    /// Covers test vectors F25 and F26, and the empty leaf that Go appends after a full last leaf.
+    /// A large index is split into leaves under a root, with the empty leaf that Go appends after a full last leaf.
+    /// Covers test vectors F25 and F26.
     #[test]
     fn large_indexes_have_leaves_under_a_root() {
         let links = files(0, 2 * MAX_LINKS);

@@ -17,7 +17,7 @@ const MAX_PINNING: usize = 512;
 /// A sink that sends all blocks to the same peers.
 pub(super) struct Single {
     args: SinkArgs,
-    /// The allocations and the transfer, which are created when the first block arrives.
+    /// The allocated peers and the block transfer to them. Both are set up when the first block arrives.
     started: Option<(Vec<PeerId>, Transfer)>,
     /// CIDs of the last two blocks. A block that repeats one of them is skipped. Go: `adder/single/dag_service.go`.
     recent: [Option<Cid>; 2],
@@ -88,8 +88,8 @@ impl Single {
     }
 }
 
-/// Roots that the local IPFS daemon has pinned ahead of their cluster pins. Dropping this guard releases the roots that
-/// are still listed.
+/// Roots that are already pinned in the local IPFS daemon but not yet in the cluster. Dropping this guard unpins the
+/// remaining roots from the daemon.
 struct PrePinnedRoots {
     host: Arc<dyn Host>,
     roots: Vec<Cid>,

@@ -44,7 +44,8 @@ impl Sink {
         }
     }
 
-    /// Returns the allocations of the content or of the current shard. The list is empty before the first block.
+    /// Returns the peers that the content, or the current shard, is allocated to. The list is empty before the first
+    /// block.
     pub(super) fn allocations(&self) -> Vec<PeerId> {
         match self {
             Self::Single(sink) => sink.allocations(),
@@ -76,7 +77,7 @@ impl Sink {
         }
     }
 
-    /// Sets the CID of the current root, which owns all blocks between two calls to `begin_root`.
+    /// Sets the CID of the root whose blocks have been sent since the last call to `begin_root`.
     pub(super) fn set_root(&mut self, root: Cid) {
         if let Self::Sharded(sink) = self {
             sink.set_root(root);

@@ -24,12 +24,12 @@ impl TempPinBuilder {
         self.index.push(&Cid::new_v1(RAW, *cid.hash()));
     }
 
-    /// Adds all blocks that are protected by the earlier temporary pin `root`.
+    /// Extends this temporary pin to all blocks that the earlier temporary pin `root` protects.
     pub fn push_keeper(&mut self, root: &Cid) {
         self.index.push(root);
     }
 
-    /// Returns the number of blocks and earlier temporary pins that were added.
+    /// Returns the number of links collected so far, counting both blocks and earlier temporary pins.
     pub fn len(&self) -> usize {
         self.index.len()
     }

@@ -33,7 +33,7 @@ pub(super) fn starts() -> (RequestSender, mpsc::Receiver<TransferRequest>) {
 pub(super) async fn run(host: Arc<dyn Host>, mut starts: mpsc::Receiver<TransferRequest>) {
     while let Some(TransferRequest { destinations, hold, blocks, ended }) = starts.recv().await {
         let result = host.put_blocks(&destinations, hold, blocks).await;
-        // The receiver is closed only if the import is being cancelled.
+        // A send error is ignored, because the result's receiver is dropped only if the import is being cancelled.
         let _ = ended.send(result);
     }
 }

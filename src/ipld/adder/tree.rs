@@ -14,7 +14,8 @@ use super::{Error, paths};
 const MIN_SEGMENT_BYTES: usize = 1024;
 const MAX_SEGMENT_BYTES: usize = 1024 * 1024;
 
-/// Size of a record's header: the parent ID (4 bytes), the length of the leaf data (1) and the name length (4).
+/// Size of an entry record's header: the parent ID (4 bytes), the length of a file's size and CID (1), and the name
+/// length (4).
 const HEAD_BYTES: usize = 9;
 
 /// Maximum number of entries in an upload. Reaching it would take hundreds of gigabytes of memory.
@@ -25,7 +26,7 @@ const MAX_ENTRIES: usize = u32::MAX as usize - 1;
 pub(super) struct Dir(u32);
 
 impl Dir {
-    /// The virtual directory that contains the top-level entries.
+    /// The virtual directory that contains the upload's top-level entries.
     pub(super) const ROOT: Self = Self(u32::MAX);
 }
 
@@ -168,7 +169,7 @@ impl Tree {
         let bytes = &mut self.segments[segment];
         let offset = (segment as u32, bytes.len() as u32);
         bytes.extend_from_slice(&dir.0.to_le_bytes());
-        // This byte is the length of the leaf data after the name, or 0 for a directory.
+        // This byte is the length of the size and CID that follow a file's name, or 0 for a directory.
         bytes.push(if leaf.is_some() { (8 + cid_len) as u8 } else { 0 });
         bytes.extend_from_slice(&name_len.to_le_bytes());
         bytes.extend_from_slice(name);
@@ -184,7 +185,7 @@ impl Tree {
         &self.segments[segment as usize][offset as usize..]
     }
 
-    /// Returns an entry's name and its leaf data (cumulative size and CID), which is empty for a directory.
+    /// Returns an entry's name and its encoded cumulative size and CID. The latter two are empty for a directory.
     fn name_and_rest(&self, id: u32) -> (&[u8], &[u8]) {
         let bytes = self.bytes(id);
         let name_len = u32::from_le_bytes([bytes[5], bytes[6], bytes[7], bytes[8]]) as usize;

@@ -23,7 +23,8 @@ const EMPTY_ROOT: &str = "bafkqaaa";
 /// Maximum number of distinct blocks in a CAR without duplicates: 850 GiB in chunks of the default size.
 const MAX_BLOCKS: usize = 3_500_000;
 
-/// Parameters of a CAR request. The entity tag hashes their `Debug` output, so renaming a field changes entity tags.
+/// Parameters of a CAR request. The response's `ETag` is a hash of their `Debug` output, so renaming a field changes
+/// it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Options {
     scope: Scope,
@@ -47,7 +48,7 @@ impl Default for Options {
 }
 
 impl Options {
-    /// Returns the export specification for the whole UnixFS entity at `cid`.
+    /// Returns the specification for exporting the whole UnixFS file or directory listing at `cid`.
     pub(super) fn entity_spec(&self, cid: Cid) -> ExportSpec {
         Self { scope: Scope::Entity, ..self.clone() }.wanted(Vec::new(), cid, u64::MAX)
     }
@@ -97,7 +98,8 @@ impl Options {
         Ok(Self { scope, bytes, repeats })
     }
 
-    /// Returns the export specification for a path's blocks and its target `end`. `size` is the target's file size.
+    /// Returns the specification for exporting the blocks along a path and the DAG at its target `end`. `size` is the
+    /// target's file size.
     pub(super) fn wanted(&self, path_blocks: Vec<Cid>, end: Cid, size: u64) -> ExportSpec {
         let reach = match self.scope {
             Scope::All => ExportScope::All,
@@ -223,7 +225,8 @@ fn range(text: &str) -> Option<(i64, Option<i64>)> {
     let (from, to) = text.split_once(':')?;
     let from: i64 = from.parse().ok()?;
     let to: Option<i64> = if to == "*" { None } else { Some(to.parse().ok()?) };
-    // Without the file size, two offsets can be compared only if they count from the same end.
+    // The file size is not known yet, so the offsets can be compared only if both count from the start or both from the
+    // end.
     let is_backwards = to.is_some_and(|to| (from >= 0) == (to >= 0) && from > to);
     (!is_backwards).then_some((from, to))
 }

@@ -126,7 +126,7 @@ impl Hosts {
     /// Splits a host of the form `ROOT.NAMESPACE.GATEWAY` into its parts.
     fn subdomain<'a>(&'a self, host: &'a str) -> Option<Subdomain<'a>> {
         let dots: Vec<usize> = host.match_indices('.').map(|(at, _)| at).collect();
-        // The shortest gateway name is tried first, because the root may be a domain that contains dots too.
+        // The shortest gateway suffix is tried first, because `ROOT` in `ROOT.NAMESPACE.GATEWAY` may contain dots too.
         dots.windows(2).rev().find_map(|pair| {
             let (namespace, gateway_host) = (&host[pair[0] + 1..pair[1]], &host[pair[1] + 1..]);
             let gateway = self.find(gateway_host).filter(|_| NAMESPACES.contains(&namespace))?;
@@ -162,7 +162,8 @@ impl Subdomain<'_> {
             }
         } else if namespace == "ipns" && is_inlined(&root) {
             let domain = uninline_domain(&root);
-            // If neither form has a DNSLink, the decoded domain is used, so that the error names the likelier domain.
+            // The label may be a domain with its dots encoded as dashes. If neither reading has a DNSLink record, the
+            // decoded domain is used, because it is the likelier one to name in the error.
             if links.has(&domain).await || !links.has(&root).await {
                 root = domain;
             }
@@ -256,7 +257,7 @@ async fn subdomain_url(
             let cid = Cid::new_v1(cid.codec(), *cid.hash());
             label(&cid.to_string(), &cid)?
         }
-        // An invalid CID is not redirected, because the path parser gives a more precise error than an unknown host.
+        // An invalid CID is not redirected to a subdomain, so that the client gets the path parser's precise error.
         None if namespace != "ipns" => return Ok(None),
         None => {
             let domain = match is_inlined(root) {
@@ -290,7 +291,7 @@ fn label(text: &str, cid: &Cid) -> Result<String, GatewayError> {
     Err(GatewayError::new(StatusCode::BAD_REQUEST, message))
 }
 
-/// Returns whether a DNS label may be an inlined DNSLink domain.
+/// Returns whether a DNS label may be a DNSLink domain with its dots encoded as dashes.
 fn is_inlined(root: &str) -> bool {
     !root.contains('.') && root.contains('-')
 }
@@ -306,7 +307,7 @@ fn inline_domain(domain: &str) -> Result<String, GatewayError> {
     Err(GatewayError::new(StatusCode::BAD_REQUEST, message))
 }
 
-/// Decodes an inlined DNSLink label into its domain.
+/// Decodes a DNS label such as `my-v--long-example-com` into the domain `my.v-long.example.com`.
 fn uninline_domain(label: &str) -> String {
     // `@` is a safe placeholder, because it cannot occur in a DNS label.
     label.replace("--", "@").replace('-', ".").replace('@', "-")

@@ -15,7 +15,8 @@ use sha2::{Digest as _, Sha256};
 use super::ContentRequest;
 
 const STYLE: &str = include_str!("page.css");
-/// Size of the breadcrumb HTML after which path segments are no longer linked. Each link repeats the preceding path.
+/// Size limit for the links in a page's breadcrumbs; later path segments are plain text. Each link repeats the
+/// preceding path, so the size grows quadratically.
 const MAX_LINKED_BYTES: usize = 1 << 20;
 /// The source files that determine the appearance of generated pages.
 const SOURCES: [&str; 4] =

@@ -138,7 +138,8 @@ pub(super) async fn prefetched_body(
     Ok(body(stream::iter(first).chain(pieces).boxed()))
 }
 
-/// Builds a body that aborts if the next chunk is not available in time. Time spent on a slow client does not count.
+/// Builds a response body that aborts if producing the next chunk times out. Time spent waiting for a slow client does
+/// not count.
 fn body(pieces: BoxStream<'static, Result<Bytes, Error>>) -> Body {
     Body::frames(stream::try_unfold(pieces, |mut pieces| async move {
         let piece = tokio::time::timeout(TIMEOUT, pieces.next()).await;

@@ -1,4 +1,5 @@
-//! Applies `_redirects` rules to missing paths of websites, which are content served in an isolated origin.
+//! Applies `_redirects` rules to paths that do not exist. The rules apply only to websites, meaning content that is
+//! served on its own subdomain or DNSLink domain.
 
 use cluster_compat::go::query::Query;
 use cluster_compat::http::respond::{Body, Response};
@@ -25,7 +26,7 @@ pub(super) enum Fallback {
     Response(Response),
 }
 
-/// Applies the `_redirects` file at the root of the missing `path`. Returns `None` if no rule matches.
+/// Applies the website's `_redirects` file to a `path` that does not exist. Returns `None` if no rule matches.
 pub(super) async fn fallback(
     source: &Source,
     path: &Path,

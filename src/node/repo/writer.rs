@@ -45,8 +45,8 @@ fn commit(db: &Db, shared: &Shared, batch: Vec<Job>) {
     let has_space = !has_blocks || available_bytes(db, &shared.dir) > DISK_RESERVE_BYTES;
     let mut written = write_all(db, shared, &batch, has_space);
     if has_blocks && matches!(written, Err(store::Error::DiskFull(_))) {
-        // The blocks did not fit despite the reported free space. The retry rejects new blocks, so that the other
-        // changes, which may free space, still commit.
+        // The disk filled up despite the reported free space. The transaction is retried without the new blocks, so
+        // that the other changes, which may free space, still commit.
         written = write_all(db, shared, &batch, false);
     }
     match written {
@@ -71,7 +71,8 @@ type Written = Result<(Vec<Result<Outcome, Error>>, Stat), store::Error>;
 
 /// Applies all changes of a batch in one transaction.
 fn write_all(db: &Db, shared: &Shared, batch: &[Job], has_space: bool) -> Written {
-    // The marks stay locked until a sweep is committed, so that no block is marked while it is being removed.
+    // The set of live blocks stays locked until garbage collection's deletions are committed, so that no block is
+    // marked as live while it is being removed.
     let mut sweeping =
         batch.iter().any(|job| matches!(job.change, Change::Sweep { .. })).then(|| shared.leases.sweeping());
     write(db, |transaction| {
@@ -133,7 +134,8 @@ type Changed = Result<Result<Outcome, Error>, store::Error>;
 
 impl Batch<'_> {
     fn put(&mut self, blocks: &[Block]) -> Changed {
-        // The size is checked before the first write, because a rejected change must not leave any blocks behind.
+        // The storage limit is checked before the first block is written, because a rejected change must not leave any
+        // blocks behind.
         let mut new_bytes = 0;
         for block in blocks {
             if !self.transaction.has(Table::Sizes, &key(&block.cid))? {

@@ -194,7 +194,8 @@ impl Paths {
         paths.iter().find(|path| below(path) == name).cloned().unwrap_or(name)
     }
 
-    /// Removes a path and all earlier paths from the queue. Returns whether the path was that of a queued file.
+    /// Removes a path, and all paths before it, from the queue of unreported files. Returns whether the path was in the
+    /// queue.
     fn is_done(&self, name: &str) -> bool {
         let mut paths = self.0.lock();
         match paths.iter().position(|path| path == name) {

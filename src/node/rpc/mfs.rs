@@ -156,12 +156,14 @@ pub(super) async fn stat(core: Arc<Core>, call: Call) -> Result<Reply, Failure> 
     Ok(Reply::one(&stat))
 }
 
-/// Returns whether a DAG is completely local, and its local size. As in cumulative sizes, a block counts once per link.
+/// Returns whether all blocks of a DAG are stored locally, and the total size of those that are. A block counts once
+/// for each link to it.
 async fn locality(source: &Source, root: Cid) -> Result<(bool, u64), Failure> {
     let source = Source::new(source.repo().clone(), None, None);
     // The size of each finished sub-DAG is memoized, so that it is traversed once however often it is linked.
     let mut sizes = Visited::<u64>::with_limit(MAX_VISITED);
-    // Each block is popped twice: before its children with `None`, and after them with the earlier running total.
+    // Each block is popped twice: first with `None`, and again after its children with the total size from before it.
+    // The difference between the totals is the size of its sub-DAG.
     let mut pending = LinkList::<Option<u64>>::new();
     pending.push_cid(&root, None)?;
     let (mut is_complete, mut total) = (true, 0u64);
@@ -528,8 +530,8 @@ pub(super) async fn write(core: Arc<Core>, call: Call) -> Result<Reply, Failure>
     Ok(no_output())
 }
 
-/// Collapses a file with a single raw leaf into that leaf, and keeps a raw file raw when it is emptied. Go: boxo
-/// `mod.DagModifier`.
+/// Replaces a file node that has a single raw leaf by that leaf. A file that was a raw block and is now empty becomes
+/// an empty raw block. Go: boxo `mod.DagModifier`.
 async fn collapse_raw_leaf(source: &Source, root: Cid, was_raw: bool) -> Result<Cid, Failure> {
     if root.codec() == RAW {
         return Ok(root);

@@ -16,12 +16,12 @@ use super::call::{Call, Encoder};
 use super::pin::root_of;
 use super::reply::{Failure, Reply};
 
-/// Number of buffered output rows. It is small, because producer and consumer share a task and a row can be
-/// block-sized.
+/// Number of buffered output rows. It is small, because one task both produces and consumes the rows, and a row can be
+/// as large as a block.
 const MAX_QUEUED: usize = 4;
 /// Maximum length of the `format` option of `refs`.
 const MAX_FORMAT_BYTES: usize = 4096;
-/// Maximum number of bytes that `<linkname>` placeholders, which a format may repeat, add to one output row.
+/// Maximum total number of bytes that the `<linkname>` placeholders of a format may expand to in one output row.
 const MAX_NAME_BYTES: usize = 4 << 20;
 
 #[derive(Serialize)]
@@ -48,7 +48,7 @@ struct Writer {
     deadline: Option<Instant>,
 }
 
-/// The DAG node that contains a pending link.
+/// The parent DAG node of a link that has not been visited yet.
 #[derive(Clone)]
 struct Parent {
     /// The parent's CID as text, present only if the format uses `<src>`.

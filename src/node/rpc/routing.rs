@@ -51,7 +51,8 @@ impl Event {
     }
 }
 
-/// Output of `routing/get` and `routing/put`. Go encodes this event in field order, unlike the other query events.
+/// Output of `routing/get` and `routing/put`. Its JSON keys follow the field order of the Go struct, unlike those of
+/// the other DHT query events.
 #[derive(Serialize)]
 struct Value {
     #[serde(rename = "ID")]

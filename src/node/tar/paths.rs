@@ -63,7 +63,8 @@ pub(super) struct Symlinks {
 }
 
 impl Symlinks {
-    /// Rejects a path through an earlier symbolic link. If `target` is given, records the entry as a symbolic link.
+    /// Rejects a path that passes through an earlier symbolic link of the archive. If `target` is given, records the
+    /// entry as a symbolic link.
     pub(super) fn admit(&mut self, path: &[u8], target: Option<&[u8]>) -> Result<(), String> {
         if self.paths.is_empty() && target.is_none() {
             return Ok(());

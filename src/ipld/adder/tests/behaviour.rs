@@ -94,7 +94,7 @@ async fn progress_names_leave_out_the_top_entry_unless_it_is_wrapped() {
     }
 }
 
-/// The Go implementation instead merges top-level entries and pins only the last root.
+/// Each top-level entry becomes a pinned root. The Go implementation instead merges them and pins only the last root.
 #[tokio::test]
 async fn unwrapped_entries_are_independent_roots_and_all_are_pinned() {
     let items = [Item::Dir("x"), file("x/1", "one"), file("f", "file"), Item::Dir("y"), file("y/2", "two")];
@@ -111,7 +111,7 @@ async fn unwrapped_entries_are_independent_roots_and_all_are_pinned() {
     );
     let roots: Vec<_> = [1, 2, 4].iter().map(|&i: &usize| events[i].cid.unwrap()).collect();
     assert_eq!(pinned(&host), roots);
-    // The only extra block is the empty directory. No directory was wrapped around the top-level file.
+    // The only block outside the DAGs is the empty directory. No directory was wrapped around the top-level file.
     assert_eq!(host.recorded().puts.len(), events.len() + 1);
 }
 

@@ -37,7 +37,7 @@ async fn block_order_and_extra_blocks_match_go() {
     }
 }
 
-/// The Go implementation sends sibling directories several times and in random order.
+/// Sibling directories are sent once, in name order. The Go implementation sends them several times in random order.
 #[tokio::test]
 async fn sibling_directories_are_sent_once_and_by_name() {
     let items = [Item::Dir("d"), file("d/y/1", "1"), file("d/x/2", "2"), file("d/z", "z")];

@@ -46,7 +46,7 @@ async fn car_imports_match_go() {
     }
 }
 
-/// Covers test vector E03.
+/// Imports a CAR file with one raw block. Covers test vector E03.
 #[tokio::test]
 async fn car_with_one_raw_block_is_imported() {
     let hex = "3aa265726f6f747381d82a58250001551220b94d27b9934d3e08a52e52d7da7dabfac484efe37a5380ee9088f7ace2efcde9\
@@ -93,7 +93,7 @@ fn car(root: Cid, blocks: &[(Cid, Bytes)]) -> Bytes {
     car.into()
 }
 
-/// Covers test vector D04.
+/// A directory tree keeps its root and blocks when it is imported again as a CAR file. Covers test vector D04.
 #[tokio::test]
 async fn tree_reimported_as_car_keeps_its_root_and_blocks() {
     let vectors = include_str!("../../../../fixtures/add/vectors.jsonl").lines();

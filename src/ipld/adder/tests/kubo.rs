@@ -196,7 +196,7 @@ async fn random_uploads_produce_the_same_events_as_kubo() {
     );
 }
 
-/// Covers test vector D10.
+/// The uploads from the Go implementation's tests produce the same events as in Kubo. Covers test vector D10.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn go_test_cases_produce_the_same_events_as_kubo() {
     let Some(program) = program() else { return };

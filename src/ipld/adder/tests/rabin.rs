@@ -61,7 +61,7 @@ impl SlowRabin {
     }
 }
 
-/// Covers test vector C20.
+/// Checks the slow Rabin implementation against the Go chunker library's known output. Covers test vector C20.
 #[test]
 fn slow_rabin_matches_the_go_library_vector() {
     let slow =

@@ -114,7 +114,7 @@ pub(super) fn case(seed: u64) -> Case {
     case
 }
 
-/// Chooses a chunker and returns file lengths around its chunk and node boundaries.
+/// Chooses a chunker, and returns file lengths near the points at which a chunk or a DAG node becomes full.
 fn chunker(random: &mut StdRng, query: &mut Vec<(&'static str, String)>) -> Vec<usize> {
     let mut lengths = vec![0, 1, 2, 255, 256, 65_535, 65_536];
     let mut boundaries = |size: usize, counts: &[usize]| {

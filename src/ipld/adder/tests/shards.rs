@@ -92,7 +92,7 @@ async fn events_and_pins_of_a_sharded_file_are_as_recorded() {
     let root = events[3].cid.unwrap();
     assert_eq!(shards_of(&host, root).len(), 5);
     host.assert_complete(root);
-    // The cluster DAG is sent only to the local peer.
+    // The cluster DAG, which lists the shards, is sent only to the local peer.
     assert_eq!(host.recorded().destinations, [peer(9)]);
 }
 
@@ -118,7 +118,7 @@ async fn every_block_of_a_tree_is_in_one_shard() {
     host.assert_complete(root);
 }
 
-/// Covers test vector D06.
+/// A large file is split into full shards. Covers test vector D06.
 #[tokio::test]
 async fn large_file_fills_its_shards() {
     let mut content = vec![0; 50 << 20];
@@ -170,7 +170,7 @@ async fn block_larger_than_a_shard_is_rejected() {
     }
 }
 
-/// In this scenario, ipfs-cluster 1.1.6 leaves the shard pinned permanently (`sharded.json`, step 13).
+/// A failed sharded add unpins its shards. ipfs-cluster 1.1.6 leaves them pinned permanently (`sharded.json`, step 13).
 #[tokio::test]
 async fn failed_sharded_add_rolls_back_its_shard_pins() {
     let items = [
@@ -239,14 +239,14 @@ async fn sharded_roots_are_independent() {
         event.and_then(|event| event.cid).unwrap()
     };
     let metas: Vec<Cid> = pins(&host, PinType::Meta).iter().map(|pin| pin.cid).collect();
-    // The file `e` has the same content as `a`, so it gets no second meta pin.
+    // The file `e` has the same content as `a`, so their common root is pinned only once.
     assert_eq!(metas, [cid("a"), cid("d")]);
     for root in metas {
         let linked: Vec<Cid> = shards_of(&host, root).concat();
         assert!(linked.contains(&root));
     }
     assert!(shards_of(&host, cid("d")).concat().contains(&cid("a")), "each root has all its blocks");
-    // Every pinned shard is reachable from a cluster DAG.
+    // Every pinned shard is listed in the cluster DAG (the shard list) of some root.
     let dags = pins(&host, PinType::ClusterDag);
     let reached: HashSet<Cid> = dags.iter().flat_map(|dag| links(&host, dag.cid)).collect();
     assert_eq!(pins(&host, PinType::Shard).iter().map(|pin| pin.cid).collect::<HashSet<_>>(), reached);

@@ -28,7 +28,7 @@ fn check(cids: CidBuilder, links: Vec<Link>, expected: &str) {
     assert_eq!(nodes.last().unwrap().block.cid.to_string(), expected);
 }
 
-/// Covers test vectors B19 and B20.
+/// Checks the CIDv0 and CIDv1 of a HAMT directory with 2,000 files. Covers test vectors B19 and B20.
 #[test]
 fn hamt_of_2000_files_has_its_known_cid() {
     for (version, expected) in [
@@ -42,7 +42,7 @@ fn hamt_of_2000_files_has_its_known_cid() {
     }
 }
 
-/// Covers test vector B21.
+/// Checks the CID of a HAMT directory with 200 empty subdirectories. Covers test vector B21.
 #[test]
 fn hamt_of_200_empty_directories_has_its_known_cid() {
     let cids = CidBuilder::new(0, "sha2-256").unwrap();

@@ -41,7 +41,8 @@ pub(super) fn leaf_lengths(recorded: &Recorded, root: Cid) -> Vec<u64> {
     lengths
 }
 
-/// Imports one vector and checks its root CID, its optional expectations, and that the entire DAG was sent.
+/// Imports one test vector. Checks its root CID, any other expected values that it lists, and that the entire DAG was
+/// sent.
 async fn check(vector: &Value, data: &mut Data) {
     let id = vector["id"].as_str().unwrap();
     let Some((params, upload)) = case(vector, data) else { return };
@@ -129,7 +130,7 @@ fn random_generator_matches_go() {
     assert_eq!(hex::encode(digest), "5b8c4bc8f87ea2fcfc3d55708b8cac2aadf12862");
 }
 
-/// Covers test vector D07. Building the directory must not need to read back a block that was already sent.
+/// Imports a directory of 10,000 files without reading back any block that was already sent. Covers test vector D07.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn ten_thousand_files_fit_one_directory() {
     let files = (0..10_000).map(|n| {
@@ -143,7 +144,7 @@ async fn ten_thousand_files_fit_one_directory() {
     host.assert_complete(events.last().unwrap().cid.unwrap());
 }
 
-/// Covers test vectors D08 and D09.
+/// Checks the CIDs of the sample blocks from the Go implementation's tests. Covers test vectors D08 and D09.
 #[test]
 fn go_test_blocks_have_their_known_cids() {
     let v0 = CidBuilder::new(0, "sha2-256").unwrap();
