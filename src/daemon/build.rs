@@ -363,7 +363,8 @@ fn knows_peers(RunArgs { config, bootstrap, .. }: &RunArgs) -> bool {
         || peerstore::read(&config.peerstore_path()).is_ok_and(|addrs| !addrs.is_empty())
 }
 
-/// Returns the access settings for the IPFS proxy: the IPFS daemon's credentials, and whether the daemon is private.
+/// Returns the IPFS proxy's access settings: the IPFS daemon's credentials, and whether the cluster's API tokens are
+/// refused, as they are on a follower.
 fn daemon_rules(config: &Config, ipfs: &kubo::Client, is_embedded: bool) -> proxy::Daemon {
     let mut rules = proxy::Daemon::default();
     rules.secret = ipfs.authorization();
