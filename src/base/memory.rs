@@ -114,8 +114,8 @@ impl Memory {
         }
     }
 
-    /// Reserves `n_bytes`, then calls `make` and forwards its stream. If the consumer stalls while other requests wait
-    /// for memory, the stream is dropped and `stalled` produces the final item.
+    /// Reserves `n_bytes` of memory, then creates a stream with `make` and yields its items. If the consumer stops
+    /// reading while other requests wait for memory, the stream is dropped and `stalled` produces the final item.
     pub fn stream<T: Send + 'static>(
         &self,
         n_bytes: u64,

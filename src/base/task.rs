@@ -83,7 +83,7 @@ impl Tasks {
             future.await;
         };
         let handle = tokio::spawn(wake_order::apply(Box::pin(task)));
-        // A task that has already finished is waiting for the lock, and removes this entry afterwards.
+        // If the task has already finished, its cleanup is blocked on the lock held here and removes this entry later.
         running.tasks.insert(id, (name, handle));
     }
 
@@ -100,7 +100,7 @@ impl Tasks {
     }
 
     /// Prefetches up to `n_ahead` items of a stream in a separate task, until the returned stream is dropped. If the
-    /// group stops first, the returned stream stays pending, so that truncation is never mistaken for the end.
+    /// task group stops first, the returned stream stays pending, so that a truncated stream never looks complete.
     pub fn read_ahead<T: Send + 'static>(
         &self,
         name: &str,
@@ -147,7 +147,8 @@ impl Tasks {
         });
     }
 
-    /// Makes [`Tasks::panicked`] cover a task that a library spawns: the task must own the guard or a clone of it.
+    /// Returns a guard that makes [`Tasks::panicked`] report a panic in a task that a library spawns. That task must
+    /// own the guard or a clone of it.
     pub fn panic_guard(&self, name: &'static str) -> PanicGuard {
         PanicGuard { panicked: self.inner.panicked.clone(), name }
     }

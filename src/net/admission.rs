@@ -16,7 +16,7 @@ use super::{Cmd, Network};
 /// Predicate that tells whether a peer is trusted. It runs for every stream and gossip message, so it must be fast.
 pub type Trust = Arc<dyn Fn(&PeerId) -> bool + Send + Sync>;
 
-/// How much of a resource one class of peers may use at the same time.
+/// How much of a resource one class of peers (trusted or untrusted) may use at the same time.
 #[derive(Debug, Clone, Copy)]
 pub struct Quota {
     /// The limit for one peer.
@@ -55,14 +55,14 @@ impl Admission {
     pub async fn admit(&self, peer: PeerId, is_trusted: bool, amount: usize) -> Option<Permit> {
         let pool = if is_trusted { &self.trusted } else { &self.untrusted };
         let amount = u32::try_from(amount).ok().filter(|_| amount <= pool.per_peer)?;
-        // A peer queues for the pool only within its own quota, so its backlog does not delay other peers.
+        // Acquire the peer's own quota before the shared pool, so that one peer cannot fill the pool's wait queue.
         let of_peer = pool.share_of(peer).acquire_many_owned(amount).await.ok()?;
         let of_pool = Arc::clone(&pool.total).acquire_many_owned(amount).await.ok()?;
         Some(Permit { _of_peer: of_peer, _of_pool: of_pool })
     }
 }
 
-/// The capacity of one class of peers.
+/// The capacity that all trusted peers, or all untrusted peers, share.
 pub(super) struct Pool {
     per_peer: usize,
     total: Arc<Semaphore>,
@@ -94,8 +94,8 @@ impl Pool {
 }
 
 impl Network {
-    /// Sets which peers use the capacity reserved for trusted peers. The `named` peers are also exempt from the
-    /// connection limits. Only the `trust` predicate of the first call takes effect.
+    /// Sets the `trust` predicate, which selects the peers that may use the capacity reserved for trusted peers. It can
+    /// be set only once. The `named` peers are also exempted from the connection limits.
     pub fn reserve_for(&self, trust: Trust, named: Vec<PeerId>) {
         let _ = self.shared.streams.trust.set(trust);
         if let Err(cause) = self.command(Cmd::Reserve { peers: named }) {
@@ -103,8 +103,8 @@ impl Network {
         }
     }
 
-    /// Whether a peer gets the quotas of a trusted peer. Without [`Network::reserve_for`] every peer does, so access
-    /// checks must ask the consensus instead.
+    /// Whether a peer gets the quotas of a trusted peer. This is true for every peer until [`Network::reserve_for`] is
+    /// called, so do not use it for access control; ask the consensus component instead.
     pub fn has_trusted_quota(&self, peer: &PeerId) -> bool {
         self.shared.streams.has_trusted_quota(peer)
     }

@@ -19,7 +19,8 @@ use parking_lot::{Mutex, RwLock};
 
 use super::stats::Counts;
 
-/// Maximum negotiation bytes to inspect. A stream with a longer negotiation is counted under an empty protocol name.
+/// Maximum number of bytes of a protocol negotiation to parse. The traffic of a stream with a longer negotiation is
+/// counted under an empty protocol name.
 const MAX_NEGOTIATION_BYTES: usize = 1024;
 
 /// Minimum interval over which a transfer rate is measured.
@@ -220,7 +221,8 @@ impl<S> CountedStream<S> {
             State::Negotiating { is_inbound, negotiation, n_in, n_out } => {
                 *n_in += new_in;
                 *n_out += new_out;
-                // Only the listener's bytes are parsed: writes on inbound streams, reads on outbound streams.
+                // Parse only the listener's side of the negotiation: writes on inbound streams, reads on outbound
+                // streams.
                 if *is_inbound == is_in {
                     return;
                 }

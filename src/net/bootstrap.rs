@@ -15,10 +15,10 @@ pub(super) const FIRST_PEERS: usize = 3;
 /// Interval between checks of the number of connections.
 pub(super) const MAINTENANCE_EVERY: Duration = Duration::from_secs(30);
 
-/// Number of connection checks (five minutes) between attempts to reconnect to a configured peer.
+/// Number of periodic connection checks (five minutes in total) between attempts to reconnect to a configured peer.
 pub(super) const TICKS_PER_PRIORITY_ROUND: u64 = 10;
 
-/// Maximum concurrent dials in one round, so that a large peerstore does not cause a dial storm.
+/// Maximum number of concurrent dials while bootstrapping, so that a large peerstore does not cause a dial storm.
 const MAX_DIALS: usize = 16;
 
 /// One attempt to connect to a given number of peers.
@@ -32,8 +32,8 @@ pub(super) struct Round {
 }
 
 impl Round {
-    /// Creates a round that dials `candidates` in order until `wanted` are connected. `respond_to` gets the reached
-    /// peers.
+    /// Creates a bootstrap round, which dials `candidates` in order until `wanted` peers are connected. The peers that
+    /// were reached are sent to `respond_to` at the end.
     pub(super) fn new(
         wanted: usize,
         candidates: impl IntoIterator<Item = PeerId>,
@@ -58,7 +58,7 @@ impl Round {
         Some(peer)
     }
 
-    /// Records the outcome of a dial. Returns whether the dial belonged to this round.
+    /// Records the outcome of a dial. Returns whether this bootstrap round had started the dial.
     pub(super) fn on_ended(&mut self, peer: &PeerId, is_connected: bool) -> bool {
         let was_ours = self.dialling.remove(peer);
         if was_ours && is_connected {
@@ -67,7 +67,7 @@ impl Round {
         was_ours
     }
 
-    /// Returns whether the round has finished. If so, sends the reached peers to the waiting caller.
+    /// Returns whether this bootstrap round has finished. If so, sends the peers that it reached to the waiting caller.
     pub(super) fn is_done(&mut self) -> bool {
         let is_done =
             self.dialling.is_empty() && (self.reached.len() >= self.wanted || self.candidates.is_empty());

@@ -17,7 +17,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::{Blocks, Cmd, Contact, Error, Network};
 
-/// Maximum provider records stored for other peers, at about 300 bytes each. The oldest are evicted first.
+/// Maximum number of provider records stored for other peers, at about 300 bytes each. The oldest are evicted first.
 const MAX_RECORDS: usize = 16_384;
 
 /// Maximum number of providers stored for one block, which is enough for one DHT response.
@@ -26,7 +26,7 @@ const MAX_PROVIDERS: usize = 20;
 /// Capacity of the channel that delivers the results of a DHT query to the caller.
 const MAX_FOUND: usize = 32;
 
-/// The raw codec. DHT keys are multihashes, so this codec is used to form a CID for the local block lookup.
+/// Multicodec of raw blocks. A DHT key is only a multihash, so this codec is added to form a CID for local lookups.
 const RAW: u64 = 0x55;
 
 /// Maximum number of DHT values stored for other peers. The oldest are evicted first.
@@ -215,7 +215,7 @@ mod tests {
         Cid::new_v1(0x70, Code::Sha2_256.digest(&n.to_be_bytes()))
     }
 
-    /// Returns content with one block and a validator that prefers higher values.
+    /// Returns a test fixture with one local block and a DHT value validator that prefers higher values.
     fn content(block: Cid) -> Content {
         let judge: Judge = |key, value, stored| key == b"key" && stored.is_none_or(|stored| stored < value);
         Content { blocks: Arc::new(One(block)), judge }

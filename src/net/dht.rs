@@ -32,7 +32,7 @@ const REFRESH_EVERY: Duration = Duration::from_secs(10 * 60);
 /// Maximum size of a DHT message, enough for twenty peers with many addresses each.
 const MAX_MESSAGE_BYTES: usize = 1 << 20;
 
-/// Maximum WAN routing table entries with the same IP prefix, so that one network cannot fill the table.
+/// Maximum number of WAN routing table entries with the same IP prefix, so that one network cannot fill the table.
 const MAX_PEERS_PER_PREFIX: usize = 3;
 
 /// Maximum number of addresses of one peer in a routing table or a provider record.
@@ -81,8 +81,9 @@ pub(super) fn behaviour(local_peer: PeerId, scope: Scope, records: Records, quer
     dht
 }
 
-/// Returns those `claimed` addresses of a peer, connected from `seen`, that may enter a routing table. An empty result
-/// keeps the peer out of the table. See [`is_routable_addr`] for `is_loopback_only`.
+/// Filters the addresses that a peer reports (`claimed`) to those that may enter a DHT routing table. `seen` is the
+/// remote address of its connection. An empty result keeps the peer out of the table. See [`is_routable_addr`] for
+/// `is_loopback_only`.
 pub(super) fn routable(
     scope: Scope,
     is_loopback_only: bool,
@@ -118,7 +119,8 @@ pub(super) fn is_routable_addr(scope: Scope, is_loopback_only: bool, addr: &Mult
     }
 }
 
-/// Whether a peer at `addrs` stays within the IP diversity limit, given the `existing` WAN routing table addresses.
+/// Whether a peer at `addrs` can join the WAN routing table without exceeding the limit of entries per IP prefix.
+/// `existing` holds the addresses that are already in the table.
 pub(super) fn is_diverse<'a>(existing: impl Iterator<Item = &'a Multiaddr>, addrs: &[Multiaddr]) -> bool {
     let wanted: Vec<Prefix> = addrs.iter().filter_map(prefix).collect();
     let mut counts = vec![0; wanted.len()];

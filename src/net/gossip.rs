@@ -14,7 +14,8 @@ pub(super) const MAX_MESSAGE_BYTES: usize = 1 << 20;
 /// Bytes reserved for the envelope of a gossip message: topic, signature and ids.
 pub(super) const FRAME_BYTES: usize = 1024;
 
-/// Receive limit. libp2p compares it with all buffered bytes, which may span several frames.
+/// Maximum number of received gossip bytes that libp2p buffers. It covers several frames, because libp2p applies the
+/// limit to its whole read buffer.
 const MAX_RECEIVE_BYTES: usize = 4 << 20;
 
 /// Maximum size of a frame's control messages. Go peers announce up to 10,000 ids of 24 bytes in one frame.
@@ -80,7 +81,8 @@ pub(super) fn behaviour(keypair: &Keypair, settings: &GossipSettings) -> Result<
         .map_err(|e| invalid(e.to_owned()))
 }
 
-/// Returns a message's id: the first 16 bytes of the author's id and the sequence number. Go: `clusterhost.go:227`.
+/// Returns a message's id: the first 16 bytes of the author's peer id, then the message's sequence number. Go:
+/// `clusterhost.go:227`.
 fn message_id(message: &gossipsub::Message) -> MessageId {
     let mut id = message.source.map(|peer| peer.to_bytes()).unwrap_or_default();
     id.truncate(16);

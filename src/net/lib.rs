@@ -229,7 +229,7 @@ pub enum Error {
 /// for every message, so it must be fast and must not wait for contended locks.
 pub type Validator = Arc<dyn Fn(&PeerId, &[u8]) -> bool + Send + Sync>;
 
-/// Returns the peers whose connections must not be trimmed. Runs on the swarm's event loop.
+/// Returns the peers whose connections the connection manager must not close. Runs on the swarm's event loop.
 pub type Members = Arc<dyn Fn() -> Vec<PeerId> + Send + Sync>;
 
 /// A gossip message received on a topic.
@@ -288,7 +288,7 @@ enum Cmd {
         peer: PeerId,
         respond_to: oneshot::Sender<Result<(), Error>>,
     },
-    /// Closes all connections to a peer, or only those at `addr`, and responds with their number.
+    /// Closes all connections to a peer, or only those at `addr`, and responds with the number of closed connections.
     Disconnect {
         peer: PeerId,
         addr: Option<Multiaddr>,
@@ -428,7 +428,8 @@ impl Network {
         self.shared.announced.read().clone()
     }
 
-    /// Returns the known addresses of `peers` with the `/p2p` suffix, by priority (`cluster_peers_addresses` in `id`).
+    /// Returns the known addresses of `peers` with the `/p2p` suffix, sorted by dial priority. The `id` command shows
+    /// them as `cluster_peers_addresses`.
     pub fn addrs_of(&self, peers: &[PeerId]) -> Vec<Multiaddr> {
         self.shared.peerstore().full_addrs(peers, Instant::now())
     }
@@ -458,7 +459,7 @@ impl Network {
         let _ = self.shared.members.set(members);
     }
 
-    /// Returns the lines of the peerstore file: the addresses of all known peers, by priority.
+    /// Returns the lines of the peerstore file: the addresses of all known peers, sorted by dial priority.
     pub fn peerstore_lines(&self) -> Vec<String> {
         let now = Instant::now();
         let store = self.shared.peerstore();

@@ -54,7 +54,8 @@ impl Resources {
         }
     }
 
-    /// Derives and logs the limits. As in the Go implementation, a configured zero selects a share of the machine.
+    /// Derives and logs the connection limits. As in the Go implementation, a configured limit of 0 means a quarter of
+    /// the machine's memory, or half of the process's file descriptors.
     pub(super) fn new(config: &config::ResourceManager) -> Self {
         if !config.enabled {
             info!(target: "cluster", "go-libp2p Resource Manager DISABLED");
@@ -102,7 +103,8 @@ pub(super) fn hard_limits(marks: Watermarks, resources: Resources) -> Connection
         .with_max_established(limits.max_connections)
 }
 
-/// Returns the lowest allowed inbound limit: twice the high-water mark, and at least [`MIN_INCOMING`].
+/// Returns the lower bound of the inbound connection limit: twice the connection manager's high-water mark, and at
+/// least [`MIN_INCOMING`].
 fn floor(marks: Watermarks) -> u32 {
     u32::try_from(marks.high.saturating_mul(2)).unwrap_or(u32::MAX).max(MIN_INCOMING)
 }
@@ -140,7 +142,7 @@ impl Connections {
         self.by_id.len()
     }
 
-    /// Returns the connections to trim now, oldest first.
+    /// Returns the connections that the connection manager should close now, oldest first.
     pub(super) fn excess(
         &self,
         marks: Watermarks,

@@ -165,7 +165,7 @@ impl Plan {
         let known = |addr| InitialAddr { addr, ttl: None, priority: 0, origin: "the bootstrap list" };
         let discovers = args.mdns && !is_local(&args.listen);
         let settings = Settings {
-            // For a node that listens only on loopback, the local machine is its LAN.
+            // If the node listens only on loopback, the LAN DHT also accepts loopback addresses.
             is_loopback_only: is_local(&args.listen),
             listen: args.listen,
             has_quic: args.secret.is_none(),

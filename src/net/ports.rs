@@ -8,7 +8,8 @@ use libp2p::multiaddr::Protocol;
 
 use super::Error;
 
-/// Number of following ports to try if a port is in use. A sequential search picks the same port after a restart.
+/// How many of the next higher ports to try if a port is in use. Trying them in order picks the same port after a
+/// restart.
 const NEARBY: u16 = 100;
 
 /// Returns an error if another process listens on `addr`. libp2p binds with `SO_REUSEPORT`, so two peers on one port
@@ -30,7 +31,7 @@ pub fn check_free(addr: &Multiaddr) -> Result<(), Error> {
         // Other errors are reported later, by the real listener.
         bound.is_err_and(|e| e.kind() == io::ErrorKind::AddrInUse)
     };
-    // This probe socket on `::` also binds IPv4, unlike the real listener, so an IPv4 conflict is ignored.
+    // Unlike the real listener, a test socket on `::` also binds IPv4, so ignore a conflict if IPv4 has it too.
     let is_both = ip == IpAddr::V6(Ipv6Addr::UNSPECIFIED);
     if is_in_use(ip) && !(is_both && is_in_use(Ipv4Addr::UNSPECIFIED.into())) {
         return Err(Error::AddressInUse { addr: addr.clone() });
@@ -44,7 +45,7 @@ pub fn moved(addrs: &[Multiaddr]) -> Option<Vec<Multiaddr>> {
     let mut free = addrs.to_vec();
     let mut is_moved = false;
     for addr in addrs {
-        // Skip an address that was already moved together with an earlier address on the same port.
+        // Skip an address whose port was already replaced, because an earlier address had the same port.
         let Some(port) = port(addr).filter(|port| *port != 0 && free.contains(addr)) else { continue };
         if check_free(addr).is_ok() {
             continue;

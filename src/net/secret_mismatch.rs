@@ -9,7 +9,7 @@ use libp2p::multiaddr::Protocol;
 use parking_lot::Mutex;
 use tracing::warn;
 
-/// Minimum interval between warnings about one remote address. Such a peer redials every 30 seconds.
+/// Minimum interval between warnings about one remote address. A peer with the wrong secret redials every 30 seconds.
 const WARNING_INTERVAL: Duration = Duration::from_secs(10 * 60);
 
 /// Maximum number of tracked remote addresses. Further addresses are not logged until older entries expire.

@@ -74,7 +74,7 @@ impl Counts {
 
     /// Records the connection limits of the swarm.
     pub(super) fn set_limits(&self, limits: Limits) {
-        // Only the first call takes effect.
+        // The limits can be set only once; later calls are ignored.
         let _ = self.limits.set(limits);
     }
 }

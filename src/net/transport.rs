@@ -30,14 +30,15 @@ use super::Error;
 use super::bandwidth::{Counted, Traffic};
 use super::secret_mismatch::SecretMismatchLog;
 
-/// Handshake timeout of an inbound connection, as in Go. A peer with a different secret stalls until it expires.
+/// Handshake timeout of an inbound connection, as in Go. The handshake with a peer that has a different cluster secret
+/// hangs until this timeout.
 const ACCEPT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Maximum streams on one yamux connection. yamux closes the connection if the peer opens more. At 256 KiB each, no
-/// more streams fit into the connection's receive window of 1 GiB.
+/// Maximum number of streams on one yamux connection. At 256 KiB each, this many fill the connection's receive window
+/// of 1 GiB. yamux closes the connection if the peer opens more.
 const MAX_STREAMS: usize = 4096;
 
-/// Maximum concurrent streams on one QUIC connection. The remote peer waits if it reaches the limit.
+/// Maximum number of concurrent streams on one QUIC connection. The remote peer waits if it reaches the limit.
 const MAX_QUIC_STREAMS: u32 = 1024;
 
 /// Maximum size of a WebSocket message, which is read before the peer is authenticated. Go peers send each write, at
@@ -193,10 +194,10 @@ enum HandshakeError {
     TooSlow,
 }
 
-/// Explanation of a failed negotiation if this peer has a secret.
+/// The explanation that is shown for a failed security handshake if this peer has a cluster secret.
 const OTHER_SECRET: &str = "it probably has another cluster secret, or none";
 
-/// Explanation of a failed negotiation if this peer has no secret.
+/// The explanation that is shown for a failed security handshake if this peer has no cluster secret.
 const UNKNOWN_SECRET: &str = "it probably has a cluster secret, and we have none";
 
 impl Handshake {

@@ -40,7 +40,7 @@ use super::{Cmd, Error, PeerEvent, Shared, addrs, transport};
 /// libp2p's idle timeout, set so high that only the connection manager closes idle connections.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 
-/// Maximum inbound streams in negotiation on one connection. Go peers open hundreds at once.
+/// Maximum number of inbound streams that negotiate a protocol on one connection. Go peers open hundreds at once.
 const MAX_NEGOTIATING: usize = 1024;
 
 /// Duration of the ban of a misbehaving peer.

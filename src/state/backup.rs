@@ -27,8 +27,8 @@ impl<R: Read> BackupReader<R> {
         Self { reader: BufReader::new(reader), input: Input::Unknown, ready: Cursor::default() }
     }
 
-    /// Appends the rest of the current line to `ready` and verifies it. The backup's header and trailer become empty
-    /// lines, so that line numbers in error messages stay correct.
+    /// Reads the rest of the backup's current line into the output buffer and verifies it. The backup's header and
+    /// trailer are replaced by empty lines, so that line numbers in error messages stay correct.
     fn read_line(&mut self) -> io::Result<()> {
         let Input::Backup(verifier) = &mut self.input else { return Ok(()) };
         let line = self.ready.get_mut();

@@ -115,7 +115,8 @@ impl<R: Read> Import<R> {
             let mut documents = serde_json::Deserializer::from_slice(rest).into_iter::<ImportedPin>();
             match documents.next() {
                 Some(Ok(pin)) => {
-                    // Only a long document can yield an oversized pin, so short ones skip the cost of the size check.
+                    // Only a long JSON document can produce a pin above the size limit, so skip the size check for
+                    // short ones.
                     if documents.byte_offset() > pin_pb::MAX_NEW_PIN_BYTES / 8 {
                         pin_pb::check_size(&pin.0)
                             .map_err(|cause| self.failed(format!("{}: {cause}", pin.0.cid)))?;
@@ -169,8 +170,8 @@ impl<R: Read> Import<R> {
         self.failed(self.at_line(what, 0))
     }
 
-    /// Formats a JSON error with the pin number and the line number. The line offset is relative to the current
-    /// document.
+    /// Formats a JSON error with the pin number and the line number. `line_offset` counts lines from the start of the
+    /// current pin's JSON.
     fn at_line(&self, what: &str, line_offset: usize) -> String {
         let line = 1 + self.lines + line_ends(&self.buffer[..self.start]) + line_offset;
         format!("json: pin {}: {what} (line {line})", self.n_pins + 1)

@@ -17,7 +17,8 @@ use super::{Error, Sorted, Sorter, index};
 /// Number of pins per page of a stream. A page takes a few hundred microseconds to read, and a stream buffers two.
 const PAGE_PINS: usize = 512;
 
-/// Maximum number of bounded scans per result page. This is enough for a substring search over ten million names.
+/// Maximum number of scans, each of limited work, that are run to fill one result page. This is enough for a substring
+/// search over ten million names.
 const MAX_SCANS: usize = 24;
 
 /// A cheap handle that always reads the current state of the local pinset.

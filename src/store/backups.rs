@@ -21,8 +21,9 @@ const GO_RAFT_LOG: &str = "raft.db";
 /// The files of a CRDT state.
 const CRDT_FILES: &[&str] = &[DATA_FILE, wal::FILE];
 
-/// The files of a Raft state, in the order of their removal. A directory with a Go peer's log counts as that peer's
-/// state, so the log is removed after `data.mdb` and before the snapshots that belong to it.
+/// The files of a Raft state, in the order of their removal. A Go peer's log marks the directory as holding that peer's
+/// state. So that an interrupted removal leaves a consistent state, this log is removed after `data.mdb` and before its
+/// snapshots.
 const RAFT_FILES: &[&str] = &[DATA_FILE, GO_RAFT_LOG, wal::FILE, "installing", "snapshots"];
 
 /// Whether a Raft directory holds the state of a Go peer.
@@ -71,14 +72,14 @@ impl DataDirectory {
         Ok(backup)
     }
 
-    /// Replaces the state by a new database.
+    /// Replaces the state in the data directory with a new database.
     pub fn install(&self, staged: Staged) -> Result<(), Error> {
         staged.commit()?;
         self.remove(&self.files[1..])
             .map_err(|cause| Error::Open { folder: self.path.clone(), message: cause.to_string() })
     }
 
-    /// Removes the state, and the directory too if that is possible.
+    /// Removes the state files from the data directory, and the directory too if that is possible.
     pub fn clear(&self) -> io::Result<()> {
         self.remove(self.files)?;
         // Removal fails harmlessly for a mount point, a symbolic link or a directory that has other files.
@@ -145,8 +146,8 @@ fn is_same_file(a: &Path, b: &Path) -> bool {
     id(a).is_some_and(|a| id(b) == Some(a))
 }
 
-/// Durably creates the directory `to` with those of the named entries of `from` that exist. Uses hard links, which need
-/// no free space, and copies only the files that cannot be linked.
+/// Durably creates the directory `to` and fills it with the named entries of `from`, skipping missing ones. Uses hard
+/// links, which need no free space, and copies only the files that cannot be linked.
 fn link_or_copy_all(from: &Path, to: &Path, names: &[impl AsRef<Path>]) -> io::Result<()> {
     fs::DirBuilder::new().mode(0o700).create(to)?;
     for name in names {

@@ -31,8 +31,8 @@ use super::{Error, Table, fatal, kv, meta, outbox};
 /// Version of the layout of all tables, checked when a database is opened.
 pub const FORMAT: &str = "1";
 
-/// The format marker while the write-ahead log may hold writes that LMDB lacks. It is worded as an instruction, because
-/// releases without a log print it when they refuse the database.
+/// The format version that is stored while the write-ahead log may hold writes that LMDB lacks. It is worded as an
+/// instruction, because older releases without a log print it when they refuse to open the database.
 const FORMAT_LOGGING: &str = "1 with a write-ahead log: start and stop the newer program once";
 
 /// Maximum number of named LMDB tables, with headroom for future ones.
@@ -101,7 +101,8 @@ struct Inner {
     writer: Mutex<Writer>,
     /// Wakes the checkpoint thread when a write burst begins or the database closes.
     writer_changed: Condvar,
-    /// The latest overlay. Readers lock it only to clone it, and the writer only to swap it.
+    /// The latest in-memory overlay of the writes that are only in the write-ahead log. Readers lock it only to clone
+    /// it, and the writer only to swap it.
     published: Mutex<Published>,
     env: Env<WithoutTls>,
     tables: [RawTable; Table::ALL.len()],
@@ -131,8 +132,8 @@ impl Db {
         if mode == Mode::Filling {
             create_private_dir(dir).map_err(|e| failed(e.to_string()))?;
         } else if !super::exists(dir) {
-            // Staging ensures that a crash during the first start leaves no partial file, so an empty `data.mdb` means
-            // damage.
+            // Build the new database in a subdirectory and rename it into place. A crash then leaves no partial file,
+            // so an empty `data.mdb` always means damage.
             Staged::build(dir, map_size_bytes, |_, _| Ok::<_, Error>(()))?.0.commit()?;
         } else if mode == Mode::Logged && dir.join(DATA_FILE).metadata().is_ok_and(|file| file.len() == 0) {
             // LMDB would treat an empty file as a new database.
@@ -170,7 +171,8 @@ impl Db {
         Ok(db)
     }
 
-    /// Atomically replaces the database with a new one that `job` fills. Pending unpins in the outbox are carried over.
+    /// Atomically replaces the database with a new one that `job` fills. Unpins that the IPFS daemon has yet to perform
+    /// are copied to the new database.
     ///
     /// `job` receives the old database, the empty new one and a directory for temporary files, and may use any number of
     /// transactions. The old database is untouched until the new one is durable. This call closes the database, so it

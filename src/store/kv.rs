@@ -7,7 +7,7 @@ use super::Error;
 /// A named table of the database. The module that owns a table defines its key and value formats.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Table {
-    /// Small records of many owners; [`super::meta`] lists the keys.
+    /// Small records of many components; [`super::meta`] lists the keys.
     Meta,
     /// Blocks by multihash ([`super::blocks`]).
     Blocks,
@@ -21,7 +21,7 @@ pub enum Table {
     Values,
     /// CRDT: batched operations that are acknowledged but not yet part of a DAG node.
     Journal,
-    /// CRDT: DAG nodes that are known but not yet processed, and the heads that wait for them.
+    /// CRDT: DAG nodes that are known but not yet merged, and the new heads that wait for those nodes to be merged.
     Unfinished,
     /// Embedded IPFS node: block sizes by multihash.
     Sizes,
@@ -41,7 +41,8 @@ pub enum Table {
     Events,
     /// The secondary index of the pinset (`state::index`).
     Index,
-    /// The secondary index's phase, build progress, change log and watermark.
+    /// The secondary index's bookkeeping: lifecycle state, build progress, pins changed during a build, and the id of
+    /// the last transaction that maintained the index.
     IndexState,
     /// CRDT: DAG nodes that are merged although their blocks are not stored locally.
     Merged,

@@ -146,8 +146,8 @@ pub enum Error {
 }
 
 impl Error {
-    /// Whether the stored data is corrupt, so that only replacing the database helps. Only then may a state be set
-    /// aside.
+    /// Whether the stored data is corrupt, so that only replacing the database helps. Only such an error justifies
+    /// moving the database to a backup and starting with an empty one.
     pub const fn is_damage(&self) -> bool {
         match self {
             Self::Log { .. } | Self::Page { .. } | Self::Damaged { .. } => true,

@@ -6,39 +6,43 @@
 
 // The store itself.
 
-/// Store: the format version as text; see [`crate::FORMAT`]. A different marker is stored during a write burst.
+/// Store: the format version as text; see [`crate::FORMAT`]. A different text is stored while the write-ahead log is in
+/// use.
 pub const FORMAT: &[u8] = b"format";
 
-/// Store: the epoch of the write-ahead log, 8 random bytes. Present only during a write burst.
+/// Store: 8 random bytes (the epoch) that mark the valid records of the write-ahead log. Present only while the log is
+/// in use.
 pub const WAL_EPOCH: &[u8] = b"wal epoch";
 
 // Membership, placement and access control.
 
-/// [`crate::members`]: followed by a peer id. Value: when the member was last seen (`i64`), then its name.
+/// [`crate::members`]: key prefix, followed by a peer id. Value: when the member was last seen (`i64`), then its name.
 pub const MEMBER_PREFIX: &[u8] = b"member/";
 
-/// [`crate::move_requests`]: followed by a CID. Value: the pin's number of allocations (`u32`), the length of the
-/// source peer's id (`u8`), the source id, the target id, and `replication_factor_max` (`i64`), which older releases
-/// omit.
+/// [`crate::move_requests`]: key prefix, followed by a CID. Value: the pin's number of allocations (`u32`), the length
+/// of the source peer's id (`u8`), the source id, the target id, and `replication_factor_max` (`i64`), which older
+/// releases omit.
 pub const MOVE_PREFIX: &[u8] = b"move/";
 
-/// [`crate::move_requests`]: followed by the kind of a placement directive and a peer id. Value: the directive in its
-/// wire format.
+/// [`crate::move_requests`]: key prefix, followed by the kind of an operator's instruction (drain or maintenance) and a
+/// peer id. Value: the instruction in its wire format.
 pub const DIRECTIVE_PREFIX: &[u8] = b"directive/";
 
-/// [`crate::move_requests`], older releases only: followed by the id of a drained peer. Value: when the drain started
-/// (`i64`), then the id of the peer that receives the pins, if one was chosen.
+/// [`crate::move_requests`], older releases only: key prefix, followed by the id of a drained peer. Value: when the
+/// drain started (`i64`), then the id of the peer that receives the pins, if one was chosen.
 pub const DRAIN_PREFIX: &[u8] = b"drain/";
 
-/// [`crate::move_requests`], older releases only: followed by the id of a peer whose cancelled drain may have left
-/// surplus replicas. Value: empty.
+/// [`crate::move_requests`], older releases only: key prefix, followed by the id of a peer whose cancelled drain may
+/// have left surplus replicas. Value: empty.
 pub const DRAIN_SURPLUS_PREFIX: &[u8] = b"undrained/";
 
-/// [`crate::move_requests`], older releases only: followed by the id of a peer that is no longer drained. Value: when
-/// the drain ended (`i64`), then the ids of the members still to be notified, each preceded by its length (`u8`).
+/// [`crate::move_requests`], older releases only: key prefix, followed by the id of a peer that is no longer drained.
+/// Value: when the drain ended (`i64`), then the ids of the members still to be notified, each preceded by its length
+/// (`u8`).
 pub const DRAIN_END_PREFIX: &[u8] = b"drain end/";
 
-/// [`crate::tokens`]: followed by the id of an API token. Value: the token's record, in the JSON that peers exchange.
+/// [`crate::tokens`]: key prefix, followed by the id of an API token. Value: the token's record, in the JSON that peers
+/// exchange.
 pub const TOKEN_PREFIX: &[u8] = b"token/";
 
 // The tracker and the Kubo client.
@@ -46,12 +50,13 @@ pub const TOKEN_PREFIX: &[u8] = b"token/";
 /// Tracker: the pinset key after which the background comparison with the IPFS daemon resumes.
 pub const TRACKER_RECONCILE_CURSOR: &[u8] = b"tracker audit";
 
-/// Tracker: progress of the verification of pinned content. Value: when the round started (`i64`), then the pinset key
-/// to resume after, if any.
+/// Tracker: progress of the background check that pinned content is readable. Value: when the current pass over the
+/// pinset started (`i64`), then the pinset key to resume after, if any.
 pub const TRACKER_SCRUB_ROUND: &[u8] = b"tracker round";
 
-/// Kubo client: followed by the CID of a temporary pin. Value: the concatenated CIDs that the temporary pin waits for.
-/// If the list starts with the temporary pin's own CID, another peer submits those pins.
+/// Kubo client: key prefix, followed by the CID of a temporary pin, which protects uploaded blocks from garbage
+/// collection. Value: the concatenated CIDs of the pins that must exist before it is removed. If the list starts with
+/// the temporary pin's own CID, another peer submits those pins.
 pub const TEMP_PIN_PREFIX: &[u8] = b"keeper/";
 
 // The CRDT.
@@ -63,45 +68,52 @@ pub const CRDT_DIRTY: &[u8] = b"crdt/dirty";
 /// CRDT: present while the history is compacted. Value: empty.
 pub const CRDT_COMPACTED: &[u8] = b"crdt/lean";
 
-/// CRDT: the number (`u32`) of the last snapshot that was merged.
+/// CRDT: the sequence number (`u32`) of the last snapshot from another peer that was merged.
 pub const CRDT_LAST_SNAPSHOT: &[u8] = b"crdt/taken";
 
-/// CRDT: the number (`u32`) of a snapshot that is being merged, or whose leftovers are being removed.
+/// CRDT: the sequence number (`u32`) of a received snapshot that is being merged or cleaned up.
 pub const CRDT_SNAPSHOT_IN_PROGRESS: &[u8] = b"crdt/taking";
 
-/// CRDT: followed by the id of a member that is known to be a Rust peer. Value: empty.
+/// CRDT: key prefix, followed by the id of a member that is known to be a Rust peer. Value: empty.
 pub const CRDT_RUST_PEER_PREFIX: &[u8] = b"crdt/ours/";
 
-/// CRDT: followed by a pinset key that may have to be written or deleted again to resolve a conflict. Value: empty.
+/// CRDT: key prefix, followed by a pinset key that may have to be written or deleted again to resolve a conflict.
+/// Value: empty.
 pub const CRDT_CONFLICT_PREFIX: &[u8] = b"crdt/unsettled";
 
-/// CRDT: followed by a pinset key whose current value comes from a conditional add. Value: empty.
+/// CRDT: key prefix, followed by a pinset key whose current value was written by a repair, move or edit (a conditional
+/// add). Value: empty.
 pub const CRDT_CONDITIONAL_WINNER_PREFIX: &[u8] = b"crdt/stand-in";
 
-/// CRDT: the height (`u64`) of the latest checkpoint, then the number (`u32`) of the last snapshot merged before it.
-/// This row is local and is not part of a snapshot.
+/// CRDT: the height (`u64`) of the latest checkpoint (DAG nodes that contain the whole pinset), then the number (`u32`)
+/// of the last snapshot merged before it. This row is not sent to other peers.
 pub const CRDT_LATEST_CHECKPOINT: &[u8] = b"crdt/checkpoint";
 
-/// CRDT: the common prefix of the four checkpoint keys that follow. Snapshots transfer these rows to other peers.
+/// CRDT: the common key prefix of the rows about checkpoints (DAG nodes that contain the whole pinset). Snapshots
+/// transfer these rows to other peers.
 pub const CRDT_CHECKPOINT_NAMESPACE: &[u8] = b"crdt/root/";
 
-/// CRDT: present while blocks are missing that no checkpoint replaces. Value: empty.
+/// CRDT: present while DAG blocks are missing and no checkpoint (a copy of the whole pinset in DAG nodes) replaces
+/// them. Value: empty.
 pub const CRDT_CHECKPOINT_NEEDED: &[u8] = b"crdt/root/needed";
 
-/// CRDT: followed by the multihash of a checkpoint chunk. Value: the chunk's full key under
-/// [`CRDT_CHECKPOINT_POSITION_PREFIX`].
+/// CRDT: key prefix, followed by the multihash of a chunk of a checkpoint (a copy of the whole pinset in DAG nodes).
+/// Value: the chunk's full key under [`CRDT_CHECKPOINT_POSITION_PREFIX`].
 pub const CRDT_CHECKPOINT_CHUNK_PREFIX: &[u8] = b"crdt/root/chunk/";
 
-/// CRDT: followed by a checkpoint's name, a height (`u64`) and the last pinset key of a chunk. Value: the chunk's
-/// multihash.
+/// CRDT: key prefix that orders the chunks of a checkpoint (a copy of the whole pinset in DAG nodes). It is followed by
+/// the checkpoint's name, a height (`u64`) and the last pinset key of a chunk. Value: the chunk's multihash.
 pub const CRDT_CHECKPOINT_POSITION_PREFIX: &[u8] = b"crdt/root/place/";
 
-/// CRDT: followed by a checkpoint's name and the height (`u64`) of its chunks. Value: empty.
+/// CRDT: key prefix, followed by the name of a checkpoint (a copy of the whole pinset in DAG nodes) and the height
+/// (`u64`) of its chunks. Value: empty.
 pub const CRDT_CHECKPOINT_NAME_PREFIX: &[u8] = b"crdt/root/name/";
 
-/// CRDT: the DAG traversal that finds adds which only Go peers still have. Followed by a checkpoint's height and `q`
-/// (queued) or `v` (visited) with a multihash, or `s` (stale add) with a pinset key, a zero byte and an id. Value:
-/// empty.
+/// CRDT: key prefix for the state of the DAG traversal that finds stale adds, which only Go peers still have. Value:
+/// empty. The prefix is followed by a checkpoint's height and one of:
+/// - `q` and the multihash of a queued DAG node;
+/// - `v` and the multihash of a visited DAG node;
+/// - `s`, the pinset key of a stale add, a zero byte and the add's id.
 pub const CRDT_RECONCILE_PREFIX: &[u8] = b"crdt/reconcile/";
 
 // The embedded IPFS node, which has a database of its own.
@@ -112,16 +124,18 @@ pub const NODE_BLOCK_COUNT: &[u8] = b"node/objects";
 /// Embedded node: the total size of the stored blocks in bytes (`u64`).
 pub const NODE_BLOCK_BYTES: &[u8] = b"node/bytes";
 
-/// Embedded node: the logical clock (`u64`) that orders block writes against garbage collection leases.
+/// Embedded node: a logical clock (`u64`) that tells garbage collection which blocks were written during an operation
+/// that is still running.
 pub const NODE_SEQUENCE: &[u8] = b"node/sequence";
 
 /// Embedded node: the CID of the root of the mutable file system (MFS).
 pub const NODE_MFS_ROOT: &[u8] = b"node/files";
 
-/// Embedded node: followed by the multihash of an IPNS name. Value: the name's IPNS record.
+/// Embedded node: key prefix, followed by the multihash of an IPNS name. Value: the name's IPNS record.
 pub const NODE_IPNS_RECORD_PREFIX: &[u8] = b"node/ipns/";
 
-/// Embedded node: followed by the multihash of an IPNS name. Value: the lifetime of its records in nanoseconds (`u64`).
+/// Embedded node: key prefix, followed by the multihash of an IPNS name. Value: the lifetime of its records in
+/// nanoseconds (`u64`).
 pub const NODE_IPNS_LIFETIME_PREFIX: &[u8] = b"node/lifetime/";
 
 #[cfg(test)]

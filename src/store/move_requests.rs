@@ -8,7 +8,7 @@ use cluster_compat::types::{Cid, PeerId};
 
 use super::{Error, KvRead, KvWrite, Table, meta};
 
-/// A drained peer, in the format of older releases. Such rows are converted to directives at startup.
+/// A drained peer, in the format of older releases. Such rows are converted to the current format at startup.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Drain {
     /// The peer that is being drained.
@@ -67,7 +67,7 @@ pub fn remove_drain(transaction: &mut dyn KvWrite, peer: &PeerId) -> Result<(), 
     transaction.delete(Table::Meta, &drain_key(peer)).map(drop)
 }
 
-/// Returns the peers whose cancelled drain may have left surplus replicas.
+/// Returns the peers whose drain was cancelled, and whose pins may therefore have more replicas than they need.
 pub fn surplus(view: &dyn KvRead) -> Result<Vec<PeerId>, Error> {
     let mut peers = Vec::new();
     view.scan(Table::Meta, meta::DRAIN_SURPLUS_PREFIX, None, &mut |key, _| {
@@ -160,7 +160,7 @@ pub fn remove_move(transaction: &mut dyn KvWrite, order: &Move) -> Result<bool, 
     Ok(is_current)
 }
 
-/// Returns all placement directives in their wire encoding.
+/// Returns all placement directives (instructions that a peer is drained or in maintenance) in their wire encoding.
 pub fn directives(view: &dyn KvRead) -> Result<Vec<Vec<u8>>, Error> {
     let mut rows = Vec::new();
     view.scan(Table::Meta, meta::DIRECTIVE_PREFIX, None, &mut |_, row| {
@@ -170,7 +170,8 @@ pub fn directives(view: &dyn KvRead) -> Result<Vec<Vec<u8>>, Error> {
     Ok(rows)
 }
 
-/// Replaces all placement directives with the given key-value pairs, and deletes drain records of the older format.
+/// Replaces all placement directives (instructions that a peer is drained or in maintenance) with the given key-value
+/// pairs, and deletes drain records of the older format.
 pub fn replace_directives(transaction: &mut dyn KvWrite, rows: &[(Vec<u8>, Vec<u8>)]) -> Result<(), Error> {
     remove_prefixes(
         transaction,
@@ -180,7 +181,8 @@ pub fn replace_directives(transaction: &mut dyn KvWrite, rows: &[(Vec<u8>, Vec<u
         .try_for_each(|(key, row)| transaction.put(Table::Meta, &[meta::DIRECTIVE_PREFIX, key].concat(), row))
 }
 
-/// Deletes all moves, drains and directives. The peer may join another cluster next, which must not inherit them.
+/// Deletes all move, drain and maintenance requests. The peer may join another cluster next, which must not inherit
+/// them.
 pub fn clean(transaction: &mut dyn KvWrite) -> Result<(), Error> {
     remove_prefixes(
         transaction,

@@ -10,8 +10,8 @@ use super::{Error, Kv, KvRead, KvWrite, Reads, Table, kv};
 /// Number of rows copied per transaction.
 const ROWS_PER_PAGE: usize = 8192;
 
-/// Records in the new database `next` the old pins and the old orphan candidates that its pinset lacks. `pinset` reads
-/// the pins of the database `old`.
+/// Records which pins a replacement of the database leaves behind on the IPFS daemon. These are the old pins (read from
+/// `pinset`) and the candidates already recorded in `old`, unless the new database `next` has them in its pinset.
 pub fn carry_over(old: &dyn Reads, pinset: &dyn Reads, next: &(impl Kv + ?Sized)) -> Result<(), Error> {
     for (source, table) in [(old, Table::Former), (pinset, Table::Values)] {
         let mut after = None::<Vec<u8>>;
@@ -50,12 +50,12 @@ pub fn carry_over(old: &dyn Reads, pinset: &dyn Reads, next: &(impl Kv + ?Sized)
     Ok(())
 }
 
-/// Returns the encoded pin of an orphan candidate, as it was before the database was replaced.
+/// Returns an encoded pin that was dropped when the database was replaced, and that the IPFS daemon may still hold.
 pub fn get<'a>(view: &'a dyn KvRead, key: &[u8]) -> Result<Option<&'a [u8]>, Error> {
     view.get(Table::Former, key)
 }
 
-/// Removes an orphan candidate once the IPFS daemon no longer holds it.
+/// Deletes the record of a pin that was dropped from the pinset, once the IPFS daemon no longer holds it.
 pub fn remove(t: &mut dyn KvWrite, key: &[u8]) -> Result<(), Error> {
     t.delete(Table::Former, key).map(drop)
 }

@@ -58,7 +58,8 @@ pub fn get(view: &dyn KvRead, key: &[u8]) -> Result<Option<Row>, Error> {
     view.get(Table::Pending, key)?.map(decode).transpose()
 }
 
-/// Acknowledges the change that transaction `noted_by` made. The entry stays if the pin has changed again since.
+/// Deletes a pin's outbox entry once the IPFS daemon has applied the change of transaction `noted_by`. The entry stays
+/// if a later transaction has changed the pin again.
 pub fn ack(t: &mut dyn KvWrite, key: &[u8], noted_by: u64) -> Result<(), Error> {
     if get(t.as_read(), key)?.is_some_and(|row| row.noted_by == noted_by) {
         t.delete(Table::Pending, key)?;

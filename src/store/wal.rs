@@ -37,7 +37,7 @@ const HEADER_BYTES: usize = 16;
 /// The value length that marks a change as a delete.
 const REMOVED: u32 = u32::MAX;
 
-/// A random id of the LMDB checkpoint on top of which log records apply.
+/// A random id that changes with each LMDB checkpoint. Only log records with the id stored in LMDB are valid.
 pub type Epoch = [u8; 8];
 
 /// A write or a delete of one row.
@@ -117,7 +117,7 @@ fn checksum(epoch: Epoch, length: [u8; 4], changes: &[u8]) -> [u8; 4] {
 /// The open log file, locked against other processes until it is dropped.
 pub(super) struct Wal {
     file: File,
-    /// The epoch and the file offset of the next record; `None` while the log is sealed.
+    /// The current epoch id and the file offset of the next record; `None` while the log rejects appends.
     next: Option<(Epoch, usize)>,
 }
 
@@ -164,8 +164,8 @@ impl Wal {
         Ok(bytes)
     }
 
-    /// Starts a new epoch at the beginning of the file. The caller must have committed all records and this epoch to
-    /// LMDB.
+    /// Restarts the log at the beginning of the file, with a new epoch id that invalidates the old records. The caller
+    /// must have committed those records and the new id to LMDB.
     pub(super) fn restart(&mut self, epoch: Epoch) {
         self.next = Some((epoch, 0));
     }
@@ -175,12 +175,13 @@ impl Wal {
         self.next = None;
     }
 
-    /// Returns the maximum payload size of the next record, which is 0 if the log is sealed.
+    /// Returns the maximum payload size of the next record, which is 0 while the log rejects appends.
     pub(super) fn capacity(&self) -> usize {
         self.next.map_or(0, |(_, at)| FILE_BYTES.saturating_sub(at + HEADER_BYTES))
     }
 
-    /// Appends a record, which must fit into the file and is durable when this returns. A failure seals the log.
+    /// Appends a record, which must fit into the file and is durable when this returns. After a failure, the log
+    /// rejects appends until it is restarted.
     pub(super) fn append(&mut self, changes: &[u8]) -> io::Result<()> {
         let (epoch, at) = self.next.take().ok_or_else(|| io::Error::other("it is sealed"))?;
         let record = encode_record(epoch, changes);

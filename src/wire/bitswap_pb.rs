@@ -12,8 +12,8 @@ use super::pb::{
 /// Maximum size of a bitswap message that Go peers accept.
 pub const MAX_MESSAGE_BYTES: usize = 4 << 20;
 
-/// Longest block that fits into a message, after an empty wantlist, the field headers and a prefix of four bytes. Go
-/// peers have no other limit on blocks.
+/// Maximum size of a block: the message size limit minus an empty wantlist, the field headers and a four-byte CID
+/// prefix. Go peers have no other limit on blocks.
 pub const MAX_BLOCK_BYTES: usize = MAX_MESSAGE_BYTES - 18;
 
 /// Maximum length of a wanted CID that Go peers respond to.

@@ -8,7 +8,7 @@ use super::msgpack::{Reader, Writer};
 const KEYS: [&str; 8] = ["p", "k", "v", "a", "t", "u", "m", "s"];
 const EXCHANGE_KEYS: [&str; 2] = ["d", "w"];
 
-/// The kind of a directive.
+/// The kind of an operator's instruction about a peer: drain or maintenance.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum DirectiveKind {
     /// The peer's pins move to other peers.
@@ -30,9 +30,10 @@ pub struct Directive {
     pub is_active: bool,
     /// For a drain, the peer that takes all pins.
     pub successor: Option<PeerId>,
-    /// The member that received the command.
+    /// The member to which the operator sent the drain or maintenance command.
     pub author: PeerId,
-    /// For a drain, the member that moves the pins while it is online.
+    /// For a drain, the member that is responsible for moving the drained peer's pins, as long as that member is
+    /// online.
     pub mover: PeerId,
     /// When the command was given, in Unix nanoseconds. It is only displayed.
     pub since: i64,
@@ -41,18 +42,18 @@ pub struct Directive {
 /// The argument and the response of `Cluster.Directives`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Exchange {
-    /// All directives that the sender knows.
+    /// All drain and maintenance instructions that the sender knows.
     pub directives: Vec<Directive>,
     /// Whether the sender may change the pinset.
     pub can_write: bool,
 }
 
-/// Encodes one directive.
+/// Encodes one drain or maintenance instruction.
 pub fn encode(directive: &Directive) -> Vec<u8> {
     Writer::one(|out| write(out, directive))
 }
 
-/// Decodes one directive.
+/// Decodes one drain or maintenance instruction.
 pub fn decode(data: &[u8]) -> Result<Directive, Error> {
     read(&mut Reader::new(data))
 }

@@ -1,4 +1,5 @@
-//! An edit that a Rust peer forwards to the coordinator of a pin. Go peers do not know this call.
+//! A pin edit that a Rust peer forwards to the pin's coordinator, the one peer that serializes edits of that pin. Go
+//! peers do not know this call.
 
 use cluster_compat::go::query::Query;
 use cluster_compat::types::{Cid, Pin, PinEdit};
@@ -16,11 +17,11 @@ pub struct EditRequest {
     pub cid: Cid,
     /// The change to apply to the pin.
     pub edit: PinEdit,
-    /// The version of the pin at the sender. The coordinator must have caught up with it.
+    /// The version of the pin at the sender. The receiver must have this version or a newer one to apply the edit.
     pub version: u64,
 }
 
-/// The pin after an edit, and its version at the coordinator.
+/// The pin after an edit, and its version at the peer that applied the edit.
 pub type Edited = (Pin, u64);
 
 /// Encodes the argument of `Cluster.Edit`.
@@ -51,7 +52,7 @@ pub fn decode_request(data: &[u8]) -> Result<EditRequest, Error> {
     Ok(EditRequest { cid, edit, version })
 }
 
-/// Encodes the reply of `Cluster.Edit`. `None` means that the peer declines to coordinate the edit.
+/// Encodes the reply of `Cluster.Edit`. `None` means that this peer declines to apply the forwarded edit.
 pub fn encode_response(edited: Option<&Edited>) -> Vec<u8> {
     Writer::one(|out| {
         let mut record = out.record();

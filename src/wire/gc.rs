@@ -5,7 +5,8 @@ use cluster_compat::types::{IpfsRepoStat, PeerId, RepoGc, RepoGcKey};
 use super::Error;
 use super::msgpack::{Reader, Writer};
 
-/// Maximum entries in a garbage collection report. An entry of 8 bytes on the wire takes about 200 bytes in memory.
+/// Maximum number of entries in a garbage collection report. An entry of 8 bytes on the wire takes about 200 bytes in
+/// memory.
 const MAX_KEYS: usize = 4_000_000;
 
 const KEYS: [&str; 4] = ["p", "pn", "k", "e"];
@@ -34,7 +35,8 @@ pub fn encode(gc: &RepoGc) -> Vec<u8> {
     out.into_bytes()
 }
 
-/// Decodes a garbage collection report and attributes it to the sender `from`, whichever peer it names.
+/// Decodes a garbage collection report. Its peer id is set to the sender `from`, so that no peer can report for
+/// another.
 pub fn decode(data: &[u8], from: PeerId) -> Result<RepoGc, Error> {
     let mut gc = RepoGc { peer: from, peername: String::new(), keys: None, error: String::new() };
     Reader::new(data).record(&KEYS, |r, index| {

@@ -101,7 +101,8 @@ pub fn encode_progress(progress: &MoveProgress) -> Vec<u8> {
     Writer::one(|out| out.raw(&cluster_compat::go::json::to_vec(progress)))
 }
 
-/// Decodes the reply of `Cluster.Moves` and attributes it to the sender `from`, whichever peer it names.
+/// Decodes the reply of `Cluster.Moves`. Its peer id is set to the sender `from`, so that no peer can report for
+/// another.
 pub fn decode_progress(data: &[u8], from: PeerId) -> Result<MoveProgress, Error> {
     let mut reader = Reader::new(data);
     let progress =

@@ -6,7 +6,8 @@ use cluster_compat::types::{PeerId, PinInfo, PinInfoShort, Retention, TrackerSta
 use super::Error;
 use super::msgpack::{Reader, Writer};
 
-/// The field keys of a pin status. The last three describe a retained replica, and Go peers ignore them.
+/// The field keys of a pin status. The last three describe a replica that a peer keeps until the pin's new peers have
+/// pinned it; Go peers ignore them.
 const KEYS: [&str; 18] =
     ["c", "m", "p", "o", "g", "t", "md", "pn", "i", "ia", "st", "ts", "e", "a", "y", "rn", "rc", "rw"];
 

@@ -26,7 +26,7 @@ pub struct Record {
 /// The first message of a token exchange, sent by the initiator.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Hello {
-    /// Distinguishes clusters that share a secret.
+    /// Identifies the cluster, so that different clusters with the same secret do not exchange tokens.
     pub cluster: String,
     /// A digest of all records of the initiator.
     pub digest: String,

@@ -33,7 +33,7 @@ pub fn encode(known: &Known) -> Vec<u8> {
         record.bytes("s", &status::encode(&known.row));
         record.time("n", known.next_try.unwrap_or(Time::ZERO));
         record.int("h", known.held.map_or(0, |held| if held { 1 } else { -1 }));
-        // The count is sent plus one, because a zero field is omitted and means "unknown".
+        // Send the block count plus one, because a field with the value 0 is omitted and then means "unknown".
         record.int("b", known.blocks.map_or(0, |n| i64::try_from(n).unwrap_or(i64::MAX).saturating_add(1)));
         if let Some(Choice { at, preferred, metrics, .. }) = &known.choice {
             record.time("t", *at);

@@ -9,7 +9,7 @@ use http::header::CONTENT_LENGTH;
 use super::metrics::HTTP_SERVER;
 use super::trace::{self, Context, Kind, Span, Value};
 
-/// The header that carries a [`Context`].
+/// The HTTP header that carries the trace [`Context`].
 pub const TRACEPARENT: &str = "traceparent";
 
 /// Wraps `handler` so that each request is counted and gets a span, which is the parent of its outgoing calls.

@@ -158,10 +158,10 @@ pub static BLOCKS_PUT_ERRORS: Counter = Counter::new();
 pub static BLOCKS_ADDED: Counter = Counter::new();
 /// Total size in bytes of the blocks sent to the IPFS daemon.
 pub static BLOCKS_ADDED_SIZE: Counter = Counter::new();
-/// The weight that the disk informer reported last.
+/// The weight (a peer's rank for new allocations, from its disk usage) that the disk informer reported last.
 pub static INFORMER_DISK: Gauge = Gauge::new();
 
-/// Destination peers that failed to receive the blocks of an add that succeeded on another peer.
+/// Number of times that a peer failed to receive the blocks of an upload which succeeded on another peer.
 pub static ADD_FAILED_DESTINATIONS: Counter = Counter::new();
 /// Pubsub messages that were accepted.
 pub static GOSSIP_RECEIVED: Counter = Counter::new();
@@ -315,7 +315,7 @@ fn status_index(status: u16) -> usize {
     index_or_other(STATUSES.iter().position(|(known, _)| *known == status), STATUSES.len())
 }
 
-/// Returns the index that was found, or else the last index, which is the slot for "other".
+/// Returns the index of a label value, or the last index (the slot for "other") if the value was not found.
 fn index_or_other(found: Option<usize>, n_slots: usize) -> usize {
     found.unwrap_or(n_slots - 1)
 }

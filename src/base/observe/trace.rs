@@ -227,7 +227,7 @@ pub fn start(args: &TraceArgs<'_>) -> Result<(), Error> {
     Ok(())
 }
 
-/// Returns the configuration key or environment variable that sets the collector's URL, and that URL.
+/// Returns the collector's URL, preceded by the name of the configuration key or environment variable that set it.
 fn collector(args: &TraceArgs<'_>) -> Result<(&'static str, String), Error> {
     let set = |name: &str| (args.env)(name).filter(|value| !value.is_empty());
     if let Some(url) = set("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT") {

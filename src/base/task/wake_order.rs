@@ -16,9 +16,9 @@ use rand::rngs::StdRng;
 use rand::seq::SliceRandom as _;
 
 thread_local! {
-    /// Shuffles the wake-ups while a simulation runs on this thread.
+    /// The random generator that shuffles task wake-ups. It is set only while a simulation runs on this thread.
     static ORDER: RefCell<Option<StdRng>> = const { RefCell::new(None) };
-    /// Whether an ordered task is being polled.
+    /// Whether this thread is polling a task whose wake-ups must be deferred and delivered in seeded order.
     static IS_POLLING: Cell<bool> = const { Cell::new(false) };
     /// The tasks that the current poll has woken.
     static WOKEN: RefCell<Vec<Arc<HeldWaker>>> = const { RefCell::new(Vec::new()) };
@@ -45,12 +45,12 @@ pub(super) fn apply(future: BoxFuture<'static, ()>) -> BoxFuture<'static, ()> {
     if ORDER.with_borrow(Option::is_none) { future } else { Box::pin(Ordered::new(future)) }
 }
 
-/// A task whose wake-ups are ordered. Without a [`SeededWakeOrder`], the wrapper has no effect.
+/// Wraps a task so that a seed determines the order of its wake-ups. Has no effect without a [`SeededWakeOrder`].
 pub struct Ordered<F> {
     future: Pin<Box<F>>,
     number: u64,
-    /// The wrapping waker, created at the first ordered poll. Caching it is safe because a Tokio task's waker never
-    /// changes.
+    /// A wrapper around the task's waker, created at the first poll in a simulation. Caching it is safe because a Tokio
+    /// task's waker never changes.
     waker: Option<Waker>,
 }
 

@@ -14,25 +14,28 @@ use std::time::{Duration, Instant};
 use cluster_compat::types::{Cid, PeerId};
 use wire::bitswap_pb::Want;
 
-/// Maximum outstanding requests to one peer. Go peers keep a wantlist of the same size for each peer.
+/// Maximum number of outstanding requests to one peer. Go peers store the same number of wants for each peer.
 pub(super) const MAX_REQUESTS_PER_PEER: usize = 1024;
 
-/// Delay before a want is broadcast, during which only the first peer is asked: a few intercontinental round trips.
+/// How long to wait for the first peer that was asked for a block, before asking all peers. It allows for a few
+/// intercontinental round trips.
 const HEAD_START: Duration = Duration::from_millis(400);
 
 /// Time after which a peer that has not responded to a block request is treated as not having the block.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Block request timeout if another peer has sent HAVE. It is also the interval between timer checks of a want.
+/// How long to wait for a requested block before asking another peer that has sent HAVE. It is also the interval at
+/// which each want is checked for timeouts.
 const FAILOVER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Interval between rebroadcasts of a want. Each rebroadcast costs one wantlist entry per peer.
 const REBROADCAST_EVERY: Duration = Duration::from_secs(15);
 
-/// Maximum number of likely providers of one block. Further ones are treated like any other peer.
+/// Maximum number of peers that are treated as likely providers of one block, and so are asked first.
 const MAX_LIKELY: usize = 16;
 
-/// Number of finished wants to remember, at 16 bytes each. It far exceeds the number of late blocks of any peer.
+/// Number of finished wants to remember (16 bytes each), so that a block which arrives late is not mistaken for an
+/// unsolicited one.
 const MAX_ENDED: usize = 1 << 16;
 
 /// An action that the bitswap worker must perform.
@@ -90,7 +93,7 @@ struct WantState {
     number: u64,
     requests: HashMap<PeerId, Request>,
     is_broadcast: bool,
-    /// Whether [`Effect::Missing`] was emitted in the current broadcast round.
+    /// Whether [`Effect::Missing`] has been emitted since the want was last broadcast.
     is_missing: bool,
     check_at: Instant,
     rebroadcast_at: Instant,
@@ -118,7 +121,8 @@ enum RequestState {
 #[derive(Debug, Default)]
 struct Peer {
     requests: HashSet<Cid>,
-    /// Requests that got a DONT_HAVE, oldest first. They are evicted if the peer's request limit is reached.
+    /// Requests that got a DONT_HAVE, oldest first. They are cancelled to free slots if the peer reaches its limit of
+    /// outstanding requests.
     denied: BTreeMap<u64, Cid>,
     /// Requests that wait until the peer is below its request limit.
     backlog: BTreeMap<u64, Cid>,
@@ -211,7 +215,7 @@ impl Wants {
         self.wants.contains_key(cid) || self.ended.known.contains(&self.ended.hasher.hash_one(cid))
     }
 
-    /// Emits [`Effect::Missing`] if all peers responded with DONT_HAVE, at most once per broadcast round.
+    /// Emits [`Effect::Missing`] if all peers responded with DONT_HAVE, at most once per broadcast of the want.
     fn check_missing(&mut self, cid: &Cid, out: &mut Vec<Effect>) {
         let Some(wanted) = self.wants.get_mut(cid) else { return };
         let is_denied = |ask: &Request| matches!(ask.state, RequestState::DontHave(_));
@@ -254,7 +258,7 @@ impl Wants {
         }
     }
 
-    /// Advances all wants whose timer has expired.
+    /// Handles the request timeouts and rebroadcasts that are due.
     pub(super) fn on_timer(&mut self, now: Instant, out: &mut Vec<Effect>) {
         while let Some((at, cid)) = self.timers.first().copied()
             && at <= now
@@ -342,7 +346,7 @@ impl Wants {
                 known.backlog.insert(number, *cid);
                 return;
             };
-            // The next rebroadcast restores the evicted request.
+            // Cancel the oldest request that got a DONT_HAVE, to free a slot. The next rebroadcast sends it again.
             known.requests.remove(&other);
             if let Some(wanted) = self.wants.get_mut(&other) {
                 wanted.requests.remove(&peer);
@@ -356,7 +360,7 @@ impl Wants {
         {
             known.denied.remove(&place);
         }
-        // As in the Go implementation, priorities count down from the maximum.
+        // Older wants get higher priorities, counting down from `i32::MAX` as in the Go implementation.
         let priority = i32::MAX - i32::try_from(number % (1 << 30)).unwrap_or(0);
         out.push(Effect::Request { peer, cid: *cid, want, priority });
     }

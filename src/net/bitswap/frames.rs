@@ -17,7 +17,8 @@ use crate::{Admission, Permit, Quota};
 const TRUSTED_BYTES: Quota = Quota::each(4 * MAX_MESSAGE_BYTES);
 const UNTRUSTED_BYTES: Quota = Quota { per_peer: MAX_MESSAGE_BYTES, total: 4 * MAX_MESSAGE_BYTES };
 
-/// Messages up to this size bypass the quotas, so a follower's wantlist never waits for other untrusted peers.
+/// Messages up to this size bypass the byte quotas, so that the small wantlists of a follower (an untrusted peer) are
+/// never delayed by other untrusted peers.
 const SMALL_MESSAGE_BYTES: usize = 4096;
 
 /// Timeout for reading a message after its first byte. There is no limit on the idle time between messages.
@@ -37,7 +38,7 @@ pub(super) struct Allowance {
     pub(super) is_trusted: bool,
 }
 
-/// The part of an [`Allowance`] that a message holds until it has been processed.
+/// The bytes that one message takes from its sender's [`Allowance`]. They are released once the message is processed.
 pub(super) struct Budget {
     _permit: Option<Permit>,
 }

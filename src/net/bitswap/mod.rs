@@ -140,11 +140,12 @@ struct Received {
     /// Number of blocks whose CID could not be computed. They count as unsolicited.
     n_unverifiable: usize,
     presences: Vec<(Cid, bool)>,
-    /// Holds the message's share of the peer's byte quota until the message has been processed.
+    /// Keeps the message charged to the sender's byte quota until the message has been processed.
     _budget: frames::Budget,
 }
 
-/// A received block with its computed CID. A bitswap 1.0 block has no CID prefix, so `other` holds its CIDv1.
+/// A received block with its computed CID. A bitswap 1.0 block does not state its CID version, so `cid` is its CIDv0
+/// and `other` is its CIDv1.
 struct ReceivedBlock {
     cid: Cid,
     other: Option<Cid>,

@@ -39,13 +39,13 @@ const MAX_BACKOFF: Duration = Duration::from_secs(30);
 #[derive(Default)]
 pub(crate) struct Server {
     blocks: OnceLock<Arc<dyn Blocks>>,
-    /// The ledger of each connected peer that has sent wants. Readers, `stored` and the worker hold the lock briefly.
+    /// The wantlist and response task of each connected peer that has sent wants. The lock is held only briefly.
     ledgers: Mutex<HashMap<PeerId, Arc<Ledger>>>,
 }
 
 /// The wantlist of one peer, and the controls of the task that responds to it.
 struct Ledger {
-    /// The peer's stream readers, `stored` and the response task hold this lock briefly.
+    /// The blocks that the peer wants from us. The lock is held only briefly.
     wantlist: Mutex<Wantlist>,
     wake: Notify,
     stop: CancellationToken,
@@ -127,7 +127,7 @@ impl Server {
         ledger.map(|ledger| ledger.wantlist().cids()).unwrap_or_default()
     }
 
-    /// Removes the ledger of a disconnected peer and stops its response task.
+    /// Removes the wantlist of a disconnected peer and stops the task that responds to it.
     pub(super) fn remove_peer(&self, peer: &PeerId) {
         if let Some(ledger) = self.ledgers().remove(peer) {
             ledger.stop.cancel();
@@ -221,7 +221,7 @@ async fn look_up(server: &Server, ledger: &Ledger, items: Vec<Item>) -> Vec<(Cid
     responses
 }
 
-/// Reads blocks for a prefix of `items`, until one response message is full. Performs blocking I/O.
+/// Reads the wanted blocks in order, and stops when one response message is full. Performs blocking I/O.
 fn read(blocks: &dyn Blocks, items: &[Item]) -> Vec<(Item, Response)> {
     let mut responses = Vec::new();
     let mut n_bytes = 0;
@@ -405,7 +405,7 @@ impl Outbox {
 /// Sends our wantlist updates to a peer until cancelled. Returns only if the peer does not support bitswap.
 pub(super) async fn send_wants(network: Network, peer: PeerId, outbox: Arc<Outbox>) {
     let mut backoff = FIRST_BACKOFF;
-    // On the first stream, the peer has no earlier wantlist that a full wantlist would have to replace.
+    // Only a reopened stream starts with a full wantlist. On the first stream, the peer has no old list to replace.
     let mut is_first = true;
     loop {
         while !outbox.has_pending() {

@@ -48,14 +48,15 @@ struct WantState {
     want: Want,
     wants_dont_have: bool,
     stage: Stage,
-    /// The want's key in `queue` or `idle`. A want keeps its key during a lookup, so it can return to its position.
+    /// The want's position in `queue` or `idle`. It is kept during a block lookup, so the want can be put back in
+    /// order.
     number: u64,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Stage {
     Queued,
-    /// A lookup is in progress. `again` is set if its result may already be stale.
+    /// The block is being looked up. `again` is set if the lookup must be repeated because its result may be stale.
     InProgress {
         again: bool,
     },
@@ -148,7 +149,7 @@ impl Wantlist {
         !self.queue.is_empty()
     }
 
-    /// Requeues all idle wants, because their blocks may be available now.
+    /// Requeues all wants whose block was not found earlier, because the blocks may be available now.
     pub(super) fn requeue_idle(&mut self) {
         for (_, cid) in std::mem::take(&mut self.idle) {
             self.again(&cid);
@@ -169,7 +170,8 @@ impl Wantlist {
         items
     }
 
-    /// Returns wants that were dequeued but not looked up to their old positions in the queue.
+    /// Puts wants back into the queue at their old positions, if they were dequeued but their blocks were not looked
+    /// up.
     pub(super) fn put_back(&mut self, items: &[Item]) {
         for item in items {
             if let Some(wanted) = self.wants.get_mut(&item.cid)
@@ -280,7 +282,7 @@ mod tests {
         assert!(wantlist.stored(&a) && wantlist.queue.len() == 1);
         wantlist.stored(&b);
         assert_eq!(dequeue_all(&mut wantlist), [(a, Want::Block)]);
-        // A want that is cancelled during its lookup does not become idle.
+        // A want that is cancelled during its block lookup is not kept to wait for the block.
         apply(&mut wantlist, false, &[], &[a]);
         wantlist.done(&a, Outcome::Missing);
         assert!(wantlist.wants.is_empty() && wantlist.idle.is_empty());

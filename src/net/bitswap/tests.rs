@@ -135,7 +135,7 @@ fn want(cid: &Cid, want: Want) -> Builder {
     message
 }
 
-/// Reads the next response message and returns its blocks and presences.
+/// Reads the next response message and returns its blocks and its HAVE or DONT_HAVE entries.
 async fn answer(answers: &mut Wantlists) -> (Vec<Vec<u8>>, Vec<(Cid, bool)>) {
     let reader = match &mut answers.open {
         Some(reader) => reader,
@@ -201,7 +201,7 @@ async fn block_stored_later_reaches_all_waiters() {
             tokio::time::timeout(Duration::from_millis(50), b.network.fetch_block(unwanted, &[])).await;
         assert!(cancelled.is_err());
         let expected = async {
-            // Wait until the block has been looked up in vain and `c` is connected.
+            // Wait until a lookup of the block has found nothing and peer `c` is connected.
             while store.read.lock().unwrap().iter().filter(|read| **read == cid).count() < 1 {
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }

@@ -160,7 +160,7 @@ impl Worker {
         match event {
             Ok(PeerEvent::Connected(_)) | Err(broadcast::error::RecvError::Closed) => {}
             Ok(PeerEvent::Identified(peer)) => self.on_identified(peer),
-            // The peer has reconnected since the event was emitted.
+            // Ignore a stale disconnect event if the peer has already reconnected.
             Ok(PeerEvent::Disconnected(peer)) if self.network.shared.streams.is_connected(&peer) => {}
             Ok(PeerEvent::Disconnected(peer)) => {
                 self.network.shared.bitswap.server.remove_peer(&peer);
@@ -351,8 +351,8 @@ async fn read(
     Ok(())
 }
 
-/// Copies a block out of its message, so that it does not keep the buffer alive. A block that fills the message shares
-/// it.
+/// Copies a block out of its message, so that the block does not keep the whole message buffer alive. If the block
+/// makes up nearly all of the message, the buffer is shared instead.
 fn owned(message: &Bytes, block: &[u8]) -> Bytes {
     if block.len() + 256 > message.len() { message.slice_ref(block) } else { Bytes::copy_from_slice(block) }
 }

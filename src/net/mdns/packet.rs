@@ -41,7 +41,8 @@ const TTL: u32 = 120;
 /// Maximum length of one string in a TXT record.
 const MAX_TEXT_BYTES: usize = 255;
 
-/// Maximum addresses written to or read from one packet. It keeps a response near the size of an Ethernet frame.
+/// Maximum number of addresses written to or read from one packet. It keeps a response near the size of an Ethernet
+/// frame.
 const MAX_ADDRS: usize = 12;
 
 /// A decoded mDNS packet.

@@ -8,10 +8,10 @@ use cluster_compat::types::{Alert, PeerId};
 use super::peers::Peers;
 use super::window::{Window, is_expired};
 
-/// Number of failures after which an expired metric alerts again: 75 minutes with a check every 15 s.
+/// Number of failed checks after which an expired metric raises another alert: 75 minutes with a check every 15 s.
 const N_FAILURES_UNTIL_AGAIN: u32 = 300;
 
-/// Maximum alerts about untrusted peers in one check. The remaining alerts are deferred to later checks.
+/// Maximum number of alerts about untrusted peers in one check. The remaining alerts are deferred to later checks.
 const MAX_UNTRUSTED_ALERTS: usize = 32;
 
 /// Counts, per peer and metric name, the failed checks since the last valid sample.
@@ -55,8 +55,9 @@ impl Checker {
             if !is_expired(window.latest(), now.unix_nanos()) || !window.is_received() {
                 continue;
             }
-            // With a fixed membership, each stored sample counts as a failure, even an invalid one. Otherwise, a valid
-            // metric fails once per check. Go: `monitor/metrics/checker.go`, `CheckPeers` and `CheckAll`.
+            // The failure count determines how soon an alert repeats. With a member list (Raft), an expired metric adds
+            // one failure per stored sample. Otherwise it adds one per check, or none if it is marked invalid. Go:
+            // `monitor/metrics/checker.go`, `CheckPeers` and `CheckAll`.
             let n_failures = match members {
                 Some(members) if members.contains(peer) => window.n_samples(),
                 Some(_) => 0,
@@ -70,7 +71,8 @@ impl Checker {
         }
     }
 
-    /// Counts a failure and emits an alert for the first one. Returns false if the alert could not be sent.
+    /// Counts a failed check of an expired metric, and emits an alert if it is the first. Returns false if the alert
+    /// could not be sent.
     fn fail(
         &mut self,
         name: &str,

@@ -7,7 +7,8 @@ use std::collections::VecDeque;
 
 use cluster_compat::go::time::Duration;
 
-/// Number of pings in one skew estimate. A joining peer sends extra pings, and a lost ping lengthens an interval.
+/// Number of pings used for one clock skew estimate. Several are needed, because extra or lost pings distort a single
+/// interval.
 const N_PINGS: usize = 4;
 
 /// Maximum ratio of the longest to the shortest ping interval for a usable skew estimate.
@@ -71,7 +72,7 @@ impl Clock {
         let lifetime = longest.saturating_mul(2);
         let offsets =
             self.pings.iter().map(|(now, expire)| expire.saturating_sub(*now).saturating_sub(lifetime));
-        // A lost ping doubles the estimated lifetime, so the tolerance is one lifetime.
+        // One lost ping doubles the estimated lifetime of a ping, so an offset of up to one lifetime is not skew.
         let tolerance = lifetime.max(MIN_OFFSET);
         let smallest = offsets.clone().min_by_key(|offset| offset.saturating_abs())?;
         let is_one_sided = offsets.clone().all(|offset| (offset < 0) == (smallest < 0));

@@ -43,7 +43,7 @@ pub const PING: &str = "ping";
 /// Capacity for the alert channel in [`MonitorArgs`]. Go: `monitor/metrics/checker.go`, `AlertChannelCap`.
 pub const ALERTS_CAPACITY: usize = 256;
 
-/// Maximum number of untrusted peers whose metrics are stored, and therefore of untrusted members.
+/// Maximum number of untrusted peers whose metrics are stored. This also limits how many of them count as members.
 pub const MAX_UNTRUSTED_PEERS: usize = 1024;
 
 /// An error in starting the monitor.
@@ -142,8 +142,8 @@ impl Monitor {
         self.shared.lock().peers.names()
     }
 
-    /// Stores a synthetic ping for a newly met peer. The peer then counts as a member until its first real ping arrives
-    /// or `lifetime` ends. A synthetic ping raises no alert for a peer that has never sent a ping.
+    /// Stores a synthetic ping metric for a newly met peer, so that it counts as a member until its first real ping
+    /// arrives or `lifetime` ends. If the peer never sends a real ping, the expiry raises no alert.
     pub fn assume_alive(&self, peer: PeerId, lifetime: std::time::Duration) {
         let lifetime = i64::try_from(lifetime.as_nanos()).unwrap_or(i64::MAX);
         let metric = Metric {
@@ -177,7 +177,7 @@ impl Shared {
         self.network.as_ref().is_none_or(|network| network.has_trusted_quota(peer))
     }
 
-    /// Whether to log a dropped metric of `peer`. Untrusted peers share one warning per check interval.
+    /// Whether to log that a metric of `peer` was dropped. All untrusted peers share one warning per check interval.
     fn should_warn(&self, peer: &PeerId) -> bool {
         self.is_trusted(peer) || !std::mem::replace(&mut self.lock().has_warned, true)
     }

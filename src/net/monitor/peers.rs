@@ -7,7 +7,7 @@ use cluster_compat::types::{Metric, PeerId};
 use super::MAX_UNTRUSTED_PEERS;
 use super::window::{Window, is_discarded};
 
-/// Maximum metrics of trusted peers. A cluster of 1000 peers with a dozen metrics each stays far below it.
+/// Maximum number of stored metrics of trusted peers. 1000 peers with a dozen metrics each stay far below it.
 const N_WINDOWS_MAX: usize = 65_536;
 
 /// Maximum bytes of stored metrics for one untrusted peer, and for all untrusted peers together.
@@ -49,7 +49,7 @@ pub(super) enum Rejection {
 #[derive(Debug, Default)]
 pub(super) struct Peers {
     by_name: BTreeMap<String, BTreeMap<PeerId, Window>>,
-    /// Number of windows of trusted peers, plus the number of metric names that trusted peers have introduced.
+    /// Quota usage of trusted peers: one entry per peer and metric, plus one per metric name that they introduced.
     n_trusted_entries: usize,
     untrusted: HashMap<PeerId, Usage>,
     untrusted_bytes: usize,
@@ -64,7 +64,8 @@ struct Usage {
 }
 
 impl Peers {
-    /// Stores a sample of a trusted peer. `is_received` is false for a synthetic sample.
+    /// Stores a metric sample of a trusted peer. `is_received` is false if the sample was generated locally on the
+    /// peer's behalf.
     pub(super) fn add(&mut self, metric: Metric, is_received: bool) -> Result<(), Rejection> {
         let peer = checked_sender(&metric)?;
         // If the peer was untrusted before, drop the metrics that were charged to its quota.
@@ -73,7 +74,7 @@ impl Peers {
             if self.n_trusted_entries >= N_WINDOWS_MAX {
                 return Err(Rejection::Full);
             }
-            // A metric name stays after its peers are removed, so it is charged like a window.
+            // A new metric name also counts against the quota, because it is kept even after its peers are removed.
             self.n_trusted_entries += 1 + usize::from(!self.by_name.contains_key(&metric.name));
         }
         self.insert(peer, metric, is_received);
@@ -130,7 +131,7 @@ impl Peers {
         }
     }
 
-    /// Removes the matching windows of an untrusted peer, and the metric names that become unused.
+    /// Removes the metrics of an untrusted peer that `is_removed` selects, and the metric names that become unused.
     fn remove_untrusted(&mut self, peer: &PeerId, is_removed: impl Fn(&Window) -> bool) {
         let Some(usage) = self.untrusted.get_mut(peer) else { return };
         usage.bytes_by_name.retain(|name, n_bytes| {
@@ -165,7 +166,7 @@ impl Peers {
         windows.map(Window::latest).filter(|metric| !is_discarded(metric, now)).cloned().collect()
     }
 
-    /// Returns the window of a peer's metric, even if the metric has expired.
+    /// Returns the stored state (latest sample and sample count) of a peer's metric, even if the metric has expired.
     pub(super) fn latest_of(&self, name: &str, peer: &PeerId) -> Option<&Window> {
         self.by_name.get(name)?.get(peer)
     }
@@ -176,7 +177,7 @@ impl Peers {
         windows.map(|(peer, window)| (*peer, window.latest().received_at)).collect()
     }
 
-    /// Iterates over all windows, ordered by metric name and then by peer.
+    /// Iterates over the stored state of every metric of every peer, ordered by metric name and then by peer.
     pub(super) fn windows(&self) -> impl Iterator<Item = (&str, &PeerId, &Window)> {
         self.by_name
             .iter()

@@ -8,12 +8,12 @@ use cluster_compat::types::Metric;
 /// Number of samples that the Go implementation keeps for one metric of one peer.
 pub(super) const N_SAMPLES_MAX: u32 = 25;
 
-/// The latest sample of a metric, and the number of samples that Go's window would hold.
+/// The latest sample of one peer's metric, and the number of samples that a Go peer would keep for it (at most 25).
 #[derive(Debug, Clone)]
 pub(super) struct Window {
     latest: Metric,
     n_samples: u32,
-    /// Whether the peer itself has ever sent a sample. A window with only synthetic samples raises no alert.
+    /// Whether the peer itself has ever sent a sample. If all samples were generated locally, expiry raises no alert.
     is_received: bool,
 }
 

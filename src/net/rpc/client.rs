@@ -20,7 +20,7 @@ use crate::Network;
 /// The replies of a streaming call. The stream ends after an error. Dropping it cancels the call.
 pub type Replies = BoxStream<'static, Result<Bytes, Error>>;
 
-/// Maximum size of a reply from an untrusted peer, enough for the status of the largest replicable pin.
+/// Maximum size of a reply from an untrusted peer, enough for the status of the largest pin that can be replicated.
 const MAX_UNTRUSTED_REPLY_BYTES: usize = 5 << 20;
 
 /// A cloneable RPC client.
@@ -128,7 +128,8 @@ pub(super) async fn unary<S: AsyncRead + AsyncWrite>(
     reply
 }
 
-/// Reads the next response header and reply, or `None` at EOF. Cancel-safe, because `head` keeps a header already read.
+/// Reads the next response header and reply, or returns `None` at EOF. Cancel-safe: a header that has been read is
+/// saved in `head` for the next call.
 async fn read_reply<R: AsyncRead + Unpin>(
     incoming: &mut Incoming<R>,
     head: &mut Option<Response>,

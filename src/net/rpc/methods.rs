@@ -76,14 +76,14 @@ pub struct Method {
 /// Default size limit of an RPC message. The largest regular messages are blocks of up to 2 MiB.
 const MAX_BYTES: usize = 4 << 20;
 
-/// Size limit of an RPC message that carries a pin's name or metadata. Go peers have no limit, so their pins can be
-/// larger than the limit for new pins.
+/// Size limit of an RPC message that carries a pin's name or metadata. It is far above our size limit for new pins,
+/// because Go peers accept pins of any size.
 const MAX_PIN_BYTES: usize = 128 << 20;
 
 /// Size limit of a garbage collection report, which lists every removed block in about 50 bytes.
 const MAX_GC_BYTES: usize = 256 << 20;
 
-/// A unary method whose zero reply is an empty map.
+/// A unary method that sends an empty map as its reply if it fails.
 const EMPTY: Kind = Kind::Unary { zero: b"\x80" };
 /// A unary method that returns a list, whose zero value is `nil`.
 const NIL: Kind = Kind::Unary { zero: b"\xc0" };
@@ -125,7 +125,8 @@ static METHODS: [Method; 27] = [
     row(Call::Directives, "Cluster", "Directives", Trusted, EMPTY),
     with_pins(row(Call::Moves, "Cluster", "Moves", Trusted, EMPTY)),
     with_pins(row(Call::Edit, "Cluster", "Edit", Trusted, EMPTY)),
-    // This method is open because untrusted peers need it for replica handover. It reveals one bit about a pin.
+    // Any peer may call this method, because an untrusted peer must confirm that others hold a pin before it drops its
+    // own replica. The reply reveals only whether the CID is pinned.
     row(Call::Holds, "PinTracker", "Holds", Open, EMPTY),
 ];
 
@@ -173,7 +174,7 @@ const fn with_pins(method: Method) -> Method {
 }
 
 /// Returns the methods that this peer refuses even to trusted peers. A follower's IPFS daemon also holds its owner's
-/// content, which the cluster must neither list nor collect. `follows` is true for `ipfs-cluster-follow`.
+/// own content, which the cluster must neither list nor garbage-collect. `follows` is true for `ipfs-cluster-follow`.
 pub const fn closed_calls(follows: bool, follower_mode: bool) -> &'static [Call] {
     match (follows, follower_mode) {
         (true, _) => &[Call::Orphans, Call::RepoGcLocal, Call::LogPin, Call::LogUnpin],

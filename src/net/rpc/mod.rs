@@ -90,7 +90,7 @@ impl From<crate::Error> for Error {
     fn from(error: crate::Error) -> Self {
         match error {
             crate::Error::Dial { .. } => Self::Dial(error),
-            // Go negotiates streams lazily, so it reports this case as a timeout of the call.
+            // Go peers report a timeout in opening the stream as a timeout of the call, so do the same.
             crate::Error::OpenTimeout { limit, .. } => Self::Deadline(limit),
             other => Self::Open(other),
         }

@@ -28,7 +28,8 @@ use crate::{Admission, Quota};
 const TRUSTED_CALLS: Quota = Quota::each(64);
 const UNTRUSTED_CALLS: Quota = Quota { per_peer: 8, total: 64 };
 
-/// Size limit of a method name or argument from an untrusted peer. Open methods take at most a peer id or a CID.
+/// Size limit of a method name or argument from an untrusted peer. The methods that such a peer may call take at most a
+/// peer id or a CID.
 const MAX_UNTRUSTED_BYTES: usize = 4096;
 
 /// Timeout for a call from an untrusted peer, measured from admission until the response is written.
@@ -37,7 +38,8 @@ const UNTRUSTED_TIMEOUT: Duration = Duration::from_secs(60);
 /// Timeout for receiving the method name, and again for the argument of a unary call.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Timeout for each write of a response. It is long because a caller that merges lists waits for its slowest peer.
+/// Timeout for each write of a response. It is long because a caller that merges the lists of several peers reads only
+/// as fast as the slowest of them sends.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Interval between checks of whether the caller has reset the stream.

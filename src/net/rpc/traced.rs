@@ -61,7 +61,7 @@ impl Served {
 
     /// Marks the call as failed.
     pub(super) fn failed(&self, why: &str) {
-        // Only the first error is recorded.
+        // A call keeps its first error; later errors are ignored.
         let _ = self.failure.set(why.to_owned());
     }
 }

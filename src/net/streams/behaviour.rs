@@ -44,7 +44,7 @@ impl Behaviour {
 
 impl Streams {
     fn handler(self: &Arc<Self>, connection: ConnectionId, peer: PeerId, addr: &Multiaddr) -> Handler {
-        // The channel has the size of the peer's outbound quota, because each open request holds one permit of it.
+        // Each request to open a stream holds a permit of the peer's outbound quota, so the quota sizes this channel.
         let (requests, inbox) = mpsc::channel(self.max_outbound_per_peer);
         let mut state = self.write();
         let known = state.peers.entry(peer).or_insert_with(|| Peer {
@@ -147,7 +147,8 @@ pub(crate) struct Handler {
     activity: Arc<Activity>,
     /// Inbound streams whose acceptor queue is full, grouped by acceptor. The peer's quota bounds their number.
     waiting: Vec<Waiting>,
-    /// Dropped streams that are being read to their end. Each still counts against the peer's quota.
+    /// Streams that their owner has dropped, and whose remaining data is being discarded. Each still counts against the
+    /// peer's stream quota.
     draining: FuturesUnordered<BoxFuture<'static, ()>>,
     /// The protocols that the remote peer announced through identify on this connection.
     protocols: HashSet<StreamProtocol>,
@@ -240,7 +241,7 @@ impl ConnectionHandler for Handler {
                     return Poll::Ready(ConnectionHandlerEvent::OutboundSubstreamRequest { protocol });
                 }
                 Request::Drain(mut open) => self.draining.push(Box::pin(async move {
-                    // A read error also ends the drain.
+                    // A read error, like EOF, means that nothing is left to discard from the dropped stream.
                     let _ = futures::io::copy(&mut open.stream, &mut futures::io::sink()).await;
                 })),
                 Request::Probe { respond_to } => {

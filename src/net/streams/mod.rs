@@ -40,17 +40,18 @@ use self::transfer::{Transfer, is_long_lived};
 use super::admission::Pool;
 use super::{Error, Network, Permit, Quota, Trust};
 
-/// Maximum open or waiting inbound streams of one peer. A Go peer opens at most this many to one peer.
+/// Maximum number of open or waiting inbound streams of one peer. A Go peer opens at most this many to one peer.
 const MAX_INBOUND_PER_PEER: usize = 512;
 
-/// Streams that an untrusted peer can always open. Each may buffer 256 KiB, and a connection is budgeted 1 MiB.
+/// Number of inbound streams that an untrusted peer can always open. At 256 KiB of buffer each, they fit into the 1 MiB
+/// of memory that is budgeted per connection.
 const GUARANTEED_INBOUND: usize = 4;
 
 /// Quota for the streams of untrusted peers beyond [`GUARANTEED_INBOUND`], across all protocols.
 const UNTRUSTED_INBOUND: Quota = Quota { per_peer: 60, total: 256 };
 
-/// Maximum outbound streams to one peer. Further requests wait. A Go peer resets streams beyond 256, and its limit also
-/// covers other protocols.
+/// Maximum number of outbound streams to one peer; further requests wait. It is below the limit of 256 at which a Go
+/// peer resets streams, because that limit also counts the streams of other protocols.
 const MAX_OUTBOUND_PER_PEER: usize = 192;
 
 /// Timeout for the protocol negotiation of a stream, in addition to the dial timeout.
@@ -82,7 +83,7 @@ pub struct Stream {
     requests: mpsc::Sender<Request>,
     is_closed: bool,
     is_read: bool,
-    /// Protects the stream's connection from being trimmed.
+    /// Keeps the connection manager from closing the stream's connection.
     _transfer: Option<Transfer>,
 }
 
@@ -207,7 +208,8 @@ impl Streams {
         Some((link.clone(), Arc::clone(&peer.outbound)))
     }
 
-    /// Returns the activity tracker of a peer. For a disconnected peer, returns a detached tracker.
+    /// Returns the record of a peer's active transfers. For a disconnected peer, returns a new record that is not
+    /// stored.
     pub(super) fn activity(&self, peer: &PeerId) -> Arc<Activity> {
         self.read().peers.get(peer).map(|peer| Arc::clone(&peer.activity)).unwrap_or_default()
     }
@@ -400,12 +402,13 @@ impl Stream {
 
 impl Drop for Stream {
     fn drop(&mut self) {
-        // A half-closed stream cannot be reset. Unless it is drained, the peer blocks once the window is full.
+        // A half-closed stream cannot be reset. Discard its remaining data, or the peer's writes block once the flow
+        // control window is full.
         if let Some(open) = self.inner.take()
             && self.is_closed
             && !self.is_read
         {
-            // Sending fails if the connection is closed, and then there is nothing to drain.
+            // Sending to the connection's handler fails only if the connection is closed, and then no data is left.
             let _ = self.requests.try_send(Request::Drain(open));
         }
     }

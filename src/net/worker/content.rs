@@ -13,10 +13,11 @@ use super::Worker;
 use crate::dht::{Dht, Scope};
 use crate::{Contact, Error, addrs, dht};
 
-/// Maximum concurrent provider searches, and also value searches. Further searches return no results.
+/// Maximum number of concurrent DHT searches for providers, and separately for values. Further searches return no
+/// results.
 const MAX_FINDS: usize = 128;
 
-/// Maximum concurrent announcements of provider records and values. Further announcements fail.
+/// Maximum number of concurrent announcements of provider records and values. Further announcements fail.
 const MAX_PROVIDES: usize = 64;
 
 /// Number of received values at which a search stops. Go: Kubo `name resolve`, `dht-record-count`.
@@ -162,7 +163,7 @@ impl Worker {
             }
             let addrs = if peer == local_peer { Vec::new() } else { self.addrs_received(scope, peer) };
             let Some(find) = self.content.finds.get_mut(&number) else { break };
-            // A full channel only drops this provider. A closed channel stops the query.
+            // If the caller's channel is full, skip this provider. If the channel is closed, stop the query.
             if find.found.try_send(Contact { peer, addrs }).is_err() && find.found.is_closed() {
                 self.finish(scope, id);
                 break;
@@ -173,7 +174,8 @@ impl Worker {
         }
     }
 
-    /// Returns the addresses that DHT queries found for a peer. libp2p exposes them only through its dial hook.
+    /// Returns the addresses that DHT queries found for a peer. libp2p exposes them only through the callback that it
+    /// runs before a dial, so this function calls that callback.
     fn addrs_received(&mut self, scope: Scope, peer: PeerId) -> Vec<Multiaddr> {
         let id = ConnectionId::new_unchecked(usize::MAX);
         let known = self.dht(scope).handle_pending_outbound_connection(id, Some(peer), &[], Endpoint::Dialer);
@@ -230,7 +232,7 @@ impl Worker {
         }
     }
 
-    /// Handles an inbound provider record, keeping only the addresses that suit the DHT.
+    /// Handles an inbound provider record, keeping only the addresses that are usable in this DHT (WAN or LAN).
     pub(super) fn on_add_provider(&mut self, scope: Scope, mut record: ProviderRecord) {
         let provider = record.provider;
         let is_loopback_only = self.config.is_loopback_only;

@@ -163,7 +163,7 @@ impl Worker {
         }
     }
 
-    /// Starts a bootstrap round that raises the number of connected peers to `wanted`.
+    /// Starts to dial known peers until `wanted` peers are connected.
     pub(super) fn bootstrap(&mut self, wanted: usize, respond_to: Option<oneshot::Sender<Vec<PeerId>>>) {
         let missing = wanted.saturating_sub(self.swarm.connected_peers().count());
         let mut candidates = self.shared.peerstore().by_priority(Instant::now());
@@ -211,7 +211,7 @@ impl Worker {
         }
     }
 
-    /// Returns the connections to trim. Connections with a transfer and those to protected peers are exempt.
+    /// Returns the excess connections to close. Connections with an active transfer or to a protected peer are exempt.
     fn excess(&self, now: Instant) -> Vec<ConnectionId> {
         if self.connections.len() <= self.config.marks.high {
             return Vec::new();
@@ -234,12 +234,12 @@ impl Worker {
         if is_connected {
             self.end_dial(&peer, Ok(()));
         } else if !self.is_searched(&peer) {
-            // A DHT lookup makes its own dials, so failures during a lookup do not advance the attempt.
+            // A DHT lookup makes its own dials. Their failures must not move the connection attempt to its next step.
             self.advance_dial(peer, reason(error));
         }
     }
 
-    /// Completes a connection attempt: responds to the waiting callers and advances the bootstrap rounds.
+    /// Completes a connection attempt, and reports the result to the waiting callers and to any bootstrap in progress.
     pub(super) fn end_dial(&mut self, peer: &PeerId, result: Result<(), String>) {
         if let Some(dial) = self.dials.remove(peer) {
             if result.is_err() {

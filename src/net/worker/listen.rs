@@ -27,14 +27,15 @@ impl Worker {
                 addrs::Listen::Quic if self.has_contacts => {
                     warn!(target: "node", "not listening on {addr}: private networks have no QUIC");
                 }
-                // The default configuration has such an address for compatibility with Go, so this is no warning.
+                // Log at debug level only: the default configuration lists this unused address for compatibility with
+                // Go.
                 addrs::Listen::Ignored => debug!(target: "cluster", "not listening on {addr}"),
                 addrs::Listen::Quic => {
                     warn!(target: "cluster", "not listening on {addr}: only TCP is supported");
                 }
             }
         }
-        // Check all ports before binding any, because our own listeners would fail later checks.
+        // Check that all ports are free before binding any, or our own listeners would make a port look taken.
         for addr in &usable {
             check_free(addr)?;
         }
@@ -44,7 +45,7 @@ impl Worker {
                 Ok(id) => {
                     waiting.insert(id);
                 }
-                // This is not fatal, so that a machine without IPv6 can still listen on IPv4.
+                // A failure on one address is not fatal, so that a machine without IPv6 can still listen on IPv4.
                 Err(e) => error!(target: "cluster", "cannot listen on {addr}: {e}"),
             }
         }

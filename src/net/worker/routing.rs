@@ -29,7 +29,8 @@ impl Searches {
 }
 
 impl Worker {
-    /// Looks a peer up in the non-empty DHTs. If this returns true, [`Worker::on_found`] is called at the end.
+    /// Looks up a peer's addresses in each DHT whose routing table is not empty. Returns whether a lookup is running;
+    /// if so, [`Worker::on_found`] is called when it ends.
     pub(super) fn look_up(&mut self, peer: PeerId) -> bool {
         if self.searches.n_of(&peer) > 0 {
             return true;
@@ -74,7 +75,7 @@ impl Worker {
                 debug!(target: "dht", %peer, "too many peers of one network in the routing table");
                 continue;
             }
-            // The routing table never drops old addresses, so reset the entry before it exceeds the limit.
+            // The routing table never drops a peer's old addresses, so reset its entry before it has too many.
             if n_addrs(dht, &peer) + addrs.len() > MAX_ADDRS_PER_PEER {
                 dht.remove_peer(&peer);
             }
@@ -89,7 +90,8 @@ impl Worker {
             kad::Event::OutboundQueryProgressed { id, result, step, .. } => {
                 self.on_progress(scope, id, result, step.last);
             }
-            // Only the embedded node stores records. Go cluster peers send one for each block of their CRDT DAG.
+            // Only the embedded node stores provider records. The cluster's swarm ignores those that Go peers send for
+            // each block of their CRDT DAG.
             kad::Event::InboundRequest { request: InboundRequest::AddProvider { record: Some(record) } }
                 if self.has_contacts =>
             {

@@ -13,7 +13,7 @@ use tracing::{debug, error, warn};
 use super::Worker;
 use crate::{MAX_MESSAGES, Message, Quota, Topic, Validator};
 
-/// Bytes of gossip that untrusted signers may send in one second. The rest is neither delivered nor forwarded.
+/// Maximum bytes of gossip per second from untrusted signers. Excess messages are neither delivered nor forwarded.
 const UNTRUSTED_BYTES: Quota = Quota { per_peer: 64 << 10, total: 1 << 20 };
 
 /// Minimum size charged for a message, so that the byte limit also limits the number of messages.

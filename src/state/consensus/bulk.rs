@@ -1,17 +1,17 @@
 //! Bulk loading of a pinset, as when a new member receives a snapshot.
 //!
-//! After the first pins, new pins are only stored. The index is rebuilt afterwards, and the tracker finds the new pins
-//! in its outbox on disk instead of receiving an event for each.
+//! Only the first pins of a bulk load are indexed and announced one by one. Later new pins are just stored: the index
+//! is rebuilt afterwards, and the pin tracker finds them in its outbox on disk instead of receiving an event for each.
 
 use store::{Error, KvWrite, Table};
 
 use super::PinsetEvent;
 use crate::index::{Indexer, Suspension};
 
-/// Number of changes at the start of a bulk load that are indexed and announced individually.
+/// Number of changes at the start of a bulk load that each update the index and get their own pinset event.
 const MAX_INDIVIDUAL_CHANGES: u64 = 10_000;
 
-/// The index is dropped and rebuilt once the changes exceed the size of the pinset divided by this number.
+/// A bulk load drops the index for a rebuild once it has changed more pins than the pinset size divided by this number.
 const REINDEX_DIVISOR: u64 = 4;
 
 /// The state of one bulk load.
@@ -32,7 +32,8 @@ impl Bulk {
         self.n_changed
     }
 
-    /// Suspends the index if enough pins have changed. Call this at the start of each transaction of the bulk load.
+    /// Drops the index for a later rebuild if enough pins have changed. Call this at the start of each transaction of
+    /// the bulk load.
     pub fn prepare(&mut self, t: &mut dyn KvWrite) -> Result<(), Error> {
         if self.suspension.is_none()
             && self.n_changed > MAX_INDIVIDUAL_CHANGES.max(t.len(Table::Values)? / REINDEX_DIVISOR)
@@ -51,12 +52,14 @@ impl Bulk {
         !is_skipped
     }
 
-    /// Returns the summary event to send after each transaction, if individual events were skipped.
+    /// Returns one event that stands for all new pins which got no event of their own, if there are any. Send it after
+    /// each transaction of the bulk load.
     pub fn progress(&self) -> Option<PinsetEvent> {
         self.has_skipped_events.then_some(PinsetEvent::ManyPinned { is_over: false })
     }
 
-    /// Triggers the index rebuild and returns the final summary event. Call this even if the bulk load failed.
+    /// Ends the bulk load and triggers the index rebuild. Returns a last event if some new pins got none of their own.
+    /// Call this even if the bulk load failed.
     pub fn end(&mut self) -> Option<PinsetEvent> {
         self.suspension = None;
         self.has_skipped_events.then_some(PinsetEvent::ManyPinned { is_over: true })

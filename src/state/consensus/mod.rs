@@ -88,7 +88,8 @@ pub trait Consensus: Send + Sync + 'static {
         Ok(self.replace(vec![replacement]).await? == [true])
     }
     /// Returns a pin's version, which grows with each write and is comparable between members; 0 if the pin is absent.
-    /// Returns `None` if conditional writes are linearizable, so that edits need no coordinator.
+    /// Returns `None` if compare-and-swap writes are linearizable, so that edits need not be forwarded to one
+    /// coordinating peer.
     fn version_of(&self, cid: &Cid) -> Option<u64> {
         let _ = cid;
         None
@@ -149,8 +150,9 @@ pub trait Consensus: Send + Sync + 'static {
         let _ = cid;
         self.read_barrier().await
     }
-    /// Waits until each earlier pin or unpin through this peer, even a failed one, is visible here or can no longer take
-    /// effect. If a write is in doubt, that lasts until there is a quorum again.
+    /// Waits until each earlier pin or unpin submitted through this peer, even a failed one, is either visible locally
+    /// or can no longer take effect. If the outcome of a write is unknown, this waits until a quorum is available
+    /// again.
     async fn wait_for_pending_writes(&self) {}
     /// Returns the health of the Raft log, or `None` in other modes. With `ask_leader`, a follower also reports how far
     /// each member lags.

@@ -16,7 +16,8 @@ use super::Error;
 const IN_DOUBT: &str = "the write may still take effect";
 const NOT_VISIBLE: &str = "the write was committed, but is not visible on this peer yet";
 
-/// Each step gets at least the timeout divided by this number, even if the IPFS daemon has used up the request's time.
+/// Each consensus step of a request gets at least the timeout divided by this number, even if earlier calls to the IPFS
+/// daemon have used up the request's time.
 const MIN_STEP_DIVISOR: u32 = 3;
 
 #[derive(Clone, Copy)]
@@ -30,7 +31,7 @@ tokio::task_local! {
     static OPERATION: Cell<Operation>;
 }
 
-/// Runs a newly arrived request with a shared deadline. Outside such a scope, each consensus call has its own timeout.
+/// Runs an API request so that all its consensus calls share one deadline. Otherwise each call has its own timeout.
 pub fn operation<F: Future>(request: F) -> impl Future<Output = F::Output> {
     OPERATION.scope(Cell::new(Operation { waiting_since: Instant::now(), has_written: false }), request)
 }

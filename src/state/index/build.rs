@@ -21,7 +21,8 @@ use tracing::info;
 use super::super::{Error, Sorted, Sorter};
 use super::{LOGGED, PHASE, Phase, apply, clear, decode_logged, phase, put_count, schema, set_phase};
 
-/// Key in [`Table::IndexState`] of the last index row that the build has written, or of [`ALL`] once all are written.
+/// Key in [`Table::IndexState`] that stores the build's progress: the last index row written, or [`ALL`] once all rows
+/// are written.
 const WRITTEN: &[u8] = b"written";
 
 /// A sentinel that sorts after every index row.
@@ -30,7 +31,7 @@ const ALL: &[u8] = &[u8::MAX];
 /// Number of index rows that the build writes per transaction, which takes about 30 ms.
 const ROWS_PER_WRITE: usize = 20_000;
 
-/// Number of change log entries that the catch-up phase applies per transaction.
+/// Number of pin changes, logged during the build, that are applied to the index per transaction.
 const KEYS_PER_WRITE: usize = 1000;
 
 /// Number of pins that the build reads between checks for cancellation and progress logging.
@@ -115,8 +116,8 @@ impl Build {
         Ok(Some(RowWriter { n_pins, rows: Some(rows), pending }))
     }
 
-    /// Starts the change log, and returns the pin count and the sorted index rows of a snapshot taken at the same
-    /// moment. Returns `None` if cancelled.
+    /// Starts to log pin changes and opens a snapshot of the pinset at the same moment. Returns the snapshot's pin
+    /// count and sorted index rows, or `None` if the build was cancelled.
     fn sort(&self) -> Result<Option<(u64, Sorted)>, Error> {
         let (begin, may_begin) = mpsc::channel();
         let (opened, is_open) = mpsc::channel();
@@ -190,7 +191,8 @@ impl Build {
         }
     }
 
-    /// Applies one batch of the change log to the index. Returns true if the log is drained and the index is now ready.
+    /// Updates the index for one batch of the pins that changed during the build. Returns true if none are left and the
+    /// index is now ready.
     pub(super) fn catch_up(&self, t: &mut dyn KvWrite) -> Result<bool, Error> {
         if t.get(Table::IndexState, PHASE)?.is_none() {
             // The index state was cleared during the build, for example because the pinset was removed.

@@ -38,11 +38,11 @@ pub(super) fn by_range(view: &dyn KvRead, query: &PinQuery) -> PlanResult {
     })
 }
 
-/// Answers a query for a name substring that is not sorted by name. This may scan all names in the index, which is much
-/// faster than loading their pins.
+/// Answers a query that filters by a name substring and is not sorted by name. This may scan all names in the index,
+/// which is much faster than loading all pins.
 pub(crate) fn by_name_substring(view: &dyn KvRead, query: &PinQuery) -> PlanResult {
     let is_part = query.matching.is_partial() && !query.matching.is_prefix();
-    // Free-text search has its own cursor format, so this plan cannot continue one.
+    // This plan does not apply to a free-text search, whose cursors have a different format.
     if !is_part
         || !filters_by_name_in_other_order(query)
         || !query.text.is_empty()
@@ -61,7 +61,8 @@ fn filters_by_name_in_other_order(query: &PinQuery) -> bool {
     !query.name.is_empty() && query.order() != PinSort::Name
 }
 
-/// Loads and sorts the pins of the index rows whose value `is_wanted` accepts. The scan stops when it returns `None`.
+/// Loads and sorts the pins of the index rows whose value `is_wanted` accepts. The scan stops early if `is_wanted`
+/// returns `None`.
 fn sort_matching_rows(
     view: &dyn KvRead,
     query: &PinQuery,

@@ -37,7 +37,8 @@ const PHASE: &[u8] = b"phase";
 /// The value is the pin as it was in the build's snapshot.
 const LOGGED: &[u8] = b"logged";
 
-/// Stored values of the phase, which include the version of the index schema. An index of another version is ignored.
+/// The values under which the index's lifecycle state is stored. They include the version of the index schema, so an
+/// index of another version is ignored.
 const READY: &[u8] = b"ready 3";
 const BUILDING: &[u8] = b"building 3";
 

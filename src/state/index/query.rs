@@ -145,13 +145,15 @@ impl<'q> PageScan<'q> {
         ControlFlow::Continue(())
     }
 
-    /// Counts a row and returns whether the scan has used up its budget. If so, sets the page's cursor to `place`.
+    /// Counts a visited row, and returns whether the scan has reached its limit of rows or non-matching pins. If so,
+    /// sets the page's cursor to `place`.
     fn is_budget_spent(&mut self, place: impl FnOnce() -> Vec<u8>) -> bool {
         self.n_rows += 1;
         if self.n_rows < MAX_ROWS && self.n_misses < MAX_MISSES {
             return false;
         }
-        // The cursor's own row is scanned again and may exhaust the budget alone. Stop only after passing the cursor.
+        // A resumed scan revisits the row at its cursor, and that row alone may reach the work limit. Stop only after
+        // passing the cursor, so that every scan makes progress.
         let place = Some(place()).filter(|place| self.is_after_cursor(place));
         self.page.next = place.map(|place| self.query.cursor_at(&place));
         self.page.next.is_some()
@@ -245,7 +247,7 @@ impl<'q> PageScan<'q> {
                 row.extend((self.order == PinSort::Name).then_some(0));
             }
             row.extend_from_slice(&reference);
-            // Include the cursor's own row, because it may refer to further pins.
+            // Start at the index row that the cursor points to, because that row may refer to pins not yet returned.
             match self.query.is_descending {
                 false => _ = row.pop(),
                 true => row.push(0),

@@ -294,7 +294,7 @@ fn interrupted_build_resumes_despite_concurrent_writes() {
         }
         check(&db, random, &format!("seed {seed}"));
     });
-    // A single replayed seed may finish its build without an interruption.
+    // Some build must have been interrupted and resumed, unless only one seed was run.
     assert!(n_resumed.into_inner() > 0 || n_seeds.into_inner() == 1, "no build was resumed");
 }
 
@@ -373,7 +373,8 @@ fn index_size_stays_bounded_under_rewrites() {
     }
 }
 
-/// A plan that loaded non-matching pins would exhaust its budget and return a cursor, which fails this test.
+/// The test detects a query plan that loads non-matching pins: it would reach the scan's work limit and return a
+/// cursor.
 #[test]
 fn rare_pins_are_found_in_any_order_without_reading_the_others() {
     let dir = tempfile::tempdir().unwrap();

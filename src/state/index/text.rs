@@ -15,12 +15,13 @@ use super::super::pinset::read_pin;
 use super::query::{MAX_MISSES, MAX_ROWS};
 use super::schema;
 
-/// The search passes, in order. The numbers start at 1 because cursors of CID-ordered listings start with the byte 0.
+/// Numbers of the search passes (CIDs, names, metadata), which are the first byte of a cursor. They start at 1 because
+/// the cursors of CID-ordered listings start with the byte 0.
 const CIDS: u8 = 1;
 const NAMES: u8 = 2;
 const METADATA: u8 = 3;
 
-/// A sentinel that sorts after every pinset key. In a cursor it means that the row is finished.
+/// A sentinel that sorts after every pinset key. In a cursor it means that all pins of the current row were visited.
 const ALL_KEYS: &[u8] = &[u8::MAX];
 
 /// The cursor of a text search: the current pass, the last row visited, and the key of the last pin of that row.
@@ -45,8 +46,8 @@ impl Position {
     }
 }
 
-/// Returns `None` if the query does not use text search, and otherwise the position to resume from, if any. A query
-/// that started as a CID-ordered scan of the pinset continues as one.
+/// Returns `None` if the query does not use the text search plan, and otherwise the position to resume from, if any. A
+/// query whose cursor comes from a CID-ordered scan of the pinset keeps using that scan.
 pub(super) fn position(query: &PinQuery, place: Option<&[u8]>) -> Option<Option<Position>> {
     let is_search = !query.text.is_empty() && query.sort.is_none() && !query.finds_by_value();
     match place {
@@ -57,7 +58,7 @@ pub(super) fn position(query: &PinQuery, place: Option<&[u8]>) -> Option<Option<
     }
 }
 
-/// Runs a text search until the page is full or the scan budget is used up.
+/// Runs a text search until the page is full or the work limit of one scan is reached.
 pub(super) fn search(
     view: &dyn KvRead,
     query: &PinQuery,
@@ -93,14 +94,14 @@ struct Search<'q> {
 }
 
 impl Search<'_> {
-    /// Runs one pass of the search. Breaks if the page is full or the scan budget is used up.
+    /// Runs one pass of the search (CIDs, names or metadata). Breaks if the page is full or the work limit is reached.
     fn pass(&mut self, pass: u8, from: Option<&Position>) -> Result<ControlFlow<()>, Error> {
         let (table, prefixes) = match pass {
             CIDS => (Table::Values, prefixes_of_cids(&self.query.text)),
             NAMES => (Table::Index, vec![vec![schema::NAME]]),
             _ => (Table::Index, vec![vec![schema::METADATA]]),
         };
-        // Revisit the cursor's own row, because it may refer to further pins.
+        // Revisit the row that the cursor points to, because it may refer to pins not yet returned.
         if let Some(Position { row, key, .. }) = from
             && key != ALL_KEYS
             && self.visit_row(pass, row, Some(key))?.is_break()
@@ -175,7 +176,8 @@ impl Search<'_> {
         Ok(pins)
     }
 
-    /// Returns the first row, in search order, through which the search finds this pin.
+    /// Returns the first row, in search order, that matches this pin. The pin is returned only for that row, which
+    /// avoids duplicates.
     fn first_row_of(&self, pin: &Pin, key: &[u8]) -> Option<Vec<u8>> {
         if cid_begins(&pin.cid, &self.query.text) {
             return Some(key.to_vec());

@@ -32,10 +32,12 @@ const BURST_SPAN: Duration = Duration::from_secs(1);
 /// Maximum size of a transaction that is written to the log. Larger ones amortize the cost of an LMDB commit.
 const MAX_RECORD_BYTES: usize = 256 << 10;
 
-/// Number of overlay rows that forces a checkpoint. Each row may cost the checkpoint one dirty page of memory.
+/// Number of rows that may be only in the write-ahead log before a checkpoint is forced. Each row may cost the
+/// checkpoint one dirty page of memory.
 const MAX_OVERLAY_ROWS: usize = 16_384;
 
-/// Minimum free space, on disk and in the map, for using the log. Acknowledged writes must fit into LMDB later.
+/// Minimum free space, on disk and in LMDB's memory map, for using the write-ahead log. Logged writes are already
+/// acknowledged, so they must fit into LMDB later.
 const MIN_FREE_BYTES: u64 = 256 << 20;
 
 /// Number of low bits of a transaction number that count log records since the last checkpoint. A full log holds fewer
@@ -44,7 +46,7 @@ const RECORD_BITS: u32 = 20;
 
 /// The state that the write lock protects.
 pub(super) struct Writer {
-    /// The write-ahead log, which is open as long as LMDB holds an epoch for it.
+    /// The write-ahead log. It is open as long as LMDB stores an epoch (the id that marks the log's valid records).
     wal: Option<Wal>,
     /// An upper bound on the number of log records since the last checkpoint.
     n_records: u64,
@@ -109,8 +111,8 @@ impl Kv for Db {
 }
 
 impl Db {
-    /// Ends any write burst, so that LMDB's file is the complete database. Dropping the last handle does the same.
-    /// Performs blocking I/O.
+    /// Commits all logged writes to LMDB and stops using the write-ahead log, so that LMDB's file is the complete
+    /// database. Dropping the last handle does the same. Performs blocking I/O.
     pub fn checkpoint(&self) {
         self.inner.end_burst(&mut self.inner.writer.lock());
     }
@@ -142,8 +144,8 @@ impl Inner {
         self.checkpoint(writer, transaction, is_burst && self.mode == Mode::Logged && self.has_free_space())
     }
 
-    /// Commits a transaction to LMDB together with all logged writes. If `keep_logging` is set, the log restarts in a new
-    /// epoch.
+    /// Commits a transaction to LMDB together with all writes in the write-ahead log. If `keep_logging` is set, the log
+    /// then restarts empty, with a new epoch id.
     pub(super) fn checkpoint(
         &self,
         writer: &mut Writer,
@@ -152,7 +154,8 @@ impl Inner {
     ) -> Result<(), Error> {
         let mut opened = None;
         match &mut writer.wal {
-            // Seal the log first. If the commit fails, no further writes are acknowledged that LMDB might not accept.
+            // Stop appends to the log first. If the commit fails, we must not acknowledge more writes that LMDB might
+            // never accept.
             Some(wal) => wal.seal(),
             None if t.has(Table::Meta, meta::WAL_EPOCH)? => {
                 return Err(Error::Database(format!("another process writes to {}", self.dir.display())));
@@ -204,7 +207,7 @@ impl Inner {
 
     fn publish(&self, base: usize, overlay: Overlay) {
         let next = Published { base, overlay: Arc::new(overlay) };
-        // The old overlay is freed after the lock is released.
+        // The old in-memory overlay is freed after the lock is released, so that readers do not wait for that.
         let _old = std::mem::replace(&mut *self.published.lock(), next);
     }
 
@@ -217,8 +220,8 @@ impl Inner {
         }
     }
 
-    /// The checkpoint thread's loop. Ends each write burst when it times out, and returns after
-    /// [`Inner::stop_checkpointer`].
+    /// The checkpoint thread's loop, which commits the write-ahead log to LMDB whenever a burst of writes has ended.
+    /// Returns after [`Inner::stop_checkpointer`].
     pub(super) fn run_checkpointer(&self) {
         let mut writer = self.writer.lock();
         while !writer.is_closing {
@@ -243,8 +246,8 @@ impl Inner {
         self.writer_changed.notify_one();
     }
 
-    /// Crash recovery: replays the write-ahead log into the overlay, which needs no free disk space. Does nothing if
-    /// another running process holds the log's lock.
+    /// Crash recovery: replays the write-ahead log into the in-memory overlay, which needs no free disk space. Does
+    /// nothing if another running process holds the log's lock.
     pub(super) fn recover(&self) -> Result<(), Error> {
         let mut writer = self.writer.lock();
         let mut t = self.begin(&writer)?;
@@ -283,7 +286,8 @@ impl Inner {
     }
 }
 
-/// Removes the log's epoch and restores the format marker, declaring LMDB's file the complete database.
+/// Removes the write-ahead log's epoch id from LMDB and restores the normal format version. This declares that LMDB's
+/// file is complete without the log.
 fn detach_log(t: &mut Transaction<'_>) -> Result<(), Error> {
     t.delete(Table::Meta, meta::WAL_EPOCH)?;
     t.put(Table::Meta, meta::FORMAT, FORMAT.as_bytes())

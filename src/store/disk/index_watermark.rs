@@ -10,12 +10,13 @@ use super::Db;
 use super::transaction::Transaction;
 use crate::{Error, KvRead as _, KvWrite as _, Table};
 
-/// Key in [`Table::IndexState`] of the watermark, a big-endian LMDB transaction id.
+/// Key in [`Table::IndexState`] of the watermark: the big-endian id of the last LMDB transaction that maintained the
+/// index.
 const WATERMARK_KEY: &[u8] = b"number";
 
 impl Db {
-    /// Drops the index unless the watermark equals `last`, the id of the last transaction before the database was
-    /// opened.
+    /// Drops the index if a release without index support has written to the database since. That is the case if the
+    /// stored transaction id (the watermark) differs from `last`, the id of the last transaction before opening.
     pub(super) fn check_index_watermark(&self, last: u64) -> Result<(), Error> {
         let mut writer = self.inner.writer.lock();
         let mut t = self.inner.begin(&writer)?;
@@ -23,8 +24,8 @@ impl Db {
         if watermark == (t.lmdb.id() as u64 - 1).to_be_bytes() {
             return Ok(());
         }
-        // If the watermark equals `last`, opening only created missing tables, and the commit below advances the
-        // watermark.
+        // If the stored transaction id equals `last`, the only later write was our own creation of missing tables. The
+        // index is then still valid, and the commit below updates the stored id.
         if watermark != last.to_be_bytes() {
             info!(target: "dsstate", "another build has written pins since the index of the pinset was: it is built again");
             t.clear(Table::Index)?;
@@ -35,7 +36,7 @@ impl Db {
 }
 
 impl Transaction<'_> {
-    /// Stores the id of this LMDB transaction as the watermark, if the database has an index.
+    /// Stores the id of this LMDB transaction, to record that the index is current. Does nothing if there is no index.
     pub(super) fn write_index_watermark(&mut self) -> Result<(), Error> {
         if self.len(Table::IndexState)? == 0 {
             return Ok(());

@@ -117,7 +117,7 @@ impl Db {
         let mut next = Some(0);
         while let Some(from) = next {
             let writing = inner.env.write_txn().map_err(|e| inner.error(e))?;
-            // A reader that starts from now on sees the latest committed snapshot or a newer one.
+            // A reader that starts from now on cannot see a snapshot older than the latest commit.
             let last = writing.id().saturating_sub(1);
             let oldest = inner.readers.oldest().map_or(last, |reader| reader.min(last));
             let began = Instant::now();

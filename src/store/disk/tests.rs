@@ -172,7 +172,7 @@ fn index_is_dropped_only_after_writes_by_an_older_release() {
     write_as_older_release(dir.path(), b"b");
     let db = Db::open(dir.path(), MAP).unwrap();
     assert_eq!(n_rows(&db), [0, 0]);
-    // Without an index, commits write no watermark.
+    // Without an index, a commit does not store its transaction id (the index watermark).
     write(&db, |t| t.put(Table::Values, b"c", b"1")).unwrap();
     assert_eq!(n_rows(&db), [0, 0]);
 }

@@ -33,10 +33,11 @@ impl Transaction<'_> {
         View { inner: self.inner, lmdb: &self.lmdb, overlay: &self.overlay }
     }
 
-    /// Moves the overlay into the LMDB transaction, which then receives all further changes.
+    /// Copies all writes that are only in the write-ahead log into the LMDB transaction. Further changes of this
+    /// transaction then go directly to LMDB.
     pub(super) fn bypass_log(&mut self) -> Result<(), Error> {
         if self.record.take().is_some() {
-            // If this fails midway, LMDB refuses the commit, so the overlay is never applied partially.
+            // If copying fails midway, LMDB refuses the commit, so the logged writes are never applied partially.
             let overlay = std::mem::take(&mut self.overlay);
             overlay.changes().try_for_each(|change| self.apply_to_lmdb(change).map(drop))?;
         }

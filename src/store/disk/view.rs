@@ -17,10 +17,11 @@ pub(super) struct View<'a> {
     pub(super) overlay: &'a Overlay,
 }
 
-/// The latest committed overlay, as published to readers.
+/// The committed writes that are only in the write-ahead log (the overlay), as published to readers.
 #[derive(Clone, Default)]
 pub(super) struct Published {
-    /// The id of the LMDB transaction that the overlay applies to. Any later LMDB transaction includes the overlay.
+    /// The id of the LMDB transaction on top of which the logged writes apply. Any later transaction already contains
+    /// them.
     pub(super) base: usize,
     pub(super) overlay: Arc<Overlay>,
 }
@@ -71,14 +72,14 @@ impl Reads for Db {
     fn with_snapshot(&self, job: &mut dyn FnMut(&dyn KvRead)) -> Result<(), Error> {
         let inner = &*self.inner;
         loop {
-            // Read the overlay before opening the LMDB snapshot. If a checkpoint happens in between, LMDB contains the
-            // overlay.
+            // Read the overlay of logged writes before opening the LMDB snapshot. If a checkpoint happens in between,
+            // the snapshot contains those writes, so none is missed.
             let Published { base, overlay } = inner.published.lock().clone();
             let (_reading, lmdb) =
                 inner.readers.enter(|| inner.env.read_txn()).map_err(|e| inner.error(e))?;
-            // LMDB reads a reader's transaction id first, and then its root from one of two meta pages. After two
-            // commits in between, the root is newer than the id. The first commit is published before the second
-            // begins, so retry then.
+            // LMDB reads a snapshot's transaction id first, and then its root from one of two alternating meta pages.
+            // If two commits happen in between, the data is newer than the id says. The first of those commits has
+            // changed `published` by then, so detect that and retry.
             if lmdb.id() == base && inner.published.lock().base != base {
                 continue;
             }

@@ -47,8 +47,8 @@ impl Scanner {
         Ok(Some(self.at))
     }
 
-    /// Returns a lower bound for the length of the incomplete value in `data`, including a long string's declared
-    /// length.
+    /// Returns a lower bound for the length of the incomplete value in `data`. If the value is cut off inside a long
+    /// string, the bound includes that string's declared length.
     pub fn min_len(&self, data: &[u8]) -> usize {
         let announced = match data.get(self.at..) {
             Some([STR32 | BIN32, a, b, c, d, ..]) => u32::from_be_bytes([*a, *b, *c, *d]),
