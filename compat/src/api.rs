@@ -98,7 +98,8 @@ impl Error {
         Self { kind, message }
     }
 
-    /// Replaces [`NOT_APPLIED`] with [`PARTLY_APPLIED`], for a request whose earlier writes succeeded.
+    /// Changes the error message from "not applied" ([`NOT_APPLIED`]) to "may have been applied in part"
+    /// ([`PARTLY_APPLIED`]). Used if earlier writes of the same request succeeded.
     #[must_use]
     pub(crate) fn after_other_writes(self) -> Self {
         Self { message: self.message.replace(NOT_APPLIED, PARTLY_APPLIED), ..self }
@@ -111,14 +112,15 @@ pub const NO_LEADER: &str = "timed out waiting for leader: context deadline exce
 /// Suffix of the error of a write that is guaranteed never to take effect.
 pub const NOT_APPLIED: &str = "the write was not applied";
 
-/// Replaces [`NOT_APPLIED`] if an earlier write of the same request succeeded.
+/// Suffix of the error of a failed write, used instead of [`NOT_APPLIED`] if an earlier write of the same request
+/// succeeded.
 pub const PARTLY_APPLIED: &str = "the request may have been applied in part";
 
 /// Error message of an add request whose blocks no peer stored. Go: `adder/util.go`.
 pub const NO_DESTINATION: &str = "failed to put block on all destinations";
 
-/// Value of the `Prefer` header (RFC 7240) with which a client requests the reason after [`NO_DESTINATION`]. Other
-/// clients get the message without a reason.
+/// Value of the `Prefer` header (RFC 7240) with which a client asks that the cause be appended to the error
+/// [`NO_DESTINATION`] (no peer stored the blocks). Other clients get only that error message.
 pub const PREFERS_REASONS: &str = "reasons";
 
 /// Appends `reason`, unless it is empty, to an error message of the Go implementation.
@@ -126,14 +128,14 @@ pub fn with_reason(text: &str, reason: &str) -> String {
     if reason.is_empty() { text.to_owned() } else { format!("{text}: {reason}") }
 }
 
-/// Splits the result of [`with_reason`] into message and reason. The reason is empty unless the message is
-/// [`NO_DESTINATION`].
+/// Splits an error message built by [`with_reason`] into the Go implementation's message and the appended cause. The
+/// cause is empty unless the message is [`NO_DESTINATION`].
 pub fn split_reason(message: &str) -> (&str, &str) {
     let reason = message.strip_prefix(NO_DESTINATION).and_then(|rest| rest.strip_prefix(": "));
     reason.map_or((message, ""), |reason| (NO_DESTINATION, reason))
 }
 
-/// Strips the reasons from the errors of an add request, because the Go implementation sends none.
+/// Strips the appended causes from the error messages of an add request, because the Go implementation sends none.
 pub fn without_reasons<T: Send + 'static>(items: Items<T>) -> Items<T> {
     let shorten = |error: Error| Error { message: split_reason(&error.message).0.to_owned(), ..error };
     items.map(move |item| item.map_err(shorten)).boxed()
@@ -388,8 +390,8 @@ pub trait ClusterApi: Send + Sync + 'static {
         not_offered("a list of orphans")
     }
 
-    /// Unpins the orphans that the cluster left behind, either all or only the given CID. Lists each orphan, with the
-    /// reason if it was not removed.
+    /// Unpins orphans (IPFS daemon pins that are not allocated to the daemon's peer) that the cluster created: all of
+    /// them, or only the given CID. Lists each orphan, with the reason if it was not removed.
     fn remove_orphans(&self, _cid: Option<Cid>, _local: bool) -> Items<Orphan> {
         not_offered("removing orphans")
     }
@@ -419,7 +421,8 @@ pub trait ClusterApi: Send + Sync + 'static {
         stream::iter([Err(Error::internal("rebalancing is not offered by this peer"))]).boxed()
     }
 
-    /// Returns the progress of `pin move` and `rebalance` on each member that has had moves.
+    /// Returns the progress of the replica moves started by `pin move` and `rebalance`, for each member that has run
+    /// any.
     async fn moves(&self) -> Result<Vec<MoveProgress>> {
         Err(Error::internal("moving pins is not offered by this peer"))
     }
@@ -481,7 +484,8 @@ pub trait ClusterApi: Send + Sync + 'static {
         no_tokens()
     }
 
-    /// Records that a [`Session`] sent a request that may change state. The argument is the HTTP method and path.
+    /// Records that a client with a scoped token sent a request that may change state. The argument is the HTTP method
+    /// and path.
     fn record_write(&self, _request: &str) {}
 
     /// Imports files and pins their root. Results are yielded while the upload is read. Dropping the stream aborts the

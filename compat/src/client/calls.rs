@@ -215,7 +215,8 @@ impl RestClient {
         self.stream(Method::GET, format!("/ipfs/orphans?local={local}"), Payload::None)
     }
 
-    /// Unpins the orphans that the cluster left behind, either all or only `cid` (`DELETE /ipfs/orphans[/{cid}]`).
+    /// Unpins orphans (IPFS daemon pins that are not allocated to the daemon's peer) that the cluster created: all of
+    /// them, or only `cid` (`DELETE /ipfs/orphans[/{cid}]`).
     pub fn remove_orphans(&self, cid: Option<Cid>, local: bool) -> Items<Orphan> {
         let one = cid.map(|cid| format!("/{cid}")).unwrap_or_default();
         self.stream(Method::DELETE, format!("/ipfs/orphans{one}?local={local}"), Payload::None)

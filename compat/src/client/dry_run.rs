@@ -14,7 +14,7 @@ const MAX_RECORDED: usize = 10_000;
 /// The write requests recorded by a dry-run client; see [`RestClient::rehearsing`].
 #[derive(Debug, Clone, Default)]
 pub struct Rehearsal {
-    /// One line per request. The lock is never held across an await.
+    /// The recorded requests, one line of text each. The lock is never held across an await.
     requests: Arc<Mutex<Vec<String>>>,
 }
 

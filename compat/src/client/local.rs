@@ -21,7 +21,8 @@ use crate::rest::Rest;
 /// Buffer size of the in-memory pipe, per direction.
 const PIPE_BYTES: usize = 64 * 1024;
 
-/// Maximum size of the request line and headers. It allows for all the CIDs of a long command line.
+/// Maximum size of the request line and headers. It is large enough for a URL that lists all CIDs given on a long
+/// command line.
 const MAX_HEADER_BYTES: i64 = 8 * 1024 * 1024;
 
 /// The client's end of an in-memory connection. Dropping it aborts the server task.

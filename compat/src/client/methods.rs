@@ -130,7 +130,7 @@ impl ClusterApi for RestClient {
 
     async fn why(&self, cid: Cid) -> Result<Why> {
         match RestClient::why(self, cid).await {
-            // Go peers do not have this route.
+            // Go peers lack the `why` route, so the explanation is then assembled from other API calls.
             Err(error) if matches!(error.code, 404 | 405) => api::composed_why(self, cid).await,
             result => Ok(result?),
         }
@@ -138,7 +138,7 @@ impl ClusterApi for RestClient {
 
     async fn fetching(&self, cid: Cid) -> Result<Vec<Fetching>> {
         match RestClient::fetching(self, cid).await {
-            // Go peers do not have this route.
+            // Go peers lack the route for download progress, so 404 and 405 give an empty list.
             Err(error) if matches!(error.code, 404 | 405) => Ok(Vec::new()),
             result => Ok(result?),
         }
@@ -146,7 +146,7 @@ impl ClusterApi for RestClient {
 
     async fn missing_peers(&self) -> Result<Vec<MissingPeer>> {
         match RestClient::missing_peers(self).await {
-            // Go peers do not have this route.
+            // Go peers lack the route that lists offline members, so 404 and 405 give an empty list.
             Err(error) if matches!(error.code, 404 | 405) => Ok(Vec::new()),
             result => Ok(result?),
         }
@@ -254,7 +254,7 @@ impl ClusterApi for RestClient {
 
     async fn about(&self) -> Result<About> {
         match RestClient::about(self).await {
-            // Go peers do not have this route.
+            // Go peers lack the `/about` route, so 404 and 405 give the default values.
             Err(error) if matches!(error.code, 404 | 405) => Ok(About::default()),
             result => Ok(result?),
         }

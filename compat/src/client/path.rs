@@ -23,7 +23,7 @@ mod tests {
         assert_eq!(parse_path("/ipns/example.org").unwrap(), "/ipns/example.org");
     }
 
-    /// The messages were recorded from ipfs-cluster 1.1.6, in `ctl-bad-arguments.json`.
+    /// The expected error messages were recorded from ipfs-cluster 1.1.6, in `ctl-bad-arguments.json`.
     #[test]
     fn errors_quote_argument_with_ipfs_prefix() {
         for (argument, error) in [

@@ -60,7 +60,8 @@ struct ErrorContext {
 }
 
 impl ErrorContext {
-    /// Builds the error for a request without a response. An upload error replaces `cause`, since it is the root cause.
+    /// Builds the error for a request that got no response. If reading the upload failed, that error is reported
+    /// instead of `cause`, because it is the root cause.
     fn failed(&self, cause: &str) -> Error {
         let cause = self.failure.get().unwrap_or_else(|| cause.to_owned());
         Error { code: 0, message: format!("{}: {cause}", self.name) }

@@ -237,7 +237,7 @@ async fn why_falls_back_to_other_calls_if_route_is_missing() {
     let client = RestClient::over(Arc::new(cluster.clone())).unwrap();
     let cid = crate::types::parse_cid("QmZULkCELmmk5XNfCgTnCyFgAVxBRBXyDHGGMVoLFLiXEN").unwrap();
     cluster.insert_pin(crate::types::Pin::new(cid));
-    // A Go peer responds to this path with a plain 404.
+    // Simulate a Go peer, which lacks the `why` route and responds with a plain 404.
     cluster.fail("why", api::Error { kind: api::ErrorKind::NotFound, message: "404 page not found".into() });
     let why = api::ClusterApi::why(&client, cid).await.unwrap();
     assert!(why.pin.is_some() && why.choice.is_none());

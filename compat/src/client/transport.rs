@@ -86,7 +86,8 @@ impl Endpoint {
             (dial::Endpoint::Name(name, port, wants_v6), None) => {
                 let found = dial::addresses(&name, port, wants_v6).await;
                 let found = found.map_err(|failure| failure.reason())?;
-                // The URL shows the first IP address, whichever one accepts the connection.
+                // The URL in messages always shows the first resolved IP address, even if the client connects to
+                // another one.
                 (scheme, as_written(found[0].to_string()), Target::Ips(found))
             }
             (socket, tls) => {

@@ -62,8 +62,8 @@ pub struct HttpApi {
     pub cors_allowed_methods: Vec<String>,
     /// Request headers that CORS allows. Default empty.
     pub cors_allowed_headers: Vec<String>,
-    /// Response headers that CORS exposes to scripts. Default: the four that API clients read, but empty if the section
-    /// omits the key.
+    /// Response headers that CORS exposes to scripts. Default `Content-Type`, `X-Stream-Output`, `X-Chunked-Output` and
+    /// `X-Content-Length`, but empty if the section omits the key.
     pub cors_exposed_headers: Vec<String>,
     /// Whether CORS allows requests with credentials. Default true, but false if the section omits the key.
     pub cors_allow_credentials: bool,

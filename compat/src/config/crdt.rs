@@ -25,7 +25,8 @@ pub struct Crdt {
     pub trusted_peers: Vec<PeerId>,
     /// Settings for committing many pins in one CRDT update.
     pub batching: Batching,
-    /// Interval between repairs of a DAG that is marked dirty. Default 1 h. Zero disables repairs.
+    /// Interval between attempts to repair the CRDT's DAG of updates while it is marked dirty (not fully processed).
+    /// Default 1 h. Zero disables repairs.
     pub repair_interval: Duration,
     /// Interval between broadcasts of the current DAG heads. Default 1 min. Must be positive.
     pub rebroadcast_interval: Duration,
@@ -168,7 +169,8 @@ impl TableMapping for Crdt {
         set_number(table.batching.0.max_queue_size, &mut self.batching.max_queue_size);
         set_text(table.peerset_metric, &mut self.peerset_metric);
         set_text(table.datastore_namespace, &mut self.datastore_namespace);
-        // The Go implementation ignores an invalid duration and leaves that key and the later ones at their defaults.
+        // As in the Go implementation, an invalid duration is not an error: that key and the duration keys after it
+        // keep their defaults.
         for (key, text, slot) in [
             ("rebroadcast_interval", &table.rebroadcast_interval, &mut self.rebroadcast_interval),
             ("max_batch_age", &table.batching.0.max_batch_age, &mut self.batching.max_batch_age),

@@ -29,8 +29,8 @@ pub(super) trait TableMapping {
     /// The section's raw values, as the file and the environment hold them.
     type Table: Table + Default + Clone + fmt::Debug + PartialEq;
 
-    /// Returns the current values as a table. Values that the file omits at their default are empty, unless
-    /// `include_defaults`.
+    /// Converts the section to its table of raw values. Keys that the file omits when they have their default value are
+    /// left empty, unless `include_defaults` is set.
     fn to_table(&self, include_defaults: bool) -> Self::Table;
 
     /// Applies the values of `table` to this section. `path` names the section in errors, and `config_dir` is the
@@ -168,7 +168,8 @@ impl DurationCodec for Plain {
     }
 }
 
-/// Like [`NonEmpty`] for durations, but errors use the given key name, to match the Go implementation.
+/// A codec for durations that keeps the current value if the text is empty. Its errors use the given key name, to match
+/// the Go implementation.
 pub(super) struct NonEmptyNamed(pub(super) &'static str);
 
 impl DurationCodec for NonEmptyNamed {
@@ -219,7 +220,8 @@ impl Codec<i64> for ZeroIs {
     }
 }
 
-/// A codec for one multiaddress or a list of them. A missing key gives an empty list. The field is the error prefix.
+/// A codec for one multiaddress or a list of them. A missing key gives an empty list. The wrapped string is the prefix
+/// of error messages.
 pub(super) struct Addrs(pub(super) &'static str);
 
 /// Like [`Addrs`], but a missing or empty key keeps the current value.

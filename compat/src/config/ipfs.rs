@@ -119,7 +119,8 @@ impl Component for IpfsHttp {
         "ipfshttp"
     }
 
-    /// Checks the keys in reverse order, because the Go implementation reports the last of several errors.
+    /// Validates the keys in the reverse of Go's order and stops at the first error. This gives the same message as the
+    /// Go implementation, which reports the last of several errors.
     fn validate(&self) -> Result<(), String> {
         require(self.informer_trigger_interval >= 0, "ipfshttp.informer_trigger_interval")?;
         require(self.repogc_timeout >= Duration::ZERO, "ipfshttp.repogc_timeout invalid")?;

@@ -332,7 +332,8 @@ impl Config {
             }
         }
         if only_present && !self.datastore.lmdb.present {
-            // The `lmdb` settings apply with any datastore section, so non-default ones must be written to the file.
+            // Data is stored in LMDB whichever datastore section the file has. So if the environment changes an `lmdb`
+            // setting, the section is marked as present in order to be saved.
             self.datastore.lmdb.apply_env(env, &config_dir).map_err(Error::Value)?;
             self.datastore.lmdb.present = self.datastore.lmdb.value != Lmdb::default();
         }

@@ -82,7 +82,8 @@ impl Component for Proxy {
         "ipfsproxy"
     }
 
-    /// Checks the keys in reverse order, because the Go implementation reports the last of several errors.
+    /// Validates the keys in the reverse of Go's order and stops at the first error. This gives the same message as the
+    /// Go implementation, which reports the last of several errors.
     fn validate(&self) -> Result<(), String> {
         check_allowed_hosts(self.key(), &self.allowed_hosts)?;
         self.authorizations.check()?;

@@ -34,7 +34,7 @@ pub(super) async fn fetch(url: &str) -> Result<String, Error> {
     Ok(body)
 }
 
-/// Prepends `http://` to a URL without a scheme, such as one on a follower's default gateway, `127.0.0.1:8080`.
+/// Prepends `http://` to a URL that has no scheme, such as `127.0.0.1:8080/ipns/…`.
 fn with_scheme(url: &str) -> Cow<'_, str> {
     let begins_with_a_host = url.starts_with(|c: char| c.is_alphanumeric() || c == '[');
     if begins_with_a_host && !url.contains("://") { format!("http://{url}").into() } else { url.into() }

@@ -78,7 +78,8 @@ fn parse(text: &str) -> Result<Config, String> {
     Config::parse(text, Path::new("/nowhere"), &Env::default()).map_err(|reason| reason.to_string())
 }
 
-/// Returns whether two errors share a prefix after which they may differ, because Go's message comes from a library.
+/// Returns whether two error messages both start with a known prefix after which their text may differ, because the
+/// rest of Go's message comes from a third-party library.
 fn may_differ(actual: &str, expected: &str) -> bool {
     let prefixes = ["MemTableSize ("];
     prefixes.iter().any(|prefix| actual.starts_with(prefix) && expected.starts_with(prefix))
@@ -300,7 +301,8 @@ fn every_variable_is_written_by_init() {
             &variables,
         );
         let config = init.unwrap_or_else(|reason| panic!("{reason}: {shown}"));
-        // The Go implementation ignores the variable for Raft's namespace, but this implementation applies it.
+        // The Go implementation ignores the environment variable for Raft's `datastore_namespace`. ipfs-cluster-rs
+        // applies it, so the key is added to the expected file.
         let forgotten = "\"backups_rotate\": 5,\n";
         let remembered = "\"backups_rotate\": 5,\n      \"datastore_namespace\": \"/q\",\n";
         let expected = fill(&case.file, &config).replace(forgotten, remembered);

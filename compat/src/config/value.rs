@@ -22,7 +22,8 @@ pub(super) trait Value {
     /// Writes the value as JSON. With `display`, secrets are hidden and no key is omitted.
     fn write(&mut self, out: &mut Writer, display: bool);
 
-    /// Returns whether a key with the `omit_empty` flag is omitted for this value.
+    /// Returns whether the value counts as empty, in which case a key with the `omit_empty` flag is left out of the
+    /// file.
     fn is_empty(&self) -> bool;
 
     /// Returns the keys that are valid inside this value.
@@ -233,7 +234,7 @@ impl Value for f64 {
 
     fn read_env(&mut self, name: &str, key: &Key, env: &Env) -> Result<(), String> {
         let Some(value) = env.get(name) else { return Ok(()) };
-        // JSON cannot write infinities and NaN, so a value that would make one is refused here.
+        // Infinity and NaN are rejected, because they could not be written back as JSON.
         *self = value.parse().ok().filter(|number: &Self| number.is_finite()).ok_or_else(|| {
             let details = format!("strconv.ParseFloat: parsing {}: invalid syntax", quote(value));
             env_error(name, key, value, "float64", &details)

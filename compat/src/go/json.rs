@@ -57,7 +57,8 @@ fn expect_written(result: serde_json::Result<()>) {
 fn may_need_escapes(bytes: &[u8]) -> bool {
     let (words, rest) = bytes.as_chunks::<8>();
     let last = match bytes.last_chunk::<8>() {
-        // The last eight bytes may overlap the final word, which is harmless.
+        // The tail is checked by reading the input's last eight bytes. Some of them may be checked twice, which is
+        // harmless.
         Some(last) => u64::from_le_bytes(*last),
         None => rest.iter().fold(0, |word, byte| word << 8 | u64::from(*byte)),
     };

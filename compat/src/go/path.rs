@@ -30,7 +30,8 @@ impl<'a, R> ContentPath<'a, R> {
                 segment => segments.push(segment),
             }
         }
-        // The root is the second segment of a path, and the first one of a text that lacks the namespace.
+        // The length limit applies to the first two segments, because the root CID is the second segment of `/ipfs/CID`
+        // and the first one if the namespace is missing.
         segments.iter().take(2).try_for_each(check_id_length).map_err(|why| invalid(&why))?;
         let ([namespace, root, ..], true) = (&segments[..], text.starts_with('/')) else {
             return Err(invalid("path does not have enough components"));
@@ -52,14 +53,15 @@ impl<R> fmt::Display for ContentPath<'_, R> {
 }
 
 /// Parses `text` as a content path or, failing that, as `/ipfs/` followed by `text`, and returns the cleaned path. If
-/// both fail, `is_first` selects the error of the first attempt.
+/// both attempts fail, returns the first attempt's error if `is_first` is set, and otherwise the second's.
 pub fn parse_below_ipfs<R>(
     text: &str,
     is_first: bool,
     read: impl Fn(&str) -> Result<R, String>,
 ) -> Result<String, String> {
     let path = |text: &str| ContentPath::parse(text, &read).map(|path| path.to_string());
-    // For long input the first error is reported, because the second would hide that the path's root is too long.
+    // For overlong input, report the error of the attempt without the `/ipfs/` prefix. The other error would not say
+    // that the root CID is too long.
     let is_first = is_first || text.len() > MAX_ID_BYTES;
     let found = path(text).or_else(|first| {
         path(&format!("/ipfs/{text}")).map_err(|second| if is_first { first } else { second })

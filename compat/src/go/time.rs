@@ -280,7 +280,8 @@ fn zone_span(zone: &TimeZone, secs: i64) -> ZoneSpan {
         return ZoneSpan { from: secs, until: secs, offset_secs: 0 };
     };
     let offset_secs = zone.to_offset(instant).seconds();
-    // `preceding` excludes its argument, so the search starts one second later to include a transition at `secs`.
+    // The search for the previous offset change excludes its starting time, so it starts one second later to include a
+    // change exactly at `secs`.
     let next = Timestamp::new(secs.saturating_add(1), 0).unwrap_or(instant);
     let from = zone.preceding(next).next().map_or(Timestamp::MIN, |change| change.timestamp());
     let until = zone.following(instant).next().map_or(Timestamp::MAX, |change| change.timestamp());

@@ -70,7 +70,8 @@ impl<S: AsyncWrite + Unpin> Attentive<S> {
         write: impl FnOnce(Pin<&mut S>, &mut Context<'_>) -> Poll<io::Result<usize>>,
     ) -> Poll<io::Result<usize>> {
         if !matches!(self.write_state, WriteState::Open) {
-            // No waker is needed here: the pending read wakes the task and ends the connection.
+            // Writes stay pending after a failed write. No waker is needed, because the pending read wakes the task and
+            // ends the connection.
             return Poll::Pending;
         }
         match write(Pin::new(&mut self.stream), cx) {

@@ -77,7 +77,8 @@ pub async fn serve_with_tls(
             let (stream, peer) = match accepted {
                 Ok(accepted) => accepted,
                 Err(e) => {
-                    // The usual cause is too many open files. Other connections may close during the pause.
+                    // Accepting usually fails because too many files are open. Pause before retrying, so that other
+                    // connections can close.
                     error!(address = %listener.local_addr(), "http: Accept error: {e}; retrying");
                     tokio::time::sleep(Duration::from_millis(100)).await;
                     continue;
@@ -237,7 +238,7 @@ fn set_reason_phrase(response: &mut Response) {
     }
 }
 
-/// Removes the `TE: trailers` header that `wire` added for hyper.
+/// Removes the `TE: trailers` header that the `wire` module inserts into requests to make hyper send trailers.
 fn remove_injected_te(headers: &mut HeaderMap) {
     let mut values = headers.get_all(TE).iter();
     let is_alone = values.next().is_some() && values.next().is_none();
@@ -251,8 +252,8 @@ fn remove_injected_te(headers: &mut HeaderMap) {
     }
 }
 
-/// Sorts response headers by name, as Go does. Also prevents hyper from dropping a `Trailer` header or unannounced
-/// trailers, and returns the [`Rewrite`] that undoes this workaround in hyper's output.
+/// Sorts response headers by name, as Go does. Also renames or adds a `Trailer` header if hyper would otherwise drop
+/// that header or the trailers. Returns the [`Rewrite`] that undoes this change in the bytes that hyper writes.
 fn order_headers(response: &mut Response, is_head: bool, version: Version) -> Option<Rewrite> {
     let status = response.status();
     let has_chunked_body = !is_head
@@ -410,7 +411,8 @@ impl Drop for RequestBody {
     }
 }
 
-/// A response body that keeps its [`Exchange`] in flight until the body is dropped.
+/// A response body that holds the request's [`Exchange`] guard, so that the request counts as in flight until the body
+/// is dropped.
 struct ResponseBody {
     body: Body,
     _exchange: Exchange,

@@ -166,8 +166,8 @@ impl Cors {
         headers.insert(ACCESS_CONTROL_ALLOW_ORIGIN, value);
     }
 
-    /// Returns whether a web page from `origin` may send a mutating request with `method`. The defaults of rs/cors
-    /// allow POST from every origin, so the configuration must list origins or methods explicitly.
+    /// Returns whether a web page from `origin` may send a mutating request with `method`. The default policy of
+    /// rs/cors (POST from every origin) does not count: the configuration must list origins or methods explicitly.
     pub(crate) fn allows_write(&self, origin: &HeaderValue, method: &Method) -> bool {
         (self.has_listed_methods || !self.all_origins)
             && self.allows_origin(origin)

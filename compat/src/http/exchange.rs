@@ -13,7 +13,8 @@ use tokio::time::Instant;
 
 /// Temporary name for a `Trailer` header that hyper would drop. `wire` restores the real name.
 pub(super) const RENAMED_TRAILER: &str = "x-kept-trailer";
-/// Trailer name that is announced only to hyper, which sends no unannounced trailers. `wire` removes the announcement.
+/// Name in a placeholder `Trailer` header that is added because hyper only sends announced trailers. The `wire` module
+/// removes that header before the response reaches the client.
 pub(super) const HIDDEN_TRAILER: &str = "X-Stream-Error";
 
 /// An edit that `wire` applies to the response headers that hyper has serialised.
@@ -27,7 +28,8 @@ pub(super) enum Rewrite {
 }
 
 impl Rewrite {
-    /// Returns the search and replacement bytes for a value of [`Shared::rewrite`].
+    /// Decodes a stored [`Shared::rewrite`] value into the bytes to find in the serialised response headers and the
+    /// bytes to replace them with.
     pub(super) fn from_bits(bits: u8) -> Option<(&'static [u8], &'static [u8])> {
         match bits {
             1 => Some((b"X-Kept-Trailer: ", b"Trailer: ")),
@@ -53,7 +55,8 @@ pub(super) struct Shared {
     pub(super) in_flight: AtomicUsize,
     /// The [`Rewrite`] to apply to the next response headers, or 0 for none.
     pub(super) rewrite: AtomicU8,
-    /// Raw targets of the requests that the service has not yet received, in order. Never locked across an await.
+    /// The unescaped request targets of the requests that are queued for the hyper service, in order. The lock is never
+    /// held across an await.
     pub(super) targets: Mutex<VecDeque<Option<Bytes>>>,
     /// Waker of the task that waits for input.
     pub(super) reader: AtomicWaker,
@@ -61,7 +64,7 @@ pub(super) struct Shared {
     pub(super) blocked_since: Mutex<Option<Instant>>,
     /// Whether the current response is a [`Subscription`](super::respond::Subscription).
     pub(super) is_subscribed: AtomicBool,
-    /// Whether a response has been completed.
+    /// Whether at least one response has been completed on this connection.
     pub(super) has_been_served: AtomicBool,
 }
 
@@ -76,7 +79,7 @@ impl Shared {
 /// A guard for one in-flight request. It is dropped when the response is complete.
 pub(super) struct Exchange {
     shared: Arc<Shared>,
-    /// The request target as the client sent it, if hyper was given an escaped one.
+    /// The request target as the client sent it. Set only if it had to be percent-encoded for hyper.
     pub raw_target: Option<Bytes>,
 }
 

@@ -25,13 +25,13 @@ pub(super) enum Framing {
 /// A validated request head.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Head {
-    /// The modified head to pass to hyper.
+    /// The request line and headers, modified for hyper.
     pub bytes: BytesMut,
     /// How the request body is delimited.
     pub framing: Framing,
     /// Whether the request is a CONNECT or has an `Upgrade` header.
     pub upgrade: bool,
-    /// The target as the client sent it, if `bytes` contains an escaped one.
+    /// The request target as the client sent it. Set only if it had to be percent-encoded for hyper.
     pub raw_target: Option<Bytes>,
 }
 

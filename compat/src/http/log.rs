@@ -95,7 +95,8 @@ impl Sink {
                     tracing::error!("http: cannot write the access log: {e}");
                 }
             }
-            // The line is escaped already. Its line feed is kept, as in the Go implementation.
+            // The access log line is already escaped, so it is logged verbatim. It keeps its line feed, as in the Go
+            // implementation.
             Self::Facility(Facility::RestApi) => info!(target: "restapilog", multiline = true, "{line}"),
             Self::Facility(Facility::PinSvc) => info!(target: "pinsvcapilog", multiline = true, "{line}"),
             Self::Facility(Facility::Proxy) => info!(target: "ipfsproxylog", multiline = true, "{line}"),

@@ -136,7 +136,8 @@ where
                 return Ok(self.buffer.split_to(at + 1));
             }
             searched = self.buffer.len();
-            // This check makes the limit independent of how the body is split into pieces.
+            // The line length is also checked before the line is complete, so that the result does not depend on how
+            // the body is split into pieces.
             if searched > limit {
                 return Err(Error::internal("multipart: NextPart: bufio: buffer full"));
             }
@@ -325,7 +326,8 @@ where
         }
     }
 
-    /// Returns whether the buffer at offset `at` is a valid end of a boundary, or `None` if more input is needed.
+    /// Returns whether the bytes at offset `at` may follow a multipart boundary (whitespace, `--` or the end of the
+    /// body), or `None` if more input is needed.
     fn ends_here(&self, at: usize) -> Option<bool> {
         match &self.buffer[at..] {
             [] => self.is_ended.then_some(true),
@@ -337,7 +339,7 @@ where
 }
 
 enum Split {
-    /// The first bytes of the buffer, this many, are content.
+    /// The given number of bytes at the start of the buffer are content of the current part.
     Data(usize),
     /// The part ends at the start of the buffer.
     End,
@@ -417,7 +419,7 @@ impl PartHeaders {
 
     fn essence(&self) -> Result<Option<String>> {
         match self.content_type.as_deref() {
-            // Nearly every part has one of these content types, so they skip the parser.
+            // Fast path: nearly every part has no content type or `application/octet-stream`, which needs no parsing.
             None | Some([] | b"application/octet-stream") => Ok(None),
             Some(text) => media_type::parse(text).map(|parsed| Some(parsed.essence)).map_err(Error::internal),
         }

@@ -133,7 +133,8 @@ impl<T> Compiled<T> {
         let mut params = Params::default();
         for (i, segment) in self.segments.iter().enumerate() {
             if let Segment::Rest(name) = segment {
-                // The `.` in the Go implementation's regular expression does not match a line feed.
+                // A `{name:.*}` segment does not match a path with a line feed, because `.` does not match one in Go's
+                // regular expressions.
                 if rest.contains(&b'\n') {
                     return None;
                 }
@@ -193,7 +194,8 @@ pub fn redirect_of<B>(request: &http::Request<B>) -> Option<Response> {
         .or_else(|| clean_redirect_to(request.uri(), &query))
 }
 
-/// Like [`clean_redirect`], but keeps the query exactly as the client sent it.
+/// Returns a 301 redirect to the cleaned path, like [`clean_redirect`], but keeps the query exactly as the client sent
+/// it.
 pub fn clean_redirect_of<B>(request: &http::Request<B>) -> Option<Response> {
     clean_redirect_to(request.uri(), &sent_query(request))
 }

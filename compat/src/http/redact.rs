@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use crate::types::TOKEN_PREFIX;
 
-/// The `ipfs` command repeats its `--api-auth` option in the query of every request.
+/// The query parameter in which the `ipfs` command sends the secret of its `--api-auth` option with every request.
 const API_AUTH: &str = "api-auth=";
 
 /// Returns the request target with each scoped token and each `api-auth` value replaced by `REDACTED`.

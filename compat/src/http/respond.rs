@@ -58,7 +58,7 @@ type Finish = Box<dyn FnOnce(u64) + Send>;
 /// A response body: empty, buffered or streamed.
 pub struct Body {
     inner: Inner,
-    /// Bytes yielded so far. For a buffered body, its full length from the start.
+    /// Number of body bytes yielded so far. For a buffered body, this is always the full length.
     bytes: u64,
     finish: Option<Finish>,
 }

@@ -270,7 +270,8 @@ impl Server {
     }
 }
 
-/// The first route in both APIs' tables that the Go implementation does not have.
+/// Path of the first route that the Go implementation lacks, in the route tables of both the REST API and the pinning
+/// service.
 const FIRST_ADDED: &str = "/openapi.json";
 
 /// Builds the handler for `site` with all middleware except the access log.
@@ -300,7 +301,8 @@ fn handler<E: Copy + Send + Sync>(
         cors: Arc::clone(&cors),
         reject: Arc::clone(&reject),
     };
-    // A request that matches no route gets its redirect, 404 or 405 only after authentication. OPTIONS is exempt.
+    // A request that matches no route must authenticate before it gets its redirect, 404 or 405. Only OPTIONS requests
+    // need no credentials.
     let permission_of = move |request: &Request| match permissions
         .find(request.method(), &mux::decoded_path(request.uri()))
     {

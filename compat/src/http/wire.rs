@@ -107,7 +107,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
         }
     }
 
-    /// Polls the timer for `limit`. The deadline `at` is only used if the timer is not already running for `limit`.
+    /// Polls the read timer for the timeout kind `limit`. The timer is set to the deadline `at` unless it is already
+    /// running for that kind.
     fn poll_timeout(&mut self, cx: &mut Context<'_>, limit: Timeout, at: Option<Instant>) -> Poll<()> {
         let Some(at) = at else {
             self.timer = None;
@@ -130,7 +131,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
         Poll::Ready(Ok(self.buffer.len() - before))
     }
 
-    /// Makes one step of progress on a request head. Returns true to continue and false to report end of input.
+    /// Continues reading and validating the request line and headers. Returns true to continue and false to report end
+    /// of input.
     fn poll_head(&mut self, cx: &mut Context<'_>, scanned: usize) -> Poll<io::Result<bool>> {
         match self.shared.mode.load(Ordering::Acquire) {
             MODE_RAW => {
@@ -381,7 +383,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
         polled
     }
 
-    /// Restarts the grace period of a half-closed client after a successful write.
+    /// Restarts the inactivity timeout of a half-closed connection. Called after a successful write.
     fn extend_half_closed_grace(&mut self) {
         if let Some(since) = &mut self.half_closed {
             *since = Instant::now();
@@ -454,7 +456,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Wire<S> {
                     _ => Poll::Ready(Ok(bytes.len())),
                 };
             }
-            // The text to rewrite is not in this write, so the bytes are buffered whole and the rewrite stays pending.
+            // This write does not contain the response header that must be rewritten. Buffer the bytes unchanged and
+            // look for the header again in the next write.
             this.output.extend_from_slice(bytes);
             return Poll::Ready(Ok(bytes.len()));
         }

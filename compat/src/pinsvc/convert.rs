@@ -75,8 +75,8 @@ pub(super) fn is_listed(info: &GlobalPinInfo, at: Time, filters: &Filters, befor
         && filters.match_pin(&info.name, info.metadata.as_ref())
 }
 
-/// Returns whether the list time `at` satisfies the `before` parameter. A whole second is inclusive, as in Go. A time
-/// with a fraction is the `created` value of a pin on the previous page, and is exclusive.
+/// Returns whether a pin's `created` time `at` satisfies the `before` parameter. As in Go, the bound is inclusive if it
+/// is a whole second. A bound with a fraction is the `created` time of a pin on the previous page, so it is exclusive.
 fn is_before(at: Time, before: Time) -> bool {
     if before.is_zero() {
         true
@@ -104,7 +104,7 @@ pub(super) fn list_time(created: Time, cid: &Cid) -> Time {
 /// Hashes a CID with FNV-1a and a final mixing step. Clients' page cursors depend on the result, so it must not change.
 fn hash(cid: &Cid) -> u64 {
     let mut bytes = [0; 96];
-    // A binary CID has at most 1 + 10 + 10 + 1 + 64 bytes.
+    // The buffer fits any binary CID: version (1 byte), codec (10), hash code (10), digest length (1) and digest (64).
     let len = cid.write_bytes(&mut bytes[..]).unwrap_or(0);
     let hash = bytes[..len].iter().fold(0xcbf2_9ce4_8422_2325, |hash: u64, byte| {
         (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3)
@@ -150,7 +150,8 @@ mod tests {
         assert_eq!(times[1].as_deref(), Ok("2023-11-14T22:13:20.871129654Z"));
         let cid = parse_cid(CIDS[0])?;
         assert_eq!(list_time(created.add(Duration(5)), &cid), list_time(created, &cid));
-        // A pin without a timestamp gets a fraction too, because the zero time cannot serve as a page cursor.
+        // The `created` time of a pin without a timestamp also gets a CID-derived fraction of a second, because the
+        // zero time cannot serve as a page cursor.
         assert_eq!(list_time(Time::ZERO, &cid).to_string(), "0001-01-01T00:00:00.642751889Z");
         Ok(())
     }

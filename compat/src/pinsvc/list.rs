@@ -51,7 +51,8 @@ pub(super) async fn list(call: Call) -> Answer {
     if (1..=MAX_PAGE).contains(&page_size)
         && let Some(cached) = shared.cache.take(&options.filters, options.before, Instant::now())
     {
-        // Use the cached boundary, because the client may have truncated the time.
+        // Replace `before` by the exact time at which the previous page ended, because the client may have truncated
+        // that time.
         options.before = cached.boundary;
         let is_cheaper_than_scan = cached.n_left > (page_size * LOOKUP_COST) as u64;
         if is_cheaper_than_scan && let Some(page) = next_page(shared, &options, cached, page_size).await? {
@@ -119,7 +120,7 @@ async fn next_page(
         while let Some(status) = statuses.try_next().await? {
             match status {
                 Some(status) => results.push(status),
-                // The pin has stopped matching since the listing was cached.
+                // The pin no longer matches the filters, although it did when the listing was cached.
                 None => list.n_left = list.n_left.saturating_sub(1),
             }
         }
@@ -137,8 +138,8 @@ async fn next_page(
     Ok(Some(PinList { count, results }))
 }
 
-/// Returns a pin's list entry if the pin still matches. As in a full scan, only peers whose status matches the filter
-/// are considered.
+/// Returns a pin's entry for the list response, or `None` if the pin no longer matches the filters. As in a full scan
+/// of the pinset, only peers whose status matches the status filter are considered.
 fn current_entry(cid: Cid, mut info: GlobalPinInfo, filters: &Filters, boundary: Time) -> Option<PinStatus> {
     let wanted = to_tracker(filters.status).union(TrackerStatus::CLUSTER_ERROR);
     info.peer_map.retain(|_, row| row.status.matches(wanted));
@@ -184,7 +185,7 @@ async fn is_larger_than(shared: &Shared, n_pins: usize) -> Result<bool, Failure>
 struct SearchResult {
     count: u64,
     results: Vec<PinStatus>,
-    /// List time of the oldest result. Set only if the limit exceeds [`MAX_PAGE`].
+    /// The `created` time of the oldest pin to return. Set only if the request's limit exceeds [`MAX_PAGE`].
     oldest: Time,
 }
 

@@ -79,12 +79,14 @@ const ROUTES: [(&str, &str, Endpoint); 8] = [
     ("DELETE", "/pins/{requestID}", Endpoint::Remove),
     ("POST", "/token", Endpoint::Token),
     ("GET", "/health", Endpoint::Health),
-    // This extension comes last, so that it does not affect the response for any other path.
+    // The Go implementation lacks this route. It comes last, so that it does not affect the response for any other
+    // path.
     ("GET", "/openapi.json", Endpoint::OpenApi),
 ];
 
 impl Endpoint {
-    /// Returns the required permission. The match has no wildcard, so a new endpoint does not compile without one.
+    /// Returns the permission that the endpoint requires. The `match` is exhaustive, so a new endpoint cannot be added
+    /// without choosing its permission.
     const fn permission(self) -> Permission {
         Permission::Needs(match self {
             Self::Health => return Permission::Public,

@@ -81,12 +81,13 @@ pub(super) struct CachedListing {
     pub(super) boundary: Time,
     /// Sort keys of the next pins, newest first. They may not cover all remaining pins.
     pub(super) next: VecDeque<SortKey>,
-    /// Number of matching pins older than `boundary`, including those whose keys are not cached.
+    /// Number of matching pins that remain for later pages, including those whose sort keys are not cached.
     pub(super) n_left: u64,
 }
 
 impl CachedListing {
-    /// Returns whether `before` equals the boundary, possibly truncated to milliseconds or microseconds by the client.
+    /// Returns whether the request's `before` time is the time at which the previous page ended. The client may have
+    /// truncated it to milliseconds or microseconds.
     fn continues_at(&self, before: Time) -> bool {
         let cut = |unit: u32| {
             let nanos = self.boundary.subsec_nanos();
@@ -104,8 +105,8 @@ pub(super) struct PageCache {
 }
 
 impl PageCache {
-    /// Removes and returns the listing that continues at `before`. A repeated request for the same page misses the
-    /// cache.
+    /// Removes and returns the cached listing whose previous page ended at the time `before`. A repeated request for
+    /// the same page therefore misses the cache.
     pub(super) fn take(&self, filters: &Filters, before: Time, now: Instant) -> Option<CachedListing> {
         if before.is_zero() {
             return None;
@@ -117,7 +118,7 @@ impl PageCache {
         cached.remove(at).map(|(_, list)| list)
     }
 
-    /// Caches a listing, unless it has no keys left.
+    /// Caches the remainder of a listing for the next page request, unless it has no sort keys left.
     pub(super) fn put(&self, list: CachedListing, now: Instant) {
         if list.next.is_empty() {
             return;

@@ -190,11 +190,13 @@ impl Filters {
             Matching::Partial => (self.name.clone(), NameMatch::Partial),
             Matching::Ipartial => (without_i(&self.name), NameMatch::Ipartial),
         };
-        // The index stores whole seconds while list times have a fraction, so the range is rounded outwards.
+        // The pin index stores whole seconds, while the API's `created` times have a fraction, so the time range is
+        // widened to whole seconds.
         let after = self.after.truncate_to_secs();
         let before =
             if before.is_zero() { before } else { before.truncate_to_secs().add(Duration::from_secs(1)) };
-        // An empty value also matches pins without the key, which the index would not find.
+        // Metadata filters with an empty value are left out of the index query. They also match pins without that key,
+        // which the index would not find.
         let metadata = self.meta.clone().into_iter().filter(|(_, value)| !value.is_empty()).collect();
         let query = PinQuery { name, matching, metadata, after, before, ..PinQuery::default() };
         let has_time_bound = !after.is_zero() || !before.is_zero();
@@ -215,8 +217,8 @@ impl Filters {
     }
 }
 
-/// Lowercases `text` and returns its longest substring without an `i`. [`to_lower`] maps U+0130 (dotted capital I) to
-/// `i`, but the index treats it as a separate letter. They agree on all other characters.
+/// Lowercases `text` and returns its longest substring without an `i`, for use as an index search term. The letter is
+/// avoided because [`to_lower`] maps U+0130 (dotted capital I) to `i`, but the pin index does not.
 fn without_i(text: &str) -> String {
     let lower = to_lower(text);
     lower.split('i').max_by_key(|part| part.len()).unwrap_or_default().to_owned()

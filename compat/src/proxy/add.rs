@@ -77,7 +77,8 @@ pub(super) async fn add(shared: &Shared, api: &dyn ClusterApi, query: &Query, re
     }
 }
 
-/// Rewrites Kubo's short options and boolean spellings to the cluster's. As in Go, the short option `w` is ignored.
+/// Rewrites Kubo's short option names and boolean spellings in the query to the forms that the cluster's `add` accepts.
+/// As in Go, the short option `w` is ignored.
 fn normalize_options(query: &Query) -> Query {
     const SWITCHES: [&[&str]; 7] = [
         &["recursive", "r"],
@@ -151,7 +152,7 @@ impl EventConverter {
         files.iter().find(|path| below(path) == name).cloned().unwrap_or(name)
     }
 
-    /// Removes a finished file and all earlier files from the pending list.
+    /// Removes a finished file, and all files uploaded before it, from the list of files not yet reported as added.
     fn mark_done(&self, name: &str) {
         let mut files = self.files.lock();
         if let Some(at) = files.iter().position(|path| path == name) {

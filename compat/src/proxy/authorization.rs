@@ -33,20 +33,20 @@ use crate::http::respond::{Body, Response};
 const VERSION_PATH: &str = "/api/v0/version";
 /// Maximum number of cached (client, command) pairs. The cache is cleared when it is full.
 const MAX_CACHED_VERDICTS: usize = 4096;
-/// Interval between attempts to get the first verdict.
+/// Interval between attempts to learn whether the IPFS daemon requires a secret, until it responds for the first time.
 const RETRY_EVERY: Duration = Duration::from_secs(1);
 
 const NO_VERDICT: &str = "the IPFS daemon does not respond, so the proxy cannot check whether it would allow this \
                           request; start the daemon, or use a scoped token";
 
-/// The request headers that can affect the daemon's verdict.
+/// The request headers that can affect whether the IPFS daemon authorises a request.
 const DECISIVE_HEADERS: [HeaderName; 4] = [AUTHORIZATION, ORIGIN, REFERER, USER_AGENT];
 
 /// Probes the daemon for authorisation and caches which clients it has allowed.
 pub(super) struct Verdicts {
     prober: Prober,
     headers: DaemonHeaders,
-    /// The cached verdicts. The lock is never held across an await.
+    /// Cached results of the authorisation probes. The lock is never held across an await.
     cache: Mutex<VerdictCache>,
 }
 
@@ -91,7 +91,8 @@ impl Verdicts {
             None => Verdict::Unknown,
             Some(Verdict::Allowed) if !needs_post => Verdict::Allowed,
             Some(refused @ Verdict::Refused(_)) => refused,
-            // A server error may hide a rejection of this command, which a probe of `version` would not reveal.
+            // The OPTIONS probe got a server error, which may hide a rejection of this command. Probing
+            // `/api/v0/version` instead would not reveal that, so the result stays unknown.
             Some(Verdict::Unknown) => Verdict::Unknown,
             Some(Verdict::Allowed | Verdict::Unsupported) => {
                 let response = self.prober.send(Method::POST, VERSION_PATH, access.headers.clone()).await;
@@ -113,8 +114,8 @@ impl Verdicts {
         Ok(headers)
     }
 
-    /// Probes until it is known whether the daemon allows clients without a secret. This provides a cached verdict in
-    /// case the daemon goes down before the first request.
+    /// Probes the IPFS daemon until it is known whether it allows clients without a secret. The result is cached, in
+    /// case the daemon goes down before the first client request.
     pub(super) async fn get_first_verdict(&self) {
         while self.cache.lock().is_open.is_none() {
             let response = self.prober.try_send(Method::POST, VERSION_PATH, HeaderMap::new()).await;
@@ -130,8 +131,9 @@ impl Verdicts {
 impl VerdictCache {
     fn record(&mut self, access: &AccessRequest, is_allowed: bool) {
         if !access.is_browser() {
-            // An open daemon allows every non-browser client, even with a wrong secret. A rejection therefore means
-            // that the daemon now requires a secret, which invalidates the cached verdicts.
+            // A daemon that requires no secret allows every non-browser client, even one with a wrong secret. A
+            // rejection therefore means that the daemon now requires a secret, so the cached authorisations are
+            // invalid.
             if !is_allowed && self.is_open.replace(false) == Some(true) {
                 self.allowed.clear();
             }

@@ -19,7 +19,7 @@ use super::probe::Prober;
 /// Backoff after a failed attempt to fetch the headers.
 const RETRY_AFTER: Duration = Duration::from_secs(10);
 
-/// The headers that are taken from the preflight.
+/// The CORS headers that are copied from the IPFS daemon's response to a preflight request.
 const CORS_HEADERS: [HeaderName; 3] = [ACCESS_CONTROL_ALLOW_ORIGIN, VARY, ACCESS_CONTROL_ALLOW_CREDENTIALS];
 
 /// Fetches the daemon's response headers and caches the static ones.
@@ -99,8 +99,8 @@ impl DaemonHeaders {
     }
 }
 
-/// Removes the CORS headers if the Go implementation would omit them. Go puts the decoded path argument into the URL of
-/// its preflight, which fails if that makes the URL invalid.
+/// Removes the CORS headers if the command's path argument has a space, a control character or an invalid `%` escape.
+/// The Go implementation omits them in that case, because its preflight request to the daemon has an invalid URL.
 pub(super) fn match_go_for_path_argument(headers: &mut HeaderMap, argument: &str) {
     let is_escape =
         |rest: &str| rest.get(..2).is_some_and(|hex| hex.bytes().all(|byte| byte.is_ascii_hexdigit()));

@@ -88,7 +88,8 @@ pub struct Daemon {
     pub secret: Option<HeaderValue>,
     /// The `api_token` of the embedded IPFS node, which the proxy then requires too. Empty if there is none.
     pub api_token: String,
-    /// Whether the daemon belongs to a follower, in which case the cluster's scoped tokens must not grant access to it.
+    /// Whether the cluster's scoped tokens must not grant access to the IPFS daemon. Set for a peer in follower mode,
+    /// which cannot change the pinset.
     pub is_private: bool,
 }
 
@@ -273,7 +274,8 @@ impl Shared {
             Found::Route(&(target, command), params) => Some((target, command, params)),
             Found::NotFound | Found::MethodNotAllowed => None,
         };
-        // Most requests are forwarded. Boxing the two futures separately keeps theirs small.
+        // The futures for forwarding and intercepting are boxed separately, so that the common case, forwarding, needs
+        // only a small allocation.
         match found {
             None => boxed(async move { self.forward.send(request, &peer).await }),
             Some((target, command, params)) => boxed(self.intercept(target, command, params, request, peer)),
@@ -299,7 +301,8 @@ impl Shared {
         {
             return self.forward.send(request, &peer).await;
         }
-        // An image or link on another site sends a GET without `Origin`. Kubo would not run a command for it either.
+        // Refuse a cross-site GET without `Origin`, which an image or link on another site can trigger. Kubo would not
+        // run a command for such a request either.
         if request.method() == Method::GET
             && !request.headers().contains_key(ORIGIN)
             && is_cross_origin(request.headers())

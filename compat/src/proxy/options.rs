@@ -40,8 +40,8 @@ pub(super) fn is_on(query: &Query, names: &[&str]) -> bool {
     names.iter().any(|name| query.contains(name) && parse_switch(query.get(name)) == Some(true))
 }
 
-/// Parses a boolean option that the Go implementation compares with the string `true`. Like [`is_on`], except that `1`
-/// is false, which Go's clients rely on, and that an explicit false under any name wins.
+/// Parses a boolean option that the Go implementation compares with the string `true`. Unlike in [`is_on`], the value
+/// `1` counts as false, which Go's clients rely on. The option is also false if any of its names is set to false.
 pub(super) fn is_on_strict(query: &Query, names: &[&str]) -> bool {
     let given = || names.iter().filter(|name| query.contains(name)).map(|name| query.get(name));
     given().any(|value| value != "1" && parse_switch(value) == Some(true))

@@ -228,7 +228,7 @@ pub(super) async fn ls(api: &dyn ClusterApi, query: &Query) -> Response {
             Err(message) => return error::internal(&message),
         }
     }
-    // As in the recorded Go responses, a single line has no trailing line feed.
+    // A response with a single line has no trailing line feed, as in the Go implementation.
     let end: &[u8] = if lines.len() > 1 { b"\n" } else { b"" };
     ok([lines.join(&b'\n'), end.to_vec()].concat())
 }
@@ -238,7 +238,8 @@ async fn find(api: &dyn ClusterApi, arg: &str, filter: &Filter) -> Result<Pin, S
     let cid = match (parse_cid(arg), path::parse(arg)) {
         (Ok(cid), _) => cid,
         (Err(_), Ok(path)) => api.resolve(&path).await.map_err(|e| daemon_message(&e.message))?,
-        // The Go implementation accepts only CIDs here, so the CID error is reported.
+        // If the argument is neither a CID nor a path, report the CID parser's error, because the Go implementation
+        // accepts only CIDs here.
         (Err(error), Err(_)) => return Err(error),
     };
     match api.allocation(cid).await {

@@ -41,7 +41,8 @@ pub(super) async fn add(call: Call) -> Answer {
     let mut response = if !is_streamed {
         buffered(outputs, MAX_COLLECTED_BYTES).await?
     } else if head.headers.contains_key(EXPECT) {
-        // Send the final status immediately instead of "100 Continue", which Go never sends here.
+        // The client sent `Expect: 100-continue`. Like the Go implementation, send the final status immediately instead
+        // of "100 Continue".
         streamed(None, outputs)
     } else {
         // A client error that occurs before the first result gets a normal error response.

@@ -49,8 +49,8 @@ pub(super) async fn events(call: Call) -> Answer {
     let form = if wants_sse(headers) { EventForm::Sse } else { EventForm::Lines };
 
     let feed = call.api.events(requested.or(resumed)).await?;
-    // A gap is an error only for `after`. `EventSource` stops reconnecting after an HTTP error, so it gets a `missed`
-    // event instead.
+    // If the requested events are no longer available, only a request with `after` fails. A client that sent
+    // `Last-Event-ID` gets a `missed` event instead, because `EventSource` stops reconnecting after an HTTP error.
     if let Some(requested) = requested.filter(|_| feed.is_gone) {
         return Err(Failure::gone(format!(
             "events after {requested} are not kept any more: read the state anew and go on after {}",
@@ -95,7 +95,7 @@ fn wants_sse(headers: &HeaderMap) -> bool {
     types.any(|item| item.split(';').next().unwrap_or_default().trim().eq_ignore_ascii_case(EVENT_STREAM))
 }
 
-/// Encodes a marker event that is sent only to this reader.
+/// Encodes a heartbeat or `missed` event, which is sent only to this subscriber.
 fn encode_marker(kind: EventKind, id: u64, form: EventForm) -> Bytes {
     EventBatch::new(vec![Event::mark(kind, id)]).whole(form)
 }

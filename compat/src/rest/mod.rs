@@ -143,7 +143,7 @@ const ROUTES: [(&str, &str, Endpoint); 54] = [
     ("GET", "/monitor/metrics", Endpoint::MetricNames),
     ("POST", "/token", Endpoint::Token),
     ("GET", "/health", Endpoint::Health),
-    // The routes below are extensions. They come last, so that they do not affect any other request.
+    // The Go implementation lacks the routes below. They come last, so that they do not affect any other request.
     ("GET", "/openapi.json", Endpoint::OpenApi),
     ("GET", "/health/raft", Endpoint::Raft),
     ("GET", "/pins/{hash}/why", Endpoint::Why),
@@ -177,7 +177,8 @@ const ROUTES: [(&str, &str, Endpoint); 54] = [
 ];
 
 impl Endpoint {
-    /// Returns the required permission. The match has no wildcard, so a new endpoint does not compile without one.
+    /// Returns the permission that the endpoint requires. The `match` is exhaustive, so a new endpoint cannot be added
+    /// without choosing its permission.
     const fn permission(self) -> Permission {
         use Endpoint::*;
         Permission::Needs(match self {

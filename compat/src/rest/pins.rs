@@ -1,4 +1,5 @@
-//! Handlers that add, edit and remove pins, by CID or by path, and that list and remove orphans.
+//! Handlers that add, edit and remove pins, by CID or by path. Also handlers that list and remove orphans (IPFS daemon
+//! pins that are not allocated to the daemon's peer).
 
 use http::StatusCode;
 

@@ -20,8 +20,8 @@ const PAGE_PINS: usize = 1000;
 /// Number of CIDs in one batch of status lookups.
 const BATCH_PINS: usize = 64;
 
-/// A status with this many pins is too common to drive a query. The candidate CIDs take 2 MiB, and each is looked up
-/// for every page.
+/// A status-filtered query starts from the list of CIDs that have the status only if there are fewer than this many.
+/// The list takes up to 2 MiB, and each of its CIDs is looked up for every page.
 const MAX_CANDIDATES: usize = 20_000;
 
 /// Maximum number of pins whose status is checked to fill one page of a status-filtered list.
@@ -63,22 +63,24 @@ pub(super) async fn statuses(call: Call, mut query: PinQuery, filter: TrackerSta
     }
 }
 
-/// Returns the CIDs that match a rare status filter, if the query alone matches many pins. Listing them once is then
-/// faster than looking up the status of every match. Returns `None` otherwise.
+/// Optimisation for a query with a rare status: returns all CIDs that have the status, which is faster than looking up
+/// the status of every pin that the other filters match. Returns `None` if the status is common or the other filters
+/// match few pins.
 async fn candidates(
     api: &dyn ClusterApi,
     query: &PinQuery,
     filter: TrackerStatus,
     is_local: bool,
 ) -> Result<Option<Arc<[Cid]>>> {
-    // A status list omits the pins of unreachable peers (`cluster_error`), and a text search has its own ranking.
+    // The shortcut of listing CIDs by status does not work in two cases: that list omits the pins of unreachable peers
+    // (`cluster_error`), and a text search has its own result order.
     let is_common = filter.matches(TrackerStatus::PINNED.union(TrackerStatus::REMOTE));
     if is_common || filter == TrackerStatus::CLUSTER_ERROR || (!query.text.is_empty() && query.sort.is_none())
     {
         return Ok(None);
     }
-    // Listing unexpectedly unpinned pins needs the daemon's full pin list, so the threshold is higher. The other
-    // statuses come from the trackers' tables.
+    // Listing CIDs by status usually reads only the pin trackers' tables. For `unexpectedly_unpinned` it needs the IPFS
+    // daemon's full pin list, so it pays off only if the query matches more pins.
     let threshold =
         if filter.matches(TrackerStatus::UNEXPECTEDLY_UNPINNED) { MAX_SCANNED_PINS } else { PAGE_PINS };
     let first = PinQuery { limit: Some(threshold), cursor: String::new(), ..query.clone() };
@@ -118,7 +120,8 @@ fn stream_of(pins: Vec<Pin>) -> Items<Pin> {
     stream::iter(pins.into_iter().map(Ok)).boxed()
 }
 
-/// The pins that a query runs over: a candidate list, or else the pinset. Cursors are valid for both.
+/// The pins that a query searches: a list of CIDs preselected by status, or else the whole pinset. Page cursors work
+/// for both.
 #[derive(Clone)]
 struct Source {
     api: Arc<dyn ClusterApi>,
@@ -132,7 +135,7 @@ impl Source {
         for cid in candidates.iter() {
             match self.api.allocation(*cid).await {
                 Ok(pin) => shortlist.push(pin),
-                // The candidate is being unpinned and has already left the pinset.
+                // The CID still has a status because it is being unpinned, but it has already left the pinset.
                 Err(error) if error == Error::not_found() => {}
                 Err(error) => return Err(error),
             }

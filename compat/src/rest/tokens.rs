@@ -20,7 +20,7 @@ pub(super) async fn list(call: Call) -> Answer {
 /// Handles `POST /tokens`.
 pub(super) async fn create(call: Call) -> Answer {
     let query = &call.query;
-    // A misspelt `expire-in` must not yield a token that never expires.
+    // Unknown parameters are rejected, so that a misspelt `expire-in` cannot yield a token that never expires.
     if let Some((key, _)) = query.iter().find(|(key, _)| !["name", "scope", "expire-in"].contains(key)) {
         return Err(Failure::bad_request(format!(
             "unknown parameter {key:?}; there are name, scope and expire-in"

@@ -110,7 +110,7 @@ impl AddParams {
     /// (`AddParamsFromQuery` in `api/add.go`).
     pub fn from_query(query: &Query) -> Result<Self, String> {
         let mut options = PinOptions::from_query(query)?;
-        // These two options do not apply to an add. They were parsed only so that invalid values fail as in Go.
+        // `pin-update` and `mode` do not apply to an add. They are parsed only so that invalid values fail as in Go.
         options.pin_update = None;
         options.mode = PinMode::Recursive;
         let mut params = Self { options, ..Self::default() };

@@ -30,8 +30,8 @@ pub struct AuditRow {
     pub max: u64,
     /// Number of replicas that the members report, including those about to be removed.
     pub held: u64,
-    /// Number of missing replicas: those that allocated peers lack, capped by `max`, but at least the shortfall to
-    /// `min`.
+    /// Number of missing replicas: the target minus the replicas that allocated peers hold. The target is the number of
+    /// allocated peers, clamped to the range from `min` to `max`.
     pub missing: u64,
     /// Number of replicas above `max` or on peers that are not allocated.
     pub surplus: u64,
@@ -150,7 +150,8 @@ impl AuditRow {
                 (min, factor(pin.options.replication_factor_max).max(min))
             }
         };
-        // The shards of sharded content do not expire by themselves; they live as long as their meta pin.
+        // Only ordinary pins are exempt once they have expired. A shard stays required for as long as the root pin of
+        // its sharded content exists.
         if pin.pin_type != PinType::Data || !pin.is_expired_at(now) {
             row.missing = n_allocated.clamp(row.min, row.max).saturating_sub(row.held);
             row.surplus = row.held.saturating_sub(row.max) + n_unwanted;
@@ -159,7 +160,8 @@ impl AuditRow {
         row
     }
 
-    /// Merges the rows of a sharded pin's shards into this row. The counts are those of the least replicated shard.
+    /// Merges the audit results of a sharded pin's shards into this result. The replica counts are those of the least
+    /// replicated shard.
     pub fn combine<'a>(&mut self, shards: impl Iterator<Item = &'a Self>) {
         for (n, shard) in shards.enumerate() {
             if n == 0 || (shard.missing, self.held) > (self.missing, shard.held) {

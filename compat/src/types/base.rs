@@ -111,7 +111,8 @@ const ID_STARTS: &[u8] = b"\x0009fFbBcCvVtTkKzZmMuUQ1";
 
 /// Decodes multibase text. Error messages match go-multibase's.
 pub(crate) fn decode(text: &[u8]) -> Result<Vec<u8>, String> {
-    // Text with any other ASCII prefix is rejected without decoding, so it gets Go's error message at any length.
+    // The length limit applies only to text that could be a CID or peer ID. Text with another ASCII prefix is rejected
+    // without decoding, so it gets Go's error message at any length.
     if text.first().is_some_and(|first| !first.is_ascii() || ID_STARTS.contains(first)) {
         check_id_length(text)?;
     }
@@ -179,9 +180,9 @@ fn from_digits(
     base: u32,
     digit: impl Fn(u8) -> Result<u32, String>,
 ) -> Result<Vec<u8>, String> {
-    // The least significant limb comes first.
+    // The number is held in 32-bit words, least significant first.
     let mut limbs: Vec<u32> = Vec::with_capacity(text.len() / 4 + 1);
-    // Five digits of base 58 or less fit into one limb.
+    // Digits are processed five at a time, because five digits of base 58 or less fit into 32 bits.
     for digits in text.chunks(5) {
         let (mut carry, mut factor) = (0u64, 1u64);
         for &byte in digits {

@@ -50,7 +50,7 @@ pub(super) fn parse_general(text: &[u8]) -> Result<Cid, String> {
 /// Formats a CID without allocating: base58 for CIDv0, lower-case base32 for CIDv1.
 pub fn cid_text(cid: &Cid) -> Text {
     let mut bytes = [0; 96];
-    // A binary CID has at most 1 + 10 + 10 + 1 + 64 bytes.
+    // The buffer fits any binary CID: version (1 byte), codec (10), hash code (10), digest length (1) and digest (64).
     let len = cid.write_bytes(&mut bytes[..]).unwrap_or(0);
     let mut text = Text::new();
     match cid.version() {

@@ -47,7 +47,8 @@ pub(super) fn parse(text: &[u8]) -> Option<Cid> {
 }
 
 fn parse_v0(text: &[u8]) -> Option<Cid> {
-    // The limbs hold 36 bytes, least significant first. The multihash occupies 34 of them.
+    // The decoded number is held in nine 32-bit words (36 bytes), least significant first. The multihash occupies 34 of
+    // the bytes.
     let mut limbs = [0u32; 9];
     let (first, rest) = text.split_first()?;
     let mut carry_in = |digits: &[u8]| {

@@ -202,7 +202,8 @@ impl Event {
         }
     }
 
-    /// Creates a stream marker ([`EventKind::Alive`] or [`EventKind::Missed`]) with the ID to resume from.
+    /// Creates a heartbeat ([`EventKind::Alive`]) or a notice of missed events ([`EventKind::Missed`]), with the ID to
+    /// resume the stream from.
     pub fn mark(kind: EventKind, id: u64) -> Self {
         Self { id, ..Self::new(kind) }
     }

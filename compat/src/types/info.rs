@@ -31,7 +31,8 @@ pub struct PinInfoShort {
     pub attempt_count: u64,
     /// Whether the pin is in the priority queue.
     pub priority_pin: bool,
-    /// Set if the status is `remote` and the peer still keeps a replica. Omitted from JSON otherwise.
+    /// Set if the peer still keeps a replica although the pin is allocated to other peers (status `remote`). Omitted
+    /// from JSON otherwise.
     pub retained: Option<Box<Retention>>,
 }
 
@@ -83,7 +84,8 @@ pub struct GlobalPinInfo {
 }
 
 impl GlobalPinInfo {
-    /// Returns whether two peers report the same status. `remote` agrees with every status.
+    /// Returns whether two peers report the same status for the pin. `remote` (allocated to other peers) counts as
+    /// equal to every status.
     pub fn agree(&self, one: &str, other: &str) -> bool {
         match (self.peer_map.get(one), self.peer_map.get(other)) {
             (None, None) => true,
@@ -185,8 +187,8 @@ impl PinInfo {
 }
 
 impl GlobalPinInfo {
-    /// Merges one peer's status. The pin's fields are overwritten too, unless they are already set and the peer reports
-    /// `cluster_error`. Go: `GlobalPinInfo.Add` in `api/types.go`.
+    /// Adds one peer's status, and copies the pin's name, allocations and other fields from it. A `cluster_error`
+    /// status does not overwrite fields that are already set. Go: `GlobalPinInfo.Add` in `api/types.go`.
     pub fn add(&mut self, info: PinInfo) {
         if self.cid.is_none() || !info.short.status.matches(TrackerStatus::CLUSTER_ERROR) {
             self.cid = Some(info.cid);

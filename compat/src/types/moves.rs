@@ -35,7 +35,7 @@ pub struct Drain {
     /// Number of pins with replication factor -1, which are not moved.
     #[serde(default, deserialize_with = "or_default")]
     pub everywhere: u64,
-    /// The reason why the most recent stuck pin cannot be moved.
+    /// The most recent reason why a pin could not be moved off the drained peer.
     #[serde(default, deserialize_with = "or_default")]
     pub reason: String,
 }

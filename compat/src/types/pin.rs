@@ -146,7 +146,8 @@ pub struct Pin {
     pub allocations: Option<Vec<PeerId>>,
     /// The depth to which the DAG is pinned.
     pub max_depth: PinDepth,
-    /// The related CID of a meta, cluster DAG or shard pin.
+    /// Links the pins of a sharded add: a meta pin and its cluster DAG pin refer to each other, and a shard refers to
+    /// the previous shard.
     pub reference: Option<Cid>,
     /// Time at which the pin was submitted.
     pub timestamp: Time,

@@ -327,8 +327,8 @@ impl PinQuery {
             .iter()
             .filter_map(|(key, value)| key.strip_prefix(META).map(|key| (key.to_owned(), value.to_owned())));
         let query = Self {
-            // The type filter is part of the cursor's checksum. On `GET /pins`, `filter` holds statuses, which select
-            // all types here.
+            // The pin type filter is parsed here because the cursor's checksum covers it. On `GET /pins`, `filter`
+            // names statuses instead of types, which selects all types.
             types: PinTypes::parse(query.get("filter")).unwrap_or(PinTypes::ALL),
             name: query.get("name").to_owned(),
             matching,
@@ -383,7 +383,7 @@ impl PinQuery {
         let has_time_bound = !self.after.is_zero() || !self.before.is_zero();
         match self.sort {
             Some(sort) => sort,
-            // Index entries with the same value are ordered by CID.
+            // An exact-value filter is served by an index in which entries with the same value are ordered by CID.
             None if self.finds_by_value() => PinSort::Cid,
             None if !self.name.is_empty() => PinSort::Name,
             None if has_time_bound => PinSort::Created,

@@ -6,7 +6,8 @@ use super::PeerId;
 use super::misc::or_default;
 use super::peer::{PeersJson, deserialize_peers};
 
-/// Why a peer retains a replica: too few of the allocated peers report the pin as `pinned`.
+/// The reason why a peer keeps a replica that is not allocated to it: too few of the allocated peers report the pin as
+/// `pinned`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Retention {
     /// How many allocated peers must report `pinned` before the replica is released.
@@ -21,7 +22,8 @@ pub struct Retention {
 }
 
 impl Retention {
-    /// Describes what the replica waits for. `name_of` gives the name under which a peer is shown.
+    /// Describes which allocated peers must pin the content before this peer removes its replica. `name_of` gives a
+    /// peer's display name.
     pub fn describe(&self, name_of: impl Fn(&PeerId) -> String) -> String {
         let Self { needed, confirmed, waiting_for } = self;
         let names: Vec<String> = waiting_for.iter().map(name_of).collect();

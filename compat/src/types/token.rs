@@ -13,7 +13,7 @@ pub const TOKEN_PREFIX: &str = "ipfsc_";
 /// Maximum length of a token name.
 const MAX_NAME_BYTES: usize = 64;
 
-/// The permissions of a token. Each scope includes the preceding ones.
+/// The permissions of a token. Each scope includes all narrower ones.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Scope {
@@ -119,9 +119,9 @@ pub fn token_id_of(secret: &str) -> Option<&str> {
 /// A request to create a scoped token.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TokenRequest {
-    /// See [`Token::name`].
+    /// The name under which the new token appears in logs and events.
     pub name: String,
-    /// See [`Token::scope`].
+    /// The permissions of the new token.
     pub scope: Scope,
     /// Lifetime of the token. With `None`, it is valid until revoked.
     pub expire_in: Option<Duration>,

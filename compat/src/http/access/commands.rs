@@ -15,7 +15,7 @@ use crate::types::Scope;
 const ACCESS_DENIED: &str = "Kubo RPC Access Denied: Please provide a valid authorization token as defined in the \
                              API.Authorizations configuration.";
 
-/// The commands of each scope, separated by spaces.
+/// The Kubo RPC commands that each token scope permits, separated by spaces.
 const COMMANDS: [(Scope, &str); 4] = [
     (
         Scope::Read,
@@ -52,8 +52,8 @@ pub fn command_scope(command: &str) -> Option<Scope> {
 
 /// Returns the permission that a Kubo RPC request requires. Undeclared paths require the `admin` scope.
 pub fn rpc_permission(request: &Request) -> Permission {
-    // Only a CORS preflight is public. Other OPTIONS requests are authorised, because a downstream proxy sends them to
-    // check its client's credentials.
+    // Only a CORS preflight needs no credentials. Other OPTIONS requests are checked, because an IPFS proxy in front of
+    // this server sends them to test its client's credentials.
     let has = |name| request.headers().contains_key(name);
     if request.method() == Method::OPTIONS
         && has(ORIGIN)

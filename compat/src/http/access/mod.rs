@@ -40,7 +40,7 @@ pub enum Caller {
     Anonymous,
     /// A user listed in `basic_auth_credentials`, authenticated by password or JWT.
     User(User),
-    /// The holder of a configured secret.
+    /// A caller that presented a secret from the API's configuration.
     Secret(Arc<Secret>),
     /// The holder of a scoped token.
     Token(Session),

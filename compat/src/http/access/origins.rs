@@ -38,7 +38,8 @@ pub(crate) fn is_cross_origin(headers: &HeaderMap) -> bool {
     if !headers.contains_key(ORIGIN) && !headers.contains_key("sec-fetch-site") {
         return false;
     }
-    // The probe request is a POST because `CsrfLayer` allows every GET, and the IPFS proxy accepts writes by GET.
+    // The headers are tested on a dummy POST request, because `CsrfLayer` allows every GET while the IPFS proxy accepts
+    // writes by GET.
     let mut probe = http::Request::new(());
     *probe.method_mut() = Method::POST;
     *probe.headers_mut() = headers.clone();

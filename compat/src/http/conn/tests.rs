@@ -375,7 +375,8 @@ async fn half_closed_client_gets_its_responses() {
 
 #[tokio::test]
 async fn response_continues_while_half_closed_client_reads() {
-    // The whole response takes longer than the grace period, but each pause between items is shorter.
+    // The whole response takes longer than the timeout for half-closed clients, but each pause between items is
+    // shorter.
     let options = ConnOptions { half_closed_grace: SHORT_TIMEOUT * 12, ..ConnOptions::default() };
     let response = half_closed("GET /slow HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n", options).await;
     assert!(response.contains("2\r\n4\n\r\n0\r\n"), "{response}");
@@ -395,10 +396,10 @@ async fn work_for_disconnected_client_ends_within_grace_period() {
             .expect("the connection ends")
             .unwrap()
             .unwrap();
-        // A half-closed client that only reads cannot keep the request alive either.
+        // The request must also time out if the client half-closes the connection and keeps reading.
         assert_eq!(half_closed(request, options).await, "");
     }
-    // A failed write ends the connection before the grace period expires.
+    // A failed write ends the connection before the timeout for half-closed clients expires.
     let (mut client, mut tasks) = connect(ConnOptions { half_closed_grace: TEST_TIMEOUT * 2, ..options });
     client.write_all(b"GET /slow HTTP/1.1\r\nHost: x\r\n\r\n").await.unwrap();
     drop(client);
