@@ -5,7 +5,8 @@
 //! backoff until the periodic rebroadcast takes over. A new subscriber gets the heads immediately.
 //!
 //! A Go peer that follows heads into compacted history waits two minutes for a deleted block, and merges nothing
-//! meanwhile. So while a new subscriber waits for a checkpoint, only new local writes are announced.
+//! meanwhile. So while a new subscriber waits for a checkpoint (DAG nodes that contain the whole pinset), heads are
+//! announced only after a local write.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -31,7 +32,8 @@ const FIRST_REPEAT: Duration = Duration::from_secs(1);
 /// Factor by which the delay grows with each repetition of an announcement.
 const BACKOFF_FACTOR: u32 = 4;
 
-/// Maximum number of announced heads remembered between rebroadcasts. Beyond it, some heads are announced redundantly.
+/// Maximum number of announced heads that are remembered between rebroadcasts, to avoid repeating them. Heads beyond
+/// this limit may be announced redundantly.
 const MAX_SEEN: usize = 10_000;
 
 /// Publishes a payload on the CRDT gossip topic without blocking.
@@ -54,7 +56,8 @@ pub(super) struct Announcer {
     /// Number of other peers subscribed to the gossip topic.
     pub(super) subscribers: watch::Receiver<usize>,
     pub(super) rebroadcast_interval: Duration,
-    /// Given the number of subscribers, returns whether a checkpoint is needed and a subscriber may be a Go peer.
+    /// Given the number of subscribers, returns whether one of them may be a Go peer that has to wait for a checkpoint,
+    /// the replacement for compacted history.
     pub(super) awaits_checkpoint: Box<dyn Fn(usize) -> bool + Send + Sync>,
     /// Maximum time for which announcements are held back after a peer subscribes.
     pub(super) max_hold: Duration,
@@ -81,8 +84,8 @@ impl Announcer {
                 },
                 () = tokio::time::sleep_until(schedule.next()) => {
                     if schedule.changed_at.is_some() {
-                        // The worker publishes heads before it counts new nodes, so this announcement covers all
-                        // counted nodes.
+                        // The worker updates the heads before it increments its counter of created DAG nodes, so the
+                        // heads that are read below include every counted node.
                         has_write |= self.n_created.has_changed().unwrap_or(true);
                         self.n_created.mark_unchanged();
                     }
@@ -147,7 +150,7 @@ struct Schedule {
     rebroadcast_interval: Duration,
     /// When to announce the heads after a change.
     changed_at: Option<Instant>,
-    /// When to repeat the last announcement, and the delay before the following repetition.
+    /// When to repeat the last announcement, and the backoff delay to use after that repetition.
     repeat: Option<(Instant, Duration)>,
     rebroadcast_at: Instant,
     /// When a change of the heads was last announced.

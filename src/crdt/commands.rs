@@ -22,11 +22,12 @@ pub(super) enum Cmd {
         survives_deletes: bool,
         respond_to: oneshot::Sender<Result<Vec<bool>, Error>>,
     },
-    /// Resolves a conflict between a conditional add and a concurrent write or delete ([`Event::Settle`]).
+    /// Resolves a conflict between a conditional add (such as a repair's rewrite of a pin) and a concurrent write or
+    /// delete of the key ([`Event::Settle`]).
     ResolveConflict { key: String, respond_to: oneshot::Sender<Result<(), Error>> },
     /// Commits the pending batch if it writes `key`, or unconditionally if `key` is `None`.
     Flush { key: Option<String>, respond_to: oneshot::Sender<Result<(), Error>> },
-    /// The batch with this deadline has reached its maximum age.
+    /// Signals that the pending batch, which this deadline identifies, has reached its maximum age.
     BatchAge(Instant),
     /// Performs history maintenance for the compaction policy.
     History(HistoryCmd),
@@ -43,12 +44,12 @@ pub(super) enum HistoryCmd {
     EnableCompaction,
     /// Deletes the blocks of the DAG nodes that already existed `n_kept` compaction rounds ago.
     Compact { n_kept: usize },
-    /// Writes a checkpoint, which replaces the deleted history for Go peers.
+    /// Writes a checkpoint: DAG nodes that contain the whole set and replace the deleted history for Go peers.
     Checkpoint,
-    /// Removes superseded adds ([`Event::Prune`]).
+    /// Removes superseded adds, the older versions of rewritten pins ([`Event::Prune`]).
     Prune(Plan),
-    /// Writes corrections for returning Go peers ([`Event::Reconcile`]). Old blocks are requested from `go_peers`
-    /// first.
+    /// Writes DAG nodes that correct the stale pins of Go peers which return after a compaction ([`Event::Reconcile`]).
+    /// The old blocks that this needs are requested from `go_peers` first.
     Reconcile { heads: Vec<Cid>, go_peers: Vec<PeerId> },
 }
 

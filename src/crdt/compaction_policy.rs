@@ -28,7 +28,7 @@ use super::trust::Trust;
 use super::{confirm, core};
 use crate::protocol::set_pb::PROTOCOL;
 
-/// Limits on the announcements remembered in one round: the number of peers, and the number of heads per peer.
+/// Maximum number of peers, and of heads per peer, whose announcements are remembered between two compaction rounds.
 const MAX_ANNOUNCERS: usize = 1024;
 const MAX_ANNOUNCED_HEADS: usize = 256;
 
@@ -41,7 +41,8 @@ const ROUNDS_KEPT: usize = 2;
 /// Key prefix in [`Table::Meta`] for members that were identified as Rust peers. The peer ID follows.
 const RUST_PEER_PREFIX: &[u8] = store::meta::CRDT_RUST_PEER_PREFIX;
 
-/// Free database pages are released to the file system once they reach the database size divided by this number.
+/// Free database pages are released to the file system once they make up at least 1/N of the database, where N is this
+/// constant.
 const MIN_FREE_DIVISOR: u64 = 4;
 
 /// Minimum amount of free database space that is worth releasing to the file system.
@@ -60,8 +61,8 @@ pub(super) struct CompactionPolicy {
     pub(super) announced: Arc<AnnouncedHeads>,
 }
 
-/// The heads that each peer announced since the last round. Untrusted peers are included, because a follower can also
-/// be a Go peer with an old datastore.
+/// The heads that each peer announced since the last compaction round. Untrusted peers are included, because a
+/// read-only follower can also be a Go peer whose stale pins need correcting.
 #[derive(Default)]
 pub(super) struct AnnouncedHeads(
     /// Locked by the gossip validator and once per compaction round; never held across an await.
@@ -80,15 +81,17 @@ impl AnnouncedHeads {
 /// State that the compaction policy carries from one round to the next.
 #[derive(Default)]
 struct RoundState {
-    /// Since when all members have been Rust peers.
+    /// The time since which all members have been Rust peers.
     rust_only_since: Option<Instant>,
-    /// Connected members that did not advertise the snapshot protocol in the last round.
+    /// Connected members that did not advertise the snapshot protocol in the last compaction round, and so may be Go
+    /// peers.
     without_protocol: Vec<PeerId>,
     /// The peer that was last logged as preventing compaction.
     logged: Option<PeerId>,
-    /// Where the search for superseded adds continues.
+    /// The position at which the next search for superseded adds (older versions of rewritten pins) resumes.
     cursor: Vec<u8>,
-    /// The pruning plan that all members confirmed in the last round. Their heads have had one round to arrive.
+    /// The plan for pruning superseded adds that all members confirmed in the previous compaction round. It runs one
+    /// round later, so that the heads which the members returned have time to be merged.
     confirmed: Option<Plan>,
 }
 
@@ -104,7 +107,8 @@ impl CompactionPolicy {
         })
     }
 
-    /// How long a new Go member waits for a checkpoint: two rounds after its first ping, and time for that ping.
+    /// Returns how long a new Go member may have to wait until a checkpoint is written for it: the time until its first
+    /// ping arrives, plus two compaction rounds.
     pub(super) fn checkpoint_delay(&self) -> Duration {
         self.config.check_interval.to_std().saturating_mul(2).saturating_add(FIRST_PING_TIMEOUT)
     }
@@ -127,7 +131,8 @@ impl CompactionPolicy {
         let live: Vec<PeerId> = (self.members)().into_iter().filter(|peer| *peer != self.me).collect();
         let (rust_peers, others): (Vec<_>, Vec<_>) =
             live.iter().copied().partition(|peer| self.network.speaks(peer, PROTOCOL));
-        // A peer advertises its protocols shortly after connecting, so it only counts as a Go peer in the second round.
+        // A peer advertises its protocols only shortly after connecting. So it counts as a Go peer only if it lacks the
+        // snapshot protocol in two consecutive compaction rounds.
         let connected = self.network.connected_peers();
         let without_protocol: Vec<_> =
             others.iter().copied().filter(|peer| connected.contains(peer)).collect();
@@ -153,8 +158,8 @@ impl CompactionPolicy {
             if is_compacted {
                 self.send(HistoryCmd::DisableCompaction).await;
             }
-            // Only the trusted Rust peer with the lowest ID writes checkpoints. Nodes of an untrusted peer would be
-            // ignored.
+            // Only the trusted Rust peer with the lowest ID writes checkpoints. The writer must be trusted, or the
+            // other peers would ignore its DAG nodes.
             if go_peers.is_empty()
                 || rust_peers.iter().any(|peer| *peer < self.me && self.trust.is_trusted(peer))
             {
@@ -181,8 +186,9 @@ impl CompactionPolicy {
         } else {
             self.send(HistoryCmd::Compact { n_kept: ROUNDS_KEPT }).await;
             self.release_free_space().await;
-            // A Go peer unpins at every tombstone, even if the pin has other adds. So pruning waits until blocks have
-            // been deleted: from then on, a Go peer that joins gets a checkpoint.
+            // Pruning writes tombstones, and a Go peer unpins at every tombstone even if the pin has other adds. So
+            // pruning waits until compaction has deleted blocks: a Go peer that joins after that reads a checkpoint
+            // instead of those tombstones.
             match confirmed {
                 Some(plan) => self.send(HistoryCmd::Prune(plan)).await,
                 None if needs_checkpoint => {
@@ -194,7 +200,8 @@ impl CompactionPolicy {
         Ok(())
     }
 
-    /// Finds superseded adds, and returns them if every trusted member confirms that it has merged them.
+    /// Finds superseded adds (older versions of rewritten pins), and returns them if every trusted member confirms that
+    /// it has merged them.
     async fn plan_pruning(
         &self,
         cursor: &mut Vec<u8>,
@@ -303,7 +310,7 @@ mod tests {
         assert_eq!(update_rust_members(&[], &[]), [unknown]);
         kv::write(&db, |t| members::remove(t, &unknown)).unwrap();
         assert_eq!(update_rust_members(&[], &[]), []);
-        // A Rust peer that was removed from the cluster may rejoin as a Go peer.
+        // Forget that a removed member was a Rust peer, because it may rejoin as a Go peer.
         kv::write(&db, |t| members::remove(t, &rust_peers)).unwrap();
         assert_eq!(update_rust_members(&[], &[]), []);
         remember(rust_peers);

@@ -18,7 +18,7 @@ use super::node_stream::{IO_TIMEOUT, answer_each, read_request};
 use super::trust::Trust;
 use crate::protocol::set_pb::CONFIRM_PROTOCOL;
 
-/// Maximum number of confirmation requests that wait to be served.
+/// Maximum number of queued requests in which other peers ask whether this peer has merged their heads.
 const MAX_QUEUED_REQUESTS: usize = 16;
 
 /// Limits on concurrently served confirmation requests. A peer sends at most one per compaction round.
@@ -52,8 +52,8 @@ async fn respond(mut stream: Stream, db: Db, commands: mpsc::Sender<Cmd>) -> io:
     let remote_heads = decode_heads(&request).map_err(io::Error::other)?;
     let mut heads = complete_heads(&db, remote_heads).await?;
     if !heads.is_empty() {
-        // A batched delete may predate the merge of the requested heads, so the heads in the response must include that
-        // delete.
+        // The pending batch may hold a delete from before the requested heads were merged. Commit the batch first, so
+        // that the heads in the response include that delete.
         let (respond_to, flushed) = oneshot::channel();
         let sent = commands.send(Cmd::Flush { key: None, respond_to }).await;
         sent.map_err(|_| io::Error::other("the peer is stopping"))?;

@@ -6,7 +6,7 @@ use wire::{key, pin_pb};
 
 use super::core::Change;
 
-/// Returns the additional event for a change that replaced a pin with one that has different allocations.
+/// Returns the event that is sent in addition to the pin event if a change gave an existing pin different allocations.
 pub(super) fn reallocated(change: &Change) -> Option<PinsetEvent> {
     let Change::Put { key, value, before: Some(before) } = change else { return None };
     let cid = key::to_cid(key.as_bytes())?;

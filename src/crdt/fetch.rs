@@ -51,14 +51,15 @@ const MAX_PREFETCHED_BYTES: usize = 16 << 20;
 /// How long prefetched nodes are kept once the fetcher is idle.
 const PREFETCH_TTL: Duration = Duration::from_secs(5);
 
-/// Initial byte limit of a node stream. It is small because a server whose traversal bypasses the heads in the request
-/// would otherwise send its whole history.
+/// Initial byte limit of a stream of DAG nodes. It is small because the server stops only at the heads that the request
+/// lists as known. If its traversal misses them, it sends old history up to this limit.
 const MIN_STREAM_BYTES: u64 = 64 << 10;
 
 /// Largest byte limit that is requested for one node stream.
 const MAX_STREAM_BYTES: u64 = 64 << 20;
 
-/// Factor by which the byte limit grows after a stream has filled at least half of its limit with new nodes.
+/// Factor by which the byte limit for streams of DAG nodes grows after a stream has filled at least half of its limit
+/// with new nodes.
 const STREAM_GROWTH: u64 = 8;
 
 /// Idle timeout of a node stream, and maximum wait for space in the prefetch buffer.
@@ -149,7 +150,7 @@ pub(super) struct Fetcher {
     limits: Limits,
     /// Locked briefly by the worker, the fetching task and its streams; never held across an await.
     state: Mutex<State>,
-    /// Wakes the fetching task when a request is queued or parked.
+    /// Wakes the fetching task when a request is queued, or starts waiting for an open stream to deliver its node.
     wanted: Notify,
     /// Wakes a stream that is waiting for space in the prefetch buffer.
     prefetch_consumed: Notify,
@@ -206,9 +207,9 @@ impl Queue {
 
 struct State {
     queue: Queue,
-    /// Nodes whose request is queued, running or parked.
+    /// DAG nodes whose fetch is queued, running, or waiting for an open stream.
     requested: HashSet<Cid>,
-    /// Requests that wait for an open stream to deliver their node, with the time at which they were parked.
+    /// Requests that wait for an open stream to deliver their node, with the time at which they started waiting.
     parked: HashMap<Cid, (Want, Instant)>,
     n_streams: usize,
     /// Byte limit for the next node stream.
@@ -323,7 +324,7 @@ impl Fetcher {
         self.lock().parked.values().map(|(_, since)| *since + self.limits.grace).min()
     }
 
-    /// Queues the parked requests whose grace period has expired.
+    /// Queues a separate fetch for each request that has waited too long for an open stream to deliver its node.
     fn unpark(&self) {
         let now = Instant::now();
         let mut state = self.lock();
@@ -362,7 +363,8 @@ impl Fetcher {
         loop {
             match exchange.block(want.cid, &want.likely).await {
                 Ok(data) => return Some(data),
-                // The network is stopping or cannot accept the request now. The retries end at the caller's timeout.
+                // The network is stopping or cannot accept the bitswap request now. Retry until the caller's timeout
+                // expires.
                 Err(cause) => debug!(target: "crdt", cid = %want.cid, "cannot fetch a block: {cause}"),
             }
             sleep(RETRY_DELAY).await;
@@ -374,7 +376,8 @@ impl Fetcher {
     }
 }
 
-/// A guard for an open node stream. Dropping the last guard queues all parked requests.
+/// A guard for an open stream of DAG nodes. Dropping the last guard queues a separate fetch for each request that was
+/// waiting for a stream.
 struct Streaming<'a> {
     fetcher: &'a Fetcher,
 }
@@ -401,7 +404,8 @@ impl<'a> Streaming<'a> {
         arrivals: &mpsc::Sender<Arrival>,
     ) -> Result<bool, String> {
         let idle_timeout = self.fetcher.limits.stream;
-        // If the node is merged and only its block is missing, its ancestors are merged too and would be discarded.
+        // If the node is already merged and only its block is missing, request no ancestors: they are merged too and
+        // would be discarded.
         let skips_ancestors = local_dag.is_processed(&want.cid);
         let max_bytes = if skips_ancestors { 0 } else { self.fetcher.lock().stream_bytes };
         let request = Request { want: want.cid, have: local_dag.have(), max_bytes };

@@ -92,7 +92,7 @@ const MAX_QUEUED_NODES: usize = 32;
 /// Maximum number of commands queued for the worker if batching is off. A full queue makes callers wait.
 const MAX_QUEUED_WRITES: usize = 1024;
 
-/// Maximum time to wait for the DAG walks to finish when checking whether this peer has caught up.
+/// Maximum time to wait for missing DAG nodes to be merged when checking whether this peer has caught up.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Maximum time to wait for the last writes during shutdown.
@@ -139,7 +139,7 @@ pub struct Crdt {
     digests: Arc<Digests>,
     /// Number of other peers subscribed to the cluster's gossip topic.
     subscribers: watch::Receiver<usize>,
-    /// Since when a DAG walk has been unfinished, or `None` if no ancestors are missing.
+    /// The time since which ancestors of announced heads have been missing, or `None` if none are missing.
     walking: watch::Receiver<Option<Instant>>,
     stopped: watch::Receiver<bool>,
 }
@@ -349,8 +349,8 @@ impl Consensus for Crdt {
 
     async fn edit(&self, replacement: Replacement) -> Result<bool, Error> {
         let expire_at = replacement.read.pin.options.expire_at;
-        // A member that has missed a change of the expiry may unpin at the old time, and only a plain add survives that
-        // delete.
+        // A member that has not seen the new expiry time may unpin at the old one. An edit that changes the expiry must
+        // therefore win over a concurrent delete.
         let survives_deletes = !expire_at.is_zero() && expire_at != replacement.pin.options.expire_at;
         let item = OwnedReplacement::from(replacement);
         check_size(&item.value)?;
@@ -440,7 +440,7 @@ impl Consensus for Crdt {
         if tokio::time::timeout(STOP_TIMEOUT, stopped.wait_for(|stopped| *stopped)).await.is_err() {
             return Err(Error::Message(format!("the last writes took longer than {STOP_TIMEOUT:?}")));
         }
-        // Writes that no other peer has fetched would be unavailable until this peer returns.
+        // Wait for other peers to fetch the last writes, which would otherwise be unavailable until this peer restarts.
         self.unfetched.wait(self.subscribers.clone()).await;
         Ok(())
     }

@@ -32,8 +32,8 @@ const UNTRUSTED_REQUESTS: Quota = Quota { per_peer: 2, total: 16 };
 /// Bytes of blocks that are read in one transaction and buffered until they are sent.
 const CHUNK_BYTES: usize = 256 * 1024;
 
-/// Maximum number of nodes that one response tracks, at about 100 bytes each. A client that needs more sends another
-/// request.
+/// Maximum number of visited DAG nodes that the server remembers for one response, at about 100 bytes each. A client
+/// that needs more nodes sends another request.
 const MAX_NODES: usize = 32 * 1024;
 
 /// Timeout for one read or write on a stream of the CRDT protocols.
@@ -155,8 +155,8 @@ impl Exchange for Network {
         let connected = self.connected_peers();
         let is_any = !likely.iter().any(|peer| connected.contains(peer));
         let candidates: &[PeerId] = if is_any { &connected } else { likely };
-        // Peers are tried one after another, so an unresponsive untrusted peer would delay the node. Bitswap still asks
-        // untrusted peers.
+        // Streams are only requested from trusted peers. Peers are tried one after another, so an unresponsive
+        // untrusted peer would delay the fetch. The bitswap fallback still asks untrusted peers.
         let is_streamer = |peer: &&PeerId| self.speaks(peer, PROTOCOL) && self.has_trusted_quota(peer);
         candidates.iter().filter(is_streamer).copied().collect()
     }

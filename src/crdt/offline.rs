@@ -70,7 +70,8 @@ pub fn replay(kv: &dyn Kv) -> Result<(), Error> {
     Ok(())
 }
 
-/// Deletes the pinset, its history and its index, and the stored members, move requests and tokens.
+/// Deletes the pinset, its history and its index. Also deletes the stored member list, requests to move pins, and
+/// tokens.
 pub fn clean(kv: &(impl Kv + ?Sized)) -> Result<(), Error> {
     Ok(kv::write(kv, |transaction| {
         members::clean(transaction)?;

@@ -26,15 +26,15 @@ const LOG_AGAIN_AFTER: Duration = Duration::from_secs(600);
 /// Maximum number of peers for which the time of the last error log is remembered.
 const MAX_LOGGED: usize = 1024;
 
-/// Delay before merging resumes after a round has failed.
+/// Delay before the worker resumes merging remote DAG nodes after a merge transaction has failed.
 pub(super) const STORE_RETRY_DELAY: Duration = Duration::from_secs(5);
 
 /// The worker's state for fetching and merging the DAG nodes of other peers.
 pub(super) struct Replication {
     pub(super) fetcher: Arc<Fetcher>,
     pub(super) recent: Arc<RecentHeads>,
-    /// Fetch results that did not fit into the last round. The worker receives no further results until these are
-    /// merged.
+    /// Fetch results that did not fit into the last merge transaction. The worker receives no further results until
+    /// these are merged.
     pub(super) backlog: VecDeque<Arrival>,
     /// For each announced head, the peers that probably have the head and its ancestors.
     holders: HashMap<Cid, Vec<PeerId>>,
@@ -152,7 +152,7 @@ impl LocalDag for RecentHeads {
     }
 }
 
-/// The replication input that the worker has received since its last round.
+/// The replication input that the worker has received since its last merge transaction.
 #[derive(Default)]
 pub(super) struct RemoteInput {
     pub(super) announced: Vec<Announced>,

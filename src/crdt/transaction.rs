@@ -17,7 +17,7 @@ pub(super) struct Committed {
     pub(super) made: Vec<Cid>,
     /// The reason and the number of items of each batch commit, for logging.
     pub(super) commits: Vec<(&'static str, usize)>,
-    /// Keys whose conditional add may conflict with a concurrent update.
+    /// Keys whose conditional add (such as a repair's rewrite of a pin) may conflict with a concurrent update.
     pub(super) unsettled: Vec<String>,
     /// For each conditional write command, which of its items were applied.
     pub(super) replaced: Vec<Vec<bool>>,

@@ -19,7 +19,8 @@ pub(super) struct Trust {
 
 /// The logging state of a peer whose updates are rejected.
 enum Untrusted {
-    /// The peer announced this head at this time, and the head was not merged locally.
+    /// The untrusted peer announced this head, which was not merged locally, at this time. If the head stays unmerged,
+    /// the peer probably wrote it.
     Announced(Cid, Instant),
     /// A warning about the peer has been logged.
     Logged,
@@ -31,8 +32,8 @@ const MAX_UNTRUSTED: usize = 1024;
 /// Maximum number of heads that are checked in an untrusted peer's announcement.
 const MAX_HEADS: usize = 64;
 
-/// If an untrusted peer's head has not arrived from a trusted peer within this time, the untrusted peer is logged as a
-/// writer.
+/// If a head that an untrusted peer announced has not arrived from a trusted peer within this time, a warning is logged
+/// that the untrusted peer is writing to the pinset.
 const LOG_AFTER: Duration = Duration::from_secs(60);
 
 impl Trust {

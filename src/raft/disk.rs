@@ -61,8 +61,8 @@ pub(super) struct QueuedWrite {
     sticky_error: StickyError,
 }
 
-/// The error of a failed asynchronous write. While it is set all writes fail, because they may depend on the lost
-/// write.
+/// The error of a failed asynchronous write. While this error is set, all writes fail, because they may depend on the
+/// lost write.
 type StickyError = Arc<Mutex<Option<String>>>;
 
 /// The storage of a Raft node: LMDB in production, a simulated disk in tests.
@@ -79,7 +79,8 @@ pub(super) trait Disk: Send + Sync + 'static {
     /// Runs a job that performs blocking I/O, such as a long read of the database.
     fn background(self: Arc<Self>, job: BlockingRead);
 
-    /// Whether [`Disk::background`] runs the job before it returns. In that case the job must not wait for the caller.
+    /// Whether [`Disk::background`] runs a job synchronously, before it returns. In that case the job must not wait for
+    /// the caller, or it would deadlock.
     fn is_inline(&self) -> bool {
         false
     }

@@ -26,7 +26,7 @@ use crate::protocol::{
     BatchId, ClusterIdentity, LogId, Member, StoredMembership, decode_log_id, encode_log_id,
 };
 
-/// Length of an incarnation id in bytes.
+/// Length in bytes of an incarnation id, the random id of a Raft data directory.
 const ID_BYTES: usize = 16;
 
 /// Prefix of a version 1.1.0 handshake. A length byte, the cluster identity and a version 1.0.0 handshake follow.
@@ -69,7 +69,8 @@ pub(super) struct IncarnationGate {
 
 #[derive(Default)]
 struct Registry {
-    /// The incarnation on record for each other peer. [`IncarnationGate::update_membership`] persists new records.
+    /// The incarnation (data directory id) on record for each other peer. [`IncarnationGate::update_membership`]
+    /// persists new records.
     incarnations: HashMap<PeerId, IncarnationRecord>,
     /// The log id of the latest membership. `is_member` says whether that membership includes this node.
     membership_at: Option<LogId>,
@@ -90,7 +91,8 @@ impl Registry {
 
     fn check_cluster(&mut self, peer: &PeerId, handshake: &Handshake<'_>) -> Result<(), String> {
         let own = self.cluster().ok_or(NO_CLUSTER)?;
-        // A version 1.0.0 handshake has no origin, and has the cluster id only after the first membership change.
+        // A version 1.0.0 handshake lacks the digest of the cluster's initial state (its origin). It includes the
+        // cluster id only after the first membership change.
         let theirs = handshake
             .cluster
             .unwrap_or(ClusterIdentity { id: handshake.membership.map(|(id, _)| id), ..own });
@@ -111,12 +113,15 @@ const NO_CLUSTER: &str = "this peer has not chosen a cluster yet";
 
 struct IncarnationRecord {
     incarnation: Vec<u8>,
-    /// The membership with which this incarnation replaced an earlier one, if that happened since this node started.
+    /// The log id of the membership that this incarnation presented when it replaced the peer's earlier one. It is
+    /// `None` if no replacement happened since this node started.
     since: Option<LogId>,
-    /// The latest membership under which this incarnation was seen. A successor must present a later membership.
+    /// The log id of the latest membership under which this incarnation was seen. A new incarnation of the same peer
+    /// must present a later one to be admitted.
     seen_at: Option<LogId>,
     is_persisted: bool,
-    /// The last conflicting incarnation id that used this peer id. It is remembered so that it is logged only once.
+    /// The last refused incarnation id that tried to use this peer id. It is remembered so that the refusal is logged
+    /// only once.
     conflicting_id: Option<Vec<u8>>,
 }
 
@@ -190,7 +195,8 @@ impl IncarnationGate {
             handshake = [&IDENTITY_PREFIX[..], &[identity.len() as u8], &identity].concat();
         }
         handshake.extend_from_slice(&self.id);
-        // The membership at index 0 proves nothing, because any empty directory can write its own first entry.
+        // The initial membership (log index 0) is not sent. It does not prove that a leader admitted this node, because
+        // any peer with an empty directory can write that entry itself.
         let membership_at = registry.membership_at.filter(|at| registry.is_member && at.index > 0);
         if let (Some(cluster_id), Some(membership_at)) = (registry.cluster_id, membership_at) {
             handshake.extend_from_slice(&cluster_id);
@@ -199,8 +205,8 @@ impl IncarnationGate {
         Ok(handshake)
     }
 
-    /// Checks a peer's handshake. The peer must belong to this cluster, and must be the incarnation on record or a
-    /// valid successor.
+    /// Checks a peer's handshake. The peer must belong to this cluster. It must also present the incarnation (data
+    /// directory id) on record, or a new one that a leader has admitted since.
     pub(super) fn admit(&self, peer: &PeerId, handshake: &[u8]) -> Result<(), String> {
         let parsed = parse_handshake(handshake).ok_or_else(|| format!("{peer} does not say who it is"))?;
         let mut registry = self.lock();
@@ -227,8 +233,8 @@ impl IncarnationGate {
             }
             return Ok(());
         }
-        // A successor may itself have missed the latest membership change, so it only has to be newer than the old
-        // incarnation.
+        // A peer that rejoined with a new data directory may itself have missed the latest membership change. So its
+        // membership only has to be newer than the last one under which its old directory was seen.
         let is_successor = member.seen_at.is_some() && membership_at > member.seen_at;
         if (is_successor || membership_at >= *local_membership_at) && membership_at > member.since {
             info!(target: "raft", "{peer} has left the cluster and come back with a new folder");
@@ -252,7 +258,7 @@ impl IncarnationGate {
         Err(refusal)
     }
 
-    /// Whether an incarnation is on record for `peer`, in memory or on disk.
+    /// Whether an incarnation (data directory id) is on record for `peer`, in memory or on disk.
     pub(super) fn has_record(&self, peer: &PeerId) -> bool {
         let stored = || kv::read(self.disk.kv(), |view| schema::incarnation_of(view, &peer.to_bytes()));
         self.lock().incarnations.contains_key(peer)
@@ -335,7 +341,8 @@ mod tests {
         gate.admit(&other, &handshake(1, 10)).unwrap();
         gate.update_membership(&members(10), &writes).await.unwrap();
 
-        // A snapshot has moved this node past the other member's removal, its return at index 35, and one more change.
+        // This node has caught up through a snapshot, so it never saw the other member being removed and added again
+        // (at index 35). One more membership change followed.
         let gate = started(45).await;
         assert!(
             gate.admit(&other, &[3; ID_BYTES]).is_err(),

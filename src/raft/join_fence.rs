@@ -30,10 +30,12 @@ use super::restart::EngineDeps;
 use super::schema;
 use crate::protocol::{LogId, Reply, Request, Vote};
 
-/// Backoff after a failed attempt to establish the minimum log id, because a leader retries a rejected request at once.
+/// Backoff after a failed attempt to learn the minimum log id that leaders and candidates must reach. Without it, a
+/// leader's immediate retries would cause a busy loop.
 const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 
-/// The role of the peer whose request makes this node establish its minimum log id.
+/// The role of the peer whose request makes an empty node find out which log position it must require of leaders and
+/// candidates.
 #[derive(Clone, Copy)]
 enum Sender {
     Leader(Vote),
@@ -44,7 +46,7 @@ enum Sender {
 /// Keeps a node that started without a log from forming a quorum with stale members.
 pub(super) struct JoinFence {
     min_log_id: OnceLock<LogId>,
-    /// Allows one attempt at a time to establish the minimum log id.
+    /// Allows one attempt at a time to learn the minimum log id that leaders and candidates must reach.
     search: Semaphore,
     /// The other peers in `init_peerset`.
     founders: BTreeSet<PeerId>,
@@ -56,8 +58,8 @@ pub(super) struct JoinFence {
 }
 
 impl JoinFence {
-    /// Loads the minimum log id. A log without a stored minimum is unrestricted. A node without a log has to establish
-    /// the minimum again.
+    /// Loads the minimum log id that leaders and candidates must reach to get this node's support. If there is a log
+    /// but no stored minimum, nothing is restricted. A node without a log has to learn the minimum from its peers.
     pub(super) fn open(deps: &EngineDeps, config: &config::Raft) -> Result<Self, store::Error> {
         let min_log_id = kv::read(deps.disk.kv(), |view| match schema::last(view)? {
             Some(_) => Ok::<_, store::Error>(OnceLock::from(schema::min_log_id(view)?.unwrap_or_default())),
@@ -74,7 +76,8 @@ impl JoinFence {
         })
     }
 
-    /// Whether the minimum log id is established and a log that ends with `last` reaches it.
+    /// Whether this node knows the minimum log id that it requires of candidates, and a log that ends with `last`
+    /// reaches that id.
     pub(super) fn is_reached_by(&self, last: Option<LogId>) -> bool {
         self.min_log_id.get().is_some_and(|min_log_id| last.unwrap_or_default() >= *min_log_id)
     }
@@ -85,8 +88,8 @@ impl JoinFence {
         self.min_log_id.get().is_some_and(|min_log_id| leader.leader_id >= min_log_id.leader_id)
     }
 
-    /// Whether this node may vote for a candidate whose log ends with `last`. A request without `last` is only a status
-    /// query, and does not trigger an attempt to establish the minimum log id.
+    /// Whether this node may vote for a candidate whose log ends with `last`. A request without `last` is only a
+    /// liveness check, and does not make this node ask its peers for the minimum log id that candidates must reach.
     pub(super) async fn may_support(&self, candidate: PeerId, last: Option<LogId>) -> bool {
         if let Some(last) = last {
             self.establish_min_log_id(candidate, Sender::Candidate(last)).await;
@@ -98,8 +101,8 @@ impl JoinFence {
         if self.min_log_id.get().is_some() {
             return;
         }
-        // Wait for the permit instead of giving up, or frequent requests from a stale peer could starve the real
-        // leader.
+        // If another attempt to learn the minimum log id is running, wait for it instead of giving up. Otherwise
+        // frequent requests from a stale peer could starve the real leader.
         let Ok(Ok(_permit)) = tokio::time::timeout(self.request_timeout, self.search.acquire()).await else {
             return;
         };
@@ -133,15 +136,17 @@ impl JoinFence {
     /// Returns the leader's read index as a log id, if a quorum confirms the leader now.
     async fn confirmed_read_index(&self, leader: PeerId, vote: Vote) -> Option<LogId> {
         let Ok(Reply::Index(index)) = self.call(leader, Request::ReadIndex).await else { return None };
-        // The read index belongs to the term of `vote` only if that term is still current. A request for the lowest
-        // possible vote is always rejected, and the rejection reveals the leader's current vote.
+        // The read index has no term, and belongs to the term of `vote` only if that term is still current. To check
+        // that, send a request with the lowest possible vote: the leader always rejects it, and the rejection reveals
+        // its current vote.
         let present = self.call(leader, Request::Vote { vote: Vote::default(), last: None }).await;
         let is_same_term =
             matches!(present, Ok(Reply::Voted { vote: now, .. }) if now.leader_id == vote.leader_id);
         is_same_term.then(|| LogId::new(vote.leader_id, index))
     }
 
-    /// Whether `from` lists this node in the initial membership, and all other founders report no later membership.
+    /// Whether this node is a founding member: `from` lists it in the initial membership, and all other peers of
+    /// `init_peerset` report that the membership has never changed.
     async fn is_founder(&self, from: PeerId) -> bool {
         let probe = |peer| self.call(peer, Request::Probe { last: None });
         if !matches!(probe(from).await, Ok(Reply::Probed { is_member: true, known_by: 0, .. })) {

@@ -56,19 +56,19 @@ impl DeliveryError {
     }
 }
 
-/// Lets concurrent read barriers share one ReadIndex round trip. A barrier may use the result of any round that started
-/// after the barrier did.
+/// Lets concurrent linearizable reads share one ReadIndex request to the leader. A read may use the result of any
+/// request that started after the read did.
 pub(super) struct ReadBarrier {
-    /// Allows one ReadIndex round at a time.
+    /// Allows one ReadIndex request to the leader at a time.
     round_permit: Semaphore,
-    /// The round counters. The lock is never held across an await.
+    /// Counters of the started and the successful ReadIndex requests. The lock is never held across an await.
     rounds: Mutex<ReadRounds>,
 }
 
 #[derive(Default, Clone, Copy)]
 struct ReadRounds {
     n_started: u64,
-    /// The number of the last successful ReadIndex round. `index` is the commit index that this round returned.
+    /// The sequence number of the last successful ReadIndex request. `index` is the commit index that it returned.
     confirmed: u64,
     index: u64,
 }

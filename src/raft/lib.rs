@@ -126,7 +126,8 @@ pub struct Raft {
     removed: watch::Receiver<bool>,
     wait_for_leader: Duration,
     tasks: Tasks,
-    /// The start-up decision. It is unset in simulations, which have no libp2p network.
+    /// The start-up decision to found, join or resume a cluster. It is unset in simulations, which have no libp2p
+    /// network.
     startup: OnceLock<Startup>,
 }
 
@@ -413,7 +414,8 @@ async fn bootstrap_log(
 /// Log compaction. Every `snapshot_interval`, if `snapshot_threshold` entries were applied since the last snapshot,
 /// deletes the applied entries except for the last `trailing_logs`.
 async fn compact_log(local: Arc<RaftNode>, config: config::Raft) {
-    // The snapshot threshold counts from this start, so the first pass purges entries left by the previous run.
+    // `snapshot_threshold` only counts entries applied since this process started, so the first pass purges the entries
+    // that the previous run left in the log.
     let mut is_first = true;
     loop {
         let metrics = local.metrics();

@@ -105,12 +105,12 @@ impl RaftNode {
             (true, true) if voters.len() == 1 => Err(Reply::Failed(ONLY_MEMBER.into())),
             (true, true) => self.remove(member).await,
             (true, false) if is_known => self.change(ChangeMembers::RemoveNodes([member].into())).await,
-            // The peer is not a member here, but it may delete its state on this reply. Confirm first that its removal
-            // by an earlier leader is committed.
+            // The peer to remove is already absent from this leader's membership. It may delete its state when it gets
+            // the reply, so confirm first that its removal by an earlier leader is committed.
             (true, false) => {
                 self.engine().ensure_linearizable().await.map(drop).map_err(|_| Reply::NotLeader(None))
             }
-            // A voter that has lost its state must be removed before its new incarnation can be added.
+            // A voter that has lost its data directory must be removed before it can be added again with its new one.
             (false, true) if voters.len() > 1 && self.has_lost_its_state(&member).await => {
                 self.remove(member).await?;
                 self.add(member).await
@@ -128,8 +128,9 @@ impl RaftNode {
         }
     }
 
-    /// Whether a joining peer has another incarnation id than the one on record. Only a new handshake reveals the id,
-    /// so this probes the peer until any stream from before its restart has failed and been replaced.
+    /// Whether a joining peer has lost its data directory, which shows as an incarnation id other than the one on
+    /// record. Only a new handshake reveals the id, so this probes the peer until any stream from before its restart
+    /// has failed and been replaced.
     async fn has_lost_its_state(&self, member: &Member) -> bool {
         let pending = async {
             while !self.gate.has_conflicting_incarnation(&member.0) {
@@ -150,14 +151,14 @@ impl RaftNode {
         Ok(())
     }
 
-    /// Commits an entry that makes all members drop their record of `member`'s incarnation, so that the peer id can be
-    /// reused.
+    /// Commits an entry that makes all members forget `member`'s incarnation (data directory id), so that the peer id
+    /// can rejoin with a new directory.
     async fn forget(&self, member: &Member) {
         let mut batch = BatchWriter::default();
         batch.push(&EncodedChange::forget(&member.0));
         let batch = batch.finish(&rng::bytes(), self.contact.committed().max(*self.applied.borrow()));
-        // The write fails if the leader has just removed itself. The failure is ignored, and the old record then
-        // remains.
+        // The write fails if the leader has just removed itself. The failure is ignored, and the members then keep the
+        // removed peer's data directory id on record.
         let _ = self.engine().client_write(batch).await;
     }
 
@@ -185,8 +186,8 @@ impl RaftNode {
         let _ = caught_up.await;
     }
 
-    /// Waits briefly until a joining peer is reachable. Its address may still be on the way from the member that it
-    /// contacted.
+    /// Waits briefly until a joining peer is reachable. If the peer asked another member to add it, that member may not
+    /// have forwarded the peer's address yet.
     async fn wait_until_reachable(&self, member: &Member) -> Result<(), Reply> {
         let started_at = Instant::now();
         loop {

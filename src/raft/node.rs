@@ -24,10 +24,11 @@ use super::types::{Applied, Engine, Metrics};
 use super::unstable_log::UnstableLog;
 use crate::protocol::{Batch, LogId, Member, Reply, Request, SnapshotHeader, Vote};
 
-/// Error text for a batch that is older than the duplicate detection window.
+/// Error text for a batch of writes that is so old that the state machine can no longer tell whether it is a duplicate.
 const TOO_OLD: &str = "the write is too old: whether it took effect is not known any more";
 
-/// Error text for a leader's request that the join fence rejects.
+/// Error text for a leader's request that a node without a log rejects, because it cannot confirm that the leader is
+/// current.
 const UNCONFIRMED: &str = "this peer is new, and no majority has confirmed that leader";
 
 /// Maximum number of batches that the leader replicates concurrently. Further proposals wait.
@@ -295,8 +296,9 @@ impl RaftNode {
         }
     }
 
-    /// Handles a pre-vote request. The pre-vote is granted if this node has no live leader, the candidate's log is at
-    /// least as up to date as the local log, and the join fence allows it.
+    /// Handles a pre-vote request. The pre-vote is granted if this node has no live leader and the candidate's log is
+    /// at least as up to date as the local log. A node that started without a log also requires the candidate to have
+    /// reached a minimum log id.
     async fn on_probe(&self, from: PeerId, last: Option<LogId>) -> Reply {
         let may_support = self.join_fence.may_support(from, last).await;
         let metrics = self.metrics();

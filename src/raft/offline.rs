@@ -17,8 +17,8 @@ use super::identity::OriginDigest;
 use super::schema;
 use crate::protocol::{ClusterIdentity, LogId, Member, Membership, StoredMembership};
 
-/// Returns the log id of an imported pinset. As in the Go implementation, it is later than the first entry of a new
-/// log.
+/// Returns the log id that an imported pinset is given. As in the Go implementation, it is later than the first entry
+/// of a new log.
 pub(super) fn imported_at() -> LogId {
     LogId::new(CommittedLeaderId::new(1, Member::default()), 2)
 }
@@ -39,7 +39,7 @@ impl RaftDirectory {
         move |cause| message(format!("{}: {cause}", self.path.display()))
     }
 
-    /// Opens the Raft database at `path`. An error names the setting that chooses the path.
+    /// Opens the Raft database at `path`. The error message names the configuration setting for that path.
     pub fn open(path: &Path, map_size_bytes: u64) -> Result<Db, store::Error> {
         let opened = Db::open(path, map_size_bytes);
         opened.map_err(|cause| cause.set_by("consensus.raft.data_folder", "CLUSTER_RAFT_DATAFOLDER"))
@@ -79,8 +79,8 @@ impl RaftDirectory {
         }
     }
 
-    /// Saves the state as the newest backup unless it is empty. Returns the directory, whose state may then be
-    /// replaced.
+    /// Copies the Raft state to the newest backup, unless the state is empty. Returns the data directory, in which the
+    /// caller may then replace the state.
     fn back_up(&self, condition: Condition) -> Result<DataDirectory, Error> {
         let directory = DataDirectory::raft(&self.path).map_err(self.failed())?;
         if condition != Condition::Empty {
@@ -102,7 +102,8 @@ impl RaftDirectory {
         Ok(state.0.map(|_| state.1))
     }
 
-    /// Copies the pending unpins and the list of former pins from the old database into `next`.
+    /// Copies the unpins that IPFS has not performed yet, and the list of former pins that IPFS may still hold, from
+    /// the old database into `next`.
     fn carry_over(&self, next: &Db) -> Result<(), Error> {
         let old = Self::open(&self.path, self.map_size_bytes)?;
         outbox::enqueue_unpins(next, &outbox::unpins(&old)?)?;
@@ -188,7 +189,8 @@ fn fill<E: std::fmt::Display>(
 ) -> Result<u64, Error> {
     let (mut sorted, n_pins) = import::sort_pins(pins, overrides, scratch)?;
     let mut digest = OriginDigest::new(&voters);
-    // This marker gives even an empty import a different origin from a cluster founded by the same members.
+    // Add a marker to the digest that identifies the new cluster, so that even an empty import differs from a cluster
+    // founded by the same members.
     digest.add(b"import");
     while !kv::write(db, |t| write_some(&mut sorted, &mut digest, t))? {}
     kv::write(db, |t| {

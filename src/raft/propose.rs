@@ -38,8 +38,9 @@ const MAX_BATCHES: u32 = 3;
 /// fsyncs on all members. The limit bounds the delay that a slow link or a failed leader adds.
 const MAX_BATCH_DELAY: Duration = Duration::from_millis(50);
 
-/// A batch lingers for up to the previous batch's latency divided by this number, until it has as many writes as that
-/// batch. The callers of a batch tend to return together, and otherwise the first of them would be sent alone.
+/// A batch waits for more writes until it is as large as the previous batch, but at most for that batch's latency
+/// divided by this number. The callers of one batch tend to send their next writes together, and otherwise the first of
+/// those writes would be sent alone.
 const LINGER_DIVISOR: u32 = 8;
 
 /// Maximum size of one encoded write, which equals the size limit of RPC calls between peers.
@@ -49,8 +50,8 @@ pub(super) const MAX_WRITE_BYTES: usize = 4 << 20;
 struct QueuedWrite {
     change: EncodedChange,
     deadline: Instant,
-    /// Whether the write has been claimed by whichever comes first: the batch that takes the write, or the caller that
-    /// withdraws it.
+    /// Set by whichever comes first: the batch that takes this write from the queue, or the caller that withdraws it
+    /// after a timeout.
     is_claimed: Arc<AtomicBool>,
     /// Receives the index of the log entry that contains the write.
     respond_to: oneshot::Sender<Result<u64, DeliveryError>>,
@@ -69,8 +70,8 @@ struct Batches {
     permits: Arc<Semaphore>,
     /// The highest log index at which a batch from this node was committed.
     last_index: AtomicU64,
-    /// The number of batches that failed after being sent. `n_decided` counts those whose outcome has since become
-    /// final.
+    /// The number of batches that failed after being sent, and so may still be committed. `n_decided` counts those that
+    /// have since been committed or can no longer be.
     n_in_doubt: AtomicU64,
     n_decided: AtomicU64,
     /// Allows one caller at a time to resolve the batches whose outcome is unknown.

@@ -35,8 +35,9 @@ impl LeaderClient {
             other => return Err(Error::in_doubt(&format!("unexpected reply {other:?}"))),
         };
         operation::note_quorum(true);
-        // The reply has no log index to wait for, so a follower needs a read barrier. A barrier is also needed if
-        // nothing was replaced, because then no quorum has confirmed the leader.
+        // The reply has no log index to wait for, so a follower catches up through a linearizable read (ReadIndex).
+        // That is also needed if nothing was replaced, because then no quorum has confirmed that the leader compared
+        // against a current pinset.
         let is_committed = replaced.contains(&true);
         if leader != self.local.peer || !is_committed {
             let error = if is_committed { Error::not_visible } else { Error::in_doubt };

@@ -41,8 +41,8 @@ pub(super) struct EngineDeps {
     pub(super) transport: Arc<dyn Transport>,
     pub(super) disk_stall_timeout: Duration,
     pub(super) max_entries: usize,
-    /// Cloned into each of openraft's tasks. A panic there stops the peer, because the Raft state can no longer be
-    /// trusted.
+    /// A handle that is cloned into each of openraft's tasks, so that a panic in one of them stops the peer. After such
+    /// a panic, the Raft state can no longer be trusted.
     pub(super) panic_guard: PanicGuard,
 }
 

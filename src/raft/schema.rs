@@ -29,19 +29,23 @@ const MEMBERS_AT: &[u8] = b"members at";
 const CLUSTER_ID: &[u8] = b"first";
 /// Key of the cluster identity as it was known when this directory was founded, imported or joined.
 const CLUSTER: &[u8] = b"cluster";
-/// Key of the generation number. If `raft-member.json` has a higher number, this directory is an older copy.
+/// Key of the generation number, a counter that is also stored in `raft-member.json`. If that file has a higher number,
+/// this directory was restored from an older copy.
 const GENERATION: &[u8] = b"generation";
 /// Key of the header of the snapshot that is being installed. The key exists only during installation.
 const INSTALLING: &[u8] = b"installing";
-/// Key prefix, followed by a member's peer id, of the incarnation id on record for that member.
+/// Key prefix, followed by a member's peer id, of the incarnation (data directory id) on record for that member.
 const INCARNATION_OF: &[u8] = b"folder of ";
-/// Key prefix, followed by an incarnation id, of the latest membership under which that incarnation was seen.
+/// Key prefix, followed by the id of a member's data directory (its incarnation), of the latest membership under which
+/// that directory was seen.
 const SEEN_AT: &[u8] = b"seen at ";
-/// Key of the minimum log id that the [join fence](super::join_fence) enforces.
+/// Key of the minimum log id that leaders and candidates must reach to get this node's support ([join
+/// fence](super::join_fence)).
 const MIN_LOG_ID: &[u8] = b"floor";
 /// Key of the temporary row that tests whether the disk accepts writes again.
 const TEST_WRITE: &[u8] = b"trial";
-/// Key of this directory's incarnation id. [`OWNER`] holds the id of the peer that the directory belongs to.
+/// Key of this data directory's random id (its incarnation id). [`OWNER`] holds the id of the peer that the directory
+/// belongs to.
 const INCARNATION: &[u8] = b"folder";
 const OWNER: &[u8] = b"owner";
 
@@ -204,7 +208,7 @@ pub(super) fn put_test_write(t: &mut dyn KvWrite, is_on_disk: bool) -> Result<()
     }
 }
 
-/// Reads the incarnation id of this data directory.
+/// Reads the random id of this data directory (its incarnation id).
 pub(super) fn incarnation(view: &dyn KvRead) -> Result<Option<Vec<u8>>, Error> {
     Ok(view.get(Table::RaftState, INCARNATION)?.map(<[u8]>::to_vec))
 }
@@ -223,7 +227,7 @@ fn incarnation_key(peer: &[u8]) -> Vec<u8> {
     [INCARNATION_OF, peer].concat()
 }
 
-/// Reads the incarnation id that is on record for another member.
+/// Reads the incarnation (data directory id) that is on record for another member.
 pub(super) fn incarnation_of(view: &dyn KvRead, peer: &[u8]) -> Result<Option<Vec<u8>>, Error> {
     Ok(view.get(Table::RaftState, &incarnation_key(peer))?.map(<[u8]>::to_vec))
 }

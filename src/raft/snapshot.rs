@@ -147,7 +147,8 @@ pub(super) async fn capture(disk: &Arc<dyn Disk>) -> Result<(Metadata, SnapshotB
     let (send_metadata, metadata) = oneshot::channel();
     let (respond_to, written) = oneshot::channel();
     if disk.is_inline() {
-        // An inline job runs before the caller can request the pins, so request them in advance.
+        // If the export job runs synchronously, the caller has no chance to request the pins while it runs. So request
+        // them in advance.
         let _ = start.send(());
     }
     let directory = disk.directory();

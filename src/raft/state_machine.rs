@@ -60,7 +60,8 @@ impl RecentBatches {
         Self { ids: recent.iter().map(|(_, id)| *id).collect(), by_index: recent.into() }
     }
 
-    /// Decides whether the batch at `index` is applied, and records its id if so.
+    /// Decides whether to apply the batch at `index` or to skip it as a possible duplicate. Records the id of a batch
+    /// that is applied.
     fn classify(&mut self, index: u64, id: BatchId, base: u64) -> Verdict {
         if self.ids.contains(&id) {
             return Verdict::Duplicate;
@@ -159,7 +160,7 @@ impl StateMachine {
         }
     }
 
-    /// Runs a snapshot merge to completion, one transaction per step.
+    /// Merges a received snapshot into the pinset, in as many transactions as necessary.
     async fn merge(&self, merge: &Arc<Mutex<Merge>>) -> Result<(), Error> {
         while !merge.lock().is_done {
             let step = Arc::clone(merge);

@@ -114,8 +114,8 @@ async fn data_directory_reopens_only_for_its_owner() {
     member.stop().await;
 }
 
-/// Creates a gate on a new data directory. `cluster_and_index` gives the byte that fills the cluster id, and the
-/// membership's log index.
+/// Creates an `IncarnationGate`, which admits or refuses peers, on a new data directory. `cluster_and_index` gives the
+/// byte that fills the cluster id, and the membership's log index.
 async fn gate(
     peer: PeerId,
     tasks: &Tasks,
@@ -146,7 +146,8 @@ async fn new_incarnation_is_admitted_only_with_a_later_membership() {
     let (_b, old) = gate(rejoined, &tasks, Some((1, 5)), &both).await;
     let admits = |other: &IncarnationGate| here.admit(&rejoined, &other.handshake(true).unwrap());
     admits(&old).unwrap();
-    // A new incarnation without a later membership has lost its directory and has not been added again yet.
+    // A peer that presents a new data directory id but no later membership has lost its state and has not been added
+    // again yet.
     for cluster_and_index in [None, Some((1, 0)), Some((1, 4))] {
         let (_c, lost) = gate(rejoined, &tasks, cluster_and_index, &both).await;
         let refusal = admits(&lost).unwrap_err();

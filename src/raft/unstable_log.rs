@@ -90,7 +90,8 @@ impl UnstableLog {
         let Some(first) = entries.first().map(|entry| entry.log_id.index) else { return };
         let mut state = self.state.lock();
         if state.entries.back().is_some_and(|last| last.log_id.index + 1 != first) {
-            // The log continues after an installed snapshot, so the cached entries are obsolete.
+            // The new entries do not follow the cached ones, because a snapshot was installed in between. The cached
+            // entries are obsolete.
             state.entries.clear();
             state.n_bytes = 0;
         }

@@ -14,14 +14,15 @@ use wire::key::encode_key;
 use super::{Error, Row, causal_context, keys};
 pub use crate::protocol::set_pb::Add;
 
-/// An add whose content is borrowed from the store or from a frame, so that listing the adds of a key copies no values.
+/// An add (one write of a key) whose value is borrowed from the database or from a snapshot frame, so that listing the
+/// adds of a key copies no values.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct AddRef<'a> {
     /// Multihash of the node that added the key.
     pub(super) node: Vec<u8>,
     pub(super) priority: u64,
     pub(super) value: &'a [u8],
-    /// For a conditional add, the id of the add that it replaces.
+    /// For a conditional add (a write that replaces an earlier add, as in a repair), the id of the replaced add.
     pub(super) stands_for: Option<&'a str>,
 }
 
@@ -85,7 +86,8 @@ impl<'a> AddRef<'a> {
     }
 }
 
-/// Reads the add that is identified by a stored key-id pair. Returns `None` if the id does not name a DAG node.
+/// Reads the add that a database key (set key and add id) identifies. Returns `None` if the id does not name a DAG
+/// node.
 pub(super) fn read<'a>(
     key: &str,
     pair: &[u8],
@@ -109,7 +111,7 @@ pub(super) fn read<'a>(
     }
 }
 
-/// Returns the live adds of a key.
+/// Returns the adds of a key that have not been tombstoned.
 pub(super) fn live<'a>(key: &str, view: &'a dyn KvRead) -> Result<Vec<AddRef<'a>>, Error> {
     let prefix = keys::pair_prefix(key);
     let mut found = Vec::new();
@@ -132,7 +134,8 @@ pub(super) fn best<'a, 'b>(adds: impl IntoIterator<Item = &'b AddRef<'a>>) -> Op
     adds.into_iter().max_by_key(|add| add.rank())
 }
 
-/// Returns the key-id pairs of all recorded adds of a key, including tombstoned adds and the inline add of its row.
+/// Returns the database keys (set key and add id) of all recorded adds of a key. This includes tombstoned adds, and the
+/// add that is stored inline with the key's current value.
 pub(super) fn recorded_pairs(key: &str, prefix: &[u8], view: &dyn KvRead) -> Result<Vec<Vec<u8>>, Error> {
     let mut pairs = Vec::new();
     view.scan(Table::Adds, prefix, None, &mut |pair, _| {
@@ -150,7 +153,7 @@ pub(super) fn recorded_pairs(key: &str, prefix: &[u8], view: &dyn KvRead) -> Res
     Ok(pairs)
 }
 
-/// Returns the key-id pairs of the adds of a key that are not tombstoned.
+/// Returns the database keys (set key and add id) of the adds of a key that are not tombstoned.
 pub(super) fn live_pairs(key: &str, prefix: &[u8], view: &dyn KvRead) -> Result<Vec<Vec<u8>>, Error> {
     let mut live = Vec::new();
     for pair in recorded_pairs(key, prefix, view)? {
@@ -161,8 +164,8 @@ pub(super) fn live_pairs(key: &str, prefix: &[u8], view: &dyn KvRead) -> Result<
     Ok(live)
 }
 
-/// Returns whether an add is known to be deleted: it has a tombstone, or its node is merged and the add is no longer
-/// recorded.
+/// Returns whether an add is known to be deleted. That is the case if it has a tombstone, or if its DAG node has been
+/// merged but the database no longer has the add.
 pub(super) fn is_dead(key: &str, id: &str, view: &dyn KvRead) -> Result<bool, Error> {
     let prefix = keys::pair_prefix(key);
     let pair = keys::pair(&prefix, id);

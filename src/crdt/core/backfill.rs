@@ -13,7 +13,7 @@ use wire::crdt_pb;
 
 use super::{Effects, Error, Fetch, State, causal_context, checkpoint};
 
-/// Maximum number of concurrent backfill fetches.
+/// Maximum number of concurrent fetches for the blocks of DAG nodes that a snapshot transfer skipped.
 const MAX_FETCHES: usize = 64;
 
 /// Number of node hashes read from the database at once.
@@ -25,7 +25,7 @@ const MAX_MISSING: usize = 64;
 
 #[derive(Debug, Default)]
 pub(super) struct Backfill {
-    /// The last node hash read from [`Table::Merged`].
+    /// The last node hash read from [`Table::Merged`]. The scan for missing blocks resumes after it.
     after: Vec<u8>,
     is_at_end: bool,
     queue: VecDeque<Cid>,
@@ -41,7 +41,8 @@ impl Backfill {
 }
 
 impl State {
-    /// Starts a backfill unless one is running.
+    /// Starts fetching the blocks of DAG nodes that a snapshot transfer skipped, unless that backfill is already
+    /// running.
     pub(super) fn start_backfill(&mut self) {
         self.backfill.get_or_insert_default();
     }
@@ -122,8 +123,9 @@ impl State {
     }
 }
 
-/// Returns whether an existing or future checkpoint replaces the block of a node. Searching for such blocks in vain
-/// would cause one checkpoint after another, and would delay the fetches of [`super::reconcile`] by minutes.
+/// Returns whether a node's block need not be fetched, because an existing or planned checkpoint replaces it for Go
+/// peers. Each failed fetch of such a block would trigger another checkpoint, and would delay the fetches of
+/// [`super::reconcile`] by minutes.
 fn is_covered(node: &[u8], view: &dyn KvRead) -> Result<bool, Error> {
     if checkpoint::is_needed(view)? {
         return Ok(true);

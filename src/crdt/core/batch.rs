@@ -11,7 +11,8 @@ use super::{Effects, Error, adds, checkpoint, conditional_add};
 /// A batch whose delta exceeds this size is committed immediately. Go: `MaxBatchDeltaSize`.
 const MAX_DELTA_BYTES: usize = 1024 * 1024;
 
-/// A longer value must not be added to a batch that has other items, or their node could become too large to fetch.
+/// Maximum size of a value that may share a batch with other items. With a larger value, the batch's DAG node could
+/// become too large to fetch.
 pub const MAX_BATCHED_VALUE_BYTES: usize = 512 * 1024;
 
 /// Tag of a journal row for a write. The key length (4 bytes), the key and the value follow.
@@ -23,7 +24,7 @@ const DELETE: u8 = 2;
 #[derive(Debug, Default)]
 pub(super) struct Batch {
     elements: Vec<Pending>,
-    /// Number of pending elements per key, so that most deletes need not scan the elements.
+    /// Number of pending writes per key, so that most deletes need not scan the batch for writes to cancel.
     n_by_key: HashMap<String, usize>,
     tombstones: Vec<(String, String)>,
     /// Encoded size of the batch's delta, excluding the priority field.
@@ -100,8 +101,8 @@ impl Batch {
         Ok(())
     }
 
-    /// Adds a write or a delete to the batch. A delete drops the key's pending elements and tombstones its stored adds.
-    /// In compacted mode, a write also tombstones the stored adds that it supersedes.
+    /// Adds a write or a delete to the batch. A delete cancels the key's pending writes and tombstones its stored adds.
+    /// If history compaction is on, a write also tombstones the stored adds that it supersedes.
     fn insert_item(
         &mut self,
         key: &str,
@@ -127,7 +128,8 @@ impl Batch {
             });
         }
         self.tombstone_live_adds(key, view)?;
-        // If the key has live adds, the delete must also tombstone their bases and their aliases in checkpoint chunks.
+        // A delete of an existing key must also tombstone the not yet merged adds that its conditional adds replace,
+        // and the checkpoint entries by which Go peers know the key.
         if self.tombstones.last().is_some_and(|(tombstoned, _)| tombstoned == key) {
             let bases = conditional_add::unmerged_bases(key, view)?;
             for id in bases.into_iter().chain(checkpoint::aliases(key, view)?) {

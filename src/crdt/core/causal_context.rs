@@ -12,25 +12,26 @@ use std::ops::ControlFlow;
 
 use store::{KvRead, Table, blocks};
 
-/// Key in [`Table::Meta`] for the number of the last completely merged snapshot.
+/// Key in [`Table::Meta`] for the sequence number of the last completely merged snapshot.
 const LAST_SNAPSHOT_KEY: &[u8] = store::meta::CRDT_LAST_SNAPSHOT;
 
-/// Key in [`Table::Meta`] for the number of the incoming snapshot. Present during the merge, and until an aborted
-/// snapshot has been cleaned up.
+/// Key in [`Table::Meta`] for the sequence number of the snapshot that is being received. The key exists during the
+/// merge, and after an abort until the snapshot has been cleaned up.
 const INCOMING_SNAPSHOT_KEY: &[u8] = store::meta::CRDT_SNAPSHOT_IN_PROGRESS;
 
-/// Encoded size of a snapshot number.
+/// Encoded size in bytes of a snapshot's sequence number.
 const NUMBER: usize = size_of::<u32>();
 
-/// The keys in [`Table::Meta`] that belong to the causal context.
+/// The keys in [`Table::Meta`] that belong to the causal context, the record of which DAG nodes have been merged.
 pub(super) const ROWS: [&[u8]; 2] = [LAST_SNAPSHOT_KEY, INCOMING_SNAPSHOT_KEY];
 
 /// A row of [`Table::Merged`], which describes a DAG node without its block.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct MergedNode {
-    /// Number of the snapshot that first covered this node; 0 if the node was merged from its block.
+    /// Sequence number of the received snapshot through which this DAG node was merged, or 0 if it was merged from its
+    /// block.
     pub(super) merged_in: u32,
-    /// Number of the latest snapshot that listed this node.
+    /// Sequence number of the latest received snapshot whose sender had merged this DAG node.
     pub(super) listed_in: u32,
 }
 

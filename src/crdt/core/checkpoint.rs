@@ -30,10 +30,12 @@ use super::{Effects, Error, causal_context, keys};
 /// The key whose tombstone identifies a DAG node as part of a checkpoint.
 pub(super) const MARKER_KEY: &str = "/ROOT-OF-IPFS-CLUSTER-RS";
 
-/// Prefix of the keys in [`Table::Meta`] that describe checkpoint chunks. These rows are included in a snapshot.
+/// Prefix of the keys in [`Table::Meta`] that index checkpoint chunks (the DAG nodes that each hold one key range).
+/// These rows are included in a snapshot.
 pub(super) const ROWS: &[u8] = store::meta::CRDT_CHECKPOINT_NAMESPACE;
 
-/// Key in [`Table::Meta`] that is present while blocks are missing and no checkpoint replaces them.
+/// Key in [`Table::Meta`] that is present while Go peers need a new checkpoint, because blocks of the history are
+/// missing.
 const NEEDED: &[u8] = store::meta::CRDT_CHECKPOINT_NEEDED;
 
 /// Key prefix of the rows that map a chunk's multihash to its [`POSITION`] key.
@@ -42,16 +44,17 @@ const CHUNK: &[u8] = store::meta::CRDT_CHECKPOINT_CHUNK_PREFIX;
 /// Key prefix of the rows that map a chunk's position (checkpoint name, height, last key) to its multihash.
 const POSITION: &[u8] = store::meta::CRDT_CHECKPOINT_POSITION_PREFIX;
 
-/// Key prefix of the rows that list the name and height of each series of chunks.
+/// Key prefix of the rows that list each series of checkpoint chunks, by checkpoint name and DAG height.
 const NAME: &[u8] = store::meta::CRDT_CHECKPOINT_NAME_PREFIX;
 
 /// Key in [`Table::Meta`] for the latest [`Checkpoint`]. The row is local and is not part of a snapshot.
 pub(super) const CHECKPOINT: &[u8] = store::meta::CRDT_LATEST_CHECKPOINT;
 
-/// The latest checkpoint. The record is deleted as soon as compaction deletes another block.
+/// The stored record of the latest checkpoint. The record is deleted as soon as compaction deletes another block,
+/// because that makes the checkpoint outdated.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Checkpoint {
-    /// Height of the checkpoint's top node. All nodes that the checkpoint hides from Go peers are lower.
+    /// Height of the checkpoint's top node. All DAG nodes that the checkpoint replaces for Go peers are lower.
     pub(super) height: u64,
     /// Number of the last snapshot that this replica had merged when it recorded the checkpoint.
     pub(super) n_snapshots: u32,
@@ -78,7 +81,8 @@ impl Checkpoint {
     }
 }
 
-/// Returns whether a node is an indexed checkpoint chunk, which local deletes tombstone as an alias ([`aliases`]).
+/// Returns whether a DAG node is in the index of checkpoint chunks. A local delete also tombstones the key's entry in
+/// such a chunk, because Go peers know the key by that entry ([`aliases`]).
 pub(super) fn is_known_chunk(multihash: &[u8], view: &dyn KvRead) -> Result<bool, store::Error> {
     view.has(Table::Meta, &[CHUNK, multihash].concat())
 }
@@ -88,7 +92,7 @@ pub(super) fn is_checkpoint_node(node: &Node<'_>) -> bool {
     node.delta.tombstones.first().is_some_and(|tombstone| tombstone.key == MARKER_KEY)
 }
 
-/// Returns the previous heads that the top node of a checkpoint lists in its marker tombstones.
+/// Returns the heads from before a checkpoint, which its top node stores as the ids of special tombstones.
 pub(super) fn covered_heads(node: &Node<'_>) -> Vec<Cid> {
     let marks = node.delta.tombstones.iter().filter(|tombstone| tombstone.key == MARKER_KEY);
     marks.filter_map(|mark| crdt_pb::cid_of_multihash(&decode_key(mark.id.as_bytes())?)).collect()
@@ -113,7 +117,7 @@ fn position(name: &str, height: u64, key: &str) -> Vec<u8> {
     [POSITION, name.as_bytes(), &height.to_be_bytes(), key.as_bytes()].concat()
 }
 
-/// Returns whether blocks are missing that no checkpoint replaces.
+/// Returns whether Go peers need a new checkpoint, because blocks of the history are missing.
 pub fn is_needed(view: &dyn KvRead) -> Result<bool, store::Error> {
     view.has(Table::Meta, NEEDED)
 }
@@ -165,7 +169,8 @@ pub(super) fn aliases(key: &str, view: &dyn KvRead) -> Result<Vec<String>, Error
     Ok(found)
 }
 
-/// Maps tombstoned checkpoint entries of a key to the adds that they alias. Both are given as key-id pairs.
+/// Maps the tombstoned checkpoint entries of a key to the original adds that they stand for. Both are given as database
+/// keys (set key and add id).
 pub(super) fn aliased_adds(
     key: &str,
     prefix: &[u8],

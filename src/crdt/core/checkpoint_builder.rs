@@ -15,14 +15,15 @@ use super::{Effects, Error, MAX_DELTA_BYTES, Row, State, snapshot_export};
 /// Target size of the elements and tombstones in a checkpoint chunk. A larger value gets a chunk of its own.
 const CHUNK_BYTES: usize = 600 * 1024;
 
-/// Maximum number of add ids in an element that also has a value. They take 14 KiB, which fits beside the largest
-/// value.
+/// Maximum number of add ids that one checkpoint entry lists if it also has a value. That many ids take 14 KiB, which
+/// still fits into a DAG node together with the largest value.
 const MAX_IDS_WITH_VALUE: usize = 256;
 
-/// Maximum number of add ids in a chunk that has no value.
+/// Maximum number of add ids in an overflow chunk, which lists further adds of one key and has no value.
 const IDS_PER_CHUNK: usize = 8192;
 
-/// Heights of a checkpoint's regular chunks, and of the chunks that override them with later changes or corrections.
+/// DAG heights of a checkpoint's chunks: 1 for regular chunks, and 2 for chunks that override them with later changes
+/// or corrections.
 pub(super) const CHUNK_HEIGHTS: [u64; 2] = [1, 2];
 
 /// Progress of a checkpoint that is being written.
@@ -36,7 +37,8 @@ pub(super) struct CheckpointBuilder {
     changed: BTreeSet<String>,
 }
 
-/// Derives the name for a series of chunks from the current first head. The name is not a valid node id.
+/// Derives the name that a series of checkpoint chunks shares from the current first head. The name cannot be mistaken
+/// for the id of a DAG node.
 pub(super) fn checkpoint_name(head: &Cid) -> String {
     format!("/ROOT-{}", &encode_key(&blocks::key(head))[1..])
 }
@@ -53,7 +55,7 @@ impl State {
         });
     }
 
-    /// Records changes to keys that the checkpoint in progress has already written to a chunk.
+    /// Records changes to keys that the checkpoint in progress has already written, so that they are written again.
     pub(super) fn track_checkpoint_changes(&mut self, effects: &Effects) {
         if let Some(checkpoint_builder) = &mut self.checkpoint_builder {
             let keys = effects.changes.iter().map(super::Change::key);
@@ -94,7 +96,8 @@ impl State {
         Ok(Checkpoint::record(height, view, effects)?)
     }
 
-    /// Writes a top node with these links and marker ids, and makes it the only head. Returns its height.
+    /// Writes the top node of a checkpoint and makes it the only head. The node links to the chunks in `links` and
+    /// stores `marks` as the ids of its marker tombstones. Returns its height.
     pub(super) fn make_top(&mut self, mut links: Vec<Cid>, marks: &[String], effects: &mut Effects) -> u64 {
         links.sort_unstable_by_key(Cid::to_bytes);
         let tombstones = marks.iter().map(|id| Element { key: MARKER_KEY, id, value: b"" }).collect();
@@ -109,11 +112,13 @@ impl State {
     }
 }
 
-/// Writes keys into chunks that Go peers can fetch, however many adds and tombstones a key has. Keys must be sorted.
+/// Splits keys into checkpoint chunks that are small enough for Go peers to fetch, however many adds and tombstones a
+/// key has. Keys must be added in sorted order.
 pub(super) struct ChunkWriter<'a> {
     name: &'a str,
     priority: u64,
-    /// Elements of the next chunk: the key, the concatenated ids of the aliased adds, and the value.
+    /// Elements of the next chunk: the key, the concatenated ids of the adds that the element stands for, and the
+    /// value.
     elements: Vec<(String, String, &'a [u8])>,
     /// Tombstones of the next chunk: the key and the id of the add.
     tombstones: Vec<(String, String)>,
@@ -131,8 +136,8 @@ impl<'a> ChunkWriter<'a> {
         !self.chunks.is_empty() || self.n_bytes >= CHUNK_BYTES * 9 / 10
     }
 
-    /// Tombstones the adds `dead` of a key for Go peers, and gives them the value of the winning add in `live`. A value
-    /// that is too large for Go peers to fetch is omitted, because they would wait for its chunk forever.
+    /// Writes one key for Go peers: tombstones for the adds in `dead`, and the value of the winning add in `live`. A
+    /// value that is too large for Go peers to fetch is omitted, because they would wait for its chunk forever.
     pub(super) fn add(&mut self, key: &str, dead: Vec<String>, live: &[AddRef<'a>], effects: &mut Effects) {
         let value = adds::best(live).map(|add| add.value).filter(|value| value.len() <= MAX_VALUE_BYTES);
         let (beside, more) = live.split_at(live.len().min(MAX_IDS_WITH_VALUE));

@@ -51,7 +51,7 @@ impl State {
         }
     }
 
-    /// Starts a pass that deletes the blocks of the DAG nodes that already existed `n_kept` calls ago.
+    /// Starts a compaction pass, which deletes the blocks of the DAG nodes that already existed `n_kept` passes ago.
     pub(super) fn on_compact(&mut self, n_kept: usize) {
         if !self.is_compacted {
             return;
@@ -94,8 +94,8 @@ impl State {
         Ok(())
     }
 
-    /// Deletes a block if it is old enough and is neither a head nor the tip of an unfinished walk. Returns the number
-    /// of bytes deleted.
+    /// Deletes a block if it is old enough, is not a head, and is not an announced head whose ancestors are still being
+    /// fetched. Returns the number of bytes deleted.
     fn remove(
         &self,
         node: &[u8],
@@ -130,8 +130,8 @@ impl State {
             if is_kept_elsewhere || is_dead || current.is_none() && !view.has(Table::Adds, &pair)? {
                 continue;
             }
-            // If a delta has several elements for one key, the greatest value is kept, as in the recomputation after a
-            // delete.
+            // If a delta writes one key several times, the greatest value is kept. The same rule applies when a key's
+            // value is recomputed after a delete.
             let same = delta.elements.iter().filter(|other| keys::clean(other.key) == key);
             let Some(greatest) = same.max_by_key(|other| other.value) else { continue };
             effects.put(Table::Adds, pair, AddRef::of_element(node, delta.priority, greatest).row());

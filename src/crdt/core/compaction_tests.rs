@@ -66,7 +66,7 @@ fn pruning_keeps_an_add_that_a_late_delete_has_not_seen() {
     receive(&one, &mut other);
     let theirs = confirm(&other).unwrap();
     plan.heads.extend(theirs);
-    // Pruning must keep the concurrent add, both before and after the delete arrives.
+    // Pruning must keep an add that is concurrent with a delete of its key, both before and after the delete is merged.
     one.feed(Event::Prune(&plan));
     receive(&other, &mut one);
     one.feed(Event::Prune(&plan));

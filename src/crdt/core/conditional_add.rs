@@ -22,7 +22,8 @@ use wire::crdt_pb::{Delta, Element, MAX_VALUE_BYTES};
 use super::adds::{self, AddRef, best, live};
 use super::{Effects, Error, Row, State};
 
-/// Key prefix in [`Table::Meta`] for set keys that may have an unresolved conflict.
+/// Key prefix in [`Table::Meta`] that flags set keys whose conditional add may conflict with a concurrent write or
+/// delete.
 const UNSETTLED: &[u8] = store::meta::CRDT_CONFLICT_PREFIX;
 
 /// Key prefix in [`Table::Meta`] for set keys whose current value comes from a conditional add.
@@ -55,8 +56,9 @@ pub fn split_into_nodes<'a, 'b>(items: &'a [Replacement<'b>]) -> impl Iterator<I
 }
 
 impl State {
-    /// Writes, in one DAG node, the items whose key still has the value that was read, and sets [`Effects::replaced`].
-    /// The new adds are `n_edits` generations after the current value, or plain adds if `n_edits` is `None`.
+    /// Writes, in one DAG node, the items whose key still has the value that the caller read, and sets
+    /// [`Effects::replaced`]. Each new add raises the edit counter (generation) of the current value by `n_edits`. If
+    /// `n_edits` is `None`, the new adds are ordinary adds.
     pub(super) fn on_replace(
         &mut self,
         items: &[Replacement<'_>],
@@ -87,8 +89,8 @@ impl State {
         self.make_node(Delta { elements, ..Delta::default() }, view, effects)
     }
 
-    /// Deletes `key` again if a conditional add has resurrected it, or rewrites the value that a conditional add has
-    /// hidden.
+    /// Resolves a conflict on `key`. Deletes the key again if a conditional add has undone a concurrent delete, or
+    /// writes a concurrent value again if a conditional add has overridden it.
     pub(super) fn resolve_conflict(
         &mut self,
         key: &str,
@@ -109,8 +111,8 @@ impl State {
     }
 }
 
-/// Flags a possible conflict between a merged element and a conditional add. `wins` is whether the element becomes the
-/// current value.
+/// Flags a key if a newly merged write may conflict with a conditional add. `wins` is whether that write becomes the
+/// key's current value.
 pub(super) fn on_element(
     key: &str,
     element: &Element<'_>,
@@ -146,12 +148,13 @@ pub(super) fn on_element(
     Ok(())
 }
 
-/// Splits the `id` of a conditional add into the id of its base and the number of edits since the base.
+/// Splits the `id` of a conditional add into the id of its base (the ordinary add that it replaces) and the number of
+/// user edits since the base.
 fn split_name(name: &str) -> (&str, u64) {
     name.split_once('#').and_then(|(id, n)| Some((id, n.parse().ok()?))).unwrap_or((name, 0))
 }
 
-/// Returns the `id` for a conditional add that replaces `add` and is `n_edits` generations later.
+/// Returns the `id` for a conditional add that replaces `add`, with the edit counter raised by `n_edits`.
 fn name_after(add: &AddRef<'_>, n_edits: u64) -> String {
     let name = add.stands_for.map_or_else(|| add.id(), str::to_owned);
     let (base, generation) = split_name(&name);
@@ -161,14 +164,16 @@ fn name_after(add: &AddRef<'_>, n_edits: u64) -> String {
     }
 }
 
-/// Returns the conditional add of `base` with the highest generation, if that is higher than `generation`.
+/// Among the conditional adds that replace the add `base`, returns the one with the highest edit counter, if that
+/// counter exceeds `generation`.
 fn latest_edit<'a, 'b>(adds: &'b [AddRef<'a>], base: &str, generation: u64) -> Option<&'b AddRef<'a>> {
     let named = adds.iter().filter_map(|add| Some((split_name(add.stands_for?), add)));
     let later = named.filter(|((id, other), _)| *id == base && *other > generation);
     later.max_by_key(|((_, generation), add)| (*generation, add.rank())).map(|(_, add)| add)
 }
 
-/// Records whether a key's value comes from a conditional add after a delete. If so, flags a possible conflict.
+/// After a delete has been merged, records whether the key's remaining value comes from a conditional add. If so, flags
+/// a possible conflict.
 pub(super) fn on_tombstoned(
     key: &str,
     is_conditional: bool,
@@ -178,8 +183,8 @@ pub(super) fn on_tombstoned(
     on_joined(key, is_conditional, !is_conditional, view, effects)
 }
 
-/// Records whether a key's value comes from a conditional add after a snapshot join. Flags a conflict unless
-/// `is_valid`.
+/// After a key has been merged from a snapshot, records whether its value comes from a conditional add. Flags the key
+/// for conflict resolution unless `is_valid` is set.
 pub(super) fn on_joined(
     key: &str,
     is_conditional: bool,
@@ -204,9 +209,10 @@ pub(super) fn is_winner(key: &str, view: &dyn KvRead) -> Result<bool, store::Err
     view.has(Table::Meta, &row_of(WINNER, key))
 }
 
-/// Returns the ids of the bases that live conditional adds name, and that have not been merged here yet.
+/// Returns the ids of the bases (the replaced adds) of a key's live conditional adds, if those bases have not been
+/// merged here yet.
 ///
-/// A walk merges the newest nodes first, so a user can see and unpin a repaired pin before its base has arrived. The
+/// The newest DAG nodes are merged first, so a user can see and unpin a repaired pin before its base has arrived. The
 /// delete must tombstone the base too, or the base would bring the pin back.
 pub(super) fn unmerged_bases(key: &str, view: &dyn KvRead) -> Result<Vec<String>, Error> {
     let mut bases = Vec::new();
@@ -246,7 +252,8 @@ fn flagged_keys(prefix: &[u8], view: &dyn KvRead) -> Result<Vec<String>, store::
     Ok(found)
 }
 
-/// Deletes all conflict flags and all markers of winning conditional adds.
+/// Deletes the flags that mark keys as possibly conflicting, and those that mark a key's value as coming from a
+/// conditional add.
 pub(super) fn forget(transaction: &mut dyn KvWrite) -> Result<(), store::Error> {
     for prefix in [UNSETTLED, WINNER] {
         for key in flagged_keys(prefix, transaction.as_read())? {
@@ -260,7 +267,8 @@ pub(super) fn forget(transaction: &mut dyn KvWrite) -> Result<(), store::Error> 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Verdict<'a> {
     Valid,
-    /// All live adds are conditional and their bases are deleted, so the key must be deleted again.
+    /// All live adds are conditional and the adds that they replace have been deleted, so the key must be deleted
+    /// again.
     Dead,
     /// A conditional add hides this newer add, whose value must be written again.
     Hides(AddRef<'a>),
@@ -289,7 +297,8 @@ pub(super) fn evaluate_adds<'a>(
     Ok(edit.cloned().map_or(Verdict::Valid, Verdict::Hides))
 }
 
-/// Checks whether a winning conditional add with this `base` conflicts with a plain add or a delete.
+/// Checks whether the winning conditional add, which replaces the add `base`, conflicts with an ordinary add or a
+/// delete.
 fn evaluate_base<'a>(
     adds: &[AddRef<'a>],
     base: &str,
@@ -297,10 +306,12 @@ fn evaluate_base<'a>(
 ) -> Result<Verdict<'a>, Error> {
     let others = || adds.iter().filter(|add| add.stands_for.is_none());
     if !others().any(|add| add.id() == base) && !is_dead(base)? {
-        // The base has not arrived yet. Merging the base will flag the key again.
+        // The add that the conditional add replaces has not arrived yet. Merging it will flag the key for another
+        // check.
         return Ok(Verdict::Valid);
     }
-    // Plain adds with the same height and value are equivalent, so either one is a valid base.
+    // Ordinary adds with the same height and value are equivalent, so a conditional add may replace either one without
+    // a conflict.
     let is_latest = |add: &AddRef<'_>| {
         let named = others().find(|other| other.id() == base);
         named.is_some_and(|named| named.rank() >= add.rank())

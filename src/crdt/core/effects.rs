@@ -58,23 +58,24 @@ pub struct Effects {
     pub more: bool,
     /// Fetched nodes that could not be decoded, with the error to log.
     pub skipped: Vec<(Cid, Error)>,
-    /// Nodes that the DAG walk has abandoned for now, because they were unavailable or could not be decoded.
+    /// DAG nodes that stay unmerged until a later retry, because they were unavailable or could not be decoded.
     pub given_up: Vec<Fetch>,
     /// The DAG node of another peer that this event merged.
     pub merged: Option<Cid>,
     /// For each conditional write of the event, whether it was applied.
     pub replaced: Vec<bool>,
-    /// Keys whose conditional add may conflict with a concurrent update. [`Event::Settle`] resolves each conflict.
+    /// Keys whose conditional add (such as a repair's rewrite of a pin) may conflict with a concurrent update.
+    /// [`Event::Settle`] resolves each conflict.
     pub unsettled: Vec<String>,
-    /// If a step merged only some of its snapshot rows, the last key that it covered.
+    /// If the event merged only some of the snapshot entries that it was given, the last key that it merged.
     pub joined: Option<String>,
     /// Whether this event completed a snapshot merge, which may have changed the heads.
     pub is_taken: bool,
     /// Number of blocks that compaction deleted.
     pub n_compacted: usize,
-    /// Number of superseded adds that were pruned.
+    /// Number of superseded adds (older versions of rewritten pins) that were pruned.
     pub n_pruned: usize,
-    /// Number of keys that were corrected for Go peers.
+    /// Number of keys for which corrections were written, because Go peers had stale values from before a compaction.
     pub n_reconciled: usize,
 }
 

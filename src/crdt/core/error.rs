@@ -6,7 +6,7 @@ pub enum Error {
     /// A database operation failed.
     #[error(transparent)]
     Store(#[from] store::Error),
-    /// A stored row, or a step of a snapshot, is invalid.
+    /// A database row is invalid, or a part of a received snapshot is invalid.
     #[error("damaged CRDT store: {0}")]
     Damaged(String),
     /// The block of a merged DAG node is missing from the database.

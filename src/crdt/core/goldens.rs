@@ -91,7 +91,8 @@ fn delta_len(block: &[u8], n_links: usize) -> usize {
 #[test]
 fn recorded_histories_list_same_pins_as_go() {
     for history in histories() {
-        // A history has an `ours` entry if this implementation deliberately differs from go-ds-crdt.
+        // A recorded test history has an `ours` entry with a different expected result if ipfs-cluster-rs deliberately
+        // differs from go-ds-crdt.
         let variant = if history["ours"].is_null() { "expected" } else { "ours" };
         let listed = history[variant]["listed"].as_array().unwrap();
         let expected: BTreeMap<_, _> = listed.iter().map(|p| (cid(&p["cid"]), text_of(&p["name"]))).collect();

@@ -53,8 +53,8 @@ fn pack(text: &str, out: &mut Vec<u8>) {
     }
 }
 
-/// Returns the prefix shared by all key-id pairs of `key` and by no others: the length of the packed key (one byte, or
-/// 255 followed by four bytes), then the packed key.
+/// Returns the prefix of the database keys of all adds and tombstones of `key`, which no other key shares. It is the
+/// length of the binary-encoded key (one byte, or 255 followed by four bytes), then that encoded key.
 pub fn pair_prefix(key: &str) -> Vec<u8> {
     let mut out = Vec::with_capacity(2 + key.len() + 40);
     out.push(0);
@@ -70,7 +70,7 @@ pub fn pair_prefix(key: &str) -> Vec<u8> {
     out
 }
 
-/// Encodes a key-id pair: the key's prefix followed by the packed id.
+/// Encodes the database key of an add or tombstone: the set key's prefix followed by the binary-encoded add id.
 pub fn pair(prefix: &[u8], id: &str) -> Vec<u8> {
     let mut out = Vec::with_capacity(prefix.len() + 1 + id.len());
     out.extend_from_slice(prefix);
@@ -78,14 +78,14 @@ pub fn pair(prefix: &[u8], id: &str) -> Vec<u8> {
     out
 }
 
-/// Encodes a key-id pair whose id is the multihash of a DAG node.
+/// Encodes the database key of an add or tombstone whose id is the multihash of a DAG node.
 pub fn pair_of_node(mut prefix: Vec<u8>, multihash: &[u8]) -> Vec<u8> {
     prefix.push(PACKED);
     prefix.extend_from_slice(multihash);
     prefix
 }
 
-/// Returns the node multihash in the id part of a key-id pair, or `None` if the id is plain text.
+/// Returns the DAG node multihash in the database key of an add or tombstone, or `None` if the add id is plain text.
 pub fn node_of_pair(packed_id: &[u8]) -> Option<&[u8]> {
     match packed_id {
         [PACKED, multihash @ ..] => Some(multihash),
@@ -93,7 +93,7 @@ pub fn node_of_pair(packed_id: &[u8]) -> Option<&[u8]> {
     }
 }
 
-/// Decodes a packed id or key back to text.
+/// Decodes an id or key from its binary database encoding back to text.
 pub fn id_of_pair(packed_id: &[u8]) -> Option<String> {
     match packed_id {
         [PACKED, bytes @ ..] => Some(encode_key(bytes)),
@@ -102,7 +102,7 @@ pub fn id_of_pair(packed_id: &[u8]) -> Option<String> {
     }
 }
 
-/// Splits a key-id pair into the packed key and the packed id.
+/// Splits the database key of an add or tombstone into the set key and the add id, both still binary-encoded.
 pub(super) fn split_pair(pair: &[u8]) -> Option<(&[u8], &[u8])> {
     let (length, rest) = pair.split_first()?;
     if *length < 0xff {
@@ -112,7 +112,7 @@ pub(super) fn split_pair(pair: &[u8]) -> Option<(&[u8], &[u8])> {
     rest.split_at_checked(usize::try_from(u32::from_be_bytes(*length)).ok()?)
 }
 
-/// Decodes a key-id pair into the texts of the key and the id.
+/// Decodes the database key of an add or tombstone into the set key and the add id as text.
 pub(super) fn texts_of_pair(pair: &[u8]) -> Option<(String, String)> {
     let (key, id) = split_pair(pair)?;
     Some((id_of_pair(key)?, id_of_pair(id)?))

@@ -71,7 +71,7 @@ pub use self::row::Row;
 use self::snapshot_merge::{SnapshotState, SplitEntry, Step};
 use self::walk::Walk;
 
-/// Key in [`Table::Meta`] that is present in compacted mode ([`State::is_compacted`]).
+/// Key in [`Table::Meta`] that is present while history compaction is on ([`State::is_compacted`]).
 const COMPACTED_KEY: &[u8] = store::meta::CRDT_COMPACTED;
 
 /// Maximum delta size of a locally created DAG node. The rest of a bitswap message is reserved for the links.
@@ -101,8 +101,8 @@ pub enum Event<'a> {
         key: &'a str,
         /// The value to write, or `None` for a delete.
         value: Option<&'a [u8]>,
-        /// Whether the item is written to the journal, so that it survives a restart before the commit. An unjournalled
-        /// delete of an absent key is dropped.
+        /// Whether the item is written to the journal, so that it survives a restart before the batch is committed. If
+        /// not, a delete of a key that does not exist is ignored.
         is_journalled: bool,
     },
     /// Conditionally writes values in one DAG node. An item is skipped if its key no longer has the value that was
@@ -115,7 +115,8 @@ pub enum Event<'a> {
         /// Whether the edit also wins over a concurrent delete.
         survives_deletes: bool,
     },
-    /// Resolves a conflict between a conditional add and a concurrent write or delete of the same key.
+    /// Resolves a conflict between a conditional add (such as a repair's rewrite of a pin) and a concurrent write or
+    /// delete of the same key.
     Settle {
         /// The key that may have a conflict.
         key: &'a str,
@@ -142,16 +143,16 @@ pub enum Event<'a> {
     /// Merges one step of another replica's snapshot. Between the first and the last step, the caller may send local
     /// writes but must hold back the DAG nodes of other peers.
     Take(Step<'a>),
-    /// Enters or leaves compacted mode ([`State::is_compacted`]).
+    /// Turns history compaction on or off ([`State::is_compacted`]).
     Lean(bool),
     /// In compacted mode, deletes the blocks of the DAG nodes that already existed this many `Compact` events ago.
     Compact(usize),
     /// Writes a checkpoint that contains the whole set, for Go peers ([`needs_checkpoint`]).
     Root,
-    /// Removes superseded adds after every member has confirmed the plan.
+    /// Removes the superseded adds (older versions of rewritten pins) in this plan, which every member has confirmed.
     Prune(&'a prune::Plan),
-    /// Writes corrections for Go peers that hold history from before the latest checkpoint, given the heads that they
-    /// announced.
+    /// Writes DAG nodes that correct the stale pins of Go peers whose history predates the latest checkpoint. The field
+    /// holds the heads that those peers announced.
     Reconcile(&'a [Cid]),
 }
 
@@ -174,13 +175,13 @@ pub struct State {
     /// Makes a simulated replica behave like a Go peer, which merges checkpoint nodes as ordinary nodes.
     #[cfg(test)]
     pub(super) is_go_peer: bool,
-    /// Whether the replica is in compacted mode ([`State::is_compacted`]).
+    /// Whether history compaction is on ([`State::is_compacted`]).
     is_compacted: bool,
 }
 
 impl State {
-    /// Loads the state, including the pending batch and the unfinished DAG walks. [`Event::Continue`] resumes the
-    /// walks.
+    /// Loads the state, including the pending batch and the interrupted DAG traversals. [`Event::Continue`] resumes the
+    /// traversals.
     pub fn load(view: &dyn KvRead) -> Result<Self, Error> {
         let (heads, walk) = (Heads::load(view)?, Walk::load(view)?);
         let snapshot = SnapshotState::load(view)?;
@@ -261,7 +262,7 @@ impl State {
                 self.make_node(Delta { elements, tombstones, priority: 0 }, view, &mut effects)?;
             }
             Event::Delete { key } => self.on_delete(key, view, &mut effects)?,
-            // An unjournalled delete of an absent key is a no-op, like `Event::Delete`.
+            // Without the journal, a batched delete of a key that does not exist is ignored, as in `Event::Delete`.
             Event::Queue { key, value: None, is_journalled: false } if !self.has_live_add(key, view)? => {}
             Event::Queue { key, value, is_journalled } => {
                 self.batch.add(key, value, is_journalled, self.is_compacted, view, &mut effects)?;
@@ -432,8 +433,8 @@ pub fn is_compacted(view: &dyn KvRead) -> Result<bool, store::Error> {
     view.has(Table::Meta, COMPACTED_KEY)
 }
 
-/// Deletes the set, the DAG and the pending batch. Also clears the tracker's outbox, whose entries would otherwise be
-/// interpreted as unpins.
+/// Deletes the set, the DAG and the pending batch. Also clears the tracker's outbox of changed keys: with an empty set,
+/// the tracker would unpin each of those keys.
 pub fn clean(transaction: &mut dyn KvWrite) -> Result<(), store::Error> {
     let tables = [
         Table::Heads,

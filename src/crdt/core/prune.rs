@@ -20,11 +20,11 @@ use super::adds::{self, AddRef};
 use super::damage::DagDamage;
 use super::{Effects, Error, Heads, State, causal_context, conditional_add, keys};
 
-/// Maximum number of adds examined for one plan. Local writes must wait for the transaction that writes the plan's
-/// tombstones.
+/// Maximum number of adds examined for one pruning plan. This bounds how long local writes must wait for the
+/// transaction that executes the plan.
 const MAX_ADDS: usize = 32 * 1024;
 
-/// Superseded adds that are to be removed.
+/// A pruning plan: the superseded adds (older versions of rewritten pins) that are to be removed.
 #[derive(Debug, Default)]
 pub struct Plan {
     /// The heads that must be merged before pruning: the local heads at the time of [`find`], and those that the
@@ -84,9 +84,9 @@ pub fn find(cursor: &mut Vec<u8>, view: &dyn KvRead) -> Result<Option<Plan>, Err
     Ok(Some(plan).filter(|plan| !plan.keys.is_empty()))
 }
 
-/// Selects the superseded adds of a key. The highest adds are kept, and so are the highest plain adds, on which
-/// conditional adds are based. Adds of equal height all stay, because peers may differ on which one a conditional add
-/// refers to.
+/// Selects the adds of a key that can be pruned. The highest adds are kept, and so are the highest ordinary adds,
+/// because conditional adds refer to them. Adds of equal height are all kept, because peers may disagree on which one a
+/// conditional add refers to.
 fn superseded(key: String, view: &dyn KvRead) -> Result<Option<Superseded>, Error> {
     let live = adds::live(&key, view)?;
     let plain = live.iter().filter(|add| add.stands_for.is_none());

@@ -24,8 +24,8 @@ use super::checkpoint::{self, Checkpoint};
 use super::checkpoint_builder::{CHUNK_HEIGHTS, ChunkWriter, checkpoint_name};
 use super::{Effects, Error, Fetch, Row, State, adds, causal_context, keys};
 
-/// Prefix of the keys in [`Table::Meta`] that store the reconciliation walk. The checkpoint's height and a row tag
-/// follow.
+/// Prefix of the keys in [`Table::Meta`] that store the progress of the DAG traversal which finds the stale adds of Go
+/// peers. The checkpoint's height and a row tag follow.
 pub(super) const ROWS: &[u8] = store::meta::CRDT_RECONCILE_PREFIX;
 
 /// Row tag of a DAG node that is waiting to be visited. The node's multihash follows.
@@ -34,7 +34,8 @@ const QUEUED: u8 = b'q';
 /// Row tag of a DAG node that has been visited. The node's multihash follows.
 const VISITED: u8 = b'v';
 
-/// Row tag of a stale add. The key, a zero byte and the add's id follow, so that the rows are sorted by key.
+/// Row tag of a stale add, which Go peers may still hold although it was deleted or overwritten. The key, a zero byte
+/// and the add's id follow, so that the rows are sorted by key.
 const STALE: u8 = b's';
 
 /// Maximum number of concurrent fetches of old blocks. This is half of the fetcher's per-peer limit, since some blocks
@@ -44,18 +45,19 @@ const MAX_FETCHES: usize = 8;
 /// Maximum number of rows that one step reads or deletes, unless a single key has more stale adds.
 const STEP_ROWS: usize = 2048;
 
-/// The in-memory part of the reconciliation walk.
+/// The in-memory state of the DAG traversal that finds the stale adds of returning Go peers.
 #[derive(Debug, Default)]
 pub(super) struct Reconciling {
     /// Whether a queued DAG node may be ready to be visited.
     has_work: bool,
-    /// Whether a node below the checkpoint was visited since the last [`Event::Reconcile`](super::Event::Reconcile).
+    /// Whether the traversal has visited a DAG node older than the checkpoint since the last
+    /// [`Event::Reconcile`](super::Event::Reconcile).
     has_advanced: bool,
     waiting: HashSet<Cid>,
-    /// Blocks that no peer served. They are requested again at the next repair.
+    /// Blocks that no peer served. They are requested again at the next periodic DAG repair.
     unavailable: HashSet<Cid>,
-    /// While corrections are being written, the name of their chunks. The walk pauses meanwhile, so that keys stay in
-    /// order.
+    /// While corrections for Go peers are being written, the name shared by the checkpoint chunks that carry them. The
+    /// search for stale adds pauses meanwhile, so that the keys are written in sorted order.
     writing: Option<String>,
 }
 
@@ -90,8 +92,7 @@ fn enqueue(
     Ok(())
 }
 
-/// Deletes some rows of reconciliation walks whose checkpoint has been compacted. Returns whether any rows were
-/// deleted.
+/// Deletes some of the progress rows that belong to an outdated checkpoint. Returns whether any rows were deleted.
 pub(super) fn sweep(view: &dyn KvRead, effects: &mut Effects) -> Result<bool, Error> {
     let mut n_rows = 0;
     if Checkpoint::load(view)?.is_none() {
@@ -105,8 +106,9 @@ pub(super) fn sweep(view: &dyn KvRead, effects: &mut Effects) -> Result<bool, Er
 }
 
 impl State {
-    /// Queues the announced and the local heads for reconciliation. If the walk has not advanced since the last call,
-    /// starts writing the corrections found so far. Some blocks never arrive, so the walk has no definite end.
+    /// Queues the announced and the local heads for the DAG traversal that finds stale adds. Some blocks never arrive,
+    /// so the traversal has no definite end. Instead, the corrections found so far are written if it has not advanced
+    /// since the last call.
     pub(super) fn on_reconcile(
         &mut self,
         announced: &[Cid],
@@ -129,8 +131,8 @@ impl State {
         Ok(())
     }
 
-    /// Stores an old block that reconciliation requested. Later writes of its Go peer link to the block, so other Go
-    /// peers need it too.
+    /// Stores a pre-compaction block that was fetched from a returning Go peer. That peer's later writes link to the
+    /// block, so other Go peers need it too.
     pub(super) fn reconcile_block(&mut self, cid: &Cid, data: &[u8], effects: &mut Effects) {
         if let Some(reconciling) = &mut self.reconciling
             && reconciling.waiting.remove(cid)
@@ -155,7 +157,8 @@ impl State {
         }
     }
 
-    /// Writes the next corrections, or visits the next queued DAG node.
+    /// Writes the next corrections of stale adds for Go peers, or visits the next DAG node in the search for stale
+    /// adds.
     pub(super) fn reconcile_step(&mut self, view: &dyn KvRead, effects: &mut Effects) -> Result<(), Error> {
         let (Some(checkpoint), Some(mut reconciling)) = (Checkpoint::load(view)?, self.reconciling.take())
         else {
@@ -172,7 +175,8 @@ impl State {
         Ok(())
     }
 
-    /// Writes corrections for the first keys that have stale adds. Returns whether there were any such keys.
+    /// Writes corrections for the next few keys of which Go peers hold stale adds. Returns whether there were any such
+    /// keys.
     fn write_corrections(
         &mut self,
         name: &str,
@@ -185,8 +189,8 @@ impl State {
             return Ok(false);
         }
         if self.batch.n_items() > 0 {
-            // The pending batch is committed first, because its deletes would not tombstone the chunks that are written
-            // now.
+            // Commit the pending batch first. Its deletes were prepared before the correction chunks existed, so they
+            // would not tombstone the adds in those chunks.
             self.on_commit(view, effects)?;
             return Ok(true);
         }
@@ -212,7 +216,7 @@ impl State {
     }
 }
 
-/// Returns the first keys that have stale adds, each with the ids of all its stale adds.
+/// Returns the next few keys of which Go peers hold stale adds, each with the ids of all its stale adds.
 fn stale_adds(checkpoint: Checkpoint, view: &dyn KvRead) -> Result<Vec<(String, Vec<String>)>, Error> {
     let prefix = row(checkpoint, STALE, b"");
     let (mut found, mut n_rows) = (Vec::<(String, Vec<String>)>::new(), 0);
@@ -233,7 +237,8 @@ fn stale_adds(checkpoint: Checkpoint, view: &dyn KvRead) -> Result<Vec<(String, 
 }
 
 impl Reconciling {
-    /// Visits the first queued node whose block is stored, and requests the missing blocks of the nodes before it.
+    /// Visits the first queued DAG node whose block is stored, and requests the missing blocks of the nodes ahead of it
+    /// in the queue.
     fn walk_step(
         &mut self,
         checkpoint: Checkpoint,
@@ -305,7 +310,8 @@ impl Reconciling {
     }
 }
 
-/// Marks a chunk's add as stale if `delta` deleted its key without tombstoning the chunk.
+/// If `delta` deleted a key without tombstoning the key's entry in a checkpoint chunk, marks that entry as stale,
+/// because Go peers would keep the pin.
 fn mark_missed_chunks(
     delta: &crdt_pb::Delta<'_>,
     checkpoint: Checkpoint,

@@ -25,8 +25,8 @@ pub(super) struct Repair {
 }
 
 impl State {
-    /// Retries stalled fetches and starts a backfill outside compacted mode. Starts a full traversal if the DAG was
-    /// marked dirty.
+    /// Retries failed block fetches. Unless history compaction is on, also starts fetching the blocks that a snapshot
+    /// transfer skipped. Starts a full traversal if the DAG was marked dirty.
     pub(super) fn on_repair(&mut self) {
         self.walk.resume_all();
         if !self.is_compacted {

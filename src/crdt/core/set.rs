@@ -15,8 +15,9 @@ use wire::key::encode_key;
 
 use super::{Change, Effects, Error, Row, adds, causal_context, checkpoint, conditional_add, keys};
 
-/// Merges the delta of the DAG node with multihash `node`. `view` shows the state before the node. In compacted mode,
-/// no tombstone is stored for an add whose node is merged, because the causal context already implies the delete.
+/// Merges the delta of the DAG node with multihash `node`. `view` shows the state before the node. If history
+/// compaction is on, no tombstone is stored for an add whose DAG node is merged: the absence of the add already implies
+/// the delete.
 pub(super) fn merge(
     delta: &Delta<'_>,
     node: &[u8],
@@ -28,7 +29,7 @@ pub(super) fn merge(
     merge_elements(delta, node, is_compacted, &deleted, view, effects)
 }
 
-/// For each key that a delta has tombstoned, the row that remains, if any.
+/// For each key that a delta has tombstones for, the key's value row after the deletes, if it still has a value.
 pub(super) type Deleted = HashMap<String, Option<OwnedRow>>;
 
 pub(super) struct OwnedRow {
@@ -43,7 +44,7 @@ impl OwnedRow {
     }
 }
 
-/// A key that a delta has tombstones for, and the key-id pairs of the tombstoned adds.
+/// A key that a delta has tombstones for, and the database keys of the tombstoned adds.
 struct TombstonedKey {
     key: String,
     prefix: Vec<u8>,
@@ -78,7 +79,8 @@ pub(super) fn merge_tombstones(
         let before = Row::read(&key, view)?;
         let mut left = best_value(&key, &prefix, &pairs, view)?;
         if left.row.is_some() {
-            // A Go peer may have deleted the remaining adds by tombstoning their aliases in checkpoint chunks.
+            // A Go peer that joined through a checkpoint tombstones the key's checkpoint entry. That also deletes the
+            // original adds that the entry stands for.
             let aliased_adds = checkpoint::aliased_adds(&key, &prefix, &pairs, view)?;
             if !aliased_adds.is_empty() {
                 pairs.extend(aliased_adds);
@@ -87,7 +89,8 @@ pub(super) fn merge_tombstones(
         }
         let Winner { row: best, is_conditional } = left;
         conditional_add::on_tombstoned(&key, is_conditional, view, effects)?;
-        // The inline add has no row in `Table::Adds`, so it must either stay inline or be moved to that table.
+        // One add is stored inline in the key's value row and has no row in `Table::Adds`. To avoid losing it, it must
+        // either stay inline or be moved to that table.
         let mut add = Vec::new();
         if let Some(row) = before.filter(|row| !row.add.is_empty()) {
             let pair = keys::pair_of_node(prefix.clone(), row.add);
@@ -164,8 +167,8 @@ fn best_value(key: &str, prefix: &[u8], tombstoned: &[Vec<u8>], view: &dyn KvRea
     Ok(Winner { row, is_conditional })
 }
 
-/// Encodes the [`Table::Adds`] row for an add that is no longer inline. The row is empty unless the add is live and has
-/// no block.
+/// Encodes the [`Table::Adds`] row for an add that is moved out of its key's value row. The new row is empty, unless
+/// the add is live and the block that holds its value is not stored.
 fn displaced_add_row(row: &Row<'_>, lives: bool, view: &dyn KvRead) -> Result<Vec<u8>, Error> {
     if !lives || view.has(Table::Blocks, row.add)? {
         return Ok(Vec::new());
@@ -237,8 +240,8 @@ fn merge_elements(
     Ok(())
 }
 
-/// Merges a checkpoint node by indexing it. If an alias was tombstoned before its chunk arrived, the aliased adds are
-/// deleted now.
+/// Merges a checkpoint node by adding it to the chunk index. If one of its entries was tombstoned before the node
+/// arrived, the original adds that the entry stands for are deleted now.
 pub(super) fn merge_checkpoint_node(
     node: &Node<'_>,
     multihash: &[u8],

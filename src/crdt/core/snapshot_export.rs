@@ -13,7 +13,8 @@ use super::damage::DagDamage;
 use super::{Error, Heads, Row, causal_context, checkpoint, conditional_add, keys};
 use crate::protocol::set_pb::{Add, Entry, SnapshotHeader};
 
-/// A replica with more rows of unfinished DAG walks than this refuses to serve a snapshot.
+/// Maximum number of database rows about incomplete DAG traversals. A replica with more is too far behind, and refuses
+/// to serve a snapshot.
 const MAX_UNFINISHED: usize = 64 * 1024;
 
 /// Reads the snapshot header. Returns `None` if this replica cannot serve a snapshot: it is merging one itself, too
@@ -42,7 +43,7 @@ pub fn nodes(view: &dyn KvRead, visit: &mut dyn FnMut(&[u8]) -> ControlFlow<()>)
     causal_context::scan(view, visit)
 }
 
-/// Visits the key-id pairs of the tombstones that refer to unmerged DAG nodes.
+/// Visits the tombstones that refer to unmerged DAG nodes, each as its database key (set key and add id).
 pub fn deletes_ahead(
     view: &dyn KvRead,
     visit: &mut dyn FnMut(&[u8]) -> ControlFlow<()>,
@@ -85,8 +86,8 @@ impl EntryRef<'_> {
         Entry { key: self.key.clone(), adds: self.adds.iter().map(AddRef::to_add).collect() }
     }
 
-    /// Copies the adds in parts of at most `max_bytes`; a larger add gets a part of its own. The winning add comes
-    /// first, so that the receiver never shows a superseded value.
+    /// Splits the key's adds into parts of at most `max_bytes`; a larger add gets a part of its own. The winning add
+    /// comes first, so that the receiver never shows a superseded value.
     pub fn into_parts(self, max_bytes: usize) -> impl Iterator<Item = Entry> {
         let Self { key, mut adds } = self;
         adds.sort_by_key(AddRef::rank);
@@ -107,7 +108,7 @@ impl EntryRef<'_> {
 pub enum Page<'a> {
     /// Complete entries. An empty list marks the end of the key range.
     Entries(Vec<Entry>),
-    /// One entry that is larger than a page.
+    /// A single entry that exceeds the size limit of a snapshot frame.
     Large(EntryRef<'a>),
 }
 

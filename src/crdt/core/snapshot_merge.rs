@@ -27,7 +27,8 @@ use crate::protocol::set_pb::{Entry, SnapshotHeader};
 /// Maximum number of local keys that one snapshot step examines.
 const MAX_KEYS: usize = 8192;
 
-/// Unless the DAG walk is overdue, a snapshot is only merged if at least one in this many of its nodes is new.
+/// A snapshot is only merged if at least 1/N of its DAG nodes are new to this replica, where N is this constant. The
+/// rule is waived if fetching node by node has already taken too long.
 const MIN_NEW_DIVISOR: u64 = 4;
 
 /// Maximum number of rows examined in one step of the cleanup after an aborted snapshot.
@@ -38,12 +39,14 @@ const SWEEP_STEP_ROWS: usize = 4096;
 pub enum Step<'a> {
     /// Starts merging a snapshot.
     Begin,
-    /// Multihashes of DAG nodes that the sender has merged. All of them must arrive before the first rows.
+    /// Multihashes of DAG nodes that the sender has merged. All of them must arrive before the first entries of the
+    /// set.
     Nodes(&'a [Vec<u8>]),
-    /// The sender's tombstones for nodes that it has not merged, as key-id pairs.
+    /// The sender's tombstones for DAG nodes that it has not merged, as database keys (set key and add id).
     Deletes(&'a [Vec<u8>]),
-    /// All of the sender's entries in an interval of keys. If [`Effects::joined`] is set afterwards, the caller must
-    /// repeat the step for the keys after that one. Ranges that are equal on both replicas can be omitted.
+    /// All of the sender's entries in an interval of keys. If the step merges only some of them, [`Effects::joined`]
+    /// holds the last merged key, and the caller must repeat the step for the rest. Key ranges that are equal on both
+    /// replicas can be omitted.
     Rows {
         /// The common prefix of the keys.
         range: &'a str,
@@ -57,7 +60,7 @@ pub enum Step<'a> {
     /// Some adds of a key that has too many for one frame. The remaining adds follow in [`Step::Rows`]. Only that step
     /// removes the local adds that the sender has deleted.
     Adds(&'a Entry),
-    /// Completes the snapshot, and adopts the heads and unfinished walks from its header.
+    /// Finishes merging the snapshot, and adopts the sender's heads and incomplete DAG traversals from the header.
     End(&'a SnapshotHeader),
     /// Abandons the snapshot. Entries that were already merged stay.
     Abort,
@@ -98,8 +101,8 @@ impl State {
     }
 
     /// Returns whether the incoming snapshot is worth merging; call this after all [`Step::Nodes`]. The snapshot must
-    /// cover a node that the DAG walk is waiting for. Unless `is_overdue`, enough of its nodes must also be new, or
-    /// walking is faster.
+    /// include a DAG node that this replica is waiting for. Enough of its nodes must also be new, or fetching node by
+    /// node is faster; `is_overdue` waives this second condition.
     pub fn is_snapshot_useful(&self, is_overdue: bool, view: &dyn KvRead) -> Result<bool, Error> {
         let mut is_snapshot_useful = false;
         for (claim, _) in self.walk.sorted_claims() {
@@ -180,7 +183,8 @@ impl State {
         view.scan(Table::Merged, b"", from, &mut |node, row| {
             match causal_context::MergedNode::parse(row) {
                 Some(name) if name.merged_in <= last_snapshot => {
-                    // The next snapshot reuses the number of the aborted one, so the listing must be reset.
+                    // The next snapshot reuses the sequence number of the aborted one, so clear the mark that says the
+                    // aborted snapshot listed this node.
                     if name.listed_in > last_snapshot {
                         effects.put(
                             Table::Merged,
@@ -203,7 +207,8 @@ impl State {
         Ok(true)
     }
 
-    /// Completes a snapshot: marks the sender's nodes as merged, and updates the heads and the unfinished walks.
+    /// Finishes merging a received snapshot: marks the sender's DAG nodes as merged, and updates the local heads and
+    /// incomplete DAG traversals.
     fn on_end(
         &mut self,
         header: &SnapshotHeader,
@@ -216,7 +221,8 @@ impl State {
         };
         let remote = super::walk::Walk::of_rows(&header.unfinished)?;
         let remote_heads: HashSet<Cid> = header.heads.iter().map(|(head, _)| *head).collect();
-        // A node that the sender has merged, and that is not one of its heads or future heads, has a descendant there.
+        // A node cannot be a head if the sender has merged a descendant of it. That holds for every node that the
+        // sender has merged, except its heads and the nodes that are about to become its heads.
         let is_below = |cid: &Cid| -> Result<bool, Error> {
             Ok(!remote_heads.contains(cid) && !remote.has_open_tip(cid) && is_in_snapshot(cid)?)
         };
@@ -231,8 +237,8 @@ impl State {
                 self.heads.add(*head, *height, effects);
             }
         }
-        // This replica takes over the sender's unfinished walks. If a local walk has reached the sender's tip, that
-        // walk continues them.
+        // This replica takes over the sender's incomplete DAG traversals. If a local traversal has already reached the
+        // node at which one of them started, the local traversal absorbs it.
         let mut owners = HashMap::new();
         for (tip, height, is_promoted) in remote.tips() {
             let owner = match self.walk.is_below_tip(&tip) {
@@ -315,8 +321,8 @@ fn on_rows(
 }
 
 impl SplitEntry {
-    /// Stores the adds of one part that are new to this replica. The key's other adds are not read, so the cost is
-    /// linear in the part.
+    /// Stores the new adds from one part of an entry that is split across frames. The key's other adds are not read, so
+    /// the cost is linear in the size of the part.
     fn add(&mut self, entry: &Entry, view: &dyn KvRead, effects: &mut Effects) -> Result<(), Error> {
         let key = entry.key.as_str();
         if self.key != key {
@@ -349,13 +355,15 @@ impl SplitEntry {
     }
 }
 
-/// Returns whether an add that is not live on this replica is new to it, as opposed to deleted.
+/// Returns whether a received add that is not live on this replica has never been seen here, as opposed to having been
+/// deleted here.
 fn is_new(key: &str, add: &Add, view: &dyn KvRead) -> Result<bool, Error> {
     let pair = keys::pair_of_node(keys::pair_prefix(key), &add.node);
     Ok(!view.has(Table::Tombs, &pair)? && !causal_context::is_merged(&add.node, view)?)
 }
 
-/// Joins the local adds of a key with the sender's adds. `listed` holds the sender's adds that came in earlier parts.
+/// Merges the sender's adds of a key with the local ones. `listed` holds the sender's adds of that key that arrived in
+/// earlier frames.
 fn join(
     key: &str,
     remote: &[Add],
@@ -389,7 +397,8 @@ fn join(
     }
     live.extend(new.iter().cloned());
     let is_plain = live.iter().all(|add| add.stands_for.is_none());
-    // Keys with conditional adds are always checked, because the sender's causal context may reveal a conflict.
+    // Keys with conditional adds are always checked for conflicts, because the snapshot may reveal that the add which
+    // they replace has been deleted.
     if !is_changed && new.is_empty() && is_plain {
         return Ok(());
     }
@@ -414,8 +423,8 @@ fn join(
     Ok(())
 }
 
-/// Writes the key's row if there is a `winner`. Also writes a row for each add that may not have one yet: the new adds,
-/// and the add that was inline in the key's row before.
+/// Writes the key's value row if there is a winning add. Also writes a separate row for each add that may not have one
+/// yet: the new adds, and the add that was stored inline in the old value row.
 fn write<'a, 'b: 'a>(
     key: &str,
     before: Option<Row<'_>>,

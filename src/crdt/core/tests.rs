@@ -86,8 +86,8 @@ impl Replica {
         rows
     }
 
-    /// Returns the key-id pairs of a table in the text form of go-ds-crdt, including adds that are inline in value
-    /// rows.
+    /// Returns the adds or tombstones of a table as (key, id) in the text form of go-ds-crdt. Includes the adds that
+    /// are stored inline in value rows.
     pub(super) fn pairs(&self, table: Table) -> Vec<String> {
         let text = |packed: &[u8]| keys::id_of_pair(packed).unwrap();
         let mut pairs: Vec<_> = self
@@ -200,7 +200,8 @@ fn recorded_histories_produce_same_state_as_go() {
     for line in include_str!("../../../fixtures/crdt/histories.jsonl").lines() {
         let mut history: Value = serde_json::from_str(line).unwrap();
         let replica = replay(&history);
-        // A history has an `ours` entry if this implementation deliberately differs from go-ds-crdt.
+        // A recorded test history has an `ours` entry with a different expected result if ipfs-cluster-rs deliberately
+        // differs from go-ds-crdt.
         let variant = if history["ours"].is_null() { "expected" } else { "ours" };
         history[variant].as_object_mut().unwrap().remove("listed");
         let (found, expected) = (replica.describe(), &history[variant]);

@@ -29,28 +29,31 @@ use super::{Effects, Error, Fetch, State, causal_context, checkpoint, set};
 /// again.
 const MAX_UNFETCHED_TIPS: usize = 1024;
 
-/// Key tag of a tip in [`Table::Unfinished`]; the tip's CID follows. The value is its height (8 bytes, big endian) and
-/// one byte that says whether it has become a head.
+/// Tag of the [`Table::Unfinished`] row for a tip (the announced head at which a walk started); the tip's CID follows.
+/// The value is its height (8 bytes, big endian) and one byte that says whether it has become a local head.
 const TIP: u8 = b't';
 
-/// Key tag of a claimed node in [`Table::Unfinished`]; the node's CID follows. The value is the CID of its tip.
+/// Tag of the [`Table::Unfinished`] row for a DAG node that still has to be merged; the node's CID follows. The value
+/// is the CID of the announced head that led to the node.
 const CLAIM: u8 = b'c';
 
 #[derive(Debug, Default)]
 pub(super) struct Walk {
-    /// Maps each node that is waiting to be merged to the tip of its walk. An unmerged tip maps to itself.
+    /// Maps each DAG node that is waiting to be merged to its tip, the announced head that led to it. An unmerged tip
+    /// maps to itself.
     claims: HashMap<Cid, Cid>,
-    /// Merged tips that still have unmerged ancestors.
+    /// Announced heads that have been merged but still have unmerged ancestors.
     tips: HashMap<Cid, Tip>,
-    /// Claimed nodes to load or fetch next.
+    /// Unmerged DAG nodes to load or fetch next.
     ready: VecDeque<Cid>,
-    /// Fetched blocks of claimed nodes that are waiting to be merged.
+    /// Fetched blocks that are waiting to be merged.
     fetched: VecDeque<(Cid, Vec<u8>)>,
-    /// Claimed nodes whose block is being fetched.
+    /// Unmerged DAG nodes whose block is being fetched.
     waiting: HashSet<Cid>,
-    /// Claimed nodes whose block was unavailable.
+    /// Unmerged DAG nodes whose block no peer served.
     stalled: HashSet<Cid>,
-    /// Tips that were announced while this replica had no heads. They become heads as soon as they are merged.
+    /// Heads that other peers announced while this replica had none. They become local heads as soon as they are
+    /// merged, without waiting for their ancestors.
     adopted: HashSet<Cid>,
     n_unfetched_tips: usize,
     pub(super) damage: DagDamage,
@@ -58,12 +61,13 @@ pub(super) struct Walk {
 
 #[derive(Debug, Clone, Copy)]
 struct Tip {
-    /// The priority in the tip's delta. If it is 0, the priority of the node being merged is used instead.
+    /// The DAG height (priority) in the announced head's delta. If it is 0, the height of the ancestor being merged is
+    /// used instead.
     height: u64,
-    /// Whether the tip has become a head at some point. A descendant may have replaced it since.
+    /// Whether the announced head has become a local head at some point. A descendant may have replaced it since.
     is_promoted: bool,
     n_claims: usize,
-    /// The value of `is_promoted` in the tip's database row, or `None` if the tip is not stored.
+    /// The value of `is_promoted` as last written to the database, or `None` if this announced head has no row yet.
     stored: Option<bool>,
 }
 
@@ -86,7 +90,7 @@ fn row_key(kind: u8, cid: &Cid) -> Vec<u8> {
 }
 
 impl Walk {
-    /// Loads the unfinished walks from the database and queues all their claimed nodes.
+    /// Loads the interrupted DAG traversals from the database, and queues all nodes that they still have to merge.
     pub(super) fn load(view: &dyn KvRead) -> Result<Self, Error> {
         let mut walk = Self { damage: DagDamage::load(view)?, ..Self::default() };
         let mut damaged = None;
@@ -135,12 +139,13 @@ impl Walk {
         !self.claims.is_empty()
     }
 
-    /// Returns the number of claimed nodes whose block was unavailable.
+    /// Returns the number of unmerged DAG nodes whose block no peer served.
     pub(super) fn n_stalled(&self) -> usize {
         self.stalled.len()
     }
 
-    /// Returns the number of claimed nodes, excluding tips that have not been fetched yet.
+    /// Returns the number of DAG nodes that are waiting to be merged, excluding announced heads that have not been
+    /// fetched yet.
     pub(super) fn n_unfinished(&self) -> usize {
         self.claims.len() - self.n_unfetched_tips
     }
@@ -156,7 +161,7 @@ impl Walk {
         self.claims.contains_key(cid)
     }
 
-    /// Queues all stalled nodes to be fetched again.
+    /// Queues all DAG nodes whose fetch has failed to be fetched again.
     pub(super) fn resume_all(&mut self) {
         let mut stalled: Vec<Cid> = self.stalled.drain().collect();
         stalled.sort_unstable();
@@ -170,7 +175,7 @@ impl Walk {
         self.ready.extend(stalled);
     }
 
-    /// Records that the walk of `tip` must merge the node `cid`.
+    /// Records that the node `cid` must be merged as an ancestor of the announced head `tip`.
     fn claim(&mut self, cid: Cid, tip: &Cid, effects: &mut Effects) {
         effects.put(Table::Unfinished, row_key(CLAIM, &cid), tip.to_bytes());
         if let Some(state) = self.tips.get_mut(tip) {
@@ -179,7 +184,8 @@ impl Walk {
         self.claims.insert(cid, *tip);
     }
 
-    /// Moves the claims of the tip `old` to the tip `new`, which is a descendant of `old`.
+    /// Reassigns the unmerged ancestors of the announced head `old` to its descendant `new`, whose traversal takes them
+    /// over.
     fn transfer_claims(&mut self, old: &Cid, new: &Cid, effects: &mut Effects) {
         let Some(tip) = self.tips.remove(old) else { return };
         if tip.stored.is_some() {
@@ -194,7 +200,7 @@ impl Walk {
         }
     }
 
-    /// Removes the claim on a node that has been merged or is covered by a snapshot.
+    /// Stops tracking a DAG node as pending, because it has been merged from its block or through a snapshot.
     fn release(&mut self, cid: &Cid, effects: &mut Effects) {
         let Some(tip) = self.claims.remove(cid) else { return };
         if tip == *cid {
@@ -207,7 +213,7 @@ impl Walk {
         }
     }
 
-    /// Stores a tip that still has claims, or deletes the tip if its walk is finished.
+    /// Stores an announced head that still has unmerged ancestors, or deletes its row if all of them are merged.
     fn persist_tip(&mut self, tip: &Cid, effects: &mut Effects) {
         let Some(state) = self.tips.get_mut(tip) else { return };
         if state.n_claims > 0 {
@@ -230,7 +236,7 @@ impl Walk {
         }
     }
 
-    /// Decodes the walks in another replica's rows of [`Table::Unfinished`].
+    /// Decodes another replica's incomplete DAG traversals from its rows of [`Table::Unfinished`].
     pub(super) fn of_rows(rows: &[(Vec<u8>, Vec<u8>)]) -> Result<Self, Error> {
         let mut walk = Self::default();
         for (key, row) in rows {
@@ -242,7 +248,8 @@ impl Walk {
         Ok(walk)
     }
 
-    /// Returns the merged tips sorted by CID, each with its height and whether it has become a head.
+    /// Returns the announced heads that are merged but have unmerged ancestors, sorted by CID. Each comes with its
+    /// height and whether it has become a local head.
     pub(super) fn tips(&self) -> Vec<(Cid, u64, bool)> {
         let mut tips: Vec<_> =
             self.tips.iter().map(|(cid, tip)| (*cid, tip.height, tip.is_promoted)).collect();
@@ -250,29 +257,29 @@ impl Walk {
         tips
     }
 
-    /// Returns the claimed nodes and their tips, sorted by CID.
+    /// Returns the DAG nodes that are waiting to be merged, sorted by CID, each with the announced head that led to it.
     pub(super) fn sorted_claims(&self) -> Vec<(Cid, Cid)> {
         let mut claims: Vec<_> = self.claims.iter().map(|(cid, tip)| (*cid, *tip)).collect();
         claims.sort_unstable();
         claims
     }
 
-    /// Returns whether `cid` is a merged tip that still has unmerged ancestors.
+    /// Returns whether `cid` is an announced head that has been merged but still has unmerged ancestors.
     pub(super) fn has_tip(&self, cid: &Cid) -> bool {
         self.tips.contains_key(cid)
     }
 
-    /// Returns whether `cid` is a merged tip that has not become a head yet.
+    /// Returns whether `cid` is an announced head that has been merged but has not become a local head yet.
     pub(super) fn has_open_tip(&self, cid: &Cid) -> bool {
         self.tips.get(cid).is_some_and(|tip| !tip.is_promoted)
     }
 
-    /// Returns the tip whose walk has claimed `cid` as an ancestor, if there is one.
+    /// If `cid` is waiting to be merged as an ancestor of an announced head, returns that head.
     pub(super) fn is_below_tip(&self, cid: &Cid) -> Option<Cid> {
         self.claims.get(cid).copied().filter(|tip| tip != cid)
     }
 
-    /// Prevents the tips for which `is_below` holds from becoming heads, because they have descendants.
+    /// Prevents announced heads from becoming local heads if `is_below` reports that they have descendants.
     pub(super) fn close_tips(&mut self, is_below: impl Fn(&Cid) -> Result<bool, Error>) -> Result<(), Error> {
         for (cid, tip) in &mut self.tips {
             tip.is_promoted = tip.is_promoted || is_below(cid)?;
@@ -280,12 +287,13 @@ impl Walk {
         Ok(())
     }
 
-    /// Registers a merged node as a tip that has unmerged ancestors.
+    /// Registers a merged DAG node as the start of a traversal that still has ancestors to merge.
     pub(super) fn open_tip(&mut self, cid: Cid, height: u64, is_promoted: bool) {
         self.tips.entry(cid).or_insert(Tip { height, is_promoted, n_claims: 0, stored: None });
     }
 
-    /// Calls [`Walk::persist_tip`] for all tips, and clears the dirty flag if all walks are finished.
+    /// Stores the state of every DAG traversal ([`Walk::persist_tip`]), and clears the DAG's dirty flag if all of them
+    /// are finished.
     pub(super) fn persist_tips(&mut self, effects: &mut Effects) {
         for (tip, ..) in self.tips() {
             self.persist_tip(&tip, effects);
@@ -305,8 +313,9 @@ impl Walk {
 }
 
 impl State {
-    /// Starts a walk for each unmerged tip, and resumes the stalled walks of known tips. While this replica has no
-    /// heads, a tip becomes a head as soon as it is merged, so that local writes build on the cluster's DAG.
+    /// Starts a DAG traversal from each announced head that is not merged, and retries the failed fetches of heads that
+    /// were announced before. If this replica has no heads, an announced head is adopted as soon as it is merged, so
+    /// that local writes build on the cluster's DAG.
     pub(super) fn on_announced(&mut self, tips: &[Cid], view: &dyn KvRead) -> Result<(), Error> {
         for tip in tips {
             let walk = &mut self.walk;
@@ -328,8 +337,8 @@ impl State {
         Ok(())
     }
 
-    /// Handles an unavailable block. A tip is dropped until it is announced again. For an ancestor of a tip, the walk
-    /// stalls and the DAG is marked as incomplete.
+    /// Handles a block that no peer served. An announced head is forgotten until it is announced again. An ancestor is
+    /// kept for a later retry, and the DAG is marked as incomplete.
     pub(super) fn on_unavailable(&mut self, cid: Cid, effects: &mut Effects) {
         if self.walk.waiting.remove(&cid) {
             self.abandon(cid, effects);
@@ -350,7 +359,8 @@ impl State {
         }
     }
 
-    /// Merges the next claimed node whose block is available, and requests the missing blocks that it encounters.
+    /// Merges the next pending DAG node whose block is available, and requests the blocks of pending nodes that it has
+    /// to skip.
     pub(super) fn walk_step(&mut self, view: &dyn KvRead, effects: &mut Effects) -> Result<(), Error> {
         while let Some((cid, data)) = self.walk.fetched.pop_front() {
             if self.try_process(cid, &data, view, effects)? {
@@ -434,7 +444,7 @@ impl State {
         Ok(())
     }
 
-    /// Marks the claimed nodes that a snapshot covers as processed.
+    /// Marks the DAG nodes that were waiting to be merged as processed if a received snapshot includes them.
     pub(super) fn mark_processed(
         &mut self,
         is_covered: impl Fn(&Cid) -> Result<bool, Error>,
@@ -454,7 +464,7 @@ impl State {
         Ok(())
     }
 
-    /// Continues the walk of `tip` at `parent`, a parent of a node that was just merged.
+    /// Continues the traversal from the announced head `tip` at `parent`, a parent of the node that was just merged.
     pub(super) fn visit_parent(
         &mut self,
         parent: Cid,
@@ -474,8 +484,8 @@ impl State {
         }
         match self.walk.claims.get(&parent) {
             Some(claimed_by) if *claimed_by == parent => {
-                // The parent was announced as a tip and is not fetched yet. It has a child, so it joins the child's
-                // walk.
+                // The parent was itself announced as a head and is not fetched yet. It turns out to have a child, so it
+                // becomes part of the child's traversal.
                 self.walk.n_unfetched_tips -= 1;
                 self.walk.adopted.remove(&parent);
                 self.walk.claim(parent, tip, effects);
@@ -489,7 +499,7 @@ impl State {
         Ok(())
     }
 
-    /// Makes a tip a head, unless it has already been a head and a descendant has replaced it.
+    /// Makes an announced head a local head, unless it has already been one and a descendant has replaced it.
     fn promote_to_head(&mut self, tip: &Cid, height: u64, effects: &mut Effects) {
         let Some(state) = self.walk.tips.get_mut(tip) else { return };
         if !state.is_promoted || self.heads.contains(tip) {
@@ -498,7 +508,8 @@ impl State {
         }
     }
 
-    /// Claims a missing ancestor of `head` that a repair has found, as if the head had just been announced.
+    /// Queues a missing ancestor of `head`, which a DAG repair has found, for fetching as if the head had just been
+    /// announced.
     pub(super) fn walk_below(&mut self, missing: Cid, head: Cid, height: u64, effects: &mut Effects) {
         if self.walk.is_claimed(&missing) {
             return;

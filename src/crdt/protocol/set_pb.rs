@@ -16,7 +16,7 @@ use wire::pin_pb::parse_cid;
 /// The libp2p protocol id of snapshot transfers.
 pub const PROTOCOL: &str = wire::crdt_pb::SNAPSHOT_PROTOCOL;
 
-/// Maximum size of a snapshot request: thousands of ranges, plus a key as long as a DAG node can hold.
+/// Maximum size of a snapshot request. It fits thousands of key ranges, plus the longest key that a DAG node can hold.
 pub const MAX_REQUEST_BYTES: usize = 4 << 20;
 
 /// The libp2p protocol id with which a peer asks whether another peer has merged some heads. The request and the
@@ -24,7 +24,7 @@ pub const MAX_REQUEST_BYTES: usize = 4 << 20;
 /// confirm.
 pub const CONFIRM_PROTOCOL: &str = "/ipfs-cluster-rs/confirm/1.0.0";
 
-/// Maximum size of a frame. Releases that do not split responses have the same limit.
+/// Maximum size of a frame. Older releases, which cannot split a large frame into fragments, have the same limit.
 pub const MAX_FRAME_BYTES: usize = 8 << 20;
 
 /// Maximum size of a frame from an untrusted peer, after its fragments have been reassembled.
@@ -37,10 +37,11 @@ pub const MAX_ITEM_BYTES: usize = 64 << 20;
 /// Maximum number of frame bytes in one fragment.
 pub const FRAGMENT_BYTES: usize = 1 << 20;
 
-/// The encoded flag: protobuf field 15 with the value 1, which must be at the start of a message.
+/// The encoded flag that requests or marks a split snapshot response: protobuf field 15 with the value 1. It must be at
+/// the start of a message.
 const FLAG: [u8; 2] = [15 << 3, 1];
 
-/// Number of the protobuf field that holds a fragment.
+/// Number of the protobuf field that holds a fragment of an oversized frame.
 const FRAGMENT: u8 = 14;
 
 /// Maximum length of a node's multihash: a 64-byte digest, with a margin for the multihash prefix.
@@ -80,7 +81,7 @@ pub struct Add {
     pub priority: u64,
     /// The value that the node wrote.
     pub value: Vec<u8>,
-    /// For a conditional add, the id of the add that it replaces.
+    /// For a conditional add (a write that replaces an earlier add, as in a repair), the id of the replaced add.
     pub stands_for: Option<String>,
 }
 
@@ -98,7 +99,7 @@ pub struct Entry {
 pub struct SnapshotHeader {
     /// The sender's heads, with their heights.
     pub heads: Vec<(Cid, u64)>,
-    /// The sender's unfinished DAG walks, as the raw keys and values of `Table::Unfinished`.
+    /// The sender's incomplete DAG traversals, as the raw keys and values of `Table::Unfinished`.
     pub unfinished: Vec<(Vec<u8>, Vec<u8>)>,
     /// The sender's index of checkpoint chunks, as raw keys and values of `Table::Meta`.
     pub roots: Vec<(Vec<u8>, Vec<u8>)>,
@@ -113,7 +114,7 @@ pub enum Frame {
     Extent(SnapshotHeader),
     /// Multihashes of DAG nodes that the sender has merged.
     Nodes(Vec<Vec<u8>>),
-    /// Tombstones for nodes that the sender has not merged, as key-id pairs in the database encoding.
+    /// Tombstones for DAG nodes that the sender has not merged, as database keys (set key and add id).
     Deletes(Vec<Vec<u8>>),
     /// Digests of key ranges, sorted by range.
     Digests(Vec<Digest>),
@@ -125,17 +126,18 @@ pub enum Frame {
     Refused(String),
 }
 
-/// Returns a copy of an encoded request or frame with the flag set.
+/// Returns a copy of an encoded request or frame with the split flag set. In a request, the flag says that the client
+/// accepts split responses. In a frame, it says that further parts follow.
 pub fn set_flag(message: &[u8]) -> Vec<u8> {
     [&FLAG, message].concat()
 }
 
-/// Returns whether an encoded request or frame has the flag.
+/// Returns whether an encoded request or frame has the flag that requests or marks a split response.
 pub fn has_flag(message: &[u8]) -> bool {
     message.starts_with(&FLAG)
 }
 
-/// Cuts an encoded frame into fragments. All but the last one have the flag.
+/// Cuts an oversized encoded frame into fragments. All but the last one carry the flag that says more parts follow.
 pub fn fragments(message: &[u8]) -> impl Iterator<Item = Vec<u8>> {
     let n_fragments = message.len().div_ceil(FRAGMENT_BYTES);
     message.chunks(FRAGMENT_BYTES).enumerate().map(move |(n, bytes)| {
@@ -154,7 +156,7 @@ pub fn as_fragment(message: &[u8]) -> Option<&[u8]> {
 }
 
 impl Request {
-    /// Encodes the request without the flag.
+    /// Encodes the request, without the flag that asks for split responses.
     pub fn encode(&self) -> Vec<u8> {
         let mut out = Vec::new();
         match self {
@@ -405,8 +407,8 @@ mod tests {
 
     #[test]
     fn bad_frames_are_errors() {
-        // The cases: an invalid node hash, an entry without adds, an add without a node, an invalid head, mixed kinds,
-        // a short digest.
+        // Each of these frames must be rejected: an invalid node hash, an entry without adds, an add without a node, an
+        // invalid head, fields of different frame types, and a digest that is too short.
         for bad in ["120161", "22030a014b", "22070a014b12021001", "0a050a030a0161", "1a0161220161", "3a0161"]
         {
             assert!(Frame::decode(&hex::decode(bad).unwrap()).is_err(), "{bad}");

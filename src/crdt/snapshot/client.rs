@@ -31,20 +31,20 @@ use crate::snapshot::digests::{Digests, differing_ranges};
 use crate::snapshot::install::{InstallRequest, InstallStep};
 use crate::trust::Trust;
 
-/// How long a DAG walk may take before a snapshot is requested. Most walks finish sooner.
+/// How long fetching the DAG node by node may take before a snapshot is requested instead. It usually finishes sooner.
 pub(crate) const INITIAL_BACKOFF: Duration = Duration::from_secs(2);
 
-/// Upper limit of the exponential backoff between snapshot attempts for the same walk.
+/// Upper limit of the exponential backoff between snapshot attempts while DAG nodes remain missing.
 const MAX_BACKOFF: Duration = Duration::from_secs(3600);
 
-/// After this time a DAG walk is overdue, and a snapshot is installed even if most of its nodes are already merged.
+/// If DAG nodes have been missing for this long, a snapshot is installed even if most of its nodes are already merged.
 const OVERDUE_AFTER: Duration = Duration::from_secs(60);
 
 /// With fewer local keys than this, the client requests all entries without comparing range digests.
 const MIN_KEYS: u64 = 1000;
 
-/// Divisor of the server's key count. A walk is overdue if this fraction of the keys is missing locally. Range digests
-/// are only compared if at least this fraction is present.
+/// Defines a fraction (1/N) of the server's key count. If at least that many keys are missing locally, a snapshot is
+/// installed even if it has few new DAG nodes. Range digests are only compared if at least that many keys are present.
 const MISSING_DIVISOR: u64 = 4;
 
 /// Maximum number of key ranges in one request.
@@ -62,7 +62,7 @@ pub(crate) struct SnapshotClient {
     pub(crate) parts: mpsc::Sender<InstallRequest>,
     pub(crate) db: Db,
     pub(crate) digests: Arc<Digests>,
-    /// Since when a DAG walk has been unfinished, or `None` if no ancestors are missing.
+    /// The time since which ancestors of announced heads have been missing, or `None` if none are missing.
     pub(crate) walking: watch::Receiver<Option<Instant>>,
 }
 
@@ -145,8 +145,8 @@ impl SnapshotClient {
                     other => return Err(Failure::Peer(format!("sent {other:?} in place of names"))),
                 }
             }
-            // A few missing nodes may hold most of the pins, for example after an import, so the key counts are
-            // compared too.
+            // A few missing DAG nodes may hold most of the pins, for example after an import. So a snapshot is also
+            // worthwhile if the server has many more keys than this peer.
             let n_missing = header.n_keys.saturating_sub(self.n_keys()?);
             let is_overdue = is_overdue || n_missing >= MIN_KEYS.max(header.n_keys / MISSING_DIVISOR);
             self.submit(InstallStep::CheckUseful { is_overdue }).await?;
@@ -262,7 +262,7 @@ impl SnapshotClient {
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct RemainingRanges {
     ranges: VecDeque<String>,
-    /// The last key of the first range that has been installed.
+    /// The last installed key in the first remaining range. An interrupted transfer resumes after this key.
     after: String,
 }
 

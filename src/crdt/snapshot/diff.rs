@@ -14,7 +14,8 @@ use crate::protocol::set_pb::{Frame, Request};
 use crate::snapshot::client::{MAX_RANGES, Response, fetch_digests};
 use crate::snapshot::digests::{Digests, differing_ranges, digest_of_entry};
 
-/// Maximum number of differing keys to report. With more differences, listing all pins is just as cheap.
+/// Maximum number of differing keys to report. With more differences, it is just as cheap for the caller to list all
+/// pins of both peers.
 const MAX_KEYS: usize = 100_000;
 
 /// Maximum number of adds of one key that are compared.

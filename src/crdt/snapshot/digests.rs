@@ -17,10 +17,12 @@ use crate::protocol::set_pb::Digest;
 /// Common prefix of the keys of all version 0 CIDs.
 const V0_PREFIX: &str = "/CIQ";
 
-/// Length of the range prefix for version 0 CIDs. Three base32 digits of the hash give up to 2^15 ranges.
+/// Length of the key prefix that defines a digest range for version 0 CIDs. It includes three base32 digits of the
+/// hash, which gives up to 2^15 ranges.
 const V0_RANGE_BYTES: usize = 7;
 
-/// Length of the range prefix for other CIDs, in which the version, codec and hash type come before the hash.
+/// Length of the key prefix that defines a digest range for CIDs other than version 0, in which the version, codec and
+/// hash type come before the hash.
 const RANGE_BYTES: usize = 10;
 
 /// Maximum number of cached range digests. Typical pinsets have fewer ranges.

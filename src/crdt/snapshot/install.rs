@@ -22,8 +22,8 @@ pub(crate) enum InstallStep {
     Begin,
     Nodes(Vec<Vec<u8>>),
     Deletes(Vec<Vec<u8>>),
-    /// Asks whether the snapshot is worth installing, after all node hashes have arrived. An overdue walk accepts any
-    /// snapshot that helps.
+    /// Asks whether the snapshot is worth installing, after all node hashes have arrived. If fetching node by node has
+    /// taken too long (`is_overdue`), any snapshot that includes a missing DAG node is accepted.
     CheckUseful {
         is_overdue: bool,
     },

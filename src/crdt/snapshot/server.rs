@@ -26,8 +26,9 @@ const MAX_QUEUED_REQUESTS: usize = 16;
 const TRUSTED_REQUESTS: Quota = Quota { per_peer: 2, total: 8 };
 const UNTRUSTED_REQUESTS: Quota = Quota { per_peer: 1, total: 4 };
 
-/// How long an untrusted peer may take to read one response. The database cannot reuse pages while the causal context
-/// is sent, and other followers may be waiting. A transfer of rows resumes where it was cut off.
+/// How long an untrusted peer may take to read one response. The database cannot reuse pages while the hashes of all
+/// merged DAG nodes are sent, and other untrusted peers may be waiting. A client that is cut off while it receives
+/// entries resumes after its last key.
 const UNTRUSTED_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Target payload size of one snapshot frame.
@@ -79,7 +80,7 @@ async fn respond(
 /// Passes encoded frames from the database reader to the network task. Sending returns `Break` once the client is gone.
 struct FrameSink {
     frames: mpsc::Sender<Vec<u8>>,
-    /// Whether the client supports split entries and fragmented frames.
+    /// Whether the client accepts entries that are split across frames, and frames that are split into fragments.
     can_split: bool,
 }
 
@@ -145,7 +146,8 @@ impl FrameSink {
                 })?;
             }
         } else if n_bytes <= 2 * MAX_FRAME_BYTES {
-            // The entry's size is only an upper bound, so the client decides whether the frame fits.
+            // The computed size of the entry is only an upper bound, so send the entry anyway. The client rejects the
+            // frame if it really is too large.
             self.send(&Frame::Rows(vec![entry.to_entry()]))?;
         } else {
             self.send(&Frame::Refused(format!(
@@ -177,8 +179,8 @@ fn send_response(db: &Db, digests: &Digests, request: Request, out: &FrameSink) 
 fn send_rows(db: &Db, ranges: &[String], mut after: String, out: &FrameSink) -> Result<(), core::Error> {
     for range in ranges {
         loop {
-            // All parts of a large entry are sent within one read transaction. Other pages are sent after the
-            // transaction has ended.
+            // The parts of an entry that is split across frames are sent within one read transaction, so that they are
+            // consistent. Ordinary entries are sent after the transaction has ended.
             let sent = kv::read(db, |view| {
                 Ok::<_, core::Error>(match snapshot_export::page(view, range, &after, PAGE_BYTES)? {
                     Page::Entries(rows) => Err(rows),

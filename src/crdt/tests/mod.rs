@@ -145,8 +145,8 @@ async fn group_commit_preserves_write_order() {
         assert!(pin.is_ok() && unpin.is_ok());
         assert!(peer.crdt.pinset().get(&cid(round)).unwrap().is_none());
     }
-    // Deletes of absent keys create no DAG node. Each round's three writes, one pin and one unpin create at most one
-    // node each.
+    // Deletes of absent keys create no DAG node. So each of the 20 iterations creates at most five nodes: one for each
+    // of its three writes, its pin and its unpin.
     assert!(peer.db.len(Table::Blocks).unwrap() <= 20 * 5);
     peer.stop().await;
 }
@@ -249,10 +249,12 @@ async fn trust_follows_configuration_and_runtime_changes() {
     peer.stop().await;
 }
 
-/// Selects the child role of the kill tests. The value is the data directory.
+/// Environment variable that makes a kill test act as the child process that gets killed. The value is the data
+/// directory.
 const CHILD_DIR_VAR: &str = "CRDT_CHILD_DIR";
 
-/// The child role: writes pins until the process is killed, and prints the number of each acknowledged pin.
+/// Runs in the child process of a kill test: writes pins until the process is killed, and prints the number of each
+/// acknowledged pin.
 async fn write_until_killed(dir: &Path, batch_size: i64) {
     let peer = Peer::start(dir, batching(batch_size, GoDuration::from_secs(3600)));
     let writers = (0..8u64).map(|writer| {

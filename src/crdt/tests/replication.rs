@@ -205,7 +205,7 @@ async fn writes_of_untrusted_peer_are_ignored() {
     wait_for_convergence(&[&first, &untrusted, &selective]).await;
     let heads = first.peer.crdt.heads();
     untrusted.pin(2).await;
-    // The first peer trusts everyone and gets the pin. The selective peer ignores the pin.
+    // The peer that trusts everyone gets the pin. The peer that does not trust the writer ignores it.
     wait_for_convergence(&[&first, &untrusted]).await;
     assert_eq!(selective.peer.crdt.heads(), heads);
     first.pin(3).await;

@@ -14,8 +14,8 @@ use crate::transaction::apply_effects;
 use crate::*;
 
 impl Member {
-    /// Waits until this member has finished its DAG walks. An unpin only removes the versions of a pin that have
-    /// arrived.
+    /// Waits until this member has merged all ancestors of its heads. Tests need this before an unpin, which only
+    /// removes the versions of a pin that have arrived.
     async fn wait_until_caught_up(&self) {
         let mut walking = self.peer.crdt.walking.clone();
         tokio::time::timeout(TIMEOUT, walking.wait_for(Option::is_none)).await.unwrap().unwrap();
@@ -182,8 +182,8 @@ async fn silent_streams_of_untrusted_peers_do_not_block_snapshots() {
     for _ in 0..5 {
         let stranger = Member::start(config::Crdt::default(), &[&server]).await;
         let mut streams = Vec::new();
-        // If the server served these idle streams in turn, they would occupy four slots for much longer than the test
-        // waits.
+        // Open streams that never send a request. If the server served them in arrival order, they would block its four
+        // request slots for much longer than the test's timeout.
         for _ in 0..16 {
             let (mut stream, _) = stranger.network.open(id, &[set_pb::PROTOCOL]).await.unwrap();
             stream.flush().await.unwrap();

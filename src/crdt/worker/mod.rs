@@ -78,7 +78,7 @@ pub(super) struct Worker {
     install_progress: Option<InstallProgress>,
     /// When a DAG node of another peer was last merged.
     merged_at: Option<std::time::Instant>,
-    /// Since when a DAG walk has been unfinished, or `None` if no ancestors are missing.
+    /// The time since which ancestors of announced heads have been missing, or `None` if none are missing.
     walking: watch::Sender<Option<Instant>>,
     repair: Arc<Notify>,
     replication: Replication,
@@ -86,7 +86,7 @@ pub(super) struct Worker {
     digests: Arc<Digests>,
     on_stored: OnStored,
     indexer: index::Indexer,
-    /// When merging resumes after a failed merge round.
+    /// When the merging of remote DAG nodes resumes after a failed merge transaction.
     paused_until: Option<Instant>,
     events: mpsc::Sender<PinsetEvent>,
     heads: watch::Sender<Vec<Cid>>,
@@ -97,7 +97,8 @@ pub(super) struct Worker {
     n_batched: usize,
     /// When the pending batch reaches its maximum age.
     due: watch::Sender<Option<Instant>>,
-    /// The result of committing the journal at startup, kept until the worker thread publishes it.
+    /// The result of committing, at startup, the batch that a crash left in the journal. It is kept until the worker
+    /// thread publishes its heads and events.
     replayed: Committed,
 }
 
@@ -297,7 +298,7 @@ impl Worker {
                     handle(Event::Commit, &mut done)?;
                 }
                 match (command, batching) {
-                    // A write that is alone in its group gets its own DAG node, as in Go.
+                    // A write that is the only command of its group commit gets its own DAG node, as in Go.
                     (Cmd::Write { key, value: Some(value), .. }, None) if group.len() == 1 => {
                         handle(Event::Put { key, value }, &mut done)?;
                     }
@@ -432,7 +433,7 @@ impl Worker {
         }
     }
 
-    /// Updates the metrics, the time of the last merge and the start time of the unfinished DAG walk.
+    /// Updates the metrics, the time of the last merge, and the time since which DAG nodes have been missing.
     fn update_metrics(&mut self, done: &Committed) {
         let of = |n: usize| i64::try_from(n).unwrap_or(i64::MAX);
         if done.stored.len() > done.made.len() {

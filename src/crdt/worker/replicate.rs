@@ -18,20 +18,21 @@ use crate::inbox::Announced;
 use crate::replication::RemoteInput;
 use crate::transaction::Committed;
 
-/// Time limit for one merge round, which bounds how long local writes must wait.
+/// Time limit for one transaction that merges remote DAG nodes, which bounds how long local writes must wait.
 const MAX_ROUND: Duration = Duration::from_millis(100);
 
-/// Maximum number of DAG nodes merged in one round.
+/// Maximum number of DAG nodes merged in one transaction.
 const MAX_ROUND_NODES: usize = 2048;
 
-/// A round merges no further nodes after this many changes, because changes stay in memory until the commit.
+/// A transaction merges no further DAG nodes after this many pinset changes, because changes stay in memory until the
+/// commit.
 const MAX_ROUND_CHANGES: usize = 4096;
 
-/// A synchronization that takes at least this long is logged.
+/// Catching up with other peers is logged if it takes at least this long.
 const LONG_SYNC: Duration = Duration::from_secs(1);
 
 impl Worker {
-    /// Runs one merge round. Returns `false` if the transaction failed.
+    /// Merges announced heads and fetched DAG nodes in one transaction. Returns `false` if the transaction failed.
     pub(super) fn replicate(&mut self, input: RemoteInput) -> bool {
         let tips: Vec<Cid> = input.announced.iter().map(|announced| node_id(&announced.head)).collect();
         for announced in input.announced {
@@ -108,7 +109,7 @@ impl Worker {
         }
         self.replication.sync = None;
         if !self.state.is_walking() {
-            // All walks are finished, so the source peers of the announced heads are no longer needed.
+            // No DAG nodes are missing any more, so forget which peers announced which heads.
             self.replication.forget_holders();
         }
         let took = since.elapsed();

@@ -115,7 +115,8 @@ pub enum Change {
     Pin(Box<Pin>),
     /// Removes the pin with this CID.
     Unpin(Cid),
-    /// Drops the record of a peer's incarnation id, because the peer has left or is rejoining without its state.
+    /// Drops the record of a peer's incarnation (data directory id), because the peer has left or is rejoining without
+    /// its state.
     Forget(PeerId),
 }
 
@@ -144,8 +145,8 @@ impl BatchWriter {
         self.changes.is_empty()
     }
 
-    /// Returns the finished batch. `base` is a log index that was committed when the batch was created. The state
-    /// machine uses it to tell whether an earlier copy of the batch could lie outside the duplicate detection window.
+    /// Returns the finished batch. `base` is a log index that was committed when the batch was created. If the state
+    /// machine no longer remembers the batch ids back to that index, it skips the batch as a possible duplicate.
     pub fn finish(self, id: &BatchId, base: u64) -> Batch {
         let mut out = Vec::with_capacity(self.changes.len() + 32);
         put_bytes(&mut out, 1, id);
@@ -174,7 +175,7 @@ impl EncodedChange {
         Self(out)
     }
 
-    /// Encodes a change that drops the record of a peer's incarnation id.
+    /// Encodes a change that drops the record of a peer's incarnation (data directory id).
     pub fn forget(peer: &PeerId) -> Self {
         let mut out = Vec::new();
         put_bytes(&mut out, 5, &peer.to_bytes());
@@ -193,7 +194,7 @@ impl EncodedChange {
 }
 
 impl Batch {
-    /// Decodes the batch into its id, its base index and its changes.
+    /// Decodes the batch into its id, the log index that was committed when it was created, and its changes.
     pub fn read(&self) -> Result<(BatchId, u64, Vec<Change>), Error> {
         let (mut id, mut base, mut changes) = (BatchId::default(), 0, Vec::new());
         let mut fields = Fields::new(&self.0);
@@ -269,8 +270,8 @@ pub enum Request {
     Replace {
         /// The expected stored bytes of each pin.
         read: Vec<Vec<u8>>,
-        /// The new pins, in the order of `read`. The leader proposes a new batch with only those whose comparison
-        /// succeeds.
+        /// The new pins, in the order of `read`. The leader writes only those whose stored bytes still equal the
+        /// expected ones.
         pins: Batch,
     },
 }

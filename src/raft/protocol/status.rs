@@ -18,18 +18,19 @@ pub const STARTING: &[u8] = &[1];
 /// A digest of the state from which a log starts: the initial members and the imported pins, if any.
 pub type Origin = [u8; 16];
 
-/// Distinguishes one Raft cluster from another. Logs that were created before origins were stored have the default
-/// origin.
+/// Distinguishes one Raft cluster from another. Logs from releases that did not store an origin (the digest of the
+/// initial members and pins) have the default origin.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct ClusterIdentity {
-    /// Peers that found a cluster together compute the same origin.
+    /// The digest of the initial members and pins. Peers that found a cluster together compute the same value.
     pub origin: Origin,
     /// The random id of the first batch in the log. A cluster has none until its first leader has committed that batch.
     pub id: Option<[u8; 16]>,
 }
 
 impl ClusterIdentity {
-    /// Whether two identities can denote the same cluster. Ids are compared if both have one, and origins otherwise.
+    /// Whether two identities can denote the same cluster. Compares the cluster ids if both have one, and otherwise the
+    /// digests of the initial state.
     pub fn matches(&self, other: &Self) -> bool {
         match (self.id, other.id) {
             (Some(own), Some(theirs)) => own == theirs,
@@ -37,7 +38,7 @@ impl ClusterIdentity {
         }
     }
 
-    /// Encodes the identity as the origin, followed by the cluster id if there is one.
+    /// Encodes the identity as the digest of the cluster's initial state, followed by the cluster id if there is one.
     pub fn encode(&self) -> Vec<u8> {
         self.origin.into_iter().chain(self.id.into_iter().flatten()).collect()
     }
@@ -67,7 +68,7 @@ pub enum Status {
     Empty {
         /// The members of the cluster to which the peer belonged before.
         former_members: Vec<PeerId>,
-        /// The origin of the cluster that the peer will found if it finds no existing cluster.
+        /// The initial-state digest of the cluster that the peer will create if it finds no existing cluster.
         would_found: Option<Origin>,
     },
     /// The peer has a log.
@@ -89,13 +90,15 @@ pub struct ClusterView {
     pub n_pins: u64,
     /// The leader, if the peer is in contact with one.
     pub leader: Option<PeerId>,
-    /// The incarnation id that the responding peer has on record for the requesting peer.
+    /// The incarnation (data directory id) that the responding peer has on record for the requesting peer.
     pub requester_incarnation: Option<Vec<u8>>,
-    /// The latest membership under which the requesting peer's recorded incarnation was seen.
+    /// The log id of the latest membership under which the responding peer saw the requesting peer's recorded data
+    /// directory.
     pub requester_seen_at: LogId,
     /// Whether another process serves Raft requests under the id of the requesting peer.
     pub is_requester_running: bool,
-    /// Whether the responding peer is alone with an imported pinset and names the requesting peer in its `--bootstrap`.
+    /// Whether the responding peer invites the requesting peer to join it: it is the only member of a cluster with an
+    /// imported pinset, and its `--bootstrap` names the requesting peer.
     pub invites_requester: bool,
 }
 

@@ -183,7 +183,8 @@ async fn start_all(world: &mut World) {
     }
 }
 
-/// Splits the cluster in half, and moves one node back and forth between the halves with a crash before each move.
+/// Partitions the cluster into two halves, and moves one node back and forth between them. The node crashes before each
+/// move.
 async fn flip_partition(world: &mut World, mover: usize) {
     let others: Vec<usize> = (1..N_NODES).map(|i| (mover + i) % N_NODES).collect();
     let halves = others.split_at(N_NODES / 2);
@@ -207,7 +208,8 @@ async fn flip_partition(world: &mut World, mover: usize) {
     world.net.heal();
 }
 
-/// Removes node `n` from the cluster and wipes it, or adds it to the cluster if it is already blank.
+/// Removes node `n` from the cluster and erases its state. If the node has already been erased, adds it to the cluster
+/// again.
 async fn change_members(world: &mut World, n: usize) {
     let peer = world.nodes[n].peer;
     let other = (n + 1 + random_below(N_NODES - 1)) % N_NODES;

@@ -84,7 +84,7 @@ impl Advisor {
     }
 }
 
-/// Returns the text that explains why a Raft state is set aside.
+/// Returns the text that explains why a Raft state is obsolete and is moved to a backup.
 pub(super) const fn describe(reason: Obsolete) -> &'static str {
     match reason {
         Obsolete::Unusable => "this peer cannot use the state in its Raft directory",

@@ -12,9 +12,9 @@ use crate::protocol::{ClusterIdentity, ClusterView, LogId, Origin, Status};
 pub(super) struct Facts<'a> {
     pub(super) intent: &'a Intent,
     pub(super) state: &'a State,
-    /// The members according to the member file.
+    /// The cluster members according to `raft-member.json`, which survives the loss of the Raft directory.
     pub(super) former_members: &'a [PeerId],
-    /// The responses to the status survey. A peer that did not respond has no entry.
+    /// The responses of other peers to the status requests sent at start-up. A peer that did not respond has no entry.
     pub(super) responses: &'a Responses,
 }
 
@@ -22,11 +22,12 @@ pub(super) struct Facts<'a> {
 #[derive(Debug, Clone)]
 pub(super) struct Intent {
     pub(super) peer: PeerId,
-    /// Whether `--bootstrap` has an address of another peer. Such a peer never founds a cluster.
+    /// Whether `--bootstrap` has an address of another peer. If so, this peer never founds a cluster.
     pub(super) has_bootstrap: bool,
     /// The peers of `--bootstrap`, as far as their addresses could be resolved.
     pub(super) bootstrap: Vec<PeerId>,
-    /// Whether the peer joins a cluster that does not list it. This is set if the peer leaves on every shutdown.
+    /// Whether this peer asks to join an existing cluster even if it is not listed as a member. This is set if the peer
+    /// leaves its cluster on every shutdown.
     pub(super) always_joins: bool,
     /// The other peers of the peerstore file.
     pub(super) peerstore: Vec<PeerId>,
@@ -34,7 +35,7 @@ pub(super) struct Intent {
     pub(super) configured: Vec<PeerId>,
     /// The other peers of `init_peerset`.
     pub(super) cofounders: Vec<PeerId>,
-    /// The origin of the cluster that this peer would found.
+    /// The initial-state digest (origin) of the cluster that this peer would found.
     pub(super) origin: Origin,
 }
 
@@ -63,14 +64,14 @@ pub(super) struct OwnLog {
     pub(super) n_pins: u64,
     /// Whether the log began with `state import`.
     pub(super) is_imported: bool,
-    /// Whether the member file shows that the directory is an older copy.
+    /// Whether `raft-member.json` shows that the Raft directory was restored from an older copy.
     pub(super) is_restored: bool,
 }
 
-/// The response of each peer to the status survey.
+/// The response of each peer to the status request sent at start-up.
 pub(super) type Responses = BTreeMap<PeerId, Response>;
 
-/// One peer's response to the status survey.
+/// One peer's response to the status request sent at start-up.
 #[derive(Debug, Clone)]
 pub(super) enum Response {
     Status(Status),
@@ -88,7 +89,7 @@ pub(super) enum Decision {
         /// If set, ask the given member to add this peer, because the cluster does not list it yet.
         join_via: Option<PeerId>,
     },
-    /// Begin with an empty log in the cluster of `via`.
+    /// Start with an empty log and join the cluster that the peer `via` belongs to.
     Join { cluster: ClusterIdentity, via: PeerId },
     /// Start without a cluster, and decide again when a bootstrap peer has one.
     AwaitBootstrap,
@@ -96,7 +97,8 @@ pub(super) enum Decision {
     Found,
     /// Move the state to a backup, and decide again.
     SetAside(Obsolete),
-    /// Repeat the survey. If the responses do not change in time, exit with this reason.
+    /// Ask the other peers for their status again. If the responses do not change before the timeout, exit with this
+    /// reason.
     Wait(Obstacle),
     /// Exit and leave the state as it is.
     Refuse(Obstacle),
@@ -108,7 +110,7 @@ pub(super) enum Obsolete {
     Unusable,
     /// The state's own cluster has committed the removal of this peer.
     Removed,
-    /// The state's own cluster has continued with a later incarnation of this peer.
+    /// This peer has since rejoined the same cluster with a newer data directory, so this state is outdated.
     Superseded,
     /// The state was never replicated to another peer, and this peer is joining a different cluster.
     NeverShared,
@@ -147,9 +149,11 @@ pub(super) enum Obstacle {
     OtherFounder {
         peer: PeerId,
     },
-    /// This peer keeps its pins until a bootstrap peer has a cluster to join.
+    /// No bootstrap peer belongs to a cluster yet. This peer has pins, so it does not discard its state until there is
+    /// a cluster to join.
     NoClusterToJoin,
-    /// The state is an older copy, and the members that did not respond may hold entries that the copy lacks.
+    /// The state was restored from an older copy, and the members that did not respond may hold entries that the copy
+    /// lacks.
     Restored {
         silent: Vec<PeerId>,
     },
@@ -160,7 +164,7 @@ pub(super) enum Obstacle {
 /// The decision for an ordinary restart: continue with the existing state.
 pub(super) const RESUME: Decision = Decision::Resume { min_log_id: None, join_via: None };
 
-/// A peer that responded to the survey, and its view of its cluster.
+/// A peer that responded to the status request, and its view of its cluster.
 type Witness<'a> = (PeerId, &'a ClusterView);
 
 /// Decides how a peer starts.
@@ -202,7 +206,8 @@ fn decide_without_log(facts: Facts<'_>) -> Decision {
     if intent.has_bootstrap {
         return Decision::AwaitBootstrap;
     }
-    // A cofounder that started first is no obstacle, because both write the same first entry.
+    // Ignore a new cluster that has the same initial members as the one this peer would found. Its peer is a cofounder
+    // that started first, and both write the same first log entry.
     match clusters.iter().find(|(_, view)| is_established(view) || view.cluster.origin != intent.origin) {
         Some(other) if accepts(other.1) => join(*other),
         Some((via, _)) => Decision::Refuse(Obstacle::NotAMember { via: *via }),
@@ -210,16 +215,16 @@ fn decide_without_log(facts: Facts<'_>) -> Decision {
     }
 }
 
-/// Decides for a peer without a log that has found no cluster. Founding is safe unless an unreachable peer may have
-/// one.
+/// Decides how a peer starts if it has no log and has discovered no existing cluster. Founding a new cluster is safe
+/// unless an unreachable peer may belong to one.
 fn decide_to_found(facts: Facts<'_>) -> Decision {
     let intent = facts.intent;
     let mut required = BTreeSet::new();
     if facts.former_members.iter().any(|peer| facts.knows(peer)) {
         required.extend(facts.former_members);
     } else if facts.former_members.is_empty() && intent.cofounders.is_empty() {
-        // `init --peers` fills the peerstore before the first start, so only a peer without cofounders can take its
-        // peerstore as evidence of an earlier cluster.
+        // Peers in the peerstore suggest that this peer was in a cluster before, but only if `init_peerset` lists no
+        // other peers. Otherwise `init --peers` may have filled the peerstore before the first start.
         required.extend(&intent.peerstore);
     }
     let mut other_founder = None;
@@ -263,7 +268,7 @@ fn decide_with_log(facts: Facts<'_>, log: &OwnLog) -> Decision {
     Decision::Resume { min_log_id, join_via }
 }
 
-/// Looks for proof from this log's own cluster that the log is obsolete.
+/// Looks for proof that the local log is obsolete in the responses of peers from the same cluster.
 fn check_own_cluster(facts: Facts<'_>, log: &OwnLog) -> Option<Decision> {
     if let Some(via) = witness_of_removal(facts, log) {
         return Some(match facts.wants_to_join() {
@@ -277,7 +282,8 @@ fn check_own_cluster(facts: Facts<'_>, log: &OwnLog) -> Option<Decision> {
             let knows_other_incarnation =
                 view.requester_incarnation.is_some() && view.requester_incarnation != log.incarnation;
             let is_replaced = log.cluster.id.is_none() || view.requester_seen_at > log.members_at;
-            // A copy from before the first join lists only this peer, which would elect itself leader.
+            // A backup from before any other member joined lists only this peer. If it were resumed, the peer would
+            // elect itself leader of a second cluster.
             (knows_other_incarnation && is_replaced) || (is_alone && view.members_at > log.members_at)
         })?;
     let is_import = log.cluster.id.is_none() && log.n_pins > 0;
@@ -298,7 +304,8 @@ pub(super) fn witness_of_removal(facts: Facts<'_>, log: &OwnLog) -> Option<PeerI
     (is_later && !facts.is_listed_in(newest)).then_some(via)
 }
 
-/// Decides how to react to peers of other clusters. They never cause a replicated state to be set aside.
+/// Decides how to react to responding peers that belong to other clusters. They never cause a state that was replicated
+/// to other members to be moved to a backup.
 fn check_other_clusters(facts: Facts<'_>, log: &OwnLog) -> Option<Decision> {
     let is_alone = log.members == [facts.intent.peer];
     let was_always_alone = is_alone && log.members_at.index == 0;
@@ -313,7 +320,8 @@ fn check_other_clusters(facts: Facts<'_>, log: &OwnLog) -> Option<Decision> {
     if is_unused && (has_other_bootstrap || claimants.clone().next().is_some()) {
         return Some(Decision::SetAside(Obsolete::NeverShared));
     }
-    // A leftover member of an abandoned cluster has no leader, and must not stop the cluster that replaces it.
+    // Only a cluster with a leader counts. A leftover member of an abandoned cluster has none, and must not keep a peer
+    // of the replacement cluster from starting.
     if is_alone && let Some((via, _)) = claimants.find(|(_, view)| view.leader.is_some()) {
         return Some(match was_always_alone && log.n_pins == 0 {
             true => Decision::SetAside(Obsolete::NeverShared),
@@ -326,8 +334,9 @@ fn check_other_clusters(facts: Facts<'_>, log: &OwnLog) -> Option<Decision> {
     lost.first().filter(|_| has_no_quorum).map(|via| Decision::Refuse(Obstacle::OtherCluster { via: *via }))
 }
 
-/// A peer that has only ever run alone joins the cluster of its bootstrap peer. But if it has imported a backup, the
-/// bootstrap peer may be the one that is being restored, and must join this peer instead.
+/// Decides for a peer that has only ever run alone, which normally joins the cluster of its bootstrap peer. But if it
+/// has imported a backup, the cluster is being restored from this peer, and the bootstrap peer may have to join it
+/// instead.
 fn defer_to_bootstrap(facts: Facts<'_>, log: &OwnLog) -> Option<Decision> {
     let is_empty_founder = |peer: &PeerId| {
         matches!(
@@ -366,8 +375,8 @@ impl<'a> Facts<'a> {
         self.witnesses().filter(|(_, view)| view.cluster.matches(&log.cluster))
     }
 
-    /// Returns the most recent view of each cluster. A peer that was only discovered, not configured, counts only if it
-    /// lists or invites this peer.
+    /// Returns the most recent view of each cluster. A responding peer that was only discovered, not configured, counts
+    /// only if it lists this peer as a member or invites it to join.
     fn clusters(self) -> Vec<Witness<'a>> {
         let is_relevant = |(peer, view): &Witness<'_>| self.knows(peer) || self.is_wanted_by(view);
         let mut views: Vec<Witness<'_>> = self.witnesses().filter(is_relevant).collect();

@@ -28,8 +28,8 @@ pub(super) const NAME: &str = "raft-member.json";
 /// Interval at which the membership is compared with the member file.
 const CHECK_EVERY: Duration = Duration::from_millis(100);
 
-/// Interval at which the generation number is incremented while the log grows. A disk snapshot of a running peer is
-/// recognised as an older copy after that time.
+/// Interval at which the generation number (the counter that reveals restored directories) is incremented while the log
+/// grows. A disk snapshot of a running peer is recognised as outdated after that time.
 const GENERATION_EVERY: Duration = Duration::from_secs(10);
 
 /// The content of the member file.
@@ -71,7 +71,8 @@ impl MemberRecord {
         }))
     }
 
-    /// Whether a directory of `cluster` at `generation` is older than the one that this peer used last.
+    /// Whether a Raft directory of `cluster`, whose stored counter is `generation`, is an older copy of the directory
+    /// that this peer used last.
     pub(super) fn is_newer_than(&self, cluster: &ClusterIdentity, generation: u64) -> bool {
         cluster.id.is_some_and(|id| hex::encode(id) == self.cluster) && generation < self.generation
     }
@@ -95,8 +96,8 @@ pub(crate) struct Recorder {
 }
 
 impl Recorder {
-    /// Increments the generation number, so that any copy of the directory from before this start is recognised as
-    /// older.
+    /// Increments the generation number in the database and the member file. A copy of the Raft directory from before
+    /// this start then has a lower number, and is recognised as outdated.
     pub(super) async fn start(path: PathBuf, record: Option<MemberRecord>, writes: WriteQueue) -> Self {
         let mut recorder =
             Self { path, record: record.clone().unwrap_or_default(), writes, has_failed: false };

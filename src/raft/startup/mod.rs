@@ -46,16 +46,19 @@ use super::offline::{self, RaftDirectory};
 use super::{READY_MARGIN, identity, schema};
 use crate::protocol::{ClusterIdentity, Member, STARTING, Status};
 
-/// How long a peer stays reachable before it founds a cluster. A leader that misses a member dials it within that time.
+/// How long a peer listens for connections before it founds a cluster. If the peer is a member of an existing cluster,
+/// that cluster's leader dials it within this time.
 const FOUNDING_DELAY: Duration = Duration::from_secs(1);
 
-/// The pause between two surveys of a peer that waits.
+/// The pause between two rounds of status requests while a starting peer cannot decide yet whether to found or join a
+/// cluster.
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
 
-/// The pause between two surveys of a running peer that has founded a cluster and has no other member yet.
+/// The pause between two rounds of status requests by a running peer that has founded a cluster and has no other member
+/// yet.
 const RECHECK_PAUSE: Duration = Duration::from_secs(1);
 
-/// How long a peer that stops waits for its cluster to confirm its removal.
+/// How long a peer that is shutting down waits for its cluster to confirm its removal.
 const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Arguments of [`Startup::decide`].
@@ -74,7 +77,7 @@ pub struct StartupArgs {
     pub tasks: Tasks,
 }
 
-/// The outcome of the start-up decision, and the means to repeat it.
+/// The outcome of the start-up decision to found, join or resume a cluster, and the inputs needed to decide again.
 pub struct Startup {
     surveyor: Surveyor,
     responder: Arc<Responder>,
@@ -116,8 +119,8 @@ impl Startup {
         Ok(startup)
     }
 
-    /// Creates a `Startup` without a survey, for a caller that has chosen through `is_staging` whether to found or to
-    /// join.
+    /// Creates a `Startup` without asking other peers for their status. The caller has already chosen through
+    /// `is_staging` whether to found or to join a cluster.
     pub(super) fn without_survey(
         network: &Network,
         config: &config::Raft,
@@ -212,7 +215,8 @@ impl Startup {
         self.decision != Decision::Found
     }
 
-    /// Stores the decision in the database, before the Raft engine starts. Returns the recorder of the member file.
+    /// Stores the start-up decision in the database, before the Raft engine starts. Returns the recorder that keeps
+    /// `raft-member.json` up to date.
     pub(super) async fn apply(
         &self,
         gate: &IncarnationGate,
@@ -300,7 +304,8 @@ impl Startup {
                 return Ok(());
             }
             let survey = self.surveyor.survey(&state, b"").await;
-            // Read the local state again, because this peer may have added a member during the survey.
+            // Read the local state again, because this peer may have added a member while it waited for the status
+            // responses.
             match decide(Facts { state: &running_state(local), ..survey.facts() }) {
                 Decision::SetAside(reason) => {
                     return Err(format!(
@@ -314,11 +319,11 @@ impl Startup {
         }
     }
 
-    /// Explains why a running member does not become ready, if a survey of the other peers reveals a reason.
+    /// Explains why a running member does not become ready, if the status responses of the other peers reveal a reason.
     pub(super) async fn why_not_ready(&self, local: &RaftNode) -> Option<String> {
         let state = running_state(local);
         let mut survey = self.surveyor.survey(&state, b"").await;
-        // The advice is the same whichever flags the peer was started with.
+        // Ignore the start-up flags, so that the explanation does not depend on them.
         survey.intent = Intent { has_bootstrap: false, always_joins: false, ..survey.intent };
         match decide(survey.facts()) {
             Decision::Refuse(obstacle) => Some(self.explain(&obstacle)),
@@ -370,7 +375,8 @@ impl Startup {
     }
 }
 
-/// Returns the intent that follows from the `raft` configuration section alone, without flags or a peerstore.
+/// Returns the inputs of the start-up decision that follow from the `raft` configuration section alone, without flags
+/// or a peerstore.
 fn intent_of(peer: PeerId, config: &config::Raft) -> Intent {
     let founders: BTreeSet<Member> = config.init_peerset.iter().copied().chain([peer]).map(Member).collect();
     Intent {

@@ -16,7 +16,8 @@ use crate::protocol::{ClusterView, LogId, Payload, StoredMembership};
 #[derive(Clone)]
 pub(super) struct Summary {
     view: ClusterView,
-    /// The incarnation id on record for each other member, and the latest membership under which it was seen.
+    /// The incarnation (data directory id) on record for each other member, and the latest membership under which it
+    /// was seen.
     incarnations: BTreeMap<PeerId, (Vec<u8>, LogId)>,
     own_incarnation: Option<Vec<u8>>,
     is_imported: bool,
@@ -45,7 +46,8 @@ impl Summary {
             }
         }
         let view = ClusterView { cluster, members, members_at, last, n_pins, ..ClusterView::default() };
-        // Founding and joining both store a minimum log id, so a log without one was imported.
+        // Founding and joining a cluster both store a minimum log id for candidates, and `state import` does not. So a
+        // log without that row was imported.
         let is_imported = schema::min_log_id(tables)?.is_none();
         Ok(Some(Self { view, incarnations, own_incarnation: schema::incarnation(tables)?, is_imported }))
     }

@@ -19,16 +19,18 @@ use crate::protocol::{ClusterIdentity, ClusterView, GO_PROTOCOL, PROTOCOL, STATU
 /// Maximum size of a status response, which is enough for more than a thousand members.
 const MAX_STATUS_BYTES: usize = 64 << 10;
 
-/// Maximum number of peers in one survey. Configured peers take precedence over discovered ones.
+/// Maximum number of peers that are asked for their status at once. Configured peers take precedence over discovered
+/// ones.
 const MAX_ASKED: usize = 64;
 
-/// How long a peer with a log waits for status responses. An offline member delays a survey by at most that time.
+/// How long a peer with a log waits for status responses. An offline member delays the start-up decision by at most
+/// this time.
 const SURVEY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How long a peer without a log waits for status responses. A missed response could make it found a second cluster.
 const EMPTY_SURVEY_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Collects the inputs of the decision that come from the network.
+/// Collects the inputs of the start-up decision that come from the network.
 pub(super) struct Surveyor {
     pub(super) network: Network,
     pub(super) intent: Intent,
@@ -37,7 +39,7 @@ pub(super) struct Surveyor {
     pub(super) former_members: Vec<PeerId>,
 }
 
-/// The result of one survey.
+/// The result of asking the other peers for their status once.
 pub(super) struct Survey<'a> {
     pub(super) intent: Intent,
     pub(super) state: &'a State,
@@ -61,7 +63,8 @@ impl Surveyor {
         let mut discovered = self.network.connected_peers();
         discovered.extend(self.network.known_peers().into_iter().map(|contact| contact.peer));
         if intent.always_joins && intent.has_bootstrap && self.bootstrap.is_empty() {
-            // A member that was started as a library is added by whichever peer connects to it.
+            // When Raft is started as a library, any peer that connects may add this peer to a cluster. So discovered
+            // peers are treated as configured.
             intent.configured.clone_from(&discovered);
         }
         let Intent { bootstrap, cofounders, configured, peerstore, .. } = &intent;
@@ -70,7 +73,8 @@ impl Surveyor {
         let mut seen = BTreeSet::from([intent.peer]);
         let peers: Vec<PeerId> =
             lists.into_iter().flatten().copied().filter(|peer| seen.insert(*peer)).take(MAX_ASKED).collect();
-        // A response from this peer's own leader is conclusive, unless a bootstrap peer may still name another cluster.
+        // Stop waiting once the leader of a cluster that lists this peer has responded. But still wait for all
+        // bootstrap peers, which may belong to another cluster.
         let is_enough = |responses: &Responses| {
             let is_own_leader = |(peer, response): (&PeerId, &Response)| matches!(response, Response::Status(Status::Member(view)) if view.leader == Some(*peer) && view.members.contains(&intent.peer));
             responses.iter().any(is_own_leader) && bootstrap.iter().all(|peer| responses.contains_key(peer))
@@ -130,7 +134,8 @@ async fn query(network: &Network, peer: PeerId, request: &[u8]) -> io::Result<Re
     if protocol == GO_PROTOCOL {
         return Ok(Response::GoPeer);
     }
-    // A peer without the status protocol responds to an empty handshake with its own, and then closes the stream.
+    // An older peer lacks the status protocol, so it gets an empty Raft handshake instead. It responds with its own
+    // handshake and closes the stream.
     let is_current = protocol == STATUS_PROTOCOL;
     framing::write(&mut stream, if is_current { request } else { b"" }).await?;
     stream.flush().await?;

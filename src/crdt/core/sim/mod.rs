@@ -20,7 +20,7 @@ use self::snapshot::Transfer;
 use super::tests::Replica;
 use super::*;
 
-/// Default number of simulated histories, a third of each kind.
+/// Default number of simulated histories. A third each use plain DAG merging, snapshot transfers, and compaction.
 const HISTORIES: u64 = 150;
 
 /// The keys that simulated replicas write.
@@ -341,8 +341,8 @@ fn assert_values_match_live_adds(world: &World, seed: u64) {
     }
 }
 
-/// Checks that every replica has flagged all conflicts of conditional adds, and that one replica can resolve them for
-/// all.
+/// Checks that every replica has flagged each key on which a conditional add conflicts with a concurrent update, and
+/// that one replica's resolution fixes the key on all replicas.
 fn resolve_conflicts(world: &mut World, seed: u64) {
     let is_late = |replica: &Replica| world.kind == Kind::Compacted && replica.is_go_peer;
     let n_rust_peers = world.replicas.iter().filter(|replica| !is_late(replica)).count();

@@ -1,4 +1,5 @@
-//! Simulation of pruning during concurrent writes. No pruned add may be one that would have won again later.
+//! Simulates the pruning of superseded adds during concurrent writes. An add must not be pruned if it would later have
+//! become its key's current value again.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -8,7 +9,7 @@ use wire::key::decode_key;
 use super::super::prune::{self, Plan};
 use super::*;
 
-/// A pruning plan of the first replica, and the members that have not confirmed it yet.
+/// A plan of replica 0 for pruning superseded adds, and the members that have not confirmed it yet.
 struct Round {
     plan: Plan,
     heads: Vec<Cid>,
@@ -20,8 +21,8 @@ struct Round {
 struct Oracle {
     /// Key, node and priority of each add that was pruned.
     pruned: Vec<(String, Vec<u8>, u64)>,
-    /// For each tombstone from a user's operation: its key and all nodes known to its writer. Without pruning, the
-    /// writer would have tombstoned the adds of those nodes.
+    /// For each tombstone from a user's operation: its key, and all DAG nodes that its writer had merged. Without
+    /// pruning, the writer would have tombstoned the adds of those nodes.
     deletes: Vec<(String, BTreeSet<Vec<u8>>)>,
 }
 
@@ -41,8 +42,8 @@ impl World {
         }
     }
 
-    /// Performs the next step of a pruning round. Replicas often catch up first, because otherwise few rounds would
-    /// finish.
+    /// Performs the next step of planning, confirming or executing a pruning. Replicas are often synchronized first,
+    /// because otherwise few plans would ever be confirmed.
     fn prune_step(&mut self, round: Option<Round>, oracle: &mut Oracle) -> Option<Round> {
         let n_replicas = self.replicas.len();
         let Some(mut round) = round else {

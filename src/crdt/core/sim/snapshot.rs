@@ -16,12 +16,13 @@ pub(super) struct Transfer {
     header: SnapshotHeader,
     /// The last key that has been transferred.
     after: String,
-    /// The remaining parts of a split entry, in reverse order.
+    /// The unsent parts of a snapshot entry that was split for its size, in reverse order.
     parts: Vec<Entry>,
 }
 
 impl World {
-    /// Starts a snapshot transfer from replica `from` to replica `at`, if both are able to.
+    /// Starts a snapshot transfer from replica `from` to replica `at`, if the first can serve a snapshot and the second
+    /// can merge one.
     pub(super) fn begin_transfer(&mut self, at: usize, from: usize) {
         if at == from || self.transfers.contains_key(&at) || !self.are_connected(at, from) {
             return;

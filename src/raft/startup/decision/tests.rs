@@ -12,9 +12,10 @@ const ALL: &[u8] = &[A, B, C];
 
 /// The cluster that the deciding peer normally belongs to.
 const HOME: ClusterIdentity = ClusterIdentity { origin: [1; 16], id: Some([1; 16]) };
-/// The home cluster before it has had a leader. The deciding peer would found this cluster.
+/// The deciding peer's usual cluster before it has had a leader, and so without an id. The deciding peer would found
+/// this cluster.
 const NEW_HOME: ClusterIdentity = ClusterIdentity { id: None, ..HOME };
-/// A later cluster with the same founders as the home cluster.
+/// A different, later cluster with the same founders as the deciding peer's usual cluster.
 const REFOUNDED: ClusterIdentity = ClusterIdentity { id: Some([3; 16]), ..HOME };
 const OTHER: ClusterIdentity = ClusterIdentity { origin: [2; 16], id: Some([2; 16]) };
 const IMPORT: ClusterIdentity = ClusterIdentity { id: None, ..OTHER };
@@ -45,7 +46,7 @@ fn without_pins(view: ClusterView) -> ClusterView {
     ClusterView { n_pins: 0, ..view }
 }
 
-/// Returns the view of a member that has another incarnation on record for the deciding peer.
+/// Returns the cluster view of a member that has a different data directory id on record for the deciding peer.
 fn replaced(view: ClusterView, seen_at: u64) -> ClusterView {
     ClusterView { requester_incarnation: Some(vec![9]), requester_seen_at: entry(seen_at), ..view }
 }
