@@ -29,7 +29,7 @@ const BOUNDARY: &str = "ipfs-cluster-roots";
 /// Lowest expected speed, in bytes per second, at which a daemon traverses a local DAG. Used to scale timeouts.
 const MIN_WALK_BYTES_PER_SEC: u64 = 4 << 20;
 
-/// How long a request may wait for the GC lock before stalled pins are asked to release it.
+/// How long a request may wait for the daemon's GC lock before stalled pins, which hold the lock, are asked to abort.
 const CONTENDED_AFTER: Duration = Duration::from_secs(1);
 
 json::object! {
@@ -83,8 +83,8 @@ impl Client {
         self.inner.lock_contention.notified().await;
     }
 
-    /// Runs a request that needs the GC lock, and signals [`Client::lock_contended`] every second until `has_lock`
-    /// returns true.
+    /// Runs a request that needs the daemon's GC lock. Until `has_lock` returns true, wakes the waiters of
+    /// [`Client::lock_contended`] every second, so that they can abort stalled pins.
     pub(super) async fn signal_contention<T>(
         &self,
         request: impl Future<Output = T>,
@@ -165,7 +165,7 @@ impl GcLock {
         let Some(import) = self.import else {
             return self.client.pin_without_import(roots, blocks).await;
         };
-        // If the body's receiver is gone, the daemon has already responded, and that response is read below.
+        // A failed send of the request body means that the daemon has already responded. The response is read below.
         let _ = import.roots.send(body(roots, blocks));
         let mut reply = match import.state {
             State::Responding(reply) => *reply,

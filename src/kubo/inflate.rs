@@ -5,7 +5,8 @@ use std::io::{self, Write};
 use bytes::{Buf, Bytes};
 use flate2::write::MultiGzDecoder;
 
-/// Compressed bytes that are decoded in one step. This bounds memory, since gzip can expand about a thousandfold.
+/// Number of compressed bytes that are decoded in one step. This bounds memory, since gzip can expand data about a
+/// thousandfold.
 const STEP_BYTES: usize = 4 * 1024;
 
 /// A streaming gzip decoder that returns at most a few megabytes at a time.

@@ -12,7 +12,8 @@ use serde::de::{Deserialize, Deserializer, Visitor};
 /// Maximum size of one document in a stream. Kubo's longest lines have a few hundred bytes.
 pub(super) const MAX_VALUE_BYTES: usize = 1 << 20;
 
-/// Up to this size, the buffer is parsed after every chunk, so that invalid JSON is detected immediately.
+/// While the buffer is at most this large, it is parsed after every received chunk, so that invalid JSON is detected
+/// immediately.
 const EAGER_BYTES: usize = 4096;
 
 /// A JSON string, borrowed from the input if it has no escapes.

@@ -181,8 +181,8 @@ impl IpfsPinStatus {
         }
     }
 
-    /// Returns whether this status satisfies a pin of the given depth. Every status of a nested cluster does, except
-    /// `pin_error`.
+    /// Returns whether this status counts as pinned for a pin of the given depth. If the daemon is the IPFS proxy of
+    /// another cluster, every status that it reports counts, except `pin_error`.
     pub fn is_pinned(self, depth: i64) -> bool {
         match (self, depth) {
             (Self::Below(status), _) => status != TrackerStatus::PIN_ERROR,
@@ -216,7 +216,8 @@ pub struct Options {
     pub unpin_timeout: Duration,
     /// Timeout of `repo/gc`. If it is zero, every garbage collection fails immediately.
     pub repogc_timeout: Duration,
-    /// Number of events between two notifications of [`Client::informer_trigger`]. Zero disables them.
+    /// Number of daemon events (such as the start or end of a pin) after which [`Client::informer_trigger`] asks for
+    /// fresh metrics. Zero disables the trigger.
     pub informer_trigger_interval: u64,
     /// Whether the client refuses to unpin.
     pub unpin_disable: bool,
@@ -248,7 +249,7 @@ pub struct Client {
 struct Inner {
     options: Options,
     daemon: Arc<Daemon>,
-    /// Number of events since the informers were last triggered.
+    /// Number of daemon events (such as the start or end of a pin) since fresh metrics were last requested.
     events: AtomicU64,
     temp_pins: TempPins,
     lookup_breaker: LookupBreaker,
@@ -355,7 +356,7 @@ impl Client {
         }
     }
 
-    /// Returns a guard that counts one informer event when it is dropped.
+    /// Returns a guard that, when dropped, counts one event towards the next early publication of metrics.
     fn event_at_end(&self) -> EventAtEnd<'_> {
         EventAtEnd(self)
     }

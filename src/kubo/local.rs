@@ -16,7 +16,8 @@ use super::{Client, Error};
 /// Timeout of a block lookup, and how long the daemon may take to begin pinning local blocks.
 const LOCAL_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How long lookups are skipped after one has timed out, so that a hanging daemon does not delay every pin request.
+/// How long `block/stat` lookups are skipped after one has timed out, so that a hanging daemon does not delay every pin
+/// request.
 const SKIP_AFTER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How long lookups are skipped after the daemon has reported that it has no `block/stat` command.
@@ -40,7 +41,8 @@ pub enum LocalContent {
     Unsupported,
 }
 
-/// A circuit breaker for block lookups. While open, it holds its expiry time and the result to return instead.
+/// A circuit breaker for `block/stat` requests. While it is open, it holds its expiry time and the result that callers
+/// get without a request.
 #[derive(Default)]
 pub(super) struct LookupBreaker(Mutex<Option<(Instant, Result<LocalContent, Error>)>>);
 
@@ -92,7 +94,7 @@ impl Client {
             }
             Err(cause @ Error::Daemon { .. }) => {
                 debug!(target: "ipfshttp", "not all of {} is local: {cause}", pin.cid);
-                // A garbage collection may have removed the root in the meantime.
+                // A garbage collection may have removed the root block since it was looked up.
                 let is_absent = self.has_block(&pin.cid).await == Ok(false);
                 Ok(if is_absent { LocalContent::Absent } else { LocalContent::Incomplete })
             }
@@ -135,7 +137,8 @@ impl Client {
         }
     }
 
-    /// Pins an update of another local pin. The daemon then reads only the blocks in which the two differ.
+    /// Pins with an offline `pin/update` if the pin is an update of another pin, and returns whether that succeeded.
+    /// The daemon then reads only the blocks in which the two DAGs differ.
     async fn update_offline(&self, pin: &Pin) -> bool {
         let Some(from) = pin.options.pin_update else { return false };
         let path = format!("pin/update?arg={from}&arg={}&unpin=false&offline=true", pin.cid);

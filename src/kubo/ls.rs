@@ -44,7 +44,8 @@ impl Client {
         Ok(self.pin_state(cid, depth).await?.0)
     }
 
-    /// Like [`Client::pin_ls_cid`], but also returns the error message that a nested cluster reports for the pin.
+    /// Like [`Client::pin_ls_cid`], but if the daemon is the IPFS proxy of another cluster, also returns that cluster's
+    /// error message for the pin.
     pub async fn pin_state(&self, cid: &Cid, depth: i64) -> Result<(IpfsPinStatus, String), Error> {
         let kind = match depth {
             0 => "direct",
@@ -105,8 +106,8 @@ impl Client {
         let kind = if depth == 0 { "direct" } else { "recursive" };
         let args: String = cids.iter().map(|cid| format!("&arg={cid}")).collect();
         let path = format!("pin/ls?stream=true&type={kind}{args}");
-        // Kubo stops at the first unpinned CID. It reports the error in the status, or in the trailer if it has already
-        // sent lines.
+        // Kubo stops at the first unpinned CID. It reports the error in the HTTP status, or in the HTTP trailer if it
+        // has already sent some output.
         match self.count_lines(&path).await {
             Err(Error::Daemon { message, .. }) if message.ends_with(NOT_PINNED) => Ok(false),
             n_held => Ok(n_held? == cids.len()),
@@ -161,8 +162,8 @@ impl Client {
 }
 
 impl Inner {
-    /// Sends a `pin/ls` request. If the response identifies a nested cluster, this request is repeated with
-    /// `cluster-status=true`, and later requests include that parameter from the start.
+    /// Sends a `pin/ls` request. If the response shows that the daemon is the IPFS proxy of another cluster, the
+    /// request is repeated with `cluster-status=true`, and later requests include that parameter from the start.
     async fn list(&self, path: &str, limit: Limit) -> Result<Reply, Error> {
         let is_cluster = || self.daemon.is_cluster.load(Ordering::Relaxed);
         if !is_cluster() {

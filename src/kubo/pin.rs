@@ -79,7 +79,7 @@ impl Client {
         let work = self.fetch(pin, progress);
         tokio::pin!(work);
         loop {
-            // Connection attempts that are still pending when the pin ends are dropped.
+            // Attempts to connect to the pin's origins are cancelled if they are still pending when the pin ends.
             tokio::select! {
                 biased;
                 result = &mut work => return result,
@@ -96,7 +96,7 @@ impl Client {
                 PinMode::Recursive => -1,
                 PinMode::Direct => 0,
             };
-            // If the status of the old pin cannot be queried, it is treated as not pinned.
+            // If the status of the pin that is being updated cannot be queried, that pin is treated as absent.
             if self.pin_ls_cid(from, depth).await.is_ok_and(|status| status.is_pinned(-1)) {
                 self.fetch_root(&pin.cid).await?;
                 // A failed update falls back to `pin/add`. The old pin may just have been removed, or the update may
@@ -231,7 +231,7 @@ pub(super) struct StallTimer {
 }
 
 impl StallTimer {
-    /// Returns the time of the check that aborts the pin if it makes no progress after `progress_at`.
+    /// Returns the time at which stall detection aborts the pin if it makes no progress after `progress_at`.
     pub(super) fn limit(&self, progress_at: Instant) -> Limit {
         let period = self.period.as_nanos();
         if period == 0 {

@@ -38,7 +38,7 @@ const MAX_ERROR_BYTES: usize = 64 * 1024;
 /// Maximum size of a response that is buffered in memory. The largest real ones are blocks and peer lists.
 const MAX_REPLY_BYTES: usize = 64 << 20;
 
-/// Number of immediately available response frames between two checks of the deadline.
+/// Number of response body frames that may be read without waiting before the deadline is checked again.
 const FRAMES_PER_DEADLINE_CHECK: u32 = 32;
 
 /// Prefix of the `Server` header that a cluster's IPFS proxy sends. Go: `ipfsproxy.go`, `setHeaders`.
@@ -100,7 +100,7 @@ pub(super) struct Daemon {
     host: HeaderValue,
     pub(super) authorization: Option<HeaderValue>,
     throttle: Throttle,
-    /// Whether the last `pin/ls` response came from the IPFS proxy of a nested cluster.
+    /// Whether the last `pin/ls` response came from the IPFS proxy of another cluster rather than from Kubo.
     pub(super) is_cluster: AtomicBool,
 }
 
@@ -473,7 +473,8 @@ impl Reply {
     /// Returns the next decompressed chunk of the body, or `None` at its end. A failure in the trailer becomes an
     /// error.
     pub(super) async fn chunk(&mut self) -> Result<Option<Bytes>, Error> {
-        // The decoder is put back only after it has produced data, so it is dropped on an error and at the end.
+        // The gzip decoder is stored in `self` again only if it produced data, so it is dropped on an error and at the
+        // end of the body.
         let Some(mut inflate) = self.inflate.take() else { return self.frame().await };
         loop {
             let chunk = inflate.next().map_err(Error::Reply)?;

@@ -30,7 +30,7 @@ const SUBMITTED_PINS_TIMEOUT: Duration = Duration::from_secs(3600);
 /// How long to wait for the cluster pins of blocks that another peer has sent.
 const REMOTE_PINS_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// How long to wait for the remaining pins of an upload after one of its pins has arrived.
+/// How long a temporary pin waits for an upload's remaining cluster pins after one of them has appeared.
 const NEXT_PIN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Initial delay between periodic checks of a temporary pin. The delay doubles up to [`MAX_PAUSE`].
@@ -40,7 +40,7 @@ const MAX_PAUSE: Duration = Duration::from_secs(30);
 /// The error with which a cluster's IPFS proxy rejects an unpin of a CID that is not in its pinset.
 const NOT_IN_PINSET: &str = cluster_compat::api::PIN_NOT_FOUND;
 
-/// Maximum number of pins that a temporary pin waits for. Of a longer list, only the last entries are used.
+/// Maximum number of cluster pins that one temporary pin waits for. If more are given, only the last ones are used.
 const MAX_PINS: usize = 4096;
 
 /// The registry of all temporary pins.
@@ -54,10 +54,10 @@ pub(super) struct TempPins {
 }
 
 struct TempPin {
-    /// The awaited CIDs that are not pinned yet.
+    /// The CIDs that this temporary pin protects and that are not pinned yet.
     pins: Vec<Cid>,
     state: State,
-    /// Until this time, awaited pins that are missing from the pinset may still arrive.
+    /// Until this time, the cluster pins that the temporary pin waits for may still appear in the pinset.
     expected_until: Option<Instant>,
     /// Time of the next periodic check.
     check_at: Instant,
@@ -87,7 +87,8 @@ impl TempPin {
 pub struct AwaitedPins<'a> {
     /// The CIDs of the cluster pins.
     pub cids: &'a [Cid],
-    /// Whether another peer submits the pins. They are then awaited for ten minutes, also after a restart.
+    /// Whether another peer submits the cluster pins. If so, the temporary pin waits ten minutes for them, even across
+    /// a restart.
     pub is_remote: bool,
 }
 
@@ -106,17 +107,17 @@ enum State {
     InUse,
     /// The temporary pin needs to be checked now.
     Due,
-    /// The temporary pin is checked periodically, and when one of its awaited pins changes.
+    /// The temporary pin is checked periodically, and when one of the cluster pins that it waits for changes.
     Waiting,
 }
 
-/// A temporary pin that is due for a check.
+/// A temporary pin that is due for a check of whether it is still needed.
 pub struct DueTempPin {
     /// The CID that is pinned in the daemon.
     pub root: Cid,
     /// The CIDs that the temporary pin still waits for.
     pub pins: Vec<Cid>,
-    /// Whether awaited pins that are missing from the pinset may still arrive.
+    /// Whether the cluster pins that the temporary pin waits for may still appear in the pinset.
     pub is_submitted: bool,
 }
 
@@ -132,7 +133,8 @@ impl TempPinGuard {
         &self.root
     }
 
-    /// Drops the guard and records that the awaited pins were submitted, so they may appear in the pinset later.
+    /// Drops the guard and records that the cluster pins for the protected content were submitted, so they may appear
+    /// in the pinset later.
     pub fn submitted(self) {
         if let Some(temp_pin) = self.client.inner.temp_pins.lock().get_mut(&self.root) {
             temp_pin.expected_until = Some(Instant::now() + SUBMITTED_PINS_TIMEOUT);
@@ -155,7 +157,7 @@ impl TempPins {
         self.by_root.lock()
     }
 
-    /// Stops waiting for `pin`, whose content no longer needs a temporary pin.
+    /// Makes all temporary pins stop waiting for `pin`, whose content no longer needs their protection.
     pub(super) fn on_pinned(&self, pin: &Cid) {
         self.change(pin, |temp_pin| temp_pin.pins.retain(|awaited| awaited != pin));
     }
@@ -274,8 +276,8 @@ impl Client {
         self.inner.temp_pins.on_pinned(pin);
     }
 
-    /// Triggers a check of the temporary pins that wait for `pin`, which was unpinned or refused. The pinset decides
-    /// whether they keep waiting.
+    /// Triggers a check of the temporary pins that wait for `pin`, which was unpinned or refused. The check reads the
+    /// pinset to decide whether they are still needed.
     pub fn on_unpinned(&self, pin: &Cid) {
         self.inner.temp_pins.change(pin, |_| {});
     }
@@ -306,7 +308,8 @@ impl Client {
         let temp_pins = &self.inner.temp_pins;
         let mut result = self.remove_pin(root).await;
         if matches!(&result, Err(Error::Daemon { message, .. }) if message == NOT_IN_PINSET) {
-            // The daemon is another cluster, which passed `dag/import` through and unpins only its own pins.
+            // The daemon is the IPFS proxy of another cluster, which unpins only CIDs in its pinset. The temporary pin
+            // came from `dag/import` and bypassed that pinset, so pin the root there first.
             result = async { self.pin_offline(root, -1).await.and(self.remove_pin(root).await) }.await;
         }
         if result.is_ok() {
@@ -341,7 +344,8 @@ impl GcLock {
         self.pin_temporarily_for(nodes, AwaitedPins { cids: pins, is_remote: false }, n_bytes).await
     }
 
-    /// Like [`GcLock::pin_temporarily`], but the awaited pins may be submitted by another peer.
+    /// Like [`GcLock::pin_temporarily`], but the cluster pins that the temporary pin waits for may be submitted by
+    /// another peer.
     pub async fn pin_temporarily_for(
         self,
         nodes: Vec<Block>,

@@ -150,7 +150,8 @@ async fn request_queries_match_go() {
         "pin/add?arg=QmV4STRyo1dygxGhZcr877TQ1M9AZuXhfm6HrXjxW1TYNP&recursive=true&progress=true",
         "pin/ls?stream=true&arg=QmZsrhtGAKaHJFJBdgxxyiPgZKjrWtdwCBLx4UjnztDF9Z&type=recursive",
         "pin/ls?stream=true&arg=QmV4STRyo1dygxGhZcr877TQ1M9AZuXhfm6HrXjxW1TYNP&type=recursive",
-        // The Go implementation does not send this request. It fetches the root before the update takes the pin lock.
+        // The Go implementation does not send this request. It makes the daemon fetch the root block before
+        // `pin/update` takes the pin lock.
         "block/stat?arg=QmZsrhtGAKaHJFJBdgxxyiPgZKjrWtdwCBLx4UjnztDF9Z",
         "pin/update?arg=QmV4STRyo1dygxGhZcr877TQ1M9AZuXhfm6HrXjxW1TYNP\
          &arg=QmZsrhtGAKaHJFJBdgxxyiPgZKjrWtdwCBLx4UjnztDF9Z&unpin=false",

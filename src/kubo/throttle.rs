@@ -81,7 +81,7 @@ impl Throttle {
     }
 
     async fn tick(&self) {
-        // The semaphore is never closed; if it were, nothing would need to wait.
+        // Acquiring fails only if the semaphore is closed, which never happens.
         let _turn = self.turnstile.acquire().await;
         let ready_at = *self.next_at.lock();
         if let Some(ready_at) = ready_at {
@@ -148,7 +148,7 @@ mod tests {
             throttle.pass().await.unwrap();
             throttle.on_no_response();
         }
-        // The first of the five pauses began before `start`, with the twelfth request.
+        // Only four full pauses are measured, because the first of the five began before `start`.
         assert!(start.elapsed() >= pause * 4, "{:?}", start.elapsed());
     }
 
@@ -170,7 +170,7 @@ mod tests {
         throttle.on_connect_error("connection refused");
         let results = waiting.now_or_never().unwrap();
         assert!(results.iter().all(|response| response == &Err("connection refused".into())), "{results:?}");
-        // Later requests wait for the next attempt instead of reusing the old error.
+        // A later request waits for its own connection attempt instead of failing with the earlier connection error.
         assert!(throttle.pass().now_or_never().is_none());
     }
 

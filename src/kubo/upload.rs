@@ -201,7 +201,7 @@ pub(super) struct UploadState {
     /// another codec.
     unconfirmed: HashMap<Multihash<64>, usize>,
     n_unconfirmed: usize,
-    /// Like `unconfirmed`, but for spare blocks, whose confirmation is optional.
+    /// Number of unconfirmed spare blocks per multihash. A spare block is one that the daemon need not confirm.
     spare: HashMap<Multihash<64>, usize>,
     /// Whether the last block has been sent.
     is_complete: bool,

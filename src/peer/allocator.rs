@@ -52,8 +52,8 @@ pub struct AllocateArgs<'a> {
     pub max: i64,
     /// The current allocations. Empty if the pin is new or was allocated to every peer.
     pub current: &'a [PeerId],
-    /// The current peers that are known to have the complete content. They count even without metrics, which a full
-    /// peer does not publish, and they are kept first if there are too many replicas.
+    /// The currently allocated peers that are known to have the complete content. They count as replicas even without
+    /// metrics (a peer with a full disk publishes none), and are the last to be dropped if there are too many replicas.
     pub complete: &'a [PeerId],
     /// Peers that must not be chosen.
     pub blacklist: &'a [PeerId],
@@ -118,8 +118,8 @@ pub fn allocate(args: &AllocateArgs<'_>) -> Result<Vec<PeerId>, Error> {
 /// The failure domain of a peer: the values of its partitionable metrics (its tags), from the widest to the narrowest.
 pub type Zone = Vec<String>;
 
-/// Counts, for each level of `zone`, the `others` that are in the same failure domain down to that level. Lower is
-/// better.
+/// Counts, for each level of the failure domain `zone` (for example region, then rack), how many of the `others` share
+/// it down to that level. Lower counts mean a better spread.
 pub fn crowding<'a>(zone: &Zone, others: impl Iterator<Item = &'a Zone>) -> Vec<usize> {
     let mut counts = vec![0; zone.len()];
     for other in others {
@@ -129,8 +129,8 @@ pub fn crowding<'a>(zone: &Zone, others: impl Iterator<Item = &'a Zone>) -> Vec<
     counts
 }
 
-/// Chooses up to `n` candidates greedily, each from the zone with the fewest `staying` and already chosen peers. Ties
-/// go to the earlier candidate.
+/// Greedily chooses up to `n` candidates, each from the failure domain that has the fewest replicas so far, counting
+/// `staying` and the earlier choices. Ties go to the earlier candidate.
 pub fn spread<'a>(
     mut candidates: Vec<PeerId>,
     staying: &[PeerId],
@@ -147,7 +147,7 @@ pub fn spread<'a>(
     chosen
 }
 
-/// Returns the zones of the current peers and of all peers that have metrics.
+/// Returns the failure domains of the currently allocated peers and of all peers that have metrics.
 fn zones(args: &AllocateArgs<'_>) -> BTreeMap<PeerId, Zone> {
     let mut zones: BTreeMap<PeerId, Zone> = args.current.iter().map(|peer| (*peer, Zone::new())).collect();
     for metric in args.metrics.iter().flat_map(|(_, metrics)| metrics) {
@@ -196,7 +196,8 @@ fn not_enough(cid: &Cid, needed: i64, wanted: i64, available: &[PeerId]) -> Erro
     Error::NotEnough { needed, wanted, available: available.len() }
 }
 
-/// The eligible peers, grouped by their relation to the pin. Peers that lack one of the metrics are left out.
+/// The eligible peers in three groups: already allocated, preferred by the user, and other candidates. Peers that lack
+/// one of the metrics are left out.
 struct Groups {
     current: Peers,
     preferred: Peers,
@@ -233,7 +234,8 @@ impl Groups {
     }
 }
 
-/// Sorts `peers` in the `balanced` order, which takes one peer from each partition in round-robin fashion.
+/// Sorts `peers` in the `balanced` order: peers are grouped by metric value (such as a tag), and the groups take turns
+/// to supply the next peer.
 fn order(metrics: &[(String, Vec<Metric>)], peers: &Peers) -> Vec<PeerId> {
     let Some(mut root) = Level::build(metrics, peers) else { return Vec::new() };
     std::iter::from_fn(|| root.draw()).collect()
@@ -248,13 +250,13 @@ struct Level {
 struct Partition {
     value: String,
     weight: i64,
-    /// Total weight of this partition and of all partitions nested in it.
+    /// Total weight of this partition (peers with the same metric value) and of all partitions nested in it.
     aggregate: i64,
     contents: Contents,
 }
 
 enum Contents {
-    /// The peers that have not been drawn yet, in reverse order.
+    /// The peers of this partition that the round robin has not chosen yet, in reverse order.
     Peers(Vec<PeerId>),
     Level(Level),
 }

@@ -17,11 +17,11 @@ use tokio::time::{Instant, sleep_until};
 use super::Shared;
 use super::operation::{Kind, Operation, Phase};
 
-/// How long a daemon may continue with a request that was closed.
+/// How long the daemon may keep working on a pin request after the client has aborted it.
 const ABORT_GRACE: Duration = Duration::from_secs(3);
 
-/// Maximum number of CIDs that wait for a second unpin. Pins that leak beyond this limit are listed by `orphans ls
-/// --all`.
+/// Maximum number of aborted pins that wait to be unpinned a second time. Above it, a daemon pin may be left behind;
+/// `orphans ls --all` lists such pins.
 const MAX_WAITING: usize = 10_000;
 
 #[derive(Default)]
@@ -30,7 +30,7 @@ struct Waiting {
     cids: HashSet<Cid>,
 }
 
-/// The CIDs to unpin again, and when.
+/// The CIDs of aborted pins that must be unpinned a second time, and when.
 #[derive(Default)]
 pub(super) struct AbortedPins {
     /// The scheduled unpins. The lock is never held across an await.
@@ -39,8 +39,8 @@ pub(super) struct AbortedPins {
 }
 
 impl AbortedPins {
-    /// Schedules a second unpin if `operation` is a pin that the daemon may still complete. Called just before an unpin
-    /// or a handover replaces the operation.
+    /// Schedules a second unpin if `operation` is a pin that the daemon may still complete after it is aborted. Called
+    /// just before the operation is replaced by one that removes the pin.
     pub(super) fn on_replaced(&self, operation: &Operation) {
         let was_requested = operation.n_attempts > 0 || operation.n_yields > 0;
         let age = Time::now().unix_nanos().saturating_sub(operation.changed_at.unix_nanos());
@@ -63,7 +63,7 @@ impl AbortedPins {
         self.waiting.lock().cids.contains(cid)
     }
 
-    /// Waits for the next CID whose deadline has passed.
+    /// Waits until the next aborted pin is due for its second unpin, and returns its CID.
     async fn next(&self) -> Cid {
         loop {
             let first = self.waiting.lock().by_deadline.front().copied();
@@ -81,7 +81,8 @@ impl AbortedPins {
     }
 }
 
-/// Repeats the unpins that are due. Never returns.
+/// Unpins each aborted pin a second time when its delay has passed, in case the daemon completed it late. Never
+/// returns.
 pub(super) async fn run(shared: Arc<Shared>) {
     loop {
         let cid = shared.aborted_pins.next().await;

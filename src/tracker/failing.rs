@@ -23,7 +23,8 @@ const N_PER_PAGE: usize = 256;
 /// Failures survive a restart, but cursors do not.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Failing {
-    /// The position of the last failure. Pass it to [`Tracker::failing_after`] to continue after this record.
+    /// The position of this failure in the sequence of all failures. Pass it to [`Tracker::failing_after`] to continue
+    /// after this record.
     pub mark: FailureCursor,
     /// The CID of the operation.
     pub cid: Cid,
@@ -77,8 +78,8 @@ impl Tracker {
         found.map(|(operation, retry_state)| Failing::new(operation, retry_state)).collect()
     }
 
-    /// Returns an endless stream of the current failures after `mark`, followed by new ones. Repeated failures of an
-    /// operation that has not been read yet are coalesced.
+    /// Returns an endless stream of failing operations: the current ones after the cursor `mark`, then new ones. If an
+    /// operation fails again before the stream has yielded it, it is yielded only once.
     pub fn failures_after(&self, mark: FailureCursor) -> BoxStream<'static, Failing> {
         let changes = self.shared.n_failures.subscribe();
         let pages =

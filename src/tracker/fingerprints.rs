@@ -14,7 +14,8 @@ use cluster_compat::types::{Cid, TrackerStatus};
 pub(super) struct Fingerprints {
     key: RandomState,
     pinned: HashSet<u64, BuildHasherDefault<Identity>>,
-    /// Pins with a status other than `pinned`, which come from a nested cluster or have an unknown type.
+    /// Pins that the daemon listed with a status other than `pinned`: the daemon is the IPFS proxy of another cluster,
+    /// or the pin type is unknown.
     other: HashMap<u64, TrackerStatus>,
 }
 

@@ -14,17 +14,20 @@ use tokio::time::Instant;
 
 use super::{Shared, Tracker};
 
-/// Initial delay between checks of a retained replica. The delay backs off up to [`MAX_BACKOFF`].
+/// Initial delay between checks of whether a replica that is allocated to other peers can be removed. The delay backs
+/// off up to [`MAX_BACKOFF`].
 const INITIAL_BACKOFF: Duration = Duration::from_millis(250);
 const MAX_BACKOFF: Duration = Duration::from_secs(10);
 
-/// Maximum number of retained replicas that are checked per [`INITIAL_BACKOFF`]. This limits the calls to other peers.
+/// Maximum number of retained replicas (kept until their allocated peers have the content) that are checked per
+/// [`INITIAL_BACKOFF`]. This limits the calls to other peers.
 const CHECKS_PER_ROUND: usize = 64;
 
-/// Maximum number of retained replicas in memory, at about 400 bytes each. Any others are only in the outbox.
+/// Maximum number of retained replicas (kept until their allocated peers have the content) that are tracked in memory,
+/// at about 400 bytes each. Any others are recorded only in the outbox.
 const MAX_TRACKED: usize = 100_000;
 
-/// Pause between two scans of the outbox for retained replicas that did not fit into memory.
+/// Pause between two scans of the outbox for replicas that await removal but did not fit into memory.
 const RESCAN_EVERY: Duration = Duration::from_secs(600);
 
 /// Tells the tracker which other peers have a pin's content.
@@ -35,12 +38,12 @@ pub trait ReplicaCheck: Send + Sync + 'static {
     async fn confirm(&self, cid: &Cid, peers: &[PeerId]) -> Vec<PeerId>;
 }
 
-/// The retained replicas, and when each is checked again.
+/// The replicas that this peer keeps until their allocated peers have the content, and when each is checked again.
 #[derive(Default)]
 pub(super) struct RetainedReplicas {
     by_cid: HashMap<Cid, RetainedReplica>,
     schedule: BTreeSet<(Instant, Cid)>,
-    /// When to scan the outbox for retained replicas that did not fit into memory.
+    /// When to scan the outbox for replicas that await removal but did not fit into memory.
     rescan_at: Option<Instant>,
 }
 
@@ -58,7 +61,8 @@ impl RetainedReplicas {
         self.by_cid.get(cid).map(|replica| Box::new(replica.retention.clone()))
     }
 
-    /// Records the result of a check. Returns whether the replica was not retained before.
+    /// Records that a replica must still be kept, and schedules its next check with backoff. Returns whether it was
+    /// newly added.
     pub(super) fn insert(&mut self, cid: Cid, retention: Retention, now: Instant) -> bool {
         let before = self.remove(&cid);
         if self.by_cid.len() >= MAX_TRACKED {
@@ -71,7 +75,7 @@ impl RetainedReplicas {
         before.is_none()
     }
 
-    /// Removes a replica from the schedule, and returns its last backoff delay.
+    /// Cancels the periodic checks of a replica, and returns the last delay between them.
     pub(super) fn remove(&mut self, cid: &Cid) -> Option<Duration> {
         if self.by_cid.is_empty() {
             return None;
@@ -81,7 +85,8 @@ impl RetainedReplicas {
         Some(replica.pause)
     }
 
-    /// Returns the replicas that are due for a check. They stay scheduled, in case the check never completes.
+    /// Returns the replicas for which it is time to check again whether they can be removed. They stay scheduled, in
+    /// case the check never completes.
     fn take_due(&mut self, now: Instant) -> Vec<Cid> {
         let due = self.schedule.iter().take_while(|(at, _)| *at <= now).take(CHECKS_PER_ROUND);
         let due: Vec<Cid> = due.map(|(_, cid)| *cid).collect();
@@ -97,23 +102,25 @@ impl RetainedReplicas {
 }
 
 impl Tracker {
-    /// Installs the check for other peers' replicas. Until then, every replica is retained. Later calls have no effect.
+    /// Installs the callback that asks other peers whether they have a pin. Until then, no replica of a pin in the
+    /// pinset is removed. Later calls have no effect.
     pub fn confirm_replicas_with(&self, check: Arc<dyn ReplicaCheck>) {
         let _ = self.shared.replica_check.set(check);
     }
 
-    /// Applies the handover rule to a pin that is allocated to other peers. `None` means that the local replica may be
-    /// removed.
+    /// Checks whether enough allocated peers have a pin that is not allocated to this peer. Returns the missing
+    /// confirmations, or `None` if the local replica may be removed.
     pub async fn retention_of(&self, pin: &Pin) -> Option<Retention> {
         self.shared.retention_of(pin).await
     }
 
-    /// Returns the confirmations that a retained replica is waiting for, or `None` if the CID is not retained.
+    /// If this peer keeps a replica of the CID until its allocated peers have the content, returns the confirmations
+    /// that are still missing.
     pub fn retained(&self, cid: &Cid) -> Option<Box<Retention>> {
         self.shared.lock().retained.get(cid)
     }
 
-    /// How many replicas this peer retains, up to 100,000.
+    /// How many replicas this peer keeps until their allocated peers have the content. Counts at most 100,000.
     pub fn n_retained(&self) -> u64 {
         self.shared.lock().retained.by_cid.len() as u64
     }
@@ -136,8 +143,9 @@ impl Shared {
         })
     }
 
-    /// Unpins a replica that has been handed over, if `is_current` still holds. Callers never abort this request, and a
-    /// new pin of the CID waits for it: otherwise this peer could report `pinned` just before the unpin takes effect.
+    /// Unpins a replica that its allocated peers now have, if `is_current` returns true. Callers never abort this
+    /// request, and a new pin of the CID waits for it; otherwise this peer could report `pinned` just before the unpin
+    /// takes effect.
     pub(super) async fn release(
         &self,
         cid: &Cid,
@@ -154,7 +162,7 @@ impl Shared {
         self.ipfs.unpin(cid).await
     }
 
-    /// Waits until no replica of the CID is being released.
+    /// Waits until the daemon has finished any running unpin of this CID's surplus replica.
     pub(super) async fn wait_for_release(&self, cid: &Cid) {
         while self.lock().releasing.contains(cid) {
             let released = self.released.notified();
@@ -164,7 +172,8 @@ impl Shared {
         }
     }
 
-    /// Queues the retained replicas for another check when they are due. Never returns.
+    /// Periodically queues the replicas that this peer keeps for other peers, to check again whether they can be
+    /// removed. Never returns.
     pub(super) async fn recheck_retained(&self) {
         loop {
             let is_idle = {
@@ -194,7 +203,7 @@ impl Shared {
     }
 }
 
-/// A guard that marks a release as finished, even if its request is dropped.
+/// A guard that marks the unpin of a surplus replica as finished, even if the request is dropped.
 struct Releasing<'a> {
     shared: &'a Shared,
     cid: &'a Cid,

@@ -77,10 +77,11 @@ use self::retry::{NOT_TRIED_BACKOFF, RetryPolicy};
 use self::scrub::Pace;
 use self::spill::SpillState;
 
-/// Go: `pintracker/stateless/stateless.go`, ErrFullQueue.
+/// The error message for a full operation queue. Go: `pintracker/stateless/stateless.go`, ErrFullQueue.
 const QUEUE_FULL: &str = "pin/unpin operation queue is full. Try increasing max_pin_queue_size";
 
-/// Go: `pintracker/stateless/stateless.go`, errUnexpectedlyUnpinned.
+/// The error message for a pin that the daemon has lost. Go: `pintracker/stateless/stateless.go`,
+/// errUnexpectedlyUnpinned.
 const UNEXPECTEDLY_UNPINNED: &str = "the item should be pinned but it is not";
 
 /// An error of the tracker. The messages match the Go implementation.
@@ -111,7 +112,7 @@ pub type Reports = Arc<dyn Fn(&Pin, TrackerStatus, &str) + Send + Sync>;
 pub struct TrackerArgs {
     /// The configuration section `pin_tracker.stateless`.
     pub config: Stateless,
-    /// The configuration section `pin_tracker.verify`, which paces scrubbing.
+    /// The configuration section `pin_tracker.verify`, which paces the background check for missing or corrupt blocks.
     pub verify: Verify,
     /// Maximum backoff between two attempts, from `cluster.pin_recover_interval`.
     pub max_retry_pause: Duration,
@@ -125,7 +126,7 @@ pub struct TrackerArgs {
     pub ipfs: kubo::Client,
     /// The local copy of the cluster's pinset.
     pub pinset: Pinset,
-    /// The database that contains the outbox.
+    /// The database that contains the outbox (pinset changes not yet applied to the daemon).
     pub kv: Arc<dyn Kv>,
     /// Supplies the daemon's identity for status reports.
     pub ipfs_id: IpfsIdOf,
@@ -152,13 +153,15 @@ struct Shared {
     sync_lock: Mutex<()>,
     /// The mutable state. The lock is held briefly, and never across an await.
     state: Mutex<State>,
-    /// Peak number of daemon pins that the last merge join buffered. Used to size the next join's buffer.
+    /// Peak number of daemon pins that were buffered during the last comparison with the pinset. Used to size the
+    /// buffer of the next one.
     n_held: AtomicUsize,
     /// Wakes a pin worker. One permit is enough, because a worker that leaves jobs in the queue wakes the next worker.
     pins_wait: Notify,
     unpins_wait: Notify,
     remotes_wait: Notify,
-    /// Notified when a pin that is allocated to other peers has been spilled.
+    /// Notified when a pin that is allocated to other peers was left in the on-disk outbox because the operation table
+    /// is full.
     remotes_spilled: Notify,
     /// Notified when an operation for a pin that is allocated to other peers finishes.
     remote_finished: Notify,
@@ -168,9 +171,9 @@ struct Shared {
     /// Capacity of each queue, from `max_pin_queue_size`.
     n_queued_max: usize,
     pins_spilled: Notify,
-    /// Notified when the pin queues have drained enough to reload spilled pins.
+    /// Notified when the pin queues have enough free capacity to load more pins from the on-disk outbox.
     pins_drained: Notify,
-    /// Requests a round of background reconciliation.
+    /// Notified to start a background search of the pinset for pins that the daemon has lost.
     reconcile_requested: Notify,
     /// Whether a lost pin was seen since `recover_all` last compared the whole pinset with the daemon.
     has_seen_loss: AtomicBool,
@@ -197,7 +200,7 @@ struct State {
     /// The daemon requests of the running operations.
     running: HashMap<OpId, Running>,
     retained: RetainedReplicas,
-    /// Replicas that have been handed over and that the daemon is unpinning.
+    /// Replicas that the daemon is unpinning because their allocated peers now have the content.
     releasing: HashSet<Cid>,
     lookups: Lookups,
 }
@@ -296,8 +299,9 @@ impl Tracker {
         Self { shared }
     }
 
-    /// Handles a change of the pinset for one CID. Queues a pin if the CID is allocated to this peer, and otherwise an
-    /// unpin or a handover. A full queue is logged and appears in the pin's status.
+    /// Handles a change of the pinset for one CID. Queues a pin if the CID is allocated to this peer. Otherwise queues
+    /// an unpin, which waits for the allocated peers if there are any. A full queue is logged and appears in the pin's
+    /// status.
     pub fn sync(&self, cid: &Cid) {
         debug!(target: "pintracker", %cid, "tracking");
         self.shared.sync(cid, None);
@@ -329,13 +333,14 @@ impl Tracker {
         Some(running.progress.n_blocks.load(Ordering::Relaxed))
     }
 
-    /// Returns the number of pins that wait for a worker. The number is approximate while pins are spilled.
+    /// Returns the number of pins that wait for a worker. The number is approximate while some of them are queued only
+    /// on disk.
     pub fn pin_queue_size(&self) -> u64 {
         let state = self.shared.lock();
         let (n_queued, are_all) = (state.ops.n_queued_pins() as u64, !state.spill.has_spilled);
         drop(state);
-        // While pins are spilled, the size of the outbox is a good estimate, because few of its rows are of another
-        // kind.
+        // While some pins are queued only on disk, estimate their number from the size of the outbox, since most of its
+        // rows are then pins.
         if are_all { n_queued } else { n_queued.max(self.shared.outbox.len().unwrap_or(0)) }
     }
 }
@@ -377,18 +382,19 @@ impl Shared {
         }
     }
 
-    /// Creates the operation for a CID's outbox row, if there is a row. `written` is used instead of the stored pin if
-    /// both have the same encoding.
+    /// Creates the pin or unpin operation for a CID that has a pending change in the outbox. `written` is used instead
+    /// of the stored pin if both have the same encoding.
     fn sync(&self, cid: &Cid, written: Option<Pin>) {
         self.sync_within(cid, written, self.n_waiting_max);
     }
 
-    /// Like [`Shared::sync`], but spills the pin if `n_waiting_max` pins are already queued.
+    /// Like [`Shared::sync`], but leaves the pin in the on-disk outbox if `n_waiting_max` pins are already queued in
+    /// memory.
     fn sync_within(&self, cid: &Cid, written: Option<Pin>, n_waiting_max: usize) {
         let _guard = self.sync_lock();
         let row = match self.outbox.get(cid) {
             Ok(Some(row)) => row,
-            // An earlier call has already processed the change.
+            // The CID has no outbox row, so an earlier call has already processed its change.
             Ok(None) => return,
             Err(cause) => return error!(target: "pintracker", %cid, "{cause}"),
         };
@@ -419,8 +425,8 @@ impl Shared {
         }
     }
 
-    /// Adds an operation to the table, aborts the request that it replaces and wakes a worker. `inspect` sees the
-    /// operation before any worker can take it.
+    /// Adds an operation to the table, aborts the daemon request of any operation that it replaces, and wakes a worker.
+    /// `inspect` sees the operation before any worker can take it.
     fn submit<T>(
         &self,
         kind: Kind,

@@ -27,7 +27,8 @@ use super::Shared;
 use super::fingerprints::Fingerprints;
 use super::status::LISTED_TYPES;
 
-/// How long only the daemon's listing is read before the join starts. A listing that fails sooner yields no pins.
+/// How long the daemon's pin listing is read on its own before the pinset is read too. If the listing fails within this
+/// time, no pins are emitted.
 const JOIN_DELAY: Duration = Duration::from_millis(20);
 
 /// Number of pins that are processed in one step.
@@ -36,7 +37,8 @@ const N_PER_PAGE: usize = 256;
 /// Number of pages of a long daemon listing that a separate task parses ahead.
 const PAGES_AHEAD: usize = 16;
 
-/// How many pins the daemon's listing is read ahead of the pinset, so that most pins match on the first try.
+/// Number of pins by which reading the daemon's listing stays ahead of reading the pinset, so that most pinset entries
+/// find their match immediately.
 const READ_AHEAD_PINS: usize = if cfg!(test) { 64 } else { 32_768 };
 
 /// Maximum number of pinset entries that wait for the daemon to list them. Each is read from the pinset again later.
@@ -52,17 +54,17 @@ pub(super) struct MergeJoin {
     /// The rest of the pinset, or `None` after its end.
     pages: Option<BoxStream<'static, Result<Vec<Pin>, state::Error>>>,
     held: Fingerprints,
-    /// Peak number of entries in `held`.
+    /// Peak number of pins that the daemon had listed and the pinset scan had not reached yet.
     n_held_max: usize,
     waiting: HashSet<Cid>,
-    /// CIDs from `waiting` that the daemon has now listed.
+    /// CIDs from the pinset that were waiting for the daemon to list them, and that it has now listed.
     found: Vec<Cid>,
     /// When to start reading the pinset even if the daemon's listing has not ended.
     join_at: Instant,
     is_joining: bool,
-    /// The first pins of the daemon's listing, collected until the join starts.
+    /// The first pins of the daemon's listing, collected until the pinset scan starts.
     first: Vec<Cid>,
-    /// Pins that were emitted early, and must be skipped when the pinset reaches them.
+    /// Pins that were emitted as soon as the daemon listed them, and must be skipped when the pinset scan reaches them.
     emitted_early: HashSet<Cid>,
 }
 
@@ -107,8 +109,8 @@ impl MergeJoin {
         self.held.take(cid)
     }
 
-    /// Defers an unmatched pin if the daemon's listing is still running, and returns whether it did. A deferred pin is
-    /// emitted again later.
+    /// Sets aside a pin that the daemon has not listed yet, to be emitted again later. Returns false, and does nothing,
+    /// if the daemon's listing has ended.
     pub(super) fn defer(&mut self, cid: &Cid) -> bool {
         self.listed.is_some() && {
             self.waiting.insert(*cid);
@@ -121,7 +123,7 @@ impl MergeJoin {
         (self.listed, self.held) = (None, Fingerprints::default());
     }
 
-    /// Advances one of the two inputs.
+    /// Reads the next items from either the daemon's listing or the pinset.
     pub(super) async fn next(&mut self, shared: &Shared) -> Next {
         if !self.found.is_empty() {
             let found = std::mem::take(&mut self.found);
@@ -138,7 +140,8 @@ impl MergeJoin {
         let pages = &mut self.pages;
         let page = async {
             if !is_ahead {
-                // The daemon gets time to catch up, because otherwise most pins would be deferred.
+                // Delay reading the pinset until the daemon's listing is ahead; otherwise most pins would find no match
+                // and have to be read again.
                 tokio::time::sleep(JOIN_DELAY).await;
             }
             match pages {
@@ -206,7 +209,8 @@ impl MergeJoin {
         Next::Progress
     }
 
-    /// Emits the deferred pins and then the rest of the pinset, after the daemon's listing has ended.
+    /// After the daemon's listing has ended, emits the pins that were waiting for a match, and then the rest of the
+    /// pinset.
     async fn next_after_listing(&mut self, shared: &Shared) -> Next {
         if !self.waiting.is_empty() {
             let batch: Vec<Cid> = self.waiting.iter().take(N_PER_PAGE).copied().collect();

@@ -20,7 +20,7 @@ pub(super) enum Kind {
     Pin,
     /// Unpins the CID because it has left the pinset.
     Unpin,
-    /// Unpins the CID under the handover rule, because it is allocated to other peers.
+    /// Unpins a CID that is allocated to other peers, once enough of them have the content.
     Remote,
 }
 
@@ -53,7 +53,7 @@ pub(super) struct RetryState {
     pub(super) number: u64,
     /// The cause of the last failure.
     pub(super) cause: Cause,
-    /// Number of consecutive failures, not counting those with [`Cause::NotTried`].
+    /// Number of consecutive failures, not counting those caused by an unreachable daemon or a full queue.
     pub(super) n_failures: u64,
     /// Time of the first of the consecutive failures.
     pub(super) since: Time,
@@ -84,7 +84,8 @@ pub(super) struct Operation {
     pub(super) phase: Phase,
     /// The pin to apply. For an unpin, only the CID is set.
     pub(super) pin: Arc<Pin>,
-    /// Number of attempts, including those of replaced operations of the same kind. Preempted attempts do not count.
+    /// Number of attempts, including those of earlier operations of the same kind on this CID. An attempt that was
+    /// interrupted to free its worker does not count.
     pub(super) n_attempts: u64,
     /// The `priority_pin` flag of the status: whether the pin is recent and has had few attempts.
     pub(super) is_priority: bool,
@@ -96,7 +97,7 @@ pub(super) struct Operation {
     pub(super) retry_state: Option<Box<RetryState>>,
     /// The operation's current or most recent position in a queue.
     pub(super) slot: Slot,
-    /// How often the operation was preempted since its last failure.
+    /// How often the operation was interrupted to free its worker for another pin, since its last failure.
     pub(super) n_yields: u32,
     /// Whether the daemon has the pin but lacks some of its blocks. `pin/add` alone would not fetch them.
     pub(super) is_damaged: bool,

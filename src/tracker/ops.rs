@@ -29,18 +29,19 @@ use super::operation::{Kind, OpId, Operation, Phase, Resumed, RetryState};
 use super::queue::{PIN_PRIORITIES, Priority, Queue};
 use super::retry::{Cause, Failure, RetryPolicy};
 
-/// Maximum number of finished pins that are remembered for running listings. Beyond that, a listing may show a stale
-/// status.
+/// Maximum number of pins that are remembered as having finished while a status listing is in progress. Above it, the
+/// listing may show a stale status.
 const MAX_FINISHED: usize = 100_000;
 
-/// Lower and upper bound of the time slice: how long a pin may wait for its first block before it can be preempted. The
-/// slice quadruples with each preemption of a pin, until `pin_timeout` ends the attempt first.
+/// Lower and upper bound of the time slice: how long a pin may wait for its first block before it must give its worker
+/// to another pin. A pin's slice quadruples each time that happens, until it exceeds `pin_timeout`.
 const TIME_SLICE_BOUNDS: [Duration; 2] = [Duration::from_millis(100), Duration::from_secs(2)];
 
-/// The time slice is this multiple of the average time to a pin's first block.
+/// A pin may wait for its first block this many times longer than the average pin before it can be preempted.
 const TIME_SLICE_FACTOR: i64 = 5;
 
-/// The newest sample has a weight of one over this number in the moving average of the time to the first block.
+/// Smoothing of the moving average of the time until a pin's first block: each new sample has a weight of 1 divided by
+/// this number.
 const SMOOTHING_DIVISOR: i64 = 4;
 
 /// A pool of workers, which serves one kind of operation.
@@ -113,7 +114,7 @@ pub(super) struct Job {
 pub(super) struct Limits {
     /// Capacity of each queue.
     pub(super) n_queued_max: usize,
-    /// Maximum age at which a pin has priority.
+    /// Maximum age at which a pin is still queued with the highest priority.
     pub(super) priority_max_age: Duration,
     /// Number of failures after which a pin moves to the lowest priority class.
     pub(super) n_priority_retries_max: u64,
@@ -135,8 +136,8 @@ pub(super) struct Ops {
     queue: Queue,
     index: Index,
     limits: Limits,
-    /// Number of running listings. While there are any, `finished` collects the pins that complete, because the
-    /// daemon's listing may not include them.
+    /// Number of status listings in progress. While there are any, `finished` collects the pins that complete, because
+    /// the daemon's `pin/ls` output may not include them.
     n_lists: usize,
     finished: HashSet<Cid>,
 }
@@ -178,7 +179,8 @@ impl Ops {
         let before = before.filter(|before| before.kind == kind);
         let n_attempts = before.as_ref().map_or(0, |before| before.n_attempts);
         let is_damaged = before.as_ref().is_some_and(|before| before.is_damaged);
-        // A new change to the pinset resets the backoff. A manual retry has no row version, and keeps the backoff.
+        // A new change to the pinset resets the retry backoff. A manual retry, which has no outbox row version, keeps
+        // it.
         let retry_state = before.and_then(|before| before.retry_state).filter(|_| noted_by.is_none());
 
         let mut operation = self.operation(kind, pin, n_attempts, retry_state, now);
@@ -235,7 +237,7 @@ impl Ops {
         true
     }
 
-    /// Creates an operation and assigns it a queue slot, without inserting it.
+    /// Creates an operation and assigns it a position in its queue, without adding it to the table.
     fn operation(
         &mut self,
         kind: Kind,
@@ -362,9 +364,12 @@ impl Ops {
         );
     }
 
-    /// Returns whether a pin that has waited `ran_for` for its first block must yield its worker. It yields after the
-    /// base time slice if a higher class is waiting and its own class exceeds its share of the workers. After its own
-    /// time slice, it also yields to waiting pins of equal priority or in [`Priority::Retries`] and above.
+    /// Returns whether a pin that has waited `ran_for` for its first block must give up its worker. There are two
+    /// cases:
+    /// - The base time slice has passed, pins of higher priority are queued, and this pin's priority class uses more
+    ///   than its share of the workers.
+    /// - The pin's own time slice, which grows with each preemption, has passed, and other pins are queued. Pins that
+    ///   have exceeded their retries count only if this pin has too.
     pub(super) fn has_to_yield(&self, id: OpId, ran_for: Duration) -> bool {
         let Some(operation) = self.by_id.get(&id) else { return false };
         let priority = operation.slot.priority;
@@ -413,7 +418,8 @@ impl Ops {
             let number = self.n_failures;
             self.change(id, |operation| {
                 retry.fail(operation, failure, number, now, jitter);
-                // The retry of a lost pin has no outbox row yet. Version 0 lets its failure be persisted.
+                // An operation for a pin that the daemon has lost has no outbox row yet. Assign row version 0 so that
+                // its failure is persisted.
                 operation.noted_by.get_or_insert(0);
             });
             return Finished::Failed;
@@ -480,12 +486,13 @@ impl Ops {
         found.filter_map(|operation| Some((operation, operation.retry_state.as_deref()?)))
     }
 
-    /// Registers a listing. Pins that finish are remembered until all listings have ended.
+    /// Records the start of a status listing. Pins that finish from now on are remembered until all listings have
+    /// ended.
     pub(super) fn list_begins(&mut self) {
         self.n_lists += 1;
     }
 
-    /// Unregisters a listing.
+    /// Records the end of a status listing.
     pub(super) fn list_ends(&mut self) {
         self.n_lists -= 1;
         if self.n_lists == 0 {
@@ -493,7 +500,7 @@ impl Ops {
         }
     }
 
-    /// Returns whether a pin is known to have finished during the running listings.
+    /// Returns whether a pin is known to have finished while the current status listings were in progress.
     pub(super) fn has_finished(&self, cid: &Cid) -> bool {
         self.finished.contains(cid)
     }
@@ -541,14 +548,15 @@ impl Ops {
 }
 
 impl Operation {
-    /// Returns whether this operation makes a new one of the same kind unnecessary, because it handles the same row
-    /// version or will complete soon. A running direct pin does not cover a recursive one.
+    /// Returns whether this operation makes a new one of the same kind unnecessary, because it handles the same pinset
+    /// change or will complete soon. A running direct pin does not make a recursive one unnecessary.
     fn covers(&self, noted_by: Option<u64>, pin: &Pin) -> bool {
         let is_known = noted_by.is_some() && self.noted_by == noted_by;
         let is_demoted =
             matches!(self.slot.priority, Priority::Retries | Priority::RetriesExceeded) && noted_by.is_some();
         match self.phase {
-            // The daemon may have gained the pin since the worker checked.
+            // A running removal covers only the pinset change that it was created for, because the daemon may have
+            // pinned the CID since the worker checked.
             Phase::InProgress if self.kind == Kind::Remote => is_known,
             Phase::InProgress => self.pin.max_depth == pin.max_depth,
             Phase::Queued => is_known || !is_demoted,

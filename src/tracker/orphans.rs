@@ -17,11 +17,12 @@ use super::operation::Kind;
 use super::status::LISTED_TYPES;
 use super::{Error, Shared, Tracker};
 
-/// The error for a request to remove a pin that the cluster did not create.
+/// The error for a request to remove a daemon pin that the cluster did not create.
 const NOT_FROM_CLUSTER: &str = "the cluster did not pin it, so it stays: `ipfs pin rm` removes it";
 
 impl Tracker {
-    /// Lists orphans. With `wanted.removes`, unpins the orphans that the cluster created and lists only those.
+    /// Lists orphans (daemon pins that the pinset does not allocate to this peer). With `wanted.removes`, unpins those
+    /// that the cluster created and lists only them.
     pub fn orphans(&self, wanted: Wanted) -> BoxStream<'static, Result<Orphan, Error>> {
         let shared = Arc::clone(&self.shared);
         let listed = match wanted.cid {
@@ -38,7 +39,8 @@ impl Tracker {
         let orphans = listed.map_err(Error::Listing).try_filter_map(move |cid| {
             let shared = Arc::clone(&shared);
             async move {
-                // A retained replica is not an orphan. A request to remove it by CID gets an explanation.
+                // A replica that is kept until its allocated peers have the content is not listed as an orphan. A
+                // request to remove it by CID gets an explanation.
                 if wanted.cid.is_none() && shared.lock().retained.get(&cid).is_some() {
                     return Ok(None);
                 }
@@ -58,7 +60,8 @@ impl Tracker {
 }
 
 impl Shared {
-    /// Classifies a CID that the daemon pins. Returns `None` if the daemon is supposed to pin it.
+    /// Describes a daemon pin that is not allocated to this peer. Returns `None` if the daemon is supposed to have the
+    /// pin.
     fn orphan(&self, cid: &Cid) -> Result<Option<Orphan>, Error> {
         let is_wanted = |pin: &Pin| pin.pin_type == PinType::Meta || !pin.is_remote(&self.peer);
         if self.ipfs.is_temp_pin(cid) || self.pinset.get(cid)?.as_ref().is_some_and(is_wanted) {

@@ -17,7 +17,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::error;
 use wire::key;
 
-/// How long outcomes are collected before they are written.
+/// How long the results of operations are collected before they are written to the database in one transaction.
 const BATCH_WINDOW: Duration = Duration::from_millis(500);
 
 /// Delay before a failed database write is retried.
@@ -32,18 +32,20 @@ type Rows = (Vec<(Vec<u8>, Cid, Row)>, Option<Vec<u8>>);
 /// A pending change to an outbox row.
 #[derive(Debug, Clone)]
 enum Outcome {
-    /// The daemon reflects the change that the transaction with this id enqueued, so the row can be deleted.
+    /// The daemon has applied the pinset change that the transaction with this id enqueued, so the outbox row can be
+    /// deleted.
     Ack(u64),
     /// The row stays in the outbox with this content, which normally describes a failed attempt.
     Update(Row),
-    /// The daemon no longer pins the CID, so it stops being an orphan candidate. A transaction id also acknowledges the
-    /// row.
+    /// The daemon no longer pins the CID, so the CID is removed from the list of possibly leftover daemon pins. If a
+    /// transaction id is given, that version of the outbox row is deleted too.
     Unpinned(Option<u64>),
 }
 
 pub(super) struct Outbox {
     kv: Arc<dyn Kv>,
-    /// The latest unwritten outcome per key. The lock is never held across an await or a database write.
+    /// The latest operation result per outbox key that has not been written to the database. The lock is never held
+    /// across an await or a database write.
     outcomes: Mutex<HashMap<String, Outcome>>,
     added: Notify,
 }
@@ -70,7 +72,8 @@ impl Outbox {
         Ok((rows.into_iter().map(|(_, cid, _)| cid).collect(), last))
     }
 
-    /// Returns whether an unwritten outcome will update or delete the given version of a CID's row.
+    /// Returns whether an operation result that is not on disk yet will update or delete the given version of a CID's
+    /// outbox row.
     pub(super) fn has_pending_outcome(&self, cid: &Cid, noted_by: u64) -> bool {
         self.lock().get(&key::of_cid(cid)).is_some_and(|outcome| match outcome {
             Outcome::Ack(by) | Outcome::Unpinned(Some(by)) | Outcome::Update(Row { noted_by: by, .. }) => {
@@ -108,7 +111,8 @@ impl Outbox {
         Ok((rows, last))
     }
 
-    /// Acknowledges the given row versions immediately, for CIDs that the daemon does not pin. Performs blocking I/O.
+    /// Immediately deletes the given versions of outbox rows, for CIDs that the daemon does not pin. Performs blocking
+    /// I/O.
     pub(super) fn ack_now(&self, rows: &[(Vec<u8>, u64)]) -> Result<(), Error> {
         if rows.is_empty() {
             return Ok(());
@@ -121,22 +125,22 @@ impl Outbox {
         })
     }
 
-    /// Records that an orphan was unpinned from the daemon.
+    /// Records that a daemon pin that was not allocated to this peer has been removed.
     pub(super) fn on_orphan_removed(&self, cid: &Cid) {
         self.add(cid, Outcome::Unpinned(None));
     }
 
-    /// Acknowledges the row of a completed unpin.
+    /// Schedules the deletion of the outbox row of a completed unpin.
     pub(super) fn ack_unpin(&self, cid: &Cid, noted_by: u64) {
         self.add(cid, Outcome::Unpinned(Some(noted_by)));
     }
 
-    /// Acknowledges the row of a CID for which no work is left.
+    /// Schedules the deletion of the outbox row of a CID for which no work is left.
     pub(super) fn ack(&self, cid: &Cid, noted_by: u64) {
         self.add(cid, Outcome::Ack(noted_by));
     }
 
-    /// Stores or clears the retry state in the row of a CID.
+    /// Stores or clears the retry state in the outbox row of a CID.
     pub(super) fn update(&self, cid: &Cid, row: Row) {
         self.add(cid, Outcome::Update(row));
     }
@@ -150,7 +154,7 @@ impl Outbox {
         self.outcomes.lock()
     }
 
-    /// Writes batches of outcomes until `stop` is cancelled, and then flushes the remainder.
+    /// Writes operation results to the outbox in batches until `stop` is cancelled, and then flushes the remainder.
     pub(super) async fn run(self: Arc<Self>, stop: CancellationToken) {
         while stop.run_until_cancelled(self.added.notified()).await.is_some() {
             stop.run_until_cancelled(tokio::time::sleep(BATCH_WINDOW)).await;
@@ -161,7 +165,7 @@ impl Outbox {
         self.write().await;
     }
 
-    /// Writes the collected outcomes in one transaction. Returns false if the write failed.
+    /// Writes the collected operation results to the outbox in one transaction. Returns false if the write failed.
     async fn write(self: Arc<Self>) -> bool {
         let outcomes = std::mem::take(&mut *self.lock());
         if outcomes.is_empty() {
@@ -182,7 +186,8 @@ impl Outbox {
                 error!(target: "pintracker", "writing down the state of {} operations: {cause}", outcomes.len());
                 let mut later = self.lock();
                 for (key, outcome) in outcomes {
-                    // An outcome that arrived during the failed write is newer, and takes precedence.
+                    // An operation result that arrived during the failed database write is newer, so it is not
+                    // overwritten.
                     later.entry(key).or_insert(outcome);
                 }
                 self.added.notify_one();

@@ -1,7 +1,8 @@
 //! Protects content that this peer's daemon already has, before its cluster pin is acknowledged.
 //!
-//! The content is pinned in the daemon, whether or not the pin is allocated to this peer. If it is not, the handover
-//! rule releases it later. The result of the lookup is remembered, so that the worker does not repeat it.
+//! The content is pinned in the daemon, whether or not the pin is allocated to this peer. If it is not, it is unpinned
+//! once the allocated peers have it. Whether the daemon had the content is cached, so that the pin worker need not ask
+//! again.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -14,23 +15,25 @@ use tracing::{debug, warn};
 use super::operation::{Kind, Phase};
 use super::{Shared, Tracker};
 
-/// How long a worker may reuse the result of a lookup.
+/// How long a pin worker may reuse the cached answer to whether the daemon has a pin's content.
 const LOOKUP_LIFETIME: Duration = Duration::from_secs(5);
 
-/// Maximum number of cached lookups, at about 130 bytes each.
+/// Maximum number of cached answers to whether the daemon has a pin's content, at about 130 bytes each.
 const MAX_LOOKUPS: usize = 16_384;
 
-/// Longest wait for an unpin of the same CID that was requested before the pin.
+/// Maximum time that a new pin waits for an earlier unpin of the same CID to finish.
 const UNPIN_TIMEOUT: Duration = Duration::from_secs(5);
 const UNPIN_POLL_EVERY: Duration = Duration::from_millis(10);
 
-/// The lookups of pins that were submitted through this peer and that no worker has processed yet.
+/// A cache of whether the daemon has the content of pins that were submitted through this peer and that no worker has
+/// processed yet.
 #[derive(Default)]
 pub(super) struct Lookups(HashMap<Cid, Lookup>);
 
 #[derive(Clone, Copy)]
 struct Lookup {
-    /// The result of the lookup. `None` if it is still running, has failed or was invalidated by an unpin.
+    /// How much of the content the daemon has. `None` if the query is still running, has failed or was invalidated by
+    /// an unpin.
     content: Option<LocalContent>,
     is_direct: bool,
     at: Instant,
@@ -39,7 +42,8 @@ struct Lookup {
 impl Lookups {
     fn begin(&mut self, pin: &Pin) {
         if self.0.len() >= MAX_LOOKUPS {
-            // Completed lookups are evicted first, because losing one only costs an extra request.
+            // Cache entries with a result are evicted first, because losing one only costs an extra request to the
+            // daemon.
             self.0.retain(|_, lookup| lookup.content.is_none());
             if self.0.len() > MAX_LOOKUPS / 2 {
                 self.0.clear();
@@ -48,7 +52,7 @@ impl Lookups {
         self.0.insert(pin.cid, Lookup { content: None, is_direct: pin.max_depth == 0, at: Instant::now() });
     }
 
-    /// Records a result, unless the lookup was removed in the meantime.
+    /// Caches how much of a CID's content the daemon has, unless the cache entry was removed during the query.
     fn finish(&mut self, cid: &Cid, content: LocalContent) {
         self.0.entry(*cid).and_modify(|lookup| lookup.content = Some(content));
     }
@@ -62,7 +66,7 @@ impl Lookups {
         self.0.remove(cid);
     }
 
-    /// Removes the lookup for a pin, and returns its result if that is still valid.
+    /// Removes a pin's cache entry, and returns how much of its content the daemon had, if that result is still valid.
     pub(super) fn take(&mut self, pin: &Pin) -> Option<LocalContent> {
         if self.0.is_empty() {
             return None;
@@ -87,8 +91,8 @@ impl Tracker {
         content.ok()
     }
 
-    /// Reconciles the daemon with an unchanged pin whose content the daemon has just received: it keeps the content if the
-    /// pin is allocated to this peer, and otherwise hands it over.
+    /// Processes an existing, unchanged pin again after the daemon has received its content. The daemon keeps the
+    /// content if the pin is allocated to this peer, and otherwise only until the allocated peers have it.
     pub async fn resync(&self, cid: Cid) {
         let tracker = self.clone();
         let enqueued = tokio::task::spawn_blocking(move || {
@@ -122,7 +126,8 @@ impl Shared {
         self.wait_for_release(cid).await;
     }
 
-    /// Repeats the local pin if an earlier [`Tracker::protect`] for this CID did not succeed.
+    /// Tries again to pin content that the daemon already has, if an earlier [`Tracker::protect`] for this CID did not
+    /// succeed.
     pub(super) async fn protect_late(&self, pin: &Pin) -> Result<(), kubo::Error> {
         if self.lock().lookups.0.get(&pin.cid).is_some_and(|lookup| lookup.content.is_none()) {
             self.ipfs.pin_local(pin).await?;

@@ -27,7 +27,7 @@ pub(super) enum Priority {
     RetriesExceeded,
     /// Unpins of CIDs that have left the pinset.
     Unpins,
-    /// Handovers of pins that are allocated to other peers.
+    /// Removals of local replicas of pins that are allocated to other peers.
     Remotes,
 }
 
@@ -45,7 +45,7 @@ const SCHEDULE: [Priority; 16] = {
 };
 
 impl Priority {
-    /// Returns how many of `n_workers` this class may occupy while higher classes are waiting.
+    /// Returns how many of `n_workers` the pins of this priority may occupy while pins of higher priority are waiting.
     pub(super) fn share(self, n_workers: usize) -> usize {
         let n_turns = SCHEDULE.iter().filter(|priority| **priority == self).count();
         (n_workers * n_turns + SCHEDULE.len() / 2) / SCHEDULE.len()
@@ -88,13 +88,13 @@ impl Queue {
         &mut self.classes[priority as usize]
     }
 
-    /// Allocates a slot at the newest end of a queue.
+    /// Returns a new position at the newest end of a queue.
     pub(super) fn slot(&mut self, priority: Priority) -> Slot {
         self.n_slots += 1;
         Slot { priority, number: self.n_slots, is_from_new_end: false }
     }
 
-    /// Enqueues an operation in its slot, unless the queue is full.
+    /// Enqueues an operation at its assigned position, unless the queue is full.
     pub(super) fn push(&mut self, slot: Slot, id: OpId) -> Result<(), Full> {
         if self.len(slot.priority) >= self.limit {
             return Err(Full);
@@ -132,7 +132,8 @@ impl Queue {
         Some(popped)
     }
 
-    /// Switches a queue to its other end, because a pin from the current end was preempted.
+    /// Makes a queue serve from its opposite end (oldest or newest first), because a pin from the current end got no
+    /// block in time and was preempted.
     pub(super) fn switch_end(&mut self, slot: Slot) {
         let waiting = self.at(slot.priority);
         if waiting.serves_new_end == slot.is_from_new_end && !waiting.by_number.is_empty() {
@@ -188,7 +189,8 @@ mod tests {
         let (first, preempted) = queue.pop_pin().unwrap();
         let (second, also_preempted) = queue.pop_pin().unwrap();
         queue.switch_end(preempted);
-        // The second pin also came from the oldest end, so its preemption must not switch ends again.
+        // The second pin was also dequeued from the oldest end, so preempting it must not reverse the queue's direction
+        // again.
         queue.switch_end(also_preempted);
         assert_eq!((first, second), (OpId(0), OpId(1)));
         let (newest, _) = queue.pop_pin().unwrap();

@@ -17,16 +17,17 @@ use tracing::{info, warn};
 
 use super::{Error, Shared, Tracker, scrub};
 
-/// Largest pinset that is compared with one full listing instead of incrementally.
+/// Largest pinset for which lost pins are found with one full listing of the daemon's pins instead of many small
+/// queries.
 pub(super) const MAX_FULL_LISTING_PINS: u64 = 20_000;
 
-/// Number of pins that are checked in one step.
+/// Number of pins in one batch that is checked against the daemon.
 const N_PER_PAGE: usize = 64;
 
-/// After each step, reconciliation sleeps for this multiple of the step's duration.
+/// After checking each batch of pins, reconciliation sleeps for this multiple of the time that the batch took.
 const IDLE_FACTOR: u32 = 20;
 
-/// Minimum delay between two steps. At this rate, ten million pins take about two hours.
+/// Minimum delay between two batches of pins to check. At this rate, ten million pins take about two hours.
 const MIN_PAUSE: Duration = Duration::from_millis(50);
 
 /// Interval at which the reconciliation cursor is persisted.
@@ -35,7 +36,7 @@ const SAVE_EVERY: Duration = Duration::from_secs(60);
 /// Key of the reconciliation cursor in [`Table::Meta`].
 pub(super) const CURSOR_KEY: &[u8] = store::meta::TRACKER_RECONCILE_CURSOR;
 
-/// Runs a reconciliation round whenever one is requested, until `stop` is cancelled.
+/// Checks the pinset for pins that the daemon has lost whenever that is requested, until `stop` is cancelled.
 pub(super) async fn run(shared: Arc<Shared>, stop: CancellationToken) {
     let rounds = async {
         loop {
@@ -76,7 +77,8 @@ pub(super) async fn round(shared: &Arc<Shared>) -> Result<(), Error> {
     }
 }
 
-/// Persists the reconciliation cursor. `None` deletes it, which marks the round as complete.
+/// Persists the position that reconciliation has reached in the pinset. `None` deletes it, which marks the pass as
+/// complete.
 async fn save(shared: &Arc<Shared>, cursor: Option<Cursor>) {
     let kv = Arc::clone(&shared.kv);
     let saved = tokio::task::spawn_blocking(move || {
@@ -91,8 +93,8 @@ async fn save(shared: &Arc<Shared>, cursor: Option<Cursor>) {
 }
 
 impl Tracker {
-    /// Returns whether the pinset is large enough for incremental reconciliation. A nested cluster is always listed in
-    /// full, because it reports a status for each pin.
+    /// Returns whether the pinset is large enough to be checked in small batches. If the daemon is the IPFS proxy of
+    /// another cluster, a full listing is always used, because it includes a status for each pin.
     pub(super) fn reconciles_incrementally(&self) -> bool {
         !self.shared.ipfs.is_cluster()
             && self.shared.pinset.len().is_ok_and(|n_pins| n_pins > MAX_FULL_LISTING_PINS)

@@ -143,7 +143,7 @@ impl Tracker {
                     }
                 }
             }
-            // The CID was pinned again, and that change creates its own operation.
+            // The CID is back in the pinset, so the failed unpin is obsolete. That change creates its own operation.
             TrackerStatus::UNPIN_ERROR if self.shared.pinset.contains(cid)? => return Ok(Retried::Outdated),
             TrackerStatus::UNPIN_ERROR => (Kind::Unpin, Pin::new(*cid)),
             _ => return Ok(Retried::Healthy),

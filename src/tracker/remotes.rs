@@ -1,8 +1,9 @@
 //! Bulk processing of remote pins (pins allocated to other peers), for example after a new member's first snapshot.
 //!
-//! If the daemon holds a remote pin, the handover rule decides when to unpin it. Up to [`MAX_IN_TABLE`] remote pins are
-//! in the operation table, and each costs its own requests. The rest are spilled. One listing of the daemon shows which
-//! of them it holds, and the rows of all others are acknowledged without a request.
+//! If the daemon holds a remote pin, it is unpinned once enough allocated peers have the content. Up to
+//! [`MAX_IN_TABLE`] remote pins are in the operation table, and each costs its own requests. The rest wait in the
+//! on-disk outbox. One listing of the daemon's pins shows which of them it holds, and the outbox rows of all others are
+//! deleted without a request.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,16 +17,19 @@ use super::Shared;
 use super::fingerprints::Fingerprints;
 use super::status::{LISTED_TYPES, ListingGuard};
 
-/// Maximum number of operations for remote pins in the table, whether queued, running or failed.
+/// Maximum number of operations in the table, whether queued, running or failed, for pins that are allocated to other
+/// peers.
 pub(super) const MAX_IN_TABLE: usize = 1024;
 
 /// Number of outbox rows that are read at a time and acknowledged in one transaction.
 const ROWS_PER_PAGE: usize = 8192;
 
-/// How long to wait for half of the capacity to become free before accepting a single free slot.
+/// How long loading from the outbox waits for half of the operation slots for other peers' pins to become free. After
+/// that, one free slot is enough.
 const DRAIN_TIMEOUT: Duration = Duration::from_millis(100);
 
-/// Processes the spilled remote pins whenever there are new ones, until `stop` is cancelled.
+/// Processes other peers' pins that did not fit into the operation table and wait in the outbox, whenever there are new
+/// ones, until `stop` is cancelled.
 pub(super) async fn run(shared: Arc<Shared>, stop: CancellationToken) {
     while stop.run_until_cancelled(shared.remotes_spilled.notified()).await.is_some() {
         if stop.run_until_cancelled(shared.drain_remotes()).await.is_none() {
@@ -35,13 +39,13 @@ pub(super) async fn run(shared: Arc<Shared>, stop: CancellationToken) {
 }
 
 impl Shared {
-    /// Returns how many operations for remote pins the table can hold without rejecting one.
+    /// Returns how many operations for other peers' pins the table can hold without rejecting one.
     pub(super) fn n_remotes_max(&self) -> usize {
         MAX_IN_TABLE.min(self.n_queued_max)
     }
 
-    /// Spills a remote pin if the table is full, and returns whether it did. A CID that already has an operation is
-    /// never spilled.
+    /// Leaves a pin that is allocated to other peers in the on-disk outbox if the operation table is full, and returns
+    /// whether it did. This never happens to a CID that already has an operation.
     pub(super) fn spill_remote_if_full(&self, cid: &Cid) -> bool {
         let state = self.lock();
         let is_spilled = state.ops.n_remotes() >= self.n_remotes_max() && state.ops.get(cid).is_none();
@@ -87,8 +91,9 @@ impl Shared {
         drop(listing);
     }
 
-    /// Waits until half of the capacity for remote pins is free, so that a page is not read again for each free slot.
-    /// Operations that keep failing may occupy more than half, so after a timeout one free slot is enough.
+    /// Waits until half of the operation slots for other peers' pins are free, so that the outbox is not read again for
+    /// each free slot. Operations that keep failing may occupy more than half, so after a timeout one free slot is
+    /// enough.
     async fn wait_for_remotes(&self) {
         let fewer_than = |n_remotes| async move {
             while self.lock().ops.n_remotes() >= n_remotes {
@@ -110,8 +115,9 @@ impl Shared {
         Ok(held)
     }
 
-    /// Processes one page of the outbox. Acknowledges remote pins that the daemon does not hold, and queues the others
-    /// while there is capacity. Returns the key to continue after, or `None` at the end.
+    /// Processes the pins in one page of the outbox that are allocated to other peers. Deletes the rows of those that
+    /// the daemon does not hold, and queues the others while there is capacity. Returns the key to continue after, or
+    /// `None` at the end.
     fn drain_page(&self, after: Option<&[u8]>, held: &Fingerprints) -> Result<Option<Vec<u8>>, store::Error> {
         let (rows, last) = self.outbox.rows(after, ROWS_PER_PAGE)?;
         let (mut acked, mut stopped_at, mut before) = (Vec::new(), None, after.map(<[u8]>::to_vec));

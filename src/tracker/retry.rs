@@ -21,7 +21,7 @@ pub enum Cause {
     Forbidden,
     /// The daemon returned an error.
     Refused,
-    /// Scrubbing found missing or corrupt blocks.
+    /// The background integrity check found missing or corrupt blocks.
     Damaged,
 }
 

@@ -19,7 +19,7 @@ use tracing::{debug, error, warn};
 
 use super::Shared;
 
-/// Key in [`Table::Meta`] of the current round's start time and cursor.
+/// Key in [`Table::Meta`] that stores when the current scrub of the pinset started and how far it has got.
 const ROUND_KEY: &[u8] = store::meta::TRACKER_SCRUB_ROUND;
 
 /// Number of pins that are read from the pinset at a time.
@@ -36,7 +36,7 @@ const DAY: Duration = Duration::from_secs(24 * 3600);
 /// The frequency and time budget of scrubbing.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Pace {
-    /// Minimum time between the starts of two rounds. Zero disables scrubbing.
+    /// Minimum time between the starts of two scrubs of the whole pinset. Zero disables scrubbing.
     pub(super) interval: Duration,
     /// How much time per day the daemon may spend on scrubbing. Zero disables scrubbing.
     pub(super) budget: Duration,
@@ -69,7 +69,7 @@ enum Check {
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Round {
     began_at: Time,
-    /// The pinset cursor to continue after, or `None` between rounds.
+    /// The pinset cursor to continue after, or `None` if no scrub is in progress.
     after: Option<Cursor>,
 }
 
@@ -79,7 +79,7 @@ impl Round {
         [&self.began_at.unix_nanos().to_be_bytes(), after].concat()
     }
 
-    /// Decodes a stored round. Returns `None` for a truncated row, which is treated like a missing one.
+    /// Decodes the stored progress of a scrub. Returns `None` for a truncated row, which is treated like a missing one.
     fn decode(row: &[u8]) -> Option<Self> {
         let (began_at, after) = row.split_first_chunk()?;
         let after = (!after.is_empty()).then(|| Cursor::from_bytes(after.to_vec()));
@@ -105,7 +105,7 @@ async fn rounds(shared: &Arc<Shared>, pace: Pace) {
     });
     let mut round = match saved {
         Some(round) => round,
-        // A new peer has only just fetched its pins, so its first round starts after a full interval.
+        // A new peer has only just fetched its pins, so its first scrub starts after a full interval.
         None => save(shared, Round { began_at: Time::now(), after: None }).await,
     };
     loop {
@@ -119,7 +119,7 @@ async fn rounds(shared: &Arc<Shared>, pace: Pace) {
     }
 }
 
-/// Checks the remaining pins of a round, and returns the completed round.
+/// Checks the remaining pins of the current scrub, and returns its final progress record.
 async fn finish_round(shared: &Arc<Shared>, pace: Pace, mut round: Round) -> Round {
     let mut saved_at = Instant::now();
     loop {
@@ -166,7 +166,7 @@ pub(super) async fn page(
     page.unwrap_or_else(|cause| Err(state::Error::Aborted(cause.to_string())))
 }
 
-/// Persists the progress of a round.
+/// Persists the start time and cursor of the current scrub.
 async fn save(shared: &Arc<Shared>, round: Round) -> Round {
     let (kv, row) = (Arc::clone(&shared.kv), round.encode());
     let saved =
@@ -182,13 +182,13 @@ impl Shared {
     async fn scrub(&self, pin: &Pin) -> Check {
         let cid = pin.cid;
         let is_elsewhere = pin.pin_type == PinType::Meta || pin.is_remote(&self.peer);
-        // The peers of a nested cluster scrub their own daemons.
+        // If the daemon is the IPFS proxy of another cluster, that cluster's peers scrub their own daemons.
         if is_elsewhere || self.ipfs.is_cluster() || self.lock().ops.get(&cid).is_some() {
             return Check::Skipped;
         }
         match self.ipfs.verify(pin).await {
             Ok(Verified::Whole) => debug!(target: "pintracker", %cid, "every block is there"),
-            // Reconciliation requeues pins that the daemon has lost.
+            // A pin that the daemon has lost entirely is not handled here; background reconciliation pins it again.
             Ok(Verified::NotPinned) => debug!(target: "pintracker", %cid, "not pinned on the daemon"),
             Ok(Verified::Damaged(message)) => self.on_damaged(cid, message),
             Err(cause @ kubo::Error::Unreachable { .. }) if !cause.is_late() => return Check::Failed,

@@ -20,21 +20,23 @@ const PIN_BYTES: u64 = 1024;
 /// Minimum number of queued pins that any memory budget allows. It must exceed [`ROWS_PER_PAGE`].
 const MIN_QUEUED_PINS: usize = 2048;
 
-/// Target number of queued pins while reloading, which is enough to keep the workers busy.
+/// Target number of pins queued in memory while more are loaded from the on-disk outbox. It is enough to keep the
+/// workers busy.
 const RELOAD_TARGET: usize = 8192;
 
 /// Number of outbox rows that are reloaded at a time.
 const ROWS_PER_PAGE: usize = 512;
 
-/// Maximum time to wait for the queues to drain before checking for spare capacity.
+/// Maximum time to wait for the pin queues to empty by half before loading more pins from disk into whatever capacity
+/// is free.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Tracks whether any pins are spilled.
+/// Tracks whether any pins are spilled: waiting in the on-disk outbox because they did not fit into memory.
 #[derive(Debug, Default, Clone, Copy)]
 pub(super) struct SpillState {
     /// Whether some pending pins may be in the outbox only.
     pub(super) has_spilled: bool,
-    /// Whether pins were spilled since the current scan of the outbox began.
+    /// Whether more pins were left on disk since the current scan of the outbox began, so that another scan is needed.
     needs_rescan: bool,
 }
 
@@ -46,7 +48,7 @@ pub(super) fn n_pins_in(memory_bytes: u64) -> usize {
     }
 }
 
-/// Reloads spilled pins as capacity becomes available, until `stop` is cancelled.
+/// Loads waiting pins from the on-disk outbox into the queues as capacity becomes available, until `stop` is cancelled.
 pub(super) async fn run(shared: Arc<Shared>, stop: CancellationToken) {
     while stop.run_until_cancelled(shared.pins_spilled.notified()).await.is_some() {
         if stop.run_until_cancelled(shared.reload_pins()).await.is_none() {
@@ -56,7 +58,8 @@ pub(super) async fn run(shared: Arc<Shared>, stop: CancellationToken) {
 }
 
 impl Tracker {
-    /// Announces a bulk write of pins without calls to [`Tracker::sync`], so that they are reported as `pin_queued`.
+    /// Tells the tracker that many pins are being written without calls to [`Tracker::sync`], so that it reports them
+    /// as `pin_queued` until it loads them.
     pub fn expect_pending(&self) {
         self.shared.lock().spill = SpillState { has_spilled: true, needs_rescan: true };
     }
@@ -70,18 +73,18 @@ impl Tracker {
 }
 
 impl Shared {
-    /// Returns how many pins can be queued before one is rejected or spilled.
+    /// Returns how many pins can be queued in memory before one is rejected or left in the on-disk outbox.
     fn capacity(&self) -> usize {
         self.n_waiting_max.min(self.n_queued_max)
     }
 
-    /// Returns the target number of queued pins while reloading.
+    /// Returns how many pins to keep queued in memory while loading more from the on-disk outbox.
     pub(super) fn reload_target(&self) -> usize {
         self.capacity().min(RELOAD_TARGET)
     }
 
-    /// Spills a pin if `n_waiting_max` pins are queued, and returns whether it did. A CID that already has an operation
-    /// is never spilled.
+    /// Leaves a pin in the on-disk outbox if `n_waiting_max` pins are queued in memory, and returns whether it did.
+    /// This never happens to a CID that already has an operation.
     pub(super) fn spill_pin_if_full(&self, cid: &Cid, n_waiting_max: usize) -> bool {
         let mut state = self.lock();
         let is_spilled = state.ops.n_queued_pins() >= n_waiting_max && state.ops.get(cid).is_none();
@@ -93,7 +96,8 @@ impl Shared {
         is_spilled
     }
 
-    /// Returns whether a CID has an outbox row without a failure. If the CID has no operation, it is a spilled pin.
+    /// Returns whether a CID has an outbox row that records no failure. If the CID has no operation in memory, this
+    /// means that its pin is queued on disk only.
     pub(super) fn waits_on_disk(&self, cid: &Cid) -> bool {
         matches!(self.outbox.get(cid), Ok(Some(row)) if row.failure.is_none())
     }

@@ -23,15 +23,16 @@ const NEEDS_PINSET: TrackerStatus = TrackerStatus(
         | TrackerStatus::REMOTE.0,
 );
 
-/// Statuses that require the daemon's listing.
+/// Statuses that can be determined only by listing the daemon's pins.
 const NEEDS_DAEMON: TrackerStatus =
     TrackerStatus(TrackerStatus::PINNED.0 | TrackerStatus::UNEXPECTEDLY_UNPINNED.0);
 
-/// Additional statuses that require the daemon's listing if the daemon is a nested cluster.
+/// Additional statuses that require listing the daemon's pins if the daemon is the IPFS proxy of another cluster.
 const NEEDS_NESTED_CLUSTER: TrackerStatus =
     TrackerStatus(TrackerStatus::PIN_ERROR.0 | TrackerStatus::PIN_QUEUED.0 | TrackerStatus::PINNING.0);
 
-/// The generic error for a pin that failed in a nested cluster. A listing does not buffer the individual messages.
+/// The generic error for a pin that failed in the cluster whose IPFS proxy serves as this peer's daemon. A status
+/// listing does not keep the individual messages.
 const NESTED_PIN_FAILED: &str =
     "the cluster in place of the IPFS daemon failed to pin it; its own status says why";
 
@@ -60,7 +61,8 @@ impl Tracker {
             _ => None,
         });
         let recursive: Vec<Cid> = recursive.collect();
-        // A nested cluster needs one query per pin. `is_cluster` is checked twice, because the response may reveal one.
+        // If the daemon is the IPFS proxy of another cluster, each pin needs its own query. `is_cluster` is checked
+        // again after the request, because the response may be the first to show that.
         let are_held = !shared.ipfs.is_cluster()
             && matches!(shared.ipfs.holds_all(&recursive, -1).await, Ok(true))
             && !shared.ipfs.is_cluster();
@@ -136,7 +138,8 @@ impl Shared {
         }
     }
 
-    /// Returns the status of a meta pin or a remote pin, which does not depend on the daemon.
+    /// Returns the status of a sharded pin's root or of a pin that is allocated to other peers. Neither depends on the
+    /// daemon.
     pub(super) fn status_by_pin(&self, pin: &Pin) -> Option<TrackerStatus> {
         if pin.pin_type == PinType::Meta {
             Some(TrackerStatus::SHARDED)
@@ -180,7 +183,8 @@ struct List {
     me: LocalPeer,
     filter: TrackerStatus,
     stage: Stage,
-    /// The newest operation id that the operations stage covered, if that stage ran. Used to avoid duplicates.
+    /// The newest operation id that was covered when the operation table was listed, if it was. Used to avoid listing a
+    /// pin twice.
     listed_until: Option<OpId>,
     /// Whether the listing continues if the daemon fails.
     tolerates_daemon_failure: bool,
@@ -326,8 +330,8 @@ impl Stage {
 }
 
 impl Shared {
-    /// Returns the statuses of `pins` that match `filter`, in order. Skips operations that were already listed, and
-    /// defers pins that the daemon may still list.
+    /// Returns the statuses of `pins` that match `filter`, in order. Skips pins that were already listed from the
+    /// operation table, and sets aside those that the daemon's running `pin/ls` may still return.
     fn statuses_of_page(
         &self,
         me: &LocalPeer,

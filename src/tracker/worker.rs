@@ -29,7 +29,8 @@ const N_RETRIES_PER_PAGE: usize = 256;
 /// Maximum sleep of the retry task. Retry times use the wall clock, which can be adjusted.
 const MAX_SLEEP: Duration = Duration::from_mins(1);
 
-/// How long a pin may go without a new block while it keeps other requests from the daemon's GC lock.
+/// How long a pin may go without a new block before it is aborted, if another request is waiting for the daemon's GC
+/// lock.
 const STALLED_AFTER: std::time::Duration = std::time::Duration::from_secs(1);
 
 /// Starts all workers; they run until `tasks` stops.
@@ -77,7 +78,8 @@ impl Shared {
 struct Run {
     start: Instant,
     progress: Arc<kubo::Progress>,
-    /// Whether the time to the first block has been sampled, or need not be.
+    /// Whether this job has already contributed to the average time until a pin's first block, or is excluded from that
+    /// average.
     is_counted: AtomicBool,
 }
 
@@ -180,7 +182,8 @@ impl Worker {
         Ok(WorkResult::Done)
     }
 
-    /// Applies the handover rule to a remote pin. Other peers are contacted only if the daemon has the pin.
+    /// Decides whether the local replica of a pin that is allocated to other peers can be removed. Those peers are
+    /// contacted only if the daemon has the pin.
     async fn check_handover(&self, pin: &Pin) -> Result<WorkResult, kubo::Error> {
         let shared = &self.shared;
         shared.protect_late(pin).await?;
@@ -204,7 +207,8 @@ impl Worker {
         }
     }
 
-    /// Ends the operation of a retained replica, but leaves its row in the outbox for the next check.
+    /// Ends an operation whose replica must be kept until the allocated peers have the content. Its outbox row stays,
+    /// so that it is checked again.
     fn on_retained(&self, job: &Job, retention: Retention) {
         let (shared, cid) = (&self.shared, job.pin.cid);
         let mut state = shared.lock();
@@ -222,7 +226,8 @@ impl Worker {
         shared.replica_retained.notify_one();
     }
 
-    /// Resolves when the job must yield its worker. Never resolves once the pin has received its first block.
+    /// Resolves when the job must give up its worker to another pin. Never resolves once the pin has received its first
+    /// block.
     async fn has_to_yield(&self, job: &Job, run: &Run) {
         loop {
             let time_slice = self.shared.lock().ops.time_slice();

@@ -158,7 +158,7 @@ async fn pin_without_progress_times_out() {
     assert_eq!(failure, format!("Post \"{url}\": context canceled"));
     assert!(start.elapsed() >= stall);
 
-    // Repeating the same block count is not progress.
+    // A progress line that repeats the previous block count does not count as progress.
     let mut parts = vec![head(), progress(5)];
     parts.extend((0..400).flat_map(|_| [pause(), progress(5), chunk("{}\n")]));
     kubo.set_rules(vec![Rule::new("pin/add", parts)]);

@@ -95,14 +95,14 @@ struct LocalDestination {
     ingest: Ingest,
     /// Whether this daemon is the only destination of the blocks.
     is_alone: bool,
-    /// The pinset, if the upload uses an `add` token. Such a token must not change existing pins, even in the daemon.
+    /// The pinset, if the upload uses a token with the `add` scope. Such a token must not change existing pins, even in
+    /// the IPFS daemon.
     read_only_pinset: Option<Pinset>,
 }
 
 impl LocalDestination {
-    /// Protects the blocks with a temporary pin, then pins each of the `new` roots whose DAG is complete. This path is
-    /// for roots that may lack blocks, and for roots that are already pinned, because Kubo would drop such a pin to
-    /// recreate it.
+    /// Protects the blocks with a temporary pin, then pins each of the `new` roots whose DAG is complete. Used if a
+    /// root may lack blocks, or is already pinned: importing such a root would make Kubo drop and recreate its pin.
     async fn protect_blocks(&self, roots: &[Cid], new: &[Cid]) -> Result<(), kubo::Error> {
         let protected = self.ingest.keep_until(AwaitedPins { cids: roots, is_remote: false }).await?;
         for root in new {
@@ -227,7 +227,8 @@ impl Host for UploadHost {
     fn let_go(&self, roots: Vec<Cid>) {
         let (uploads, stop) = (Arc::clone(&self.uploads), self.uploads.tasks.token());
         self.uploads.tasks.spawn("letting go what was not pinned", async move {
-            // A write that was reported as failed may still take effect, and this daemon may have the only replica.
+            // A pinset write that was reported as failed may still take effect, so wait for pending writes before
+            // releasing the content. This daemon may have the only replica.
             tokio::select! {
                 biased;
                 () = uploads.consensus.wait_for_pending_writes() => {}
@@ -275,7 +276,8 @@ impl Host for UploadHost {
     }
 
     async fn is_pinned(&self, cid: &Cid) -> Result<bool, Error> {
-        // This read needs a read barrier, because a failed add unpins every CID that was reported as not pinned.
+        // This read must be up to date (read barrier), because a failed upload is rolled back by unpinning every CID
+        // that this method reported as not pinned.
         Ok(self.uploads.reader.get_current(cid).await?.is_some())
     }
 
@@ -285,8 +287,8 @@ impl Host for UploadHost {
         self.uploads.tasks.spawn("taking back the pins of a failed add", async move {
             let mut done = Some(done);
             if uploads.consensus.health(false).await.is_some_and(|raft| raft.leader.is_none()) {
-                // Without a leader each unpin would time out, so the client gets its error without waiting for the
-                // unpins.
+                // Without a Raft leader each unpin would time out, so the client gets its error without waiting for the
+                // rollback.
                 done = None;
             }
             for cid in cids {

@@ -44,8 +44,8 @@ impl Alerts {
         })
     }
 
-    /// Starts the task that records alerts. A follower ignores alerts. Repairs do not depend on them, because
-    /// [`crate::placement`] has its own failure detector.
+    /// Starts the task that records alerts. A peer in follower mode ignores alerts. Replica repair does not depend on
+    /// alerts, because [`crate::placement`] has its own failure detector.
     pub(super) fn spawn_alerts(self: &Arc<Self>, mut alerts: mpsc::Receiver<Alert>) {
         let this = Arc::clone(self);
         let stop = self.tasks.token();

@@ -61,8 +61,8 @@ impl PinAllocator {
             let n_usable = current.iter().filter(|peer| self.is_usable(peer)).count();
             let is_same_factor = options.replication_factor_max == existing.options.replication_factor_max;
             if is_same_factor && current.len() > max && n_usable >= max {
-                // The pin has extra peers because a replica is being moved. The placement controller decides which one
-                // to drop.
+                // The pin has more allocations than its maximum because a replica is being moved. Keep them all; the
+                // placement controller decides which one to drop.
                 return Ok(current);
             }
             if current.len() <= max && n_usable == current.len() {
@@ -75,8 +75,8 @@ impl PinAllocator {
                 self.allocate(cid, &[], options, &[])?
             }
             true => {
-                // Go counts no current holders in this case, and its error message shows the counts, so report the same
-                // error.
+                // For a pin that was allocated to every peer, Go allocates as if no peer had it. Its error message
+                // shows the peer counts, so on failure allocate that way too and report the same error.
                 let go_error = |cause| self.allocate(cid, &[], options, &[]).err().unwrap_or(cause);
                 self.allocate(cid, &holders.pinned, options, &holders.pinned).map_err(go_error)?
             }
@@ -141,7 +141,7 @@ impl PinAllocator {
         Ok(chosen)
     }
 
-    /// Records the current metrics as the inputs of an allocation that an upload has just made for this CID.
+    /// Records the current metrics as the basis on which an upload chose the peers for this CID, for the `why` report.
     pub(super) fn record_choice(&self, cid: &Cid) {
         let metrics = self.allocate_by.iter().map(|name| (name.clone(), self.monitor.latest_valid(name)));
         self.choices.record(*cid, Time::now(), metrics.collect(), &[]);
@@ -207,7 +207,7 @@ impl PinAllocator {
         }
     }
 
-    /// Returns the inputs of the most recent allocation that this peer made for a CID.
+    /// Returns the metrics and preferred peers on which this peer based its most recent allocation of a CID.
     pub(super) fn last_choice(&self, cid: &Cid) -> Option<Choice> {
         self.choices.latest(cid, self.peer)
     }

@@ -292,8 +292,8 @@ impl ClusterApi for Cluster {
     async fn authenticate(&self, secret: &str) -> Result<Session> {
         let mut token = self.token_registry()?.verify(secret).await?;
         if self.inner.config.follower_mode {
-            // A follower is run by a volunteer, so tokens issued by the cluster's operators only grant read access to
-            // it.
+            // A follower peer is run by a volunteer, so tokens issued by the cluster's operators grant only read access
+            // to its API.
             token.scope = Scope::Read;
         }
         let api = Arc::new(Self { inner: Arc::clone(&self.inner), caller: Some(Arc::new(token.clone())) });

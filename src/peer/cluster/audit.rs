@@ -28,7 +28,7 @@ use crate::placement::{ClusterView, Placement};
 /// Maximum number of pins for which one audit tracks replicas on unallocated peers. Each takes about 150 bytes.
 const MAX_STRAYS: usize = 1_000_000;
 
-/// Time added to the wait budget of untrusted members for each direct pin that they report on.
+/// Extra time that an audit may spend waiting for untrusted members, for each direct pin whose status it requests.
 const TIME_PER_DIRECT_PIN: std::time::Duration = std::time::Duration::from_millis(100);
 
 /// Statuses in which a peer is known not to have the content.
@@ -45,8 +45,8 @@ struct Audit {
     missing: Vec<MissingPeer>,
     /// For each CID, the peers whose IPFS daemons pin it although it is not allocated to them.
     strays: HashMap<Cid, Vec<PeerId>>,
-    /// The meta pins and shard rows seen so far, from which the rows of sharded pins are computed at the end. The lock
-    /// is never held across an await.
+    /// The meta pins (roots of sharded pins) and the audit rows of shards seen so far. The rows of sharded pins are
+    /// computed from them at the end. The lock is never held across an await.
     sharded: Mutex<(Vec<Pin>, HashMap<Cid, AuditRow>)>,
 }
 
@@ -70,7 +70,8 @@ impl Audit {
         Self { auditor, missing, strays, sharded: Mutex::default() }
     }
 
-    /// Builds the audit row of a pin. Returns `None` for a meta pin, whose row is built after those of all shards.
+    /// Builds the audit row of a pin. Returns `None` for the root of a sharded pin, whose row is built after those of
+    /// all shards.
     fn row(&self, mut pin: Pin, mut info: GlobalPinInfo) -> Option<AuditRow> {
         let auditor = &self.auditor;
         if pin.pin_type == PinType::Meta {
@@ -107,7 +108,8 @@ impl Audit {
         let mut row = AuditRow::compose(&meta, &GlobalPinInfo::default(), &[], Time::now());
         let parts = tokio::time::timeout(REQUEST_TIMEOUT, self.auditor.shards.sharded_parts(&meta)).await;
         let Ok(Ok(mut parts)) = parts else {
-            // If the cluster DAG cannot be read, no replica of the sharded pin can be confirmed.
+            // If the cluster DAG (the index of the shards) cannot be read, no replica of the sharded pin can be
+            // confirmed.
             return AuditRow { min: 1, max: 1, missing: 1, ..row };
         };
         parts.retain(|part| Some(*part) != meta.reference);

@@ -71,8 +71,8 @@ impl Backups {
             }
         };
         let (batches, mut received) = mpsc::channel(1);
-        // The thread ends when the receiver is dropped. If the thread panics, the client sees a backup without a
-        // trailer.
+        // The backup thread ends when the receiver is dropped. If the thread panics, the client sees a backup that
+        // lacks its final trailer line.
         drop(tokio::task::spawn_blocking(move || {
             if let Err(cause) = self.send_backup(unconfirmed, &batches) {
                 let _ = batches.blocking_send(vec![Err(cause)]);

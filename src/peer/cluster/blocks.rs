@@ -28,12 +28,12 @@ use super::wiring::Handles;
 /// Capacity of each destination's queue, in batches. A batch is 128 KiB or a single block.
 const QUEUE_BATCHES: usize = 2;
 
-/// How long a destination may accept no batch while the others wait, and how long it may take to finish after another
-/// destination has finished.
+/// Timeout for a peer that receives an upload's blocks: to accept the next batch, and to finish after another receiving
+/// peer has finished.
 const DESTINATION_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Time added to an untrusted destination's wait budget per batch, if a trusted destination also receives the blocks. A
-/// destination that is cut off fetches the content through IPFS later.
+/// Extra time that an upload may spend waiting for an untrusted destination peer, per batch, if a trusted peer also
+/// receives the blocks. A peer that runs out of time fetches the content through IPFS later.
 const TIME_PER_BATCH: Duration = Duration::from_millis(100);
 
 /// The error for a destination that was too slow.
@@ -151,12 +151,13 @@ impl BlockSender {
                     Some(PushOutcome::Accepted) => true,
                     Some(PushOutcome::TimedOut) => {
                         error!(target: "adder", "{peer} {TOO_SLOW}");
-                        // Cancel the stream, or the destination would mistake its closed queue for the end of the
-                        // upload.
+                        // Cancel the block stream, or the destination peer would mistake its closed queue for the
+                        // normal end of the upload.
                         cut.cancel();
                         false
                     }
-                    // The destination's own future reports why it failed.
+                    // No error is recorded here, because the future that sends to this destination returns the reason
+                    // for the failure.
                     Some(PushOutcome::Closed) | None => false,
                 });
             }
@@ -256,7 +257,8 @@ impl BlockSender {
             stream::unfold(blocks, |mut blocks| async move { Some((blocks.recv().await?, blocks)) });
         let blocks = batches.flat_map(stream::iter);
         let mut replies = self.rpc.stream(peer, Call::BlockStream, blocks.boxed());
-        // No timeout is needed: expired pings reveal an offline peer, and a full queue reveals a slow one.
+        // The block stream needs no timeout: an offline peer is detected by its expired pings, and a slow peer by its
+        // full send queue.
         let ended = async {
             while let Some(reply) = replies.next().await {
                 reply?;
@@ -287,7 +289,8 @@ impl Queue {
             }
         };
         let outcome = match self {
-            // The IPFS client has its own timeout, and no other destination is waiting.
+            // If the local daemon is the only destination, no timeout is needed here, because the IPFS client has its
+            // own.
             Self::Own(_) if is_alone => Ok(pushed.await),
             Self::Own(_) | Self::Other(_) => tokio::time::timeout(DESTINATION_TIMEOUT, pushed).await,
         };

@@ -1,4 +1,5 @@
-//! Requests with a scoped token: the limits of an `add` token, and the attribution of events to tokens.
+//! Requests made with a scoped API token: restricts `add` tokens to creating pins, and records which token caused each
+//! event in the event log.
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
@@ -7,16 +8,19 @@ use cluster_compat::api::{Error, Result};
 use cluster_compat::types::{Cid, EventKind, Pin, PinType, Scope, Token};
 use parking_lot::Mutex;
 
-/// Maximum delay between a write and its event for the event to be attributed. CRDT batching can delay the event.
+/// Maximum delay between a pinset write and its event in the event log for the event to name the writer's token. CRDT
+/// batching can delay the event.
 const MAX_EVENT_DELAY: Duration = Duration::from_secs(600);
-/// Maximum number of writes that wait for their event. All are forgotten when the limit is reached.
+/// Maximum number of pinset writes whose token is remembered until their event is logged. At the limit, all are
+/// forgotten.
 const MAX_PENDING: usize = 100_000;
 
 /// Succeeds if `existing` already has the options that `wanted` asks for, so that an `add` token can repeat an upload
 /// without a write. Options that the request omits are not compared.
 pub(super) fn check_unchanged(token: &Token, existing: &Pin, wanted: &Pin) -> Result<()> {
     let (has, wants) = (&existing.options, &wanted.options);
-    // A shard can be shared between pins, and has the name and metadata of the pin that created it.
+    // Name and metadata are not compared for the parts of a sharded pin, because a shared shard has those of the pin
+    // that created it.
     let is_part = matches!(wanted.pin_type, PinType::Shard | PinType::ClusterDag);
     let keeps_factor = |has: i64, wants: i64| wants == 0 || wants == has;
     let has_entry =

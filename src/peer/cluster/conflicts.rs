@@ -1,7 +1,7 @@
 //! Resolves conflicts between automatic writes, such as repairs, and concurrent user writes in favour of the user.
 //!
-//! The CRDT reports a pin if a repair may have undone its removal or overwritten an edit. The peer closest to the CID
-//! resolves the conflict first. Each more distant peer waits one more turn before it tries.
+//! The CRDT reports a pin if a repair may have undone its removal or overwritten an edit. The peer whose id is closest
+//! to the CID resolves the conflict first. The other peers try after a delay that grows with their distance rank.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,7 +18,8 @@ use crate::placement::{Placement, n_closer};
 /// Maximum number of conflicts kept in memory. The CRDT reports the dropped ones again at the next start.
 const MAX_CONFLICTS: usize = 100_000;
 
-/// Number of checks for due conflicts per turn. Checks are at most [`MAX_PAUSE`] apart.
+/// Number of checks for due conflicts per turn (the time that a peer waits for each peer closer to the CID to act
+/// first). Checks are at most [`MAX_PAUSE`] apart.
 const CHECKS_PER_TURN: u32 = 8;
 const MAX_PAUSE: Duration = Duration::from_secs(5);
 

@@ -26,7 +26,8 @@ const MAX_UNTRUSTED_ADDRESSES: usize = 32;
 /// Maximum number of trusted members that are asked for the addresses of other members.
 const MAX_ADDRESS_SOURCES: usize = 3;
 
-/// Maximum number of addresses that are dialled from one member's list. Other members are found through the DHT.
+/// Maximum number of peer addresses that are dialled from the list that one member returns. The remaining members are
+/// found through the DHT.
 const MAX_DIALED_ADDRESSES: usize = 128;
 
 /// Timeout for connecting to the members that one peer knows.

@@ -34,7 +34,7 @@ const VERSION_TIMEOUT: Duration = Duration::from_secs(3);
 
 const VERSION_POLL_EVERY: Duration = Duration::from_millis(10);
 
-/// Applies edits to pins, or forwards them to their coordinator.
+/// Applies edits to pins, or forwards each edit to its coordinator (the reachable Rust peer closest to the CID).
 pub(super) struct PinEditor {
     peer: PeerId,
     config: Arc<config::Cluster>,
@@ -72,7 +72,8 @@ impl PinEditor {
     pub(super) async fn edit(&self, cid: Cid, edit: &PinEdit) -> Result<Pin> {
         refuse_follower(&self.config)?;
         let Some(version) = self.consensus.version_of(&cid) else { return self.edit_local(cid, edit).await };
-        // Validate the edit locally, because the coordinator's refusal would reach the client as a server error.
+        // Validate the edit before forwarding it, because a refusal by the peer that applies it would reach the client
+        // as a server error.
         if let Some(before) = self.reader.get_local(&cid)? {
             apply(&before, edit)?;
         }
@@ -98,7 +99,8 @@ impl PinEditor {
                 Ok(None) => {
                     debug!(target: "cluster", "{coordinator} declines to coordinate an edit of {cid}")
                 }
-                // Edits are idempotent, so the next coordinator can be tried even if this one applied the edit.
+                // Edits are idempotent, so the edit can be forwarded to the next peer even if this one has already
+                // applied it.
                 Err(cause) => {
                     debug!(target: "cluster", "{coordinator} does not coordinate an edit of {cid}: {cause}")
                 }
@@ -107,7 +109,8 @@ impl PinEditor {
         self.edit_local(cid, edit).await
     }
 
-    /// Applies an edit for another member. Returns `None` if this peer is a follower or lags behind that member.
+    /// Applies an edit that another member has forwarded. Returns `None` if this peer is a follower or does not receive
+    /// that member's version of the pin in time.
     pub(super) async fn coordinate_edit(&self, request: EditRequest) -> Result<Option<Edited>> {
         let EditRequest { cid, edit, version } = request;
         if self.config.follower_mode || !self.wait_for_version(&cid, version).await {
@@ -137,8 +140,8 @@ impl PinEditor {
         self.write_edit(cid, edit).await
     }
 
-    /// Applies the edit of a sharded pin to its shards and its cluster DAG. The edit can be repeated after a partial
-    /// failure.
+    /// Applies the edit of a sharded pin to its shards and its cluster DAG (the index of the shards). The edit can be
+    /// repeated after a partial failure.
     async fn edit_parts(&self, meta: &Pin, edit: &PinEdit) -> Result<()> {
         let edited = self.edited(meta, edit).await?.options;
         let parts = tokio::time::timeout(REQUEST_TIMEOUT, self.shards.sharded_parts(meta)).await;
@@ -170,8 +173,8 @@ impl PinEditor {
         Ok(())
     }
 
-    /// Applies an edit with a compare-and-swap loop. The reads are current because the caller has passed a read
-    /// barrier, and a rejected conditional write passes another one.
+    /// Applies an edit with a compare-and-swap loop. Each attempt reads an up-to-date pin: the caller has waited for
+    /// all acknowledged writes, and so does a rejected conditional write.
     async fn write_edit(&self, cid: Cid, edit: &PinEdit) -> Result<Pin> {
         let pinset = self.consensus.pinset();
         for _ in 0..MAX_ATTEMPTS {

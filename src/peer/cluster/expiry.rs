@@ -22,7 +22,7 @@ use super::wiring::Handles;
 use super::writer::PinWriter;
 use crate::placement::{Placement, n_closer};
 
-/// A member that has been offline for this long no longer counts towards the quorum size.
+/// A member that has been offline for this long is left out when computing the majority that is needed to expire pins.
 const COUNTED_WHILE_OFFLINE: Duration = Duration::from_secs(24 * 3600);
 
 /// Proof that this peer is in contact with a majority of the members and may expire pins.
@@ -69,7 +69,8 @@ impl Expiry {
     async fn try_unpin_expired(&self, now: Time) -> Result<(), String> {
         let (mut pins, mut cached_quorum) = (self.reader.expired(now), None);
         while let Some(listed) = pins.try_next().await.map_err(|cause| cause.message)? {
-            // Shards and cluster DAGs are unpinned together with their meta pin.
+            // The parts of a sharded pin are skipped here, because they are unpinned together with its root (the meta
+            // pin).
             if matches!(listed.pin_type, PinType::Shard | PinType::ClusterDag) {
                 continue;
             }
@@ -127,7 +128,7 @@ impl Quorum {
         for peer in &others {
             let compared = tokio::time::timeout(REQUEST_TIMEOUT, expiry.consensus.differing(*peer)).await;
             let compared = compared.map_err(|_| format!("{peer} does not respond"))?;
-            // The comparison yields `None` for a Go peer, which does not support it.
+            // Comparing pinsets yields `None` for a Go peer, which does not support the comparison.
             differing.extend(
                 compared
                     .map_err(|cause| format!("comparing the pinset with {peer}: {cause}"))?
@@ -138,8 +139,8 @@ impl Quorum {
         Ok(Self { others, differing })
     }
 
-    /// Whether this peer should unpin the pin now. The member closest to the CID goes first, and each more distant
-    /// member waits two more `state_sync_interval`s.
+    /// Whether this peer should unpin an expired pin now. The member whose id is closest to the CID acts first. Every
+    /// other member waits twice `state_sync_interval` for each member that is closer.
     fn is_due(&self, expiry: &Expiry, pin: &Pin, now: Time) -> bool {
         let turn = expiry.config.state_sync_interval.0.saturating_mul(2);
         let delay = turn.saturating_mul(i64::from(n_closer(&pin.cid, &expiry.peer, &self.others)));

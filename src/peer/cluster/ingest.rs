@@ -20,11 +20,12 @@ use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-/// How long one segment holds the GC lock.
+/// How long one segment of an upload (the blocks written under one acquisition of the daemon's GC lock) holds that
+/// lock.
 const SEGMENT_DURATION: Duration = Duration::from_secs(3);
 
-/// How long a segment waits for the GC lock. After this timeout the blocks are written without the lock, and sealing
-/// the segment fails if a garbage collection has removed a block or is still running.
+/// How long an upload waits for the daemon's GC lock. After this timeout the next blocks are written without the lock,
+/// and pinning them fails if a garbage collection has removed one or is still running.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The blocks of one upload in this peer's IPFS daemon. Dropping this value before the roots are pinned releases them.
@@ -37,11 +38,12 @@ pub(super) struct Ingest {
 
 #[derive(Default)]
 struct Segments {
-    /// The temporary pins of the sealed segments.
+    /// The temporary pins that protect the earlier segments (runs of blocks) of the upload.
     sealed: Vec<TempPinGuard>,
-    /// The segment whose blocks were written last.
+    /// The most recently written segment (run of blocks) of the upload.
     last: Option<ClosedSegment>,
-    /// The error with which sealing a segment failed. Once it is set, the upload is incomplete.
+    /// The error from creating the temporary pin for some of the upload's blocks. Once it is set, the upload is
+    /// incomplete.
     failure: Option<Error>,
 }
 
@@ -53,7 +55,8 @@ struct Segment {
     deadline: Instant,
 }
 
-/// A segment that gets no more blocks. A task seals it at its deadline, unless the upload claims it first.
+/// A finished segment (run of blocks) of an upload. At its deadline a task protects it with a temporary pin and
+/// releases the GC lock, unless the upload takes the segment back first.
 struct ClosedSegment {
     unclaimed: Arc<Mutex<Option<Segment>>>,
     sealed: oneshot::Receiver<Result<TempPinGuard, Error>>,
@@ -78,7 +81,7 @@ impl Ingest {
                 stored = &mut stored => return stored,
                 () = segment.feed(first, &mut blocks, tx) => {}
             }
-            // The previous segment is sealed concurrently with the end of this segment's write.
+            // Create the temporary pin for the previous run of blocks while the daemon finishes storing this one.
             tokio::try_join!(stored, self.seal_last())?;
             self.close(segment);
             next = blocks.recv().await;
@@ -92,7 +95,8 @@ impl Ingest {
         if is_short && let Some(segment) = self.claim_last().await? {
             return segment.lock.pin_roots(roots, segment.n_bytes).await;
         }
-        // Walking a large DAG takes long. `pin/add` reports progress meanwhile, whereas `dag/import` would be silent.
+        // Traversing a large DAG takes a long time, so pin with `pin/add`, which reports progress, rather than
+        // `dag/import`, which does not.
         self.seal_last().await?;
         for root in roots {
             match self.ipfs.pin_offline(root, -1).await {
@@ -135,12 +139,13 @@ impl Ingest {
                 () = respond_to.closed() => return,
             }
             let Some(segment) = unclaimed.lock().take() else { return };
-            // If the upload has ended meanwhile, dropping the result releases the blocks.
+            // If the upload has already ended, the send fails and drops the guard, which releases the temporary pin.
             let _ = respond_to.send(segment.seal(AwaitedPins::default()).await);
         });
     }
 
-    /// Takes the last segment if it still holds the GC lock. Otherwise waits until it is sealed.
+    /// Takes the upload's last segment (run of blocks) if it still holds the GC lock. Otherwise waits until a temporary
+    /// pin protects it.
     async fn claim_last(&self) -> Result<Option<Segment>, Error> {
         let last = self.segments.lock().last.take();
         if let Some(last) = last {
@@ -168,7 +173,7 @@ impl Ingest {
 }
 
 impl Segment {
-    /// Forwards batches to the IPFS daemon until the input ends or the segment's deadline is reached.
+    /// Forwards batches of blocks to the IPFS daemon until the input ends or it is time to release the GC lock.
     async fn feed(&mut self, first: Batch, blocks: &mut mpsc::Receiver<Batch>, to: mpsc::Sender<Batch>) {
         let mut next = Some(first);
         while let Some(batch) = next {

@@ -26,8 +26,8 @@ const CONCURRENT_JOIN_DELAY: std::time::Duration = std::time::Duration::from_sec
 /// Delay between join attempts of a peer that is not yet a member of any cluster.
 const RETRY_DELAY: std::time::Duration = std::time::Duration::from_secs(1);
 
-/// Timeout of the join request. The member calls back before it responds, and that call may have to wait for an IPFS
-/// daemon.
+/// Timeout of the join request. The contacted member requests this peer's identity before it responds, and that request
+/// may have to wait for an IPFS daemon.
 const JOIN_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(60);
 
 /// Joins a cluster through bootstrap addresses.
@@ -100,7 +100,7 @@ impl Joiner {
             return Ok(());
         }
         self.connector.connect_to_members_of(peer).await;
-        // The member calls back for this peer's identity, using the address that this connection comes from.
+        // The contacted member will request this peer's identity, at the address that this connection comes from.
         let own = Writer::one(|out| out.peer(&self.peer));
         self.members.request(peer, Call::PeerAdd, &own, Some(JOIN_TIMEOUT)).await.map_err(internal_error)?;
         self.monitor.assume_alive(peer, NEW_PEER_LIFETIME);

@@ -34,10 +34,10 @@ const LIVENESS_CHECK_EVERY: Duration = Duration::from_secs(1);
 /// timeouts run in parallel and no request to a trusted member waits for them.
 pub(super) const MAX_CONCURRENT_REQUESTS: usize = 256 + net::monitor::MAX_UNTRUSTED_PEERS;
 
-/// Number of rows by which an untrusted member's list may exceed the number of pins.
+/// Number of rows by which a per-pin list from an untrusted member may be longer than the pinset.
 const MAX_EXTRA_ROWS: usize = 4096;
 
-/// Time added to an untrusted member's wait budget for each row that it sends.
+/// Extra time that this peer will wait for an untrusted member, for each list row that the member sends.
 const TIME_PER_ROW: Duration = Duration::from_millis(2);
 
 /// The remaining time that this peer will wait for an untrusted member. The budget starts at [`REQUEST_TIMEOUT`] and
@@ -53,7 +53,8 @@ impl WaitBudget {
         Self { left: REQUEST_TIMEOUT, per_step }
     }
 
-    /// Waits for one step. Returns `None` if the budget is used up.
+    /// Awaits `step` and charges the elapsed time to the member's budget of waiting time. Returns `None` if the budget
+    /// runs out.
     pub(super) async fn wait<T>(&mut self, step: impl Future<Output = T>) -> Option<T> {
         if self.left.is_zero() {
             return None;

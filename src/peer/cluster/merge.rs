@@ -24,19 +24,19 @@ pub(super) enum RowError {
 /// The stream of status rows from one member.
 pub(super) type Rows = BoxStream<'static, Result<PinInfo, RowError>>;
 
-/// Backpressure threshold: with more incomplete entries than this, only the members that have not sent their row for
-/// the oldest entry are polled.
+/// Backpressure threshold: if more CIDs than this still lack some member's status row, only the members whose row is
+/// missing for the oldest CID are polled.
 const MAX_UNFINISHED: usize = 65_536;
 
 /// Maximum number of rows read from one member before the next member is polled.
 const ROWS_PER_TURN: usize = 64;
 
-/// Maximum number of rows from one member, unless this peer has sent more than half as many. It stops endless lists. A
-/// Go peer can queue a million operations.
+/// Maximum number of status rows from one member, which stops an endless list. It does not apply if this peer's own
+/// list has more than half as many rows. It is high because a Go peer can queue a million operations.
 const MAX_ROWS: usize = if cfg!(test) { 1024 } else { 1 << 24 };
 
-/// Maximum number of members for which the bit sets can track who has sent a row. With more members, no entry is
-/// emitted until all lists have ended.
+/// Maximum number of members that fit into the bit sets which record who has sent a status row. With more members, no
+/// merged status is emitted until all lists have ended.
 const MAX_TRACKED_MEMBERS: usize = 128;
 
 /// Merges the rows of `members`. The pin's fields are taken from the row of `own` if it has one. `row_of` builds the
@@ -47,7 +47,8 @@ pub(super) fn merge_rows(
     row_of: impl Fn(&PeerId, String) -> PinInfoShort + Send + 'static,
 ) -> BoxStream<'static, GlobalPinInfo> {
     if members.len() == 1 {
-        // A single list needs no merging, and there is no other member's entry to attach an error row to.
+        // A single member's list needs no merging. If it fails, it just ends, because there are no other rows to attach
+        // the error to.
         let rows =
             members.into_iter().map(|(_, rows)| rows).next().unwrap_or_else(|| stream::empty().boxed());
         let rows = rows.scan((), |(), row| std::future::ready(row.ok()));
@@ -94,7 +95,7 @@ struct Merge<F> {
     emits_early: bool,
     failed: Vec<(usize, PeerId, String)>,
     unfinished: HashMap<Cid, Entry>,
-    /// The CIDs of incomplete entries, oldest first. It may still contain CIDs that were already emitted.
+    /// The CIDs that still lack some member's row, oldest first. It may also contain CIDs that were already emitted.
     oldest: VecDeque<Cid>,
     finished: VecDeque<GlobalPinInfo>,
     row_of: F,
@@ -143,7 +144,7 @@ impl<F: Fn(&PeerId, String) -> PinInfoShort> Merge<F> {
         progress
     }
 
-    /// Returns the bit set of the members that have not sent their row for the oldest incomplete entry.
+    /// Returns the bit set of the members whose status row is missing for the oldest CID that has not been emitted.
     fn lagging(&mut self) -> u128 {
         while let Some(cid) = self.oldest.front() {
             if let Some(entry) = self.unfinished.get(cid) {

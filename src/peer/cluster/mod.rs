@@ -115,8 +115,8 @@ const FOLLOWER: &str = "this peer is configured to be in follower mode. Write op
 /// Memory reserved for one streamed list response, regardless of its length.
 const LIST_BYTES: u64 = 8 << 20;
 
-/// Maximum number of concurrent list responses if no `memory_limit` is set. Each can hold a stream to every other
-/// member.
+/// Maximum number of concurrent list responses if no `memory_limit` is set. Each response can keep an RPC stream open
+/// to every other member.
 const MAX_LISTS: u64 = 64;
 
 /// The reason why a peer shuts itself down.
@@ -165,7 +165,7 @@ pub struct ClusterArgs {
     pub alerts: mpsc::Receiver<Alert>,
     /// The sources of the metrics that this peer publishes.
     pub informers: Vec<Informer>,
-    /// The last known identity of the IPFS daemon, which the ping job updates.
+    /// The last known identity of the IPFS daemon, which is refreshed whenever this peer sends a ping.
     pub daemon_seen: DaemonSeen,
     /// The memory budget for uploads and list responses.
     pub memory: Memory,

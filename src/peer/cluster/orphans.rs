@@ -19,7 +19,8 @@ use super::refuse_follower;
 use super::wiring::Handles;
 use crate::placement::Placement;
 
-/// Lists and removes orphans on this peer and on other members.
+/// Lists and removes orphans (daemon pins that the pinset does not allocate to their peer) on this peer and on other
+/// members.
 pub(super) struct Orphans {
     peer: PeerId,
     config: Arc<config::Cluster>,
@@ -41,8 +42,8 @@ impl Orphans {
         })
     }
 
-    /// Lists the orphans of all members, or of this peer if `local` is set. If `wanted` asks for removal, the orphans
-    /// that the cluster itself pinned are removed.
+    /// Lists the orphans (daemon pins that are not allocated to their peer) of all members, or of this peer if `local`
+    /// is set. If `wanted` asks for removal, those that the cluster itself pinned are unpinned.
     pub(super) fn orphans_of_members(self: &Arc<Self>, wanted: Wanted, local: bool) -> Items<Orphan> {
         if wanted.removes
             && let Err(cause) = refuse_follower(&self.config)
@@ -66,8 +67,8 @@ impl Orphans {
         stream::once(rows).flatten().boxed()
     }
 
-    /// Lists or removes this peer's orphans. Removal waits for a read barrier, because an outdated pinset could lack a
-    /// CID that the cluster has pinned again.
+    /// Lists or removes the daemon pins that are not allocated to this peer. Removal first waits for all acknowledged
+    /// writes, because an outdated pinset could lack a CID that the cluster has pinned again.
     pub(super) fn own_orphans(
         self: &Arc<Self>,
         wanted: Wanted,
@@ -82,7 +83,8 @@ impl Orphans {
         stream::once(rows).try_flatten().boxed()
     }
 
-    /// Lists or removes the orphans of one member. A failure is returned as a row with an error.
+    /// Lists or removes the daemon pins of one member that are not allocated to it. A failure is returned as a row with
+    /// an error.
     fn orphans_of(self: &Arc<Self>, peer: PeerId, wanted: Wanted) -> BoxStream<'static, Orphan> {
         let peername = self.placement.membership().name_of(&peer);
         let error_row = {

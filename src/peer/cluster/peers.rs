@@ -18,7 +18,8 @@ use super::members::{MAX_CONCURRENT_REQUESTS, MemberClient, REQUEST_TIMEOUT};
 use super::wiring::Handles;
 use super::{VERSION, internal_error};
 
-/// Timeout for a member to list its own peers, each of which may take [`REQUEST_TIMEOUT`].
+/// Timeout for a member to list its peers. The member queries each of them, and each query may take
+/// [`REQUEST_TIMEOUT`].
 const PEERS_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(30);
 
 /// Maximum size of one member's list of peers.
@@ -142,7 +143,7 @@ impl PeerDirectory {
             internal_error(cause)
         })?;
         id.id = Some(peer);
-        // The new member may not list this peer yet.
+        // The new member's own list of cluster peers may not include this peer yet.
         let members = id.cluster_peers.get_or_insert_default();
         if !members.contains(&self.peer) {
             members.push(self.peer);
@@ -150,8 +151,8 @@ impl PeerDirectory {
         Ok(id)
     }
 
-    /// Builds the connection graph from each member's list of peers and the swarm peers of its IPFS daemon. The daemon
-    /// is included only if the member lists itself.
+    /// Builds the connection graph from each member's list of peers and the swarm peers of its IPFS daemon. A member's
+    /// daemon is included only if the member appears in its own list.
     pub(super) async fn connect_graph(self: &Arc<Self>) -> Result<ConnectGraph> {
         let mut graph = ConnectGraph {
             cluster_id: self.peer,

@@ -50,7 +50,8 @@ impl PinsetWatch {
         })
     }
 
-    /// Returns when lost pins are recovered next, or `None` before the first run has finished.
+    /// Returns when the next check for pins that the IPFS daemon has lost will run, or `None` before the first has
+    /// finished.
     pub(super) fn next_recover_at(&self) -> Option<Time> {
         self.recover_at.get()
     }

@@ -37,7 +37,7 @@ pub(super) struct MetricPublisher {
     daemon_seen: DaemonSeen,
     tasks: Tasks,
     informers: Vec<Arc<Informer>>,
-    /// Number of publications so far. An upload waits until this peer's first metrics are published.
+    /// Number of times that this peer has published metrics. Uploads watch it to wait for the first metrics.
     n_publications: watch::Sender<u64>,
 }
 
@@ -91,7 +91,8 @@ impl MetricPublisher {
         self.n_publications.send_modify(|n| *n += 1);
     }
 
-    /// Starts one task for each informer, and the task that makes all informers publish early.
+    /// Starts one publishing task for each informer (source of metrics), and a task that publishes all metrics ahead of
+    /// schedule when triggered.
     pub(super) fn spawn_informers(self: &Arc<Self>) {
         for informer in &self.informers {
             self.spawn_informer(Arc::clone(informer));

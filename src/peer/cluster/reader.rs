@@ -32,7 +32,8 @@ impl PinReader {
         self.consensus.read_barrier().await.map_err(internal_error)
     }
 
-    /// Reads a pin behind a read barrier. Writes must use this method, or they could act on an outdated pinset.
+    /// Reads a pin after waiting for all acknowledged writes. Code that writes must use this method, or it could act on
+    /// an outdated pinset.
     pub(super) async fn get_current(&self, cid: &Cid) -> Result<Option<Stored>> {
         self.read_barrier().await?;
         self.consensus.pinset().stored(cid).map_err(internal_error)
@@ -48,7 +49,7 @@ impl PinReader {
         self.consensus.pinset().get(cid).map_err(internal_error)
     }
 
-    /// Lists the pins of these types once there is memory for another list.
+    /// Streams the pins of the given types. Waits first until the memory budget for list responses allows another one.
     pub(super) fn allocations(&self, types: PinTypes) -> Items<Pin> {
         let pinset = self.consensus.pinset();
         with_memory(&self.list_memory, LIST_BYTES, move || {

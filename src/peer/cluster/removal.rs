@@ -46,12 +46,13 @@ impl PeerRemoval {
         })
     }
 
-    /// Removes a member. With an explicit membership, the consensus removes it. Otherwise only an offline member can be
-    /// removed, and all peers are told to forget it.
+    /// Removes a member. If the consensus manages membership, as Raft does, the consensus removes it. Otherwise only an
+    /// offline member can be removed, and all peers are told to forget it.
     pub(super) async fn peer_rm(&self, peer: PeerId) -> Result<()> {
         if !self.consensus.can_remove() && self.placement.membership().is_missing(&peer) {
             self.forget_member(&peer).await;
-            // Include all connected peers, because a member whose ping is late must also forget the removed peer.
+            // Notify all connected peers, not only the known members, because a member whose ping is late must also
+            // forget the removed peer.
             let mut live: std::collections::BTreeSet<PeerId> =
                 self.network.connected_peers().into_iter().collect();
             live.extend(self.consensus.peers().await.map_err(internal_error)?);

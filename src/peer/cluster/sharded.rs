@@ -22,8 +22,8 @@ use super::wiring::Handles;
 /// Maximum number of cluster DAG blocks that are read from the IPFS daemon concurrently.
 const MAX_READING: usize = 8;
 
-/// Timeout for reading several cluster DAG blocks. A shard that is not known to be shared by then is treated as
-/// unshared.
+/// Timeout for reading the shard lists of several sharded pins. A shard that has not been found in another pin's list
+/// by then is treated as not shared.
 const OTHERS_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Returns the minimum and maximum replication factors that satisfy two pins which share a shard. -1 means every peer.
@@ -73,7 +73,7 @@ impl ShardedPins {
         let shared = self.shards_of_others(meta, replaced_by).await?;
         for cid in parts {
             let part = match self.reader.get_local(&cid)? {
-                // The cluster DAG may link to an ordinary pin, which must not be removed.
+                // The cluster DAG (the index of the shards) may link to an ordinary pin, which must not be removed.
                 Some(pin) if !matches!(pin.pin_type, PinType::Shard | PinType::ClusterDag) => {
                     warn!(target: "cluster", "{cid} in the cluster DAG of {} is no shard and stays", meta.cid);
                     continue;
@@ -98,7 +98,7 @@ impl ShardedPins {
         self.tracker.recover(&meta.cid).await.map_err(internal_error)
     }
 
-    /// Returns the CIDs of a meta pin's shards, followed by the CID of its cluster DAG.
+    /// Returns the CIDs of a sharded pin's shards, followed by the CID of its cluster DAG (the index of the shards).
     pub(super) async fn sharded_parts(&self, meta: &Pin) -> Result<Vec<Cid>> {
         let index = meta.reference.ok_or_else(|| Error::internal("metaPin.Reference is unset"))?;
         if self.reader.get_local(&index)?.is_none() {
@@ -122,8 +122,8 @@ impl ShardedPins {
         if has_shards {
             return Ok(links);
         }
-        // No link is in the pinset, so either the shards were unpinned or the links are intermediate nodes, which have
-        // no pins.
+        // None of the linked CIDs is in the pinset. Either the shards were unpinned, or the links point to intermediate
+        // index nodes, which have no pins of their own.
         let leaves = stream::iter(links.clone()).map(|leaf| async move { self.index_links(&leaf).await });
         let shards = leaves.buffered(MAX_READING).try_concat();
         match tokio::time::timeout(OTHERS_TIMEOUT, shards).await {
@@ -140,7 +140,7 @@ impl ShardedPins {
             .map_err(|cause| internal_error(format!("error parsing clusterDAG block: {cause}")))
     }
 
-    /// Returns the shards of all sharded pins other than `meta`, and those of the cluster DAG `replaced_by`.
+    /// Returns the shards of all sharded pins other than `meta`, and the shards that the index DAG `replaced_by` lists.
     pub(super) async fn shards_of_others(
         &self,
         meta: &Pin,

@@ -25,10 +25,11 @@ use super::wiring::Handles;
 use super::{DaemonSeen, internal_error};
 use crate::placement::Placement;
 
-/// Timeout for asking an unallocated member whether it retains a replica of a pin.
+/// Timeout for asking a member whether it still keeps a replica of a pin that is allocated to other peers.
 const RETAINED_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(2);
 
-/// Number of bytes by which a row from an untrusted member may exceed the size of its pin, for addresses and an error.
+/// Number of bytes by which a status row from an untrusted member may exceed the size of its pin. The margin leaves
+/// space for addresses and an error message.
 const MAX_ROW_BYTES: usize = 16 << 10;
 
 /// Statuses of pins with a pending or failed operation. A peer can list these without querying its IPFS daemon.
@@ -136,8 +137,8 @@ impl StatusQueries {
         };
         let (mut responses, own, remote) = tokio::join!(others, own, remote);
         remote.into_iter().for_each(|row| global.add(row));
-        // The row added last supplies the pin's fields, so rows are added in allocation order as in the Go
-        // implementation.
+        // The merged status takes the pin's fields from the row that is added last, so add the rows in allocation
+        // order, as the Go implementation does.
         let position_of = |peer: &PeerId| queried.iter().position(|queried_peer| queried_peer == peer);
         if let Some(own) = own {
             responses.push((self.peer, own.map_err(RowError::Failed)));
@@ -157,8 +158,8 @@ impl StatusQueries {
         Ok(global)
     }
 
-    /// Builds the row of a member that a pin is not allocated to. The member is queried only if it reports retained
-    /// replicas.
+    /// Builds the status row of a member that the pin is not allocated to. The member is queried only if it has
+    /// announced that it still keeps replicas of such pins.
     async fn remote_row(&self, pin: &Pin, peer: PeerId) -> PinInfo {
         let mut row = self.placeholder_row(pin, &peer, TrackerStatus::REMOTE, String::new());
         if peer == self.peer {
@@ -365,7 +366,8 @@ impl StatusQueries {
             RowError::Failed(cause) => Error::internal(format!("{other}: {cause}")),
         })?;
         let mut info = GlobalPinInfo::default();
-        // The row added last supplies the pin's fields, and one of the two peers may not know the pin.
+        // The merged status takes the pin's fields from the row that is added last. The order matters because one of
+        // the two peers may not know the pin.
         let rows = if own.name.is_empty() { [own, theirs] } else { [theirs, own] };
         rows.into_iter().for_each(|row| info.add(row));
         Ok((!info.agree(&self.peer.to_string(), &other.to_string())).then_some(info))

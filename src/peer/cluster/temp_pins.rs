@@ -69,8 +69,8 @@ impl TempPinReleaser {
         }
         let depth = if pin.max_depth == 0 { 0 } else { -1 };
         let is_safe = match pin.is_remote(peer) {
-            // The temporary pin may protect the only replica, so it stays until the allocated peers have confirmed
-            // theirs.
+            // The temporary pin may protect the only replica, so it stays until the allocated peers confirm that they
+            // have the content.
             true => tracker.retention_of(pin).await.is_none(),
             false => ipfs.pin_ls_cid(cid, depth).await.is_ok_and(|status| status.is_pinned(depth)),
         };

@@ -62,7 +62,8 @@ pub(super) struct Handles {
     pub(super) authors: Arc<Authors>,
     pub(super) daemon_seen: DaemonSeen,
     pub(super) memory: Memory,
-    /// The memory budget for lists: `memory` if that is limited, and otherwise a limit of its own.
+    /// The memory budget for list responses: the peer's general budget if that is limited, and otherwise a separate
+    /// fixed one.
     pub(super) list_memory: Memory,
     pub(super) tasks: Tasks,
 }

@@ -90,7 +90,8 @@ impl PinWriter {
         if let Some(existing) = self.existing_to_keep(&pin, source, caller).await? {
             return Ok(existing);
         }
-        // A new pin needs no read barrier, because the client gets no response before the write is committed.
+        // Only a pin that exists locally is read again after a read barrier. A new pin needs none, because the client
+        // gets no response before the write is committed.
         let existing = match self.reader.get_local(&pin.cid)? {
             Some(_) => self.reader.get_current(&pin.cid).await?.map(|stored| stored.pin),
             None => None,
@@ -133,7 +134,8 @@ impl PinWriter {
             false => None,
         };
         if source == Source::LocalBlock && content == Some(LocalContent::Incomplete) {
-            // The rest of the DAG may be elsewhere, but the root block is only here.
+            // The rest of the DAG may be on other IPFS nodes, but the root block is only in this daemon, so protect it
+            // with a direct pin.
             content = Box::pin(tracker.protect(&Pin { max_depth: 0, ..pin.clone() })).await;
         }
         if source == Source::LocalBlock && matches!(content, None | Some(LocalContent::Absent)) {
@@ -163,8 +165,8 @@ impl PinWriter {
         Ok(pin)
     }
 
-    /// For an `add` token, returns the existing pin of the CID, or fails if `wanted` would change it. Returns `None`
-    /// for other callers and for new pins.
+    /// If the caller's token may only add pins, returns the existing pin of the CID, or fails if `wanted` would change
+    /// it. Returns `None` for other callers and for new pins.
     async fn existing_to_keep(
         &self,
         wanted: &Pin,
@@ -175,7 +177,8 @@ impl PinWriter {
         self.consensus.refresh_pin(&wanted.cid).await.map_err(internal_error)?;
         let Some(existing) = self.reader.get_local(&wanted.cid)? else { return Ok(None) };
         if source != Source::Network {
-            // The IPFS daemon has just received the content, and no pinset write will notify the tracker.
+            // The IPFS daemon has just received the content, but the pinset will not change, so notify the tracker
+            // directly.
             Box::pin(self.tracker.resync(existing.cid)).await;
         }
         check_unchanged(token, &existing, wanted).map(|()| Some(existing))

@@ -1,4 +1,4 @@
-//! Informers: they measure the metrics of this peer that the allocators of all peers use.
+//! Informers measure this peer's metrics, such as free space, which all peers use to allocate pins.
 //!
 //! An [`Informer`] measures one property. [`crate::cluster`] adds the peer id to its metrics and publishes them at
 //! intervals of half their TTL. A metric that could not be measured is invalid and is not published. A peer whose IPFS

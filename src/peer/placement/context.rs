@@ -53,14 +53,14 @@ pub(super) struct Context {
     pub(super) moves: Moves,
     /// Members that this peer is removing from the cluster. Unlike a drain, an entry lasts only as long as the request.
     pub(super) leaving: Mutex<BTreeSet<PeerId>>,
-    /// Notified when this peer should publish its placement report immediately.
+    /// Notified when this peer should immediately publish its placement report (the progress of its drains and moves).
     pub(super) report_due: Notify,
     pub(super) last_view: Mutex<Option<Arc<ClusterView>>>,
 }
 
 /// Returns whether replicas on untrusted peers may replace replicas on trusted ones.
 pub(super) fn counts_untrusted(config: &config::Cluster) -> bool {
-    // A follower's own replicas are untrusted too.
+    // A peer in follower mode is itself untrusted, so replicas on other untrusted peers may replace its own.
     config.repair.count_untrusted_replicas || config.pin_only_on_untrusted_peers || config.follower_mode
 }
 
@@ -115,7 +115,7 @@ impl Context {
             let peers = detector.peers().chain(leaving.keys()).chain(&maintained);
             peers.map(|peer| (*peer, detector.due(peer))).collect()
         };
-        // A replica on an unknown peer is replaced like a trusted one.
+        // An unknown peer is assumed to be trusted, so that only a trusted peer can replace its replica.
         view.unknown_peer.is_trusted = true;
         for (peer, repair_at) in due {
             let (is_leaving, successor) =
@@ -156,7 +156,7 @@ impl Context {
         join_all(statuses.collect::<Vec<_>>()).await
     }
 
-    /// Returns how many replicas a member retains although they are allocated to other peers.
+    /// Returns how many replicas a member still keeps although their pins are allocated to other peers.
     pub(super) fn n_retained_by(&self, peer: &PeerId) -> u64 {
         if *peer == self.peer { self.tracker.n_retained() } else { self.reports.n_retained(peer) }
     }
@@ -164,7 +164,8 @@ impl Context {
     /// Returns whether an online member retains a replica of a CID that is no longer allocated to it.
     pub(super) async fn is_retained_anywhere(&self, cid: &Cid) -> bool {
         let mut peers = self.reports.senders(|report| report.retained > 0);
-        // Any untrusted peer could claim to retain replicas, and then delay every pin by responding slowly.
+        // An untrusted peer could falsely claim to keep unallocated replicas, and then delay the check of every pin by
+        // responding slowly.
         peers.retain(|peer| counts_untrusted(&self.config) || self.consensus.is_trusted(peer));
         let statuses = self.statuses(cid, &peers).await;
         self.tracker.retained(cid).is_some()
@@ -204,7 +205,8 @@ impl Context {
         let polls = live.into_iter().map(|peer| async move {
             let is_silent =
                 |name: &String| self.monitor.latest_of(name, &peer).is_some_and(|m| m.is_discarded_at(now));
-            // Only an error from the daemon or a timeout counts. Other RPC failures say nothing about the daemon.
+            // Only an error from the IPFS daemon or a timeout counts as a daemon failure. Other RPC errors say nothing
+            // about the daemon.
             let has_failed = self.allocate_by.iter().any(is_silent)
                 && matches!(self.repo_stat(peer).await, Err(rpc::Error::Method(_) | rpc::Error::Deadline(_)));
             self.membership.note_daemon(&peer, !has_failed);

@@ -23,7 +23,7 @@ use super::plan::{Health, Obstacle, Replication, Situation, Step, has_expired, w
 use super::rate_limit::RateLimit;
 use super::writer::Writer;
 
-/// Maximum number of pins that one policy has in progress.
+/// Maximum number of pins that are reconciled concurrently for each source of work: repair, moves and user writes.
 pub(super) const WINDOW: usize = 1024;
 
 /// Maximum number of pins whose replica statuses are queried concurrently.
@@ -36,19 +36,21 @@ const MAX_PAUSE: Duration = Duration::from_secs(30);
 /// Number of failed pin attempts after which a peer is no longer expected to get the content.
 pub(super) const MAX_ATTEMPTS: u64 = 3;
 
-/// Number of grace periods after which the controller stops waiting for a peer that is not fetching the content.
+/// How long the controller waits for an allocated peer that is not fetching the content, as a multiple of the grace
+/// period (the time that a peer may be offline before repair).
 const GRACES_UNTIL_LATE: u32 = 5;
 
-/// Maximum number of times that a move adds its target, if other writes keep removing the target.
+/// Maximum number of times that a move adds its destination peer to a pin's allocations, if concurrent writes keep
+/// removing that peer.
 const MAX_MOVE_ADDS: u32 = 3;
 
 /// The source of a pin that is being reconciled. Each lane has its own concurrency limit, so none can starve the
 /// others.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Lane {
-    /// Pins that the scanner has found.
+    /// Pins that the background scan has found to have lost, failed or surplus replicas.
     Repair,
-    /// Moves that are read from disk.
+    /// Replica moves that an operator has requested, read from the database.
     Moves,
     /// Pins that a user has just changed.
     User,
@@ -63,20 +65,21 @@ pub(super) struct Controller {
     failed_targets: FailedTargets,
     probes: Semaphore,
     windows: [Arc<Semaphore>; 3],
-    /// Pins with a background task, and whether each was submitted again since. Never held across an await.
+    /// The pins that a background task is reconciling, and whether each was submitted again meanwhile. The lock is
+    /// never held across an await.
     running: Mutex<HashMap<Cid, bool>>,
-    /// Whether a background task has left a pin unfinished.
+    /// Whether some pin could not be reconciled in the background, so that a later scan must find it again.
     pub(super) has_blocked_pins: AtomicBool,
 }
 
 /// The state that the reconciliation of one pin keeps between its steps.
 struct Attempt {
-    /// When the reconciliation began or last added peers.
+    /// When the reconciliation of the pin began, or last added peers to its allocations.
     since: Instant,
     /// The peers that the last write added to the allocations.
     added: Vec<PeerId>,
     n_adds: u32,
-    /// Whether the rate limit has admitted the next addition.
+    /// Whether the rate limiter has already allowed the next write that adds peers to the pin.
     is_admitted: bool,
     /// Why the most recently failed peer did not get the content.
     failure: Option<String>,
@@ -97,7 +100,8 @@ impl Attempt {
         }
     }
 
-    /// Interprets a peer's status. Failures of a peer that was just added count only after a grace period.
+    /// Converts the pin status that a peer reports to the health of its replica. Failures of a peer that was just
+    /// allocated are ignored for a grace period.
     fn health(
         &self,
         peer: &PeerId,
@@ -144,14 +148,15 @@ impl Controller {
         })
     }
 
-    /// Reconciles a pin in the background. Waits until the lane has a free slot (backpressure).
+    /// Reconciles a pin in the background. Waits first if the concurrency limit of `lane` is reached (backpressure).
     pub(super) async fn submit(self: &Arc<Self>, cid: Cid, lane: Lane) {
         if let Ok(slot) = Arc::clone(&self.windows[lane as usize]).acquire_owned().await {
             self.spawn(cid, slot);
         }
     }
 
-    /// Reconciles a pin in the background if the lane has a free slot. Otherwise the scanner finds the pin later.
+    /// Reconciles a pin in the background, unless the concurrency limit is reached. In that case a later scan of the
+    /// pinset finds the pin.
     pub(super) fn try_submit(self: &Arc<Self>, cid: Cid, lane: Lane) {
         match Arc::clone(&self.windows[lane as usize]).try_acquire_owned() {
             Ok(slot) => self.spawn(cid, slot),
@@ -181,8 +186,8 @@ impl Controller {
         });
     }
 
-    /// Changes the allocations of a pin until no step is left. An error says why the pin cannot be reconciled at
-    /// present.
+    /// Changes the allocations of a pin step by step until they need no further change. An error says why the pin
+    /// cannot be reconciled at present.
     pub(super) async fn reconcile(&self, cid: Cid) -> Result<(), String> {
         let context = &*self.context;
         let repairs = context.is_repair_enabled() && !context.config.repair.dry_run;
@@ -258,8 +263,8 @@ impl Controller {
             self.context.statuses(&pin.cid, peers).await
         };
         let (view, grace) = (self.context.view(), self.grace());
-        // A peer that was added here and is no longer allocated was abandoned by another member, so it counts as
-        // failed.
+        // If a peer that this controller added is no longer allocated, another member has given up on it, so record it
+        // as having failed to fetch the pin.
         without(&attempt.added, peers).into_iter().for_each(|peer| self.failed_targets.insert(pin.cid, peer));
         let mut healths = HashMap::new();
         for (peer, status) in peers.iter().zip(statuses) {
@@ -290,7 +295,8 @@ impl Controller {
         move_request.map_or_else(|| situation.plan(), |move_request| situation.plan_move(move_request))
     }
 
-    /// Returns the outcome of a move if `step` ends it without a write. A blocked move fails after one grace period.
+    /// Returns the result of a replica move if the planned `step` ends the move without a pinset write. A move that
+    /// cannot proceed fails after a grace period.
     fn result_of_move(&self, step: &Step, attempt: &Attempt) -> Option<Result<(), String>> {
         match step {
             Step::Done => Some(Ok(())),
@@ -310,7 +316,8 @@ impl Controller {
         let n_bytes = match self.rate_limit.limits_bytes() {
             true => {
                 let _probe = self.probes.acquire().await;
-                // A pin of unknown size counts only against the rate of pins.
+                // A pin of unknown size counts against the limit on pins per second, but not against the limit on
+                // bytes.
                 self.context.size_of(pin).await.unwrap_or_default()
             }
             false => 0,

@@ -20,18 +20,19 @@ use wire::directives::{Directive, DirectiveKind, Exchange};
 
 use super::write_store;
 
-/// Maximum number of stored directives. Beyond that, the oldest revoked ones are dropped first.
+/// Maximum number of stored directives (records that a peer is drained or in maintenance). Above it, the oldest revoked
+/// ones are dropped first.
 const MAX_DIRECTIVES: usize = 4096;
 
-/// Timeout for a member to respond to an exchange of directives.
+/// Timeout for a member to respond when the two peers exchange their drain and maintenance records.
 const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(5);
 
 type Registers = BTreeMap<(PeerId, DirectiveKind), Directive>;
 
-/// This peer's replica of the directives.
+/// This peer's copy of the directives: the replicated records of which peers are drained or in maintenance.
 pub(super) struct Directives {
     db: Db,
-    /// In-memory copy of the stored directives. The lock is never held across an await.
+    /// In-memory copy of the stored drain and maintenance records. The lock is never held across an await.
     registers: Mutex<Registers>,
     /// Serialises changes, so that the disk and the memory agree.
     writing: Semaphore,
@@ -39,7 +40,8 @@ pub(super) struct Directives {
 }
 
 impl Directives {
-    /// Reads the directives, including drains in the older format. Performs blocking I/O.
+    /// Loads the drain and maintenance records from the database, including drains in the older format. Performs
+    /// blocking I/O.
     pub(super) fn load(db: Db, peer: PeerId) -> Self {
         let stored = kv::read(&db, |view| read(view, peer)).unwrap_or_else(|cause| {
             error!(target: "cluster", "reading which peers are drained or in maintenance: {cause}");
@@ -49,17 +51,17 @@ impl Directives {
         Self { db, registers, writing: Semaphore::new(1), changes: watch::Sender::new(()) }
     }
 
-    /// Returns a receiver that is notified whenever the directives change.
+    /// Returns a receiver that is notified whenever a drain or maintenance record changes.
     pub(super) fn subscribe(&self) -> watch::Receiver<()> {
         self.changes.subscribe()
     }
 
-    /// Returns a peer's directive of the given kind, if it is in force.
+    /// Returns a peer's drain or maintenance record, depending on `kind`, unless it has been revoked.
     pub(super) fn get(&self, peer: &PeerId, kind: DirectiveKind) -> Option<Directive> {
         self.registers.lock().get(&(*peer, kind)).filter(|directive| directive.is_active).cloned()
     }
 
-    /// Returns the directives of the given kind that are in force, sorted by peer.
+    /// Returns all drain records or all maintenance records that have not been revoked, sorted by peer.
     pub(super) fn active(&self, kind: DirectiveKind) -> Vec<Directive> {
         let registers = self.registers.lock();
         registers
@@ -69,24 +71,25 @@ impl Directives {
             .collect()
     }
 
-    /// Returns all directives, including revoked ones.
+    /// Returns all drain and maintenance records, including revoked ones.
     pub(super) fn all(&self) -> Vec<Directive> {
         self.registers.lock().values().cloned().collect()
     }
 
-    /// Returns a Lamport timestamp that is later than that of every known directive.
+    /// Returns a Lamport timestamp that is later than that of every known drain or maintenance record.
     pub(super) fn next_version(&self) -> u64 {
         self.registers.lock().values().map(|directive| directive.version).max().unwrap_or(0).saturating_add(1)
     }
 
-    /// Returns a hash of all directives. Peers compare digests to detect that their directives differ.
+    /// Returns a hash of all drain and maintenance records. Peers compare these hashes to detect that their records
+    /// differ.
     pub(super) fn digest(&self) -> String {
         let mut hash = Blake2b::<U8>::new();
         self.registers.lock().values().for_each(|directive| hash.update(messages::encode(directive)));
         hex::encode(hash.finalize())
     }
 
-    /// Stores the directives that are newer than the known ones.
+    /// Stores those of the given drain and maintenance records that are newer than the known ones.
     pub(super) async fn merge(&self, directives: Vec<Directive>) -> Result<(), store::Error> {
         let _writing = self.writing.acquire().await;
         let before = self.registers.lock().clone();
@@ -103,8 +106,8 @@ impl Directives {
         Ok(())
     }
 
-    /// Sends all directives to a member and, if the member is trusted, merges the directives in its response. Returns
-    /// whether the member can move pins.
+    /// Sends all drain and maintenance records to a member and, if the member is trusted, merges the records in its
+    /// response. Returns whether the member can move pins.
     pub(super) async fn exchange(&self, rpc: &rpc::Client, peer: PeerId, is_trusted: bool) -> bool {
         let argument = messages::encode_exchange(&Exchange { directives: self.all(), can_write: false });
         let reply = rpc.call(peer, Call::Directives, argument, Some(EXCHANGE_TIMEOUT)).await;
@@ -117,7 +120,7 @@ impl Directives {
     }
 }
 
-/// Merges directives into the registers; the last writer wins. If two versions are equal, the revocation wins.
+/// Merges drain and maintenance records; the last writer wins. If two records have the same version, a revocation wins.
 fn merged(mut registers: Registers, directives: Vec<Directive>) -> Registers {
     let order = |d: &Directive| (d.version, !d.is_active, d.author, d.mover, d.successor, d.since);
     for directive in directives {
@@ -209,7 +212,7 @@ mod tests {
         let found = directives.get(&drained, DirectiveKind::Drain).unwrap();
         assert_eq!((found.successor, found.mover, found.since), (Some(successor), own, 7));
 
-        // A peer that was offline during the undrain still has the old drain, and sends it.
+        // A peer that was offline when the drain was ended still has the old drain record, and sends it.
         directives.merge(vec![drain(undrained, 1, true, 5)]).await.unwrap();
         directives.merge(vec![drain(drained, directives.next_version(), false, 0)]).await.unwrap();
         let reopened = Directives::load(db, own);

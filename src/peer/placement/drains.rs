@@ -19,10 +19,11 @@ use super::context::Context;
 use super::controller::{Controller, WINDOW};
 use super::plan::Replication;
 
-/// Longest time without a pass over the pins of a drained peer.
+/// Maximum time between two attempts to move the remaining pins off a drained peer.
 const PASS_EVERY: Duration = Duration::from_secs(3600);
 
-/// Longest pause between two passes if new pins keep arriving.
+/// Upper bound of the pause that follows each pass over a drained peer's pins, during which newly allocated pins
+/// accumulate.
 const MAX_PASS_PAUSE: Duration = Duration::from_secs(10);
 
 /// A drain whose pins this peer moves.
@@ -57,8 +58,8 @@ impl Drains {
         Self { context, controller, tasks, active: Mutex::default() }
     }
 
-    /// Returns the member that moves the pins of a drain: the designated mover if it is online, else the member that
-    /// got the command, else the Rust peer with the lowest id.
+    /// Returns the member that moves the pins off a drained peer: the one named in the drain record if it is online,
+    /// else the one that received the drain command, else the Rust peer with the lowest id.
     fn mover(&self, directive: &Directive) -> PeerId {
         let context = &self.context;
         let is_alive = |peer: &PeerId| *peer == context.peer || context.membership.detector().is_alive(peer);
@@ -68,7 +69,7 @@ impl Drains {
         designated.or_else(|| others.chain(own).min()).unwrap_or(directive.mover)
     }
 
-    /// Starts and stops this peer's drain tasks to match the directives and the set of online members.
+    /// Starts and stops this peer's drain tasks to match the replicated drain records and the set of online members.
     pub(super) fn sync(self: &Arc<Self>) {
         let mut directives = self.context.directives.active(DirectiveKind::Drain);
         directives.retain(|directive| self.mover(directive) == self.context.peer);
@@ -93,7 +94,7 @@ impl Drains {
         }
     }
 
-    /// Requests another pass of the drains that affect `pin`, or of all drains if `pin` is `None`.
+    /// Makes the drains of the peers that hold `pin`, or all drains if `pin` is `None`, scan their peer's pins again.
     pub(super) fn wake(&self, pin: Option<&Pin>) {
         for (peer, drain) in self.active.lock().iter() {
             if pin.is_none_or(|pin| is_on(pin, peer)) {
@@ -107,8 +108,8 @@ impl Drains {
         self.allocations_left().into_iter().map(|drain| self.with_retained(drain)).collect()
     }
 
-    /// Adds the replicas that a drained peer still retains to its remaining pins. The peer must not be stopped while it
-    /// has any.
+    /// Adds to a drain's count of remaining pins the replicas that the drained peer keeps until their new peers have
+    /// the content. The peer must not be stopped while it has any.
     pub(super) fn with_retained(&self, mut drain: Drain) -> Drain {
         let n_retained = self.context.n_retained_by(&drain.id);
         drain.left = drain.left.map(|left| left.saturating_add(n_retained));
@@ -120,7 +121,8 @@ impl Drains {
         drain
     }
 
-    /// Returns all drains, sorted by peer. The remaining pins do not include retained replicas.
+    /// Returns all drains, sorted by peer. Their remaining pins are only those still allocated to the drained peer, not
+    /// the replicas that it keeps for other peers.
     pub(super) fn allocations_left(&self) -> Vec<Drain> {
         let directives = self.context.directives.active(DirectiveKind::Drain);
         let mut drains: Vec<Drain> = directives.iter().map(|directive| self.describe(directive)).collect();
@@ -130,7 +132,8 @@ impl Drains {
         drains
     }
 
-    /// Describes a drain, with the progress that this peer has measured or that the mover has reported.
+    /// Describes a drain, with the progress that this peer has measured or that the member moving the pins has
+    /// reported.
     pub(super) fn describe(&self, directive: &Directive) -> Drain {
         let (id, moved_by) = (directive.peer, self.mover(directive));
         let own = self.active.lock().get(&id).map(|drain| drain.progress.lock().clone());
@@ -148,7 +151,8 @@ impl Drains {
         let mut counted_at = None::<Instant>;
         loop {
             let started = Instant::now();
-            // Counting the pins that are on every peer reads the whole pinset.
+            // Counting the pins that are allocated to every peer reads the whole pinset, so it is done only
+            // occasionally.
             if counted_at.is_none_or(|at| at.elapsed() >= PASS_EVERY)
                 && let Ok(n_everywhere) = self.count_everywhere().await
             {
@@ -159,8 +163,8 @@ impl Drains {
                 warn!(target: "cluster", "moving the pins of {peer}: {cause}");
                 1
             });
-            // A pass takes time in proportion to the number of pins. The pause batches the pins that arrive in the
-            // meantime.
+            // Each pass reads all pins of the drained peer, so pause to let newly allocated pins accumulate for the
+            // next pass.
             sleep((started.elapsed() * 4).min(MAX_PASS_PAUSE)).await;
             let grace = self.context.membership.detector().base_grace();
             let _ = timeout(if n_left == 0 { PASS_EVERY } else { grace }, drain.changed.notified()).await;

@@ -10,10 +10,11 @@ use tokio::time::Instant;
 /// How long a peer that failed to fetch a pin is not chosen for that pin again.
 const AVOIDED_FOR: Duration = Duration::from_secs(3600);
 
-/// Maximum number of pins whose failed targets are remembered. Beyond that, some targets are retried sooner.
+/// Maximum number of pins for which the peers that failed to fetch them are remembered. Above it, some of those peers
+/// are retried sooner.
 const MAX_PINS: usize = 10_000;
 
-/// The failed targets of recent pins. They are not stored on disk.
+/// For each recent pin, the peers that failed to fetch it. Kept in memory only.
 #[derive(Default)]
 pub(super) struct FailedTargets(Mutex<BTreeMap<Cid, Vec<(PeerId, Instant)>>>);
 

@@ -15,10 +15,10 @@ pub(super) type Uptime = Duration;
 /// Number of ping intervals without a ping after which a peer is offline. Go: `cluster.go`, `pingMetricTTL`.
 const PINGS_UNTIL_OFFLINE: u32 = 2;
 
-/// Default grace period, in ping intervals.
+/// Default grace period (how long a peer may be offline before its pins are repaired), in ping intervals.
 const DEFAULT_GRACE_PINGS: u32 = 4;
 
-/// Maximum number of times that the grace period of a flapping peer is doubled.
+/// Maximum number of times that the delay before repair is doubled for a peer that keeps going offline and coming back.
 const MAX_GRACE_DOUBLINGS: u32 = 6;
 
 /// The liveness state of one peer.
@@ -29,7 +29,8 @@ struct Liveness {
     last_seen_at: Option<Uptime>,
     /// When the peer's IPFS daemon was found to have failed; `None` while it works.
     daemon_lost_at: Option<Uptime>,
-    /// Whether the peer is a trusted member. Only members count for the mass-failure guard.
+    /// Whether the peer is a trusted member. Only those count when deciding whether so many peers have failed that a
+    /// partition is likely.
     is_member: bool,
     is_missing: bool,
     /// How many times the peer has recently come back online. `returned_at` is the time of the last return.
@@ -37,7 +38,7 @@ struct Liveness {
     returned_at: Uptime,
 }
 
-/// Members that went offline together, in such numbers that a network partition is more likely than their loss.
+/// Members that went offline together, so many that a network partition is more likely than a real loss of the peers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct MassFailure {
     pub(super) peers: Vec<PeerId>,
@@ -56,13 +57,15 @@ pub(super) struct FailureDetector {
     ticked_at: Uptime,
     /// When a trusted member or its IPFS daemon last failed or came back.
     changed_at: Uptime,
-    /// When an untrusted peer last failed or came back. Updated at most once in two grace periods, to limit scans.
+    /// When an untrusted peer last failed or came back. Updates are rate-limited, because each one causes a scan of the
+    /// pinset.
     untrusted_changed_at: Option<Uptime>,
     peers: BTreeMap<PeerId, Liveness>,
 }
 
 impl FailureDetector {
-    /// Creates a failure detector. A zero `grace` selects the default of four ping intervals.
+    /// Creates a failure detector. `grace` is how long a peer may be offline before its pins are repaired; zero selects
+    /// four ping intervals.
     pub(super) fn new(ping_every: Duration, grace: Duration, now: Uptime) -> Self {
         let grace = if grace.is_zero() { ping_every * DEFAULT_GRACE_PINGS } else { grace };
         Self {
@@ -142,8 +145,8 @@ impl FailureDetector {
         changes
     }
 
-    /// Records that a peer failed or came back. Only trusted members postpone repair; otherwise a flapping untrusted
-    /// peer could postpone it forever.
+    /// Records that a peer failed or came back. Only a trusted member restarts the delay before under-replicated pins
+    /// get more peers; otherwise a flapping untrusted peer could delay that forever.
     fn note_change(&mut self, peer: &PeerId, now: Uptime) {
         if self.peers.get(peer).is_some_and(|liveness| liveness.is_member) {
             self.changed_at = now;
@@ -172,8 +175,8 @@ impl FailureDetector {
         liveness.daemon_lost_at.map(|at| at.max(self.awake_since))
     }
 
-    /// Returns since when a peer that has never sent a ping counts as offline. `None` during the first two ping
-    /// intervals.
+    /// Returns the time from which a peer that has never sent a ping counts as offline. Returns `None` during this
+    /// peer's first two ping intervals.
     pub(super) fn unknown_missing_since(&self) -> Option<Uptime> {
         let is_missing = self.ticked_at - self.awake_since >= self.ping_every * PINGS_UNTIL_OFFLINE;
         is_missing.then_some(self.awake_since)
@@ -187,12 +190,13 @@ impl FailureDetector {
         Some((since + grace, since + grace * 2))
     }
 
-    /// Returns the grace period of a peer that is not flapping.
+    /// Returns how long a peer that is not flapping may be offline before its pins are repaired.
     pub(super) const fn base_grace(&self) -> Duration {
         self.grace
     }
 
-    /// Returns the grace period of a peer. For a flapping trusted member it doubles with every return.
+    /// Returns how long a peer may be offline before its pins are repaired. For a flapping trusted member, the time
+    /// doubles whenever it comes back.
     fn grace(&self, peer: &PeerId) -> Duration {
         let grace = self.grace;
         match self.peers.get(peer) {
@@ -207,13 +211,14 @@ impl FailureDetector {
         }
     }
 
-    /// Returns when pins that were allocated to too few peers get more: two grace periods after the last trusted member
-    /// failed or came back.
+    /// Returns when pins with too few allocations may get additional peers: two grace periods (the time that a peer may
+    /// be offline before repair) after a trusted member last failed or came back.
     pub(super) fn refill_at(&self) -> Uptime {
         self.changed_at.max(self.awake_since) + self.grace * 2
     }
 
-    /// Returns the first repair or refill deadline after `at`.
+    /// Returns the first time after `at` at which replicas on an offline peer are to be replaced, or pins with too few
+    /// allocations are to get more.
     pub(super) fn next_due(&self, at: Uptime) -> Option<Uptime> {
         let of_peers = self.peers.keys().filter_map(|peer| self.due(peer)).flat_map(|(a, b)| [a, b]);
         let of_untrusted = self.untrusted_changed_at.map(|at| at + self.grace * 2);
@@ -265,8 +270,8 @@ impl FailureDetector {
         self.peers.keys()
     }
 
-    /// Returns when a peer or its IPFS daemon last failed or came back. Untrusted peers count once in two grace
-    /// periods.
+    /// Returns when any peer or its IPFS daemon last failed or came back. Changes of untrusted peers are rate-limited,
+    /// so some are ignored.
     pub(super) fn changed_at(&self) -> Uptime {
         self.changed_at.max(self.untrusted_changed_at.unwrap_or_default())
     }
@@ -277,7 +282,8 @@ impl FailureDetector {
     }
 }
 
-/// Returns how long after its last return a flapping peer gets the base grace period again: one hour by default.
+/// Returns how long a flapping peer must stay online before its grace period, which doubles with every return, is
+/// reset: one hour by default.
 fn flap_window(ping_every: Duration) -> Duration {
     ping_every * 240
 }
@@ -349,7 +355,7 @@ mod tests {
         assert_eq!((failure.peers.len(), failure.n_members), (2, 4));
         sim.run(300, &[0, 1, 2]);
         assert_eq!(sim.detector.mass_failure(|_| false), None);
-        // The next peer that fails is only one of three, which is not a mass failure.
+        // The next failure affects only one of three members, which is too few to suspect a partition.
         sim.run(600, &[0, 1]);
         assert_eq!(sim.detector.mass_failure(|_| false), None);
         sim.run(900, &[0]);

@@ -18,9 +18,9 @@ pub struct Holders {
 }
 
 impl Holders {
-    /// Returns the allocations to write: the `chosen` peers, followed by the other holders unless all chosen peers
-    /// already have the content. If the pin was on every peer, at most as many holders are kept as there are chosen
-    /// peers.
+    /// Returns the allocations to write: the `chosen` peers, followed by the other peers that may have the content,
+    /// unless all chosen peers already have it. If the pin was allocated to every peer, no more of those others are
+    /// kept than there are chosen peers.
     pub fn kept_after(&self, mut chosen: Vec<PeerId>, was_everywhere: bool) -> Vec<PeerId> {
         let others = without(&[&self.pinned[..], &self.unknown].concat(), &chosen);
         let replaces_trusted = others.iter().any(|peer| self.view.is_trusted(peer));

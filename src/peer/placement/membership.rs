@@ -23,7 +23,7 @@ use super::registry::MemberRegistry;
 /// that pin.
 const PINGS_PER_TURN: u32 = 2;
 
-/// Receives the events `peer_up` and `peer_down`.
+/// A callback that receives a `peer_up` or `peer_down` event when a member comes online or goes offline.
 pub type EventSink = Arc<dyn Fn(Event) + Send + Sync>;
 
 /// This peer's view of the cluster membership.
@@ -68,7 +68,8 @@ impl Membership {
         self.started.elapsed()
     }
 
-    /// Returns how long a peer waits, for each peer that is closer to a CID, before it acts on that pin itself.
+    /// Returns the delay that staggers work on a pin: a peer waits this long for each peer whose id is closer to the
+    /// CID before it acts itself.
     pub fn turn(&self) -> Duration {
         self.ping_every * PINGS_PER_TURN
     }

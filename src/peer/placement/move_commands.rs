@@ -19,7 +19,8 @@ use super::rebalance::Rebalance;
 /// Maximum number of unfinished moves that each member lists in a progress response.
 const MAX_LISTED_MOVES: usize = 100;
 
-/// Checks commands and stores them as moves, which the controller carries out.
+/// Validates the `pin move` and `rebalance` commands, and stores the resulting replica moves for the placement
+/// controller to carry out.
 #[derive(Clone)]
 pub struct MoveCommands {
     pub(super) context: Arc<Context>,
@@ -112,7 +113,7 @@ impl MoveCommands {
                 Err(cause) if context.reports.senders(|report| report.moves > 0).contains(&peer) => {
                     Err(failed(format!("{peer} is moving pins and does not respond: {cause}")))
                 }
-                // Go peers have no moves.
+                // Go peers do not support replica moves.
                 Err(_) => Ok(None),
             }
         });

@@ -15,8 +15,8 @@ use super::write_store;
 /// Number of moves that are read or removed in one transaction.
 pub(super) const PAGE: usize = 1024;
 
-/// Progress counters of this peer's moves. They are reset when a command begins and no move is left. Only `left`
-/// survives a restart.
+/// Progress counters of this peer's replica moves. They are reset when a new command starts while no move is pending.
+/// Only `left` survives a restart.
 #[derive(Debug, Clone, Default)]
 pub(super) struct MoveCounts {
     pub(super) left: u64,
@@ -31,7 +31,7 @@ pub(super) struct MoveCounts {
 pub(super) struct Moves {
     db: Db,
     counts: Mutex<MoveCounts>,
-    /// Stops the rebalance that is being planned.
+    /// Cancelled to stop a `rebalance` command that is still planning moves.
     planning: Mutex<CancellationToken>,
     /// Notified when moves are added.
     pub(super) added: Notify,
@@ -73,7 +73,8 @@ impl Moves {
     }
 
     pub(super) async fn add(&self, moves: Vec<Move>) -> Result<(), store::Error> {
-        // The moves are counted before the write, because the controller may finish one before the write returns.
+        // Increase the count of pending moves before storing them, because the controller may finish one before the
+        // write returns.
         let n_moves = moves.len() as u64;
         self.counts.lock().left += n_moves;
         let written = write_store(&self.db, move |t| {

@@ -21,7 +21,7 @@ use super::scanner::Scanner;
 /// How long the removal of a member waits for its pins to move.
 const EVACUATION_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Turns commands into directives, and spreads them to the other members.
+/// Turns drain and maintenance commands into replicated records (directives), and sends those to the other members.
 #[derive(Clone)]
 pub struct PeerCommands {
     pub(super) context: Arc<Context>,
@@ -107,7 +107,8 @@ impl PeerCommands {
     pub async fn undrain(&self, peer: &str) -> Result<()> {
         self.sync_directives().await;
         let peer = self.context.membership.member_named(peer).await?;
-        // A member that is offline may know of a drain that the others have missed.
+        // Ending a drain that is unknown here is an error only if all members are online, because an offline member may
+        // know of a drain that the others have missed.
         if !self.is_drained(&peer) && self.context.membership.missing_peers().is_empty() {
             return Err(Error { message: format!("{peer} is not drained"), ..Error::not_found() });
         }
@@ -127,7 +128,7 @@ impl PeerCommands {
         self.drains.list()
     }
 
-    /// Handles a drain command from a member that runs an older build, which has no directives.
+    /// Handles a drain command from a member that runs an older build, which does not replicate drain records.
     pub async fn on_drain_order(&self, order: DrainOrder) -> Result<()> {
         if order.is_end && !self.is_drained(&order.peer) {
             return Err(failed(format!("{} is not drained", order.peer)));
@@ -140,7 +141,7 @@ impl PeerCommands {
             .map_err(failed)
     }
 
-    /// Merges the directives of another member, and responds with this peer's.
+    /// Merges the drain and maintenance records of another member, and responds with this peer's records.
     pub async fn on_directives(&self, theirs: Exchange) -> Result<Exchange> {
         let Context { directives, config, .. } = &*self.context;
         directives.merge(theirs.directives).await.map_err(failed)?;
@@ -187,7 +188,7 @@ impl PeerCommands {
         }
     }
 
-    /// Forgets a member that has left the cluster permanently, and revokes its directives.
+    /// Forgets a member that has left the cluster permanently, and ends its drain and maintenance.
     pub async fn forget(&self, peer: PeerId) {
         self.context.membership.forget(&peer).await;
         for kind in [DirectiveKind::Drain, DirectiveKind::Maintenance] {
@@ -200,7 +201,7 @@ impl PeerCommands {
         self.scanner.request_scan();
     }
 
-    /// Anti-entropy: exchanges directives with the members whose digest differs.
+    /// Anti-entropy: exchanges drain and maintenance records with the members that announce a different hash of theirs.
     pub(super) async fn repair_directives(&self) {
         let digest = self.context.directives.digest();
         let differing = self
@@ -210,7 +211,8 @@ impl PeerCommands {
         self.exchange_directives(differing).await;
     }
 
-    /// Exchanges directives with every peer that is sending pings. Returns the peers that can move pins.
+    /// Exchanges drain and maintenance records with every peer that is sending pings. Returns the peers that can move
+    /// pins.
     async fn sync_directives(&self) -> Vec<PeerId> {
         self.context.membership.refresh().await;
         let mut peers: Vec<PeerId> = self.context.fresh_view().peers.keys().copied().collect();
@@ -218,7 +220,7 @@ impl PeerCommands {
         self.exchange_directives(peers).await
     }
 
-    /// Exchanges directives with `peers`. Returns the peers that responded and can move pins.
+    /// Exchanges drain and maintenance records with `peers`. Returns the peers that responded and can move pins.
     async fn exchange_directives(&self, mut peers: Vec<PeerId>) -> Vec<PeerId> {
         let Context { directives, rpc, consensus, peer: own, .. } = &*self.context;
         peers.retain(|peer| peer != own);
@@ -228,7 +230,7 @@ impl PeerCommands {
         join_all(exchanges).await.into_iter().flatten().collect()
     }
 
-    /// Builds a directive, authored by this peer, that is newer than all known directives.
+    /// Builds a drain or maintenance record, authored by this peer, that is newer than all known records.
     fn directive(&self, peer: PeerId, kind: DirectiveKind, is_active: bool) -> Directive {
         let (own, version) = (self.context.peer, self.context.directives.next_version());
         Directive {
@@ -243,7 +245,7 @@ impl PeerCommands {
         }
     }
 
-    /// Stores a directive and sends it to the members that are online.
+    /// Stores a drain or maintenance record and sends it to the members that are online.
     async fn issue(&self, directive: Directive) -> Result<()> {
         self.context.directives.merge(vec![directive]).await.map_err(failed)?;
         self.sync_directives().await;

@@ -49,15 +49,15 @@ pub(super) enum Obstacle {
 pub(super) enum Step {
     /// The allocations need no change.
     Done,
-    /// Peers are fetching the content.
+    /// Wait, because allocated peers are still fetching the content.
     Wait,
     /// Nothing can be done until the cluster changes.
     Blocked(Obstacle),
-    /// Write these allocations, which add peers. They also leave out replacements that have failed.
+    /// Write these allocations, which add new peers. They also drop replacement peers that failed to fetch the content.
     Add(Vec<PeerId>),
-    /// Write these allocations, which leave out replicas that have been replaced.
+    /// Write these allocations, which drop the peers whose replicas have been replaced.
     Release(Vec<PeerId>),
-    /// Write these allocations, which leave out replacements that have failed.
+    /// Write these allocations, which drop replacement peers that failed to fetch the content.
     Abandon(Vec<PeerId>),
 }
 
@@ -113,7 +113,7 @@ pub(super) struct Situation<'a> {
     pub(super) health: &'a dyn Fn(&PeerId) -> Health,
     /// Peers that have recently failed to get this content.
     pub(super) failed_targets: &'a [PeerId],
-    /// Whether a peer that is not allocated retains a replica.
+    /// Whether a peer that the pin is not allocated to still keeps a replica.
     pub(super) is_retained: bool,
     /// Whether automatic repair is enabled.
     pub(super) repairs: bool,
@@ -149,7 +149,8 @@ impl Situation<'_> {
         }
     }
 
-    /// Returns the next step towards `replication_factor_max` replicas on peers that are not being replaced.
+    /// Returns the next change of allocations that brings the pin towards `replication_factor_max` replicas, not
+    /// counting those on drained, lost or failed peers.
     pub(super) fn plan(&self) -> Step {
         let Some(replication) = Replication::of(self.pin) else { return Step::Done };
         let Replication { max, peers, .. } = replication;
@@ -178,8 +179,8 @@ impl Situation<'_> {
         step
     }
 
-    /// Checks invariants 2 and 3 of `docs/design/placement.md`: only a release removes a peer that may have the
-    /// content, and a release leaves the minimum number of confirmed replicas.
+    /// Checks invariants 2 and 3 of `docs/design/placement.md`: only a `Step::Release` removes a peer that may have the
+    /// content, and it leaves at least the minimum number of confirmed replicas.
     fn preserves_content(&self, replication: &Replication<'_>, step: &Step) -> bool {
         let removes_only_failed = |after: &[PeerId]| {
             without(replication.peers, after).iter().all(|peer| self.is(peer, Health::Failed))
@@ -209,8 +210,8 @@ impl Situation<'_> {
     /// Returns the allocated peers whose replicas are to be replaced.
     fn outgoing(&self, replication: &Replication<'_>) -> Vec<PeerId> {
         let (view, peers) = (self.view, replication.peers);
-        // A change in progress is completed even if repair is off, so offline and failed peers must be replaced then
-        // too.
+        // A replica move or drain that has begun is completed even if automatic repair is off, so in that case offline
+        // and failed peers are replaced too.
         let is_changing = peers.len() > replication.max || peers.iter().any(|peer| self.is_drained(peer));
         let has_source = self.is_retained || peers.iter().any(|peer| self.is(peer, Health::Pinned));
         filtered(peers, |peer| {
@@ -227,8 +228,8 @@ impl Situation<'_> {
         })
     }
 
-    /// Returns how many trusted replicas must remain if `dropped` are removed. The number of trusted replicas must not
-    /// fall.
+    /// Returns how many replicas on trusted peers must remain if `dropped` are removed, so that the pin does not end up
+    /// with fewer trusted replicas than before.
     fn n_trusted_needed(&self, replication: &Replication<'_>, dropped: &[PeerId]) -> usize {
         let n_established =
             self.n_trusted(&replication.peers[..replication.max.min(replication.peers.len())]);
@@ -242,7 +243,8 @@ impl Situation<'_> {
         peers.iter().filter(|peer| self.view.is_trusted(peer)).count()
     }
 
-    /// Returns the peers to add now. Trusted replicas are replaced by trusted ones first.
+    /// Returns the peers to add to the allocations now. Trusted peers are chosen first, as many as are needed to
+    /// replace outgoing trusted replicas.
     fn choose_targets(
         &self,
         replication: &Replication<'_>,
@@ -262,7 +264,8 @@ impl Situation<'_> {
             if candidates.contains(&successor) {
                 return Ok(vec![successor]);
             }
-            // Waiting for the successor must not hold up the repair of a lost replica.
+            // The peer named to take over from a drained peer is unavailable. Wait for it, unless the pin is below its
+            // minimum number of replicas and can be repaired.
             if !self.may_repair() || replication.n_online(view) >= replication.min {
                 return Err(Obstacle::Unavailable(successor));
             }
@@ -275,11 +278,11 @@ impl Situation<'_> {
         Ok(targets)
     }
 
-    /// Removes outgoing and surplus peers, if the others have the content.
+    /// Plans the removal of replaced and surplus peers from the allocations, once the remaining peers have the content.
     fn plan_release(&self, replication: &Replication<'_>, staying: Vec<PeerId>, outgoing: &[PeerId]) -> Step {
         let Replication { min, max, peers } = *replication;
         let selected = self.best(staying, max);
-        // A lost or failed peer that nothing replaces stays allocated, because it may recover.
+        // An offline or failed peer for which there is no replacement stays allocated, because it may recover.
         let placeholders = outgoing.iter().filter(|peer| !self.is_drained(peer)).take(max - selected.len());
         let kept: Vec<PeerId> = selected.iter().chain(placeholders).copied().collect();
         let dropped = without(peers, &kept);
@@ -318,8 +321,8 @@ impl Situation<'_> {
         others.any(|(_, other)| other.is_trusted && other.is_eligible && !other.is_leaving)
     }
 
-    /// Chooses the `n` replicas to keep: working before failed, trusted before untrusted, then spread over failure
-    /// domains, and established before new.
+    /// Chooses the `n` replicas to keep. The preferences, in order: working over failed, trusted over untrusted, a
+    /// wider spread over failure domains, and earlier in the allocations.
     fn best(&self, peers: Vec<PeerId>, n: usize) -> Vec<PeerId> {
         let rank = |peer: &PeerId| {
             let health = match (self.health)(peer) {

@@ -66,8 +66,8 @@ impl Probe {
             // the pin.
             Err(rpc::Error::Authorization(_)) => match self.call(peer, Call::Holds, cid).await {
                 Ok(reply) => Reader::new(&reply).bool().unwrap_or(false),
-                // Go peers lack `Holds`. They count as confirmed, because an untrusted peer could otherwise never
-                // release a replica.
+                // Go peers do not implement the `Holds` call. They are assumed to have the pin, because otherwise an
+                // untrusted peer could never remove its own replica.
                 Err(rpc::Error::Server(_)) => true,
                 Err(_) => false,
             },
@@ -76,7 +76,7 @@ impl Probe {
     }
 }
 
-/// Confirms replicas for the tracker's handover rule.
+/// Tells the tracker which allocated peers have a pin's content, so that it can safely remove the local replica.
 pub(super) struct HandoverCheck {
     pub(super) probe: Arc<Probe>,
     pub(super) consensus: Arc<dyn Consensus>,

@@ -7,16 +7,17 @@ use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep_until};
 
-/// The longest pause that one pin can cause. A pin's size comes from its root block, which may state any number.
+/// Maximum delay that one pin can cause in the rate limiter. The cap is needed because a pin's size comes from its root
+/// block, which may state any number.
 const MAX_PAUSE: Duration = Duration::from_secs(30);
 
-/// How much unused time can be saved up for a burst.
+/// Burst size of the rate limiter, as the amount of idle time that can be saved up.
 const BURST: Duration = Duration::from_secs(1);
 
 /// A token bucket over pins and bytes. Callers are served in FIFO order.
 pub(super) struct RateLimit {
     pins_per_second: u64,
-    /// Zero means no limit.
+    /// Maximum number of bytes per second. Zero means no limit.
     bytes_per_second: u64,
     turn: Semaphore,
     /// The time at which the token bucket has refilled enough to cover all admitted pins. `None` before the first pin.

@@ -24,7 +24,7 @@ use super::view::ClusterView;
 /// Maximum number of concurrent requests for the size of a pin or a repository.
 const MAX_REQUESTS: usize = 32;
 
-/// Maximum number of pin sizes that the first pass caches for the second, and of pins that one rebalance spreads.
+/// Maximum number of pin sizes that a rebalance caches, and also of pins that it moves to other failure domains.
 const MAX_REMEMBERED: usize = 100_000;
 
 /// One run of `rebalance`.
@@ -33,7 +33,7 @@ pub(super) struct Rebalance {
     view: Arc<ClusterView>,
     /// Cancelled when the operator cancels all moves. `None` in a dry run.
     cancelled: Option<CancellationToken>,
-    /// Bytes that may still move in the first pass.
+    /// Number of bytes that may still be moved while spreading replicas over failure domains.
     max_bytes: Option<u64>,
     pages: BoxStream<'static, Result<Vec<Pin>, state::Error>>,
     pinned_bytes: HashMap<PeerId, u64>,
@@ -41,7 +41,7 @@ pub(super) struct Rebalance {
     spread: HashSet<Cid>,
     /// The last error from querying the size of a pin.
     size_failure: Option<String>,
-    /// The plan for the second pass; `None` during the first pass.
+    /// The plan for evening out disk usage. `None` while replicas are still being spread over failure domains.
     plan: Option<RebalancePlan>,
 }
 
@@ -114,8 +114,8 @@ impl Rebalance {
         Ok(Some(moves))
     }
 
-    /// Returns the pins of a page that the current pass considers, with their sizes. The largest come first, which
-    /// minimises the number of moves.
+    /// Returns the pins of a pinset page that the current phase of the rebalance may move, with their sizes. The
+    /// largest come first, which minimises the number of moves.
     async fn with_sizes(&mut self, mut page: Vec<Pin>) -> Vec<(Pin, Option<u64>)> {
         page.retain(|pin| {
             let Some(Replication { max, peers, .. }) = Replication::of(pin) else { return false };
@@ -173,8 +173,8 @@ impl Rebalance {
         found
     }
 
-    /// Among the candidates with the same zone and trust as `target`, returns the one with the fewest bytes counted so
-    /// far.
+    /// Among the candidates with the same failure domain and trust as `target`, returns the one with the fewest pinned
+    /// bytes counted so far.
     fn emptiest_like(&self, target: PeerId, allocations: &[PeerId]) -> PeerId {
         let kind = |peer: &PeerId| (&self.view.peer(peer).zone, self.view.is_trusted(peer));
         let equals = self

@@ -8,7 +8,8 @@ use std::collections::BTreeMap;
 
 use cluster_compat::types::PeerId;
 
-/// A peer may exceed its target by the target divided by this number (5%). Moving less is not worth the traffic.
+/// Tolerance for a peer's disk usage above its target, as a divisor of the target (5%). A smaller excess is not worth
+/// the traffic.
 const TOLERANCE_DIVISOR: u64 = 20;
 
 /// Capacities of at least this many bytes count as unlimited. Kubo reports 2⁶³ or more if no limit is set.
@@ -33,7 +34,7 @@ pub(super) struct Load {
 struct Imbalance {
     zone: Vec<String>,
     can_take: bool,
-    /// Bytes above the target. `under` is the bytes below it; at least one of the two is zero.
+    /// Bytes by which the peer's disk usage exceeds its target. At least one of this and `under` is zero.
     over: u64,
     under: u64,
     tolerance: u64,
@@ -48,7 +49,8 @@ pub(super) struct RebalancePlan {
 }
 
 impl RebalancePlan {
-    /// Computes the target of each peer within its zone. At most `max_bytes` may move in total.
+    /// Computes each peer's target disk usage: its share of the bytes in its failure domain. At most `max_bytes` may
+    /// move in total.
     pub(super) fn new(loads: &[Load], max_bytes: Option<u64>) -> Self {
         let mut zones: BTreeMap<&[String], Vec<&Load>> = BTreeMap::new();
         for load in loads {
@@ -56,7 +58,8 @@ impl RebalancePlan {
         }
         let mut imbalances = BTreeMap::new();
         for loads in zones.values() {
-            // Targets are proportional to capacity. If any peer of the zone has no limit, all targets are equal.
+            // Target disk usage is proportional to capacity. If any peer in the failure domain has no storage limit,
+            // all get the same target.
             let has_limits = loads.iter().all(|load| (1..UNLIMITED).contains(&load.capacity));
             let weight = |load: &Load| if has_limits { u128::from(load.capacity) } else { 1 };
             let all_used: u128 = loads.iter().map(|load| u128::from(load.used)).sum();
@@ -138,7 +141,7 @@ impl RebalancePlan {
 }
 
 impl Imbalance {
-    /// Returns whether the peer exceeds its target by more than the tolerance.
+    /// Returns whether the peer's disk usage exceeds its target by more than the tolerance.
     fn is_over_target(&self) -> bool {
         self.over > self.tolerance
     }
@@ -180,7 +183,7 @@ mod tests {
         assert!(RebalancePlan::new(&[loads[0].clone(), closed], None).is_balanced());
     }
 
-    /// `PLACEMENT_SEED=n` runs the history with that seed, and `PLACEMENT_HISTORIES=n` runs `n` histories.
+    /// `PLACEMENT_SEED=n` runs the random scenario with that seed, and `PLACEMENT_HISTORIES=n` runs `n` scenarios.
     #[test]
     fn every_move_reduces_the_imbalance_and_a_second_run_moves_nothing() {
         histories("PLACEMENT", 40, |seed| {

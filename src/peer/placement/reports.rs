@@ -29,17 +29,18 @@ pub(super) struct Report {
     pub(super) drains: Vec<Drain>,
     /// Number of moves that the sender has not finished.
     pub(super) moves: u64,
-    /// The digest of the sender's directives. Older builds, which have no directives, omit it.
+    /// A hash of the sender's drain and maintenance records. Older builds, which have no such records, omit it.
     pub(super) digest: Option<String>,
-    /// Whether the sender can take over a drain.
+    /// Whether the sender can take over moving the pins off a drained peer.
     pub(super) can_write: bool,
     /// Number of replicas that the sender retains although they are allocated to other peers.
     pub(super) retained: u64,
 }
 
 impl Report {
-    /// Reduces an untrusted sender's report to what it may claim: that it is leaving, and that it retains replicas. It
-    /// may not name a successor, because the successor would get its pins and could not be drained.
+    /// Reduces an untrusted sender's report to what it may claim: that it is being drained, and how many unallocated
+    /// replicas it keeps. It may not name a peer to take over its pins, because that peer would get them and could not
+    /// be drained itself.
     fn about_itself(self, sender: PeerId) -> Self {
         let own = self.drains.into_iter().find(|drain| drain.id == sender);
         let drains = own.map(|drain| Drain { to: None, ..drain }).into_iter().collect();
@@ -112,7 +113,7 @@ impl Reports {
         self.received.lock().values().fold(0, |sum, report| sum.saturating_add(report.moves))
     }
 
-    /// Returns the number of replicas that another member retains.
+    /// Returns the number of replicas that another member still keeps although they are allocated to other peers.
     pub(super) fn n_retained(&self, peer: &PeerId) -> u64 {
         self.received.lock().get(peer).map_or(0, |report| report.retained)
     }
@@ -122,7 +123,8 @@ impl Reports {
         self.received.lock().get(mover)?.drains.iter().find(|drain| drain.id == *peer).cloned()
     }
 
-    /// Returns the drains that have no directive, because an older build or an untrusted peer reports them.
+    /// Returns the drains that are known only from the reports of older builds or untrusted peers, and have no
+    /// replicated drain record.
     pub(super) fn foreign_drains(&self) -> Vec<Drain> {
         let received = self.received.lock();
         let foreign = received.values().filter(|report| report.digest.is_none());

@@ -1,7 +1,8 @@
-//! Finds the pins that need the controller without a command: lost, failed and surplus replicas.
+//! Finds the pins whose allocations need an automatic change: those with lost, failed or surplus replicas.
 //!
-//! It compares the pinset with the peers that work, so it also finds replicas that were lost while no peer was running.
-//! Under CRDT the peer closest to a CID acts first, and each further one a turn later. Under Raft the leader acts.
+//! The scanner compares the pinset with the working peers, so it also finds replicas that were lost while no peer was
+//! running. In CRDT mode the peer closest to a CID acts first, and the others after staggered delays. In Raft mode the
+//! leader acts.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -28,8 +29,8 @@ use super::view::ClusterView;
 /// Longest time without a scan of the pinset.
 const SCAN_EVERY: Duration = Duration::from_secs(3600);
 
-/// Maximum number of pins that one scan collects. If more are due, it keeps those with the fewest replicas and another
-/// scan follows.
+/// Maximum number of pins that one scan collects for repair. If more need it, the scan keeps those with the fewest
+/// replicas, and another scan follows.
 const MAX_FOUND: usize = 50_000;
 
 /// Number of pinset pages that a scan reads before it is throttled. Scans are throttled only if repair is off.
@@ -40,8 +41,8 @@ const PAGES_AT_ONCE: u32 = 40;
 const PAGE_PAUSE: Duration = Duration::from_millis(1);
 const MAX_PAGE_PAUSE: Duration = Duration::from_millis(200);
 
-/// Maximum number of watched pins, which were written with surplus or offline peers. A later scan finds any further
-/// ones.
+/// Maximum number of recently written pins with surplus or offline peers that are remembered for a follow-up check. A
+/// later scan of the pinset finds any others.
 const MAX_WATCHED: usize = 10_000;
 
 /// Number of this peer's failed pins that are examined in each ping interval.
@@ -57,7 +58,7 @@ struct Findings {
     due: BTreeMap<usize, Vec<Cid>>,
     n_due: usize,
     is_truncated: bool,
-    /// The earliest time at which a pin that is not due yet becomes due.
+    /// The earliest future time at which one of the scanned pins will need repair.
     next_at: Option<Uptime>,
 }
 
@@ -76,7 +77,8 @@ impl Findings {
     }
 }
 
-/// Feeds the controller with pins from the pinset, from this peer's failures and from the moves on disk.
+/// Feeds the placement controller with pins: from scans of the pinset, from this peer's failed pin operations, and from
+/// stored move requests.
 pub(super) struct Scanner {
     context: Arc<Context>,
     controller: Arc<Controller>,
@@ -95,8 +97,8 @@ impl Scanner {
         self.is_scan_wanted.store(true, Ordering::Relaxed);
     }
 
-    /// Watches a pin that was written with surplus or offline peers. Its writer normally finishes the change; if it
-    /// does not, this peer takes over.
+    /// Schedules a follow-up check of a pin that was written with surplus or offline peers. The peer that wrote it
+    /// normally corrects the allocations; if it does not, this peer takes over.
     pub(super) fn on_pinned(&self, pin: &Pin) {
         let Some(Replication { max, peers, .. }) = Replication::of(pin) else { return };
         let membership = &self.context.membership;
@@ -111,7 +113,7 @@ impl Scanner {
         }
     }
 
-    /// Scans the pinset whenever something becomes due. Never returns.
+    /// Scans the pinset whenever a repair deadline passes or a scan is requested. Never returns.
     pub(super) async fn run_scans(&self, tick: Duration) {
         let (context, membership) = (&self.context, &self.context.membership);
         let grace = membership.detector().base_grace();
@@ -125,8 +127,8 @@ impl Scanner {
             }
             was_guarded = view.mass_failure.is_some();
             if was_guarded || context.consensus.may_replace() == Some(false) {
-                // The request stays pending, so a scan runs as soon as this peer becomes leader or the mass failure
-                // ends.
+                // The scan request stays pending, so a scan runs as soon as this peer becomes leader or a partition is
+                // no longer suspected.
                 self.request_scan();
                 continue;
             }
@@ -156,7 +158,8 @@ impl Scanner {
         }
     }
 
-    /// Submits the pins that are due, those with the fewest replicas first. Returns when the next scan is needed.
+    /// Passes the pins that need repair to the controller, those with the fewest replicas first. Returns when the next
+    /// scan is needed.
     async fn scan(&self, view: &ClusterView) -> Result<Option<Uptime>, state::Error> {
         let (live, now) = (self.context.membership.live_members(), Time::now());
         let (mut findings, mut n_below_min, mut n_below_max) = (Findings::default(), 0, 0);
@@ -187,7 +190,8 @@ impl Scanner {
         Ok(findings.next_at.into_iter().chain(again_at).min())
     }
 
-    /// Returns when the controller has work to do for a pin. Pins of drained peers are left to their drain.
+    /// Returns the time from which a pin's allocations need a change, if any. Surplus replicas on drained peers are
+    /// left to the drain.
     fn due_at(&self, replication: &Replication<'_>, view: &ClusterView) -> Option<Uptime> {
         let Replication { max, peers, .. } = *replication;
         if self.context.config.follower_mode {
@@ -197,12 +201,13 @@ impl Scanner {
             return Some(Uptime::ZERO);
         }
         let due_at = replication.repair_at(view).filter(|_| self.context.is_repair_enabled())?;
-        // A pin without a possible target is skipped. A member that joins or returns triggers another scan.
+        // A pin is skipped if no peer could take a new replica. A member that joins or returns triggers another scan.
         let has_target = view.peers.iter().any(|(peer, other)| other.is_target() && !peers.contains(peer));
         (has_target || peers.len() > max).then_some(due_at)
     }
 
-    /// Returns how long this peer leaves a pin to the peers that are closer to its CID. Zero in Raft mode.
+    /// Returns how long this peer waits before it repairs a pin, so that peers whose ids are closer to the CID act
+    /// first. Zero in Raft mode.
     fn delay(&self, cid: &Cid, live: &[PeerId]) -> Duration {
         match self.context.consensus.may_replace() {
             Some(_) => Duration::ZERO,
@@ -217,7 +222,8 @@ impl Scanner {
         self.controller.submit(cid, Lane::Repair).await;
     }
 
-    /// Checks the watched pins and this peer's failed replicas in every ping interval. Never returns.
+    /// In every ping interval, checks the pins that were written with surplus or offline peers, and those that this
+    /// peer has failed to fetch. Never returns.
     pub(super) async fn run_checks(&self) {
         let mut mark = FailureCursor::default();
         loop {
@@ -246,7 +252,8 @@ impl Scanner {
         }
     }
 
-    /// Submits the pins that this peer has failed to fetch for a grace period. Returns the cursor for the next call.
+    /// Passes to the controller the pins that this peer has kept failing to fetch for at least the repair grace period.
+    /// Returns the cursor for the next call.
     async fn check_failures(&self, mut mark: FailureCursor) -> FailureCursor {
         let context = &self.context;
         let grace = i64::try_from(context.membership.detector().base_grace().as_nanos()).unwrap_or(i64::MAX);
@@ -257,7 +264,8 @@ impl Scanner {
                 continue;
             }
             let Ok(Some(pin)) = context.consensus.pinset().get(&failing.cid) else { continue };
-            // If this peer is a replacement, the member that added it knows which targets have failed before.
+            // If this peer was added as a replacement, leave the pin to the member that added it, which knows which
+            // peers have already failed.
             if Replication::of(&pin)
                 .is_some_and(|r| r.peers.iter().take(r.max).any(|peer| *peer == context.peer))
             {
@@ -267,7 +275,7 @@ impl Scanner {
         mark
     }
 
-    /// Submits the moves that are on disk, at the start and whenever some are added. Never returns.
+    /// Passes the stored move requests to the controller, at startup and whenever some are added. Never returns.
     pub(super) async fn run_moves(&self) {
         let (moves, mut after) = (&self.context.moves, None);
         loop {

@@ -41,7 +41,7 @@ pub struct PlacementArgs {
     pub allocate_by: Vec<String>,
     /// Id of this peer.
     pub peer: PeerId,
-    /// The database that stores directives, moves and known members.
+    /// The database that stores drain and maintenance records, replica moves and known members.
     pub db: Db,
     /// The consensus component, through which the pinset is read and written.
     pub consensus: Arc<dyn Consensus>,
@@ -234,7 +234,7 @@ impl Placement {
         self.context.is_eligible(peer) && !self.peers.is_drained(peer)
     }
 
-    /// Returns whether a member retains replicas that are allocated to other peers.
+    /// Returns whether a member still keeps replicas of pins that are allocated to other peers.
     pub fn retains_replicas(&self, peer: &PeerId) -> bool {
         self.context.n_retained_by(peer) > 0
     }

@@ -47,7 +47,7 @@ pub struct ClusterView {
     pub(super) unknown_peer: PeerView,
     /// The valid metrics for each name in `allocate_by`.
     pub(super) metrics: Vec<(String, Vec<Metric>)>,
-    /// When pins that are allocated to fewer peers than their maximum get more.
+    /// The time from which pins with fewer allocations than their maximum replication factor get additional peers.
     pub(super) refill_at: Uptime,
     /// Set while so many members are offline that a network partition is suspected.
     pub(super) mass_failure: Option<MassFailure>,
@@ -103,7 +103,8 @@ impl ClusterView {
             let after = crowding(to, from);
             after.len() == before.len() && after < before && (self.is_trusted(to) || !self.is_trusted(from))
         };
-        // Most pins are spread as well as they can be, and ordering the candidates is the expensive part.
+        // Return early if no peer would improve the spread. That is true for most pins, and it avoids the expensive
+        // sorting of candidates.
         if !self.peers.keys().any(|peer| !allocations.contains(peer) && is_better(peer)) {
             return None;
         }

@@ -34,8 +34,8 @@ use self::sync::Syncer;
 /// How long a command waits for the other peers to store its change. Replication continues after the timeout.
 const PUBLISH_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Maximum time after startup for which token verification waits until the peer has fetched the revocations that it
-/// missed.
+/// After startup, token verification waits at most this long for the peer to fetch the revocations that it missed while
+/// offline.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Dependencies of [`Tokens`].
@@ -45,7 +45,7 @@ pub struct TokensArgs<'a> {
     pub consensus: Arc<dyn Consensus>,
     /// A name that all peers of the cluster share. Exchanges from peers with another name are refused.
     pub cluster: String,
-    /// Whether the peer knows of others that may have revoked a token while it was offline.
+    /// Whether this peer knows other peers, which may have revoked a token while this one was offline.
     pub knows_peers: bool,
     /// The streams that other peers open for the token protocol.
     pub streams: mpsc::Receiver<(PeerId, Stream)>,
@@ -173,8 +173,8 @@ impl Tokens {
         }
     }
 
-    /// Changes the set and publishes it. Returns the changed records, and a warning if other peers have not stored
-    /// them.
+    /// Changes the token set and sends it to the other peers. Returns the changed records, and a warning if some peers
+    /// have not stored them.
     async fn change(
         &self,
         choose: impl FnOnce(&TokenSet) -> Result<Vec<Record>> + Send + 'static,

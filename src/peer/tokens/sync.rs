@@ -82,10 +82,12 @@ impl Syncer {
                     debug!(target: "cluster", "token exchange started by {peer}: {cause:#}");
                 }
             };
-            // The network limits how many streams can wait for admission.
+            // No concurrency limit is needed here, because the network layer limits the number of incoming streams that
+            // can wait.
             stream::poll_fn(|cx| streams.poll_recv(cx)).for_each_concurrent(None, respond).await;
         });
-        // Untrusted peers have their own task, so that they cannot delay a revocation among the trusted ones.
+        // Exchanges with untrusted peers run in a separate task, so that they cannot delay the spread of a revocation
+        // among trusted peers.
         for is_trusted in [true, false] {
             tasks.spawn_until_stopped("token exchanges", Arc::clone(self).run(is_trusted));
         }
@@ -116,7 +118,7 @@ impl Syncer {
         }
     }
 
-    /// Offers the token set to all trusted peers now. Returns how many have stored it within `limit`, and how many have
+    /// Sends the token set to all trusted peers now. Returns how many have stored it within `limit`, and how many have
     /// not.
     pub(super) async fn publish(&self, limit: Duration) -> (usize, usize) {
         let peers = self.partners(true).await;
@@ -143,7 +145,8 @@ impl Syncer {
         peers
     }
 
-    /// Returns whether an exchange with a peer is due. If so, reserves the peer until that exchange would time out.
+    /// Returns whether a token exchange with a peer is due. If so, blocks further exchanges with that peer until this
+    /// one would time out.
     fn claim(&self, peer: &PeerId) -> bool {
         let (digest, now) = (self.registry.snapshot().digest.clone(), Instant::now());
         let mut schedule = self.schedule.lock();

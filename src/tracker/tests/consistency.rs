@@ -53,7 +53,8 @@ async fn nested_cluster_statuses_are_passed_through() {
     }
     assert_eq!(lab.tracker.status(&cid(2)).await.short.error, "one: no");
 
-    // A local operation takes precedence over the nested cluster's status, and is listed only once.
+    // A local operation takes precedence over the status that the daemon (another cluster's proxy) reports, and its pin
+    // is listed only once.
     lab.stall([5]);
     lab.add(pin(5)).await;
     lab.reaches(5, TrackerStatus::PINNING).await;
@@ -75,7 +76,7 @@ async fn reconciliation_finds_lost_pins_without_full_listing() {
     lab.daemon.hold(direct.into_iter().map(cid), "direct");
     lab.daemon.hold(recursive.into_iter().map(cid), "recursive");
 
-    // A round fails while the daemon returns errors, and the next round resumes at the same cursor.
+    // A reconciliation pass fails while the daemon returns errors, and the next pass resumes at the same cursor.
     lab.daemon.lock().list_error = Some("busy".into());
     assert!(reconcile::round(&lab.tracker.shared).await.is_err());
     lab.daemon.lock().list_error = None;

@@ -1,4 +1,4 @@
-//! Tests of the handover rule and of aborted pins.
+//! Tests that a replica is kept until its allocated peers have the content, and that aborted pins are cleaned up.
 
 use super::*;
 

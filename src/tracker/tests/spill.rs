@@ -23,13 +23,14 @@ async fn pins_beyond_memory_budget_are_spilled_and_reloaded() {
         let listed = lab.list(filter).await;
         assert!(listed.len() == usize::from(N_PINS) && listed.iter().all(is_waiting), "{}", listed.len());
     }
-    // A spilled pin is removed from the pinset, and then the peer restarts.
+    // A pin that is queued only on disk is removed from the pinset, and then the peer restarts.
     lab.remove(N_PINS - 1).await;
     lab.restart().await;
     lab.daemon.release();
     wait_for("all pins", async || lab.n_pending() == 0).await;
     assert!((0..N_PINS - 1).all(|n| lab.daemon.holds(&cid(n))) && !lab.daemon.holds(&cid(N_PINS - 1)));
-    // The queue may drain later than the outbox, because a row that is reloaded just before its deletion runs twice.
+    // The queue may become empty later than the outbox, because an outbox row that is loaded just before its deletion
+    // is processed twice.
     wait_for("an empty queue", async || lab.tracker.pin_queue_size() == 0).await;
 }
 

@@ -37,11 +37,11 @@ use self::ring::{Lookup, Ring};
 /// How long events are batched before readers are woken.
 const BATCH_DELAY: Duration = Duration::from_millis(50);
 
-/// Maximum number of reader wake-ups per second. With many readers and a steady flow of events, batches get larger
-/// instead. The first event after an idle period is not delayed by this limit.
+/// Maximum number of subscriber wake-ups per second. With many subscribers and a steady flow of events, events are
+/// delivered in larger batches to stay below it. The first event after an idle period is not delayed by this limit.
 const WAKES_PER_SECOND: u32 = 2_000;
 
-/// Upper bound of the delay that a large number of readers can add to an event.
+/// Maximum time for which an event is delayed to limit wake-ups when there are many subscribers.
 const MAX_BATCH_DELAY: Duration = Duration::from_secs(1);
 
 /// Backoff after a failed write to the store.
@@ -89,7 +89,7 @@ enum Next {
         batch: Arc<EventBatch>,
         last: u64,
     },
-    /// The next events are neither in memory nor on disk.
+    /// The events after the requested id are neither in memory nor on disk.
     Lost,
     Nothing,
 }

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use cluster_compat::types::{Event, EventBatch};
 use store::events::Chunk;
 
-/// Maximum number of events in one part, which is about 60 KiB.
+/// Maximum number of events in one part (a batch that is published to readers together). A full part is about 60 KiB.
 const MAX_PART_EVENTS: usize = 256;
 
 /// Factor by which the buffer may exceed its size limit to keep unsaved events while the disk is slow or full.
@@ -23,12 +23,12 @@ const MAX_UNSAVED: usize = 8;
 /// Maximum size of one chunk of events on disk.
 const MAX_CHUNK_BYTES: usize = 256 << 10;
 
-/// A batch of consecutive events that were sealed together.
+/// A batch of consecutive events that were published to readers together.
 #[derive(Debug)]
 pub(super) struct Part {
-    /// Id of the event that precedes this part.
+    /// Id of the event that precedes this batch.
     pub(super) after: u64,
-    /// Id of the last event in this part.
+    /// Id of the last event in this batch.
     pub(super) last: u64,
     pub(super) batch: Arc<EventBatch>,
 }
@@ -36,11 +36,11 @@ pub(super) struct Part {
 /// The result of looking up the events after a given event id in memory.
 #[derive(Debug)]
 pub(super) enum Lookup {
-    /// The part that contains the next event.
+    /// The batch that contains the next event.
     Part(Arc<Part>),
     /// The next event is not in memory, but may be on disk.
     NotInMemory,
-    /// No later event has been sealed yet.
+    /// No later event has been published to readers yet.
     Nothing,
 }
 
@@ -92,8 +92,8 @@ impl Ring {
         self.sealed
     }
 
-    /// Evicts the oldest parts while the buffer is too large. Unsaved parts are evicted only at [`MAX_UNSAVED`] times
-    /// the limit.
+    /// Evicts the oldest batches of events while the buffer exceeds its size limit. Batches that are not on disk yet
+    /// are evicted only above [`MAX_UNSAVED`] times that limit.
     fn trim(&mut self) {
         let is_old = |ring: &Self, part: &Part| {
             let max_bytes = ring.max_bytes * if part.last <= ring.saved { 1 } else { MAX_UNSAVED };
@@ -194,10 +194,10 @@ mod tests {
         assert!(ring.unsaved(0).is_none());
         add(&mut ring, 40, 100);
         assert!(matches!(ring.find(70), Lookup::NotInMemory));
-        // The newest part stays in memory regardless of its size.
+        // The newest batch of events stays in memory regardless of its size.
         assert!(matches!(ring.find(102), Lookup::Part(_)));
         assert_eq!(ring.unsaved(0).unwrap().after, 102);
-        // Unsaved events are kept beyond the size limit, but only up to a larger limit.
+        // Events that are not on disk yet may exceed the buffer's size limit, but only up to a fixed multiple of it.
         add(&mut ring, 40, 100);
         assert!(matches!(ring.find(102), Lookup::Part(_)));
         add(&mut ring, 200, 100);

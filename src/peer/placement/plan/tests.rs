@@ -174,8 +174,9 @@ fn move_keeps_its_source_if_the_minimum_was_raised_meanwhile() {
     assert_eq!(situation.plan_move(&Move { cid: pin.cid, from, to, n_peers: 1, max: Some(2) }), Step::Done);
 }
 
-/// The simulated peers delete content as soon as it is not allocated to them, as Go peers do, so only the plan protects
-/// it. `PLACEMENT_SEED=n` runs the history with that seed, and `PLACEMENT_HISTORIES=n` runs `n` histories.
+/// The simulated peers delete content as soon as it is not allocated to them, as Go peers do, so only the order of the
+/// planned steps prevents data loss. `PLACEMENT_SEED=n` runs the random scenario with that seed, and
+/// `PLACEMENT_HISTORIES=n` runs `n` scenarios.
 #[test]
 fn no_history_loses_content_and_every_history_converges() {
     histories("PLACEMENT", 100, |seed| {
