@@ -85,7 +85,8 @@ struct Files {
 
 impl Files {
     fn new(n: usize, len: usize) -> Self {
-        // All chunks differ: each file starts with its own number, and the piece length does not divide the chunk size.
+        // No two chunks of the upload are equal: each file starts with its own number, and the chunk size is not a
+        // multiple of the length of the repeated data.
         let piece: Vec<u8> =
             (0..PIECE_BYTES as u32 + 1).map(|i| (i.wrapping_mul(2_654_435_761) >> 24) as u8).collect();
         Self { n, len, next: 0, left: 0, piece: piece.into() }

@@ -204,7 +204,8 @@ async fn lists(peer: &Peer, n_pins: usize, figures: &mut Measurements) {
     }
 }
 
-/// Returns the median time of a query in ms. `path_of` builds each path from the request number and the last cursor.
+/// Returns the median response time of a query in milliseconds. `path_of` builds each request's path from the request
+/// number and the pagination cursor of the previous response.
 async fn median(peer: &Peer, n_rows: usize, path_of: impl Fn(usize, &str) -> String) -> f64 {
     let (mut cursor, mut times) = (String::new(), Vec::new());
     for n in 0..N_REQUESTS {
@@ -225,7 +226,7 @@ async fn pages(peer: &Peer, n_pins: usize, figures: &mut Measurements) {
         let by_name = |n, _: &str| format!("{path}name=batch%20{}", name_of(n));
         figures.push((name, median(peer, PINS_PER_NAME, by_name).await));
     }
-    // The last name is not a prefix of any other name.
+    // Search for the highest-numbered pin name, because it is not a prefix of any other name.
     let last = n_pins / PINS_PER_NAME - 1;
     for (name, matching) in
         [("beginning of a name, newest first, ms", "prefix"), ("part of a name, newest first, ms", "partial")]

@@ -97,7 +97,7 @@ async fn commits(program: &OsString) -> Measurements {
         });
         join_all(writers).await;
         let took = began.elapsed();
-        // Waiting for idleness includes the cost of the IPFS requests that follow the last commit.
+        // Wait until the peers are idle, so that their CPU time includes the IPFS requests that follow the last commit.
         let spent = join_all(peers.iter().map(until_idle)).await.into_iter().sum::<Duration>() - spent_before;
         next.store(until, Ordering::Relaxed);
         figures.push((format!("commits/s, {n_writers} writers"), n_pins as f64 / took.as_secs_f64()));

@@ -99,7 +99,7 @@ fn deviating_steps() -> BTreeMap<StepRef, String> {
     found
 }
 
-/// Returns the recordings that, according to `fixtures/README.md`, only the conformance runner replays.
+/// Returns the recordings that `fixtures/README.md` lists as replayed only by the external conformance test runner.
 fn runner_only_recordings() -> BTreeSet<String> {
     let page = fs::read_to_string(root().join("fixtures/README.md")).unwrap();
     let (_, section) = page.split_once("## Left to the conformance runner").expect("the section");

@@ -119,7 +119,7 @@ async fn slow_subscriber_does_not_block_others() {
     let client = server.client().await;
     let mut events = client.events(None, &EventFilter::default());
     assert_eq!(events.next().await.unwrap().unwrap().kind, EventKind::Alive);
-    // These events exceed the kernel's socket buffers for the idle connection.
+    // Produce more events than the kernel's socket buffers can hold for the subscriber that does not read.
     for n in 0..200_u64 {
         log.add((1..=100).map(|i| pinned(n * 100 + i, &"x".repeat(1000))).collect());
     }

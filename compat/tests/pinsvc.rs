@@ -132,7 +132,8 @@ async fn failed_and_pending_pins_are_as_recorded() {
         let info = infos.into_iter().next().unwrap();
         let id = format!("\"requestid\":\"{}\"", info.cid.unwrap());
         server.fake.insert_info(info);
-        // Steps after the first DELETE are skipped, because the fake keeps reporting the seeded status.
+        // Skip the steps after the first DELETE, because the fake cluster would still report the pin status that the
+        // test set.
         let n_before = steps.iter().take_while(|(step, _)| step.method != "DELETE").count();
         let targets: BTreeSet<String> =
             steps[..n_before].iter().map(|(step, _)| step.target.clone()).collect();
@@ -284,7 +285,8 @@ async fn page(server: &Served, query: &str) -> (u64, Vec<(String, String)>) {
     (body["count"].as_u64().unwrap(), results)
 }
 
-/// Fetches all pages like a client does, passing the last pin's `created` time, truncated by `cut`, as `before`.
+/// Fetches all pages of a pin listing as a client does: each request passes the previous page's last `created` time,
+/// truncated by `cut`, as `before`.
 async fn page_through(server: &Served, query: &str, cut: impl Fn(&str) -> String) -> Vec<String> {
     let (mut seen, mut before) = (Vec::new(), String::new());
     loop {
@@ -333,8 +335,8 @@ async fn pagination_lists_each_pin_once_despite_equal_timestamps() {
         assert_eq!(seen.len(), 1200, "{query}, {n_digits} digits");
         assert_eq!(seen.into_iter().collect::<BTreeSet<_>>(), all, "{query}");
         let n_scans = server.fake.calls().iter().filter(|call| *call == "status_all").count() - n_before;
-        // The server scans all pins for the first page, and again only when that is cheaper than querying each
-        // remaining pin.
+        // The server scans all pins for the first page. For later pages it scans again only if that is cheaper than
+        // querying the remaining pins one by one.
         assert!(n_scans <= 9, "{query}: {n_scans} full scans");
     }
 }
@@ -430,14 +432,15 @@ async fn later_pages_omit_pins_removed_after_the_first_page() {
     let n_scans = || server.fake.calls().iter().filter(|call| *call == "status_all").count();
     let next = |last: &(String, String)| format!("limit=2&before={}", last.1);
     let (count, results) = page(&server, &next(&results[1])).await;
-    // Removed pins are noticed only when their page is fetched, so the count still includes pin 3.
+    // The server notices a removed pin only when it serves that pin's page, so the total count still includes the
+    // removed pin 3.
     assert_eq!((count, results.len(), n_scans()), (26, 2, 1));
     assert_eq!(results[0].0, cid_of(26).to_string());
     assert_eq!(results[1].0, cid_of(24).to_string());
     let again = next(&results[1]);
     let (count, results) = page(&server, &again).await;
     assert_eq!((count, results[0].0.clone(), n_scans()), (24, cid_of(23).to_string(), 1));
-    // Requesting the same page again starts a new scan.
+    // Requesting the same page a second time makes the server scan all pins again.
     let (count, results) = page(&server, &again).await;
     assert_eq!((count, results[0].0.clone(), n_scans()), (23, cid_of(23).to_string(), 2));
 }

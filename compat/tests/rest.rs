@@ -55,7 +55,7 @@ async fn cross_origin_write_requires_allowed_origin_and_method() {
         (&["https://app.example"], &[], &cross, true),
         (&["*"], &["GET"], &[("Origin", "http://localhost:8080"), ("Sec-Fetch-Site", "same-site")], false),
         (&["*"], &["GET"], &[("Origin", "null")], false),
-        // A reverse proxy has changed the Host header.
+        // A same-origin request is allowed even if a reverse proxy has changed its `Host` header.
         (&["*"], &["GET"], &[("Origin", "https://app.example"), ("Sec-Fetch-Site", "same-origin")], true),
         (&["*"], &["GET"], &[], true),
     ] {

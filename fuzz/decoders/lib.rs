@@ -28,7 +28,8 @@ pub struct Target {
     pub run: fn(&[u8]),
     /// Returns the seed inputs from which mutation starts.
     pub seeds: fn() -> Vec<Vec<u8>>,
-    /// Maximum total allocation per input byte. The worst case is usually a list of empty items.
+    /// Maximum number of bytes that the decoder may allocate per input byte. The worst case is usually a list of empty
+    /// items.
     pub max_growth: usize,
 }
 
@@ -98,7 +99,8 @@ fn sets() -> Vec<Vec<u8>> {
     frames.iter().map(set_pb::Frame::encode).chain([request.encode()]).collect()
 }
 
-/// Checks that rebuilding a Bitswap message from its parts preserves the parts of each kind and their order.
+/// Checks that decoding and re-encoding a Bitswap message preserves its wantlist entries, blocks and block presences,
+/// each in their order.
 fn bitswap_message(data: &[u8]) {
     let Ok(message) = Message::decode(data) else { return };
     let built = Builder::from(&message).build();
@@ -196,9 +198,9 @@ fn peerstore(data: &[u8]) {
     assert_eq!(again, addrs);
 }
 
-/// Feeds announcements, blocks and local writes to the CRDT core in arbitrary order. The first byte gives the number of
-/// operation bytes; the rest of the input is split into blocks. The core does not verify hashes, so any block can be
-/// supplied for any CID.
+/// Feeds head announcements, blocks and local writes to the CRDT state machine in arbitrary order. The first input byte
+/// gives the number of bytes that select operations; the rest is split into blocks. The state machine does not verify
+/// hashes, so any block can be supplied for any CID.
 fn crdt_core(data: &[u8]) {
     let Some((n_operations, rest)) = data.split_first() else { return };
     let (operations, rest) = rest.split_at(rest.len().min(usize::from(*n_operations % 32)));
@@ -239,7 +241,8 @@ fn crdt_core(data: &[u8]) {
     }
 }
 
-/// Handles an event and its continuations, and returns the CIDs to fetch. Panics on any storage or core error.
+/// Passes an event and its follow-up events to the CRDT state machine, and returns the CIDs of the blocks that it
+/// requests. Panics on any error.
 fn feed(store: &Mem, state: &mut State, event: Event<'_>) -> Vec<Cid> {
     let mut wanted = Vec::new();
     let mut next = Some(event);
@@ -297,7 +300,7 @@ fn nodes() -> Vec<Vec<u8>> {
 
 fn heads() -> Vec<Vec<u8>> {
     let mut heads = items("crdt/heads.json", |item| vec![bytes_of(&item["data"])]);
-    // This seed has many heads, each with the shortest possible CID.
+    // This seed input announces many DAG heads, each with the shortest possible CID.
     heads.push([0x0a, 6, 0x0a, 4, 1, 0x55, 0, 0].repeat(1000));
     heads
 }
@@ -318,11 +321,11 @@ fn key_seeds() -> Vec<Vec<u8>> {
 fn pins_as_protobuf() -> Vec<Vec<u8>> {
     let mut pins = items("wire/pins.json", |item| vec![bytes_of(&item["protobuf"])]);
     let one = pins[0].clone();
-    // These seeds flood the options with metadata, legacy metadata and origins.
+    // These seed inputs fill a pin's options with thousands of metadata, legacy metadata or origin entries.
     for piece in [&[0x52, 3, 0x0a, 1, b'k'][..], &[0x32, 0], &[0x4a, 0], &[0x52, 0]] {
         pins.push([&one[..], &flood(0x32, piece)].concat());
     }
-    // This seed has many allocations, each with the shortest possible peer id.
+    // This seed input is a pin with many allocations, each with the shortest possible peer id.
     pins.push([&one[..], &[0x1a, 3, 0, 1, 0].repeat(2000)].concat());
     pins
 }

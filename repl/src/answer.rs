@@ -105,12 +105,13 @@ pub struct Rows {
     pub columns: &'static [&'static str],
     /// The rows, each with one cell per column.
     pub rows: Vec<Vec<Cell>>,
-    /// Number of leading columns that have the same value in every row. On a terminal, they are printed once.
+    /// Number of leading columns that have the same value in every row. On a terminal, these values are printed only
+    /// once.
     pub n_shared: usize,
 }
 
 impl Rows {
-    /// Creates rows that have no shared columns.
+    /// Creates rows in which every cell is printed, even if it repeats the cell above.
     pub fn new(columns: &'static [&'static str], rows: Vec<Vec<Cell>>) -> Self {
         Self { columns, rows, n_shared: 0 }
     }
@@ -141,20 +142,20 @@ pub struct Answer {
     pub json: String,
 }
 
-/// The representations that a [`Sink`] needs in addition to table rows.
+/// The output formats that a [`Sink`] needs for each item in addition to table rows.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Wants {
     /// Whether [`Answer::text`] is needed.
     pub text: bool,
     /// Whether [`Answer::json`] is needed.
     pub json: bool,
-    /// Whether a single object may be displayed as a card (see [`Rows::card`]).
+    /// Whether a single object may be displayed as a list of field names and values (see [`Rows::card`]).
     pub cards: bool,
 }
 
 /// A consumer of a command's output items.
 pub trait Sink: Send {
-    /// Returns the representations that each item should include.
+    /// Returns the formats, such as text or JSON, in which the sink needs each output item.
     fn wants(&self) -> Wants;
     /// Consumes one output item. Returns `false` if the sink accepts no more items.
     fn take(&mut self, answer: Answer) -> bool;

@@ -14,7 +14,7 @@ use crate::session::Session;
 use crate::shell::editor::{CompletionState, Input, Line};
 use crate::shell::parse;
 
-/// How long the first prompt waits for the banner. A later banner is printed above the prompt.
+/// How long the first prompt waits for the startup banner. If the banner takes longer, it is printed above the prompt.
 const BANNER_TIMEOUT: Duration = Duration::from_millis(20);
 
 /// Timeout for the check, before each prompt, whether an offline peer is reachable again.
@@ -119,7 +119,8 @@ fn print_banner(runtime: &Handle, session: &mut Session, line: &mut Line) {
     session.screen.print("help shows the commands\n");
 }
 
-/// Checks whether an offline peer is reachable again, and refreshes the cache of a reachable peer.
+/// Checks whether an offline peer is reachable again. If the peer is reachable, refreshes the cached peer names and
+/// pins.
 async fn refresh_host(session: &mut Session) {
     let current = session.current;
     let host = &mut session.hosts[current];

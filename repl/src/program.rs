@@ -171,7 +171,7 @@ async fn client(globals: &Values, dialer: DialerOf) -> Result<RestClient, String
     })
 }
 
-/// Returns a connector that applies the program's global flags to other addresses.
+/// Returns a function that creates API clients for other peers' addresses, using the program's global flags.
 fn connector(globals: &Values, dialer: DialerOf) -> Connector {
     let globals = Arc::new(globals.clone());
     Arc::new(move |address: Address| {

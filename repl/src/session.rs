@@ -69,7 +69,8 @@ pub struct Session {
     /// Background tasks, which are aborted when the session is dropped.
     pub(crate) background: JoinSet<()>,
     script_depth: usize,
-    /// The connection that was selected before the running top-level statement. It is restored on cancellation.
+    /// The connection that was selected before the current top-level statement started. It is selected again if the
+    /// statement is cancelled.
     checkpoint_host: usize,
 }
 
@@ -103,7 +104,7 @@ impl Session {
         &self.hosts[self.current]
     }
 
-    /// Returns a confirmer that applies the session's current policy.
+    /// Returns a helper that confirms risky commands, by asking the user or with the session's fixed reply.
     pub(crate) fn confirmer(&self) -> Confirmer<'_> {
         Confirmer { policy: self.confirm_policy, screen: &self.screen }
     }
@@ -126,7 +127,8 @@ impl Session {
         text: &str,
         stop: impl Future<Output = ()>,
     ) -> Option<Option<u8>> {
-        // `watch`, `each` and `source` change this state temporarily, and cannot restore it if they are cancelled.
+        // Save the session state that `watch`, `each` and `source` change temporarily, because they cannot restore it
+        // if they are cancelled.
         let before = (self.screen.clone(), self.confirm_policy, self.script_depth);
         let arguments = self.arguments();
         let outcome = tokio::select! {

@@ -28,7 +28,7 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 
 const CID: &str = "QmZULkCELmmk5XNfCgTnCyFgAVxBRBXyDHGGMVoLFLiXEN";
 
-/// The test that a child process is told to run. It calls [`run_shell_if_child`] before anything else.
+/// Name of the test through which a child process enters the shell. That test calls [`run_shell_if_child`] first.
 const CHILD_ENTRY_TEST: &str = "shell_works_on_a_dumb_terminal";
 
 /// In a child process started by [`Terminal::start`], runs the shell and exits. Otherwise returns immediately.
@@ -121,8 +121,8 @@ impl Terminal {
         self.master.resize(size(cols, rows)).unwrap();
     }
 
-    /// Exits the shell with Ctrl-D. It waits for the prompt first, because Linux translates Ctrl-D while a command
-    /// runs.
+    /// Exits the shell with Ctrl-D. Waits for the prompt first, because while a command runs, the terminal driver would
+    /// intercept Ctrl-D instead of passing it to the line editor.
     #[track_caller]
     fn exit(mut self) {
         self.wait_for_prompt("cluster>");

@@ -16,7 +16,7 @@ const CONTENT_TYPE: &str = "multipart/form-data; boundary=b";
 const MAX_ENTRIES: usize = 2500;
 const MAX_BYTES: usize = 400_000;
 
-/// Encodes a recipe as a multipart request body.
+/// Encodes the files of a generated test upload as a multipart request body.
 fn form_of(recipe: &Recipe) -> Body {
     let parts = recipe.entries.iter().map(|(entry, content)| {
         let name = named(&query::escape_raw(&entry.path));
@@ -152,7 +152,8 @@ async fn add_fails_if_its_only_destination_fails() {
     assert!(peer.stop().await.success());
 }
 
-/// The pin is allocated to all three peers, and the third pins it after its daemon has recovered.
+/// An add succeeds although one of three daemons fails. The pin is allocated to all three peers, and the third pins it
+/// after its daemon has recovered.
 #[tokio::test(flavor = "multi_thread")]
 async fn add_survives_one_failed_destination_which_pins_later() {
     let mut peers: Vec<(FakeKubo, Peer)> = Vec::new();
@@ -181,7 +182,7 @@ async fn add_survives_one_failed_destination_which_pins_later() {
     let broken = || Rule::reply("block/put", "500 Internal Server Error", refusal);
     peers[2].0.set_rules(vec![broken(), Rule::reply("pin/add", "500 Internal Server Error", refusal)]);
     let options = "/add?replication-min=3&replication-max=3&wrap-with-directory=true";
-    // The add is retried because a peer is briefly not a candidate when one of its metrics has just expired.
+    // Retry the add, because a peer briefly cannot be allocated pins when one of its metrics has just expired.
     let mut response = None;
     eventually("all three are allocated", async || {
         let add = exchange(&peers[0].1.path("rest"), options, CONTENT_TYPE, &three_files()).await;

@@ -185,7 +185,7 @@ async fn client_disconnect_leaks_no_pins_or_descriptors() {
             let _ = tokio::time::timeout(raw_http::TIMEOUT, stream.read(&mut [0; 64])).await.unwrap();
         }
     };
-    // Connections to the daemon are pooled, so a first round establishes the baseline number of open files.
+    // Connections to the daemon are pooled, so run the uploads once before measuring the baseline number of open files.
     for (api, path) in ENDPOINTS {
         disconnect_at(api, path, form.len() / 2).await;
     }

@@ -48,7 +48,8 @@ async fn upload_options_are_applied_to_the_pin() {
     );
     let (id, _) = peer.id_and_addr().await;
     assert_eq!((field("allocations"), event["allocations"].clone()), (json!([id]), json!([id])));
-    // With replication factor -1, the event lists all peers and the pin has no allocations.
+    // With replication factor -1 (pin everywhere), the add response lists all peers, but the stored pin has no
+    // allocations.
     let event = add(&peer, "replication-min=-1&replication-max=-1", "two").await;
     assert_eq!(event["allocations"], json!([id]));
     let pin = pin_of(&peer, &event).await.unwrap();

@@ -97,7 +97,8 @@ async fn backup_is_a_consistent_snapshot_and_restores_a_peer() {
         let mut peer = peer_of(mode, &daemon, |_| {});
         import(&peer, "pin", N_PINS);
         peer.start().await;
-        // The pinset is a sliding window of numbered pins. Their CIDs are spread over the store's key order.
+        // The test keeps adding new pins and removing the oldest, so the pinset is a sliding window of numbered pins.
+        // Their CIDs are scattered across the store's key space.
         let (n_slid, is_over, client) = (AtomicUsize::new(0), AtomicBool::new(false), peer.client("rest"));
         let slide = async {
             while !is_over.load(Ordering::SeqCst) {
@@ -134,7 +135,7 @@ async fn backup_is_a_consistent_snapshot_and_restores_a_peer() {
 
         fs::write(&file, &text).unwrap();
         run(&peer, &["state", "import", "-f", &file]);
-        // Without its first and its last line, a backup is an export.
+        // A backup file without its first and last lines has the format of `state export`.
         let plain = succeeded(std::process::Command::new("sed").args(["1d;$d", &file]).output().unwrap());
         assert!(run(&peer, &["state", "export"]) == plain, "{mode}");
         peer.start().await;

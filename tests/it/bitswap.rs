@@ -1,4 +1,5 @@
-//! Tests Bitswap against boxo's implementation. Skipped unless `GOPROBE` names the Go probe of the conformance suite.
+//! Tests Bitswap against boxo's implementation. Skipped unless `GOPROBE` names the probe, a Go test peer from the
+//! conformance suite.
 
 use std::collections::HashMap;
 use std::ffi::OsStr;
@@ -51,7 +52,7 @@ fn cid_of(data: &[u8]) -> Cid {
     Cid::new_v1(0x70, Code::Sha2_256.digest(data))
 }
 
-/// The Go probe, running as a libp2p peer. Dropping it kills the process.
+/// The probe, a Go test program that runs as a libp2p peer. Dropping this value kills the process.
 struct Probe {
     _child: Child,
     stdin: ChildStdin,
@@ -131,7 +132,7 @@ async fn blocks_are_exchanged_with_go_bitswap_in_both_directions() {
     network.add_addr(&addr.clone().with_p2p(go_peer).unwrap_or(addr)).unwrap();
     network.dial(go_peer).await.unwrap();
 
-    // Fetch blocks from the probe.
+    // Fetch blocks from the Go peer.
     let blocks: Vec<Vec<u8>> = (0..n_blocks).map(|i| format!("theirs {i:0400}").into_bytes()).collect();
     for block in &blocks {
         probe.send_line(&format!("block {}", hex::encode(block))).await;
@@ -148,17 +149,18 @@ async fn blocks_are_exchanged_with_go_bitswap_in_both_directions() {
     let all = tokio::time::timeout(TIMEOUT, futures::future::join_all(all)).await.unwrap();
     assert!(all.into_iter().zip(&blocks).all(|(fetched, block)| fetched.unwrap() == block[..]));
     println!("{n_blocks} from the probe at once: {:?}", began.elapsed());
-    // Fetch a block that the probe receives only after the request.
+    // Request a block that the Go peer does not have yet and receives later.
     let (late, likely) = (b"stored late", [go_peer]);
     let (fetched, ()) = tokio::join!(network.fetch_block(cid_of(late), &likely), async {
-        // The probe handles requests in order, so after this fetch it has seen the want for the late block.
+        // The Go peer handles requests in order, so after this fetch it has also seen the request for the block that it
+        // lacks.
         network.fetch_block(cid_of(&blocks[0]), &likely).await.unwrap();
         probe.send_line(&format!("block {}", hex::encode(late))).await;
     });
     assert_eq!(fetched.unwrap(), &late[..]);
     probe.event("done").await;
 
-    // Let the probe fetch blocks from the Rust peer.
+    // Let the Go peer fetch blocks from the Rust peer.
     let blocks: Vec<Vec<u8>> = (0..n_blocks)
         .map(|i| format!("ours {i:0400}").into_bytes())
         .chain([vec![7; 1025], vec![8; 400 << 10], vec![9; 1 << 20]])

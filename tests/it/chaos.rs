@@ -1,9 +1,11 @@
 //! A black-box chaos test with real content: no acknowledged content is ever lost.
 //!
-//! Three to five peers run with embedded nodes, or with Kubo if `KUBO_BIN` is set. A seed chooses the requests and the
-//! faults, while the daemons collect garbage all the time. The oracle reads the daemons, never the cluster's statuses.
+//! Three to five peers run with embedded nodes, or with Kubo if `KUBO_BIN` is set. A random seed selects the requests
+//! and the faults, and the IPFS daemons run garbage collection continuously. The checks inspect the daemons directly
+//! and never rely on the statuses that the cluster reports.
 //!
-//! `CHAOS_SECONDS` sets how long the faults last, and `CHAOS_SEED` the seed. The seed fixes the choices but not the timing.
+//! `CHAOS_SECONDS` sets how long faults are injected, and `CHAOS_SEED` sets the seed. The seed determines the random
+//! choices but not the timing.
 
 mod faults;
 mod machines;
@@ -23,7 +25,7 @@ use self::workload::Workload;
 
 const DEFAULT_SECONDS: u64 = 50;
 
-/// The number in an environment variable, if it is set.
+/// Parses an environment variable as a number. Returns `None` if the variable is not set.
 pub(crate) fn number(variable: &str) -> Option<u64> {
     let text = std::env::var(variable).ok()?;
     Some(text.parse().unwrap_or_else(|_| panic!("{variable} is not a number: {text:?}")))

@@ -126,7 +126,8 @@ async fn documented_rollback_to_go_works_after_compaction() {
     wait_for_pinset(&first, &rest).await;
     wait_for_pinset(&last, &rest).await;
 
-    // No Rust peer remains to correct the last peer's old datastore, so the last peer starts with an empty one.
+    // Roll the last peer back to Go with an empty datastore, because no Rust peer remains that could bring its outdated
+    // datastore up to date.
     roll_back(&mut last, &go, true, &first).await;
     wait_for_pinset(&last, &rest).await;
     pin(&last, 7, "later").await;

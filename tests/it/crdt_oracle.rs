@@ -1,5 +1,6 @@
-//! Generates `fixtures/crdt/by-rng.jsonl`: random CRDT histories with the state that go-ds-crdt 0.6.8 derives from
-//! them. The CRDT core's own tests replay that file; this module checks it against the Go peer in `tests/interop`.
+//! Generates `fixtures/crdt/by-chance.jsonl`: random CRDT histories with the state that go-ds-crdt 0.6.8 derives from
+//! them. The unit tests of the Rust CRDT replay that file; this module checks it against the Go peer in
+//! `tests/interop`.
 //!
 //! The Go peer is used only with `ORACLE=1`, because go-ds-crdt merges branches concurrently: if a node contains a key
 //! twice, the state after a delete depends on the merge order, which varies on a busy machine. `BLESS=1` regenerates
@@ -18,7 +19,7 @@ use wire::{crdt_pb, key};
 
 use crate::scripted_peer::ScriptedPeer;
 
-/// Number of random histories in the fixture. Together with the Go implementation's own histories there are 39.
+/// Number of random histories in the fixture. With the histories recorded from the Go implementation, the total is 39.
 const N_HISTORIES: u64 = 11;
 
 struct GeneratedNode {

@@ -190,7 +190,7 @@ async fn start_peer(
         config["cluster"]["peer_addresses"] = addrs;
         let port = free_port();
         config["cluster"]["listen_multiaddress"] = json!([format!("/ip4/127.0.0.1/tcp/{port}")]);
-        // A new peer learns of earlier writes only through a rebroadcast.
+        // A new peer learns of earlier writes only when the CRDT heads are rebroadcast, so shorten that interval.
         config["consensus"]["crdt"]["rebroadcast_interval"] = "1s".into();
     };
     let mut peer = match program {

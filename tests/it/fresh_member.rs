@@ -4,7 +4,7 @@ use cluster_compat::testing::kubo::FakeKubo;
 use serde_json::json;
 use test_support::{Peer, SECRET, cid, eventually};
 
-/// Size of the pinset; above the limit up to which a snapshot produces one event per pin.
+/// Number of pins. It is so large that installing a Raft snapshot no longer emits one event per pin.
 const N_PINS: usize = 25_000;
 
 /// Every `EVERY`th pin is allocated to the new member; the others are allocated to a peer outside the cluster.

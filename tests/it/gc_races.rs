@@ -151,7 +151,7 @@ async fn gc_keeps_the_blocks_of_a_running_upload() {
             let ended = tokio::time::timeout(Duration::from_millis(300), collection.join_next()).await;
             upload.send(second).await;
             let root = upload.end(&fixture.peer).await;
-            // Collect again before any client has queried the pin.
+            // Run garbage collection again before any client has queried the new pin.
             fixture.collect().await;
             if ended.is_err() {
                 let ended = tokio::time::timeout(TIMEOUT, collection.join_next()).await;
@@ -325,7 +325,8 @@ async fn temporary_pins_of_shards_survive_a_crash() {
     pins.retain(|_, kind| kind != "meta-pin");
     let knows_all = async || sharded::types(&peers[1]).await.len() == pins.len() + 1;
     eventually("the other peer knows all pins", knows_all).await.unwrap();
-    // The cluster DAG's block is not sent to the second peer, so that peer has one temporary pin fewer.
+    // The root block that links all shards is not sent to the second peer, so that peer's daemon has one temporary pin
+    // fewer.
     for (daemon, n_temp_pins) in daemons.iter().zip([pins.len(), pins.len() - 1]) {
         let has_temp_pins = async || daemon.pins().len() == n_temp_pins;
         eventually("the daemon has a temporary pin for each pending pin", has_temp_pins).await.unwrap();
@@ -344,7 +345,7 @@ async fn temporary_pins_of_shards_survive_a_crash() {
 #[tokio::test(flavor = "multi_thread")]
 async fn add_is_not_blocked_by_a_stuck_pin_and_a_waiting_gc() {
     for fixture in peers(|_| {}).await {
-        // The daemon holds its GC lock while it waits for the missing child.
+        // The daemon blocks garbage collection while it waits for the DAG's missing child block.
         let node = json!({ "child": { "/": cid(7).to_string() } }).to_string().into_bytes();
         let stuck =
             fixture.daemon.send("dag/put", &[], vec![node]).await[0]["Cid"]["/"].as_str().unwrap().to_owned();

@@ -117,7 +117,8 @@ impl MixedCluster {
         self.peers.push((kind, peer));
     }
 
-    /// Waits until every peer has every peer's ping, then two more heartbeats, which a Go peer needs to build its mesh.
+    /// Waits until every peer has received every other peer's ping, and then for two gossip heartbeats, which a Go peer
+    /// needs to build its gossip mesh.
     pub(crate) async fn connected(&self) {
         for (i, (kind, peer)) in self.peers.iter().enumerate() {
             let what = format!("peer {i} ({kind:?}) has a ping of all");
@@ -236,7 +237,7 @@ async fn burst_on_a_rust_peer_reaches_go_peers_promptly() {
     let cluster = MixedCluster::start(go, &kinds("ogg")).await;
     let mut expected = cluster.burst(0, 0, 200).await;
     assert_within("burst of 200", &cluster.wait_for_pinset(&expected).await, Duration::from_secs(5));
-    // The second burst extends an existing DAG.
+    // The second burst of pins extends the CRDT DAG that the first burst created.
     expected.extend(cluster.burst(0, 1000, 200).await);
     assert_within("second burst of 200", &cluster.wait_for_pinset(&expected).await, Duration::from_secs(5));
 }
@@ -260,7 +261,8 @@ async fn burst_among_rust_peers_replicates_promptly() {
     assert_within("bursts of 200 by two at once", &cluster.wait_for_pinset(&expected).await, PROMPT);
 }
 
-/// A Go peer drops some announcements, even from Go peers, so convergence can take until the next rebroadcast.
+/// A Go peer drops some announcements of CRDT heads, even those from other Go peers. Convergence can therefore take
+/// until the heads are next rebroadcast.
 #[tokio::test(flavor = "multi_thread")]
 async fn concurrent_bursts_on_rust_and_go_peers_converge() {
     let Some(go) = go_service() else { return };

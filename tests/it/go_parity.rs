@@ -40,7 +40,8 @@ fn all_requests() -> Vec<(&'static str, String)> {
     requests.into()
 }
 
-/// Returns the requests that a Go peer completes in bounded time while a member with a valid ping is unresponsive.
+/// Returns the requests to which a Go peer responds in bounded time even if another member hangs but is not yet
+/// considered offline.
 fn bounded_requests() -> Vec<(&'static str, String)> {
     let queried = all_requests().into_iter();
     queried
@@ -236,7 +237,8 @@ async fn check_last_peer_frozen_and_killed(letters: &str) {
 
     freeze(&cluster.peers[last].1).await;
     let mut comparison = Comparison::of(&cluster, 0..last);
-    // Only `GET` requests are used, so that all run concurrently within the two seconds for which the ping is valid.
+    // Send only `GET` requests, which run concurrently. They must all start within the two seconds before the frozen
+    // peer's last ping expires.
     let requests: Vec<_> = bounded_requests().into_iter().filter(|(method, _)| *method == "GET").collect();
     comparison.compare(&format!("{letters}: last frozen"), &requests).await;
     comparison.compare_eventually(&format!("{letters}: last frozen, ping over"), &all_requests()).await;

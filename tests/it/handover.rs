@@ -1,4 +1,4 @@
-//! The handover rule: a peer keeps content until the allocated peers have it.
+//! Tests replica handover: a peer that loses an allocation keeps the content until the newly allocated peers have it.
 
 use cluster_compat::testing::kubo::{FakeKubo, Rule};
 use serde_json::{Value, json};
@@ -24,7 +24,8 @@ pub(crate) fn holds(daemon: &FakeKubo, n: usize) -> bool {
     daemon.pins().contains_key(&cid(n).to_string())
 }
 
-/// Returns the `retained` field in the status of pin `n` on member `id`, as reported by the peer `via`.
+/// Asks the peer `via` for the status of pin `n` on member `id`, and returns its `retained` field, which is set while
+/// the member keeps a replica that is no longer allocated to it.
 async fn retained(via: &Peer, n: usize, id: &str) -> Value {
     via.rest("GET", &format!("/pins/{}", cid(n))).await.documents()[0]["peer_map"][id]["retained"].clone()
 }

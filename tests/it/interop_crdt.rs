@@ -226,7 +226,8 @@ async fn unavailable_head_does_not_block_other_heads() {
         let made = pair.go.run(&format!("node {node}")).await;
         withheld.push(made);
     }
-    // The Rust peer's set is empty, and even then it must not wait for an unavailable first head.
+    // An announced DAG head whose block is unavailable must not block later updates, even while the Rust peer's pinset
+    // is empty.
     let cids: Vec<_> = withheld.iter().map(|made| made["cid"].as_str().unwrap()).collect();
     pair.go.run(&format!("announce {}", cids.join(" "))).await;
     let started = Instant::now();
@@ -236,8 +237,8 @@ async fn unavailable_head_does_not_block_other_heads() {
     pair.wait_for_go_pinset(&expected).await;
     assert!(started.elapsed() < PROMPT, "other heads took {:?}", started.elapsed());
 
-    // The Rust peer's own node does not link to the withheld head. That head is merged once it is served and announced
-    // again.
+    // The Rust peer's own write does not link to the head whose block the Go peer withheld. The Rust peer merges that
+    // head once the Go peer serves the block and announces it again.
     pair.go.run(&format!("block {}", withheld[0]["block"].as_str().unwrap())).await;
     pair.go.run(&format!("announce {}", cids[0])).await;
     expected.insert(cid(0).to_string(), "never".to_owned());
@@ -257,8 +258,8 @@ async fn untrusted_writer_is_ignored_and_logged_once() {
     for n in 0..5 {
         put(&mut pair.go, n).await;
     }
-    // Only the trusted peer's write is applied, although it was sent later. The untrusted Go peer accepts the Rust
-    // peer's write.
+    // The Rust peer applies the trusted peer's write and ignores the untrusted peer's earlier writes. The untrusted Go
+    // peer still accepts the Rust peer's write.
     let mut expected = BTreeMap::from([put(&mut trusted, 10).await]);
     pair.wait_for_rust_pinset(&expected).await;
     expected.extend([pin(&pair.rust, 11).await]);

@@ -79,8 +79,8 @@ async fn check_connection(transport: &str, security: &str, has_secret: bool, rus
     // After a heartbeat, each peer is in the other's gossip mesh.
     let grafted = |event: &serde_json::Value| event["event"] == "graft" && event["topic"] == TOPIC;
     go.event(&format!("{what}: graft"), grafted).await;
-    // Publish repeatedly: the Go peer can graft the Rust peer before its subscription has been read, and messages
-    // published until then are dropped.
+    // Publish repeatedly: the Go peer can add the Rust peer to its gossip mesh before the Rust peer has seen the Go
+    // peer's subscription, and messages published until then are dropped.
     let publish = async {
         loop {
             rust.network.publish(TOPIC, b"from ours".to_vec());
@@ -173,11 +173,12 @@ async fn blocks_of_all_sizes_and_late_blocks_are_exchanged() {
         assert_eq!(fetched.unwrap(), block, "block of {length} bytes");
     }
 
-    // Fetch a block that the Go peer receives only after the request.
+    // Request a block that the Go peer does not have yet and receives later.
     let (late, cid) = (block(200, 300), node_cid(&block(200, 300)));
     let fetch = rust.network.fetch_block(cid, &[]);
     let serve = async {
-        // The Go peer handles requests in order, so after this fetch it has seen the want for the late block.
+        // The Go peer handles requests in order, so after this fetch it has also seen the request for the block that it
+        // lacks.
         rust.network.fetch_block(node_cid(&block(100, 1)), &[go.id]).await.unwrap();
         go.run(&format!("block {}", hex::encode(&late))).await;
     };

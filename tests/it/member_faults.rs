@@ -166,7 +166,7 @@ async fn faulty_members_affect_only_their_own_rows_within_the_timeout() {
     let ids: Vec<_> = members.iter().map(|member| member.id.to_string()).collect();
     let expected: [&[&str]; 4] = [
         &["context deadline exceeded", "the peer neither answers nor pings"],
-        // On a busy machine, a member's flood can delay its own next stream until it counts as hanging.
+        // On a busy machine, a member's endless response can delay its next response so much that it times out instead.
         &["a message of more than", "context deadline exceeded", "the peer neither answers nor pings"],
         &["msgpack"],
         &["unexpected EOF"],
@@ -221,7 +221,7 @@ async fn faulty_members_affect_only_their_own_rows_within_the_timeout() {
     }
     eprintln!("GET /health/graph: {:.1?}", graph.1);
     assert!(wrong.is_empty(), "{}\n{}", wrong.join("\n"), fixture.rust.log());
-    // The log must name each member whose row failed.
+    // The log must name each member for which the response contains an error.
     for (id, kind) in ids.iter().zip(kinds).take(expected.len()) {
         let logged = fixture.rust.logged(id);
         assert!(logged.iter().any(|line| line.contains("error in broadcast response")), "{kind}: {logged:?}");

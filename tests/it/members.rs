@@ -83,7 +83,7 @@ async fn every_member_gives_the_same_cluster_wide_response() {
 async fn frozen_or_killed_member_affects_only_its_own_row() {
     let mut two = two(&[], |_, _| {}).await;
     let pin = format!("/pins/{}?name=n&replication=1&user-allocations={}", cid(1), two.ids[1]);
-    // The pin is retried because a peer cannot be allocated to until its first metrics have arrived.
+    // Retry the pin, because a peer cannot be allocated pins until its first metrics have arrived.
     eventually("the pin is allocated to the other member", async || {
         two.peers[0].rest("POST", &pin).await.text().contains(&format!(r#""allocations":["{}"]"#, two.ids[1]))
     })

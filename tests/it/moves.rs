@@ -223,8 +223,8 @@ async fn pin_renamed_during_a_move_loses_no_replica() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rebalance_moves_pins_from_full_to_empty_peers() {
-    // With the default ping interval, no metric expires on a busy machine, and the last member joins after the most
-    // recent periodic check of the pings.
+    // Use the default ping interval, so that no metric expires on a busy machine. It also means that no periodic check
+    // of the pings runs after the last member has joined.
     let slow_pings = |config: &mut Value| config["cluster"]["monitor_ping_interval"] = "15s".into();
     let mut members = Members::init(3, |_, daemon| Peer::init_member(daemon, SECRET, slow_pings)).await;
     members.exchange_addresses();
@@ -243,8 +243,8 @@ async fn rebalance_moves_pins_from_full_to_empty_peers() {
         r#"{"CumulativeSize":1000}"#,
     )]);
     let planned = members.peers[0].rest("POST", "/peers/rebalance?dry-run=true").await.documents();
-    // The target is 20,000 bytes per peer. Each full peer gives up 9,000 bytes; its last 1,000 are within the
-    // tolerance.
+    // A perfect balance is 20,000 bytes per peer. Each of the two full peers moves 9,000 bytes; the remaining excess of
+    // 1,000 bytes is within the tolerance.
     assert_eq!(planned.len(), 18, "{planned:?}");
     assert!(planned.iter().all(|found| found["to"] == members.ids[2].as_str() && found["bytes"] == 1000));
     let few = members.peers[0].rest("POST", "/peers/rebalance?dry-run=true&max-bytes=3500").await.documents();
@@ -309,7 +309,7 @@ async fn lowering_replication_keeps_the_peers_that_have_the_content() {
         let rule = Rule::reply("/api/v0/pin/add", "500 Internal Server Error", refusal);
         members.daemons[at].set_rules(vec![rule]);
     }
-    // Only one peer gets the content, regardless of which peer the allocator would prefer for a CID.
+    // Only one peer's daemon obtains the content, regardless of which peer the allocator would prefer for each CID.
     for n in 0..12 {
         pin(&members.peers[0], n, "replication=3").await;
     }
@@ -345,7 +345,8 @@ async fn offline_peer_learns_that_its_drain_was_cancelled() {
         let options = format!("replication=1&user-allocations={}", members.ids[2]);
         pin(&members.peers[0], n, &options).await;
     }
-    // The targets never finish pinning, so moves in progress leave an extra allocation when the drain is cancelled.
+    // The destination peers never finish pinning, so each move in progress leaves an extra allocation when the drain is
+    // cancelled.
     let busy = vec![Part::Pause(Duration::from_secs(600))];
     for daemon in &members.daemons[..2] {
         daemon.set_rules(vec![Rule::new("/api/v0/pin/add", busy.clone())]);
@@ -361,7 +362,7 @@ async fn offline_peer_learns_that_its_drain_was_cancelled() {
     .await
     .unwrap();
     assert_eq!(members.peers[1].rest("DELETE", "/peers/n2/drain").await.status, 204);
-    // The peer that received the cancellation must remember it across a restart.
+    // The peer that was told to cancel the drain must remember the cancellation across a restart.
     members.peers[1].kill();
     let addr = members.peers[0].addr();
     members.peers[1].start_with(&["--bootstrap", &addr]).await;

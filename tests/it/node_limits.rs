@@ -63,7 +63,7 @@ impl Dag {
         self.node(&[number_field(1, 5), number_field(5, 0x22), number_field(6, 256)], links)
     }
 
-    /// Adds a file node that claims a size of one byte for each of its parts.
+    /// Adds a UnixFS file node that declares a size of one byte for each child, whatever the child's real size.
     fn file(&mut self, content: &[u8], size: usize, parts: &[Cid]) -> Cid {
         let mut message = vec![number_field(1, 2), bytes_field(2, content), number_field(3, size)];
         message.extend(parts.iter().map(|_| number_field(4, 1)));

@@ -110,7 +110,8 @@ async fn peer_in_maintenance_is_not_replaced() {
     assert_eq!(members.peers[0].rest("GET", "/peers/maintenance").await.documents()[0][0]["peername"], "n3");
     members.peers[3].kill();
     wait_until_missing(&members, 3).await;
-    // A peer that fails later is replaced, which shows that the peer in maintenance would have been replaced by now.
+    // Kill another peer and wait until its replica is reallocated. By then, the replicas of the peer in maintenance
+    // would have been reallocated too, if maintenance mode did not prevent it.
     members.peers[4].kill();
     eventually("the other peer is replaced", async || {
         !allocations(&members.peers[0], 1).await.contains(&members.ids[4])

@@ -137,8 +137,8 @@ async fn corrupt_database_is_reported_in_one_line() {
     let path = peer.path("raft/data.mdb");
     let mut file = std::fs::read(&path).unwrap();
     let pages = file.chunks_mut(4096).filter(|page| {
-        // Search only the rows, whose offset is in the page header. LMDB leaves stale bytes in the free space before
-        // them.
+        // Search only the part of the LMDB page that holds live records; the page header gives its offset. The free
+        // space before it can contain stale copies.
         let rows = page.get(usize::from(u16::from_ne_bytes([page[14], page[15]]))..).unwrap_or_default();
         memchr::memmem::find(rows, b"marked").is_some()
     });

@@ -108,7 +108,8 @@ async fn errors_other_than_corruption_leave_the_database_in_place() {
     let failures: [fn(&Peer, &str); 4] = [
         |peer, mode| put(peer, mode, Table::Meta, b"format", b"2"),
         |peer, mode| drop(damage(peer, mode, |file| patch_meta_pages(file, 20, &2u32.to_ne_bytes()))),
-        // A directory in place of a file also fails for root, unlike a missing permission.
+        // Replace the database file with a directory. Unlike removing permissions, this makes opening it fail for root
+        // too.
         |peer, mode| {
             fs::remove_file(peer.path(mode).join("data.mdb")).unwrap();
             fs::create_dir(peer.path(mode).join("data.mdb")).unwrap();
@@ -175,7 +176,8 @@ async fn single_peer_exports_its_pins_if_only_a_log_is_corrupt() {
     }
 }
 
-/// Zeroes the meta pages of the last member, which then recovers its pins from the first member.
+/// Corrupts the last member's database by zeroing its LMDB meta pages. That member then recovers its pins from the
+/// first member.
 async fn recover_from_others(mut members: Members, mode: &str, cleans_up: bool) {
     let first = members.peers[0].addr();
     assert_eq!(members.peers[0].rest("POST", &format!("/pins/{}", cid(1))).await.status, 200);

@@ -69,7 +69,8 @@ async fn member_missing_after_a_full_restart_is_detected_and_replaced() {
     members.start_and_wait_for_metrics(&[0, 1, 2]).await;
     wait_for_three_replicas(&members, &[0, 1, 2], 40).await;
 
-    // A late ping makes a working member look missing for a moment, so the rows are found by id.
+    // Look up the offline member by id, because a late ping can briefly put a healthy member on the list of missing
+    // peers too.
     let row_of_absent = async |at: usize| {
         let missing = members.peers[at].rest("GET", "/peers/missing").await.documents();
         missing[0].as_array().unwrap().iter().find(|row| row["id"] == members.ids[3].as_str()).cloned()

@@ -103,10 +103,11 @@ impl Load {
         }
     }
 
-    /// Sends a request to peer `n`, or to the next peer that is in rotation. Returns whether it was acknowledged.
+    /// Sends a request to peer `n` or, if that peer is being replaced, to the next one. Returns whether the request was
+    /// acknowledged.
     async fn send_to_available_peer(&self, n: usize, method: &str, cid: &str, query: &str) -> bool {
         for at in (n..n + N_PEERS).map(|n| n % N_PEERS) {
-            // While a peer is being replaced, its flag is write-locked or false.
+            // While a peer is being replaced, the flag that lets it receive requests is write-locked or false.
             let Ok(in_rotation) = self.in_rotation[at].try_read() else { continue };
             if !*in_rotation {
                 continue;
@@ -188,7 +189,7 @@ async fn wait_for_metrics(peer: &Peer, ids: &[String]) {
     }
 }
 
-/// Takes a Go peer out of rotation and starts a Rust peer in its place.
+/// Stops sending requests to a Go peer and replaces it with a Rust peer.
 async fn replace(load: &Load, peers: &mut [Peer], ids: &[String], at: usize) {
     // Taking the write lock waits for the requests in flight to this peer.
     *load.in_rotation[at].write().await = false;

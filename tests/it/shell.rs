@@ -57,8 +57,8 @@ async fn shell_queries_three_peers_and_explains_a_pin() {
         assert!(actual == expected, "{}{}", path.display(), difference(&expected, &actual));
     }
 
-    // Check the details that only Rust peers report: the metrics behind the allocation, which daemons hold the content,
-    // and the time of the next recovery.
+    // Check the details that only Rust peers report: the metrics that decided the allocation, which daemons hold the
+    // content, and when a failed pin is next retried.
     let cid = parse_cid("QmbrCtydGyPeHiLURSPMqrvE5mCgMCwFYq3UD4XLCeAYw6").unwrap();
     let why = client.why(cid).await.unwrap();
     let choice = why.choice.unwrap();

@@ -108,7 +108,8 @@ fn cooked() -> &'static [u64] {
     static COOKED: OnceLock<Vec<u64>> = OnceLock::new();
     COOKED.get_or_init(|| {
         const N_DRAWS: u64 = 7_800_000_000_000;
-        // This maps a draw's number to its index in the state. The seed supplies the draws before the first.
+        // Maps the sequence number of a generated value to its index in the generator's state. The initial state holds
+        // the values that precede the first generated one.
         let place = |draw: u64| (SHORT as u64 - 1 + N_DRAWS * N_WORDS as u64 - draw) as usize % N_WORDS;
         let words = expand_seed(1, 20, 10);
         let mut draws: Vec<u64> = (0..N_WORDS as u64).map(|n| words[place(n)]).collect();

@@ -27,8 +27,8 @@ impl Chance {
 
 /// Runs a simulation once for each seed in `0..n`, in parallel on all cores.
 ///
-/// With `name` in place of `NAME`, the environment variable `NAME_HISTORIES` overrides `n`, and `NAME_SEED` runs only
-/// that seed.
+/// Two environment variables, prefixed with `name`, control the run: `NAME_HISTORIES` overrides `n`, and `NAME_SEED`
+/// selects a single seed.
 pub fn histories(name: &str, n: u64, run: impl Fn(u64) + Sync) {
     let number = |what: &str| {
         let variable = format!("{name}_{what}");

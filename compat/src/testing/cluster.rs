@@ -45,7 +45,7 @@ pub struct FakeCluster {
 #[derive(Default)]
 struct State {
     pins: BTreeMap<Cid, Pin>,
-    /// Statuses set by the test, which override those derived from the pinset.
+    /// Pin statuses set by the test. They override the statuses that the fake derives from its pinset.
     status_overrides: BTreeMap<Cid, GlobalPinInfo>,
     paths: HashMap<String, Cid>,
     metrics: Vec<Metric>,
@@ -56,7 +56,7 @@ struct State {
     members: Vec<Id>,
     summary: Option<Summary>,
     orphans: Vec<Orphan>,
-    /// Results of `why` set by the test, which override those derived from other API calls.
+    /// Responses to `why` (the diagnosis of one CID) set by the test. They override the default diagnosis.
     why_overrides: BTreeMap<Cid, Why>,
     drains: Vec<Drain>,
     /// Pin moves that `rebalance` returns.
@@ -239,7 +239,7 @@ impl Default for FakeCluster {
     }
 }
 
-/// Normalises a pin in the same way as a round trip through a real pinset.
+/// Normalises a pin's fields as if the pin had been stored in a real pinset and read back.
 fn normalize(pin: &Pin) -> Pin {
     let never = pin.options.expire_at.is_zero();
     let options = PinOptions {

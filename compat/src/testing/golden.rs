@@ -11,7 +11,7 @@
 //! comparison of responses includes their framing, chunk boundaries and trailers.
 //!
 //! Steps keep their number from the recorded scenario, and `compat/DEVIATIONS.md` cites these numbers. Running with
-//! `BLESS=1` updates the expected Rust response, but only in steps that have a `ruling`.
+//! `BLESS=1` updates the expected Rust response, but only in steps that have a `ruling` (a reason for deviating).
 
 pub mod compare;
 mod ports;
@@ -335,8 +335,8 @@ impl Answer {
         }
     }
 
-    /// Prepares the response for storage by removing redundant data and uncompared headers, and by hashing a large
-    /// body.
+    /// Prepares the response for storage in a fixture: removes redundant data and the headers that are never compared,
+    /// and replaces a large body with its hash.
     fn compact(&mut self) {
         self.body = std::mem::take(&mut self.body).kept();
         if let Data::Digest { .. } = self.body {

@@ -192,7 +192,7 @@ pub struct FakeKubo {
 #[derive(Debug)]
 struct Shared {
     stop: CancellationToken,
-    /// This lock is never held across an await.
+    /// The fake daemon's mutable state. The lock is never held across an await.
     state: Mutex<State>,
     n_seen: watch::Sender<usize>,
 }
@@ -254,7 +254,8 @@ impl FakeKubo {
         self.state().rules = rules;
     }
 
-    /// Replaces the rules taken from a recording, which have priority over those of [`Self::set_rules`].
+    /// Replaces the scripted responses that come from a recording. They have priority over the rules of
+    /// [`Self::set_rules`].
     pub fn set_recorded_rules(&self, rules: Vec<Rule>) {
         self.state().recorded = rules;
     }
@@ -480,7 +481,7 @@ mod tests {
 
     use super::*;
 
-    /// Patterns of recorded requests that cannot be compared, because the fake does not know the links in a DAG.
+    /// Substrings that identify recorded requests which the fake cannot reproduce, because it does not track DAG links.
     const NEEDS_A_DAG: &[&str] =
         &["type=indirect", "arg=QmbSb6EFBiVTGUppGuvZhxSfTSuAcXGMZhWaMmv1CtU4qE ", "max-depth"];
 

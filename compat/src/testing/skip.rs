@@ -43,7 +43,7 @@ fn record_skip(why: &str) -> io::Result<()> {
     OpenOptions::new().create(true).append(true).open(path)?.write_all(line.as_bytes())
 }
 
-/// Returns the directory of the skip records, which is a sibling of the directory that holds the test executables.
+/// Returns the directory in which skipped tests are recorded. It is next to the directory of the test executables.
 fn records_dir(program: &Path) -> PathBuf {
     program.parent().unwrap_or(program).with_file_name("skipped")
 }

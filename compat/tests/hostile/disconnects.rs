@@ -27,8 +27,8 @@ async fn truncated_request_pins_nothing() {
             format!("POST /pins HTTP/1.1\r\nHost: x\r\nContent-Length: 58\r\n\r\n{{\"cid\":\"{CID}\"}}"),
         ),
     ] {
-        // The request is cut only at points where it is still incomplete. A route without a body needs only its
-        // headers, and the fake cluster pins an uploaded file as soon as the boundary after it arrives.
+        // Cut the request only at offsets where it cannot take effect yet. A request without a body takes effect after
+        // its headers, and an upload as soon as the multipart boundary after the file arrives.
         let end = ["\r\n\r\nhello", "\r\n--b--"].iter().find_map(|end| request.find(end));
         let end = end.unwrap_or(request.len() - 1);
         for at in (0..end).step_by(7).chain([end]) {

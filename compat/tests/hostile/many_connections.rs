@@ -93,7 +93,8 @@ async fn subscribers_and_stalled_readers_are_evicted() {
     }
 }
 
-/// Set `CROWD=8000` for a larger test. The limit on open files must be at least twice that number.
+/// Set `CROWD=8000` to test with 8000 idle connections instead of 300. The limit on open files must be at least twice
+/// the number of connections.
 #[tokio::test]
 async fn idle_connections_block_no_client() {
     check_idle_connections(std::env::var("CROWD").ok().and_then(|n| n.parse().ok()).unwrap_or(300)).await;

@@ -78,7 +78,7 @@ async fn slow_body_hits_the_read_timeout_and_pins_nothing() {
 #[tokio::test]
 async fn unread_listings_apply_backpressure_and_block_no_client() {
     const N_CLIENTS: usize = 100;
-    /// Upper bound on the 1 KB rows that hyper's and the kernel's buffers can hold for one client.
+    /// Maximum number of 1 KB response rows that hyper and the kernel can buffer for one client.
     const MAX_ROWS: usize = 16 << 10;
     let (made, alive) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
     struct Alive(Arc<AtomicUsize>);

@@ -2,7 +2,7 @@
 
 use crate::support::*;
 
-/// The request that follows each ambiguous one. No server may execute it.
+/// The smuggled request that is appended to each request with ambiguous framing. No server may execute it.
 const HIDDEN: &str = "POST /api/v0/hidden HTTP/1.1\r\nHost: x\r\n\r\n";
 
 /// Headers whose body framing is contradictory, or that different HTTP parsers could interpret differently.

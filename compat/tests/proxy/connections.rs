@@ -223,7 +223,8 @@ async fn client_disconnect_cancels_the_daemon_request() {
     let mut client = TcpStream::connect(server.addr).await.unwrap();
     client.write_all(b"POST /api/v0/pubsub/sub HTTP/1.1\r\nHost: x\r\n\r\n").await.unwrap();
     within("a request", arrived.recv()).await.unwrap();
-    // The client resets the connection like a killed process. After a half-close, the proxy would wait longer.
+    // The client resets the connection, as a killed process would. After a mere half-close, the proxy would take longer
+    // to cancel the request.
     client.set_zero_linger().unwrap();
     drop(client);
     within("the connection to close", closed.recv()).await.unwrap();

@@ -119,8 +119,8 @@ async fn chunks_are_streamed_until_the_client_disconnects() {
         seen.extend_from_slice(&piece[..n]);
     }
     drop(client);
-    // The handler owns one sender and each open response owns another, so a count of one means the response was
-    // dropped.
+    // The fake daemon's handler holds one sender of this channel, and each open response holds another. A sender count
+    // of one therefore means that the response was dropped.
     let gone = async {
         while left.sender_strong_count() > 1 {
             tokio::task::yield_now().await;

@@ -322,7 +322,7 @@ async fn pin_update_replaces_the_old_pin() {
 async fn options_are_parsed_like_kubo() {
     let (server, kubo) = with_kubo().await;
     let both = [ALPHA, BRAVO];
-    // Every spelling of `false` keeps the old pin, and an invalid value leaves the pinset unchanged.
+    // Every spelling of `unpin=false` keeps the old pin, and an invalid value leaves the pinset unchanged.
     for (unpin, status, kept) in [
         ("&unpin=False", 200, 2),
         ("&unpin=FALSE", 200, 2),

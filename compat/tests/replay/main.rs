@@ -99,7 +99,7 @@ fn configuration(recording: &Recording, daemon: &str) -> Config {
     Config::parse(&document.to_string(), dir, &Env::default()).unwrap()
 }
 
-/// Extracts one metric of each name from the recorded responses, for seeding the fake cluster.
+/// Extracts one metric per metric name from the recorded responses, so that the fake cluster can report them.
 fn metrics(recording: &Recording) -> Vec<Metric> {
     let steps = recording.steps.iter().filter(|step| step.target.starts_with("/monitor/metrics/"));
     let listed = steps.filter_map(|step| serde_json::from_str::<Vec<Metric>>(step.answer.body.text()).ok());

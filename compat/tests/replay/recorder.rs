@@ -1,4 +1,5 @@
-//! Tests of the recorder: a new recording replays against the same server and detects a server that differs.
+//! Tests of the fixture recorder: a new recording must match the server that it was taken from, and must fail against a
+//! server that responds differently.
 
 use std::fs;
 

@@ -74,26 +74,27 @@ pub struct Level {
     commands: Vec<(String, String)>,
     /// For each flag: its name with dashes, its description, and whether it takes a value.
     flags: Vec<(String, String, bool)>,
-    /// A shell command that prints further candidates, one per line. If it is set, any word descends one level.
+    /// A shell command that prints user-defined names as further candidates, one per line. If it is set, any typed word
+    /// is treated as such a name and leads to the next command level.
     lister: Option<String>,
     /// Whether the script asks the program for flag values and arguments. Otherwise it offers file names.
     has_values: bool,
 }
 
-/// Returns the completion levels of a program that supports `completion values`.
+/// Returns the completion candidates for each command level of a program that supports `completion values`.
 pub fn levels_with_values(app: &App) -> Vec<Level> {
     levels(app).into_iter().map(|level| Level { has_values: true, ..level }).collect()
 }
 
-/// Returns the completion levels of a program.
+/// Returns the completion candidates for each level of a program's command hierarchy.
 pub fn levels(app: &App) -> Vec<Level> {
     let mut levels = Vec::new();
     walk("", &app.commands, &app.flags, &mut levels);
     levels
 }
 
-/// Returns the completion levels of a program whose first argument is a user-defined name. The shell command `lister`
-/// prints the existing names, and `named` declares the commands that follow a name.
+/// Returns the completion candidates for each command level of a program whose first argument is a user-defined name.
+/// The shell command `lister` prints the existing names, and `named` declares the commands that follow a name.
 pub fn levels_of_named(app: &App, named: &App, lister: &str) -> Vec<Level> {
     let mut levels = levels(app);
     if let Some(first) = levels.first_mut() {

@@ -129,7 +129,7 @@ pub fn apply_env(
     Ok(())
 }
 
-/// Identifies a help page by the path of its command.
+/// Identifies a help page by the names of its command and subcommands.
 enum Page<'a> {
     App,
     Group(&'a [&'a Command]),
@@ -203,7 +203,8 @@ impl App {
         }
     }
 
-    /// Handles `help` and `help COMMAND`. The latter renders a group in the layout of a single command.
+    /// Handles `help` and `help COMMAND`. If `COMMAND` is a command group, its page uses the layout of a single
+    /// command.
     fn help_on<'a>(
         &self,
         path: &[&'a Command],
@@ -342,7 +343,7 @@ mod tests {
         assert_eq!(run("add -rmin -1").flags.int("rmin"), -1);
     }
 
-    /// The expected values are those that `ipfs-cluster-service` 1.1.6 parses.
+    /// The expected numbers are what the Go `ipfs-cluster-service` 1.1.6 parses from the same flag values.
     #[test]
     fn integers_may_have_a_prefix_and_underscores_between_digits() {
         for (text, number) in [("1_0", 10), ("0x_1f", 31), ("017", 15), ("0b11", 3), ("+5", 5)] {

@@ -111,7 +111,8 @@ impl Values {
         self.values.insert(name, FlagValue { value: Value::Bool(value), is_set: true });
     }
 
-    /// Parses `text` and stores it as the value of `flag`. Error messages call the flag `typed`.
+    /// Parses `text` and stores it as the value of `flag`. `typed` is the flag's name as the user wrote it, for error
+    /// messages.
     pub fn set(&mut self, flag: &Flag, typed: &str, text: &str) -> Result<(), String> {
         let invalid = |reason: &str| format!("invalid value {text:?} for flag -{typed}: {reason}");
         let value = match flag.kind {

@@ -25,7 +25,8 @@ const MIN_TEXT_WIDTH: usize = 8;
 #[derive(Default)]
 pub(crate) struct Table {
     columns: &'static [&'static str],
-    /// Rows buffered until the column widths are known. `None` marks a shared cell that is not repeated.
+    /// Rows buffered until the column widths are known. `None` marks a cell that is left blank because it repeats the
+    /// cell above.
     buffered: Vec<Vec<Option<Cell>>>,
     widths: Vec<usize>,
 }

@@ -45,7 +45,7 @@ pub(crate) enum Tone {
 }
 
 impl Tone {
-    /// Returns the tone for a tracker status.
+    /// Returns the colour in which a pin status is displayed.
     pub(crate) fn of(status: TrackerStatus) -> Self {
         let is = |other: TrackerStatus| status.0 & other.0 != 0;
         match () {
@@ -57,7 +57,7 @@ impl Tone {
         }
     }
 
-    /// Returns `text` in the colour of this tone, or unchanged if `colour` is `false`.
+    /// Returns `text` wrapped in this colour's escape codes, or unchanged if `colour` is `false`.
     pub(crate) fn paint(self, text: &str, colour: bool) -> String {
         let colour = match self {
             _ if !colour => return text.to_owned(),
@@ -187,7 +187,7 @@ impl View {
         }
     }
 
-    /// Returns the tone of a cell. Only statuses are coloured.
+    /// Returns the colour of a table cell. Only pin statuses are coloured.
     pub(crate) fn tone(cell: &Cell) -> Tone {
         match cell {
             Cell::State(status) => Tone::of(*status),

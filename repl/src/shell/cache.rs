@@ -50,7 +50,7 @@ pub(crate) struct Cache {
     state: Arc<Mutex<RefreshState>>,
 }
 
-/// The start time of the latest refresh of each kind, and the running refresh tasks.
+/// When the cached peer names and the cached pins last started to refresh, and the running refresh tasks.
 #[derive(Default)]
 struct RefreshState {
     names_at: Option<Instant>,
@@ -119,7 +119,7 @@ fn is_due(at: &mut Option<Instant>, age: Duration) -> bool {
 }
 
 impl CacheSnapshot {
-    /// Fetches the peer names and pins once, keeping whatever arrives within `limit`.
+    /// Fetches the peer names and pins once, keeping whatever arrives before the timeout `limit`.
     pub(crate) async fn within(client: &RestClient, limit: Duration) -> Self {
         let snapshot = Arc::new(watch::channel(Self::default()).0);
         let names = tokio::time::timeout(limit, fetch_names(client.clone(), Arc::clone(&snapshot)));

@@ -77,7 +77,8 @@ pub(crate) fn app() -> App {
     }
 }
 
-/// Makes a command and its subcommands visible. Only ctl hides the commands that the Go implementation lacks.
+/// Makes a command and its subcommands visible in help. ctl hides the commands that the Go implementation lacks, but
+/// the shell shows them.
 fn unhide(command: &mut Command) {
     command.hidden = false;
     command.commands.iter_mut().for_each(unhide);

@@ -97,7 +97,8 @@ pub(crate) fn complete(line: &str, context: &Context<'_>) -> Completions {
     completions
 }
 
-/// Offers the names that begin with the last word. They are inserted quoted, because peers choose their own names.
+/// Offers the names that begin with the word being typed. Names are quoted on insertion, because a peer can choose a
+/// name with special characters.
 fn offer<'a>(completions: &mut Completions, last: &str, names: impl Iterator<Item = &'a str>) {
     let start = unquote(last);
     let matching = names.filter(|name| name.starts_with(&start)).take(MAX_SHOWN);

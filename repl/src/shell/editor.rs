@@ -34,7 +34,7 @@ pub(crate) struct CompletionState {
 /// The rustyline helper that provides completion, hints and multi-line input.
 struct ShellHelper {
     app: crate::cli::table::App,
-    /// Shared with [`Line`], and locked only to copy or replace the value.
+    /// The data for tab completion, shared with [`Line`]. The lock is held only to copy or replace the value.
     completion_state: Arc<Mutex<CompletionState>>,
     colour: bool,
 }
@@ -212,7 +212,8 @@ const SECRET_DIGITS: usize = 64;
 /// Returns whether a line may contain a secret. The heuristic prefers false positives to false negatives.
 pub(crate) fn has_secret(line: &str) -> bool {
     let lower = line.to_lowercase();
-    // A password may contain any character, so a colon anywhere before an `@` counts, except that of a scheme.
+    // A password may contain any character, so any colon before an `@` is taken for `user:password@`, except the colon
+    // in `://`.
     let has_password =
         line.rsplit_once('@').is_some_and(|(before, _)| before.replace("://", "").contains(':'));
     // An API key can also appear as the user name of a URL, without a password.

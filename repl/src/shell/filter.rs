@@ -172,7 +172,7 @@ impl Filter {
         found
     }
 
-    /// Returns a status filter that every matching pin satisfies. `UNDEFINED` means that any status can match.
+    /// Returns the set of statuses that a pin can have if it matches the expression. `UNDEFINED` means any status.
     pub(crate) fn statuses(&self) -> TrackerStatus {
         fn walk(node: &Node) -> Option<TrackerStatus> {
             match node {

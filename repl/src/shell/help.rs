@@ -38,7 +38,8 @@ fn row(group: &str, command: &Command) -> (String, String) {
     (name.trim().to_owned(), command.usage.to_owned())
 }
 
-/// The one ctl command that the overview lists with its summary, because most troubleshooting starts with it.
+/// The only ctl command whose summary appears in the help overview, because most troubleshooting starts with this
+/// command.
 const FEATURED_COMMAND: &str = "why";
 
 /// Renders the command overview, which fits 80 columns by 24 lines. Commands of ctl and session commands are listed by

@@ -39,7 +39,7 @@ impl Host {
         Self { name, address, client, cache: Cache::new(), is_reachable: true }
     }
 
-    /// Records from the result of a request whether the peer is reachable, and converts the error.
+    /// Updates whether the peer is reachable, based on a request's result. Converts an API error to a shell error.
     pub(crate) fn track<T>(&mut self, result: client::Result<T>) -> Result<T, CommandError> {
         self.is_reachable = !matches!(&result, Err(error) if error.code == 0);
         Ok(result?)

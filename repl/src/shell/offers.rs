@@ -132,7 +132,8 @@ mod tests {
     const PEER: &str = "12D3KooWFyjPo1BnEk1AFvPoiD2CF1ruwnmAsjr7itumrmhFJgSt";
     const CID: &str = "QmZULkCELmmk5XNfCgTnCyFgAVxBRBXyDHGGMVoLFLiXEN";
 
-    /// Returns the completions for a line, and the global flags with which the peer was queried, if it was.
+    /// Returns the completions for a line. If completing queried a peer, also returns the global flags used for that
+    /// query.
     fn offered(line: &str) -> (String, Option<Vec<OsString>>) {
         let requested = RefCell::new(None);
         let snapshot = |globals| {

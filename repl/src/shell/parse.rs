@@ -59,7 +59,8 @@ pub(crate) struct Statement {
     pub(crate) program: Option<String>,
     /// The file to which the output is redirected.
     pub(crate) redirect: Option<Redirect>,
-    /// The statement's byte range in the input. The range is parsed again just before it runs, to expand variables.
+    /// The statement's byte range in the input. This text is parsed again just before the statement runs, so that
+    /// variables expand to their current values.
     pub(crate) span: Range<usize>,
 }
 
@@ -220,7 +221,7 @@ pub(crate) fn statements(
 struct Lexer<'a> {
     rest: &'a str,
     variable: &'a dyn Fn(&str) -> Option<String>,
-    /// Whether the next word starts a command, in which position `!` introduces an external program.
+    /// Whether the next word is the first of a command. Only there does `!` introduce an external program.
     starts_command: bool,
     /// The previous word, which determines whether `>` is a comparison or a redirection.
     last: Option<Word>,

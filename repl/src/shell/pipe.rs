@@ -26,10 +26,10 @@ use crate::shell::script::cause;
 /// Maximum number of items that `sort`, `tail` and `each` buffer. An item takes about 500 bytes.
 const MAX_BUFFERED: usize = 100_000;
 
-/// Amount of buffered text that triggers a write.
+/// Number of buffered bytes at which the output is flushed.
 const CHUNK_BYTES: usize = 16 * 1024;
 
-/// Time since the last write after which a new item triggers a write.
+/// If an item arrives this long after the last flush, the output is flushed at once.
 const FLUSH_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Size limit for a compiled regular expression.
@@ -219,7 +219,8 @@ impl Pipe {
         is_open
     }
 
-    /// Returns whether the pipeline has stages. If so, a report must not be coloured or wrapped.
+    /// Returns whether the pipeline has stages such as `sort` or `head`. If so, preformatted text must not be coloured
+    /// or wrapped.
     pub(crate) fn has_stages(&self) -> bool {
         !self.stages.is_empty()
     }
@@ -500,7 +501,8 @@ fn item_matches(answer: &Answer, expression: &Regex, view: &View) -> bool {
 
 fn key(answer: &Answer, field: &str) -> Option<Cell> {
     let rows = answer.rows.as_ref()?;
-    // Accept the names that `where` expressions use for these two columns.
+    // Accept `created` and `status`, the field names of `where` expressions, as aliases for the columns `added` and
+    // `state`.
     let field = match field.to_ascii_lowercase().as_str() {
         "created" => "added".to_owned(),
         "status" => "state".to_owned(),

@@ -32,14 +32,15 @@ async fn only_pages_of_the_same_or_an_allowed_origin_can_write() {
         api["restapi"]["allowed_hosts"] = json!(["cluster.test"]);
         api["ipfsproxy"]["listen_multiaddress"] = tcp(proxy).into();
         api["ipfsproxy"]["cors_allowed_origins"] = json!([app]);
-        // Without the CORS keys, the defaults of Go's library would allow POST from every origin.
+        // Omit the CORS settings of the Pinning Service API. With the defaults of Go's CORS library, this would allow
+        // POST from every origin.
         api["pinsvcapi"] = json!({ "http_listen_multiaddress": tcp(pinsvc) });
     });
     start(&mut peer).await;
     let by_rest = |host: &str, n| format!("http://{host}:{rest}/pins/{}", cid(n));
     let by_proxy = |n| format!("http://127.0.0.1:{proxy}/api/v0/pin/add?arg={}", cid(n));
 
-    // The origins are another site, and another port on the same host.
+    // Send cross-origin requests from another site, and from another port on the same host.
     for origin in [format!("http://other.test:{pinsvc}"), format!("http://127.0.0.1:{pinsvc}")] {
         visit(&mut browser, &origin);
         assert_eq!(post(&mut browser, &by_rest("127.0.0.1", 1), "no-cors", ""), 0);

@@ -73,7 +73,7 @@ async fn untrusted_member_cannot_issue_tokens_and_follower_grants_only_reads() {
     wait_for_status(untrusted, &admin, 200).await;
     let revocation = call(untrusted, "rest", "DELETE /tokens/admin", ADMIN).await.text();
     assert!(revocation.contains("no other peer has stored this change"), "{revocation}");
-    // Once the untrusted peer knows a later token, another token exchange has taken place.
+    // Wait until the untrusted peer accepts a newer token, which proves that the peers have exchanged tokens again.
     wait_for_status(untrusted, &bearer(trusted, "name=later&scope=read").await, 200).await;
     assert_eq!(call(trusted, "rest", "GET /version", &forged).await.status, 401);
     assert_eq!(call(trusted, "rest", "GET /tokens", &admin).await.status, 200);

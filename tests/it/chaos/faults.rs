@@ -1,4 +1,4 @@
-//! The faults and the operator's commands of the chaos test.
+//! Injects the faults of the chaos test, and issues operator commands such as drain and rebalance.
 
 use std::time::Duration;
 
@@ -10,10 +10,10 @@ use tokio::time::{Instant, sleep};
 use super::machines::{Endpoint, Machines, connect_daemons, succeeded};
 use super::oracle::Ledger;
 
-/// The cluster secret of the smaller side of a partition.
+/// A second cluster secret. Restarting some peers with it simulates a network partition.
 const OTHER_SECRET: &str = "00112233445566778899aabbccddeeff00112233445566778899aabbccddeeff";
 
-/// Applies one fault after the other. A drain or a rebalance overlaps with the faults that follow it.
+/// Injects one fault at a time. Drains and rebalances keep running in the background during later faults.
 pub(super) struct Faults<'a> {
     machines: &'a mut Machines,
     endpoints: &'a [Endpoint],
@@ -31,7 +31,7 @@ impl<'a> Faults<'a> {
         Self { machines, endpoints, ledger, chance }
     }
 
-    /// Runs until `end`, or until the oracle finds a loss.
+    /// Injects faults until `end`. Returns an error as soon as acknowledged content is lost.
     pub(super) async fn run(mut self, end: Instant) -> Result<(), String> {
         while Instant::now() < end {
             self.pause(1000, 3000).await;
@@ -48,7 +48,8 @@ impl<'a> Faults<'a> {
             }
             self.machines.restart_stopped_peers();
             self.pause(1500, 2500).await;
-            // The daemons find each other only after the peers have had time to act on what they find.
+            // Reconnect the IPFS daemons only now, so that the peers first have to act while content cannot be
+            // transferred.
             connect_daemons(self.endpoints).await;
             self.ledger.check_nothing_is_lost(self.endpoints).await?;
         }
@@ -60,7 +61,7 @@ impl<'a> Faults<'a> {
         sleep(Duration::from_millis(millis as u64)).await;
     }
 
-    /// One or two machines.
+    /// Picks one or two random machines for the next fault.
     fn victims(&mut self) -> Vec<usize> {
         let mut victims: Vec<usize> = (0..2).map(|_| self.chance.below(self.endpoints.len())).collect();
         victims.dedup();
@@ -72,7 +73,7 @@ impl<'a> Faults<'a> {
         n_faults.set(n_faults.get() + 1);
     }
 
-    /// Undrains every peer, then perhaps drains one or rebalances.
+    /// Cancels all drains, then randomly drains one peer, starts a rebalance or does nothing.
     async fn command(&mut self) {
         let [via, peer] = [(); 2].map(|()| &self.endpoints[self.chance.below(self.endpoints.len())]);
         for other in self.endpoints {
@@ -111,8 +112,8 @@ impl<'a> Faults<'a> {
         }
     }
 
-    /// Runs the victims with another cluster secret for a while. Both sides keep serving clients, and neither can reach
-    /// the other. This needs no privileges, unlike a firewall.
+    /// Simulates a network partition by running the given peers with another cluster secret for a while. Both sides
+    /// keep serving clients, but cannot reach each other. Unlike a firewall, this needs no privileges.
     async fn partition(&mut self, victims: &[usize]) {
         self.restart_with(victims, OTHER_SECRET);
         self.pause(5000, 10_000).await;

@@ -1,4 +1,4 @@
-//! The processes of the chaos test, and the ways to reach them.
+//! The peer and IPFS daemon processes of the chaos test, and HTTP clients for their APIs.
 
 use std::cell::Cell;
 use std::path::PathBuf;
@@ -10,31 +10,31 @@ use test_support::kubo::Kubo;
 use test_support::{Members, Peer, SECRET, eventually, free_port};
 use tokio::sync::Mutex;
 
-/// How long a request may take. One that takes longer has an unknown outcome.
+/// Timeout of a request. A request that times out may or may not have taken effect.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The peers and their daemons.
+/// The cluster peers under test and their IPFS daemons.
 pub(super) struct Machines {
     pub(super) members: Members,
-    /// Empty if the peers have embedded nodes.
+    /// The Kubo daemon of each peer. Empty if the peers use embedded IPFS nodes.
     pub(super) kubos: Vec<Kubo>,
     pub(super) kubo_program: Option<PathBuf>,
 }
 
-/// The APIs of one machine.
+/// HTTP clients for the APIs of one peer and of its IPFS daemon.
 pub(super) struct Endpoint {
     pub(super) id: String,
     rest: Client,
     proxy: Client,
     pinsvc: Client,
     daemon: (Client, String),
-    /// Held while the daemon collects garbage, and by a client whose blocks are not pinned yet.
+    /// Held during garbage collection on the daemon. A client also holds it to protect blocks that are not pinned yet.
     pub(super) gc_lock: Mutex<()>,
-    /// Counts the times that the peer or its daemon was stopped or frozen.
+    /// Counter that increases whenever the peer or its daemon is killed, frozen or resumed.
     pub(super) n_faults: Cell<u64>,
 }
 
-/// The body of a successful response.
+/// Sends a request and returns the response body, or `None` if the request failed or timed out.
 pub(super) async fn succeeded(request: RequestBuilder) -> Option<String> {
     let response = request.timeout(REQUEST_TIMEOUT).send().await.ok()?;
     if !response.status().is_success() {
@@ -49,7 +49,7 @@ pub(super) async fn succeeded(request: RequestBuilder) -> Option<String> {
     (!has_failed).then(|| String::from_utf8_lossy(&body.to_bytes()).into_owned())
 }
 
-/// The JSON documents in a body.
+/// Parses a response body as a sequence of JSON documents.
 pub(super) fn documents(body: &str) -> Vec<Value> {
     serde_json::Deserializer::from_str(body).into_iter().map_while(Result::ok).collect()
 }
@@ -126,7 +126,7 @@ impl Machines {
         (machines, endpoints)
     }
 
-    /// Gives a peer its daemon.
+    /// Sets up the IPFS daemon of peer `n`, either Kubo or the embedded node, and returns clients for both.
     async fn set_up(&mut self, n: usize, is_raft: bool) -> Endpoint {
         let peer = &self.members.peers[n];
         let api = format!("/ip4/127.0.0.1/tcp/{}", free_port());
@@ -166,7 +166,8 @@ impl Machines {
         }
     }
 
-    /// Does what a supervisor does. A Raft peer exits if it finds no leader.
+    /// Restarts every peer that has exited, as a process supervisor would. A Raft peer exits by itself if it finds no
+    /// leader.
     pub(super) fn restart_stopped_peers(&mut self) {
         for peer in &mut self.members.peers {
             if !peer.is_running() {
@@ -176,7 +177,8 @@ impl Machines {
         }
     }
 
-    /// The last lines of each log that mention the first word of a violation, which is a CID.
+    /// Returns the last 30 lines of each peer's log that mention the CID with which the failure message `violation`
+    /// starts.
     pub(super) fn logs_about(&self, violation: &str) -> String {
         let subject = violation.split(' ').next().unwrap_or_default();
         let logs = self.members.peers.iter().enumerate().map(|(n, peer)| {
@@ -187,7 +189,7 @@ impl Machines {
     }
 }
 
-/// Connects the daemons that run, as a DHT would.
+/// Connects all running IPFS daemons to each other, because the test has no DHT for discovery.
 pub(super) async fn connect_daemons(endpoints: &[Endpoint]) {
     for (n, endpoint) in endpoints.iter().enumerate() {
         let id = documents(&succeeded(endpoint.daemon("id")).await.unwrap_or_default());

@@ -1,4 +1,5 @@
-//! What was acknowledged in the chaos test, and whether the daemons' blocks agree with it.
+//! The chaos test's oracle: records acknowledged pins and unpins, and checks them against the blocks on the IPFS
+//! daemons.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,10 +13,11 @@ use super::machines::{Endpoint, Machines, connect_daemons, documents, succeeded}
 /// How long the cluster may take to converge after the last fault, on a busy machine.
 const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(240);
 
-/// Searches for content before it counts as lost. The daemons are asked in turn, so one search can miss content that moves.
+/// Number of times that all daemons are searched before content counts as lost. The daemons are queried one after
+/// another, so a single search can miss content that is moving between them.
 const N_SEARCHES: usize = 3;
 
-/// What must become of some content.
+/// The expected final state of a CID.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Fate {
     Pinned,
@@ -27,12 +29,12 @@ pub(super) enum Fate {
 #[derive(Debug, Clone)]
 struct Entry {
     fate: Fate,
-    /// Under CRDT, pinning again wins over an unpin on a peer that has not seen it.
+    /// Whether the CID was pinned again. In CRDT mode, such a pin wins over a concurrent unpin on another peer.
     was_repinned: bool,
     history: Vec<String>,
 }
 
-/// All acknowledged content, by CID. Violations begin with the CID.
+/// The expected state and request history of every CID whose pin the cluster has acknowledged.
 #[derive(Default)]
 pub(super) struct Ledger(RefCell<BTreeMap<String, Entry>>);
 
@@ -70,8 +72,8 @@ impl Ledger {
         format!("{cid} {what}; history: {:#?}", self.0.borrow().get(cid).map(|entry| &entry.history))
     }
 
-    /// Safety: pinned content is complete on some daemon. No content is ever uploaded twice, so whatever was lost at any
-    /// moment stays lost, and a check while all daemons run finds it.
+    /// Checks safety: for every pinned CID, at least one daemon has all blocks. No content is uploaded twice, so a loss
+    /// is permanent and any later check detects it. The check is skipped while a daemon is down.
     pub(super) async fn check_nothing_is_lost(&self, endpoints: &[Endpoint]) -> Result<(), String> {
         let mut unseen = self.with(Fate::Pinned);
         for endpoint in endpoints.iter().cycle().take(endpoints.len() * N_SEARCHES) {
@@ -92,7 +94,8 @@ impl Ledger {
         unseen.first().map_or(Ok(()), |cid| Err(self.violation(cid, &what)))
     }
 
-    /// Liveness: without faults, every pin gets exactly its replicas and nothing unpinned remains.
+    /// Checks liveness: once the faults stop, every pin must reach its replication factor and all unpinned content must
+    /// disappear.
     pub(super) async fn wait_for_convergence(
         &self,
         machines: &mut Machines,
@@ -141,7 +144,8 @@ impl Ledger {
                     ));
                 }
             }
-            // The temporary pin of an upload that a kill has interrupted may keep blocks for ten minutes.
+            // If a peer was killed during an upload, the upload's temporary pin can protect blocks from garbage
+            // collection for ten minutes.
             let has_temporary_pins = daemon_pins
                 .iter()
                 .any(|cid| !pinset.contains_key(cid) && !self.0.borrow().contains_key(*cid));

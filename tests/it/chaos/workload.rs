@@ -18,7 +18,7 @@ pub(super) struct Workload<'a> {
     endpoints: &'a [Endpoint],
     ledger: &'a Ledger,
     chance: Chance,
-    /// Its pins that it has not tried to unpin. No other client touches them.
+    /// The CIDs that this client has pinned and not yet tried to unpin. No other client modifies these pins.
     pins: Vec<String>,
 }
 
@@ -59,7 +59,7 @@ impl<'a> Workload<'a> {
         format!("replication-min={min}&replication-max={max}")
     }
 
-    /// Uploads a file. Returns a field of the last document, if the request succeeded.
+    /// Uploads a file. On success, returns the field at JSON pointer `pointer` in the response's last JSON document.
     async fn upload(request: RequestBuilder, content: &[u8], pointer: &str) -> Option<String> {
         let body = succeeded(with_file(request, content)).await?;
         Some(documents(&body).last()?.pointer(pointer)?.as_str()?.to_owned())
@@ -91,8 +91,8 @@ impl<'a> Workload<'a> {
         }
     }
 
-    /// Pins a file that only the contacted daemon has. Until the pin is acknowledged, the file is not the cluster's to
-    /// protect, so garbage collection waits.
+    /// Adds a file directly to one IPFS daemon, then pins it through the cluster. Garbage collection on that daemon is
+    /// blocked meanwhile, because the cluster only has to protect the file once it has acknowledged the pin.
     async fn pin_local_content(&mut self, via: &Endpoint) -> Option<String> {
         let (content, factors) = (self.content(), self.factors());
         let _no_gc = via.gc_lock.lock().await;
@@ -104,7 +104,8 @@ impl<'a> Workload<'a> {
             _ => via.pinsvc("POST", "/pins").body(json!({ "cid": cid }).to_string()),
         };
         succeeded(request).await?;
-        // A daemon that was stopped meanwhile could not be asked to protect anything.
+        // Do not track the CID if the peer or its daemon had a fault meanwhile, because the peer may have been unable
+        // to protect the blocks.
         (via.n_faults.get() == n_faults).then_some(cid)
     }
 

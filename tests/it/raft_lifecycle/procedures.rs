@@ -33,7 +33,8 @@ async fn restore(style: Style, importer: usize) {
     let n_in_backup = cluster.n_pins;
     let file = back_up_and_stop(&mut cluster).await;
     cluster.state(importer, &["import", "--force", &file]);
-    // The other peers start before the importer, and must not form an empty cluster while they wait for it.
+    // The other peers start before the peer that imported the backup, and must not form an empty cluster while they
+    // wait for it.
     for n in ALL.into_iter().filter(|n| *n != importer) {
         cluster.state(n, &["cleanup", "--force"]);
     }
@@ -78,8 +79,8 @@ async fn backup_is_restored_on_new_machines_through_a_peer_with_bootstrap() {
     let is_decided = async || cluster.has_voters(0, &[0, 2]).await || !cluster.peer(2).is_running();
     eventually("the first peer joins the import, or the import stops", is_decided).await.unwrap();
     if !cluster.peer(2).is_running() {
-        // On an overloaded machine, the first peer can found a cluster before it is contacted. The imported state must
-        // survive that.
+        // On an overloaded machine, the first peer can found a new cluster before the others contact it. The imported
+        // pinset must not be discarded in that case.
         assert!(!cluster.peer(2).path("raft.old.0").exists(), "{}", cluster.members.logs());
         return;
     }
@@ -216,7 +217,8 @@ async fn peer_with_a_duplicate_identity_and_no_bootstrap_stops() {
     cluster.heal(&ALL).await;
     assert!(!cluster.peer(member).path("raft.old.0").exists());
 
-    // Following the advice in its log turns the duplicate peer into a fourth member.
+    // Follow the advice in the log of the peer with the duplicate identity. With a new identity, it joins as a fourth
+    // member.
     let fresh = Peer::init_raft(&cluster.members.daemons[0], SECRET, |_| {});
     std::fs::copy(fresh.path("identity.json"), twin.path("identity.json")).unwrap();
     assert!(twin.service(&["state", "cleanup", "--force"]).status.success());

@@ -82,8 +82,8 @@ async fn inject(deployment: &mut Deployment, fault: Fault, rng: &mut Chance) {
             for file in ["peerstore", "raft-member.json"] {
                 std::fs::remove_file(deployment.peer(victim).path(file)).unwrap();
             }
-            // The other members stay up, because a wiped peer cannot tell this start from its first unless a member
-            // responds.
+            // Keep the other members running, because a peer that lost all its data can only learn from another member
+            // that this is not its first start.
             return;
         }
         Fault::Remove | Fault::RemoveWhileOffline => {

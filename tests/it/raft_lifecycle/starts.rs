@@ -90,7 +90,8 @@ async fn rolling_upgrade_from_an_earlier_release_keeps_the_cluster() {
             cluster.peer(n).use_tested_program();
             cluster.heal(&ALL).await;
             assert!(!cluster.peer(n).path("raft.old.0").exists());
-            // An upgraded peer that loses its directory finds its cluster, even among older peers.
+            // An upgraded peer that loses its Raft directory must rejoin its cluster, even if the other peers have not
+            // been upgraded.
             cluster.stop(&[n]).await;
             remove_directory(&cluster.peer(n).path("raft"));
             cluster.heal(&ALL).await;

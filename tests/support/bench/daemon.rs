@@ -97,7 +97,8 @@ async fn serve(socket: TcpStream, list: &Path) -> std::io::Result<()> {
                 tokio::io::copy_buf(&mut list, &mut socket).await?;
                 continue;
             }
-            // The peer looks up a single CID before pinning it; it looks up several CIDs to reconcile them.
+            // A `pin/ls` for a single CID is the peer's check before pinning, so report it as not pinned. The peer
+            // queries several CIDs at once only to verify existing pins.
             "pin/ls" if cids.len() == 1 => {
                 refuse(&mut socket, &format!("path '{}' is not pinned", cids[0])).await?;
                 continue;

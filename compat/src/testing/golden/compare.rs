@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use super::{Answer, Data, Step};
 
-/// Headers that are not compared. The length is covered by the comparison of the body.
+/// Headers that are not compared. A wrong content length is still detected, because the bodies are compared.
 const UNCOMPARED: [&str; 2] = ["date", "content-length"];
 
 /// JSON keys whose numeric values vary between runs.
@@ -72,8 +72,8 @@ pub fn difference(step: &Step, expected: &Answer, actual: &Answer) -> Option<Dif
     (left != right).then_some(Difference { no: step.no, title, expected: left, actual: right })
 }
 
-/// Reduces the actual response to the detail that the expected one has: hashes data that is stored as a digest, and
-/// drops chunks that are not compared.
+/// Converts the actual response to the form of the expected one: hashes data for which the fixture stores only a hash,
+/// and drops the chunk list if chunks are not compared.
 fn shape(expected: &Answer, actual: &mut Answer, any_chunks: bool) {
     if let Data::Digest { .. } = expected.body {
         actual.body = actual.body.digest();

@@ -14,10 +14,10 @@ use super::wire::{parse, request, send, send_raw};
 use super::{Answer, Api, Data, Recording, Step};
 use crate::testing::kubo::{FakeKubo, Part, Rule, Seen};
 
-/// Timeout of one HTTP exchange, and of the retries of a step that has `until` set.
+/// Timeout of one HTTP exchange. It also limits how long a step is retried until its response matches.
 const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Interval between the retries of a step that has `until` set.
+/// Interval between attempts of a step that is retried until its response matches.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Listen address of each HTTP API of the server under test.
@@ -72,7 +72,7 @@ impl Replay {
         Ok(Self { path: path.to_owned(), recording, apis, ports, is_real_peer: false })
     }
 
-    /// Declares that the server is a real peer, so that steps which need one are not skipped.
+    /// Declares that the server is a real peer, so that the steps that a fake cluster cannot serve are replayed too.
     pub fn whole(mut self) -> Self {
         self.is_real_peer = true;
         self
@@ -89,8 +89,8 @@ impl Replay {
         &self.recording
     }
 
-    /// Replays every step that the server supports. With `BLESS=1`, the responses to steps that have a `ruling` are
-    /// saved in the recording instead of being compared.
+    /// Replays every step that the server supports. With `BLESS=1`, steps that deviate from Go on purpose (those with a
+    /// `ruling`) are not compared; their responses are saved in the recording instead.
     pub async fn run(mut self, daemon: Option<&FakeKubo>) -> Outcome {
         let blesses = std::env::var_os("BLESS").is_some_and(|value| value == "1");
         let mut outcome = Outcome::default();
@@ -173,7 +173,7 @@ fn rules(step: &Step) -> Vec<Rule> {
         .map(|exchange| {
             let method_and_path = exchange.request.split('?').next().unwrap_or_default();
             let rule = Rule::new(method_and_path, vec![Part::Bytes(exchange.reply())]);
-            // The proxy may query the daemon's headers any number of times.
+            // The proxy may ask the daemon any number of times for the response headers that it copies.
             if is_header_probe(&exchange.request, step) { rule } else { rule.times(1) }
         })
         .collect()

@@ -25,7 +25,7 @@ pub struct Faults {
     pub damaged: Option<BTreeSet<String>>,
     /// If set, the daemon poses as the proxy of another cluster and reports this status and error for each CID.
     pub cluster_statuses: Option<BTreeMap<String, (&'static str, &'static str)>>,
-    /// The CID (for listings, the pin type) of each request whose client disconnected during a stall.
+    /// The stalled requests whose client disconnected, each identified by its CID or, for a pin listing, its pin type.
     pub aborted: Vec<String>,
     /// Current and peak number of stalled requests, by RPC command.
     pub n_running: BTreeMap<String, (usize, usize)>,
@@ -40,7 +40,7 @@ impl Faults {
         std::mem::take(&mut self.released).cancel();
     }
 
-    /// Returns the response to a command if a fault replaces the default one.
+    /// Returns the response that an injected fault produces for a command, or `None` if no fault applies.
     pub(super) fn response(&mut self, command: &str, cid: &str) -> Option<Vec<u8>> {
         let success = |body: &str| Some(single_chunk_response(format!("{body}\n")));
         match (command, &mut self.damaged) {
@@ -69,9 +69,9 @@ impl FakeKubo {
 /// A request that must wait for [`Faults::release`].
 pub(super) struct Stall {
     command: String,
-    /// The CID, or the pin type of a listing.
+    /// The CID that the stalled request is about or, for a pin listing, the requested pin type.
     subject: String,
-    /// For a listing, the number of lines that are sent before the stall.
+    /// For a pin listing, the number of lines that are sent before the response stalls.
     n_lines: Option<usize>,
     released: CancellationToken,
 }
@@ -88,7 +88,8 @@ impl Stall {
         Some(Self { command: command.to_owned(), subject, n_lines, released: faults.released.clone() })
     }
 
-    /// Serves the stalled request. A pin or unpin is executed after the stall, a listing before it.
+    /// Serves a request that a fault stalls. A pin or unpin takes effect after the stall; a pin listing is computed
+    /// before it.
     pub(super) async fn serve<S>(self, socket: &mut S, shared: &Shared, request: &Seen) -> io::Result<()>
     where
         S: AsyncRead + AsyncWrite + Unpin,
@@ -107,7 +108,7 @@ impl Stall {
         socket.write_all(rest).await
     }
 
-    /// Waits for the release, or fails if the client disconnects first.
+    /// Waits until the test releases the stalled request. Fails if the client disconnects first.
     async fn wait(&self, socket: &mut (impl AsyncRead + Unpin), shared: &Shared) -> io::Result<()> {
         {
             let mut state = shared.state();

@@ -11,7 +11,7 @@ use crate::types::{Cid, parse_cid};
 
 #[derive(Debug, Default)]
 pub(super) struct State {
-    /// Rules for the recorded step that is being replayed. They have priority over `rules`.
+    /// Scripted responses for the recorded step that is being replayed. They have priority over `rules`.
     pub(super) recorded: Vec<Rule>,
     pub(super) rules: Vec<Rule>,
     pub(super) faults: Faults,
@@ -26,7 +26,7 @@ pub(super) struct State {
 
 /// How the fake daemon handles a request.
 pub(super) enum Action {
-    /// Send the parts of a matching rule, then close the connection.
+    /// Send the scripted response of a matching rule, then close the connection.
     Script(Vec<Part>),
     /// Send the default response after an injected stall.
     Stall(Stall),
@@ -65,7 +65,7 @@ fn bad_request(text: &str) -> Vec<u8> {
 }
 
 impl State {
-    /// Logs a request and decides how to respond to it. Rules have priority over faults.
+    /// Logs a request and decides how to respond to it. Scripted responses have priority over injected faults.
     pub(super) fn dispatch(&mut self, seen: &Seen) -> Action {
         self.seen.push(seen.clone());
         if let Some(rule) =
@@ -223,7 +223,8 @@ impl State {
                 .map_while(|cid| self.pins.get_key_value(*cid).filter(|(_, kind)| is_shown(kind)))
                 .collect()
         };
-        // Kubo stops at the first CID that is not pinned, and reports the error in a trailer if it has sent a line.
+        // Kubo stops at the first CID that is not pinned. If it has already sent output, it reports the error in a
+        // trailer.
         let error = cids.get(selected.len()).map(|cid| format!("path '{cid}' is not pinned"));
         if let Some(message) = error.as_ref().filter(|_| selected.is_empty() || !is_set("stream")) {
             return error_response(message);

@@ -104,7 +104,8 @@ pub(super) async fn add(request: &Request<'_>, output: &mut Output<'_>) -> Resul
                 }
                 let added = Added { output: item, quiet };
                 if is_last_only {
-                    // Keep only the content root. The peer may report further shards after it.
+                    // Remember only the content's root and ignore shards, which the peer may still report after the
+                    // root.
                     if !is_shard_metadata {
                         buffered = vec![added];
                     }
@@ -147,7 +148,7 @@ pub(super) async fn add(request: &Request<'_>, output: &mut Output<'_>) -> Resul
     Ok(())
 }
 
-/// Returns whether an item in the `add` response describes a shard or a cluster DAG.
+/// Returns whether an item in the `add` response describes a shard or a cluster DAG (the node that links all shards).
 pub(super) fn is_shard_metadata(output: &AddedOutput, name: &str) -> bool {
     let is_numbered = output.name.strip_prefix("shard-").is_some_and(|n| n.parse::<u64>().is_ok());
     output.cid.is_some_and(|cid| cid.codec() == DAG_CBOR)

@@ -154,7 +154,8 @@ With --after it goes on where an earlier run has ended: each event has an id.
                 "\nThe same as ipfs-cluster-repl, for the same peer.\n",
                 script_flags(),
             )),
-            // These commands existed in old ipfs-cluster releases. They run their replacements.
+            // These commands from old ipfs-cluster releases are still accepted, and run the commands that replaced
+            // them.
             hidden(command(
                 "sync",
                 "[CID]",

@@ -13,7 +13,7 @@ use crate::cli::exit;
 /// Exit code of `audit` if any replica is missing.
 const COPIES_ARE_MISSING: u8 = 4;
 
-/// Remark on a pin whose replicas `rebalance` would spread over more failure domains.
+/// Note shown for a pin whose replicas `rebalance` would spread over more failure domains.
 const SHARED_ZONE: &str = "Replicas share a failure domain";
 
 /// Totals over all rows of an audit.

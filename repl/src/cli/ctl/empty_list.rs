@@ -1,4 +1,4 @@
-//! Explains an empty status list.
+//! Explains to the user why the list of pin statuses is empty.
 //!
 //! The Go implementation omits peers whose IPFS daemon does not respond. If all daemons are down, the list therefore
 //! looks like that of an empty cluster.

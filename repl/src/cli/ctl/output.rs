@@ -234,13 +234,15 @@ impl<'a> Output<'a> {
                 failure.code
             }
             Err(Failure::Call(error)) => {
-                // The Go implementation prints no detailed reason, so the reason goes to standard error.
+                // The Go implementation does not print the detailed reason of an error. To keep standard output
+                // identical, the reason goes to standard error.
                 let (message, reason) = split_reason(&error.message);
                 // A write error is ignored, because it means that standard output is closed.
                 let _ = if self.is_json {
                     self.document(&ErrorResponse { code: error.code, message })
                 } else {
-                    // Plain-text errors end in a line feed, which the Go implementation prints.
+                    // A plain-text error response ends in a line feed. Keep it, because the Go implementation prints it
+                    // too.
                     let (text, end) = message.strip_suffix('\n').map_or((message, ""), |text| (text, "\n"));
                     let message = one_line(text) + end;
                     self.raw(&format!("An error occurred:\n  Code: {}\n  Message: {message}\n", error.code))

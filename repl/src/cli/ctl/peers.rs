@@ -18,7 +18,7 @@ pub(super) async fn version(request: &Request<'_>, output: &mut Output<'_>) -> R
 /// Runs the `peers ls` command.
 pub(super) async fn ls(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
     output.stream(request.client.peers()).await?;
-    // A Go peer does not have the following endpoints, so their errors are ignored.
+    // Errors of the following requests are ignored, because a Go peer does not have their endpoints.
     for missing in request.client.missing_peers().await.unwrap_or_default() {
         let since = missing.missing_since.to_string();
         output.note(&format!("{} | {} | missing since {since}", missing.id, missing.peername));

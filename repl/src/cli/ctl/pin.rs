@@ -132,7 +132,8 @@ fn path(argument: &str) -> Result<String, Failure> {
     parse_path(argument).map_err(|error| Failure::new("", error))
 }
 
-/// Finishes a write: waits for `target` if `--wait` is set, then prints the pin or its status.
+/// Reports the result of a pin or unpin: prints the pin or its status. With `--wait`, first waits until the pin has the
+/// status `target`.
 async fn finish_write(
     request: &Request<'_>,
     output: &mut Output<'_>,

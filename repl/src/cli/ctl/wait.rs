@@ -15,7 +15,7 @@ use crate::answer::essence;
 /// Redraw interval of the progress line.
 const REDRAW_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Maximum number of unfinished or failed peers that are named.
+/// Maximum number of unfinished or failed peers that the output of `--wait` lists by name.
 const MAX_SHOWN: usize = 3;
 
 /// Waits until enough peers report the target status for a pin.
@@ -48,7 +48,7 @@ pub(super) async fn wait(
 /// Updates the progress line with each peer's state until the future is dropped.
 async fn update_progress(client: &RestClient, wait: &Wait, bar: &ProgressBar) -> Infallible {
     loop {
-        // A request error is ignored here, because the concurrent wait reports it.
+        // Ignore a failed status request here, because the task that waits for the pin reports the same error.
         if let Ok(status) = client.status(wait.cid, false).await {
             let fetching = ClusterApi::fetching(client, wait.cid).await.unwrap_or_default();
             bar.set_message(progress_line(&status, &fetching, wait.target));
@@ -77,7 +77,7 @@ fn name(peername: &str, id: &str) -> String {
     if peername.is_empty() { id.to_owned() } else { crate::escape::clean(peername).into_owned() }
 }
 
-/// Adds the error messages of the failed peers to the error of a wait.
+/// Appends the error message of each peer on which the pin failed to the error that `--wait` reports.
 async fn with_peer_errors(client: &RestClient, wait: &Wait, error: WaitError) -> Failure {
     let status = client.status(wait.cid, false).await.unwrap_or_default();
     let failed = status.peer_map.iter().filter(|(_, info)| !info.error.is_empty());

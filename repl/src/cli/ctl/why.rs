@@ -208,7 +208,8 @@ fn chosen(why: &Why, view: &View) -> Vec<String> {
     let metrics = why.choice.as_ref().map_or(&why.metrics, |choice| &choice.metrics);
     let mut names: Vec<&str> = metrics.iter().map(|metric| metric.name.as_str()).collect();
     names.dedup();
-    // At first, a Go peer may report only its own metrics, which do not explain the allocation.
+    // Initially, a Go peer may report only its own metrics. Without metrics of an allocated peer, the allocation cannot
+    // be explained.
     let is_known = |peer: &PeerId| metrics.iter().any(|metric| metric.peer.as_ref() == Some(peer));
     if names.is_empty() || !pin.allocations.iter().flatten().any(is_known) {
         return Vec::new();

@@ -69,7 +69,8 @@ pub(crate) const FIRST_HOST_NAME: &str = "main";
 /// Timeout for fetching the name of the first peer.
 const NAME_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Renames the first connection after its peer, because the prompt shows names once there are two connections.
+/// Gives the session's first connection the name of its peer, because the prompt shows connection names once there are
+/// two connections.
 async fn rename_first_host(hosts: &mut [Host]) {
     let [first] = hosts else { return };
     if let Ok(Ok(id)) = tokio::time::timeout(NAME_TIMEOUT, first.client.id()).await {

@@ -36,8 +36,8 @@ pub(crate) async fn run(host: &mut Host, screen: &Screen, run: &Run, pipe: &mut 
     }
     let batch_size = match run.path[..] {
         ["pin", "add" | "rm"] | ["recover"] => 1,
-        // The CIDs are sent in the URL, so they are split into batches. A final batch of one CID is avoided,
-        // because it would be displayed as a card.
+        // The CIDs are sent in the URL, so they are split into batches. The last batch must not be a single CID,
+        // because its status would be displayed in the detailed layout instead of as table rows.
         ["status"] if run.args.len() % MAX_CIDS == 1 => MAX_CIDS - 1,
         ["status"] => MAX_CIDS,
         _ => usize::MAX,

@@ -54,8 +54,8 @@ pub(crate) async fn run(host: &mut Host, args: &[&str], pipe: &mut Pipe) -> Comm
     Ok(())
 }
 
-/// Returns one row for each of the two peers if they disagree about a pin. A pin that is allocated to only one of them
-/// is not a disagreement.
+/// Returns one row for each of the two peers if they report different statuses for a pin. It does not count as a
+/// difference if the pin is allocated to only one of them.
 fn difference(info: &GlobalPinInfo, first: &str, second: &str, names: &Names) -> Option<Rows> {
     if info.agree(first, second) {
         return None;

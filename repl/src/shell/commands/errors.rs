@@ -19,7 +19,7 @@ use crate::shell::host::Host;
 use crate::shell::parse::quote;
 use crate::shell::pipe::Pipe;
 
-/// Number of error groups after which errors with a new cause are counted under "other causes".
+/// Maximum number of distinct error causes. Errors with further causes are counted under "other causes".
 const MAX_GROUPS: usize = 200;
 
 /// Maximum number of CIDs stored for `errors retry`. Each takes about 100 bytes.
@@ -41,7 +41,8 @@ pub(crate) struct ErrorGroup {
     cids: Vec<Cid>,
 }
 
-/// Runs the `errors` command. `groups` keeps the last listing, whose numbers `errors retry N` refers to.
+/// Runs the `errors` command. `groups` stores the numbered error groups last shown, so that `errors retry N` can find
+/// group `N`.
 pub(crate) async fn run(
     host: &mut Host,
     groups: &mut Vec<ErrorGroup>,

@@ -124,7 +124,8 @@ async fn print_by_status(
     let needs_pin = filter.needs_pin();
     let items = match filter.query(now) {
         Some(query) => client.every_status(&query, &wanted, false),
-        // Filter by status instead of by peer: most statuses apply to few pins, whereas one peer may hold all pins.
+        // Ask the server to filter by status instead of by peer: most statuses apply to few pins, whereas one peer may
+        // hold all pins.
         None => client.status_all(&wanted, false),
     };
     let with_pins = items.map(|item| async {
@@ -252,8 +253,8 @@ pub(crate) async fn find(host: &mut Host, args: &[&str], pipe: &mut Pipe) -> Com
     print_query_result(host, client.every_pin(&query), pipe, &|_| true).await
 }
 
-/// Waits until the metrics of the pin's offline peers have expired. Until then, the allocator would choose those peers
-/// again.
+/// Waits until the metrics have expired for the offline peers that the pin is allocated to. Until then, the allocator
+/// would choose those peers again.
 async fn wait_for_metric_expiry(screen: &Screen, client: &RestClient, cid: Cid) -> CommandResult {
     screen.start_spinner();
     loop {

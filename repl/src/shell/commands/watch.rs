@@ -74,9 +74,9 @@ pub(crate) struct Watch {
     timeout: Option<Duration>,
     until: Option<String>,
     screen: Screen,
-    /// Set if the output is redrawn in place on a terminal.
+    /// The terminal's alternate screen, if the output is redrawn in place.
     alternate: Option<AlternateScreen>,
-    /// Set if the output goes to a file or an external program.
+    /// The output pipeline, if the output goes to a file or an external program.
     pipe: Option<Pipe>,
     trigger: RefreshTrigger,
     started_at: Instant,
@@ -125,8 +125,8 @@ impl Watch {
         })
     }
 
-    /// Displays the output and result of one run, then waits until the next run is due. Returns `Break` with the
-    /// outcome of `watch` if there is no next run.
+    /// Displays the output and result of one run of the watched command, then waits until the next run is due. Returns
+    /// `Break` with the final result if `watch` should stop.
     pub(crate) async fn step(&mut self, output: String, result: CommandResult) -> ControlFlow<CommandResult> {
         if let Err(error @ (CommandError::Usage(_) | CommandError::Exit)) = result {
             return ControlFlow::Break(Err(error));

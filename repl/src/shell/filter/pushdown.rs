@@ -60,7 +60,7 @@ impl Filter {
         vec![own, PinQuery { is_everywhere: true, ..PinQuery::default() }]
     }
 
-    /// Returns the top-level conjuncts, which every matching pin satisfies.
+    /// Returns the conditions that are joined by `and` at the top level. Every matching pin satisfies all of them.
     fn tests(&self) -> &[Node] {
         match &self.node {
             Node::All(nodes) => nodes,
