@@ -25,10 +25,7 @@ async fn scrub_finds_damage_and_repair_survives_restart() {
     assert_eq!(lab.tracker.failure_of(&cid(1)).unwrap().cause, Cause::Damaged);
     lab.tracker.recover(&cid(1)).await.unwrap();
     lab.reaches(1, TrackerStatus::PINNED).await;
-    assert!(
-        lab.daemon.lock().damaged == Some([].into()),
-        "the repair must fetch the missing blocks"
-    );
+    assert!(lab.daemon.lock().damaged == Some([].into()), "the repair must fetch the missing blocks");
     assert_eq!(lab.status(2).await, TrackerStatus::PINNED);
 }
 
