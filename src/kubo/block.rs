@@ -122,7 +122,8 @@ async fn stalled(sent: &Mutex<UploadState>, timeout: Duration) {
     }
 }
 
-/// Returns the request path, which sets the codec, hash function and digest length for all blocks of a stream.
+/// Returns the path of a `block/put` request. It sets the codec, hash function and digest length for all blocks that
+/// the request uploads.
 fn put_path(cid: &Cid) -> Result<String, Error> {
     let hash = cid.hash();
     // An unknown codec is formatted as Go prints it, and the daemon then rejects the request.

@@ -83,8 +83,8 @@ impl Client {
         self.inner.lock_contention.notified().await;
     }
 
-    /// Runs a request that needs the daemon's GC lock. Until `has_lock` returns true, wakes the waiters of
-    /// [`Client::lock_contended`] every second, so that they can abort stalled pins.
+    /// Runs a request that needs the daemon's GC lock. While `has_lock` returns false, it signals
+    /// [`Client::lock_contended`] every second, so that stalled pins that hold the lock can be aborted.
     pub(super) async fn signal_contention<T>(
         &self,
         request: impl Future<Output = T>,

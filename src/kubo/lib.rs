@@ -108,7 +108,7 @@ pub enum Error {
     /// The unpin was refused because `unpin_disable` is set.
     #[error("ipfs unpinning is disallowed by configuration on this peer")]
     UnpinDisabled,
-    /// A block stream ended before its first block.
+    /// A `block/put` upload was given no blocks.
     #[error("BlockStream: no blocks to peek in blocks channel")]
     NoBlocks,
     /// An argument or configuration value is invalid.

@@ -41,8 +41,8 @@ pub enum LocalContent {
     Unsupported,
 }
 
-/// A circuit breaker for `block/stat` requests. While it is open, it holds its expiry time and the result that callers
-/// get without a request.
+/// A circuit breaker that suspends `block/stat` requests for a while. It stores when the suspension ends, and the
+/// result to return to callers until then.
 #[derive(Default)]
 pub(super) struct LookupBreaker(Mutex<Option<(Instant, Result<LocalContent, Error>)>>);
 

@@ -96,7 +96,8 @@ impl Client {
                 PinMode::Recursive => -1,
                 PinMode::Direct => 0,
             };
-            // If the status of the pin that is being updated cannot be queried, that pin is treated as absent.
+            // This pin is an update of an older pin. If the older pin's status cannot be queried, it is treated as
+            // absent.
             if self.pin_ls_cid(from, depth).await.is_ok_and(|status| status.is_pinned(-1)) {
                 self.fetch_root(&pin.cid).await?;
                 // A failed update falls back to `pin/add`. The old pin may just have been removed, or the update may

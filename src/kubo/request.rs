@@ -47,7 +47,7 @@ const PROXY: &[u8] = b"ipfs-cluster/ipfsproxy/";
 /// The HTTP trailer in which Kubo reports a failure after the first byte of output.
 const STREAM_ERROR: &str = "x-stream-error";
 
-/// Go's default user agent. Kubo rejects browsers, and `/kubo/` clients of another version.
+/// Go's default user agent. Kubo would reject the user agent of a browser or of another Kubo version.
 const AGENT: HeaderValue = HeaderValue::from_static("Go-http-client/1.1");
 
 /// An optional deadline for a call, and the error to return when it passes.
@@ -473,8 +473,8 @@ impl Reply {
     /// Returns the next decompressed chunk of the body, or `None` at its end. A failure in the trailer becomes an
     /// error.
     pub(super) async fn chunk(&mut self) -> Result<Option<Bytes>, Error> {
-        // The gzip decoder is stored in `self` again only if it produced data, so it is dropped on an error and at the
-        // end of the body.
+        // The gzip decoder is taken out of `self` and put back only if it produces data. An error or the end of the
+        // body therefore drops it.
         let Some(mut inflate) = self.inflate.take() else { return self.frame().await };
         loop {
             let chunk = inflate.next().map_err(Error::Reply)?;

@@ -57,13 +57,13 @@ struct TempPin {
     /// The CIDs that this temporary pin protects and that are not pinned yet.
     pins: Vec<Cid>,
     state: State,
-    /// Until this time, the cluster pins that the temporary pin waits for may still appear in the pinset.
+    /// How long this temporary pin keeps waiting for its cluster pins to appear in the pinset, as a deadline.
     expected_until: Option<Instant>,
     /// Time of the next periodic check.
     check_at: Instant,
     pause: Duration,
-    /// Whether the request that creates the temporary pin got no response. The daemon may then still create the pin
-    /// after the first unpin.
+    /// Whether the request to create the temporary pin got no response. The daemon may then create the pin late, so the
+    /// pin must be removed twice.
     is_unconfirmed: bool,
 }
 
@@ -117,7 +117,7 @@ pub struct DueTempPin {
     pub root: Cid,
     /// The CIDs that the temporary pin still waits for.
     pub pins: Vec<Cid>,
-    /// Whether the cluster pins that the temporary pin waits for may still appear in the pinset.
+    /// Whether this temporary pin is still waiting for its cluster pins to appear in the pinset.
     pub is_submitted: bool,
 }
 
@@ -308,8 +308,8 @@ impl Client {
         let temp_pins = &self.inner.temp_pins;
         let mut result = self.remove_pin(root).await;
         if matches!(&result, Err(Error::Daemon { message, .. }) if message == NOT_IN_PINSET) {
-            // The daemon is the IPFS proxy of another cluster, which unpins only CIDs in its pinset. The temporary pin
-            // came from `dag/import` and bypassed that pinset, so pin the root there first.
+            // The daemon is the IPFS proxy of another cluster, which unpins only CIDs in its own pinset. A pin from
+            // `dag/import` is not in that pinset, so pin the root there first and then unpin it.
             result = async { self.pin_offline(root, -1).await.and(self.remove_pin(root).await) }.await;
         }
         if result.is_ok() {
@@ -344,8 +344,7 @@ impl GcLock {
         self.pin_temporarily_for(nodes, AwaitedPins { cids: pins, is_remote: false }, n_bytes).await
     }
 
-    /// Like [`GcLock::pin_temporarily`], but the cluster pins that the temporary pin waits for may be submitted by
-    /// another peer.
+    /// Like [`GcLock::pin_temporarily`], but the temporary pin waits for cluster pins that another peer may submit.
     pub async fn pin_temporarily_for(
         self,
         nodes: Vec<Block>,

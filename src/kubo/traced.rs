@@ -15,7 +15,7 @@ const NO_RESPONSE_STATUS: u16 = 500;
 #[derive(Debug)]
 pub(super) struct Traced {
     began: Instant,
-    /// Counter of the request body's bytes, if the body is a block stream.
+    /// Number of request body bytes sent. It is counted only for block uploads.
     sent: Option<Arc<AtomicU64>>,
     received: u64,
     status: u16,

@@ -58,7 +58,7 @@ pub(super) struct Upload {
 }
 
 impl Outgoing {
-    /// Returns the counter of uploaded bytes, if the body is a block stream.
+    /// Returns the counter of uploaded bytes, or `None` if this body does not upload blocks.
     pub(super) fn n_sent(&self) -> Option<Arc<AtomicU64>> {
         match self {
             Self::Empty | Self::Deferred(_) => None,
@@ -201,7 +201,7 @@ pub(super) struct UploadState {
     /// another codec.
     unconfirmed: HashMap<Multihash<64>, usize>,
     n_unconfirmed: usize,
-    /// Number of unconfirmed spare blocks per multihash. A spare block is one that the daemon need not confirm.
+    /// Number of unconfirmed blocks per multihash, for the blocks whose confirmation by the daemon is optional.
     spare: HashMap<Multihash<64>, usize>,
     /// Whether the last block has been sent.
     is_complete: bool,

@@ -75,7 +75,7 @@ impl Client {
         }
         let path = match pin.max_depth {
             0 => format!("block/stat?arg={}&offline=true", pin.cid),
-            // Kubo pins a shard recursively, whatever its depth.
+            // Kubo pins a shard (one part of a sharded pin) recursively, even if the cluster pin has a depth limit.
             _ => format!("dag/stat?arg={}&progress=false&offline=true", pin.cid),
         };
         match self.inner.daemon.call(&path, Limit::after(VERIFY_TIMEOUT)).await {

@@ -94,8 +94,8 @@ impl Pool {
 }
 
 impl Network {
-    /// Sets the `trust` predicate, which selects the peers that may use the capacity reserved for trusted peers. It can
-    /// be set only once. The `named` peers are also exempted from the connection limits.
+    /// Reserves capacity for the peers that `trust` accepts, and exempts the `named` peers from the connection limits.
+    /// The `trust` predicate can be set only once.
     pub fn reserve_for(&self, trust: Trust, named: Vec<PeerId>) {
         let _ = self.shared.streams.trust.set(trust);
         if let Err(cause) = self.command(Cmd::Reserve { peers: named }) {

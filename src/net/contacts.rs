@@ -52,7 +52,7 @@ pub struct Identity {
     pub addrs: Vec<Multiaddr>,
 }
 
-/// The table of open connections. The worker and readers hold the lock briefly.
+/// The table of open connections. Its lock is held only briefly.
 #[derive(Default)]
 pub(super) struct Contacts {
     by_id: RwLock<HashMap<ConnectionId, Connection>>,

@@ -81,9 +81,9 @@ pub(super) fn behaviour(local_peer: PeerId, scope: Scope, records: Records, quer
     dht
 }
 
-/// Filters the addresses that a peer reports (`claimed`) to those that may enter a DHT routing table. `seen` is the
-/// remote address of its connection. An empty result keeps the peer out of the table. See [`is_routable_addr`] for
-/// `is_loopback_only`.
+/// Returns the addresses of a peer that may enter a DHT routing table. If there are none, the peer stays out of the
+/// table. `claimed` are the addresses that the peer reports, and `seen` is the remote address of its connection.
+/// `is_loopback_only` is true if the local peer listens only on loopback.
 pub(super) fn routable(
     scope: Scope,
     is_loopback_only: bool,

@@ -82,7 +82,7 @@ use self::streams::Streams;
 pub use self::streams::{PeerEvent, Stream};
 use self::worker::Worker;
 
-/// Capacity of the worker's command queue, which bursts of published messages can fill.
+/// Capacity of the command queue of the swarm's event loop. A burst of published messages can fill it.
 const MAX_COMMANDS: usize = 1024;
 
 /// Capacity of a topic's subscriber queue. If the queue is full, messages are dropped and a warning is logged.
@@ -328,12 +328,12 @@ enum Cmd {
 /// A gossip topic that this peer subscribes to.
 struct Topic {
     ident: IdentTopic,
-    /// Number of other peers that subscribe to the topic, updated by the worker.
+    /// Number of other peers that subscribe to the topic.
     subscribers: watch::Sender<usize>,
 }
 
-/// State shared between the worker and the [`Network`] handles. Each lock is held briefly, never across an await, and
-/// never together with another lock.
+/// State shared between the swarm's event loop and the [`Network`] handles. Each lock is held briefly, never across an
+/// await, and never together with another lock.
 struct Shared {
     announced: RwLock<Vec<Multiaddr>>,
     /// All bound listen addresses, including those that are not announced.

@@ -93,7 +93,7 @@ pub(super) struct Plan {
     pub(super) tasks: base::task::Tasks,
 }
 
-/// The part of the configuration that the worker uses at run time.
+/// The settings that the swarm's event loop needs at run time.
 pub(super) struct Settings {
     pub(super) listen: Vec<Multiaddr>,
     /// Whether the swarm listens only on loopback, in which case the LAN DHT accepts loopback addresses.

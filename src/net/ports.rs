@@ -31,7 +31,8 @@ pub fn check_free(addr: &Multiaddr) -> Result<(), Error> {
         // Other errors are reported later, by the real listener.
         bound.is_err_and(|e| e.kind() == io::ErrorKind::AddrInUse)
     };
-    // Unlike the real listener, a test socket on `::` also binds IPv4, so ignore a conflict if IPv4 has it too.
+    // Unlike the real listener, a test socket on `::` also binds the IPv4 port. If the port is in use on IPv4, the
+    // conflict says nothing about IPv6 and is ignored.
     let is_both = ip == IpAddr::V6(Ipv6Addr::UNSPECIFIED);
     if is_in_use(ip) && !(is_both && is_in_use(Ipv4Addr::UNSPECIFIED.into())) {
         return Err(Error::AddressInUse { addr: addr.clone() });

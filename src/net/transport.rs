@@ -273,7 +273,8 @@ const fn role(endpoint: &ConnectedPoint) -> Endpoint {
     }
 }
 
-/// Negotiates one of `protocols`. A dialer proposes them in order and does not await confirmation of the last.
+/// Negotiates one of `protocols`. A dialer proposes them in order, and does not wait for the listener to confirm the
+/// last proposal.
 fn negotiate(
     role: Endpoint,
     socket: Socket,

@@ -52,7 +52,8 @@ pub(super) struct Walk {
     pending: LinkList<ExportScope>,
     /// Blocks that the traversal has reached.
     seen: Visited,
-    /// The blocks whose links have already been followed, each combined with the export scope that applied.
+    /// The blocks whose links have already been followed. A block has one entry for each byte range that was exported
+    /// from it.
     followed: Visited,
     spec: ExportSpec,
 }

@@ -50,7 +50,7 @@ pub(super) async fn child(source: &Source, mut cid: Cid, name: &str) -> Result<C
     }
 }
 
-/// Whether a not yet visited link of a directory points to an entry or to a HAMT shard.
+/// The target of a directory's link: an entry or a HAMT shard.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Target {
     /// A directory entry, with the cumulative size of its DAG.
@@ -73,8 +73,8 @@ impl Entries {
         Self::open_within(source, cid, MAX_LINK_BYTES).await
     }
 
-    /// Like [`Self::open`], but limits the memory for pending links to `max_bytes`, the budget left by parent
-    /// directories.
+    /// Like [`Self::open`], but the directory's unvisited links may use at most `max_bytes` of memory. A recursive
+    /// traversal passes the amount that the parent directories have not used.
     pub(super) async fn open_within(
         source: &Source,
         cid: Cid,

@@ -35,7 +35,8 @@ use super::swarm::Swarm;
 /// Budget for the estimated size of all requested blocks, shared by all sessions.
 const MAX_IN_FLIGHT_KIB: usize = 64 << 10;
 
-/// Block size estimate of a session that has not received a block yet: the default chunk size of files.
+/// The block size that is assumed until the first block of a fetch session arrives. It is the default chunk size of
+/// files.
 const INITIAL_ESTIMATE_KIB: u32 = 256;
 
 /// Lower bound of the block size estimate. It accounts for the overhead of a Bitswap request on both peers.
@@ -47,7 +48,7 @@ const MAX_ESTIMATE_KIB: u32 = 2048;
 /// Time without a received block after which a session searches the DHTs. Go: boxo `ProviderSearchDelay`.
 const SEARCH_AFTER: Duration = Duration::from_secs(1);
 
-/// Initial delay of the exponential backoff between two provider searches of a session.
+/// Initial delay of the exponential backoff between two DHT searches for the providers of a block.
 const INITIAL_BACKOFF: Duration = Duration::from_secs(10);
 const MAX_BACKOFF: Duration = Duration::from_secs(120);
 
@@ -138,8 +139,8 @@ impl SessionState {
         *self.active_at.lock() = Instant::now();
         let kib = u32::try_from(n_bytes.div_ceil(1024)).unwrap_or(MAX_ESTIMATE_KIB);
         let old = self.expected_kib.load(Ordering::Relaxed);
-        // The size estimate rises immediately and decays slowly, so that large blocks are not requested by the
-        // thousand.
+        // The block size estimate limits the number of concurrent requests. It rises immediately and decays slowly, so
+        // that thousands of large blocks are never requested at once.
         let new = if kib > old { kib } else { old - (old - kib).div_ceil(8) };
         self.expected_kib.store(new.clamp(MIN_ESTIMATE_KIB, MAX_ESTIMATE_KIB), Ordering::Relaxed);
         let Some(from) = from else { return };
@@ -190,8 +191,8 @@ impl Session {
                 () = tokio::time::sleep(SEARCH_AFTER) => {}
             }
             let Ok(_search_guard) = self.state.search_lock.acquire().await else { return };
-            // The search is delayed while the session is receiving blocks, because their senders may have this block
-            // too.
+            // The provider search is delayed while related blocks keep arriving, because the peers that send them may
+            // have this block too.
             let idle = self.state.active_at.lock().elapsed();
             if idle < SEARCH_AFTER {
                 tokio::time::sleep(SEARCH_AFTER - idle).await;

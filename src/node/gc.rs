@@ -62,8 +62,8 @@ pub(super) fn raw_cid(key: &[u8]) -> Option<Cid> {
     Multihash::from_bytes(key).ok().map(|hash| Cid::new_v1(ipld::RAW, hash))
 }
 
-/// Marks as live all blocks that are reachable from pins, from the mutable file system (MFS), or from `roots`, the DAGs
-/// that running operations protect.
+/// Marks all reachable blocks as live. The traversal starts from the pins, the mutable file system (MFS), and `roots`,
+/// which are the DAGs that running operations use.
 fn mark(repo: &Repo, roots: &[Cid]) -> Result<(), Error> {
     let mut seen = HashSet::new();
     for pin in repo.pins() {

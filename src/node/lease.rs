@@ -76,8 +76,8 @@ pub(super) fn key(cid: &Cid) -> Vec<u8> {
     cid.hash().to_bytes()
 }
 
-/// Returns the last 64 bits of a multihash, which represent the block in the set of live blocks. A collision only keeps
-/// a garbage block.
+/// Returns the last 64 bits of a multihash, which identify a block in the garbage collector's set of live blocks. A
+/// collision is harmless, because it only keeps a garbage block from being removed.
 fn mark_of(key: &[u8]) -> u64 {
     key.last_chunk::<8>().map_or(0, |bytes| u64::from_le_bytes(*bytes))
 }
@@ -104,8 +104,8 @@ impl Leases {
         Lease { inner: Arc::clone(&self.inner), id }
     }
 
-    /// Returns the transaction number below which a stored block may be garbage collected. Putting such a block again
-    /// must rewrite it, to update its number.
+    /// Returns a transaction number below which stored blocks are not protected from garbage collection. If a block was
+    /// last written by an earlier transaction, putting it again must rewrite it to protect it.
     pub(super) fn refresh_below(&self) -> u64 {
         let state = self.inner.state.lock();
         let leases = state.leases.values().map(|lease| lease.first_sequence).max().unwrap_or(0);

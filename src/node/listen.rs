@@ -10,8 +10,8 @@ use tracing::info;
 
 use super::Error;
 
-/// Maximum number of attempts to bind the gateway. A retry fails only if another program takes the newly chosen port
-/// first.
+/// Maximum number of attempts to bind the gateway to a free port. An attempt can fail if another program takes the
+/// chosen port first.
 const MAX_BIND_ATTEMPTS: usize = 20;
 
 /// Returns the swarm's listen addresses, with ports that are in use replaced by free ports.

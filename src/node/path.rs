@@ -19,8 +19,8 @@ pub(super) struct Resolved {
     pub(super) namespace: Namespace,
     /// CID of the last block on the path.
     pub(super) cid: Cid,
-    /// The original bytes of the path's last CID, if it is an identity CID that is too long for [`Cid`]. `cid` is then
-    /// a substitute.
+    /// The original bytes of the path's last CID, if that is an identity CID too long for the [`Cid`] type. In that
+    /// case, the `cid` field holds a substitute CID.
     pub(super) long_cid: Option<LongCid>,
     /// Path segments that remain to be resolved inside the last block.
     pub(super) remainder: Vec<String>,

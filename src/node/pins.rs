@@ -117,8 +117,8 @@ async fn fetch(source: &Source, cid: Cid) -> Result<Step, Error> {
     Ok(Step { blocks: vec![(cid, found)], was_local: false })
 }
 
-/// Looks up blocks in the repository, after marking them as live for any running garbage collection. Of raw blocks,
-/// only the size is read.
+/// Looks up blocks in the repository, after marking them as live for any running garbage collection. For a raw block,
+/// only its size is read.
 async fn lookup_local(source: &Source, cids: Vec<Cid>) -> Result<Step, Error> {
     let repo = source.repo().clone();
     blocking(move || {
@@ -157,7 +157,7 @@ pub(super) async fn pin(source: &Source, cid: Cid, pin: Pin, progress: Arc<Progr
     result.await.map_err(|cause| Error::message(format!("pin: {cause}")))
 }
 
-/// Pins `to` recursively with the name of the pin of `from`, and removes that pin if `unpins` is set.
+/// Pins `to` recursively, using the same pin name as `from`. If `unpins` is set, also unpins `from`.
 pub(super) async fn update(source: &Source, from: Cid, to: Cid, unpins: bool) -> Result<(), Error> {
     let repo = source.repo().clone();
     let (is_from, is_to) = blocking(move || Ok((repo.pin_of(&from)?, repo.pin_of(&to)?))).await?;

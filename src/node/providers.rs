@@ -32,8 +32,8 @@ const REPROVIDE_EVERY: Duration = Duration::from_secs(22 * 60 * 60);
 /// Delay before announcements are retried if no DHT peer is connected or the network is busy.
 const RETRY_EVERY: Duration = Duration::from_secs(10);
 
-/// Maximum number of new DAG roots whose descendants are waiting to be announced. The descendants of further roots are
-/// announced with the next periodic announcement of all blocks.
+/// Maximum number of new DAGs that can wait to have their blocks announced to the DHTs. The blocks of further DAGs wait
+/// for the next periodic announcement of all blocks.
 const MAX_NEW_ROOTS: usize = 4096;
 
 /// Iterator over pages of CIDs. It must be advanced on a blocking thread.
@@ -50,7 +50,7 @@ pub(super) struct Announcer {
 
 #[derive(Default)]
 struct Shared {
-    /// The announcement queues, locked briefly by producers and the worker and never across an await.
+    /// The CIDs that wait to be announced. The lock is held briefly and never across an await.
     queues: Mutex<Queues>,
     wake: Notify,
     reprovide: Notify,

@@ -322,7 +322,8 @@ impl Repo {
         self.change(Change::Pin(Box::new(request))).map(drop)
     }
 
-    /// Pins `to` with the name of the recursive pin of `from`, and atomically removes that pin if `unpins` is set.
+    /// Pins `to` with the same pin name as `from`, which must be pinned recursively. If `unpins` is set, unpins `from`
+    /// in the same transaction.
     pub(super) fn update_pin(&self, from: Cid, to: Cid, unpins: bool) -> Result<(), Error> {
         let pin = Pin { kind: PinKind::Recursive, name: String::new() };
         let unpin = unpins.then_some(from);

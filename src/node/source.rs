@@ -43,8 +43,8 @@ pub(super) struct Source {
     names: Option<(Names, bool)>,
     /// CIDs requested so far, if recording is enabled. The lock is never held across an await.
     path_blocks: Option<Arc<Mutex<Vec<Cid>>>>,
-    /// Blocks inlined in those identity CIDs of the request that are too long for `Cid`. They reach the repository only
-    /// if they are pinned. The lock is never held across an await.
+    /// Blocks that the request has inlined in identity CIDs too long for the `Cid` type. Such a block is stored in the
+    /// repository only if it is pinned. The lock is never held across an await.
     inlined: Arc<Mutex<Vec<Block>>>,
     /// Allows one large block to be decoded at a time, because decoding can use many times the block's size in memory.
     decoding: Arc<Semaphore>,

@@ -57,8 +57,8 @@ pub(super) fn pack(
 struct OpenDirectory {
     cid: Cid,
     entries: Entries,
-    /// The parent's path, stored as the length of the prefix shared with this directory's path and the remaining bytes.
-    /// Storing a full path for each level would take quadratic memory.
+    /// The parent directory's path, prefix-compressed against this directory's path: the length of the common prefix,
+    /// and the remaining bytes. Storing a full path for each level would take quadratic memory.
     parent_path: (usize, Vec<u8>),
 }
 

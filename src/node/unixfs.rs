@@ -19,8 +19,8 @@ use super::walk::LinkList;
 const PREFETCH: usize = 8;
 /// Maximum depth of the DAG of a file.
 const MAX_DEPTH: usize = 128;
-/// Maximum number of consecutive blocks without content while reading a file. By linking to the same blocks repeatedly,
-/// a small DAG can contain billions of them.
+/// Maximum number of consecutive blocks without content that are read from one file. A small DAG that links to the same
+/// blocks repeatedly could otherwise cause billions of reads.
 const MAX_EMPTY_BLOCKS: usize = 1024;
 
 /// Metadata of a UnixFS file, directory or symbolic link.

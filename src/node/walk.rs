@@ -81,8 +81,8 @@ impl<T> LinkList<T> {
         let (name_start, end) = (start + cid.len(), start + cid.len() + name.len());
         let n_bytes = end + (self.items.len() + 1) * size_of::<Item<T>>();
         if n_bytes > self.max_bytes {
-            // The error reports the limit of the whole request, because a subdirectory's list gets only what its
-            // parents left over.
+            // The error names the memory limit of the whole request. This list's own limit may be lower, because a
+            // subdirectory gets only the memory that its parent directories have not used.
             let limit = self.max_bytes.max(MAX_LINK_BYTES) >> 20;
             return Err(format!(
                 "the DAG is too wide: its links exceed the limit of {limit} MiB for one request"

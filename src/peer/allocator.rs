@@ -118,8 +118,8 @@ pub fn allocate(args: &AllocateArgs<'_>) -> Result<Vec<PeerId>, Error> {
 /// The failure domain of a peer: the values of its partitionable metrics (its tags), from the widest to the narrowest.
 pub type Zone = Vec<String>;
 
-/// Counts, for each level of the failure domain `zone` (for example region, then rack), how many of the `others` share
-/// it down to that level. Lower counts mean a better spread.
+/// Counts how many of the `others` share a failure domain with `zone`. The result has one count per level, for example
+/// same region, then same region and rack. Lower counts mean a better spread.
 pub fn crowding<'a>(zone: &Zone, others: impl Iterator<Item = &'a Zone>) -> Vec<usize> {
     let mut counts = vec![0; zone.len()];
     for other in others {

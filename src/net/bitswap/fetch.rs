@@ -330,7 +330,8 @@ impl Wants {
         }
     }
 
-    /// Sends WANT_BLOCK to a likely provider or the first peer asked, and WANT_HAVE to any other peer.
+    /// Asks a peer for a block. Sends WANT_BLOCK if the peer is a likely provider or the first to be asked, and
+    /// WANT_HAVE otherwise.
     fn ask(&mut self, peer: PeerId, cid: &Cid, now: Instant, out: &mut Vec<Effect>) {
         let Some(wanted) = self.wants.get(cid) else { return };
         let is_first = wanted.requests.is_empty() && !wanted.is_broadcast;
@@ -365,7 +366,8 @@ impl Wants {
         out.push(Effect::Request { peer, cid: *cid, want, priority });
     }
 
-    /// Unless a block request is in flight, asks the next peer that sent HAVE, or else broadcasts the want.
+    /// Continues to fetch a block: requests it from the next peer that sent HAVE, or asks all peers if there is none.
+    /// Does nothing while a request for the block is in flight.
     fn advance_want(&mut self, cid: &Cid, now: Instant, out: &mut Vec<Effect>) {
         let Some(wanted) = self.wants.get(cid) else { return };
         let has = |ask: &Request| ask.want == Want::Have && ask.state == RequestState::Have;

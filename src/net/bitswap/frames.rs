@@ -17,8 +17,8 @@ use crate::{Admission, Permit, Quota};
 const TRUSTED_BYTES: Quota = Quota::each(4 * MAX_MESSAGE_BYTES);
 const UNTRUSTED_BYTES: Quota = Quota { per_peer: MAX_MESSAGE_BYTES, total: 4 * MAX_MESSAGE_BYTES };
 
-/// Messages up to this size bypass the byte quotas, so that the small wantlists of a follower (an untrusted peer) are
-/// never delayed by other untrusted peers.
+/// Messages up to this size do not count against the memory quotas. Followers share their quota with all other
+/// untrusted peers, which could otherwise delay a follower's small wantlists.
 const SMALL_MESSAGE_BYTES: usize = 4096;
 
 /// Timeout for reading a message after its first byte. There is no limit on the idle time between messages.

@@ -122,7 +122,7 @@ enum Event {
         respond_to: oneshot::Sender<(Vec<Cid>, Vec<PeerId>)>,
     },
     Received(Received),
-    /// The peer rejected every bitswap protocol, although it announced one.
+    /// The peer announced bitswap support, but rejected every bitswap version when a stream was opened.
     Unsupported(PeerId),
 }
 
@@ -152,7 +152,7 @@ struct ReceivedBlock {
     data: Bytes,
 }
 
-/// CIDs whose fetch future was dropped. The lock is held briefly by the dropping caller and by the worker.
+/// The CIDs of fetches that their callers have cancelled. The lock is held only briefly.
 #[derive(Default)]
 struct CancelledFetches {
     cids: Mutex<Vec<Cid>>,
@@ -165,7 +165,7 @@ impl CancelledFetches {
     }
 }
 
-/// Guard that notifies the worker if the caller drops its fetch before the block arrives.
+/// Guard that notifies the bitswap event loop if the caller cancels its fetch before the block arrives.
 struct FetchGuard<'a> {
     cancelled: &'a CancelledFetches,
     cid: Cid,
@@ -178,7 +178,8 @@ impl Drop for FetchGuard<'_> {
         if self.is_done {
             return;
         }
-        // Close the channel first, because the worker uses it to detect which callers still wait.
+        // Close the result channel first, because the bitswap event loop treats an open channel as a caller that still
+        // waits for the block.
         self.block.close();
         self.cancelled.cids.lock().push(self.cid);
         self.cancelled.wake.notify_one();

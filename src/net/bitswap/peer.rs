@@ -115,7 +115,8 @@ impl Server {
         if ledger.wantlist().apply(message) {
             ledger.wake.notify_one();
         }
-        // The peer may have disconnected after sending the message, and the worker may have cleaned up already.
+        // The peer may have disconnected after sending its wantlist. Its disconnect may already have been handled, so
+        // remove the newly created state here.
         if is_new && !network.shared.streams.is_connected(&peer) {
             self.remove_peer(&peer);
         }
@@ -299,7 +300,7 @@ fn is_v1_0(protocol: &str) -> bool {
 /// Outbox of the wantlist updates for one peer.
 #[derive(Default)]
 pub(super) struct Outbox {
-    /// The worker and the peer's sending task hold this lock briefly.
+    /// The wantlist state for this peer. The lock is held only briefly.
     lines: Mutex<OutboxState>,
     wake: Notify,
 }
@@ -308,7 +309,7 @@ pub(super) struct Outbox {
 struct OutboxState {
     /// Wantlist changes that have not been sent yet. `None` stands for a CANCEL.
     pending: HashMap<Cid, Option<(Want, i32)>>,
-    /// The complete wantlist that the peer should have.
+    /// All blocks that we currently want from this peer.
     all: HashMap<Cid, (Want, i32)>,
     /// Wants that were sent to the peer. Only these need a CANCEL.
     sent: HashSet<Cid>,

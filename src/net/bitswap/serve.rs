@@ -48,8 +48,8 @@ struct WantState {
     want: Want,
     wants_dont_have: bool,
     stage: Stage,
-    /// The want's position in `queue` or `idle`. It is kept during a block lookup, so the want can be put back in
-    /// order.
+    /// The want's position in `queue` or `idle`. It is kept while the block is looked up, so that the want can return
+    /// to its old place in the queue.
     number: u64,
 }
 
@@ -170,8 +170,7 @@ impl Wantlist {
         items
     }
 
-    /// Puts wants back into the queue at their old positions, if they were dequeued but their blocks were not looked
-    /// up.
+    /// Returns dequeued wants to their old positions in the queue. Used for wants whose blocks were not looked up.
     pub(super) fn put_back(&mut self, items: &[Item]) {
         for item in items {
             if let Some(wanted) = self.wants.get_mut(&item.cid)

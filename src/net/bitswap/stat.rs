@@ -7,7 +7,7 @@ use tokio::sync::oneshot;
 
 use super::{Error, Event, Network};
 
-/// Bitswap counters, updated by the stream readers, the worker and the response tasks.
+/// Counters of the bitswap messages and blocks that were sent and received.
 #[derive(Default)]
 pub(super) struct Counters {
     messages_received: AtomicU64,

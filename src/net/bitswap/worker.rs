@@ -64,7 +64,7 @@ struct Worker {
     wants: Wants,
     waiting: HashMap<Cid, Vec<Waiter>>,
     peers: HashMap<PeerId, Peer>,
-    /// Effects of the current batch of events that have not been performed yet.
+    /// Actions that the request scheduler has asked for, such as sending a want, and that have not been performed yet.
     effects: Vec<Effect>,
 }
 

@@ -71,8 +71,8 @@ impl Checker {
         }
     }
 
-    /// Counts a failed check of an expired metric, and emits an alert if it is the first. Returns false if the alert
-    /// could not be sent.
+    /// Records that a check found a metric expired, and emits an alert the first time. Returns false if the alert could
+    /// not be sent.
     fn fail(
         &mut self,
         name: &str,

@@ -49,7 +49,8 @@ pub(super) enum Rejection {
 #[derive(Debug, Default)]
 pub(super) struct Peers {
     by_name: BTreeMap<String, BTreeMap<PeerId, Window>>,
-    /// Quota usage of trusted peers: one entry per peer and metric, plus one per metric name that they introduced.
+    /// Number of entries that count against the quota of trusted peers: one for each metric of each peer, and one for
+    /// each metric name that a trusted peer introduced.
     n_trusted_entries: usize,
     untrusted: HashMap<PeerId, Usage>,
     untrusted_bytes: usize,
@@ -74,7 +75,8 @@ impl Peers {
             if self.n_trusted_entries >= N_WINDOWS_MAX {
                 return Err(Rejection::Full);
             }
-            // A new metric name also counts against the quota, because it is kept even after its peers are removed.
+            // A new metric name also counts against the quota, because the name stays stored after all peers that used
+            // it are removed.
             self.n_trusted_entries += 1 + usize::from(!self.by_name.contains_key(&metric.name));
         }
         self.insert(peer, metric, is_received);
@@ -131,7 +133,8 @@ impl Peers {
         }
     }
 
-    /// Removes the metrics of an untrusted peer that `is_removed` selects, and the metric names that become unused.
+    /// Removes an untrusted peer's metrics for which `is_removed` returns true. Metric names that become unused are
+    /// removed too.
     fn remove_untrusted(&mut self, peer: &PeerId, is_removed: impl Fn(&Window) -> bool) {
         let Some(usage) = self.untrusted.get_mut(peer) else { return };
         usage.bytes_by_name.retain(|name, n_bytes| {

@@ -108,7 +108,8 @@ pub(super) async fn unary<S: AsyncRead + AsyncWrite>(
 ) -> Result<Bytes, Error> {
     let (reader, mut writer) = tokio::io::split(stream);
     let request = [&service_id(method).encode(), argument].concat();
-    // A server that rejects the call may stop reading, so its response is preferred to a write error.
+    // A server that rejects the call may stop reading, which makes our write fail. If the server sent a response,
+    // report that instead of the write error.
     let sent = async {
         writer.write_all(&request).await?;
         writer.flush().await
@@ -164,7 +165,8 @@ struct Streaming<S> {
     /// The encoded header of a successful reply, which is identical for Go and Rust peers.
     success: Vec<u8>,
     method: Method,
-    /// The future that sends the method name and the arguments, then closes. `None` once it has completed.
+    /// The future that sends the method name and the arguments, and then closes the write side. `None` once it has
+    /// completed.
     sending: Option<BoxFuture<'static, (WriteHalf<S>, std::io::Result<()>)>>,
     /// The write half of the stream, once sending has finished.
     writer: Option<WriteHalf<S>>,
@@ -211,8 +213,8 @@ impl<S: Duplex> Streaming<S> {
                     (writer, sent) = sending => {
                         self.sending = None;
                         self.writer = Some(writer);
-                        // A server that rejects the call may stop reading, so its response is preferred to a write
-                        // error.
+                        // A server that rejects the call may stop reading, which makes our write fail. Keep the write
+                        // error for later and read the server's response first.
                         self.unsent = sent.err();
                         continue;
                     }

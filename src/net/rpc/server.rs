@@ -32,14 +32,15 @@ const UNTRUSTED_CALLS: Quota = Quota { per_peer: 8, total: 64 };
 /// peer id or a CID.
 const MAX_UNTRUSTED_BYTES: usize = 4096;
 
-/// Timeout for a call from an untrusted peer, measured from admission until the response is written.
+/// Timeout for a call from an untrusted peer. It starts when the concurrency limit admits the call, and includes
+/// writing the response.
 const UNTRUSTED_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Timeout for receiving the method name, and again for the argument of a unary call.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Timeout for each write of a response. It is long because a caller that merges the lists of several peers reads only
-/// as fast as the slowest of them sends.
+/// Timeout for each write of a response. It is long because the caller may be merging lists from several peers, and
+/// then reads only as fast as the slowest peer sends.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Interval between checks of whether the caller has reset the stream.

@@ -44,7 +44,8 @@ impl Behaviour {
 
 impl Streams {
     fn handler(self: &Arc<Self>, connection: ConnectionId, peer: PeerId, addr: &Multiaddr) -> Handler {
-        // Each request to open a stream holds a permit of the peer's outbound quota, so the quota sizes this channel.
+        // The peer's outbound stream quota limits the number of pending requests to open a stream, so it is also the
+        // capacity of this channel.
         let (requests, inbox) = mpsc::channel(self.max_outbound_per_peer);
         let mut state = self.write();
         let known = state.peers.entry(peer).or_insert_with(|| Peer {
@@ -145,7 +146,8 @@ pub(crate) struct Handler {
     inbox: mpsc::Receiver<Request>,
     inbound: Arc<Semaphore>,
     activity: Arc<Activity>,
-    /// Inbound streams whose acceptor queue is full, grouped by acceptor. The peer's quota bounds their number.
+    /// Inbound streams that wait because their protocol's accept queue is full. The peer's stream quota bounds their
+    /// number.
     waiting: Vec<Waiting>,
     /// Streams that their owner has dropped, and whose remaining data is being discarded. Each still counts against the
     /// peer's stream quota.
@@ -198,7 +200,8 @@ impl Handler {
 }
 
 impl Waiting {
-    /// Moves waiting streams into the acceptor's queue. Ready once no stream waits or the acceptor is closed.
+    /// Moves waiting inbound streams into their protocol's accept queue. Returns `Ready` once no stream waits or the
+    /// queue is closed.
     fn poll(&mut self, peer: PeerId, cx: &mut Context<'_>) -> Poll<()> {
         while !self.streams.is_empty() {
             if ready!(self.acceptor.poll_reserve(cx)).is_err() {

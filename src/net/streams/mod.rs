@@ -50,8 +50,8 @@ const GUARANTEED_INBOUND: usize = 4;
 /// Quota for the streams of untrusted peers beyond [`GUARANTEED_INBOUND`], across all protocols.
 const UNTRUSTED_INBOUND: Quota = Quota { per_peer: 60, total: 256 };
 
-/// Maximum number of outbound streams to one peer; further requests wait. It is below the limit of 256 at which a Go
-/// peer resets streams, because that limit also counts the streams of other protocols.
+/// Maximum number of outbound streams to one peer; further requests wait. A Go peer resets streams above 256 across all
+/// protocols, so this limit leaves a margin for the other protocols.
 const MAX_OUTBOUND_PER_PEER: usize = 192;
 
 /// Timeout for the protocol negotiation of a stream, in addition to the dial timeout.
@@ -208,8 +208,7 @@ impl Streams {
         Some((link.clone(), Arc::clone(&peer.outbound)))
     }
 
-    /// Returns the record of a peer's active transfers. For a disconnected peer, returns a new record that is not
-    /// stored.
+    /// Returns the record of a peer's active transfers. For a disconnected peer, returns an empty throwaway record.
     pub(super) fn activity(&self, peer: &PeerId) -> Arc<Activity> {
         self.read().peers.get(peer).map(|peer| Arc::clone(&peer.activity)).unwrap_or_default()
     }

@@ -198,7 +198,8 @@ impl Worker {
         }
     }
 
-    /// Handles the end of one DHT's query, and completes the operation if that was its last query.
+    /// Handles the end of a query in the WAN or LAN DHT. A search or announcement is complete once all its queries have
+    /// ended.
     pub(super) fn on_query_finished(&mut self, scope: Scope, id: QueryId, is_ok: bool) {
         let Some(number) = self.content.queries.remove(&(scope, id)) else { return };
         if let Some(find) = self.content.finds.get_mut(&number) {

@@ -37,7 +37,7 @@ pub(super) struct Reachability {
     is_private: bool,
     /// The connected peers that offer a relay service, with one address each.
     relays: HashMap<PeerId, Multiaddr>,
-    /// The relay behind each relay listener.
+    /// The relays on which this peer has requested a reservation, by the id of the listener that uses each relay.
     reservations: HashMap<ListenerId, PeerId>,
 }
 
@@ -185,7 +185,8 @@ impl Worker {
         match self.reach.reservations.remove(&id) {
             Some(relay) => {
                 debug!(target: "relay", %relay, ?reason, "no longer listening at a relay");
-                // The relay may have refused the reservation. It becomes a candidate again on its next identify.
+                // The relay may have refused the reservation, so it is not tried again until it sends its next identify
+                // message.
                 self.reach.relays.remove(&relay);
             }
             None => error!(target: "cluster", ?addrs, ?reason, "no longer listening"),

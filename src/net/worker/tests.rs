@@ -18,7 +18,7 @@ use crate::streams::Streams;
 use crate::testing::TestPeer;
 use crate::{MAX_COMMANDS, Network, NetworkArgs, OpenArgs, bitswap};
 
-/// Starts a cluster peer with a secret, and applies `change` to its worker before the event loop runs.
+/// Starts a cluster peer with a secret. `change` can adjust the swarm's state before the event loop runs.
 async fn start(change: impl FnOnce(&mut Worker)) -> TestPeer {
     let config = Cluster {
         listen_multiaddress: vec!["/ip4/127.0.0.1/tcp/0".parse().unwrap()],

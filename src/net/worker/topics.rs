@@ -47,7 +47,7 @@ impl RateLimit {
     }
 }
 
-/// The worker's state for one subscribed topic.
+/// The state of one gossip topic that this peer subscribes to.
 pub(super) struct Subscription {
     topic: Arc<Topic>,
     validator: Validator,
@@ -116,7 +116,7 @@ impl Worker {
         else {
             return MessageAcceptance::Ignore;
         };
-        // Half of the subscriber's queue is reserved for trusted signers.
+        // Half of the topic's message queue is reserved for messages that trusted peers have signed.
         let is_admitted = self.shared.streams.has_trusted_quota(&source)
             || subscription.messages.capacity() > MAX_MESSAGES / 2
                 && self.untrusted_gossip.admits(source, message.data.len(), Instant::now());

@@ -23,8 +23,8 @@ const EMPTY_ROOT: &str = "bafkqaaa";
 /// Maximum number of distinct blocks in a CAR without duplicates: 850 GiB in chunks of the default size.
 const MAX_BLOCKS: usize = 3_500_000;
 
-/// Parameters of a CAR request. The response's `ETag` is a hash of their `Debug` output, so renaming a field changes
-/// it.
+/// Parameters of a CAR request. The response's `ETag` is a hash of this struct's `Debug` output, so renaming a field
+/// changes the `ETag`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Options {
     scope: Scope,

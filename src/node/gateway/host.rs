@@ -162,8 +162,8 @@ impl Subdomain<'_> {
             }
         } else if namespace == "ipns" && is_inlined(&root) {
             let domain = uninline_domain(&root);
-            // The label may be a domain with its dots encoded as dashes. If neither reading has a DNSLink record, the
-            // decoded domain is used, because it is the likelier one to name in the error.
+            // The subdomain label may be a domain whose dots are encoded as dashes. Use the decoded domain, unless only
+            // the literal label has a DNSLink record.
             if links.has(&domain).await || !links.has(&root).await {
                 root = domain;
             }

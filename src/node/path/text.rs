@@ -35,7 +35,8 @@ pub(crate) enum Path {
     Immutable {
         namespace: Namespace,
         root: Cid,
-        /// The block and original bytes of the root CID, if it is an identity CID that is too long for [`Cid`].
+        /// Set if the root is an identity CID that is too long for the [`Cid`] type. Holds the inlined block and the
+        /// original CID bytes.
         inlined: Option<Box<(Block, LongCid)>>,
         segments: Vec<String>,
     },

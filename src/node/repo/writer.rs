@@ -120,8 +120,8 @@ pub(super) fn available_bytes(db: &Db, dir: &Path) -> u64 {
     }
 }
 
-/// An open write transaction. Its methods return database failures as the outer error and rejections as the inner
-/// error.
+/// An open write transaction. Its methods return nested results: the outer error is a database failure, and the inner
+/// error means that one change was rejected.
 struct Batch<'t> {
     transaction: &'t mut dyn KvWrite,
     sequence: u64,

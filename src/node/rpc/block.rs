@@ -133,7 +133,8 @@ pub(super) fn check_size(call_allows: bool, size: usize) -> Result<(), Error> {
 /// Handles `block/put`. Each block is acknowledged once it is durable, and concurrent writes share a disk sync.
 pub(super) async fn put(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
     let pins = call.flag("pin");
-    // Pinned blocks are written one at a time, because a block's pin needs the earlier blocks that it links to.
+    // If the call pins its blocks, they are written one at a time, because pinning a block requires that the blocks it
+    // links to are already stored.
     let n_writing = if pins { 1 } else { MAX_WRITING };
     let put = Arc::new(Put {
         cid_options: CidOptions::of(&call)?,

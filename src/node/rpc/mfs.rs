@@ -162,8 +162,8 @@ async fn locality(source: &Source, root: Cid) -> Result<(bool, u64), Failure> {
     let source = Source::new(source.repo().clone(), None, None);
     // The size of each finished sub-DAG is memoized, so that it is traversed once however often it is linked.
     let mut sizes = Visited::<u64>::with_limit(MAX_VISITED);
-    // Each block is popped twice: first with `None`, and again after its children with the total size from before it.
-    // The difference between the totals is the size of its sub-DAG.
+    // Each block is popped from the stack twice. The first visit records the running total of bytes and pushes the
+    // children. On the second visit, the growth of the total is the size of the block's sub-DAG.
     let mut pending = LinkList::<Option<u64>>::new();
     pending.push_cid(&root, None)?;
     let (mut is_complete, mut total) = (true, 0u64);

@@ -21,7 +21,7 @@ use super::reply::{Failure, Reply};
 const MAX_QUEUED: usize = 4;
 /// Maximum length of the `format` option of `refs`.
 const MAX_FORMAT_BYTES: usize = 4096;
-/// Maximum total number of bytes that the `<linkname>` placeholders of a format may expand to in one output row.
+/// Maximum total size of the link names that replace the `<linkname>` placeholders in one output row of `refs`.
 const MAX_NAME_BYTES: usize = 4 << 20;
 
 #[derive(Serialize)]
@@ -53,7 +53,7 @@ struct Writer {
 struct Parent {
     /// The parent's CID as text, present only if the format uses `<src>`.
     text: Option<Arc<str>>,
-    /// Depth of the parent's links below the root.
+    /// The depth in the DAG at which this node's children are.
     depth: i64,
 }
 

@@ -84,8 +84,9 @@ impl Symlinks {
                         "the tree exceeds the limit of {MAX_SYMLINKS} symbolic links, use CAR instead"
                     ));
                 }
-                // On a case-insensitive file system, a link like `Readme -> README` points only to itself. Only its
-                // exact name is recorded, so that `README` may appear later in the archive.
+                // A symbolic link like `Readme -> README` is harmless: on a case-insensitive file system it points to
+                // itself. Its name is therefore recorded case-sensitively, so that the archive may contain `README`
+                // later.
                 Some(target) if target.eq_ignore_ascii_case(component) => drop(self.paths.insert(exact)),
                 Some(_) => drop(self.paths.insert(folded)),
                 None if self.paths.contains(&exact) || self.paths.contains(&folded) => {

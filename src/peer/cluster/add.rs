@@ -101,8 +101,9 @@ struct LocalDestination {
 }
 
 impl LocalDestination {
-    /// Protects the blocks with a temporary pin, then pins each of the `new` roots whose DAG is complete. Used if a
-    /// root may lack blocks, or is already pinned: importing such a root would make Kubo drop and recreate its pin.
+    /// Protects an upload's blocks with a temporary pin, then pins each of the `new` roots whose DAG is complete. This
+    /// is used instead of `dag/import` if a root may lack blocks or is already pinned, because Kubo would drop and
+    /// recreate an existing pin.
     async fn protect_blocks(&self, roots: &[Cid], new: &[Cid]) -> Result<(), kubo::Error> {
         let protected = self.ingest.keep_until(AwaitedPins { cids: roots, is_remote: false }).await?;
         for root in new {
@@ -276,8 +277,8 @@ impl Host for UploadHost {
     }
 
     async fn is_pinned(&self, cid: &Cid) -> Result<bool, Error> {
-        // This read must be up to date (read barrier), because a failed upload is rolled back by unpinning every CID
-        // that this method reported as not pinned.
+        // The pinset must be up to date for this read. A failed upload is rolled back by unpinning every CID that was
+        // reported here as not pinned, so an outdated result could remove an existing pin.
         Ok(self.uploads.reader.get_current(cid).await?.is_some())
     }
 

@@ -75,8 +75,8 @@ impl PinAllocator {
                 self.allocate(cid, &[], options, &[])?
             }
             true => {
-                // For a pin that was allocated to every peer, Go allocates as if no peer had it. Its error message
-                // shows the peer counts, so on failure allocate that way too and report the same error.
+                // The pin was allocated to every peer, and in that case Go allocates as if no peer had the content. If
+                // our allocation fails, repeat it Go's way, so that the error message shows the same peer counts.
                 let go_error = |cause| self.allocate(cid, &[], options, &[]).err().unwrap_or(cause);
                 self.allocate(cid, &holders.pinned, options, &holders.pinned).map_err(go_error)?
             }
@@ -141,7 +141,8 @@ impl PinAllocator {
         Ok(chosen)
     }
 
-    /// Records the current metrics as the basis on which an upload chose the peers for this CID, for the `why` report.
+    /// Records the current metrics as the ones that were used to allocate an upload's CID. The `why` command shows
+    /// them.
     pub(super) fn record_choice(&self, cid: &Cid) {
         let metrics = self.allocate_by.iter().map(|name| (name.clone(), self.monitor.latest_valid(name)));
         self.choices.record(*cid, Time::now(), metrics.collect(), &[]);

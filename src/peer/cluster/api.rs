@@ -102,7 +102,8 @@ impl ClusterApi for Cluster {
     }
 
     fn status_all(&self, filter: TrackerStatus, local: bool) -> Items<GlobalPinInfo> {
-        // The listing keeps a few bytes for each pin that the IPFS daemon reports ahead of the pinset scan.
+        // Memory is reserved per pin, because a pin that the IPFS daemon lists is buffered until the scan of the pinset
+        // reaches it.
         let n_pins = self.inner.consensus.pinset().len().unwrap_or(0);
         let cluster = self.clone();
         let make = move || cluster.inner.statuses.status_all(filter, local);

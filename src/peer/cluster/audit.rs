@@ -28,7 +28,8 @@ use crate::placement::{ClusterView, Placement};
 /// Maximum number of pins for which one audit tracks replicas on unallocated peers. Each takes about 150 bytes.
 const MAX_STRAYS: usize = 1_000_000;
 
-/// Extra time that an audit may spend waiting for untrusted members, for each direct pin whose status it requests.
+/// An audit has a time budget for waiting on untrusted members. Each status request for a direct pin adds this much to
+/// the budget.
 const TIME_PER_DIRECT_PIN: std::time::Duration = std::time::Duration::from_millis(100);
 
 /// Statuses in which a peer is known not to have the content.
@@ -45,8 +46,8 @@ struct Audit {
     missing: Vec<MissingPeer>,
     /// For each CID, the peers whose IPFS daemons pin it although it is not allocated to them.
     strays: HashMap<Cid, Vec<PeerId>>,
-    /// The meta pins (roots of sharded pins) and the audit rows of shards seen so far. The rows of sharded pins are
-    /// computed from them at the end. The lock is never held across an await.
+    /// The roots of sharded pins, and the audit rows of the shards seen so far. At the end of the audit, they are
+    /// combined into one row per sharded pin. The lock is never held across an await.
     sharded: Mutex<(Vec<Pin>, HashMap<Cid, AuditRow>)>,
 }
 

@@ -28,12 +28,12 @@ use super::wiring::Handles;
 /// Capacity of each destination's queue, in batches. A batch is 128 KiB or a single block.
 const QUEUE_BATCHES: usize = 2;
 
-/// Timeout for a peer that receives an upload's blocks: to accept the next batch, and to finish after another receiving
-/// peer has finished.
+/// How long a peer that receives an upload may take to accept the next batch of blocks. It is also how long that peer
+/// may take to finish once another receiving peer has finished.
 const DESTINATION_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Extra time that an upload may spend waiting for an untrusted destination peer, per batch, if a trusted peer also
-/// receives the blocks. A peer that runs out of time fetches the content through IPFS later.
+/// If a trusted peer receives an upload, the untrusted peers that also receive it have a time budget. Each batch of
+/// blocks adds this much to the budget. A peer that runs out of time fetches the content through IPFS later.
 const TIME_PER_BATCH: Duration = Duration::from_millis(100);
 
 /// The error for a destination that was too slow.

@@ -8,8 +8,8 @@ use cluster_compat::api::{Error, Result};
 use cluster_compat::types::{Cid, EventKind, Pin, PinType, Scope, Token};
 use parking_lot::Mutex;
 
-/// Maximum delay between a pinset write and its event in the event log for the event to name the writer's token. CRDT
-/// batching can delay the event.
+/// How long the API token behind a pinset write is remembered, so that the write's entry in the event log can name the
+/// token. CRDT batching can delay that entry.
 const MAX_EVENT_DELAY: Duration = Duration::from_secs(600);
 /// Maximum number of pinset writes whose token is remembered until their event is logged. At the limit, all are
 /// forgotten.
@@ -19,8 +19,8 @@ const MAX_PENDING: usize = 100_000;
 /// without a write. Options that the request omits are not compared.
 pub(super) fn check_unchanged(token: &Token, existing: &Pin, wanted: &Pin) -> Result<()> {
     let (has, wants) = (&existing.options, &wanted.options);
-    // Name and metadata are not compared for the parts of a sharded pin, because a shared shard has those of the pin
-    // that created it.
+    // Name and metadata are not compared for the parts of a sharded pin. Several pins can share a shard, which keeps
+    // the name and metadata of the pin that created it.
     let is_part = matches!(wanted.pin_type, PinType::Shard | PinType::ClusterDag);
     let keeps_factor = |has: i64, wants: i64| wants == 0 || wants == has;
     let has_entry =

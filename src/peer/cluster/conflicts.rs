@@ -18,8 +18,8 @@ use crate::placement::{Placement, n_closer};
 /// Maximum number of conflicts kept in memory. The CRDT reports the dropped ones again at the next start.
 const MAX_CONFLICTS: usize = 100_000;
 
-/// Number of checks for due conflicts per turn (the time that a peer waits for each peer closer to the CID to act
-/// first). Checks are at most [`MAX_PAUSE`] apart.
+/// Peers take turns to resolve a conflict, starting with the peer whose id is closest to the CID. This is how many
+/// times per turn a peer checks whether it must act. Checks are at most [`MAX_PAUSE`] apart.
 const CHECKS_PER_TURN: u32 = 8;
 const MAX_PAUSE: Duration = Duration::from_secs(5);
 

@@ -26,8 +26,8 @@ const MAX_UNTRUSTED_ADDRESSES: usize = 32;
 /// Maximum number of trusted members that are asked for the addresses of other members.
 const MAX_ADDRESS_SOURCES: usize = 3;
 
-/// Maximum number of peer addresses that are dialled from the list that one member returns. The remaining members are
-/// found through the DHT.
+/// Maximum number of addresses to dial when a member returns its list of peers. The remaining peers are found through
+/// the DHT.
 const MAX_DIALED_ADDRESSES: usize = 128;
 
 /// Timeout for connecting to the members that one peer knows.

@@ -99,8 +99,8 @@ impl PinEditor {
                 Ok(None) => {
                     debug!(target: "cluster", "{coordinator} declines to coordinate an edit of {cid}")
                 }
-                // Edits are idempotent, so the edit can be forwarded to the next peer even if this one has already
-                // applied it.
+                // The failed peer may have applied the edit anyway. Trying the next peer is still safe, because edits
+                // are idempotent.
                 Err(cause) => {
                     debug!(target: "cluster", "{coordinator} does not coordinate an edit of {cid}: {cause}")
                 }
@@ -173,8 +173,8 @@ impl PinEditor {
         Ok(())
     }
 
-    /// Applies an edit with a compare-and-swap loop. Each attempt reads an up-to-date pin: the caller has waited for
-    /// all acknowledged writes, and so does a rejected conditional write.
+    /// Applies an edit with a compare-and-swap loop. The caller must first wait until the local pinset has all
+    /// acknowledged writes. A rejected swap waits for them too, so every attempt reads an up-to-date pin.
     async fn write_edit(&self, cid: Cid, edit: &PinEdit) -> Result<Pin> {
         let pinset = self.consensus.pinset();
         for _ in 0..MAX_ATTEMPTS {

@@ -20,19 +20,18 @@ use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-/// How long one segment of an upload (the blocks written under one acquisition of the daemon's GC lock) holds that
-/// lock.
+/// How long an upload holds the IPFS daemon's GC lock at a time.
 const SEGMENT_DURATION: Duration = Duration::from_secs(3);
 
 /// How long an upload waits for the daemon's GC lock. After this timeout the next blocks are written without the lock,
 /// and pinning them fails if a garbage collection has removed one or is still running.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The blocks of one upload in this peer's IPFS daemon. Dropping this value before the roots are pinned releases them.
+/// The blocks of one upload in this peer's IPFS daemon. If this value is dropped before the roots are pinned, the
+/// blocks lose their protection from garbage collection.
 pub(super) struct Ingest {
     ipfs: kubo::Client,
     tasks: Tasks,
-    /// The lock is never held across an await.
     segments: Mutex<Segments>,
 }
 
@@ -55,8 +54,8 @@ struct Segment {
     deadline: Instant,
 }
 
-/// A finished segment (run of blocks) of an upload. At its deadline a task protects it with a temporary pin and
-/// releases the GC lock, unless the upload takes the segment back first.
+/// A run of blocks that an upload has finished writing under the daemon's GC lock. The upload can reclaim it until a
+/// deadline. After that, a background task protects the blocks with a temporary pin and releases the lock.
 struct ClosedSegment {
     unclaimed: Arc<Mutex<Option<Segment>>>,
     sealed: oneshot::Receiver<Result<TempPinGuard, Error>>,
@@ -144,8 +143,8 @@ impl Ingest {
         });
     }
 
-    /// Takes the upload's last segment (run of blocks) if it still holds the GC lock. Otherwise waits until a temporary
-    /// pin protects it.
+    /// Returns the upload's most recent run of blocks if the GC lock still protects it. Otherwise waits until a
+    /// temporary pin protects those blocks, and returns `None`.
     async fn claim_last(&self) -> Result<Option<Segment>, Error> {
         let last = self.segments.lock().last.take();
         if let Some(last) = last {

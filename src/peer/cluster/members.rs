@@ -23,21 +23,21 @@ use super::wiring::Handles;
 /// Timeout for a request to a member that returns a single value. Go: `cluster.go` uses 15 s in three places.
 pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// A peer counts as offline if no ping from it has arrived within this many local ping intervals. This covers a peer
-/// whose clock is so far ahead that its pings never expire.
+/// A peer counts as offline if no ping from it has arrived within this many local ping intervals. Ping expiry alone is
+/// not enough, because the pings of a peer whose clock is far ahead never expire.
 const MAX_MISSED_PINGS: u32 = 4;
 
 /// Interval at which the pings of a peer are checked while a response from it is outstanding.
 const LIVENESS_CHECK_EVERY: Duration = Duration::from_secs(1);
 
-/// Maximum number of members that are queried concurrently. It exceeds the number of untrusted members, so their
-/// timeouts run in parallel and no request to a trusted member waits for them.
+/// Maximum number of members that are queried concurrently. It exceeds the maximum number of untrusted members, so slow
+/// untrusted members cannot take all slots and delay the requests to trusted ones.
 pub(super) const MAX_CONCURRENT_REQUESTS: usize = 256 + net::monitor::MAX_UNTRUSTED_PEERS;
 
-/// Number of rows by which a per-pin list from an untrusted member may be longer than the pinset.
+/// An untrusted member that lists its pins may send at most this many more rows than the pinset has pins.
 const MAX_EXTRA_ROWS: usize = 4096;
 
-/// Extra time that this peer will wait for an untrusted member, for each list row that the member sends.
+/// Each list row that an untrusted member sends extends the time allowed for its response by this much.
 const TIME_PER_ROW: Duration = Duration::from_millis(2);
 
 /// The remaining time that this peer will wait for an untrusted member. The budget starts at [`REQUEST_TIMEOUT`] and

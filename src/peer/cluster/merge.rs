@@ -31,8 +31,8 @@ const MAX_UNFINISHED: usize = 65_536;
 /// Maximum number of rows read from one member before the next member is polled.
 const ROWS_PER_TURN: usize = 64;
 
-/// Maximum number of status rows from one member, which stops an endless list. It does not apply if this peer's own
-/// list has more than half as many rows. It is high because a Go peer can queue a million operations.
+/// Maximum number of status rows from one member, which stops an endless list. The limit is raised to twice this peer's
+/// own number of rows if that is larger. It is high because a Go peer can queue a million operations.
 const MAX_ROWS: usize = if cfg!(test) { 1024 } else { 1 << 24 };
 
 /// Maximum number of members that fit into the bit sets which record who has sent a status row. With more members, no
@@ -144,7 +144,8 @@ impl<F: Fn(&PeerId, String) -> PinInfoShort> Merge<F> {
         progress
     }
 
-    /// Returns the bit set of the members whose status row is missing for the oldest CID that has not been emitted.
+    /// Finds the oldest CID whose merged status is incomplete, and returns the members that have not reported on it
+    /// yet, as a bit set.
     fn lagging(&mut self) -> u128 {
         while let Some(cid) = self.oldest.front() {
             if let Some(entry) = self.unfinished.get(cid) {

@@ -151,8 +151,8 @@ impl PeerDirectory {
         Ok(id)
     }
 
-    /// Builds the connection graph from each member's list of peers and the swarm peers of its IPFS daemon. A member's
-    /// daemon is included only if the member appears in its own list.
+    /// Builds the connection graph of the cluster peers and of their IPFS daemons. A member's daemon is included only
+    /// if that member lists itself among its peers.
     pub(super) async fn connect_graph(self: &Arc<Self>) -> Result<ConnectGraph> {
         let mut graph = ConnectGraph {
             cluster_id: self.peer,

@@ -50,7 +50,7 @@ impl PinsetWatch {
         })
     }
 
-    /// Returns when the next check for pins that the IPFS daemon has lost will run, or `None` before the first has
+    /// Returns when this peer will next check its IPFS daemon for lost pins, or `None` until the first check has
     /// finished.
     pub(super) fn next_recover_at(&self) -> Option<Time> {
         self.recover_at.get()

@@ -72,8 +72,8 @@ impl PeerRemoval {
         self.remove_local(peer).await
     }
 
-    /// Removes a member like [`Self::peer_rm`], but without notifying other peers. It also serves their `RmPeer`
-    /// calls.
+    /// Removes a member like [`Self::peer_rm`], but without notifying other peers. This method also handles incoming
+    /// `RmPeer` calls.
     pub(super) async fn remove_local(&self, peer: PeerId) -> Result<()> {
         if self.consensus.can_remove() {
             if self.config.disable_repinning {

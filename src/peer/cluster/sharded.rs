@@ -22,8 +22,8 @@ use super::wiring::Handles;
 /// Maximum number of cluster DAG blocks that are read from the IPFS daemon concurrently.
 const MAX_READING: usize = 8;
 
-/// Timeout for reading the shard lists of several sharded pins. A shard that has not been found in another pin's list
-/// by then is treated as not shared.
+/// Timeout for checking whether other sharded pins use the same shards. A shard counts as unshared if no other pin is
+/// found to use it within this time.
 const OTHERS_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Returns the minimum and maximum replication factors that satisfy two pins which share a shard. -1 means every peer.
@@ -140,7 +140,8 @@ impl ShardedPins {
             .map_err(|cause| internal_error(format!("error parsing clusterDAG block: {cause}")))
     }
 
-    /// Returns the shards of all sharded pins other than `meta`, and the shards that the index DAG `replaced_by` lists.
+    /// Returns the shards that sharded pins other than `meta` use. If `meta` is being replaced, `replaced_by` is its
+    /// new shard index, and the shards in that index are included too.
     pub(super) async fn shards_of_others(
         &self,
         meta: &Pin,

@@ -37,7 +37,7 @@ const PENDING_OR_FAILED: TrackerStatus = TrackerStatus(
     TrackerStatus::ERROR.0 | TrackerStatus::PINNING.0 | TrackerStatus::UNPINNING.0 | TrackerStatus::QUEUED.0,
 );
 
-/// Maximum number of CIDs whose status is requested from the other peer concurrently.
+/// Maximum number of concurrent status requests when the pins of two peers are compared.
 const MAX_CONCURRENT: usize = 32;
 
 /// Collects pin statuses from the members.
@@ -158,8 +158,8 @@ impl StatusQueries {
         Ok(global)
     }
 
-    /// Builds the status row of a member that the pin is not allocated to. The member is queried only if it has
-    /// announced that it still keeps replicas of such pins.
+    /// Builds a pin's status row for a member that the pin is not allocated to. The member is queried only if it has
+    /// announced that it still keeps replicas which are no longer allocated to it.
     async fn remote_row(&self, pin: &Pin, peer: PeerId) -> PinInfo {
         let mut row = self.placeholder_row(pin, &peer, TrackerStatus::REMOTE, String::new());
         if peer == self.peer {

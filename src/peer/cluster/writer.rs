@@ -90,8 +90,8 @@ impl PinWriter {
         if let Some(existing) = self.existing_to_keep(&pin, source, caller).await? {
             return Ok(existing);
         }
-        // Only a pin that exists locally is read again after a read barrier. A new pin needs none, because the client
-        // gets no response before the write is committed.
+        // If the pin exists locally, wait for all acknowledged writes and read it again. A new pin skips that wait,
+        // because the client gets no response before the write is committed.
         let existing = match self.reader.get_local(&pin.cid)? {
             Some(_) => self.reader.get_current(&pin.cid).await?.map(|stored| stored.pin),
             None => None,

@@ -51,7 +51,8 @@ pub(super) struct Context {
     pub(super) directives: Directives,
     pub(super) reports: Reports,
     pub(super) moves: Moves,
-    /// Members that this peer is removing from the cluster. Unlike a drain, an entry lasts only as long as the request.
+    /// Members that this peer is removing from the cluster. Each stays in the set only while its removal request is
+    /// running.
     pub(super) leaving: Mutex<BTreeSet<PeerId>>,
     /// Notified when this peer should immediately publish its placement report (the progress of its drains and moves).
     pub(super) report_due: Notify,

@@ -44,8 +44,7 @@ const GRACES_UNTIL_LATE: u32 = 5;
 /// removing that peer.
 const MAX_MOVE_ADDS: u32 = 3;
 
-/// The source of a pin that is being reconciled. Each lane has its own concurrency limit, so none can starve the
-/// others.
+/// The reason why a pin is being reconciled. Each reason has its own concurrency limit, so none can starve the others.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Lane {
     /// Pins that the background scan has found to have lost, failed or surplus replicas.
@@ -83,8 +82,8 @@ struct Attempt {
     is_admitted: bool,
     /// Why the most recently failed peer did not get the content.
     failure: Option<String>,
-    /// The last error that an allocated peer reported, formatted as a message suffix. It is kept because another member
-    /// may remove that peer before this one sees it as failed.
+    /// The last error that an allocated peer reported, formatted for appending to a message. It is saved because
+    /// another member may remove the failing peer from the allocations before the local peer gives up on it.
     last_error: String,
 }
 
@@ -263,8 +262,8 @@ impl Controller {
             self.context.statuses(&pin.cid, peers).await
         };
         let (view, grace) = (self.context.view(), self.grace());
-        // If a peer that this controller added is no longer allocated, another member has given up on it, so record it
-        // as having failed to fetch the pin.
+        // If a peer that this controller added to the pin is no longer allocated, another member has given up on that
+        // peer. Record the peer as having failed to fetch the pin.
         without(&attempt.added, peers).into_iter().for_each(|peer| self.failed_targets.insert(pin.cid, peer));
         let mut healths = HashMap::new();
         for (peer, status) in peers.iter().zip(statuses) {

@@ -89,7 +89,7 @@ impl Directives {
         hex::encode(hash.finalize())
     }
 
-    /// Stores those of the given drain and maintenance records that are newer than the known ones.
+    /// Stores each given drain or maintenance record that is newer than the known one.
     pub(super) async fn merge(&self, directives: Vec<Directive>) -> Result<(), store::Error> {
         let _writing = self.writing.acquire().await;
         let before = self.registers.lock().clone();

@@ -22,13 +22,12 @@ use super::plan::Replication;
 /// Maximum time between two attempts to move the remaining pins off a drained peer.
 const PASS_EVERY: Duration = Duration::from_secs(3600);
 
-/// Upper bound of the pause that follows each pass over a drained peer's pins, during which newly allocated pins
-/// accumulate.
+/// Maximum pause between two passes over a drained peer's pins. The pause lets newly allocated pins accumulate for the
+/// next pass.
 const MAX_PASS_PAUSE: Duration = Duration::from_secs(10);
 
 /// A drain whose pins this peer moves.
 struct ActiveDrain {
-    /// The lock is never held across an await.
     progress: Mutex<Progress>,
     /// Notified when the drain needs another pass over the peer's pins.
     changed: Notify,
@@ -94,7 +93,7 @@ impl Drains {
         }
     }
 
-    /// Makes the drains of the peers that hold `pin`, or all drains if `pin` is `None`, scan their peer's pins again.
+    /// Triggers another pass of each drain whose peer holds `pin`. If `pin` is `None`, triggers a pass of every drain.
     pub(super) fn wake(&self, pin: Option<&Pin>) {
         for (peer, drain) in self.active.lock().iter() {
             if pin.is_none_or(|pin| is_on(pin, peer)) {
@@ -108,8 +107,8 @@ impl Drains {
         self.allocations_left().into_iter().map(|drain| self.with_retained(drain)).collect()
     }
 
-    /// Adds to a drain's count of remaining pins the replicas that the drained peer keeps until their new peers have
-    /// the content. The peer must not be stopped while it has any.
+    /// Adds the drained peer's retained replicas to the drain's count of remaining pins. A replica is retained until
+    /// the newly allocated peers have the content, and the drained peer must not be stopped before then.
     pub(super) fn with_retained(&self, mut drain: Drain) -> Drain {
         let n_retained = self.context.n_retained_by(&drain.id);
         drain.left = drain.left.map(|left| left.saturating_add(n_retained));
@@ -121,8 +120,8 @@ impl Drains {
         drain
     }
 
-    /// Returns all drains, sorted by peer. Their remaining pins are only those still allocated to the drained peer, not
-    /// the replicas that it keeps for other peers.
+    /// Returns all drains, sorted by peer. The count of remaining pins covers only pins that are still allocated to the
+    /// drained peer. It excludes replicas that the peer keeps until other peers have fetched them.
     pub(super) fn allocations_left(&self) -> Vec<Drain> {
         let directives = self.context.directives.active(DirectiveKind::Drain);
         let mut drains: Vec<Drain> = directives.iter().map(|directive| self.describe(directive)).collect();

@@ -10,8 +10,8 @@ use tokio::time::Instant;
 /// How long a peer that failed to fetch a pin is not chosen for that pin again.
 const AVOIDED_FOR: Duration = Duration::from_secs(3600);
 
-/// Maximum number of pins for which the peers that failed to fetch them are remembered. Above it, some of those peers
-/// are retried sooner.
+/// Maximum number of pins for which failed peers are remembered. Above this limit some failures are forgotten early, so
+/// those peers may be chosen again sooner.
 const MAX_PINS: usize = 10_000;
 
 /// For each recent pin, the peers that failed to fetch it. Kept in memory only.

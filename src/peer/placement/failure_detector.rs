@@ -29,8 +29,8 @@ struct Liveness {
     last_seen_at: Option<Uptime>,
     /// When the peer's IPFS daemon was found to have failed; `None` while it works.
     daemon_lost_at: Option<Uptime>,
-    /// Whether the peer is a trusted member. Only those count when deciding whether so many peers have failed that a
-    /// partition is likely.
+    /// Whether the peer is a trusted member. Only failures of trusted members count towards suspecting a network
+    /// partition.
     is_member: bool,
     is_missing: bool,
     /// How many times the peer has recently come back online. `returned_at` is the time of the last return.
@@ -217,8 +217,8 @@ impl FailureDetector {
         self.changed_at.max(self.awake_since) + self.grace * 2
     }
 
-    /// Returns the first time after `at` at which replicas on an offline peer are to be replaced, or pins with too few
-    /// allocations are to get more.
+    /// Returns the first repair deadline after `at`. At such a deadline, the replicas on an offline peer are replaced,
+    /// or under-replicated pins get more peers.
     pub(super) fn next_due(&self, at: Uptime) -> Option<Uptime> {
         let of_peers = self.peers.keys().filter_map(|peer| self.due(peer)).flat_map(|(a, b)| [a, b]);
         let of_untrusted = self.untrusted_changed_at.map(|at| at + self.grace * 2);
@@ -282,8 +282,8 @@ impl FailureDetector {
     }
 }
 
-/// Returns how long a flapping peer must stay online before its grace period, which doubles with every return, is
-/// reset: one hour by default.
+/// Returns how long a flapping peer must stay online before its repair delay is reset: one hour by default. Until then,
+/// the delay doubles each time the peer comes back online.
 fn flap_window(ping_every: Duration) -> Duration {
     ping_every * 240
 }

@@ -19,8 +19,7 @@ use tracing::{error, info, warn};
 use super::failure_detector::{FailureDetector, Uptime};
 use super::registry::MemberRegistry;
 
-/// Length of one turn, in ping intervals. A peer waits one turn for each peer that is closer to a CID before it repairs
-/// that pin.
+/// Before a peer repairs a pin, it waits this many ping intervals for each peer whose id is closer to the CID.
 const PINGS_PER_TURN: u32 = 2;
 
 /// A callback that receives a `peer_up` or `peer_down` event when a member comes online or goes offline.
@@ -35,7 +34,6 @@ pub struct Membership {
     consensus: Arc<dyn Consensus>,
     monitor: Monitor,
     events: EventSink,
-    /// The lock is never held across an await.
     detector: Mutex<FailureDetector>,
     registry: MemberRegistry,
 }

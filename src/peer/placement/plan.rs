@@ -53,11 +53,12 @@ pub(super) enum Step {
     Wait,
     /// Nothing can be done until the cluster changes.
     Blocked(Obstacle),
-    /// Write these allocations, which add new peers. They also drop replacement peers that failed to fetch the content.
+    /// Write these allocations, which add new peers to the pin. Peers that were added earlier but failed to fetch the
+    /// content are left out.
     Add(Vec<PeerId>),
     /// Write these allocations, which drop the peers whose replicas have been replaced.
     Release(Vec<PeerId>),
-    /// Write these allocations, which drop replacement peers that failed to fetch the content.
+    /// Write these allocations, which drop peers that were added as replacements but failed to fetch the content.
     Abandon(Vec<PeerId>),
 }
 
@@ -228,8 +229,8 @@ impl Situation<'_> {
         })
     }
 
-    /// Returns how many replicas on trusted peers must remain if `dropped` are removed, so that the pin does not end up
-    /// with fewer trusted replicas than before.
+    /// Returns how many replicas on trusted peers must remain if the `dropped` peers are removed from the allocations.
+    /// The pin must not end up with fewer trusted replicas than before.
     fn n_trusted_needed(&self, replication: &Replication<'_>, dropped: &[PeerId]) -> usize {
         let n_established =
             self.n_trusted(&replication.peers[..replication.max.min(replication.peers.len())]);

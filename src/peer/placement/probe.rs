@@ -80,7 +80,7 @@ impl Probe {
 pub(super) struct HandoverCheck {
     pub(super) probe: Arc<Probe>,
     pub(super) consensus: Arc<dyn Consensus>,
-    /// Whether replicas on untrusted peers may replace this peer's.
+    /// Whether replicas on untrusted peers count when deciding if this peer may remove its own replica.
     pub(super) counts_untrusted: bool,
 }
 

@@ -24,7 +24,8 @@ use super::view::ClusterView;
 /// Maximum number of concurrent requests for the size of a pin or a repository.
 const MAX_REQUESTS: usize = 32;
 
-/// Maximum number of pin sizes that a rebalance caches, and also of pins that it moves to other failure domains.
+/// Maximum number of pin sizes that a rebalance caches. The same limit applies to the number of pins that it moves to
+/// other failure domains.
 const MAX_REMEMBERED: usize = 100_000;
 
 /// One run of `rebalance`.

@@ -38,9 +38,9 @@ pub(super) struct Report {
 }
 
 impl Report {
-    /// Reduces an untrusted sender's report to what it may claim: that it is being drained, and how many unallocated
-    /// replicas it keeps. It may not name a peer to take over its pins, because that peer would get them and could not
-    /// be drained itself.
+    /// Strips an untrusted peer's report down to two claims: that the peer is being drained, and how many unallocated
+    /// replicas it keeps. The drain's destination is removed too, or an untrusted peer could direct its pins to any
+    /// member and keep that member from being drained.
     fn about_itself(self, sender: PeerId) -> Self {
         let own = self.drains.into_iter().find(|drain| drain.id == sender);
         let drains = own.map(|drain| Drain { to: None, ..drain }).into_iter().collect();

@@ -41,8 +41,8 @@ const PAGES_AT_ONCE: u32 = 40;
 const PAGE_PAUSE: Duration = Duration::from_millis(1);
 const MAX_PAGE_PAUSE: Duration = Duration::from_millis(200);
 
-/// Maximum number of recently written pins with surplus or offline peers that are remembered for a follow-up check. A
-/// later scan of the pinset finds any others.
+/// Maximum number of pins that wait for a follow-up check because they were allocated to too many peers or to offline
+/// peers. A later scan of the pinset finds any others.
 const MAX_WATCHED: usize = 10_000;
 
 /// Number of this peer's failed pins that are examined in each ping interval.
@@ -82,7 +82,8 @@ impl Findings {
 pub(super) struct Scanner {
     context: Arc<Context>,
     controller: Arc<Controller>,
-    /// Pins that were written with surplus or offline peers, with the time of the write. Never locked across an await.
+    /// Pins that were recently allocated to too many peers or to offline peers, each with the time of that write. The
+    /// lock is never held across an await.
     watched: Mutex<BTreeMap<Cid, Uptime>>,
     is_scan_wanted: AtomicBool,
 }
@@ -97,8 +98,8 @@ impl Scanner {
         self.is_scan_wanted.store(true, Ordering::Relaxed);
     }
 
-    /// Schedules a follow-up check of a pin that was written with surplus or offline peers. The peer that wrote it
-    /// normally corrects the allocations; if it does not, this peer takes over.
+    /// Schedules a follow-up check if a pin was just allocated to too many peers or to offline peers. The peer that
+    /// wrote the pin normally corrects the allocations; otherwise this peer does.
     pub(super) fn on_pinned(&self, pin: &Pin) {
         let Some(Replication { max, peers, .. }) = Replication::of(pin) else { return };
         let membership = &self.context.membership;
@@ -222,8 +223,8 @@ impl Scanner {
         self.controller.submit(cid, Lane::Repair).await;
     }
 
-    /// In every ping interval, checks the pins that were written with surplus or offline peers, and those that this
-    /// peer has failed to fetch. Never returns.
+    /// Once per ping interval, checks the pins that were recently allocated to too many peers or to offline peers, and
+    /// the pins that this peer has failed to fetch. Never returns.
     pub(super) async fn run_checks(&self) {
         let mut mark = FailureCursor::default();
         loop {
@@ -252,8 +253,8 @@ impl Scanner {
         }
     }
 
-    /// Passes to the controller the pins that this peer has kept failing to fetch for at least the repair grace period.
-    /// Returns the cursor for the next call.
+    /// Finds pins that this peer has been failing to fetch for at least the repair grace period, and submits them for
+    /// reallocation. Returns the cursor for the next call.
     async fn check_failures(&self, mut mark: FailureCursor) -> FailureCursor {
         let context = &self.context;
         let grace = i64::try_from(context.membership.detector().base_grace().as_nanos()).unwrap_or(i64::MAX);

@@ -18,7 +18,8 @@ pub(super) struct PeerView {
     /// The peer that is to take over all pins of this drained peer.
     pub(super) successor: Option<PeerId>,
     pub(super) in_maintenance: bool,
-    /// Whether the peer's replicas may replace trusted ones. True for every peer if the operator has opted in.
+    /// Whether a replica on this peer may replace a replica on a trusted peer. True for trusted peers, and for every
+    /// peer if the operator has opted in.
     pub(super) is_trusted: bool,
     /// Whether the configuration allows pins on the peer.
     pub(super) is_eligible: bool,
@@ -65,7 +66,7 @@ impl ClusterView {
         self.peer(peer).in_maintenance
     }
 
-    /// Returns whether a peer's replicas may replace trusted ones.
+    /// Returns whether a replica on this peer may replace a replica on a trusted peer.
     pub fn is_trusted(&self, peer: &PeerId) -> bool {
         self.peer(peer).is_trusted
     }

@@ -43,7 +43,8 @@ pub struct TokensArgs<'a> {
     pub kv: Arc<dyn Kv>,
     pub network: Network,
     pub consensus: Arc<dyn Consensus>,
-    /// A name that all peers of the cluster share. Exchanges from peers with another name are refused.
+    /// A name that all peers of the cluster share. Tokens are not exchanged with peers that send a different cluster
+    /// name.
     pub cluster: String,
     /// Whether this peer knows other peers, which may have revoked a token while this one was offline.
     pub knows_peers: bool,

@@ -14,7 +14,7 @@ use wire::tokens::Record;
 pub(super) const MAX_TOKENS: usize = 10_000;
 /// Maximum number of records after a merge. It exceeds `MAX_TOKENS` because peers can create tokens concurrently.
 pub(super) const MAX_MERGED: usize = 2 * MAX_TOKENS;
-/// How long an expired token is still listed. It also covers differences between the peers' clocks.
+/// How long an expired token is still listed. The period also allows for clock skew between peers.
 const RETENTION: Duration = Duration::from_hours(7 * 24);
 
 const ID_BYTES: usize = 8;

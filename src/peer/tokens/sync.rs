@@ -51,7 +51,7 @@ pub(super) struct Syncer {
     pub(super) registry: Registry,
     pub(super) network: Network,
     pub(super) consensus: Arc<dyn Consensus>,
-    /// See [`Hello::cluster`].
+    /// The cluster's name, which keeps different clusters with the same secret from exchanging tokens.
     pub(super) cluster: String,
     /// Whether the token set has been compared with that of a trusted peer since startup.
     pub(super) is_current: watch::Sender<bool>,
@@ -59,8 +59,8 @@ pub(super) struct Syncer {
     pub(super) schedule: Mutex<HashMap<PeerId, NextExchange>>,
 }
 
-/// When the next exchange with a peer is due. A peer without an entry, or with an entry for an older digest, is due at
-/// once.
+/// The schedule of the next token exchange with one peer. The exchange is due immediately if the peer has no schedule,
+/// or if the token set has changed since the exchange was scheduled.
 pub(super) struct NextExchange {
     digest: String,
     at: Instant,
@@ -145,8 +145,8 @@ impl Syncer {
         peers
     }
 
-    /// Returns whether a token exchange with a peer is due. If so, blocks further exchanges with that peer until this
-    /// one would time out.
+    /// Returns whether a token exchange with a peer is due. If so, postpones the next exchange with that peer by the
+    /// exchange timeout, so that two do not overlap.
     fn claim(&self, peer: &PeerId) -> bool {
         let (digest, now) = (self.registry.snapshot().digest.clone(), Instant::now());
         let mut schedule = self.schedule.lock();

@@ -160,7 +160,7 @@ fn requests_beyond_peer_limit_wait_in_backlog() {
     // A received block frees a slot for the next request in the backlog.
     assert!(harness.received(a, cid(5)));
     assert_eq!(harness.sent(), [(a, '.'), (a, 'B')]);
-    // A DONT_HAVE also frees a request slot, because the request that it responds to can be cancelled.
+    // A DONT_HAVE response also makes space for a waiting request, because the refused request can be cancelled.
     assert_eq!(harness.on_presence(a, cid(6), false).sent(), [(a, '-'), (a, 'B')]);
     harness.on_presence(a, cid(7), false);
     assert_eq!(harness.sent(), [(a, '-'), (a, 'B')]);

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use cluster_compat::types::{Event, EventBatch};
 use store::events::Chunk;
 
-/// Maximum number of events in one part (a batch that is published to readers together). A full part is about 60 KiB.
+/// Maximum number of events that are published to readers in one batch. A full batch is about 60 KiB.
 const MAX_PART_EVENTS: usize = 256;
 
 /// Factor by which the buffer may exceed its size limit to keep unsaved events while the disk is slow or full.
@@ -63,8 +63,8 @@ impl Ring {
     /// Creates a buffer that continues after `stored`, the id of the last event on disk or 0 if there is none. `now` is
     /// the Unix time in microseconds.
     pub(super) fn new(stored: u64, now: u64, max_bytes: usize) -> Self {
-        // An empty log starts at the current time, so a reader that resumes from an older id learns that it missed
-        // events.
+        // Event ids are timestamps. An empty log starts at the current time, so a reader that resumes from an older id
+        // learns that it missed events.
         let last = if stored == 0 { now } else { stored };
         let (open, parts) = (Vec::new(), VecDeque::new());
         Self { max_bytes, last, sealed: last, saved: last, open, parts, n_bytes: 0 }
