@@ -16,8 +16,7 @@ use state::consensus::Error;
 use store::{Db, Kv, KvWrite, kv};
 use tokio::sync::{mpsc, oneshot};
 
-/// Capacity of the write queue, and the most writes in one group commit. The log, the state machine and snapshot
-/// installation are the main producers.
+/// Capacity of the database write queue, and the maximum number of writes in one group commit.
 const MAX_QUEUED_WRITES: usize = 64;
 
 /// One write to the database. It may share a transaction with other writes, which then all succeed or all fail.
@@ -144,8 +143,8 @@ impl WriteQueue {
         self.queue.send(write).await.map_err(|_| closed())
     }
 
-    /// Accepts writes again after a failed asynchronous write. Waits until all writes queued earlier have been
-    /// rejected.
+    /// Clears the error that blocks all writes after a failed asynchronous write. First waits until the writes that are
+    /// already queued have been rejected.
     pub(super) async fn clear_error(&self) {
         // The queue is first in, first out, so all earlier writes have finished once this empty write has.
         let _ = self.commit(|_| Ok(())).await;

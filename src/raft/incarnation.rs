@@ -77,8 +77,7 @@ struct Registry {
     is_member: bool,
     /// The cluster id, which is the id of the first batch in the log.
     cluster_id: Option<BatchId>,
-    /// The cluster that this directory was founded in, imported into or joined. While it is `None`, no peer is
-    /// admitted.
+    /// The cluster that this data directory belongs to. No peer is admitted while this is `None`.
     cluster: Option<ClusterIdentity>,
     /// Peers of other clusters whose refusal has already been logged.
     foreign_peers: HashSet<PeerId>,
@@ -91,8 +90,8 @@ impl Registry {
 
     fn check_cluster(&mut self, peer: &PeerId, handshake: &Handshake<'_>) -> Result<(), String> {
         let own = self.cluster().ok_or(NO_CLUSTER)?;
-        // A version 1.0.0 handshake lacks the digest of the cluster's initial state (its origin). It includes the
-        // cluster id only after the first membership change.
+        // A version 1.0.0 handshake identifies the sender's cluster by its id at most, so assume that the missing part
+        // of the cluster identity matches ours.
         let theirs = handshake
             .cluster
             .unwrap_or(ClusterIdentity { id: handshake.membership.map(|(id, _)| id), ..own });
@@ -113,15 +112,15 @@ const NO_CLUSTER: &str = "this peer has not chosen a cluster yet";
 
 struct IncarnationRecord {
     incarnation: Vec<u8>,
-    /// The log id of the membership that this incarnation presented when it replaced the peer's earlier one. It is
-    /// `None` if no replacement happened since this node started.
+    /// The membership log id that the peer presented when it came back with a new data directory. `None` if that has
+    /// not happened since this node started.
     since: Option<LogId>,
-    /// The log id of the latest membership under which this incarnation was seen. A new incarnation of the same peer
-    /// must present a later one to be admitted.
+    /// The log id of the latest membership that was seen while the peer used this data directory. If the peer comes
+    /// back with a new directory, it must present a later membership to be admitted.
     seen_at: Option<LogId>,
     is_persisted: bool,
-    /// The last refused incarnation id that tried to use this peer id. It is remembered so that the refusal is logged
-    /// only once.
+    /// The id of the last data directory that was refused for this peer. Remembering it avoids logging the same refusal
+    /// twice.
     conflicting_id: Option<Vec<u8>>,
 }
 
@@ -205,8 +204,8 @@ impl IncarnationGate {
         Ok(handshake)
     }
 
-    /// Checks a peer's handshake. The peer must belong to this cluster. It must also present the incarnation (data
-    /// directory id) on record, or a new one that a leader has admitted since.
+    /// Checks a peer's handshake. The peer must belong to this cluster. It must also use the data directory that is on
+    /// record for it, unless a leader has since admitted it with a new one.
     pub(super) fn admit(&self, peer: &PeerId, handshake: &[u8]) -> Result<(), String> {
         let parsed = parse_handshake(handshake).ok_or_else(|| format!("{peer} does not say who it is"))?;
         let mut registry = self.lock();
@@ -233,8 +232,8 @@ impl IncarnationGate {
             }
             return Ok(());
         }
-        // A peer that rejoined with a new data directory may itself have missed the latest membership change. So its
-        // membership only has to be newer than the last one under which its old directory was seen.
+        // A peer that rejoined with a new data directory may have missed the latest membership change. So it is enough
+        // that the peer presents a newer membership than the last one seen with its old directory.
         let is_successor = member.seen_at.is_some() && membership_at > member.seen_at;
         if (is_successor || membership_at >= *local_membership_at) && membership_at > member.since {
             info!(target: "raft", "{peer} has left the cluster and come back with a new folder");
@@ -265,17 +264,17 @@ impl IncarnationGate {
             || stored().is_ok_and(|stored: Option<Vec<u8>>| stored.is_some())
     }
 
-    /// Whether an incarnation other than the one on record has tried to connect as `peer`.
+    /// Whether a process has tried to connect as `peer` with a different data directory id than the one on record.
     pub(super) fn has_conflicting_incarnation(&self, peer: &PeerId) -> bool {
         self.lock().incarnations.get(peer).is_some_and(|record| record.conflicting_id.is_some())
     }
 
-    /// Drops the in-memory record of `peer`'s incarnation, so that the next incarnation with that peer id is admitted.
+    /// Forgets, in memory only, which data directory `peer` uses, so that the peer can connect with a new one.
     pub(super) fn forget(&self, peer: &PeerId) {
         self.lock().incarnations.remove(peer);
     }
 
-    /// Records the latest membership, and persists the incarnation records of members that are new or have changed.
+    /// Records the latest membership, and persists any new or changed records of which data directory each member uses.
     pub(super) async fn update_membership(
         &self,
         members: &StoredMembership,

@@ -34,8 +34,7 @@ use crate::protocol::{LogId, Reply, Request, Vote};
 /// leader's immediate retries would cause a busy loop.
 const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 
-/// The role of the peer whose request makes an empty node find out which log position it must require of leaders and
-/// candidates.
+/// Whether a request to a node without a log came from a leader or from a candidate.
 #[derive(Clone, Copy)]
 enum Sender {
     Leader(Vote),
@@ -76,8 +75,8 @@ impl JoinFence {
         })
     }
 
-    /// Whether this node knows the minimum log id that it requires of candidates, and a log that ends with `last`
-    /// reaches that id.
+    /// Whether a log that ends with `last` is recent enough for this node to support its owner in an election. False
+    /// until this node has learned the minimum log id to require.
     pub(super) fn is_reached_by(&self, last: Option<LogId>) -> bool {
         self.min_log_id.get().is_some_and(|min_log_id| last.unwrap_or_default() >= *min_log_id)
     }
@@ -88,8 +87,8 @@ impl JoinFence {
         self.min_log_id.get().is_some_and(|min_log_id| leader.leader_id >= min_log_id.leader_id)
     }
 
-    /// Whether this node may vote for a candidate whose log ends with `last`. A request without `last` is only a
-    /// liveness check, and does not make this node ask its peers for the minimum log id that candidates must reach.
+    /// Whether this node may vote for a candidate whose log ends with `last`. A node that started without a log may
+    /// have to ask its peers first. It does not ask if `last` is `None`, which marks a liveness check.
     pub(super) async fn may_support(&self, candidate: PeerId, last: Option<LogId>) -> bool {
         if let Some(last) = last {
             self.establish_min_log_id(candidate, Sender::Candidate(last)).await;
@@ -101,7 +100,7 @@ impl JoinFence {
         if self.min_log_id.get().is_some() {
             return;
         }
-        // If another attempt to learn the minimum log id is running, wait for it instead of giving up. Otherwise
+        // Only one request at a time may trigger the queries to other peers. Wait for a turn instead of giving up, or
         // frequent requests from a stale peer could starve the real leader.
         let Ok(Ok(_permit)) = tokio::time::timeout(self.request_timeout, self.search.acquire()).await else {
             return;

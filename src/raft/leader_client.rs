@@ -156,7 +156,8 @@ impl LeaderClient {
             was_sent = true;
             let (started_at, pending) = (Instant::now(), self.send_once(leader, request.clone()));
             let response = if matches!(request, Request::Members { is_removal: false, .. }) {
-                // Adding a member includes transferring the pinset to it, so the deadline is extended by that time.
+                // Adding a member includes transferring the pinset, so this request does not count against the
+                // deadline.
                 let response = pending.await;
                 deadline += started_at.elapsed();
                 response

@@ -185,8 +185,8 @@ impl Raft {
         Ok(raft)
     }
 
-    /// Completes the start of the member. `join` receives the addresses through which this peer must ask to be added.
-    /// Returns only if the peer must stop, with the reason.
+    /// Finishes the member's start-up and then monitors it. Calls `join` with peer addresses if this peer has to ask a
+    /// cluster to add it. Returns only if the peer must stop, with the reason.
     pub async fn supervise(&self, join: impl Fn(Vec<Multiaddr>)) -> String {
         match self.startup.get() {
             Some(startup) => startup.supervise(&self.local, join).await,

@@ -24,7 +24,8 @@ pub(super) struct Log {
     pub(super) disk: Arc<dyn Disk>,
     pub(super) writes: WriteQueue,
     pub(super) unstable: Arc<UnstableLog>,
-    /// The highest index that may be purged from the log, because it is in the pinset or in a durable snapshot file.
+    /// The highest log index that may be purged. Entries up to this index are already in the pinset or in a durable
+    /// snapshot file.
     pub(super) purgeable: watch::Receiver<u64>,
 }
 
@@ -164,9 +165,9 @@ impl RaftLogStorage<Types> for Log {
         Ok(())
     }
 
-    /// Deletes the entries up to `upto`, after waiting until the state machine covers them. openraft requests the purge
-    /// while a snapshot is still being installed, and a crash at that point would lose both the entries and the
-    /// snapshot.
+    /// Deletes the log entries up to `upto`, but first waits until the pinset or a durable snapshot file includes them.
+    /// openraft requests the purge while a snapshot is still being installed, when a crash could lose both the entries
+    /// and the snapshot.
     async fn purge(&mut self, upto: LogId) -> Result<(), StorageError<Member>> {
         let purgeable = self.purgeable.wait_for(|index| *index >= upto.index).await.map(drop);
         purgeable.map_err(|_| unwritable("the pinset does not include what the log should forget"))?;

@@ -105,8 +105,8 @@ impl RaftNode {
             (true, true) if voters.len() == 1 => Err(Reply::Failed(ONLY_MEMBER.into())),
             (true, true) => self.remove(member).await,
             (true, false) if is_known => self.change(ChangeMembers::RemoveNodes([member].into())).await,
-            // The peer to remove is already absent from this leader's membership. It may delete its state when it gets
-            // the reply, so confirm first that its removal by an earlier leader is committed.
+            // The peer to remove is already absent from this leader's membership. The peer may delete its state when it
+            // gets the reply, so confirm first that the earlier removal is committed.
             (true, false) => {
                 self.engine().ensure_linearizable().await.map(drop).map_err(|_| Reply::NotLeader(None))
             }
@@ -128,9 +128,8 @@ impl RaftNode {
         }
     }
 
-    /// Whether a joining peer has lost its data directory, which shows as an incarnation id other than the one on
-    /// record. Only a new handshake reveals the id, so this probes the peer until any stream from before its restart
-    /// has failed and been replaced.
+    /// Whether a joining peer has lost its data directory since this node last saw it. Only a new handshake reveals the
+    /// directory's id, so this probes the peer until any connection from before the peer's restart has been replaced.
     async fn has_lost_its_state(&self, member: &Member) -> bool {
         let pending = async {
             while !self.gate.has_conflicting_incarnation(&member.0) {
@@ -162,8 +161,8 @@ impl RaftNode {
         let _ = self.engine().client_write(batch).await;
     }
 
-    /// Adds a peer as a learner, and promotes it to voter once it has caught up. It does not affect the quorum before
-    /// that.
+    /// Adds a peer as a learner, which does not count towards the quorum, and promotes it to voter once it has caught
+    /// up.
     async fn add(&self, member: Member) -> Result<(), Reply> {
         self.wait_until_reachable(&member).await?;
         self.engine().add_learner(member, EmptyNode::new(), false).await.map_err(error_reply)?;

@@ -167,8 +167,8 @@ impl MemberClient {
         pending
     }
 
-    /// Whether the entries of a request still come from the log of the request's leader. A deposed leader's replication
-    /// task can run a moment longer, while the new leader is already overwriting the local log.
+    /// Whether an AppendEntries request was built from the log as it was under the request's leader. After this node is
+    /// deposed, its replication task can run a moment longer while the new leader already overwrites the log.
     fn is_from_current_log(&self, rpc: &AppendEntriesRequest<Types>) -> bool {
         let vote = kv::read(self.disk.kv(), schema::vote).ok().flatten();
         let next = rpc.prev_log_id.map_or(0, |at| at.index + 1);

@@ -50,8 +50,8 @@ impl RaftDirectory {
         backups::is_go_state(&self.path) || self.damage().is_some()
     }
 
-    /// Returns the error if the state is damaged. Other failures, such as a missing permission or a newer format, are
-    /// reported later when the database is opened. Performs blocking I/O.
+    /// Checks the Raft database for damage and returns the error, if any. Ignores other failures, such as a missing
+    /// permission, which are reported when the database is opened. Performs blocking I/O.
     pub fn damage(&self) -> Option<store::Error> {
         self.check(Scope::Start).err().filter(store::Error::is_damage)
     }
@@ -102,8 +102,8 @@ impl RaftDirectory {
         Ok(state.0.map(|_| state.1))
     }
 
-    /// Copies the unpins that IPFS has not performed yet, and the list of former pins that IPFS may still hold, from
-    /// the old database into `next`.
+    /// Copies unfinished cleanup work from the old database into `next`: pending unpins, and former pins that the IPFS
+    /// daemon may still hold.
     fn carry_over(&self, next: &Db) -> Result<(), Error> {
         let old = Self::open(&self.path, self.map_size_bytes)?;
         outbox::enqueue_unpins(next, &outbox::unpins(&old)?)?;

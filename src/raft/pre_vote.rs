@@ -67,8 +67,8 @@ impl ElectionTimer {
             if was_member && !is_member {
                 self.removed.send_replace(true);
             }
-            // Log entries from before this node joined may add and remove an earlier member with the same peer id. They
-            // must not be mistaken for the removal of this node.
+            // Old log entries may remove an earlier member that had the same peer id as this node. Do not mistake that
+            // for the removal of this node.
             was_member |= is_member && self.local.join_fence.is_reached_by(metrics.last_applied);
             // A stopped engine and a removal are logged elsewhere, so they are not also reported as a missing leader.
             if metrics.running_state.is_ok() && !*self.removed.borrow() {

@@ -38,9 +38,8 @@ const MAX_BATCHES: u32 = 3;
 /// fsyncs on all members. The limit bounds the delay that a slow link or a failed leader adds.
 const MAX_BATCH_DELAY: Duration = Duration::from_millis(50);
 
-/// A batch waits for more writes until it is as large as the previous batch, but at most for that batch's latency
-/// divided by this number. The callers of one batch tend to send their next writes together, and otherwise the first of
-/// those writes would be sent alone.
+/// Limits how long a batch waits for more writes: at most the previous batch's latency divided by this number. Waiting
+/// helps because the callers of one batch tend to send their next writes at about the same time.
 const LINGER_DIVISOR: u32 = 8;
 
 /// Maximum size of one encoded write, which equals the size limit of RPC calls between peers.
@@ -70,8 +69,8 @@ struct Batches {
     permits: Arc<Semaphore>,
     /// The highest log index at which a batch from this node was committed.
     last_index: AtomicU64,
-    /// The number of batches that failed after being sent, and so may still be committed. `n_decided` counts those that
-    /// have since been committed or can no longer be.
+    /// The number of batches that failed after being sent, and so may still be committed. `n_decided` counts how many
+    /// of those batches now have a final outcome.
     n_in_doubt: AtomicU64,
     n_decided: AtomicU64,
     /// Allows one caller at a time to resolve the batches whose outcome is unknown.

@@ -35,9 +35,9 @@ impl LeaderClient {
             other => return Err(Error::in_doubt(&format!("unexpected reply {other:?}"))),
         };
         operation::note_quorum(true);
-        // The reply has no log index to wait for, so a follower catches up through a linearizable read (ReadIndex).
-        // That is also needed if nothing was replaced, because then no quorum has confirmed that the leader compared
-        // against a current pinset.
+        // The reply has no log index to wait for, so a follower catches up through a linearizable read (ReadIndex). If
+        // no pin was replaced, the leader needs that read too: without a commit, no quorum has confirmed that its
+        // pinset was current.
         let is_committed = replaced.contains(&true);
         if leader != self.local.peer || !is_committed {
             let error = if is_committed { Error::not_visible } else { Error::in_doubt };

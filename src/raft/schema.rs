@@ -36,8 +36,8 @@ const GENERATION: &[u8] = b"generation";
 const INSTALLING: &[u8] = b"installing";
 /// Key prefix, followed by a member's peer id, of the incarnation (data directory id) on record for that member.
 const INCARNATION_OF: &[u8] = b"folder of ";
-/// Key prefix, followed by the id of a member's data directory (its incarnation), of the latest membership under which
-/// that directory was seen.
+/// Key prefix, followed by the id of a member's data directory. The value identifies the latest membership that was
+/// seen while the member used that directory.
 const SEEN_AT: &[u8] = b"seen at ";
 /// Key of the minimum log id that leaders and candidates must reach to get this node's support ([join
 /// fence](super::join_fence)).

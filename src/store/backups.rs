@@ -21,9 +21,8 @@ const GO_RAFT_LOG: &str = "raft.db";
 /// The files of a CRDT state.
 const CRDT_FILES: &[&str] = &[DATA_FILE, wal::FILE];
 
-/// The files of a Raft state, in the order of their removal. A Go peer's log marks the directory as holding that peer's
-/// state. So that an interrupted removal leaves a consistent state, this log is removed after `data.mdb` and before its
-/// snapshots.
+/// The files of a Raft state, in the order of their removal. A Go peer's log file is removed after `data.mdb` and
+/// before the Go snapshots, so that an interrupted removal leaves a consistent state.
 const RAFT_FILES: &[&str] = &[DATA_FILE, GO_RAFT_LOG, wal::FILE, "installing", "snapshots"];
 
 /// Whether a Raft directory holds the state of a Go peer.

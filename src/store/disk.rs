@@ -31,8 +31,8 @@ use super::{Error, Table, fatal, kv, meta, outbox};
 /// Version of the layout of all tables, checked when a database is opened.
 pub const FORMAT: &str = "1";
 
-/// The format version that is stored while the write-ahead log may hold writes that LMDB lacks. It is worded as an
-/// instruction, because older releases without a log print it when they refuse to open the database.
+/// The format version that is stored while the write-ahead log may hold writes that LMDB lacks. Older releases print
+/// this text when they refuse to open the database, so it is worded as an instruction to the user.
 const FORMAT_LOGGING: &str = "1 with a write-ahead log: start and stop the newer program once";
 
 /// Maximum number of named LMDB tables, with headroom for future ones.
@@ -96,8 +96,8 @@ impl Drop for Checkpointer {
 }
 
 struct Inner {
-    /// Held for the whole of a write transaction. Declared before `env` so that the log is closed before the directory
-    /// can be opened again.
+    /// The write lock, held for the whole of a write transaction. It is declared before `env` so that the write-ahead
+    /// log is closed first when the database is dropped.
     writer: Mutex<Writer>,
     /// Wakes the checkpoint thread when a write burst begins or the database closes.
     writer_changed: Condvar,

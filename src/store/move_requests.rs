@@ -234,7 +234,8 @@ fn parse_move(key: &[u8], row: &[u8]) -> Option<Move> {
     let (from, to) = ids.split_at_checked(usize::from(*length))?;
     let (to, max) = match PeerId::from_bytes(to) {
         Ok(to) => (to, None),
-        // A peer id encodes its own length, so parsing fails if the optional replication factor follows it.
+        // The target peer id may be followed by a replication factor. Parsing both as one peer id fails, which shows
+        // that the factor is present.
         Err(_) => {
             let (to, max) = to.split_last_chunk::<8>()?;
             (PeerId::from_bytes(to).ok()?, Some(i64::from_be_bytes(*max)))

@@ -10,8 +10,8 @@ use super::{Error, Kv, KvRead, KvWrite, Reads, Table, kv};
 /// Number of rows copied per transaction.
 const ROWS_PER_PAGE: usize = 8192;
 
-/// Records which pins a replacement of the database leaves behind on the IPFS daemon. These are the old pins (read from
-/// `pinset`) and the candidates already recorded in `old`, unless the new database `next` has them in its pinset.
+/// Records the pins that the IPFS daemon may still hold after the database is replaced by `next`. Copies all pins of
+/// `pinset` and all earlier records of `old`, except for pins that `next` also contains.
 pub fn carry_over(old: &dyn Reads, pinset: &dyn Reads, next: &(impl Kv + ?Sized)) -> Result<(), Error> {
     for (source, table) in [(old, Table::Former), (pinset, Table::Values)] {
         let mut after = None::<Vec<u8>>;

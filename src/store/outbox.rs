@@ -19,7 +19,8 @@ const KEYS_PER_WRITE: usize = 10_000;
 /// An entry of the outbox.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Row {
-    /// The number of the transaction that changed the pin; 0 if the pinset is unchanged and the daemon lost the pin.
+    /// The number of the transaction that changed the pin, or 0 if this entry exists only because the IPFS daemon lost
+    /// the pin.
     pub noted_by: u64,
     /// The retry state, if an attempt has failed.
     pub failure: Option<Failure>,
@@ -67,7 +68,7 @@ pub fn ack(t: &mut dyn KvWrite, key: &[u8], noted_by: u64) -> Result<(), Error> 
     Ok(())
 }
 
-/// Stores an outbox entry with its retry state, unless the pin has changed again since.
+/// Stores an outbox entry with its retry state, unless a newer change of the pin has replaced the entry.
 pub fn update(t: &mut dyn KvWrite, key: &[u8], row: &Row) -> Result<(), Error> {
     if get(t.as_read(), key)?.is_none_or(|found| found.noted_by == row.noted_by) {
         t.put(Table::Pending, key, &encode(row))?;

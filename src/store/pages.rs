@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use super::disk::DATA_FILE;
 use super::{Error, Table};
 
-/// Limits on the number of pages and the time of the check at startup. They cover a database of about 200,000 pins.
+/// Maximum number of pages and maximum duration of the integrity check at startup. Both suffice for about 200,000 pins.
 const START_PAGES: u64 = 32_768;
 const START_LIMIT: Duration = Duration::from_secs(2);
 
@@ -49,7 +49,8 @@ const MAX_DEPTH: u64 = 32;
 /// How much of the database the page check covers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Scope {
-    /// Checks the Raft log, then the other tables from smallest to largest, until the page or time limit for startup.
+    /// Checks the Raft log, then the other tables from smallest to largest. Stops at the page or time limit for
+    /// startup.
     Start,
     /// The tables that an export needs, whatever their size, so that pins can be rescued if another table is damaged.
     Pins,

@@ -79,7 +79,7 @@ impl<T: Rows> KvRead for T {
     }
 }
 
-/// Visits the rows of a range with their full keys restored, and stops at the first row that cannot have the prefix.
+/// Visits the rows in a range whose keys start with `prefix`. Long keys, which are stored hashed, are passed in full.
 fn visit_prefixed(
     rows: &impl Rows,
     table: Table,

@@ -20,8 +20,8 @@ use super::operation::{Kind, Operation, Phase};
 /// How long the daemon may keep working on a pin request after the client has aborted it.
 const ABORT_GRACE: Duration = Duration::from_secs(3);
 
-/// Maximum number of aborted pins that wait to be unpinned a second time. Above it, a daemon pin may be left behind;
-/// `orphans ls --all` lists such pins.
+/// Maximum number of aborted pins that wait to be unpinned a second time. Further aborted pins may stay pinned in the
+/// IPFS daemon; `orphans ls --all` lists them.
 const MAX_WAITING: usize = 10_000;
 
 #[derive(Default)]
@@ -39,8 +39,8 @@ pub(super) struct AbortedPins {
 }
 
 impl AbortedPins {
-    /// Schedules a second unpin if `operation` is a pin that the daemon may still complete after it is aborted. Called
-    /// just before the operation is replaced by one that removes the pin.
+    /// Call this just before an unpin replaces `operation`. If `operation` is a pin that the IPFS daemon may still
+    /// complete despite being aborted, this schedules a second unpin.
     pub(super) fn on_replaced(&self, operation: &Operation) {
         let was_requested = operation.n_attempts > 0 || operation.n_yields > 0;
         let age = Time::now().unix_nanos().saturating_sub(operation.changed_at.unix_nanos());

@@ -19,12 +19,12 @@ use super::{Shared, Tracker};
 const INITIAL_BACKOFF: Duration = Duration::from_millis(250);
 const MAX_BACKOFF: Duration = Duration::from_secs(10);
 
-/// Maximum number of retained replicas (kept until their allocated peers have the content) that are checked per
-/// [`INITIAL_BACKOFF`]. This limits the calls to other peers.
+/// A replica that is allocated elsewhere is kept until other peers confirm that they have it. At most this many
+/// replicas are checked per [`INITIAL_BACKOFF`], which limits the calls to other peers.
 const CHECKS_PER_ROUND: usize = 64;
 
-/// Maximum number of retained replicas (kept until their allocated peers have the content) that are tracked in memory,
-/// at about 400 bytes each. Any others are recorded only in the outbox.
+/// Maximum number of replicas awaiting removal that are tracked in memory, at about 400 bytes each. Any others are
+/// recorded only on disk.
 const MAX_TRACKED: usize = 100_000;
 
 /// Pause between two scans of the outbox for replicas that await removal but did not fit into memory.
@@ -33,8 +33,8 @@ const RESCAN_EVERY: Duration = Duration::from_secs(600);
 /// Tells the tracker which other peers have a pin's content.
 #[async_trait]
 pub trait ReplicaCheck: Send + Sync + 'static {
-    /// Returns the subset of `peers` that currently report the CID as `pinned` and whose replicas may replace this
-    /// peer's.
+    /// Returns those of `peers` that currently report the CID as `pinned` and count as a replacement for the local
+    /// replica.
     async fn confirm(&self, cid: &Cid, peers: &[PeerId]) -> Vec<PeerId>;
 }
 
@@ -61,8 +61,8 @@ impl RetainedReplicas {
         self.by_cid.get(cid).map(|replica| Box::new(replica.retention.clone()))
     }
 
-    /// Records that a replica must still be kept, and schedules its next check with backoff. Returns whether it was
-    /// newly added.
+    /// Records that a replica cannot be removed yet because too few other peers have it, and schedules the next check
+    /// with backoff. Returns whether the replica was newly recorded.
     pub(super) fn insert(&mut self, cid: Cid, retention: Retention, now: Instant) -> bool {
         let before = self.remove(&cid);
         if self.by_cid.len() >= MAX_TRACKED {
@@ -75,7 +75,7 @@ impl RetainedReplicas {
         before.is_none()
     }
 
-    /// Cancels the periodic checks of a replica, and returns the last delay between them.
+    /// Stops checking periodically whether a replica can be removed. Returns the last delay between its checks.
     pub(super) fn remove(&mut self, cid: &Cid) -> Option<Duration> {
         if self.by_cid.is_empty() {
             return None;
@@ -108,19 +108,20 @@ impl Tracker {
         let _ = self.shared.replica_check.set(check);
     }
 
-    /// Checks whether enough allocated peers have a pin that is not allocated to this peer. Returns the missing
+    /// For a pin that is allocated to other peers, checks whether enough of them have the content. Returns the missing
     /// confirmations, or `None` if the local replica may be removed.
     pub async fn retention_of(&self, pin: &Pin) -> Option<Retention> {
         self.shared.retention_of(pin).await
     }
 
-    /// If this peer keeps a replica of the CID until its allocated peers have the content, returns the confirmations
-    /// that are still missing.
+    /// Returns the confirmations that other peers still have to give before the local replica of `cid` can be removed,
+    /// or `None` if no replica is waiting for any.
     pub fn retained(&self, cid: &Cid) -> Option<Box<Retention>> {
         self.shared.lock().retained.get(cid)
     }
 
-    /// How many replicas this peer keeps until their allocated peers have the content. Counts at most 100,000.
+    /// Returns how many local replicas await removal until other peers confirm that they have the content. Counts at
+    /// most 100,000.
     pub fn n_retained(&self) -> u64 {
         self.shared.lock().retained.by_cid.len() as u64
     }
@@ -143,9 +144,9 @@ impl Shared {
         })
     }
 
-    /// Unpins a replica that its allocated peers now have, if `is_current` returns true. Callers never abort this
-    /// request, and a new pin of the CID waits for it; otherwise this peer could report `pinned` just before the unpin
-    /// takes effect.
+    /// Unpins a local replica that is no longer needed, if `is_current` returns true. Callers never abort this request,
+    /// and a new pin of the CID waits for it. Otherwise this peer could report `pinned` just before the unpin takes
+    /// effect.
     pub(super) async fn release(
         &self,
         cid: &Cid,
@@ -172,8 +173,8 @@ impl Shared {
         }
     }
 
-    /// Periodically queues the replicas that this peer keeps for other peers, to check again whether they can be
-    /// removed. Never returns.
+    /// Periodically checks again whether local replicas of pins that are allocated to other peers can be removed. Never
+    /// returns.
     pub(super) async fn recheck_retained(&self) {
         loop {
             let is_idle = {

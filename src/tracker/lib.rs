@@ -160,13 +160,12 @@ struct Shared {
     pins_wait: Notify,
     unpins_wait: Notify,
     remotes_wait: Notify,
-    /// Notified when a pin that is allocated to other peers was left in the on-disk outbox because the operation table
-    /// is full.
+    /// Notified when the operation table is too full for a pin that is allocated to other peers. That pin then waits on
+    /// disk.
     remotes_spilled: Notify,
-    /// Notified when an operation for a pin that is allocated to other peers finishes.
+    /// Notified when an operation finishes for a pin that is allocated to other peers.
     remote_finished: Notify,
-    /// Maximum number of queued pins in memory. Further pins are spilled, which means that they wait only in the
-    /// outbox.
+    /// Maximum number of queued pins in memory. Further pins wait on disk, in the outbox.
     n_waiting_max: usize,
     /// Capacity of each queue, from `max_pin_queue_size`.
     n_queued_max: usize,
@@ -200,7 +199,7 @@ struct State {
     /// The daemon requests of the running operations.
     running: HashMap<OpId, Running>,
     retained: RetainedReplicas,
-    /// Replicas that the daemon is unpinning because their allocated peers now have the content.
+    /// The CIDs that the IPFS daemon is currently unpinning because other peers have taken over their replicas.
     releasing: HashSet<Cid>,
     lookups: Lookups,
 }
@@ -382,8 +381,8 @@ impl Shared {
         }
     }
 
-    /// Creates the pin or unpin operation for a CID that has a pending change in the outbox. `written` is used instead
-    /// of the stored pin if both have the same encoding.
+    /// Creates the pin or unpin operation for a CID that has a pending change in the outbox. `written` is the pin as
+    /// submitted; it is used instead of the stored pin if both have the same encoding.
     fn sync(&self, cid: &Cid, written: Option<Pin>) {
         self.sync_within(cid, written, self.n_waiting_max);
     }

@@ -37,11 +37,11 @@ const N_PER_PAGE: usize = 256;
 /// Number of pages of a long daemon listing that a separate task parses ahead.
 const PAGES_AHEAD: usize = 16;
 
-/// Number of pins by which reading the daemon's listing stays ahead of reading the pinset, so that most pinset entries
-/// find their match immediately.
+/// The IPFS daemon's pin listing is read this many pins ahead of the pinset, so that most pinset entries find their
+/// match immediately.
 const READ_AHEAD_PINS: usize = if cfg!(test) { 64 } else { 32_768 };
 
-/// Maximum number of pinset entries that wait for the daemon to list them. Each is read from the pinset again later.
+/// Maximum number of pinset entries that are set aside because the IPFS daemon's listing has not included them yet.
 const MAX_WAITING: usize = if cfg!(test) { 32 } else { 16_384 };
 
 /// One pin of the daemon's listing, or the error that ends the listing.

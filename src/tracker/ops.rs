@@ -29,15 +29,15 @@ use super::operation::{Kind, OpId, Operation, Phase, Resumed, RetryState};
 use super::queue::{PIN_PRIORITIES, Priority, Queue};
 use super::retry::{Cause, Failure, RetryPolicy};
 
-/// Maximum number of pins that are remembered as having finished while a status listing is in progress. Above it, the
-/// listing may show a stale status.
+/// Maximum number of pins that are remembered as having finished during a status listing. If more finish, the listing
+/// may show a stale status for them.
 const MAX_FINISHED: usize = 100_000;
 
 /// Lower and upper bound of the time slice: how long a pin may wait for its first block before it must give its worker
 /// to another pin. A pin's slice quadruples each time that happens, until it exceeds `pin_timeout`.
 const TIME_SLICE_BOUNDS: [Duration; 2] = [Duration::from_millis(100), Duration::from_secs(2)];
 
-/// A pin may wait for its first block this many times longer than the average pin before it can be preempted.
+/// A pin can be preempted once it has waited this multiple of the average time for its first block.
 const TIME_SLICE_FACTOR: i64 = 5;
 
 /// Smoothing of the moving average of the time until a pin's first block: each new sample has a weight of 1 divided by
@@ -179,8 +179,7 @@ impl Ops {
         let before = before.filter(|before| before.kind == kind);
         let n_attempts = before.as_ref().map_or(0, |before| before.n_attempts);
         let is_damaged = before.as_ref().is_some_and(|before| before.is_damaged);
-        // A new change to the pinset resets the retry backoff. A manual retry, which has no outbox row version, keeps
-        // it.
+        // A new change to the pinset resets the retry backoff, but a manual retry (`noted_by` is `None`) does not.
         let retry_state = before.and_then(|before| before.retry_state).filter(|_| noted_by.is_none());
 
         let mut operation = self.operation(kind, pin, n_attempts, retry_state, now);
@@ -364,12 +363,12 @@ impl Ops {
         );
     }
 
-    /// Returns whether a pin that has waited `ran_for` for its first block must give up its worker. There are two
-    /// cases:
+    /// Returns whether a pin that has waited `ran_for` for its first block must be preempted, so that another pin can
+    /// run. There are two cases:
     /// - The base time slice has passed, pins of higher priority are queued, and this pin's priority class uses more
     ///   than its share of the workers.
-    /// - The pin's own time slice, which grows with each preemption, has passed, and other pins are queued. Pins that
-    ///   have exceeded their retries count only if this pin has too.
+    /// - The pin's own time slice, which grows with each preemption, has passed, and other pins are queued. A queued
+    ///   pin that has exceeded its retry limit can only preempt another such pin.
     pub(super) fn has_to_yield(&self, id: OpId, ran_for: Duration) -> bool {
         let Some(operation) = self.by_id.get(&id) else { return false };
         let priority = operation.slot.priority;
@@ -418,8 +417,8 @@ impl Ops {
             let number = self.n_failures;
             self.change(id, |operation| {
                 retry.fail(operation, failure, number, now, jitter);
-                // An operation for a pin that the daemon has lost has no outbox row yet. Assign row version 0 so that
-                // its failure is persisted.
+                // Failures are persisted in the operation's outbox row. An operation that restores a lost pin has no
+                // row yet, so give it one with version 0.
                 operation.noted_by.get_or_insert(0);
             });
             return Finished::Failed;
@@ -548,15 +547,15 @@ impl Ops {
 }
 
 impl Operation {
-    /// Returns whether this operation makes a new one of the same kind unnecessary, because it handles the same pinset
-    /// change or will complete soon. A running direct pin does not make a recursive one unnecessary.
+    /// Returns whether this operation makes a new one of the same kind redundant. It does if it handles the same pinset
+    /// change or will complete soon. A running direct pin never makes a recursive pin redundant.
     fn covers(&self, noted_by: Option<u64>, pin: &Pin) -> bool {
         let is_known = noted_by.is_some() && self.noted_by == noted_by;
         let is_demoted =
             matches!(self.slot.priority, Priority::Retries | Priority::RetriesExceeded) && noted_by.is_some();
         match self.phase {
-            // A running removal covers only the pinset change that it was created for, because the daemon may have
-            // pinned the CID since the worker checked.
+            // A running replica removal does not cover later pinset changes, because the IPFS daemon may have pinned
+            // the CID after the removal looked it up.
             Phase::InProgress if self.kind == Kind::Remote => is_known,
             Phase::InProgress => self.pin.max_depth == pin.max_depth,
             Phase::Queued => is_known || !is_demoted,

@@ -32,13 +32,13 @@ type Rows = (Vec<(Vec<u8>, Cid, Row)>, Option<Vec<u8>>);
 /// A pending change to an outbox row.
 #[derive(Debug, Clone)]
 enum Outcome {
-    /// The daemon has applied the pinset change that the transaction with this id enqueued, so the outbox row can be
-    /// deleted.
+    /// The IPFS daemon has applied a pinset change, so its outbox row can be deleted. The value is the id of the
+    /// transaction that made the change.
     Ack(u64),
     /// The row stays in the outbox with this content, which normally describes a failed attempt.
     Update(Row),
-    /// The daemon no longer pins the CID, so the CID is removed from the list of possibly leftover daemon pins. If a
-    /// transaction id is given, that version of the outbox row is deleted too.
+    /// The IPFS daemon no longer pins the CID, so it can no longer be a leftover pin. If a transaction id is given, the
+    /// outbox row that this transaction added is deleted too.
     Unpinned(Option<u64>),
 }
 
@@ -72,8 +72,8 @@ impl Outbox {
         Ok((rows.into_iter().map(|(_, cid, _)| cid).collect(), last))
     }
 
-    /// Returns whether an operation result that is not on disk yet will update or delete the given version of a CID's
-    /// outbox row.
+    /// Returns whether an update or deletion of a CID's outbox row, at version `noted_by`, is waiting to be written to
+    /// disk.
     pub(super) fn has_pending_outcome(&self, cid: &Cid, noted_by: u64) -> bool {
         self.lock().get(&key::of_cid(cid)).is_some_and(|outcome| match outcome {
             Outcome::Ack(by) | Outcome::Unpinned(Some(by)) | Outcome::Update(Row { noted_by: by, .. }) => {
@@ -111,8 +111,8 @@ impl Outbox {
         Ok((rows, last))
     }
 
-    /// Immediately deletes the given versions of outbox rows, for CIDs that the daemon does not pin. Performs blocking
-    /// I/O.
+    /// Deletes the given outbox rows immediately, unless they have changed since they were read. The IPFS daemon must
+    /// not have their CIDs pinned. Performs blocking I/O.
     pub(super) fn ack_now(&self, rows: &[(Vec<u8>, u64)]) -> Result<(), Error> {
         if rows.is_empty() {
             return Ok(());

@@ -25,8 +25,8 @@ const MAX_LOOKUPS: usize = 16_384;
 const UNPIN_TIMEOUT: Duration = Duration::from_secs(5);
 const UNPIN_POLL_EVERY: Duration = Duration::from_millis(10);
 
-/// A cache of whether the daemon has the content of pins that were submitted through this peer and that no worker has
-/// processed yet.
+/// Caches whether the IPFS daemon already has the content of newly submitted pins, until the tracker processes those
+/// pins.
 #[derive(Default)]
 pub(super) struct Lookups(HashMap<Cid, Lookup>);
 
@@ -78,8 +78,8 @@ impl Lookups {
 }
 
 impl Tracker {
-    /// Pins the content of a new pin in the daemon if the daemon has all of it. Returns `None` if the lookup failed;
-    /// the worker then tries again when it processes the pin.
+    /// Pins a new pin's content in the IPFS daemon right away, if the daemon already has all of its blocks. Returns
+    /// `None` if the request failed; the tracker then tries again when it processes the pin.
     pub async fn protect(&self, pin: &Pin) -> Option<LocalContent> {
         let (shared, cid) = (&self.shared, &pin.cid);
         let _ = tokio::time::timeout(UNPIN_TIMEOUT, shared.wait_for_unpin(cid)).await;
@@ -91,8 +91,8 @@ impl Tracker {
         content.ok()
     }
 
-    /// Processes an existing, unchanged pin again after the daemon has received its content. The daemon keeps the
-    /// content if the pin is allocated to this peer, and otherwise only until the allocated peers have it.
+    /// Processes an unchanged pin again, after its content was added to the local IPFS daemon. If the pin is allocated
+    /// to other peers, the daemon keeps the content only until those peers have it.
     pub async fn resync(&self, cid: Cid) {
         let tracker = self.clone();
         let enqueued = tokio::task::spawn_blocking(move || {

@@ -132,8 +132,8 @@ impl Queue {
         Some(popped)
     }
 
-    /// Makes a queue serve from its opposite end (oldest or newest first), because a pin from the current end got no
-    /// block in time and was preempted.
+    /// Switches a queue between oldest-first and newest-first order. Called when a pin was preempted because it
+    /// received no block in time.
     pub(super) fn switch_end(&mut self, slot: Slot) {
         let waiting = self.at(slot.priority);
         if waiting.serves_new_end == slot.is_from_new_end && !waiting.by_number.is_empty() {

@@ -17,19 +17,18 @@ use super::Shared;
 use super::fingerprints::Fingerprints;
 use super::status::{LISTED_TYPES, ListingGuard};
 
-/// Maximum number of operations in the table, whether queued, running or failed, for pins that are allocated to other
-/// peers.
+/// Maximum number of queued, running or failed operations for pins that are allocated to other peers.
 pub(super) const MAX_IN_TABLE: usize = 1024;
 
 /// Number of outbox rows that are read at a time and acknowledged in one transaction.
 const ROWS_PER_PAGE: usize = 8192;
 
-/// How long loading from the outbox waits for half of the operation slots for other peers' pins to become free. After
-/// that, one free slot is enough.
+/// Operations for other peers' pins have a limited number of slots. Loading more of them from disk waits this long for
+/// half of the slots to become free, and then settles for one.
 const DRAIN_TIMEOUT: Duration = Duration::from_millis(100);
 
-/// Processes other peers' pins that did not fit into the operation table and wait in the outbox, whenever there are new
-/// ones, until `stop` is cancelled.
+/// Processes pins that are allocated to other peers and were left on disk because the operation table was full. Runs
+/// until `stop` is cancelled.
 pub(super) async fn run(shared: Arc<Shared>, stop: CancellationToken) {
     while stop.run_until_cancelled(shared.remotes_spilled.notified()).await.is_some() {
         if stop.run_until_cancelled(shared.drain_remotes()).await.is_none() {
@@ -44,8 +43,8 @@ impl Shared {
         MAX_IN_TABLE.min(self.n_queued_max)
     }
 
-    /// Leaves a pin that is allocated to other peers in the on-disk outbox if the operation table is full, and returns
-    /// whether it did. This never happens to a CID that already has an operation.
+    /// Decides whether a pin that is allocated to other peers must wait on disk, and if so wakes the task that loads it
+    /// later. Returns true if the operation table is full and has no operation for the CID yet.
     pub(super) fn spill_remote_if_full(&self, cid: &Cid) -> bool {
         let state = self.lock();
         let is_spilled = state.ops.n_remotes() >= self.n_remotes_max() && state.ops.get(cid).is_none();

@@ -183,8 +183,8 @@ struct List {
     me: LocalPeer,
     filter: TrackerStatus,
     stage: Stage,
-    /// The newest operation id that was covered when the operation table was listed, if it was. Used to avoid listing a
-    /// pin twice.
+    /// Operations up to this id have already been listed from the operation table, so their pins must not be listed
+    /// again.
     listed_until: Option<OpId>,
     /// Whether the listing continues if the daemon fails.
     tolerates_daemon_failure: bool,
@@ -331,7 +331,7 @@ impl Stage {
 
 impl Shared {
     /// Returns the statuses of `pins` that match `filter`, in order. Skips pins that were already listed from the
-    /// operation table, and sets aside those that the daemon's running `pin/ls` may still return.
+    /// operation table. Defers pins that the IPFS daemon's unfinished `pin/ls` response may still include.
     fn statuses_of_page(
         &self,
         me: &LocalPeer,
@@ -345,8 +345,7 @@ impl Shared {
         let mut items = Vec::with_capacity(pins.len());
         for pin in pins {
             if !no_operations && let Some(operation) = state.ops.get(&pin.cid) {
-                // An operation determines the pin's status, so the pin is omitted if that status does not match the
-                // filter.
+                // If a pin has an operation, the operation alone determines its status.
                 let is_listed = state.ops.id(&pin.cid) <= listed_until;
                 if !is_listed && operation.status().matches(filter) {
                     items

@@ -53,7 +53,8 @@ impl Shared {
     /// Requeues failed operations when their backoff expires. Never returns.
     async fn retry_when_due(&self) {
         loop {
-            // While the daemon is unreachable, one `id` probe replaces the retries of all failed operations.
+            // While the IPFS daemon is unreachable, probe it with `id` requests instead of retrying every failed
+            // operation.
             if self.is_daemon_unreachable.load(Ordering::Relaxed)
                 && matches!(self.ipfs.id().await, Err(kubo::Error::Unreachable { .. }))
             {
@@ -78,8 +79,8 @@ impl Shared {
 struct Run {
     start: Instant,
     progress: Arc<kubo::Progress>,
-    /// Whether this job has already contributed to the average time until a pin's first block, or is excluded from that
-    /// average.
+    /// Whether to leave this job out of the average time to first block, because it is not a pin or was already
+    /// counted.
     is_counted: AtomicBool,
 }
 
@@ -207,8 +208,8 @@ impl Worker {
         }
     }
 
-    /// Ends an operation whose replica must be kept until the allocated peers have the content. Its outbox row stays,
-    /// so that it is checked again.
+    /// Ends an attempt to remove a local replica that the allocated peers do not have yet. The outbox row is kept, so
+    /// that the removal is tried again later.
     fn on_retained(&self, job: &Job, retention: Retention) {
         let (shared, cid) = (&self.shared, job.pin.cid);
         let mut state = shared.lock();

@@ -92,13 +92,13 @@ pub struct ClusterView {
     pub leader: Option<PeerId>,
     /// The incarnation (data directory id) that the responding peer has on record for the requesting peer.
     pub requester_incarnation: Option<Vec<u8>>,
-    /// The log id of the latest membership under which the responding peer saw the requesting peer's recorded data
+    /// The log id of the latest membership that the responder saw while the requester was using its last known data
     /// directory.
     pub requester_seen_at: LogId,
     /// Whether another process serves Raft requests under the id of the requesting peer.
     pub is_requester_running: bool,
-    /// Whether the responding peer invites the requesting peer to join it: it is the only member of a cluster with an
-    /// imported pinset, and its `--bootstrap` names the requesting peer.
+    /// Whether the responder invites the requester into its cluster. It does so if it is the only member, has an
+    /// imported pinset, and names the requester in `--bootstrap`.
     pub invites_requester: bool,
 }
 

@@ -56,7 +56,8 @@ pub(super) struct Net {
     /// The (sender, receiver) pairs between which all messages are dropped.
     cut: Mutex<BTreeSet<(PeerId, PeerId)>>,
     directories: BTreeMap<PeerId, PathBuf>,
-    /// The last entry that each follower has acknowledged to each leader since the follower's disk was last replaced.
+    /// The last entry that each follower has acknowledged to each leader. It is reset when the follower's disk is
+    /// replaced.
     confirmed: Mutex<BTreeMap<Following, Option<LogId>>>,
     /// The first case of a follower lacking an entry that it had acknowledged. Clients rarely see such a loss, because
     /// the cluster recovers from it, so it is checked separately.

@@ -206,8 +206,8 @@ fn decide_without_log(facts: Facts<'_>) -> Decision {
     if intent.has_bootstrap {
         return Decision::AwaitBootstrap;
     }
-    // Ignore a new cluster that has the same initial members as the one this peer would found. Its peer is a cofounder
-    // that started first, and both write the same first log entry.
+    // Ignore a new cluster with the same initial members as the one this peer would found. That cluster was started by
+    // a cofounder, which wrote the same first log entry as this peer will.
     match clusters.iter().find(|(_, view)| is_established(view) || view.cluster.origin != intent.origin) {
         Some(other) if accepts(other.1) => join(*other),
         Some((via, _)) => Decision::Refuse(Obstacle::NotAMember { via: *via }),
@@ -293,7 +293,8 @@ fn check_own_cluster(facts: Facts<'_>, log: &OwnLog) -> Option<Decision> {
     })
 }
 
-/// Finds a peer of this log's cluster that has committed a later membership without this peer.
+/// Finds a peer in the same cluster whose committed membership is newer than the local one and no longer lists this
+/// peer.
 pub(super) fn witness_of_removal(facts: Facts<'_>, log: &OwnLog) -> Option<PeerId> {
     let certain = facts
         .own_cluster_views(log)
@@ -304,8 +305,8 @@ pub(super) fn witness_of_removal(facts: Facts<'_>, log: &OwnLog) -> Option<PeerI
     (is_later && !facts.is_listed_in(newest)).then_some(via)
 }
 
-/// Decides how to react to responding peers that belong to other clusters. They never cause a state that was replicated
-/// to other members to be moved to a backup.
+/// Decides how to start if some responding peers belong to a different cluster. The local state is never discarded for
+/// that reason if it has been replicated to other members.
 fn check_other_clusters(facts: Facts<'_>, log: &OwnLog) -> Option<Decision> {
     let is_alone = log.members == [facts.intent.peer];
     let was_always_alone = is_alone && log.members_at.index == 0;
@@ -334,9 +335,8 @@ fn check_other_clusters(facts: Facts<'_>, log: &OwnLog) -> Option<Decision> {
     lost.first().filter(|_| has_no_quorum).map(|via| Decision::Refuse(Obstacle::OtherCluster { via: *via }))
 }
 
-/// Decides for a peer that has only ever run alone, which normally joins the cluster of its bootstrap peer. But if it
-/// has imported a backup, the cluster is being restored from this peer, and the bootstrap peer may have to join it
-/// instead.
+/// Decides how a peer starts if it has only ever run alone and now has `--bootstrap`. Normally it joins the bootstrap
+/// peer's cluster. If it has imported a backup, the bootstrap peer may have to join this peer's cluster instead.
 fn defer_to_bootstrap(facts: Facts<'_>, log: &OwnLog) -> Option<Decision> {
     let is_empty_founder = |peer: &PeerId| {
         matches!(
@@ -375,8 +375,8 @@ impl<'a> Facts<'a> {
         self.witnesses().filter(|(_, view)| view.cluster.matches(&log.cluster))
     }
 
-    /// Returns the most recent view of each cluster. A responding peer that was only discovered, not configured, counts
-    /// only if it lists this peer as a member or invites it to join.
+    /// Returns the most recent status report for each cluster. Ignores a peer that was discovered rather than
+    /// configured, unless its report lists this peer as a member or invites this peer to join.
     fn clusters(self) -> Vec<Witness<'a>> {
         let is_relevant = |(peer, view): &Witness<'_>| self.knows(peer) || self.is_wanted_by(view);
         let mut views: Vec<Witness<'_>> = self.witnesses().filter(is_relevant).collect();

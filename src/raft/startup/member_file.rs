@@ -28,8 +28,8 @@ pub(super) const NAME: &str = "raft-member.json";
 /// Interval at which the membership is compared with the member file.
 const CHECK_EVERY: Duration = Duration::from_millis(100);
 
-/// Interval at which the generation number (the counter that reveals restored directories) is incremented while the log
-/// grows. A disk snapshot of a running peer is recognised as outdated after that time.
+/// Interval at which a counter in the Raft directory and in the member file is incremented while the log grows. If the
+/// directory is restored from a copy older than this interval, its lower counter reveals that.
 const GENERATION_EVERY: Duration = Duration::from_secs(10);
 
 /// The content of the member file.
@@ -71,8 +71,8 @@ impl MemberRecord {
         }))
     }
 
-    /// Whether a Raft directory of `cluster`, whose stored counter is `generation`, is an older copy of the directory
-    /// that this peer used last.
+    /// Whether a Raft directory was restored from an older copy, judging by the cluster and generation number stored in
+    /// it.
     pub(super) fn is_newer_than(&self, cluster: &ClusterIdentity, generation: u64) -> bool {
         cluster.id.is_some_and(|id| hex::encode(id) == self.cluster) && generation < self.generation
     }

@@ -254,8 +254,8 @@ impl Startup {
         *self.responder.source.lock() = Source::Running(Arc::downgrade(local));
     }
 
-    /// Completes the start of a running member. `join` receives addresses through which it must ask to be added.
-    /// Returns only if the peer must stop, with the reason.
+    /// Finishes the start-up of a running member and then monitors it. Calls `join` with peer addresses if this peer
+    /// has to ask a cluster to add it. Returns only if the peer must stop, with the reason.
     pub(super) async fn supervise(&self, local: &RaftNode, join: impl Fn(Vec<Multiaddr>)) -> String {
         let outcome = match self.decision {
             Decision::Join { via, .. } | Decision::Resume { join_via: Some(via), .. } => {
@@ -282,8 +282,8 @@ impl Startup {
                 Decision::Join { cluster, via } => {
                     info!(target: "raft", "joining {cluster} through {via}");
                     local.gate.bind(cluster).await.map_err(|cause| cause.to_string())?;
-                    // Ask to be added again, because this peer refused the leader's streams until it had chosen a
-                    // cluster.
+                    // Ask to be added again, because this peer refused the leader's connections while it had not chosen
+                    // a cluster.
                     join(self.surveyor.entry_points(via));
                 }
                 Decision::Refuse(obstacle) => return Err(self.explain(&obstacle)),

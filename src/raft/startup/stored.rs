@@ -16,8 +16,8 @@ use crate::protocol::{ClusterView, LogId, Payload, StoredMembership};
 #[derive(Clone)]
 pub(super) struct Summary {
     view: ClusterView,
-    /// The incarnation (data directory id) on record for each other member, and the latest membership under which it
-    /// was seen.
+    /// For each other member, the id of its data directory and the latest membership that was seen while it used that
+    /// directory.
     incarnations: BTreeMap<PeerId, (Vec<u8>, LogId)>,
     own_incarnation: Option<Vec<u8>>,
     is_imported: bool,

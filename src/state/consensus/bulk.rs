@@ -11,7 +11,8 @@ use crate::index::{Indexer, Suspension};
 /// Number of changes at the start of a bulk load that each update the index and get their own pinset event.
 const MAX_INDIVIDUAL_CHANGES: u64 = 10_000;
 
-/// A bulk load drops the index for a rebuild once it has changed more pins than the pinset size divided by this number.
+/// A bulk load drops the secondary index, to rebuild it later, once the number of changed pins exceeds the pinset size
+/// divided by this number.
 const REINDEX_DIVISOR: u64 = 4;
 
 /// The state of one bulk load.
@@ -52,14 +53,14 @@ impl Bulk {
         !is_skipped
     }
 
-    /// Returns one event that stands for all new pins which got no event of their own, if there are any. Send it after
-    /// each transaction of the bulk load.
+    /// Returns a summary event if the bulk load has added pins without sending an event for each. Send it after each
+    /// transaction.
     pub fn progress(&self) -> Option<PinsetEvent> {
         self.has_skipped_events.then_some(PinsetEvent::ManyPinned { is_over: false })
     }
 
-    /// Ends the bulk load and triggers the index rebuild. Returns a last event if some new pins got none of their own.
-    /// Call this even if the bulk load failed.
+    /// Ends the bulk load and triggers the index rebuild. Returns a final summary event if pins were added without
+    /// individual events. Call this even if the bulk load failed.
     pub fn end(&mut self) -> Option<PinsetEvent> {
         self.suspension = None;
         self.has_skipped_events.then_some(PinsetEvent::ManyPinned { is_over: true })

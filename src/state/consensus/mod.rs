@@ -87,9 +87,9 @@ pub trait Consensus: Send + Sync + 'static {
     async fn edit(&self, replacement: Replacement) -> Result<bool, Error> {
         Ok(self.replace(vec![replacement]).await? == [true])
     }
-    /// Returns a pin's version, which grows with each write and is comparable between members; 0 if the pin is absent.
-    /// Returns `None` if compare-and-swap writes are linearizable, so that edits need not be forwarded to one
-    /// coordinating peer.
+    /// Returns a pin's version, which grows with each write and is comparable between members. An absent pin has
+    /// version 0. Returns `None` if this consensus mode needs no versions, because its compare-and-swap writes are
+    /// linearizable.
     fn version_of(&self, cid: &Cid) -> Option<u64> {
         let _ = cid;
         None

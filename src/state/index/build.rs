@@ -55,8 +55,8 @@ pub struct Build {
     pub stop: CancellationToken,
 }
 
-/// Length of the key hash that is appended to index rows for sorting. The sorter drops duplicates, so the hash keeps
-/// equal rows of different pins distinct.
+/// Length of the pin key hash that is appended to each index row for sorting. Without the hash, the sorter would drop
+/// identical rows of different pins as duplicates.
 const HASH_BYTES: usize = 8;
 
 impl Build {

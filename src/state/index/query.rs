@@ -145,8 +145,8 @@ impl<'q> PageScan<'q> {
         ControlFlow::Continue(())
     }
 
-    /// Counts a visited row, and returns whether the scan has reached its limit of rows or non-matching pins. If so,
-    /// sets the page's cursor to `place`.
+    /// Counts a visited row, and returns whether the scan must stop because it has visited too many rows or
+    /// non-matching pins. If so, sets the page's cursor to `place`.
     fn is_budget_spent(&mut self, place: impl FnOnce() -> Vec<u8>) -> bool {
         self.n_rows += 1;
         if self.n_rows < MAX_ROWS && self.n_misses < MAX_MISSES {
@@ -203,8 +203,8 @@ impl<'q> PageScan<'q> {
             if may_match {
                 match pins_of(view, &reference) {
                     Ok(mut pins) => {
-                        // Pins with the same CID prefix but another sort value have their own index rows, so skip them
-                        // here.
+                        // An index row identifies its pins only by a CID prefix. Skip pins that share the prefix but
+                        // have a different sort value; they have their own rows.
                         let order = self.order;
                         pins.retain(|pin| {
                             order == PinSort::Cid || order.value(pin).as_deref() == Some(value)
@@ -272,7 +272,8 @@ impl<'q> PageScan<'q> {
         (!end.is_zero()).then(|| sorted_time(end).to_vec())
     }
 
-    /// Returns a substring matcher that filters index rows, if the scan is over names and the name match is partial.
+    /// Returns a substring matcher for filtering index rows, if the query sorts by name and searches for part of a
+    /// name.
     fn needle(&self) -> Option<memmem::Finder<'static>> {
         let scans_names = self.order == PinSort::Name && !self.query.name.is_empty();
         let is_partial = self.query.matching.is_partial();

@@ -46,8 +46,8 @@ impl Position {
     }
 }
 
-/// Returns `None` if the query does not use the text search plan, and otherwise the position to resume from, if any. A
-/// query whose cursor comes from a CID-ordered scan of the pinset keeps using that scan.
+/// Decodes the cursor of a free-text search. Returns `Some(None)` if the search starts from the beginning. Returns
+/// `None` if the query is not a free-text search, or if its cursor belongs to a plain scan of the pinset.
 pub(super) fn position(query: &PinQuery, place: Option<&[u8]>) -> Option<Option<Position>> {
     let is_search = !query.text.is_empty() && query.sort.is_none() && !query.finds_by_value();
     match place {

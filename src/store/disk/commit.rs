@@ -40,21 +40,21 @@ const MAX_OVERLAY_ROWS: usize = 16_384;
 /// acknowledged, so they must fit into LMDB later.
 const MIN_FREE_BYTES: u64 = 256 << 20;
 
-/// Number of low bits of a transaction number that count log records since the last checkpoint. A full log holds fewer
-/// than 2^20 records.
+/// A transaction number reserves this many low bits for counting write-ahead log records since the last checkpoint. A
+/// full log holds fewer than 2^20 records.
 const RECORD_BITS: u32 = 20;
 
 /// The state that the write lock protects.
 pub(super) struct Writer {
-    /// The write-ahead log. It is open as long as LMDB stores an epoch (the id that marks the log's valid records).
+    /// The write-ahead log, or `None` while LMDB is marked as complete without it.
     wal: Option<Wal>,
-    /// An upper bound on the number of log records since the last checkpoint.
+    /// An upper bound on the number of write-ahead log records since the last checkpoint.
     n_records: u64,
     /// Number of small transactions since `counted_since`.
     n_small: u32,
     counted_since: Instant,
     burst_ends_at: Instant,
-    /// Whether a warning about the log was emitted since the last successful append.
+    /// Whether a warning about the write-ahead log was emitted since the last successful append.
     has_warned: bool,
     is_closing: bool,
 }

@@ -15,8 +15,8 @@ use crate::{Error, KvRead as _, KvWrite as _, Table};
 const WATERMARK_KEY: &[u8] = b"number";
 
 impl Db {
-    /// Drops the index if a release without index support has written to the database since. That is the case if the
-    /// stored transaction id (the watermark) differs from `last`, the id of the last transaction before opening.
+    /// Drops the secondary index if an older release has written to the database without updating the index. That shows
+    /// as a stored transaction id that differs from `last`, the id of the last transaction before opening.
     pub(super) fn check_index_watermark(&self, last: u64) -> Result<(), Error> {
         let mut writer = self.inner.writer.lock();
         let mut t = self.inner.begin(&writer)?;

@@ -77,9 +77,9 @@ impl Reads for Db {
             let Published { base, overlay } = inner.published.lock().clone();
             let (_reading, lmdb) =
                 inner.readers.enter(|| inner.env.read_txn()).map_err(|e| inner.error(e))?;
-            // LMDB reads a snapshot's transaction id first, and then its root from one of two alternating meta pages.
-            // If two commits happen in between, the data is newer than the id says. The first of those commits has
-            // changed `published` by then, so detect that and retry.
+            // LMDB reads a snapshot's transaction id first and its root page afterwards. If two commits happen in
+            // between, the snapshot is newer than its id says. In that case `published` has changed too, so detect that
+            // and retry.
             if lmdb.id() == base && inner.published.lock().base != base {
                 continue;
             }
