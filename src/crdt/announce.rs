@@ -48,7 +48,7 @@ pub(super) struct Announcer {
     pub(super) n_created: watch::Receiver<usize>,
     /// Gossip messages from trusted peers.
     pub(super) gossip: mpsc::Receiver<Message>,
-    /// Passes the heads that other peers announce to the worker.
+    /// Queue that passes the heads which other peers announce to the thread that merges them.
     pub(super) inbox: Arc<Inbox>,
     pub(super) unfetched: Arc<UnfetchedHeads>,
     /// Triggers a retry of stalled fetches when a peer subscribes, because the new peer may have the missing blocks.
@@ -56,10 +56,11 @@ pub(super) struct Announcer {
     /// Number of other peers subscribed to the gossip topic.
     pub(super) subscribers: watch::Receiver<usize>,
     pub(super) rebroadcast_interval: Duration,
-    /// Given the number of subscribers, returns whether one of them may be a Go peer that has to wait for a checkpoint,
-    /// the replacement for compacted history.
+    /// Given the number of gossip subscribers, returns whether one of them may be a Go peer that cannot synchronize
+    /// yet. After old history has been deleted, a Go peer needs a checkpoint (DAG nodes that contain the whole pinset).
     pub(super) awaits_checkpoint: Box<dyn Fn(usize) -> bool + Send + Sync>,
-    /// Maximum time for which announcements are held back after a peer subscribes.
+    /// Maximum time for which announcements are held back after a Go peer subscribes, while a replacement for the
+    /// deleted history is being written for that peer.
     pub(super) max_hold: Duration,
 }
 
@@ -74,7 +75,8 @@ impl Announcer {
             tokio::select! {
                 biased;
                 () = stop.cancelled() => break,
-                // While an announcement is scheduled, further writes are included in it and need not wake this task.
+                // While an announcement is scheduled, further writes need not wake this task: the announcement will
+                // include them.
                 changed = self.n_created.changed(), if schedule.changed_at.is_none() => match changed {
                     Ok(()) => {
                         has_write = true;
@@ -84,8 +86,8 @@ impl Announcer {
                 },
                 () = tokio::time::sleep_until(schedule.next()) => {
                     if schedule.changed_at.is_some() {
-                        // The worker updates the heads before it increments its counter of created DAG nodes, so the
-                        // heads that are read below include every counted node.
+                        // The CRDT's worker thread updates the heads before it increments its counter of created DAG
+                        // nodes. So the heads that are read below cover every counted DAG node.
                         has_write |= self.n_created.has_changed().unwrap_or(true);
                         self.n_created.mark_unchanged();
                     }

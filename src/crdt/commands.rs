@@ -10,26 +10,27 @@ use wire::{key, pin_pb};
 use super::core::prune::Plan;
 use super::core::{Event, Replacement};
 
-/// A request to the CRDT worker.
+/// A request to the worker thread, which performs all writes to the CRDT.
 pub(super) enum Cmd {
     /// Writes a key, or deletes the key if `value` is `None`.
     Write { key: String, value: Option<Vec<u8>>, respond_to: oneshot::Sender<Result<(), Error>> },
     /// Writes each value if its key still has the value that the caller read. Responds with one success flag per item.
     Replace { items: Vec<OwnedReplacement>, respond_to: oneshot::Sender<Result<Vec<bool>, Error>> },
-    /// Applies a user's edit of a pin as a conditional write ([`Event::Edit`]).
+    /// Applies a user's edit of a pin, if the pin still has the value that the caller read ([`Event::Edit`]).
     Edit {
         item: OwnedReplacement,
         survives_deletes: bool,
         respond_to: oneshot::Sender<Result<Vec<bool>, Error>>,
     },
-    /// Resolves a conflict between a conditional add (such as a repair's rewrite of a pin) and a concurrent write or
-    /// delete of the key ([`Event::Settle`]).
+    /// Resolves a conflict between a repair or edit of a pin and a concurrent write or delete of the same pin
+    /// ([`Event::Settle`]).
     ResolveConflict { key: String, respond_to: oneshot::Sender<Result<(), Error>> },
     /// Commits the pending batch if it writes `key`, or unconditionally if `key` is `None`.
     Flush { key: Option<String>, respond_to: oneshot::Sender<Result<(), Error>> },
-    /// Signals that the pending batch, which this deadline identifies, has reached its maximum age.
+    /// Signals that the pending batch of writes has reached its maximum age. The field is the batch's deadline, so that
+    /// a late signal for an earlier batch can be ignored.
     BatchAge(Instant),
-    /// Performs history maintenance for the compaction policy.
+    /// Compacts the DAG history, or performs related maintenance.
     History(HistoryCmd),
     /// Commits the pending batch and stops the worker.
     Stop,
@@ -48,8 +49,8 @@ pub(super) enum HistoryCmd {
     Checkpoint,
     /// Removes superseded adds, the older versions of rewritten pins ([`Event::Prune`]).
     Prune(Plan),
-    /// Writes DAG nodes that correct the stale pins of Go peers which return after a compaction ([`Event::Reconcile`]).
-    /// The old blocks that this needs are requested from `go_peers` first.
+    /// Writes DAG nodes that correct the outdated pins of Go peers which were offline during a history compaction
+    /// ([`Event::Reconcile`]). Missing old blocks are requested from `go_peers` first.
     Reconcile { heads: Vec<Cid>, go_peers: Vec<PeerId> },
 }
 
@@ -66,7 +67,7 @@ impl HistoryCmd {
     }
 }
 
-/// A conditional write that owns its data, unlike [`Replacement`].
+/// A compare-and-swap write of one key. Unlike [`Replacement`], it owns its data.
 pub(super) struct OwnedReplacement {
     pub(super) key: String,
     pub(super) read: Vec<u8>,

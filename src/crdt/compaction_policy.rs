@@ -5,8 +5,8 @@
 //! whole set. An offline member that was never identified as a Rust peer counts as a Go peer until it is removed
 //! (`DELETE /peers/{peer}`).
 //!
-//! Each round may also prune superseded adds ([`core::prune`]), or write corrections for Go peers that still hold
-//! compacted history.
+//! Each periodic check may also remove the older versions of rewritten pins ([`core::prune`]), or correct the outdated
+//! pins of Go peers that were offline during a compaction.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -48,12 +48,12 @@ const MIN_FREE_DIVISOR: u64 = 4;
 /// Minimum amount of free database space that is worth releasing to the file system.
 const MIN_FREE_BYTES: u64 = 64 << 20;
 
-/// The periodic task that inspects the membership and sends history maintenance commands to the worker.
+/// The periodic task that decides, from the kinds of peers in the cluster, whether old DAG history may be deleted.
 pub(super) struct CompactionPolicy {
     pub(super) me: PeerId,
     pub(super) network: Network,
     pub(super) db: Db,
-    /// Returns the peers whose ping has not expired.
+    /// Returns the online cluster members: the peers whose last ping has not expired.
     pub(super) members: Arc<dyn Fn() -> Vec<PeerId> + Send + Sync>,
     pub(super) commands: mpsc::Sender<Cmd>,
     pub(super) config: Compaction,
@@ -65,7 +65,8 @@ pub(super) struct CompactionPolicy {
 /// read-only follower can also be a Go peer whose stale pins need correcting.
 #[derive(Default)]
 pub(super) struct AnnouncedHeads(
-    /// Locked by the gossip validator and once per compaction round; never held across an await.
+    /// The latest heads of each peer. Locked when a gossip message is checked and once per compaction round; never held
+    /// across an await.
     Mutex<HashMap<PeerId, Vec<Cid>>>,
 );
 
@@ -90,25 +91,27 @@ struct RoundState {
     logged: Option<PeerId>,
     /// The position at which the next search for superseded adds (older versions of rewritten pins) resumes.
     cursor: Vec<u8>,
-    /// The plan for pruning superseded adds that all members confirmed in the previous compaction round. It runs one
-    /// round later, so that the heads which the members returned have time to be merged.
+    /// The plan for removing old versions of pins that all members confirmed in the previous compaction round. Each
+    /// member responded with its own DAG heads. The plan runs one round later, so that this peer has time to merge
+    /// those heads.
     confirmed: Option<Plan>,
 }
 
 impl CompactionPolicy {
-    /// Builds the predicate for [`Announcer::awaits_checkpoint`](super::announce::Announcer::awaits_checkpoint).
+    /// Builds the callback that tells the announcer whether a Go peer may be waiting for a checkpoint, the replacement
+    /// for deleted history ([`Announcer::awaits_checkpoint`](super::announce::Announcer::awaits_checkpoint)).
     pub(super) fn awaits_checkpoint(&self) -> Box<dyn Fn(usize) -> bool + Send + Sync> {
         let (network, db) = (self.network.clone(), self.db.clone());
         Box::new(move |n_subscribers| {
             let n_rust_peers =
                 network.connected_peers().iter().filter(|peer| network.speaks(peer, PROTOCOL)).count();
-            // A read error can be ignored here, because the worker reports database failures.
+            // A database read error can be ignored here, because the CRDT's worker thread reports database failures.
             n_subscribers > n_rust_peers && kv::read(&db, core::needs_checkpoint).unwrap_or(false)
         })
     }
 
-    /// Returns how long a new Go member may have to wait until a checkpoint is written for it: the time until its first
-    /// ping arrives, plus two compaction rounds.
+    /// Returns how long a new Go member may have to wait for a checkpoint (DAG nodes that contain the whole pinset):
+    /// the time until its first ping arrives, plus two compaction rounds.
     pub(super) fn checkpoint_delay(&self) -> Duration {
         self.config.check_interval.to_std().saturating_mul(2).saturating_add(FIRST_PING_TIMEOUT)
     }
@@ -186,9 +189,9 @@ impl CompactionPolicy {
         } else {
             self.send(HistoryCmd::Compact { n_kept: ROUNDS_KEPT }).await;
             self.release_free_space().await;
-            // Pruning writes tombstones, and a Go peer unpins at every tombstone even if the pin has other adds. So
-            // pruning waits until compaction has deleted blocks: a Go peer that joins after that reads a checkpoint
-            // instead of those tombstones.
+            // Pruning removes old versions of pins with tombstones, but a Go peer unpins at every tombstone, even if a
+            // newer version remains. So pruning waits until compaction has deleted blocks. A Go peer that joins after
+            // that gets the whole pinset instead of the history, and never sees those tombstones.
             match confirmed {
                 Some(plan) => self.send(HistoryCmd::Prune(plan)).await,
                 None if needs_checkpoint => {
@@ -200,8 +203,8 @@ impl CompactionPolicy {
         Ok(())
     }
 
-    /// Finds superseded adds (older versions of rewritten pins), and returns them if every trusted member confirms that
-    /// it has merged them.
+    /// Finds the older versions of rewritten pins. Returns a plan for removing them if every trusted member confirms
+    /// that it has merged this peer's current heads.
     async fn plan_pruning(
         &self,
         cursor: &mut Vec<u8>,
@@ -242,7 +245,7 @@ impl CompactionPolicy {
     }
 
     async fn send(&self, history: HistoryCmd) {
-        // Sending only fails if the worker has stopped, and then no maintenance is needed.
+        // Sending only fails if the CRDT's worker thread has stopped, and then the history needs no more maintenance.
         let _ = self.commands.send(Cmd::History(history)).await;
     }
 

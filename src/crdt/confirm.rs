@@ -1,4 +1,5 @@
-//! Asks members whether they have merged some heads, so that superseded adds can be removed ([`core::prune`]).
+//! Asks cluster members whether they have merged this peer's DAG heads. Older versions of rewritten pins may only be
+//! removed once all members have ([`core::prune`]).
 
 use std::io;
 use std::sync::Arc;
@@ -21,13 +22,15 @@ use crate::protocol::set_pb::CONFIRM_PROTOCOL;
 /// Maximum number of queued requests in which other peers ask whether this peer has merged their heads.
 const MAX_QUEUED_REQUESTS: usize = 16;
 
-/// Limits on concurrently served confirmation requests. A peer sends at most one per compaction round.
+/// Limits on concurrently served requests to confirm that DAG heads have been merged. A peer sends at most one such
+/// request per compaction round.
 const REQUESTS: Quota = Quota { per_peer: 1, total: 8 };
 
 /// Maximum size of a confirmation request or response: about 6,000 heads.
 const MAX_MESSAGE_BYTES: usize = 256 << 10;
 
-/// Serves confirmation requests. Untrusted peers are refused, because this peer would ignore their tombstones.
+/// Serves requests to confirm that DAG heads have been merged, which peers send before they remove old versions of
+/// pins. Untrusted peers are refused, because this peer would ignore their removals.
 pub(super) fn serve(
     network: &Network,
     db: Db,
@@ -52,8 +55,9 @@ async fn respond(mut stream: Stream, db: Db, commands: mpsc::Sender<Cmd>) -> io:
     let remote_heads = decode_heads(&request).map_err(io::Error::other)?;
     let mut heads = complete_heads(&db, remote_heads).await?;
     if !heads.is_empty() {
-        // The pending batch may hold a delete from before the requested heads were merged. Commit the batch first, so
-        // that the heads in the response include that delete.
+        // The requester must learn of every delete that this peer accepted before it merged the requester's heads. Such
+        // a delete may still be in the uncommitted batch, so commit the batch before reading the heads for the
+        // response.
         let (respond_to, flushed) = oneshot::channel();
         let sent = commands.send(Cmd::Flush { key: None, respond_to }).await;
         sent.map_err(|_| io::Error::other("the peer is stopping"))?;

@@ -6,7 +6,8 @@ use wire::{key, pin_pb};
 
 use super::core::Change;
 
-/// Returns the event that is sent in addition to the pin event if a change gave an existing pin different allocations.
+/// If a change gave an existing pin different allocations, returns the event that reports the reallocation. It is sent
+/// in addition to the ordinary pin event.
 pub(super) fn reallocated(change: &Change) -> Option<PinsetEvent> {
     let Change::Put { key, value, before: Some(before) } = change else { return None };
     let cid = key::to_cid(key.as_bytes())?;

@@ -1,4 +1,4 @@
-//! Fetches the DAG nodes that the core requests.
+//! Fetches the DAG nodes that the CRDT state machine requests.
 //!
 //! ```text
 //!   worker ──want──▶ queue ──▶ a Rust peer: a stream of the node and its ancestors
@@ -7,9 +7,9 @@
 //!     └───── prefetch buffer: streamed ancestors that were not requested yet
 //! ```
 //!
-//! Each node contains the hashes of its parents, so fetching a chain block by block takes one round trip per node. Rust
-//! peers therefore stream the ancestors along with the requested node. While a stream is open, a new request waits
-//! briefly in case the stream delivers its node.
+//! Each DAG node contains the hashes of its parents, so fetching a chain block by block takes one round trip per node.
+//! Rust peers therefore respond with a *node stream*: the requested node followed by its ancestors. While such a stream
+//! is open, a new request waits briefly in case the stream delivers its node.
 //!
 //! Invariants:
 //! - Requesting a node never blocks, and each node has at most one fetch in progress.
@@ -45,36 +45,39 @@ const MAX_FETCHES: usize = 256;
 /// Maximum number of concurrent fetches for the heads of one announcing peer, so that bogus heads delay only that peer.
 const MAX_FETCHES_PER_PEER: usize = 16;
 
-/// Maximum size of the buffer for streamed nodes that have not been requested yet.
+/// Maximum size of the buffer for DAG nodes that a peer has sent ahead of their being requested.
 const MAX_PREFETCHED_BYTES: usize = 16 << 20;
 
-/// How long prefetched nodes are kept once the fetcher is idle.
+/// How long prefetched DAG nodes are kept once the fetcher is idle.
 const PREFETCH_TTL: Duration = Duration::from_secs(5);
 
-/// Initial byte limit of a stream of DAG nodes. It is small because the server stops only at the heads that the request
-/// lists as known. If its traversal misses them, it sends old history up to this limit.
+/// Initial byte limit when a peer is asked for a DAG node and its ancestors. It is small because the peer only stops at
+/// the heads that the request lists as known. If the peer's traversal misses those heads, it sends already merged
+/// history up to this limit.
 const MIN_STREAM_BYTES: u64 = 64 << 10;
 
-/// Largest byte limit that is requested for one node stream.
+/// Largest byte limit when a peer is asked for a DAG node and its ancestors in one response.
 const MAX_STREAM_BYTES: u64 = 64 << 20;
 
-/// Factor by which the byte limit for streams of DAG nodes grows after a stream has filled at least half of its limit
-/// with new nodes.
+/// Factor by which the byte limit for a response of DAG nodes grows, after a response has filled at least half of its
+/// limit with unmerged DAG nodes.
 const STREAM_GROWTH: u64 = 8;
 
-/// Idle timeout of a node stream, and maximum wait for space in the prefetch buffer.
+/// Idle timeout while a peer streams DAG nodes to this peer. Also the maximum wait for space in the prefetch buffer.
 const STREAM_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How long a request waits for an open stream to deliver its node before the node is fetched separately.
+/// While a peer is streaming DAG nodes, a new request waits this long in case its DAG node is among them. After that,
+/// the DAG node is fetched separately.
 const STREAM_GRACE: Duration = Duration::from_millis(250);
 
-/// A node stream is closed after this many consecutive nodes that are already merged.
+/// A stream of DAG nodes from a peer is closed after this many consecutive DAG nodes that are already merged.
 const MAX_KNOWN_IN_A_ROW: usize = 32;
 
 /// Delay before retrying a bitswap request that the network layer rejected.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// Maximum number of Rust peers that are asked for a node stream before the fetcher falls back to bitswap.
+/// Maximum number of Rust peers that are asked to stream a DAG node and its ancestors before the fetcher falls back to
+/// bitswap.
 const MAX_STREAM_ATTEMPTS: usize = 3;
 
 /// Timeouts of the fetcher. Tests use shorter values than [`Limits::default`].
@@ -95,7 +98,7 @@ impl Default for Limits {
 /// The outcome of fetching a DAG node.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Arrival {
-    /// The node's block, with its hash verified.
+    /// The DAG node's block, with its hash verified.
     Block { cid: Cid, data: Vec<u8> },
     /// No peer served the block before the timeout.
     Unavailable(Cid),
@@ -105,7 +108,7 @@ pub(super) enum Arrival {
 #[derive(Debug, Clone)]
 pub(super) struct Want {
     pub(super) cid: Cid,
-    /// Peers that probably have the node, starting with the peer that announced it.
+    /// Peers that probably have the DAG node, starting with the peer that announced it.
     pub(super) likely: Vec<PeerId>,
 }
 
@@ -121,8 +124,8 @@ pub(super) trait Exchange: Send + Sync + 'static {
     /// Requests a block from all peers, `likely` first, and waits until one of them sends it.
     async fn block(&self, cid: Cid, likely: &[PeerId]) -> Result<Vec<u8>, String>;
 
-    /// Returns the connected, trusted peers in `likely` that support node streams. Considers all peers if none in
-    /// `likely` is connected.
+    /// Returns the trusted peers in `likely` that can stream a DAG node together with its ancestors. Considers all
+    /// connected peers if none in `likely` is connected.
     fn streamers(&self, likely: &[PeerId]) -> Vec<PeerId>;
 
     /// Opens a stream of DAG nodes from `peer`.
@@ -136,23 +139,26 @@ pub(super) trait NodeStream: Send {
     async fn next(&mut self) -> Result<Option<Vec<u8>>, String>;
 }
 
-/// Tells the fetcher which DAG nodes are already merged, so that streams can stop at them.
+/// Tells the fetcher which DAG nodes are already merged, so that it does not download them again.
 pub(super) trait LocalDag: Send + Sync + 'static {
-    /// Returns the current and recent heads, which a stream request lists as already known.
+    /// Returns the current and recent heads. Requests list them as already known, so that the serving peer stops at
+    /// them.
     fn have(&self) -> Vec<Cid>;
     /// Returns whether a DAG node has been merged.
     fn is_processed(&self, cid: &Cid) -> bool;
 }
 
-/// The fetch queue and prefetch buffer, shared by the worker and the fetching task.
+/// The queue of DAG nodes to fetch and the buffer of prefetched ones. Shared by the thread that merges DAG nodes and
+/// the task that downloads them.
 #[derive(Default)]
 pub(super) struct Fetcher {
     limits: Limits,
-    /// Locked briefly by the worker, the fetching task and its streams; never held across an await.
+    /// Locked briefly by the thread that merges DAG nodes and by the task that downloads them; never held across an
+    /// await.
     state: Mutex<State>,
-    /// Wakes the fetching task when a request is queued, or starts waiting for an open stream to deliver its node.
+    /// Wakes the download task when a DAG node has been requested.
     wanted: Notify,
-    /// Wakes a stream that is waiting for space in the prefetch buffer.
+    /// Wakes a download that is waiting for space in the prefetch buffer.
     prefetch_consumed: Notify,
 }
 
@@ -207,12 +213,13 @@ impl Queue {
 
 struct State {
     queue: Queue,
-    /// DAG nodes whose fetch is queued, running, or waiting for an open stream.
+    /// DAG nodes that have been requested and have not arrived or timed out yet.
     requested: HashSet<Cid>,
-    /// Requests that wait for an open stream to deliver their node, with the time at which they started waiting.
+    /// Requests that are held back because a running download of ancestors may include their DAG node, with the time at
+    /// which each started waiting.
     parked: HashMap<Cid, (Want, Instant)>,
     n_streams: usize,
-    /// Byte limit for the next node stream.
+    /// Byte limit for the next request for a DAG node and its ancestors.
     stream_bytes: u64,
     prefetched: HashMap<Cid, Vec<u8>>,
     prefetched_bytes: usize,
@@ -233,7 +240,8 @@ impl Default for State {
 }
 
 impl State {
-    /// Adapts the byte limit after a stream with the limit `requested` has delivered `new` bytes of unmerged nodes.
+    /// Adapts the byte limit for the next download of DAG nodes. The finished download had the limit `requested`, and
+    /// delivered `new` bytes of unmerged DAG nodes.
     fn on_streamed(&mut self, requested: u64, new: u64) {
         let was_useful = new >= requested / 2;
         self.stream_bytes = match was_useful {
@@ -249,7 +257,7 @@ impl State {
 }
 
 impl Fetcher {
-    /// Removes a node from the prefetch buffer and returns its block.
+    /// Removes a DAG node from the prefetch buffer and returns its block.
     pub(super) fn take_prefetched(&self, cid: &Cid) -> Option<Vec<u8>> {
         let mut state = self.lock();
         let data = state.prefetched.remove(cid)?;
@@ -294,7 +302,6 @@ impl Fetcher {
                     fetcher.on_done(&cid, peer);
                     let arrival = match fetched {
                         Ok(Some(data)) => Arrival::Block { cid, data },
-                        // A stream has already delivered the node to the worker.
                         Ok(None) => return,
                         Err(_) => Arrival::Unavailable(cid),
                     };
@@ -324,7 +331,8 @@ impl Fetcher {
         self.lock().parked.values().map(|(_, since)| *since + self.limits.grace).min()
     }
 
-    /// Queues a separate fetch for each request that has waited too long for an open stream to deliver its node.
+    /// Queues a separate fetch for each request that has waited too long for a running download of ancestors to include
+    /// its DAG node.
     fn unpark(&self) {
         let now = Instant::now();
         let mut state = self.lock();
@@ -341,7 +349,8 @@ impl Fetcher {
         }
     }
 
-    /// Fetches a node and returns its block. Returns `None` if a stream has already delivered the block to the worker.
+    /// Fetches a DAG node, first from Rust peers and then over bitswap. Returns the block if the caller must deliver
+    /// it, or `None` if it has already been sent to `arrivals`.
     async fn fetch(
         &self,
         want: Want,
@@ -376,8 +385,8 @@ impl Fetcher {
     }
 }
 
-/// A guard for an open stream of DAG nodes. Dropping the last guard queues a separate fetch for each request that was
-/// waiting for a stream.
+/// Guards a running download of a DAG node and its ancestors. New requests wait while such a download runs, in case it
+/// includes their DAG node. Dropping the last guard queues a separate fetch for each waiting request.
 struct Streaming<'a> {
     fetcher: &'a Fetcher,
 }
@@ -386,7 +395,8 @@ impl<'a> Streaming<'a> {
     fn begin(fetcher: &'a Fetcher) -> Self {
         let mut state = fetcher.lock();
         if state.n_streams == 0 {
-            // No stream is open, so the buffered nodes are left over from earlier streams and are probably not needed.
+            // No other download is running, so the prefetched DAG nodes are left over from earlier downloads and are
+            // probably not needed.
             state.clear_prefetched();
         }
         state.n_streams += 1;
@@ -394,7 +404,7 @@ impl<'a> Streaming<'a> {
         Self { fetcher }
     }
 
-    /// Requests a node stream from `peer` and reads it. Returns whether the wanted node arrived.
+    /// Downloads the wanted DAG node and its ancestors from `peer`. Returns whether the wanted DAG node arrived.
     async fn run(
         self,
         want: &Want,
@@ -404,8 +414,8 @@ impl<'a> Streaming<'a> {
         arrivals: &mpsc::Sender<Arrival>,
     ) -> Result<bool, String> {
         let idle_timeout = self.fetcher.limits.stream;
-        // If the node is already merged and only its block is missing, request no ancestors: they are merged too and
-        // would be discarded.
+        // If the DAG node is already merged and only its block is missing, request no ancestors: they are merged too
+        // and would be discarded.
         let skips_ancestors = local_dag.is_processed(&want.cid);
         let max_bytes = if skips_ancestors { 0 } else { self.fetcher.lock().stream_bytes };
         let request = Request { want: want.cid, have: local_dag.have(), max_bytes };
@@ -416,7 +426,7 @@ impl<'a> Streaming<'a> {
             let data = match timeout(idle_timeout, nodes.next()).await {
                 Ok(Ok(Some(data))) => data,
                 Ok(Ok(None)) => break,
-                // An error after the wanted node has arrived only ends the prefetching.
+                // Once the requested DAG node has arrived, an error only ends the prefetching of its ancestors.
                 Ok(Err(_)) | Err(_) if has_arrived => break,
                 Ok(Err(cause)) => return Err(cause),
                 Err(elapsed) => return Err(timed_out(elapsed)),
@@ -447,8 +457,8 @@ impl<'a> Streaming<'a> {
         Ok(has_arrived)
     }
 
-    /// Delivers a streamed node to the worker if it was requested, and otherwise buffers it. Returns `false` if the
-    /// buffer stays full or the worker has stopped.
+    /// Sends a downloaded DAG node to `arrivals` if a request is waiting for it, and otherwise puts it into the
+    /// prefetch buffer. Returns `false` if the buffer stays full or `arrivals` is closed.
     async fn put(&self, cid: Cid, data: Vec<u8>, arrivals: &mpsc::Sender<Arrival>) -> bool {
         let data = match self.fetcher.offer(cid, data) {
             Offer::Buffered => return true,
@@ -473,7 +483,7 @@ impl<'a> Streaming<'a> {
 
 enum Offer {
     Buffered,
-    /// The worker is waiting for this block, so it must be delivered instead of buffered.
+    /// A request is waiting for this block, so the block must be delivered instead of buffered.
     Wanted(Vec<u8>),
     BufferFull(Vec<u8>),
 }

@@ -1,4 +1,4 @@
-//! Queues announced heads for the worker.
+//! Queues the DAG heads that other peers announce, until the CRDT's worker thread handles them.
 //!
 //! Adding heads never blocks. The queue keeps each head once, in order of first arrival, however often it was
 //! announced.
@@ -9,14 +9,14 @@ use cluster_compat::types::{Cid, PeerId};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
-/// Maximum number of queued heads; further heads must be announced again. The worker drains the queue at once, so the
-/// limit is only reached if thousands of peers write concurrently or a peer announces bogus heads.
+/// Maximum number of queued heads; further heads are dropped until they are announced again. The queue is drained
+/// promptly, so the limit is only reached if thousands of peers write concurrently or a peer announces bogus heads.
 const MAX_WAITING: usize = 16 * 1024;
 
 /// Maximum number of peers remembered as sources for one head.
 const MAX_HOLDERS: usize = 4;
 
-/// An announced head and its likely sources.
+/// An announced DAG head and the peers that probably have its block.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Announced {
     pub(super) head: Cid,
@@ -24,10 +24,10 @@ pub(super) struct Announced {
     pub(super) holders: Vec<PeerId>,
 }
 
-/// The announced heads that the worker has not handled yet.
+/// The DAG heads that other peers have announced and that this peer has not started to fetch yet.
 #[derive(Default)]
 pub(super) struct Inbox {
-    /// Locked briefly by the announcer and by the worker; never held across an await.
+    /// Locked briefly to add or take heads; never held across an await.
     waiting: Mutex<Waiting>,
     wake: Notify,
 }

@@ -22,10 +22,10 @@
 //!
 //! Invariants:
 //! - A head is announced only after its block is durable, so other peers can fetch it.
-//! - Announcements are deduplicated instead of being dropped for arriving too fast. Merging them delays a local write
-//!   by at most one round of the worker.
-//! - An acknowledged write is durable. Without batching it is also visible. With batching it stays in the journal until
-//!   its batch is committed, and a restart commits that batch before the pinset can be read.
+//! - Announcements are deduplicated instead of being dropped for arriving too fast. Merging the announced DAG nodes
+//!   delays a local write by at most one transaction.
+//! - An acknowledged write is durable. Without batching it is also visible. With batching it stays in a database table
+//!   (the journal) until its batch is committed, and a restart commits that batch before the pinset can be read.
 //! - Events are sent in write order, after the writes are durable and before they are acknowledged.
 //! - Without batching, a single write becomes its own DAG node, as in Go. Concurrent writes in one group commit share a
 //!   node, because a Go peer needs about 20 ms for each node of a chain.
@@ -85,11 +85,11 @@ pub use self::view::SetReads;
 use self::worker::{Batching, OnStored, SHUTTING_DOWN, Worker, WorkerArgs};
 use crate::protocol::set_pb;
 
-/// Maximum number of fetched nodes (normally up to 4 MiB each) queued for the worker. A full queue applies backpressure
-/// to fetches.
+/// Maximum number of fetched DAG nodes (normally up to 4 MiB each) that wait to be merged. A full queue applies
+/// backpressure to fetches.
 const MAX_QUEUED_NODES: usize = 32;
 
-/// Maximum number of commands queued for the worker if batching is off. A full queue makes callers wait.
+/// Maximum number of commands queued for the CRDT's worker thread if batching is off. A full queue makes callers wait.
 const MAX_QUEUED_WRITES: usize = 1024;
 
 /// Maximum time to wait for missing DAG nodes to be merged when checking whether this peer has caught up.
@@ -115,7 +115,7 @@ pub struct CrdtArgs {
     pub db: Db,
     /// The network to replicate over; `None` for offline use and in tests.
     pub network: Option<Network>,
-    /// Returns the peers whose ping has not expired.
+    /// Returns the online cluster members: the peers whose last ping has not expired.
     pub members: Arc<dyn Fn() -> Vec<PeerId> + Send + Sync>,
     /// Receives an event for each change of the pinset.
     pub events: mpsc::Sender<PinsetEvent>,
@@ -152,7 +152,7 @@ pub fn topic(cluster_name: &str) -> String {
 }
 
 impl Crdt {
-    /// Loads the replica from the database, and starts the worker and the replication tasks.
+    /// Loads the replica from the database, and starts the worker thread and the replication tasks.
     pub fn start(args: CrdtArgs) -> Result<Arc<Self>, Error> {
         let CrdtArgs { config, peer, db, network, members, events, tasks, trusted } = args;
         let trust =
@@ -319,7 +319,8 @@ impl Crdt {
         response.await.unwrap_or_else(|_| Err(shutting_down()))
     }
 
-    /// Sends a command to the worker and waits for the result. Unlike a batched write, it waits if the queue is full.
+    /// Sends a command to the CRDT's worker thread and waits for the result. If the command queue is full, this waits
+    /// instead of failing as a batched write does.
     async fn command<T>(
         &self,
         make: impl FnOnce(oneshot::Sender<Result<T, Error>>) -> Cmd,
@@ -349,8 +350,8 @@ impl Consensus for Crdt {
 
     async fn edit(&self, replacement: Replacement) -> Result<bool, Error> {
         let expire_at = replacement.read.pin.options.expire_at;
-        // A member that has not seen the new expiry time may unpin at the old one. An edit that changes the expiry must
-        // therefore win over a concurrent delete.
+        // A member that has not seen the new expiry time may unpin the pin at the old expiry time. An edit that changes
+        // the expiry must therefore win over a concurrent delete.
         let survives_deletes = !expire_at.is_zero() && expire_at != replacement.pin.options.expire_at;
         let item = OwnedReplacement::from(replacement);
         check_size(&item.value)?;
@@ -369,7 +370,7 @@ impl Consensus for Crdt {
             let row = view.get(store::Table::Values, key::of_cid(cid).as_bytes())?;
             Ok::<_, store::Error>(row.map(core::Row::parse).transpose()?.map(|row| row.priority))
         });
-        // A read error can be ignored here, because the edit itself will then fail.
+        // If the database cannot be read, report version 0. The edit of the pin that follows will report the failure.
         Some(version.ok().flatten().unwrap_or(0))
     }
 
@@ -434,7 +435,7 @@ impl Consensus for Crdt {
 
     async fn stop(&self) -> Result<(), Error> {
         info!(target: "crdt", "stopping Consensus component");
-        // Sending only fails if the worker has stopped, and then it has already committed its batch.
+        // Sending only fails if the worker thread has stopped, and then that thread has already committed its batch.
         let _ = self.commands.send(Cmd::Stop).await;
         let mut stopped = self.stopped.clone();
         if tokio::time::timeout(STOP_TIMEOUT, stopped.wait_for(|stopped| *stopped)).await.is_err() {
@@ -456,7 +457,8 @@ fn batching(config: &config::Crdt) -> Option<Batching> {
     config.batching.is_enabled().then_some(Batching { max_size, max_age })
 }
 
-/// Runs the worker on a blocking thread. A panic in the worker is propagated to the owning task.
+/// Runs the worker, which performs all CRDT writes, on a blocking thread. A panic in the worker is propagated to the
+/// owning task.
 fn spawn_worker(tasks: &Tasks, worker: Worker, stopped: watch::Sender<bool>) {
     tasks.spawn("crdt worker", async move {
         let runtime = Handle::current();
@@ -470,7 +472,8 @@ fn spawn_worker(tasks: &Tasks, worker: Worker, stopped: watch::Sender<bool>) {
     });
 }
 
-/// Makes the worker commit its batch and exit even if the tasks are stopped without [`Consensus::stop`].
+/// Makes the worker thread commit its batch and exit even if the background tasks are stopped without
+/// [`Consensus::stop`].
 fn spawn_stopper(tasks: &Tasks, commands: mpsc::Sender<Cmd>) {
     let stop = tasks.token();
     tasks.spawn("crdt stop", async move {
@@ -500,7 +503,7 @@ fn join_topic(
     gossip.map_err(|cause| Error::Message(cause.to_string()))
 }
 
-/// Starts serving local DAG nodes to other peers and fetching nodes from them.
+/// Starts serving local DAG nodes to other peers, and fetching missing DAG nodes from those peers.
 fn spawn_fetcher(
     tasks: &Tasks,
     network: &Network,
@@ -540,7 +543,7 @@ fn on_stored(network: Option<Network>) -> OnStored {
     }
 }
 
-/// Sends [`Cmd::BatchAge`] to the worker whenever the pending batch reaches its maximum age.
+/// Sends [`Cmd::BatchAge`] to the worker thread whenever the pending batch of writes reaches its maximum age.
 async fn watch_age(mut due: watch::Receiver<Option<Instant>>, commands: mpsc::Sender<Cmd>) {
     loop {
         let at = *due.borrow_and_update();

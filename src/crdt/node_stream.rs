@@ -1,5 +1,5 @@
-//! Server and client for streams of DAG nodes ([`crate::protocol::nodes_pb`]), and the fetcher's [`Exchange`] on the
-//! real network.
+//! Server and client of the protocol that streams a DAG node together with its ancestors
+//! ([`crate::protocol::nodes_pb`]). Also implements the fetcher's network interface, [`Exchange`], on libp2p.
 
 use std::collections::{HashSet, VecDeque};
 use std::io;
@@ -22,10 +22,10 @@ use super::unfetched::UnfetchedHeads;
 use crate::protocol::nodes_pb::{MAX_REQUEST_BYTES, PROTOCOL, Request};
 use crate::protocol::set_pb::MAX_ITEM_BYTES;
 
-/// Maximum number of node stream requests that wait to be served.
+/// Maximum number of requests for DAG nodes that wait to be served.
 const MAX_QUEUED_REQUESTS: usize = 64;
 
-/// Limits on concurrently served node stream requests.
+/// Limits on concurrently served requests for DAG nodes.
 const TRUSTED_REQUESTS: Quota = Quota { per_peer: 8, total: 32 };
 const UNTRUSTED_REQUESTS: Quota = Quota { per_peer: 2, total: 16 };
 
@@ -36,10 +36,10 @@ const CHUNK_BYTES: usize = 256 * 1024;
 /// that needs more nodes sends another request.
 const MAX_NODES: usize = 32 * 1024;
 
-/// Timeout for one read or write on a stream of the CRDT protocols.
+/// Timeout for one read or write on a libp2p stream of the CRDT protocols.
 pub(super) const IO_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Starts serving node stream requests.
+/// Starts serving other peers' requests for a DAG node and its ancestors.
 pub(super) fn serve(network: &Network, stored: BlockServer, tasks: &Tasks) -> Result<(), net::Error> {
     let streams = network.accept(&[PROTOCOL], MAX_QUEUED_REQUESTS)?;
     let respond = move |_, stream| respond(stream, stored.clone());
@@ -48,7 +48,7 @@ pub(super) fn serve(network: &Network, stored: BlockServer, tasks: &Tasks) -> Re
     Ok(())
 }
 
-/// Serves each incoming stream in its own task, subject to admission control, and logs failures.
+/// Serves each incoming libp2p stream in its own task, within the limits on concurrent requests, and logs failures.
 pub(super) async fn answer_each<F: Future<Output = io::Result<()>> + Send + 'static>(
     requests: mpsc::Receiver<(PeerId, net::Stream)>,
     what: &'static str,
@@ -81,7 +81,7 @@ pub(super) async fn read_request(
     Ok(message)
 }
 
-/// Reads one node stream request and sends the requested blocks.
+/// Reads one request for a DAG node and its ancestors, and sends their blocks.
 async fn respond(mut stream: impl AsyncRead + AsyncWrite + Unpin, stored: BlockServer) -> io::Result<()> {
     let message = read_request(&mut stream, MAX_REQUEST_BYTES).await?;
     let request = Request::decode(&message).map_err(io::Error::other)?;
@@ -105,7 +105,7 @@ async fn respond(mut stream: impl AsyncRead + AsyncWrite + Unpin, stored: BlockS
 /// A breadth-first traversal of a DAG node and its ancestors.
 struct Ancestry {
     queue: VecDeque<Cid>,
-    /// Nodes that have been queued or that the client already has; at most [`MAX_NODES`].
+    /// DAG nodes that have been queued or that the client already has; at most [`MAX_NODES`].
     seen: HashSet<Cid>,
     bytes_left: u64,
     is_first: bool,
@@ -155,7 +155,7 @@ impl Exchange for Network {
         let connected = self.connected_peers();
         let is_any = !likely.iter().any(|peer| connected.contains(peer));
         let candidates: &[PeerId] = if is_any { &connected } else { likely };
-        // Streams are only requested from trusted peers. Peers are tried one after another, so an unresponsive
+        // Only trusted peers are asked to stream DAG nodes. Peers are tried one after another, so an unresponsive
         // untrusted peer would delay the fetch. The bitswap fallback still asks untrusted peers.
         let is_streamer = |peer: &&PeerId| self.speaks(peer, PROTOCOL) && self.has_trusted_quota(peer);
         candidates.iter().filter(is_streamer).copied().collect()
@@ -172,7 +172,7 @@ impl Exchange for Network {
     }
 }
 
-/// Reads the blocks of a node stream response.
+/// Reads the blocks of the DAG nodes that a peer streams in response to a request.
 struct BlockReader<S>(BufReader<S>);
 
 #[async_trait]

@@ -62,7 +62,8 @@ fn handle(state: &mut State, event: Event<'_>, transaction: &mut dyn KvWrite) ->
     Ok(effects.apply(transaction)?)
 }
 
-/// Commits the batch that a crash left in the journal, so that an export has every acknowledged write.
+/// Commits the batch of writes that a crash left uncommitted in the database, so that an export has every acknowledged
+/// write.
 pub fn replay(kv: &dyn Kv) -> Result<(), Error> {
     if kv::read(kv, |view| view.len(Table::Journal))? > 0 {
         super::worker::replay(kv, &mut kv::read(kv, State::load).map_err(message)?)?;

@@ -1,4 +1,4 @@
-//! The worker's bookkeeping for replication: which peers have which heads, and which fetched nodes wait to be merged.
+//! Bookkeeping for replication: which peers have which DAG heads, and which fetched DAG nodes wait to be merged.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -17,33 +17,34 @@ use super::snapshot::install::InstallRequest;
 /// Maximum number of heads whose source peers are remembered. Fetches for older heads ask all peers.
 const MAX_HOLDERS: usize = 4096;
 
-/// Maximum number of recent heads that a node stream request lists as already known.
+/// Maximum number of recent heads that a request for DAG nodes lists as already known.
 const MAX_RECENT: usize = 128;
 
-/// Minimum interval between error logs about unavailable nodes that the same peer announced.
+/// Minimum interval between error logs about unavailable DAG nodes that the same peer announced.
 const LOG_AGAIN_AFTER: Duration = Duration::from_secs(600);
 
 /// Maximum number of peers for which the time of the last error log is remembered.
 const MAX_LOGGED: usize = 1024;
 
-/// Delay before the worker resumes merging remote DAG nodes after a merge transaction has failed.
+/// Delay before the merging of other peers' DAG nodes resumes after a database transaction has failed.
 pub(super) const STORE_RETRY_DELAY: Duration = Duration::from_secs(5);
 
-/// The worker's state for fetching and merging the DAG nodes of other peers.
+/// The state for fetching and merging the DAG nodes of other peers.
 pub(super) struct Replication {
     pub(super) fetcher: Arc<Fetcher>,
     pub(super) recent: Arc<RecentHeads>,
-    /// Fetch results that did not fit into the last merge transaction. The worker receives no further results until
-    /// these are merged.
+    /// Fetch results that did not fit into the last merge transaction. No further results are accepted until these are
+    /// merged.
     pub(super) backlog: VecDeque<Arrival>,
     /// For each announced head, the peers that probably have the head and its ancestors.
     holders: HashMap<Cid, Vec<PeerId>>,
     holders_order: VecDeque<Cid>,
     /// The Go members, which may still have blocks that this peer has compacted.
     pub(super) go_peers: Vec<PeerId>,
-    /// For each announcing peer, when an unavailable node was last logged.
+    /// For each announcing peer, when an unavailable DAG node was last logged.
     logged: HashMap<Option<PeerId>, Instant>,
-    /// The number of nodes merged in the current synchronization, and the time at which it started.
+    /// The number of DAG nodes merged since this peer began catching up with other peers, and the time at which it
+    /// began.
     pub(super) sync: Option<(usize, Instant)>,
 }
 
@@ -78,7 +79,7 @@ impl Replication {
         }
     }
 
-    /// Rate-limits error logs about unavailable nodes. Returns whether to log an error for this announcing peer.
+    /// Rate-limits error logs about unavailable DAG nodes. Returns whether to log an error for this announcing peer.
     fn should_log(&mut self, announced_by: Option<PeerId>) -> bool {
         let now = Instant::now();
         self.logged.retain(|_, at| now.duration_since(*at) < LOG_AGAIN_AFTER);
@@ -120,10 +121,10 @@ impl Replication {
     }
 }
 
-/// The current and recent heads. Other peers only need to stream nodes that are newer than these.
+/// The current and recent heads. Other peers only need to send the DAG nodes that are newer than these.
 pub(super) struct RecentHeads {
     db: Db,
-    /// Locked by fetches, and by the worker after a commit; never held across an await.
+    /// Locked when DAG nodes are requested and after each commit; never held across an await.
     heads: Mutex<VecDeque<Cid>>,
 }
 
@@ -152,13 +153,13 @@ impl LocalDag for RecentHeads {
     }
 }
 
-/// The replication input that the worker has received since its last merge transaction.
+/// The announcements, fetch results and other replication input that have arrived since the last merge transaction.
 #[derive(Default)]
 pub(super) struct RemoteInput {
     pub(super) announced: Vec<Announced>,
     pub(super) arrivals: Vec<Arrival>,
     pub(super) repair: bool,
-    /// The next step of a snapshot transfer. The worker handles it before the other input.
+    /// The next step of a snapshot transfer. It is handled before announcements and fetch results.
     pub(super) part: Option<InstallRequest>,
 }
 

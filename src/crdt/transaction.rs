@@ -17,9 +17,9 @@ pub(super) struct Committed {
     pub(super) made: Vec<Cid>,
     /// The reason and the number of items of each batch commit, for logging.
     pub(super) commits: Vec<(&'static str, usize)>,
-    /// Keys whose conditional add (such as a repair's rewrite of a pin) may conflict with a concurrent update.
+    /// Keys for which a repair or an edit may conflict with a concurrent write or delete.
     pub(super) unsettled: Vec<String>,
-    /// For each conditional write command, which of its items were applied.
+    /// For each compare-and-swap command, which of its items were applied.
     pub(super) replaced: Vec<Vec<bool>>,
     /// Whether the changes come from a snapshot. Such changes are not logged individually, because there may be
     /// millions.
@@ -30,8 +30,8 @@ pub(super) struct Committed {
 }
 
 impl Committed {
-    /// Passes an event to the core, applies the writes and collects the results. Returns the remaining effects for the
-    /// caller to handle.
+    /// Passes an event to the CRDT state machine, applies the resulting writes, and collects what must be published
+    /// after the commit. Returns the remaining effects for the caller to handle.
     pub(super) fn handle(
         &mut self,
         state: &mut State,
@@ -79,8 +79,8 @@ impl MaintenanceStats {
     }
 }
 
-/// Applies the writes of an event and updates the index. Also records each changed key in the tracker's outbox, so that
-/// the change reaches IPFS even if the peer crashes before the tracker receives the event.
+/// Applies the writes of an event and updates the pin search index. Also stores each changed key for the pin tracker,
+/// so that the change reaches IPFS even if the peer crashes before the tracker is notified.
 pub(super) fn apply_effects(effects: &Effects, transaction: &mut dyn KvWrite) -> Result<(), store::Error> {
     for write in &effects.writes {
         match write {

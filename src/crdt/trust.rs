@@ -19,8 +19,8 @@ pub(super) struct Trust {
 
 /// The logging state of a peer whose updates are rejected.
 enum Untrusted {
-    /// The untrusted peer announced this head, which was not merged locally, at this time. If the head stays unmerged,
-    /// the peer probably wrote it.
+    /// A head that the untrusted peer announced and that was not merged locally, with the time of the announcement. If
+    /// the head stays unmerged, that peer probably wrote it.
     Announced(Cid, Instant),
     /// A warning about the peer has been logged.
     Logged,

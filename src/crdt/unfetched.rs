@@ -23,8 +23,8 @@ impl Default for UnfetchedHeads {
 }
 
 impl UnfetchedHeads {
-    /// Updates the tracked heads after a commit that created the nodes `made`. Replaced heads are no longer tracked,
-    /// because a peer that fetches the new heads also fetches their ancestors.
+    /// Updates the tracked heads after a commit that created the DAG nodes `made`. Replaced heads are no longer
+    /// tracked, because a peer that fetches the new heads also fetches their ancestors.
     pub(super) fn on_heads(&self, made: &[Cid], heads: &[Cid]) {
         self.heads.send_if_modified(|unfetched| {
             let n_before = unfetched.len();
@@ -35,7 +35,7 @@ impl UnfetchedHeads {
         });
     }
 
-    /// Records that another peer has fetched or announced these nodes.
+    /// Records that another peer has fetched or announced these DAG nodes.
     pub(super) fn on_fetched(&self, cids: &[Cid]) {
         if self.heads.borrow().is_empty() {
             return;

@@ -6,8 +6,8 @@ use store::{Error, KvRead, Reads, Table, Visit};
 
 use super::core::Row;
 
-/// A read-only view of the set's current values, without CRDT metadata, and of their index. All other tables appear
-/// empty.
+/// A read-only view of the database that shows only the set's current values, without CRDT metadata, and the pin search
+/// index. All other tables appear empty.
 pub struct SetReads<K>(
     /// The database that stores the set.
     pub K,
@@ -61,8 +61,8 @@ const fn is_index(table: Table) -> bool {
     matches!(table, Table::Index | Table::IndexState)
 }
 
-/// Runs a table scan for the view. Value rows are reduced to their values, index rows pass unchanged, and other tables
-/// are skipped.
+/// Runs a table scan for the read-only view of the set. Strips the CRDT metadata from value rows, passes index rows
+/// unchanged, and treats all other tables as empty.
 fn values(
     table: Table,
     visit: &mut Visit<'_>,

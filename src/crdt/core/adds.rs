@@ -1,8 +1,8 @@
 //! Reads the adds of a key, and determines which of them are live (not tombstoned).
 //!
-//! The value of an add is normally read from the block of its DAG node. If that block is not stored, the value is in
-//! the key's row if the add is the current one, and otherwise in the add's own row in [`Table::Adds`]. A conditional
-//! add without a block always has its own row.
+//! An add is one write of a key. Its value is normally read from the block of its DAG node. If that block is not
+//! stored, the value is in the key's row if the add is the current one, and otherwise in the add's own row in
+//! [`Table::Adds`]. An add written by a repair or an edit always has its own row if its block is not stored.
 
 use std::ops::ControlFlow;
 
@@ -18,11 +18,11 @@ pub use crate::protocol::set_pb::Add;
 /// adds of a key copies no values.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct AddRef<'a> {
-    /// Multihash of the node that added the key.
+    /// Multihash of the DAG node that added the key.
     pub(super) node: Vec<u8>,
     pub(super) priority: u64,
     pub(super) value: &'a [u8],
-    /// For a conditional add (a write that replaces an earlier add, as in a repair), the id of the replaced add.
+    /// If a repair or an edit wrote this add, the id of the earlier add that it replaces.
     pub(super) stands_for: Option<&'a str>,
 }
 
@@ -34,12 +34,12 @@ impl<'a> From<&'a Add> for AddRef<'a> {
 }
 
 impl<'a> AddRef<'a> {
-    /// Returns the add that is stored inline in a key's row, with the value of that row.
+    /// Returns the add (one write of a key) that is stored in the same database row as the key's current value.
     pub(super) fn of_row(row: &Row<'a>) -> Self {
         Self { node: row.add.to_vec(), priority: row.priority, value: row.value, stands_for: None }
     }
 
-    /// Returns the add that an element of the DAG node `node` creates.
+    /// Returns the add that results from merging `element`, one key-value write in the DAG node `node`.
     pub(super) fn of_element(node: &[u8], priority: u64, element: &Element<'a>) -> Self {
         let stands_for = Some(element.id).filter(|id| !id.is_empty());
         Self { node: node.to_vec(), priority, value: element.value, stands_for }
@@ -55,18 +55,18 @@ impl<'a> AddRef<'a> {
         encode_key(&self.node)
     }
 
-    /// Returns the sort key that decides between adds of the same key. The greatest rank wins.
+    /// Returns the sort key (DAG height, then value) that decides between writes of the same key. The greatest wins.
     pub(super) fn rank(&self) -> (u64, &'a [u8]) {
         (self.priority, self.value)
     }
 
-    /// Returns an upper bound on the encoded size of this add in a snapshot frame.
+    /// Returns an upper bound on the encoded size of this add in a snapshot transfer.
     pub(super) fn size(&self) -> usize {
         32 + self.node.len() + self.value.len() + self.stands_for.map_or(0, str::len)
     }
 
-    /// Encodes the [`Table::Adds`] row for an add whose block is not stored: priority (8 bytes), length of the replaced
-    /// add's id (4 bytes), that id, and the value.
+    /// Encodes the [`Table::Adds`] row for an add whose block is not stored. The row holds the priority (8 bytes), the
+    /// id of the add that this one replaces, if any (prefixed with a 4-byte length), and the value.
     pub(super) fn row(&self) -> Vec<u8> {
         let id = self.stands_for.unwrap_or_default().as_bytes();
         let mut row = Vec::with_capacity(12 + id.len() + self.value.len());
@@ -121,7 +121,8 @@ pub(super) fn live<'a>(key: &str, view: &'a dyn KvRead) -> Result<Vec<AddRef<'a>
     Ok(found)
 }
 
-/// Returns whether the add of `key` by `node` is live, without reading the key's other adds.
+/// Returns whether the write of `key` by the DAG node `node` is stored and not deleted. Does not read the key's other
+/// writes.
 pub(super) fn is_live(key: &str, node: &[u8], view: &dyn KvRead) -> Result<bool, Error> {
     let pair = keys::pair_of_node(keys::pair_prefix(key), node);
     let is_recorded =

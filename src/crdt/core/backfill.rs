@@ -16,7 +16,7 @@ use super::{Effects, Error, Fetch, State, causal_context, checkpoint};
 /// Maximum number of concurrent fetches for the blocks of DAG nodes that a snapshot transfer skipped.
 const MAX_FETCHES: usize = 64;
 
-/// Number of node hashes read from the database at once.
+/// Number of DAG node hashes read from the database at once when searching for missing blocks.
 const PAGE_NAMES: usize = 256;
 
 /// After this many unavailable blocks, the backfill stops and assumes that the other peers have compacted their
@@ -123,9 +123,9 @@ impl State {
     }
 }
 
-/// Returns whether a node's block need not be fetched, because an existing or planned checkpoint replaces it for Go
-/// peers. Each failed fetch of such a block would trigger another checkpoint, and would delay the fetches of
-/// [`super::reconcile`] by minutes.
+/// Returns whether a DAG node's missing block need not be fetched, because Go peers get the whole pinset from an
+/// existing or planned checkpoint instead. Fetching such a block would probably fail. That would trigger another
+/// checkpoint, and delay the fetches of [`super::reconcile`] by minutes.
 fn is_covered(node: &[u8], view: &dyn KvRead) -> Result<bool, Error> {
     if checkpoint::is_needed(view)? {
         return Ok(true);

@@ -8,17 +8,19 @@ use wire::crdt_pb::{Delta, Element};
 
 use super::{Effects, Error, adds, checkpoint, conditional_add};
 
-/// A batch whose delta exceeds this size is committed immediately. Go: `MaxBatchDeltaSize`.
+/// A batch is committed immediately once its encoded writes and deletes exceed this size. Go: `MaxBatchDeltaSize`.
 const MAX_DELTA_BYTES: usize = 1024 * 1024;
 
 /// Maximum size of a value that may share a batch with other items. With a larger value, the batch's DAG node could
 /// become too large to fetch.
 pub const MAX_BATCHED_VALUE_BYTES: usize = 512 * 1024;
 
-/// Tag of a journal row for a write. The key length (4 bytes), the key and the value follow.
+/// Tag of a write in the journal, the database table that preserves the uncommitted batch across restarts. The key
+/// length (4 bytes), the key and the value follow.
 const WRITE: u8 = 1;
 
-/// Tag of a journal row for a delete. The key follows.
+/// Tag of a delete in the journal, the database table that preserves the uncommitted batch across restarts. The key
+/// follows.
 const DELETE: u8 = 2;
 
 #[derive(Debug, Default)]
@@ -30,7 +32,8 @@ pub(super) struct Batch {
     /// Encoded size of the batch's delta, excluding the priority field.
     delta_bytes: usize,
     n_items: usize,
-    /// Sequence numbers of this batch's journal rows. The end of the range is the next number to use.
+    /// Sequence numbers of the database rows that preserve this batch across a restart. The end of the range is the
+    /// next number to use.
     journalled: std::ops::Range<u64>,
 }
 
@@ -64,7 +67,7 @@ impl Batch {
         self.delta_bytes > MAX_DELTA_BYTES
     }
 
-    /// Restores the batch from the journal after a restart.
+    /// Restores the uncommitted batch from the database after a restart.
     pub(super) fn resume(&mut self, is_compacted: bool, view: &dyn KvRead) -> Result<(), Error> {
         let mut rows = Vec::new();
         view.scan(Table::Journal, b"", None, &mut |number, row| {
@@ -128,8 +131,9 @@ impl Batch {
             });
         }
         self.tombstone_live_adds(key, view)?;
-        // A delete of an existing key must also tombstone the not yet merged adds that its conditional adds replace,
-        // and the checkpoint entries by which Go peers know the key.
+        // Deleting a key takes two more kinds of tombstones. If a repair or an edit replaced a version of the key that
+        // has not arrived yet, that version must be tombstoned. So must the key's entries in checkpoints, because Go
+        // peers that joined after a compaction know the key only by those entries.
         if self.tombstones.last().is_some_and(|(tombstoned, _)| tombstoned == key) {
             let bases = conditional_add::unmerged_bases(key, view)?;
             for id in bases.into_iter().chain(checkpoint::aliases(key, view)?) {
@@ -162,7 +166,7 @@ impl Batch {
         }
     }
 
-    /// Deletes this batch's journal rows and returns the next, empty batch.
+    /// Deletes the database rows that preserved this batch across restarts, and returns the next, empty batch.
     pub(super) fn emptied(self, effects: &mut Effects) -> Self {
         for number in self.journalled.clone() {
             effects.delete(Table::Journal, number.to_be_bytes().to_vec());

@@ -62,12 +62,12 @@ pub(super) fn incoming_snapshot(view: &dyn KvRead) -> Result<Option<u32>, store:
     number(INCOMING_SNAPSHOT_KEY, view)
 }
 
-/// Encodes the key and value that record the last completely merged snapshot.
+/// Encodes the database row that holds the sequence number of the last completely merged snapshot.
 pub(super) fn last_snapshot_row(number: u32) -> (Vec<u8>, Vec<u8>) {
     (LAST_SNAPSHOT_KEY.to_vec(), number.to_be_bytes().to_vec())
 }
 
-/// Encodes the key and value that record the incoming snapshot.
+/// Encodes the database row that holds the sequence number of the snapshot that is being received.
 pub(super) fn incoming_snapshot_row(number: u32) -> (Vec<u8>, Vec<u8>) {
     (INCOMING_SNAPSHOT_KEY.to_vec(), number.to_be_bytes().to_vec())
 }

@@ -38,13 +38,14 @@ pub(super) const ROWS: &[u8] = store::meta::CRDT_CHECKPOINT_NAMESPACE;
 /// missing.
 const NEEDED: &[u8] = store::meta::CRDT_CHECKPOINT_NEEDED;
 
-/// Key prefix of the rows that map a chunk's multihash to its [`POSITION`] key.
+/// Key prefix of the rows that map the multihash of a checkpoint chunk to the chunk's key in the [`POSITION`] index.
 const CHUNK: &[u8] = store::meta::CRDT_CHECKPOINT_CHUNK_PREFIX;
 
 /// Key prefix of the rows that map a chunk's position (checkpoint name, height, last key) to its multihash.
 const POSITION: &[u8] = store::meta::CRDT_CHECKPOINT_POSITION_PREFIX;
 
-/// Key prefix of the rows that list each series of checkpoint chunks, by checkpoint name and DAG height.
+/// Key prefix of the rows that list the known checkpoints: one row for each checkpoint name and each DAG height at
+/// which that checkpoint has chunks.
 const NAME: &[u8] = store::meta::CRDT_CHECKPOINT_NAME_PREFIX;
 
 /// Key in [`Table::Meta`] for the latest [`Checkpoint`]. The row is local and is not part of a snapshot.
@@ -54,7 +55,8 @@ pub(super) const CHECKPOINT: &[u8] = store::meta::CRDT_LATEST_CHECKPOINT;
 /// because that makes the checkpoint outdated.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Checkpoint {
-    /// Height of the checkpoint's top node. All DAG nodes that the checkpoint replaces for Go peers are lower.
+    /// Height of the checkpoint's top DAG node, which links to all its chunks. The history that the checkpoint replaces
+    /// has lower heights.
     pub(super) height: u64,
     /// Number of the last snapshot that this replica had merged when it recorded the checkpoint.
     pub(super) n_snapshots: u32,
@@ -69,7 +71,8 @@ impl Checkpoint {
         }))
     }
 
-    /// Records a checkpoint whose top node was created or merged at `height`.
+    /// Records a new checkpoint, whose top DAG node has the height `height`, and clears the flag that says one is
+    /// needed.
     pub(super) fn record(height: u64, view: &dyn KvRead, effects: &mut Effects) -> Result<(), store::Error> {
         effects.delete(Table::Meta, NEEDED.to_vec());
         if Self::load(view)?.is_none_or(|latest| latest.height <= height) {
@@ -81,8 +84,8 @@ impl Checkpoint {
     }
 }
 
-/// Returns whether a DAG node is in the index of checkpoint chunks. A local delete also tombstones the key's entry in
-/// such a chunk, because Go peers know the key by that entry ([`aliases`]).
+/// Returns whether a DAG node is in the index of checkpoint chunks, the DAG nodes that each hold one key range of the
+/// pinset. A local delete also tombstones the key in the indexed chunks that cover it ([`aliases`]).
 pub(super) fn is_known_chunk(multihash: &[u8], view: &dyn KvRead) -> Result<bool, store::Error> {
     view.has(Table::Meta, &[CHUNK, multihash].concat())
 }
@@ -98,8 +101,8 @@ pub(super) fn covered_heads(node: &Node<'_>) -> Vec<Cid> {
     marks.filter_map(|mark| crdt_pb::cid_of_multihash(&decode_key(mark.id.as_bytes())?)).collect()
 }
 
-/// Returns the parents of a node as Rust peers see them: its links and, for a checkpoint's top node, the previous
-/// heads.
+/// Returns the parents of a DAG node as Rust peers see them: its links and, for the top node of a checkpoint, the heads
+/// from before the checkpoint.
 pub(super) fn parents(node: &Node<'_>) -> Vec<Cid> {
     let mut parents = node.links.clone();
     if is_checkpoint_node(node) {
@@ -108,7 +111,7 @@ pub(super) fn parents(node: &Node<'_>) -> Vec<Cid> {
     parents
 }
 
-/// Splits the `id` of a chunk's element into the add ids that it lists.
+/// Splits the `id` field of a checkpoint entry into the ids of the original writes that the entry stands for.
 pub(super) fn listed_ids(list: &str) -> impl Iterator<Item = String> {
     list.split('/').filter(|id| !id.is_empty()).map(|id| format!("/{id}"))
 }
@@ -145,8 +148,8 @@ pub(super) fn forget(multihash: &[u8], view: &dyn KvRead, effects: &mut Effects)
     Ok(())
 }
 
-/// Returns the ids of the checkpoint chunks whose key range covers `key`. Go peers may know the key's adds by these
-/// ids.
+/// Returns the ids of the checkpoint chunks whose key range covers `key`. A Go peer that got the key from such a chunk
+/// only deletes the key if a tombstone names that chunk.
 pub(super) fn aliases(key: &str, view: &dyn KvRead) -> Result<Vec<String>, Error> {
     let mut checkpoints = Vec::new();
     view.scan(Table::Meta, NAME, None, &mut |row, _| {

@@ -15,11 +15,12 @@ use super::{Effects, Error, MAX_DELTA_BYTES, Row, State, snapshot_export};
 /// Target size of the elements and tombstones in a checkpoint chunk. A larger value gets a chunk of its own.
 const CHUNK_BYTES: usize = 600 * 1024;
 
-/// Maximum number of add ids that one checkpoint entry lists if it also has a value. That many ids take 14 KiB, which
-/// still fits into a DAG node together with the largest value.
+/// A checkpoint entry lists the ids of the writes that it stands for. This is the maximum number of ids in an entry
+/// that also has a value. They take 14 KiB, which still fits into a DAG node together with the largest value.
 const MAX_IDS_WITH_VALUE: usize = 256;
 
-/// Maximum number of add ids in an overflow chunk, which lists further adds of one key and has no value.
+/// Maximum number of add ids in an extra checkpoint chunk. Such chunks are written if a key has too many adds to list
+/// in its regular checkpoint entry.
 const IDS_PER_CHUNK: usize = 8192;
 
 /// DAG heights of a checkpoint's chunks: 1 for regular chunks, and 2 for chunks that override them with later changes
@@ -37,7 +38,7 @@ pub(super) struct CheckpointBuilder {
     changed: BTreeSet<String>,
 }
 
-/// Derives the name that a series of checkpoint chunks shares from the current first head. The name cannot be mistaken
+/// Derives a checkpoint name from a DAG head. All chunks of the checkpoint carry this name, which cannot be mistaken
 /// for the id of a DAG node.
 pub(super) fn checkpoint_name(head: &Cid) -> String {
     format!("/ROOT-{}", &encode_key(&blocks::key(head))[1..])
@@ -65,7 +66,8 @@ impl State {
         }
     }
 
-    /// Writes the next chunk of the checkpoint, or the top node after the last chunk.
+    /// Writes the next chunk of the checkpoint. After the last chunk, writes the top DAG node, which links to all
+    /// chunks.
     pub(super) fn checkpoint_step(&mut self, view: &dyn KvRead, effects: &mut Effects) -> Result<(), Error> {
         let Some(mut checkpoint_builder) = self.checkpoint_builder.take() else { return Ok(()) };
         let mut writer = ChunkWriter::new(&checkpoint_builder.name, CHUNK_HEIGHTS[0]);
@@ -96,8 +98,8 @@ impl State {
         Ok(Checkpoint::record(height, view, effects)?)
     }
 
-    /// Writes the top node of a checkpoint and makes it the only head. The node links to the chunks in `links` and
-    /// stores `marks` as the ids of its marker tombstones. Returns its height.
+    /// Writes the top DAG node of a checkpoint, makes it the only head, and returns its height. It links to `links`.
+    /// Each id in `marks` is stored in a special tombstone, which identifies the DAG node as part of a checkpoint.
     pub(super) fn make_top(&mut self, mut links: Vec<Cid>, marks: &[String], effects: &mut Effects) -> u64 {
         links.sort_unstable_by_key(Cid::to_bytes);
         let tombstones = marks.iter().map(|id| Element { key: MARKER_KEY, id, value: b"" }).collect();
@@ -117,8 +119,8 @@ impl State {
 pub(super) struct ChunkWriter<'a> {
     name: &'a str,
     priority: u64,
-    /// Elements of the next chunk: the key, the concatenated ids of the adds that the element stands for, and the
-    /// value.
+    /// Entries for the next checkpoint chunk. Each holds a key, the concatenated ids of the writes of that key, and the
+    /// key's value.
     elements: Vec<(String, String, &'a [u8])>,
     /// Tombstones of the next chunk: the key and the id of the add.
     tombstones: Vec<(String, String)>,
@@ -136,8 +138,8 @@ impl<'a> ChunkWriter<'a> {
         !self.chunks.is_empty() || self.n_bytes >= CHUNK_BYTES * 9 / 10
     }
 
-    /// Writes one key for Go peers: tombstones for the adds in `dead`, and the value of the winning add in `live`. A
-    /// value that is too large for Go peers to fetch is omitted, because they would wait for its chunk forever.
+    /// Writes one key into the checkpoint: tombstones for the ids in `dead`, and the value of the winning add in
+    /// `live`. A value that is too large to fetch is omitted, because Go peers would wait for its chunk forever.
     pub(super) fn add(&mut self, key: &str, dead: Vec<String>, live: &[AddRef<'a>], effects: &mut Effects) {
         let value = adds::best(live).map(|add| add.value).filter(|value| value.len() <= MAX_VALUE_BYTES);
         let (beside, more) = live.split_at(live.len().min(MAX_IDS_WITH_VALUE));

@@ -16,7 +16,8 @@ use super::{COMPACTED_KEY, Effects, Error, Row, State, causal_context, checkpoin
 /// Maximum number of blocks examined in one compaction step.
 const STEP_ROWS: usize = 256;
 
-/// Approximate limit on the block bytes deleted in one step. Each element of a deleted block costs database lookups.
+/// Approximate limit on the bytes of blocks deleted in one compaction step. The limit keeps steps short, because each
+/// key in a deleted block costs database lookups.
 const STEP_BYTES: usize = 256 * 1024;
 
 /// Progress of one scan that deletes old blocks.
@@ -130,7 +131,7 @@ impl State {
             if is_kept_elsewhere || is_dead || current.is_none() && !view.has(Table::Adds, &pair)? {
                 continue;
             }
-            // If a delta writes one key several times, the greatest value is kept. The same rule applies when a key's
+            // If one DAG node writes a key several times, keep the greatest value. The same rule applies when a key's
             // value is recomputed after a delete.
             let same = delta.elements.iter().filter(|other| keys::clean(other.key) == key);
             let Some(greatest) = same.max_by_key(|other| other.value) else { continue };

@@ -1,4 +1,4 @@
-//! Tests for keys with very many adds, and for the pruning of superseded adds.
+//! Tests for keys that were written very many times, and for the removal of their older versions.
 
 use store::kv;
 use wire::bitswap_pb::MAX_BLOCK_BYTES;

@@ -22,11 +22,11 @@ use wire::crdt_pb::{Delta, Element, MAX_VALUE_BYTES};
 use super::adds::{self, AddRef, best, live};
 use super::{Effects, Error, Row, State};
 
-/// Key prefix in [`Table::Meta`] that flags set keys whose conditional add may conflict with a concurrent write or
-/// delete.
+/// Key prefix in [`Table::Meta`] that flags the pins for which a repair or an edit may conflict with a concurrent write
+/// or delete.
 const UNSETTLED: &[u8] = store::meta::CRDT_CONFLICT_PREFIX;
 
-/// Key prefix in [`Table::Meta`] for set keys whose current value comes from a conditional add.
+/// Key prefix in [`Table::Meta`] that flags the pins whose current value was written by a repair or an edit.
 const WINNER: &[u8] = store::meta::CRDT_CONDITIONAL_WINNER_PREFIX;
 
 /// A conditional write, which is only applied if the key still has the value that the caller read.
@@ -40,7 +40,7 @@ pub struct Replacement<'a> {
     pub value: &'a [u8],
 }
 
-/// Splits conditional writes into groups that each fit into one DAG node.
+/// Splits compare-and-swap writes into groups that each fit into one DAG node.
 pub fn split_into_nodes<'a, 'b>(items: &'a [Replacement<'b>]) -> impl Iterator<Item = &'a [Replacement<'b>]> {
     let mut rest = items;
     std::iter::from_fn(move || {
@@ -57,8 +57,8 @@ pub fn split_into_nodes<'a, 'b>(items: &'a [Replacement<'b>]) -> impl Iterator<I
 
 impl State {
     /// Writes, in one DAG node, the items whose key still has the value that the caller read, and sets
-    /// [`Effects::replaced`]. Each new add raises the edit counter (generation) of the current value by `n_edits`. If
-    /// `n_edits` is `None`, the new adds are ordinary adds.
+    /// [`Effects::replaced`]. Each write records which version it replaces, and raises the key's count of user edits by
+    /// `n_edits`. If `n_edits` is `None`, the writes record neither and are merged like ordinary writes.
     pub(super) fn on_replace(
         &mut self,
         items: &[Replacement<'_>],
@@ -89,8 +89,8 @@ impl State {
         self.make_node(Delta { elements, ..Delta::default() }, view, effects)
     }
 
-    /// Resolves a conflict on `key`. Deletes the key again if a conditional add has undone a concurrent delete, or
-    /// writes a concurrent value again if a conditional add has overridden it.
+    /// Resolves a conflict on `key`. If a repair or an edit has undone a concurrent delete, deletes the key again. If
+    /// it has overridden a concurrent write, writes that value again.
     pub(super) fn resolve_conflict(
         &mut self,
         key: &str,
@@ -111,8 +111,8 @@ impl State {
     }
 }
 
-/// Flags a key if a newly merged write may conflict with a conditional add. `wins` is whether that write becomes the
-/// key's current value.
+/// Flags a key for conflict resolution if a newly merged write may conflict with a repair or an edit, or is itself a
+/// repair or an edit that may conflict. `wins` is whether the merged write becomes the key's current value.
 pub(super) fn on_element(
     key: &str,
     element: &Element<'_>,
@@ -148,13 +148,14 @@ pub(super) fn on_element(
     Ok(())
 }
 
-/// Splits the `id` of a conditional add into the id of its base (the ordinary add that it replaces) and the number of
-/// user edits since the base.
+/// Splits the `id` field of a repair or an edit into the id of the ordinary write that it replaces and the number of
+/// user edits since that write.
 fn split_name(name: &str) -> (&str, u64) {
     name.split_once('#').and_then(|(id, n)| Some((id, n.parse().ok()?))).unwrap_or((name, 0))
 }
 
-/// Returns the `id` for a conditional add that replaces `add`, with the edit counter raised by `n_edits`.
+/// Returns the `id` field for a repair or an edit that replaces `add`. It holds the id of the original ordinary write
+/// and the number of user edits since, raised by `n_edits`.
 fn name_after(add: &AddRef<'_>, n_edits: u64) -> String {
     let name = add.stands_for.map_or_else(|| add.id(), str::to_owned);
     let (base, generation) = split_name(&name);
@@ -164,16 +165,16 @@ fn name_after(add: &AddRef<'_>, n_edits: u64) -> String {
     }
 }
 
-/// Among the conditional adds that replace the add `base`, returns the one with the highest edit counter, if that
-/// counter exceeds `generation`.
+/// Among the repairs and edits that replace the write `base`, returns the one with the highest count of user edits, if
+/// that count exceeds `generation`.
 fn latest_edit<'a, 'b>(adds: &'b [AddRef<'a>], base: &str, generation: u64) -> Option<&'b AddRef<'a>> {
     let named = adds.iter().filter_map(|add| Some((split_name(add.stands_for?), add)));
     let later = named.filter(|((id, other), _)| *id == base && *other > generation);
     later.max_by_key(|((_, generation), add)| (*generation, add.rank())).map(|(_, add)| add)
 }
 
-/// After a delete has been merged, records whether the key's remaining value comes from a conditional add. If so, flags
-/// a possible conflict.
+/// After a delete has been merged, records whether the key's remaining value was written by a repair or an edit. If so,
+/// flags the key for conflict resolution.
 pub(super) fn on_tombstoned(
     key: &str,
     is_conditional: bool,
@@ -183,8 +184,8 @@ pub(super) fn on_tombstoned(
     on_joined(key, is_conditional, !is_conditional, view, effects)
 }
 
-/// After a key has been merged from a snapshot, records whether its value comes from a conditional add. Flags the key
-/// for conflict resolution unless `is_valid` is set.
+/// After a key has been merged from a snapshot, records whether its value was written by a repair or an edit. Flags the
+/// key for conflict resolution unless `is_valid` is set.
 pub(super) fn on_joined(
     key: &str,
     is_conditional: bool,
@@ -204,16 +205,16 @@ pub(super) fn on_joined(
     Ok(())
 }
 
-/// Returns whether the current value of a key comes from a conditional add.
+/// Returns whether the current value of a key was written by a repair or an edit.
 pub(super) fn is_winner(key: &str, view: &dyn KvRead) -> Result<bool, store::Error> {
     view.has(Table::Meta, &row_of(WINNER, key))
 }
 
-/// Returns the ids of the bases (the replaced adds) of a key's live conditional adds, if those bases have not been
-/// merged here yet.
+/// Returns the ids of the versions of a key that a repair or an edit has replaced, but that this replica has not merged
+/// yet.
 ///
-/// The newest DAG nodes are merged first, so a user can see and unpin a repaired pin before its base has arrived. The
-/// delete must tombstone the base too, or the base would bring the pin back.
+/// The newest DAG nodes are merged first, so a user can see and unpin a repaired pin before its original version has
+/// arrived. The delete must tombstone that version too, or its arrival would bring the pin back.
 pub(super) fn unmerged_bases(key: &str, view: &dyn KvRead) -> Result<Vec<String>, Error> {
     let mut bases = Vec::new();
     if !is_winner(key, view)? {
@@ -252,8 +253,8 @@ fn flagged_keys(prefix: &[u8], view: &dyn KvRead) -> Result<Vec<String>, store::
     Ok(found)
 }
 
-/// Deletes the flags that mark keys as possibly conflicting, and those that mark a key's value as coming from a
-/// conditional add.
+/// Deletes the flags that mark keys as possibly conflicting, and the flags that mark values as written by a repair or
+/// an edit.
 pub(super) fn forget(transaction: &mut dyn KvWrite) -> Result<(), store::Error> {
     for prefix in [UNSETTLED, WINNER] {
         for key in flagged_keys(prefix, transaction.as_read())? {
@@ -263,14 +264,14 @@ pub(super) fn forget(transaction: &mut dyn KvWrite) -> Result<(), store::Error> 
     Ok(())
 }
 
-/// The result of checking the current value of a key for a conflict with a conditional add.
+/// The result of checking whether a repair or an edit of a key has overridden a concurrent write or delete.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Verdict<'a> {
     Valid,
-    /// All live adds are conditional and the adds that they replace have been deleted, so the key must be deleted
-    /// again.
+    /// Only repairs and edits keep the key alive, and the versions that they replace have been deleted. The key must be
+    /// deleted again.
     Dead,
-    /// A conditional add hides this newer add, whose value must be written again.
+    /// A repair or an edit has overridden this concurrent write, whose value must be written again.
     Hides(AddRef<'a>),
 }
 
@@ -278,7 +279,8 @@ pub(super) fn evaluate<'a>(key: &str, view: &'a dyn KvRead) -> Result<Verdict<'a
     evaluate_adds(&live(key, view)?, |id| adds::is_dead(key, id, view))
 }
 
-/// Like [`evaluate`], but takes the live adds and a predicate that identifies deleted adds.
+/// Checks whether a repair or an edit of a key has overridden a concurrent write or delete. Unlike [`evaluate`], it
+/// takes the key's live adds and a predicate for deleted adds instead of reading the database.
 pub(super) fn evaluate_adds<'a>(
     adds: &[AddRef<'a>],
     is_dead: impl Fn(&str) -> Result<bool, Error>,
@@ -297,8 +299,8 @@ pub(super) fn evaluate_adds<'a>(
     Ok(edit.cloned().map_or(Verdict::Valid, Verdict::Hides))
 }
 
-/// Checks whether the winning conditional add, which replaces the add `base`, conflicts with an ordinary add or a
-/// delete.
+/// Checks whether the repair or edit that wrote a key's current value conflicts with an ordinary write or a delete.
+/// `base` is the id of the version that it replaced.
 fn evaluate_base<'a>(
     adds: &[AddRef<'a>],
     base: &str,
@@ -306,12 +308,12 @@ fn evaluate_base<'a>(
 ) -> Result<Verdict<'a>, Error> {
     let others = || adds.iter().filter(|add| add.stands_for.is_none());
     if !others().any(|add| add.id() == base) && !is_dead(base)? {
-        // The add that the conditional add replaces has not arrived yet. Merging it will flag the key for another
-        // check.
+        // The version that the repair or edit replaces has not arrived yet. Merging that version will flag the key for
+        // another conflict check.
         return Ok(Verdict::Valid);
     }
-    // Ordinary adds with the same height and value are equivalent, so a conditional add may replace either one without
-    // a conflict.
+    // Ordinary writes with the same DAG height and value are equivalent, so a repair or an edit may replace either one
+    // without a conflict.
     let is_latest = |add: &AddRef<'_>| {
         let named = others().find(|other| other.id() == base);
         named.is_some_and(|named| named.rank() >= add.rank())

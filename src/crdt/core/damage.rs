@@ -7,16 +7,16 @@ use super::Effects;
 /// Key in [`Table::Meta`] that is present while a branch of the DAG is known or suspected to be incomplete.
 pub(super) const DIRTY_KEY: &[u8] = store::meta::CRDT_DIRTY;
 
-/// Value of [`DIRTY_KEY`] if [`Table::Unfinished`] lists all missing nodes.
+/// Value of [`DIRTY_KEY`] if [`Table::Unfinished`] lists all missing DAG nodes.
 const UNFINISHED: &[u8] = b"unfinished";
 
 /// What is known about missing DAG nodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(super) enum DagDamage {
-    /// No nodes are known to be missing.
+    /// No DAG nodes are known to be missing.
     #[default]
     None,
-    /// Nodes are missing, and [`Table::Unfinished`] lists all of them.
+    /// DAG nodes are missing, and [`Table::Unfinished`] lists all of them.
     Unfinished,
     /// An operator marked the DAG dirty, so the whole DAG must be checked.
     Marked,

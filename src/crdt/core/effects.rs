@@ -17,7 +17,7 @@ pub enum Write {
 /// A change of the current value of a key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Change {
-    /// The key has a new current value, either from a new add or because a tombstone uncovered an older add.
+    /// The key has a new current value: it was written, or its newest version was deleted and an older version remains.
     Put {
         /// The changed key.
         key: String,
@@ -56,16 +56,16 @@ pub struct Effects {
     pub made: Option<Cid>,
     /// Whether background work remains, in which case the caller sends [`Event::Continue`].
     pub more: bool,
-    /// Fetched nodes that could not be decoded, with the error to log.
+    /// Fetched DAG nodes that could not be decoded, with the error to log.
     pub skipped: Vec<(Cid, Error)>,
     /// DAG nodes that stay unmerged until a later retry, because they were unavailable or could not be decoded.
     pub given_up: Vec<Fetch>,
     /// The DAG node of another peer that this event merged.
     pub merged: Option<Cid>,
-    /// For each conditional write of the event, whether it was applied.
+    /// For each compare-and-swap write in the event, whether it was applied.
     pub replaced: Vec<bool>,
-    /// Keys whose conditional add (such as a repair's rewrite of a pin) may conflict with a concurrent update.
-    /// [`Event::Settle`] resolves each conflict.
+    /// Keys for which a repair or an edit may conflict with a concurrent write or delete. [`Event::Settle`] resolves
+    /// each conflict.
     pub unsettled: Vec<String>,
     /// If the event merged only some of the snapshot entries that it was given, the last key that it merged.
     pub joined: Option<String>,

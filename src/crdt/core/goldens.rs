@@ -80,8 +80,8 @@ fn recorded_nodes_decode_and_encode_as_in_go() {
     assert!(crdt_pb::decode_node(&unreadable[0]).is_err());
 }
 
-/// Computes the size of a block's delta without decoding. Each link takes 44 bytes; the rest is a tag, a length and the
-/// delta.
+/// Computes the size of the CRDT delta in a DAG block without decoding the block. Each link takes 44 bytes; the rest is
+/// a protobuf tag, a length and the delta.
 fn delta_len(block: &[u8], n_links: usize) -> usize {
     let rest = block.len() - 44 * n_links;
     let head = (1..).find(|n| rest - 1 - n < 1 << (7 * n)).unwrap();

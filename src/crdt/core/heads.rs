@@ -1,4 +1,4 @@
-//! The heads of the DAG: the merged nodes that are not a parent of any known node.
+//! The heads of the DAG: the merged DAG nodes that have no known child.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;

@@ -9,9 +9,9 @@
 //! call merges at most one DAG node; the caller sends [`Event::Continue`] while [`Effects::more`] is set.
 //!
 //! Invariants (`docs/design/crdt.md` has the full list):
-//! - A node's block, adds and tombstones are written in the transaction that marks the node as processed.
-//! - A locally created node descends from all current heads and becomes the only head.
-//! - [`Table::Journal`] holds exactly the journalled items of the pending batch.
+//! - A DAG node's block, adds and tombstones are written in the transaction that marks it as processed.
+//! - A locally created DAG node descends from all current heads and becomes the only head.
+//! - [`Table::Journal`] holds exactly those items of the uncommitted batch that must survive a restart.
 
 mod adds;
 mod backfill;
@@ -74,10 +74,11 @@ use self::walk::Walk;
 /// Key in [`Table::Meta`] that is present while history compaction is on ([`State::is_compacted`]).
 const COMPACTED_KEY: &[u8] = store::meta::CRDT_COMPACTED;
 
-/// Maximum delta size of a locally created DAG node. The rest of a bitswap message is reserved for the links.
+/// Maximum size of the writes and deletes in a locally created DAG node. The rest of a bitswap message is reserved for
+/// the links to the node's parents.
 const MAX_DELTA_BYTES: usize = crdt_pb::MAX_VALUE_BYTES + (16 << 10);
 
-/// Tombstone bytes per DAG node when an oversized delta is split into several nodes.
+/// Bytes of tombstones per DAG node when a change is too large for one DAG node and is split into several.
 const SPLIT_TOMBSTONE_BYTES: usize = 512 << 10;
 
 /// An input to the CRDT state machine.
@@ -101,22 +102,22 @@ pub enum Event<'a> {
         key: &'a str,
         /// The value to write, or `None` for a delete.
         value: Option<&'a [u8]>,
-        /// Whether the item is written to the journal, so that it survives a restart before the batch is committed. If
-        /// not, a delete of a key that does not exist is ignored.
+        /// Whether the item is also stored in the database, so that it survives a restart before the batch is
+        /// committed. If this is `false`, a delete of a key that does not exist is ignored.
         is_journalled: bool,
     },
     /// Conditionally writes values in one DAG node. An item is skipped if its key no longer has the value that was
     /// read.
     Replace(&'a [Replacement<'a>]),
-    /// Conditionally writes a user's edit, which wins over concurrent [`Event::Replace`] writes.
+    /// Writes a user's edit if the key still has the value that was read. The edit wins over concurrent
+    /// [`Event::Replace`] writes.
     Edit {
         /// The new value and the value that it replaces.
         item: Replacement<'a>,
         /// Whether the edit also wins over a concurrent delete.
         survives_deletes: bool,
     },
-    /// Resolves a conflict between a conditional add (such as a repair's rewrite of a pin) and a concurrent write or
-    /// delete of the same key.
+    /// Resolves a conflict between a repair or edit of a pin and a concurrent write or delete of the same pin.
     Settle {
         /// The key that may have a conflict.
         key: &'a str,
@@ -147,12 +148,13 @@ pub enum Event<'a> {
     Lean(bool),
     /// In compacted mode, deletes the blocks of the DAG nodes that already existed this many `Compact` events ago.
     Compact(usize),
-    /// Writes a checkpoint that contains the whole set, for Go peers ([`needs_checkpoint`]).
+    /// Writes a checkpoint: DAG nodes that contain the whole set, for Go peers that cannot fetch the deleted history
+    /// ([`needs_checkpoint`]).
     Root,
     /// Removes the superseded adds (older versions of rewritten pins) in this plan, which every member has confirmed.
     Prune(&'a prune::Plan),
-    /// Writes DAG nodes that correct the stale pins of Go peers whose history predates the latest checkpoint. The field
-    /// holds the heads that those peers announced.
+    /// Writes DAG nodes that correct the outdated pins of Go peers which were offline during a history compaction. The
+    /// field holds the heads that those peers announced.
     Reconcile(&'a [Cid]),
 }
 
@@ -262,7 +264,8 @@ impl State {
                 self.make_node(Delta { elements, tombstones, priority: 0 }, view, &mut effects)?;
             }
             Event::Delete { key } => self.on_delete(key, view, &mut effects)?,
-            // Without the journal, a batched delete of a key that does not exist is ignored, as in `Event::Delete`.
+            // A delete of a key that does not exist is ignored, as in `Event::Delete`. Deletes that must be stored to
+            // survive a restart (`is_journalled`) are always added to the batch.
             Event::Queue { key, value: None, is_journalled: false } if !self.has_live_add(key, view)? => {}
             Event::Queue { key, value, is_journalled } => {
                 self.batch.add(key, value, is_journalled, self.is_compacted, view, &mut effects)?;
@@ -375,8 +378,8 @@ impl State {
         Ok(())
     }
 
-    /// Creates a DAG node that descends from all heads and becomes the only head. Tombstones that would make the node
-    /// too large to fetch go into a chain of nodes below it.
+    /// Creates a DAG node that descends from all heads and becomes the only head. Tombstones that would make it too
+    /// large to fetch go into a chain of extra DAG nodes, which become its ancestors.
     fn make_node(
         &mut self,
         mut delta: Delta<'_>,
@@ -384,7 +387,7 @@ impl State {
         effects: &mut Effects,
     ) -> Result<(), Error> {
         let mut parents = self.heads.list();
-        // Other peers can send arbitrary heights. go-ds-crdt also wraps around on overflow.
+        // Wrap around on overflow, as go-ds-crdt does, because other peers can send arbitrary DAG heights.
         delta.priority = self.heads.max_height().wrapping_add(1);
         let mut top = delta.clone();
         let mut n_bytes = top.encoded_len();
@@ -405,7 +408,7 @@ impl State {
         Ok(())
     }
 
-    /// Makes a locally created node the only head.
+    /// Makes a locally created DAG node the only head.
     fn replace_heads(&mut self, cid: Cid, height: u64, effects: &mut Effects) {
         for head in self.heads.list() {
             self.heads.remove(&head, effects);
@@ -433,8 +436,8 @@ pub fn is_compacted(view: &dyn KvRead) -> Result<bool, store::Error> {
     view.has(Table::Meta, COMPACTED_KEY)
 }
 
-/// Deletes the set, the DAG and the pending batch. Also clears the tracker's outbox of changed keys: with an empty set,
-/// the tracker would unpin each of those keys.
+/// Deletes the set, the DAG and the pending batch. Also clears the list of changed keys that still have to be applied
+/// to IPFS: with an empty set, the pin tracker would unpin each of those keys.
 pub fn clean(transaction: &mut dyn KvWrite) -> Result<(), store::Error> {
     let tables = [
         Table::Heads,

@@ -27,13 +27,14 @@ const MAX_ADDS: usize = 32 * 1024;
 /// A pruning plan: the superseded adds (older versions of rewritten pins) that are to be removed.
 #[derive(Debug, Default)]
 pub struct Plan {
-    /// The heads that must be merged before pruning: the local heads at the time of [`find`], and those that the
-    /// members returned.
+    /// The DAG heads that must be merged before pruning: the local heads at the time of [`find`], and the heads that
+    /// each member reported when it confirmed the plan.
     pub heads: Vec<Cid>,
     keys: Vec<Superseded>,
 }
 
-/// The adds of one key that pruning keeps and removes, identified by the multihashes of their nodes.
+/// The versions of one key that pruning keeps and removes, identified by the multihashes of the DAG nodes that wrote
+/// them.
 #[derive(Debug)]
 struct Superseded {
     key: String,
@@ -41,8 +42,8 @@ struct Superseded {
     removed: Vec<Vec<u8>>,
 }
 
-/// Returns the current heads if all nodes in `merged` and all ancestors of the heads have been merged, and otherwise
-/// `None`.
+/// Returns the current heads if the DAG nodes in `merged` and all ancestors of the heads have been merged, and
+/// otherwise `None`.
 pub fn complete_heads(merged: &[Cid], view: &dyn KvRead) -> Result<Option<Vec<Cid>>, Error> {
     if view.len(Table::Unfinished)? > 0
         || causal_context::incoming_snapshot(view)?.is_some()
@@ -58,7 +59,8 @@ pub fn complete_heads(merged: &[Cid], view: &dyn KvRead) -> Result<Option<Vec<Ci
     Ok(Some(Heads::load(view)?.list()))
 }
 
-/// Searches for superseded adds after `cursor` and advances the cursor. The cursor is reset at the end of the table.
+/// Searches the database for older versions of rewritten pins, starting after `cursor`, and advances the cursor. The
+/// cursor is reset at the end of the table.
 pub fn find(cursor: &mut Vec<u8>, view: &dyn KvRead) -> Result<Option<Plan>, Error> {
     let Some(heads) = complete_heads(&[], view)? else { return Ok(None) };
     let (mut found, mut n_adds, mut last) = (Vec::new(), 0, Vec::new());
@@ -84,9 +86,9 @@ pub fn find(cursor: &mut Vec<u8>, view: &dyn KvRead) -> Result<Option<Plan>, Err
     Ok(Some(plan).filter(|plan| !plan.keys.is_empty()))
 }
 
-/// Selects the adds of a key that can be pruned. The highest adds are kept, and so are the highest ordinary adds,
-/// because conditional adds refer to them. Adds of equal height are all kept, because peers may disagree on which one a
-/// conditional add refers to.
+/// Selects the versions of a key that can be pruned. The newest version (by DAG height) is kept. So is the newest
+/// ordinary write, because repairs and edits refer to it. Versions of equal height are all kept, because peers may
+/// disagree on which one a repair refers to.
 fn superseded(key: String, view: &dyn KvRead) -> Result<Option<Superseded>, Error> {
     let live = adds::live(&key, view)?;
     let plain = live.iter().filter(|add| add.stands_for.is_none());
@@ -99,7 +101,8 @@ fn superseded(key: String, view: &dyn KvRead) -> Result<Option<Superseded>, Erro
     let height = adds::best(&live).map_or(0, |add| add.priority);
     let (mut kept, mut removed) = (Vec::new(), Vec::new());
     for AddRef { node, priority, stands_for, .. } in live {
-        // An add from an aborted snapshot transfer is not an ancestor of the heads, so no member would confirm it.
+        // Skip a key with a version that came from an aborted snapshot transfer. That version is not an ancestor of the
+        // local heads, so confirming the heads would not show that other members have it.
         if !causal_context::is_merged(&node, view)? {
             return Ok(None);
         }
@@ -110,8 +113,8 @@ fn superseded(key: String, view: &dyn KvRead) -> Result<Option<Superseded>, Erro
 }
 
 impl State {
-    /// Executes a pruning plan that every member has confirmed. Does nothing if the members' heads are not merged yet.
-    /// Skips a key if one of the adds to be kept has been deleted since the plan was made.
+    /// Executes a pruning plan that every member has confirmed. Does nothing if the heads that the members reported are
+    /// not merged yet. Skips a key if one of the versions to be kept has been deleted since the plan was made.
     pub(super) fn on_prune(
         &mut self,
         plan: &Plan,

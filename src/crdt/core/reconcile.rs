@@ -24,8 +24,8 @@ use super::checkpoint::{self, Checkpoint};
 use super::checkpoint_builder::{CHUNK_HEIGHTS, ChunkWriter, checkpoint_name};
 use super::{Effects, Error, Fetch, Row, State, adds, causal_context, keys};
 
-/// Prefix of the keys in [`Table::Meta`] that store the progress of the DAG traversal which finds the stale adds of Go
-/// peers. The checkpoint's height and a row tag follow.
+/// Prefix of the keys in [`Table::Meta`] that store the progress of the search for outdated pins that Go peers may
+/// hold. The height of the latest checkpoint and a row tag follow.
 pub(super) const ROWS: &[u8] = store::meta::CRDT_RECONCILE_PREFIX;
 
 /// Row tag of a DAG node that is waiting to be visited. The node's multihash follows.
@@ -38,14 +38,16 @@ const VISITED: u8 = b'v';
 /// and the add's id follow, so that the rows are sorted by key.
 const STALE: u8 = b's';
 
-/// Maximum number of concurrent fetches of old blocks. This is half of the fetcher's per-peer limit, since some blocks
-/// never arrive.
+/// Maximum number of concurrent fetches of old blocks. It is half of the fetcher's per-peer limit, so that blocks which
+/// never arrive cannot occupy all fetch slots.
 const MAX_FETCHES: usize = 8;
 
-/// Maximum number of rows that one step reads or deletes, unless a single key has more stale adds.
+/// Maximum number of database rows that one step of background work reads or deletes. The rows of one key are always
+/// read together, even if that exceeds the limit.
 const STEP_ROWS: usize = 2048;
 
-/// The in-memory state of the DAG traversal that finds the stale adds of returning Go peers.
+/// The in-memory state of the DAG traversal that finds the outdated pins of Go peers which were offline during a
+/// history compaction.
 #[derive(Debug, Default)]
 pub(super) struct Reconciling {
     /// Whether a queued DAG node may be ready to be visited.
@@ -56,8 +58,8 @@ pub(super) struct Reconciling {
     waiting: HashSet<Cid>,
     /// Blocks that no peer served. They are requested again at the next periodic DAG repair.
     unavailable: HashSet<Cid>,
-    /// While corrections for Go peers are being written, the name shared by the checkpoint chunks that carry them. The
-    /// search for stale adds pauses meanwhile, so that the keys are written in sorted order.
+    /// While corrections for Go peers are being written, the name shared by the DAG nodes that carry them. The search
+    /// for further outdated pins pauses meanwhile, so that the keys are written in sorted order.
     writing: Option<String>,
 }
 
@@ -67,7 +69,7 @@ impl Reconciling {
     }
 }
 
-/// Returns the placeholder [`Fetch::tip`] for blocks that should be requested from Go peers.
+/// Returns a placeholder CID for [`Fetch::tip`], which tells the caller to request the block from the Go peers.
 pub fn fetch_tip() -> Cid {
     crdt_pb::node_cid(ROWS)
 }
@@ -92,7 +94,8 @@ fn enqueue(
     Ok(())
 }
 
-/// Deletes some of the progress rows that belong to an outdated checkpoint. Returns whether any rows were deleted.
+/// Deletes some of the database rows that an earlier search for outdated pins of Go peers left behind, if its
+/// checkpoint is no longer valid. Returns whether any rows were deleted.
 pub(super) fn sweep(view: &dyn KvRead, effects: &mut Effects) -> Result<bool, Error> {
     let mut n_rows = 0;
     if Checkpoint::load(view)?.is_none() {
@@ -106,9 +109,9 @@ pub(super) fn sweep(view: &dyn KvRead, effects: &mut Effects) -> Result<bool, Er
 }
 
 impl State {
-    /// Queues the announced and the local heads for the DAG traversal that finds stale adds. Some blocks never arrive,
-    /// so the traversal has no definite end. Instead, the corrections found so far are written if it has not advanced
-    /// since the last call.
+    /// Queues the announced and the local heads for the DAG traversal that finds the outdated pins of Go peers. Some
+    /// blocks never arrive, so the traversal has no definite end. Instead, the corrections found so far are written
+    /// whenever the traversal has made no progress since the previous call.
     pub(super) fn on_reconcile(
         &mut self,
         announced: &[Cid],
@@ -131,8 +134,8 @@ impl State {
         Ok(())
     }
 
-    /// Stores a pre-compaction block that was fetched from a returning Go peer. That peer's later writes link to the
-    /// block, so other Go peers need it too.
+    /// Stores a block that compaction had deleted and that a returning Go peer has now served. That peer's later writes
+    /// link to the block, so other Go peers need the block too.
     pub(super) fn reconcile_block(&mut self, cid: &Cid, data: &[u8], effects: &mut Effects) {
         if let Some(reconciling) = &mut self.reconciling
             && reconciling.waiting.remove(cid)
@@ -157,8 +160,8 @@ impl State {
         }
     }
 
-    /// Writes the next corrections of stale adds for Go peers, or visits the next DAG node in the search for stale
-    /// adds.
+    /// Writes the next corrections for outdated pins of Go peers, or visits the next DAG node in the search for such
+    /// pins.
     pub(super) fn reconcile_step(&mut self, view: &dyn KvRead, effects: &mut Effects) -> Result<(), Error> {
         let (Some(checkpoint), Some(mut reconciling)) = (Checkpoint::load(view)?, self.reconciling.take())
         else {
@@ -175,8 +178,8 @@ impl State {
         Ok(())
     }
 
-    /// Writes corrections for the next few keys of which Go peers hold stale adds. Returns whether there were any such
-    /// keys.
+    /// Writes corrections for the next few keys of which Go peers may hold outdated versions. Returns whether there
+    /// were any such keys.
     fn write_corrections(
         &mut self,
         name: &str,
@@ -189,8 +192,8 @@ impl State {
             return Ok(false);
         }
         if self.batch.n_items() > 0 {
-            // Commit the pending batch first. Its deletes were prepared before the correction chunks existed, so they
-            // would not tombstone the adds in those chunks.
+            // Commit the pending batch before writing the corrections. The batch's deletes were prepared earlier, so
+            // they would not remove the pins that the corrections add again.
             self.on_commit(view, effects)?;
             return Ok(true);
         }
@@ -202,7 +205,8 @@ impl State {
             for id in &dead {
                 effects.delete(Table::Meta, stale_row(checkpoint, &key, id));
             }
-            // All other adds are tombstoned so that the new add wins, which makes the Go peer pin the content again.
+            // The correction tombstones every version of the key that a Go peer may have, and then adds the current
+            // value. That value therefore wins, and the Go peer pins the content again.
             let live = adds::live(&key, view)?;
             dead.extend(live.iter().map(adds::AddRef::id).chain(checkpoint::aliases(&key, view)?));
             dead.sort_unstable();
@@ -216,7 +220,7 @@ impl State {
     }
 }
 
-/// Returns the next few keys of which Go peers hold stale adds, each with the ids of all its stale adds.
+/// Returns the next few keys of which Go peers may hold outdated versions, each with the ids of those versions.
 fn stale_adds(checkpoint: Checkpoint, view: &dyn KvRead) -> Result<Vec<(String, Vec<String>)>, Error> {
     let prefix = row(checkpoint, STALE, b"");
     let (mut found, mut n_rows) = (Vec::<(String, Vec<String>)>::new(), 0);
@@ -298,7 +302,8 @@ impl Reconciling {
                 effects.put(Table::Meta, stale_row(checkpoint, &key, &id), Vec::new());
             }
         }
-        // A Go peer unpins for every tombstone, even if the key has another add. Only a new add makes it pin again.
+        // A Go peer unpins at every tombstone, even if another version of the pin remains. So a pin that was tombstoned
+        // but still exists needs a correction, which makes the Go peer pin it again.
         let mut seen: HashSet<&str> = decoded.delta.elements.iter().map(|element| element.key).collect();
         for tombstone in decoded.delta.tombstones.iter().filter(|tombstone| seen.insert(tombstone.key)) {
             let key = keys::clean(tombstone.key);
@@ -310,8 +315,8 @@ impl Reconciling {
     }
 }
 
-/// If `delta` deleted a key without tombstoning the key's entry in a checkpoint chunk, marks that entry as stale,
-/// because Go peers would keep the pin.
+/// Finds the keys that `delta` deleted without tombstoning their entries in a checkpoint. Marks those entries for
+/// correction, because Go peers that read the checkpoint would keep the pins.
 fn mark_missed_chunks(
     delta: &crdt_pb::Delta<'_>,
     checkpoint: Checkpoint,

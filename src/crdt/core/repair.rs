@@ -1,8 +1,9 @@
 //! Repairs an incomplete DAG.
 //!
-//! A walk that could not fetch a node records where it stopped. A repair retries those nodes, and the dirty flag is
-//! cleared when none are left. If an operator has marked the DAG dirty, the missing nodes are unknown. The repair then
-//! traverses the whole DAG from the heads, and fetches every node that is not merged.
+//! If a DAG node cannot be fetched, it is recorded as missing and the DAG is marked dirty. A repair retries the missing
+//! DAG nodes, and the dirty flag is cleared when none are left. If an operator has set the flag, it is unknown which
+//! nodes are missing. The repair then traverses the whole DAG from the heads, and fetches every node that is not
+//! merged.
 
 use std::collections::{HashSet, VecDeque};
 
@@ -13,13 +14,13 @@ use wire::crdt_pb;
 use super::damage::DagDamage;
 use super::{Effects, Error, State, causal_context, checkpoint};
 
-/// Maximum number of nodes checked in one repair step. Other events are handled between steps.
+/// Maximum number of DAG nodes checked in one repair step. Other events are handled between steps.
 const NODES_PER_STEP: usize = 256;
 
 /// Progress of a traversal of the whole DAG.
 #[derive(Debug)]
 pub(super) struct Repair {
-    /// Nodes to check, each with the head from which it was reached and the height of that head.
+    /// DAG nodes to check, each with the head from which it was reached and the height of that head.
     queue: VecDeque<(Cid, Cid, u64)>,
     seen: HashSet<Cid>,
 }
@@ -58,8 +59,8 @@ impl State {
                         }
                     }
                 }
-                // The node is merged but has no block, because of a snapshot or a compaction. Its ancestors need no
-                // check.
+                // The DAG node is merged but has no block, because it came in a snapshot or was compacted. Its
+                // ancestors need no check.
                 _ if causal_context::is_merged(&blocks::key(&cid), view)? => {}
                 _ if cid == head => return Err(Error::MissingBlock(cid.to_string())),
                 _ => self.walk_below(cid, head, height, effects),

@@ -15,9 +15,8 @@ use wire::key::encode_key;
 
 use super::{Change, Effects, Error, Row, adds, causal_context, checkpoint, conditional_add, keys};
 
-/// Merges the delta of the DAG node with multihash `node`. `view` shows the state before the node. If history
-/// compaction is on, no tombstone is stored for an add whose DAG node is merged: the absence of the add already implies
-/// the delete.
+/// Merges the writes and deletes of the DAG node with multihash `node`. `view` shows the state before the merge. If
+/// history compaction is on, deleting an already merged write removes its row instead of storing a tombstone.
 pub(super) fn merge(
     delta: &Delta<'_>,
     node: &[u8],
@@ -29,7 +28,7 @@ pub(super) fn merge(
     merge_elements(delta, node, is_compacted, &deleted, view, effects)
 }
 
-/// For each key that a delta has tombstones for, the key's value row after the deletes, if it still has a value.
+/// Maps each key that a DAG node has tombstones for to the key's remaining value row, or to `None` if no value remains.
 pub(super) type Deleted = HashMap<String, Option<OwnedRow>>;
 
 pub(super) struct OwnedRow {
@@ -44,7 +43,7 @@ impl OwnedRow {
     }
 }
 
-/// A key that a delta has tombstones for, and the database keys of the tombstoned adds.
+/// A key that a DAG node has tombstones for, and the database keys of the writes that they delete.
 struct TombstonedKey {
     key: String,
     prefix: Vec<u8>,
@@ -79,8 +78,8 @@ pub(super) fn merge_tombstones(
         let before = Row::read(&key, view)?;
         let mut left = best_value(&key, &prefix, &pairs, view)?;
         if left.row.is_some() {
-            // A Go peer that joined through a checkpoint tombstones the key's checkpoint entry. That also deletes the
-            // original adds that the entry stands for.
+            // A Go peer that got the key from a checkpoint deletes it by tombstoning the checkpoint's entry. Such a
+            // tombstone must also delete the original writes that the entry stands for.
             let aliased_adds = checkpoint::aliased_adds(&key, &prefix, &pairs, view)?;
             if !aliased_adds.is_empty() {
                 pairs.extend(aliased_adds);
@@ -89,8 +88,8 @@ pub(super) fn merge_tombstones(
         }
         let Winner { row: best, is_conditional } = left;
         conditional_add::on_tombstoned(&key, is_conditional, view, effects)?;
-        // One add is stored inline in the key's value row and has no row in `Table::Adds`. To avoid losing it, it must
-        // either stay inline or be moved to that table.
+        // One of the key's writes is recorded only in the key's value row, which is about to be replaced. To avoid
+        // losing that record, either carry it over to the new row or move it to `Table::Adds`.
         let mut add = Vec::new();
         if let Some(row) = before.filter(|row| !row.add.is_empty()) {
             let pair = keys::pair_of_node(prefix.clone(), row.add);
@@ -121,8 +120,8 @@ pub(super) fn merge_tombstones(
             effects.put(Table::Tombs, pair, Vec::new());
         }
         match &left {
-            // A delete is reported even if the add never arrived: nodes are merged newest first, and IPFS may still
-            // hold the pin.
+            // A delete is reported even if this replica never saw the pin being added. DAG nodes are merged newest
+            // first, and IPFS may still hold the pin.
             None if !is_new_delete => {}
             None => effects.changes.push(Change::Deleted { key: key.clone() }),
             Some(left) if before.is_some_and(|before| before.value == left.value) => {}
@@ -140,12 +139,12 @@ pub(super) fn merge_tombstones(
 struct Winner {
     /// The priority and value of the winning add, or `None` if the key has no value left.
     row: Option<(u64, Vec<u8>)>,
-    /// Whether the winning add is a conditional add.
+    /// Whether the winning add was written by a repair or an edit.
     is_conditional: bool,
 }
 
-/// Finds the winning add of a key among those that are neither tombstoned already nor in `tombstoned`. Reads their DAG
-/// nodes.
+/// Finds the write that determines a key's value, ignoring the writes that are already deleted or listed in
+/// `tombstoned`. Reads the values from the DAG nodes that wrote them.
 fn best_value(key: &str, prefix: &[u8], tombstoned: &[Vec<u8>], view: &dyn KvRead) -> Result<Winner, Error> {
     let mut best_priority = 0;
     let mut best: &[u8] = b"";
@@ -188,7 +187,8 @@ fn merge_elements(
     for element in &delta.elements {
         let key = keys::clean(element.key);
         let pair = keys::pair_of_node(keys::pair_prefix(&key), node);
-        // Each element is compared with the key's row as it was after this delta's tombstones and before its elements.
+        // Each write in the DAG node is compared with the key's value after the node's deletes, but before any of the
+        // node's writes.
         let stored = match deleted.get(key.as_ref()) {
             Some(left) => left.as_ref().map(OwnedRow::as_row),
             None => Row::read(&key, view)?,
@@ -240,8 +240,9 @@ fn merge_elements(
     Ok(())
 }
 
-/// Merges a checkpoint node by adding it to the chunk index. If one of its entries was tombstoned before the node
-/// arrived, the original adds that the entry stands for are deleted now.
+/// Merges a DAG node that is part of a checkpoint. Its values are not applied; it is only added to the index of
+/// checkpoint chunks. If a tombstone for one of its entries has already arrived, the original writes that the entry
+/// stands for are deleted now.
 pub(super) fn merge_checkpoint_node(
     node: &Node<'_>,
     multihash: &[u8],

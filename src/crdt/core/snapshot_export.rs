@@ -13,12 +13,12 @@ use super::damage::DagDamage;
 use super::{Error, Heads, Row, causal_context, checkpoint, conditional_add, keys};
 use crate::protocol::set_pb::{Add, Entry, SnapshotHeader};
 
-/// Maximum number of database rows about incomplete DAG traversals. A replica with more is too far behind, and refuses
-/// to serve a snapshot.
+/// Maximum number of database rows that record missing DAG nodes. A replica with more is too far behind, and refuses to
+/// serve a snapshot.
 const MAX_UNFINISHED: usize = 64 * 1024;
 
 /// Reads the snapshot header. Returns `None` if this replica cannot serve a snapshot: it is merging one itself, too
-/// many nodes are missing, or the DAG was marked dirty.
+/// many DAG nodes are missing, or the DAG was marked dirty.
 pub fn header(view: &dyn KvRead) -> Result<Option<SnapshotHeader>, Error> {
     if causal_context::incoming_snapshot(view)?.is_some() || DagDamage::load(view)? == DagDamage::Marked {
         return Ok(None);
@@ -38,7 +38,7 @@ pub fn header(view: &dyn KvRead) -> Result<Option<SnapshotHeader>, Error> {
     Ok((unfinished.len() <= MAX_UNFINISHED).then_some(SnapshotHeader { heads, unfinished, roots, n_keys }))
 }
 
-/// Visits the multihashes of all merged nodes.
+/// Visits the multihashes of all merged DAG nodes.
 pub fn nodes(view: &dyn KvRead, visit: &mut dyn FnMut(&[u8]) -> ControlFlow<()>) -> Result<(), store::Error> {
     causal_context::scan(view, visit)
 }

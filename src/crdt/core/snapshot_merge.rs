@@ -39,8 +39,8 @@ const SWEEP_STEP_ROWS: usize = 4096;
 pub enum Step<'a> {
     /// Starts merging a snapshot.
     Begin,
-    /// Multihashes of DAG nodes that the sender has merged. All of them must arrive before the first entries of the
-    /// set.
+    /// Multihashes of DAG nodes that the sender has merged. All of these hashes must arrive before the first keys and
+    /// values of the snapshot.
     Nodes(&'a [Vec<u8>]),
     /// The sender's tombstones for DAG nodes that it has not merged, as database keys (set key and add id).
     Deletes(&'a [Vec<u8>]),
@@ -57,10 +57,11 @@ pub enum Step<'a> {
         /// The entries, sorted by key.
         rows: &'a [Entry],
     },
-    /// Some adds of a key that has too many for one frame. The remaining adds follow in [`Step::Rows`]. Only that step
-    /// removes the local adds that the sender has deleted.
+    /// Some versions of a key that has too many for one snapshot message. The remaining versions follow in
+    /// [`Step::Rows`]. Only that later step removes the local versions that the sender has deleted.
     Adds(&'a Entry),
-    /// Finishes merging the snapshot, and adopts the sender's heads and incomplete DAG traversals from the header.
+    /// Finishes merging the snapshot. Adopts the sender's heads, and its list of DAG nodes that are still missing, from
+    /// the header.
     End(&'a SnapshotHeader),
     /// Abandons the snapshot. Entries that were already merged stay.
     Abort,
@@ -72,11 +73,13 @@ pub(super) enum SnapshotState {
     #[default]
     Idle,
     Merging,
-    /// The node hashes of an aborted snapshot are being deleted. The field is the last hash examined.
+    /// An aborted snapshot is being cleaned up: the DAG node hashes that it delivered are being deleted. The field is
+    /// the last hash examined.
     Sweeping(Vec<u8>),
 }
 
-/// The live adds that [`Step::Adds`] has delivered so far for a key that is split across frames.
+/// The versions of one key that [`Step::Adds`] has delivered so far, if the key is split across several snapshot
+/// messages.
 #[derive(Debug, Default)]
 pub(super) struct SplitEntry {
     key: String,
@@ -101,8 +104,8 @@ impl State {
     }
 
     /// Returns whether the incoming snapshot is worth merging; call this after all [`Step::Nodes`]. The snapshot must
-    /// include a DAG node that this replica is waiting for. Enough of its nodes must also be new, or fetching node by
-    /// node is faster; `is_overdue` waives this second condition.
+    /// cover a DAG node that this replica is waiting for. Unless `is_overdue` is set, enough of its DAG nodes must also
+    /// be new, because fetching a few DAG nodes individually is faster.
     pub fn is_snapshot_useful(&self, is_overdue: bool, view: &dyn KvRead) -> Result<bool, Error> {
         let mut is_snapshot_useful = false;
         for (claim, _) in self.walk.sorted_claims() {
@@ -174,7 +177,8 @@ impl State {
         }
     }
 
-    /// Deletes some of the node hashes that an aborted snapshot left behind. Returns whether a cleanup was in progress.
+    /// Deletes some of the DAG node hashes that an aborted snapshot left behind. Returns whether a cleanup was in
+    /// progress.
     pub(super) fn sweep_step(&mut self, view: &dyn KvRead, effects: &mut Effects) -> Result<bool, Error> {
         let SnapshotState::Sweeping(after) = &mut self.snapshot else { return Ok(false) };
         let last_snapshot = causal_context::last_snapshot(view)?;
@@ -184,7 +188,7 @@ impl State {
             match causal_context::MergedNode::parse(row) {
                 Some(name) if name.merged_in <= last_snapshot => {
                     // The next snapshot reuses the sequence number of the aborted one, so clear the mark that says the
-                    // aborted snapshot listed this node.
+                    // aborted snapshot listed this DAG node.
                     if name.listed_in > last_snapshot {
                         effects.put(
                             Table::Merged,
@@ -221,8 +225,8 @@ impl State {
         };
         let remote = super::walk::Walk::of_rows(&header.unfinished)?;
         let remote_heads: HashSet<Cid> = header.heads.iter().map(|(head, _)| *head).collect();
-        // A node cannot be a head if the sender has merged a descendant of it. That holds for every node that the
-        // sender has merged, except its heads and the nodes that are about to become its heads.
+        // A DAG node cannot be a head if the snapshot's sender has merged a descendant of it. That applies to every DAG
+        // node that the sender has merged, except the sender's current heads and the ones about to become its heads.
         let is_below = |cid: &Cid| -> Result<bool, Error> {
             Ok(!remote_heads.contains(cid) && !remote.has_open_tip(cid) && is_in_snapshot(cid)?)
         };
@@ -237,8 +241,9 @@ impl State {
                 self.heads.add(*head, *height, effects);
             }
         }
-        // This replica takes over the sender's incomplete DAG traversals. If a local traversal has already reached the
-        // node at which one of them started, the local traversal absorbs it.
+        // This replica takes over fetching the DAG nodes that the snapshot's sender was still missing. If one of the
+        // sender's traversals started at a DAG node that a local traversal has already reached, the two become one
+        // traversal.
         let mut owners = HashMap::new();
         for (tip, height, is_promoted) in remote.tips() {
             let owner = match self.walk.is_below_tip(&tip) {
@@ -321,8 +326,8 @@ fn on_rows(
 }
 
 impl SplitEntry {
-    /// Stores the new adds from one part of an entry that is split across frames. The key's other adds are not read, so
-    /// the cost is linear in the size of the part.
+    /// Stores the new versions of a key that is split across several snapshot messages, one message at a time. The
+    /// key's other versions are not read, so the cost is linear in the size of the message.
     fn add(&mut self, entry: &Entry, view: &dyn KvRead, effects: &mut Effects) -> Result<(), Error> {
         let key = entry.key.as_str();
         if self.key != key {
@@ -355,15 +360,15 @@ impl SplitEntry {
     }
 }
 
-/// Returns whether a received add that is not live on this replica has never been seen here, as opposed to having been
-/// deleted here.
+/// For a version of a key that the snapshot has and this replica lacks, returns `true` if this replica has never seen
+/// it, and `false` if this replica has deleted it.
 fn is_new(key: &str, add: &Add, view: &dyn KvRead) -> Result<bool, Error> {
     let pair = keys::pair_of_node(keys::pair_prefix(key), &add.node);
     Ok(!view.has(Table::Tombs, &pair)? && !causal_context::is_merged(&add.node, view)?)
 }
 
-/// Merges the sender's adds of a key with the local ones. `listed` holds the sender's adds of that key that arrived in
-/// earlier frames.
+/// Merges the snapshot's versions of a key with the local ones. `listed` identifies the versions of that key that
+/// arrived in earlier messages of the snapshot.
 fn join(
     key: &str,
     remote: &[Add],
@@ -397,8 +402,8 @@ fn join(
     }
     live.extend(new.iter().cloned());
     let is_plain = live.iter().all(|add| add.stands_for.is_none());
-    // Keys with conditional adds are always checked for conflicts, because the snapshot may reveal that the add which
-    // they replace has been deleted.
+    // A key that was written by a repair or an edit is checked for conflicts even if its versions did not change. The
+    // snapshot may reveal that the version which the repair or edit replaced has been deleted.
     if !is_changed && new.is_empty() && is_plain {
         return Ok(());
     }

@@ -356,7 +356,8 @@ fn cleaning_leaves_nothing() {
     }
 }
 
-/// Lets `replica` fetch a chain of three nodes from another writer. Returns their CIDs, newest first.
+/// Makes a chain of three DAG nodes from another writer available for `replica` to fetch. Returns their CIDs, newest
+/// first.
 fn chain(replica: &mut Replica) -> Vec<Cid> {
     let mut writer = Replica::new();
     for key in ["/A", "/B", "/C"] {
@@ -477,7 +478,7 @@ fn interrupted_snapshot_does_not_affect_next_snapshot() {
     assert!(!to.state.can_merge_snapshot() && !to.state.is_merging_snapshot());
     to.feed(Event::Continue);
     assert!(to.state.can_merge_snapshot() && to.rows(Table::Merged).is_empty());
-    // The node hashes of the interrupted snapshot must not count as part of the next snapshot.
+    // The DAG node hashes of the interrupted snapshot must not count as part of the next snapshot.
     to.feed(Event::Take(Step::Begin));
     to.feed(Event::Take(Step::Rows { range: "", after: "", to: None, rows: &[] }));
     assert_eq!(to.values().len(), 1);

@@ -61,7 +61,7 @@ pub(super) struct Walk {
 
 #[derive(Debug, Clone, Copy)]
 struct Tip {
-    /// The DAG height (priority) in the announced head's delta. If it is 0, the height of the ancestor being merged is
+    /// The DAG height that the announced head states for itself. If it is 0, the height of the ancestor being merged is
     /// used instead.
     height: u64,
     /// Whether the announced head has become a local head at some point. A descendant may have replaced it since.
@@ -150,7 +150,7 @@ impl Walk {
         self.claims.len() - self.n_unfetched_tips
     }
 
-    /// Queues a fetched block for merging. A block that no walk is waiting for is dropped.
+    /// Queues a fetched block for merging. A block that no DAG traversal is waiting for is dropped.
     pub(super) fn on_block(&mut self, cid: Cid, data: Vec<u8>) {
         if self.waiting.remove(&cid) {
             self.fetched.push_back((cid, data));
@@ -175,7 +175,7 @@ impl Walk {
         self.ready.extend(stalled);
     }
 
-    /// Records that the node `cid` must be merged as an ancestor of the announced head `tip`.
+    /// Records that the DAG node `cid` must be merged as an ancestor of the announced head `tip`.
     fn claim(&mut self, cid: Cid, tip: &Cid, effects: &mut Effects) {
         effects.put(Table::Unfinished, row_key(CLAIM, &cid), tip.to_bytes());
         if let Some(state) = self.tips.get_mut(tip) {
@@ -184,8 +184,8 @@ impl Walk {
         self.claims.insert(cid, *tip);
     }
 
-    /// Reassigns the unmerged ancestors of the announced head `old` to its descendant `new`, whose traversal takes them
-    /// over.
+    /// Moves the unmerged ancestors of the announced head `old` to the DAG traversal that started at `new`, a
+    /// descendant of `old`.
     fn transfer_claims(&mut self, old: &Cid, new: &Cid, effects: &mut Effects) {
         let Some(tip) = self.tips.remove(old) else { return };
         if tip.stored.is_some() {
@@ -279,7 +279,7 @@ impl Walk {
         self.claims.get(cid).copied().filter(|tip| tip != cid)
     }
 
-    /// Prevents announced heads from becoming local heads if `is_below` reports that they have descendants.
+    /// Prevents an announced head from becoming a local head if `is_below` reports that the head has a descendant.
     pub(super) fn close_tips(&mut self, is_below: impl Fn(&Cid) -> Result<bool, Error>) -> Result<(), Error> {
         for (cid, tip) in &mut self.tips {
             tip.is_promoted = tip.is_promoted || is_below(cid)?;
@@ -313,9 +313,9 @@ impl Walk {
 }
 
 impl State {
-    /// Starts a DAG traversal from each announced head that is not merged, and retries the failed fetches of heads that
-    /// were announced before. If this replica has no heads, an announced head is adopted as soon as it is merged, so
-    /// that local writes build on the cluster's DAG.
+    /// Starts a DAG traversal from each announced head that is not merged, and retries the failed fetches for heads
+    /// that were announced before. If this replica has no heads, an announced head becomes a local head as soon as it
+    /// is merged, so that local writes build on the cluster's DAG.
     pub(super) fn on_announced(&mut self, tips: &[Cid], view: &dyn KvRead) -> Result<(), Error> {
         for tip in tips {
             let walk = &mut self.walk;
@@ -337,8 +337,8 @@ impl State {
         Ok(())
     }
 
-    /// Handles a block that no peer served. An announced head is forgotten until it is announced again. An ancestor is
-    /// kept for a later retry, and the DAG is marked as incomplete.
+    /// Handles a block that no peer served. If the block is an announced head, it is forgotten until it is announced
+    /// again. If it is an ancestor of one, it is kept for a later retry, and the DAG is marked as incomplete.
     pub(super) fn on_unavailable(&mut self, cid: Cid, effects: &mut Effects) {
         if self.walk.waiting.remove(&cid) {
             self.abandon(cid, effects);
@@ -359,8 +359,8 @@ impl State {
         }
     }
 
-    /// Merges the next pending DAG node whose block is available, and requests the blocks of pending nodes that it has
-    /// to skip.
+    /// Merges the next pending DAG node whose block is available. Requests the missing blocks of the DAG nodes ahead of
+    /// it in the queue.
     pub(super) fn walk_step(&mut self, view: &dyn KvRead, effects: &mut Effects) -> Result<(), Error> {
         while let Some((cid, data)) = self.walk.fetched.pop_front() {
             if self.try_process(cid, &data, view, effects)? {
@@ -384,7 +384,7 @@ impl State {
         Ok(())
     }
 
-    /// Merges a node and returns `true`, or skips the node and returns `false` if its block cannot be decoded.
+    /// Merges a DAG node and returns `true`, or skips it and returns `false` if its block cannot be decoded.
     fn try_process(
         &mut self,
         cid: Cid,
@@ -464,7 +464,8 @@ impl State {
         Ok(())
     }
 
-    /// Continues the traversal from the announced head `tip` at `parent`, a parent of the node that was just merged.
+    /// Continues the DAG traversal that started at the announced head `tip` with `parent`, a parent of the DAG node
+    /// that was just merged.
     pub(super) fn visit_parent(
         &mut self,
         parent: Cid,
@@ -484,8 +485,8 @@ impl State {
         }
         match self.walk.claims.get(&parent) {
             Some(claimed_by) if *claimed_by == parent => {
-                // The parent was itself announced as a head and is not fetched yet. It turns out to have a child, so it
-                // becomes part of the child's traversal.
+                // This parent DAG node was itself announced as a head and is not fetched yet. It turns out to have a
+                // child, so it becomes part of the child's traversal.
                 self.walk.n_unfetched_tips -= 1;
                 self.walk.adopted.remove(&parent);
                 self.walk.claim(parent, tip, effects);
@@ -508,8 +509,8 @@ impl State {
         }
     }
 
-    /// Queues a missing ancestor of `head`, which a DAG repair has found, for fetching as if the head had just been
-    /// announced.
+    /// Queues `missing` for fetching. It is an ancestor of `head` that a check of the whole DAG has found to be
+    /// unmerged.
     pub(super) fn walk_below(&mut self, missing: Cid, head: Cid, height: u64, effects: &mut Effects) {
         if self.walk.is_claimed(&missing) {
             return;

@@ -4,11 +4,12 @@ use base::task::{GRACE, Tasks};
 
 use super::*;
 
-/// A fake network that serves single blocks, and one chain of nodes as a stream.
+/// A fake network that serves single blocks, and streams one chain of DAG nodes.
 #[derive(Default)]
 struct FakeExchange {
     blocks: HashMap<Cid, Vec<u8>>,
-    /// The streaming peer, its chain (newest first), and the number of blocks after which its stream hangs.
+    /// The peer that streams DAG nodes, the blocks that it sends (newest first), and the number of blocks after which
+    /// it hangs.
     chain: Option<(PeerId, Vec<Vec<u8>>, usize)>,
     requested: Mutex<Vec<Cid>>,
     streams: Mutex<Vec<Request>>,
@@ -122,7 +123,7 @@ async fn unserved_node_times_out_without_blocking_other_fetches() {
     assert_eq!(fixture.arrivals.recv().await, Some(Arrival::Unavailable(missing)));
     assert!(started.elapsed() >= SHORT.fetch);
     assert_eq!(*fixture.fake.requested.lock(), [missing, there]);
-    // A node that timed out can be requested again.
+    // A DAG node whose fetch timed out can be requested again.
     fixture.want(missing);
     assert_eq!(fixture.arrivals.recv().await, Some(Arrival::Unavailable(missing)));
     fixture.stop().await;
@@ -232,7 +233,8 @@ async fn stream_size_grows_only_while_streams_deliver_new_nodes() {
             assert!(matches!(arrival, Some(Arrival::Block { cid: came, .. }) if came == *cid), "{arrival:?}");
         }
     }
-    // The last stream used less than half of its byte limit, so the next stream starts with the minimum again.
+    // The last download of DAG nodes used less than half of its byte limit, so the next download starts with the
+    // minimum limit again.
     let requested =
         |fixture: &Fixture| fixture.fake.streams.lock().iter().map(|r| r.max_bytes).collect::<Vec<_>>();
     let mut expected = vec![64 << 10, 512 << 10, 4 << 20];

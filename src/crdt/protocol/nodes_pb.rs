@@ -10,10 +10,10 @@ use wire::Error;
 use wire::pb::{Fields, Value, malformed, put_bytes, put_number_if_any};
 use wire::pin_pb::parse_cid;
 
-/// The libp2p protocol id of node streams.
+/// The libp2p protocol id for streaming a DAG node and its ancestors.
 pub const PROTOCOL: &str = "/ipfs-cluster-rs/nodes/1.0.0";
 
-/// Maximum number of nodes that a request lists as already known.
+/// Maximum number of DAG nodes that a request lists as already known.
 pub const MAX_HAVE: usize = 256;
 
 /// Maximum size of a request. It leaves a margin above [`MAX_HAVE`] CIDs of the usual 36 bytes.
@@ -22,9 +22,9 @@ pub const MAX_REQUEST_BYTES: usize = 16 * 1024;
 /// A request for a DAG node and its ancestors.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Request {
-    /// The node at which the stream starts.
+    /// The DAG node that is sent first. Its ancestors follow.
     pub want: Cid,
-    /// Nodes that the client already has. The server does not traverse them.
+    /// DAG nodes that the client already has. The server does not traverse them.
     pub have: Vec<Cid>,
     /// Maximum total size of the blocks to send. The first block is sent regardless of its size.
     pub max_bytes: u64,
@@ -42,7 +42,7 @@ impl Request {
         out
     }
 
-    /// Decodes a node stream request.
+    /// Decodes a request for a DAG node and its ancestors.
     pub fn decode(message: &[u8]) -> Result<Self, Error> {
         let cid = |bytes: &[u8]| {
             parse_cid(bytes)

@@ -24,17 +24,18 @@ pub const MAX_REQUEST_BYTES: usize = 4 << 20;
 /// confirm.
 pub const CONFIRM_PROTOCOL: &str = "/ipfs-cluster-rs/confirm/1.0.0";
 
-/// Maximum size of a frame. Older releases, which cannot split a large frame into fragments, have the same limit.
+/// Maximum size of a frame, one message of a snapshot response. Older releases, which cannot split a large frame into
+/// fragments, have the same limit.
 pub const MAX_FRAME_BYTES: usize = 8 << 20;
 
 /// Maximum size of a frame from an untrusted peer, after its fragments have been reassembled.
 pub const MAX_UNTRUSTED_FRAME_BYTES: usize = MAX_FRAME_BYTES;
 
-/// Maximum size of a streamed DAG node or reassembled frame from a trusted peer. Only earlier releases wrote values
-/// above 4 MiB.
+/// Maximum size of one DAG node, or one reassembled snapshot message, that is accepted from a trusted peer. It exceeds
+/// the 4 MiB limit on values because earlier releases could write larger ones.
 pub const MAX_ITEM_BYTES: usize = 64 << 20;
 
-/// Maximum number of frame bytes in one fragment.
+/// Maximum payload of one fragment, when a snapshot message is too large and is sent in fragments.
 pub const FRAGMENT_BYTES: usize = 1 << 20;
 
 /// The encoded flag that requests or marks a split snapshot response: protobuf field 15 with the value 1. It must be at
@@ -44,7 +45,7 @@ const FLAG: [u8; 2] = [15 << 3, 1];
 /// Number of the protobuf field that holds a fragment of an oversized frame.
 const FRAGMENT: u8 = 14;
 
-/// Maximum length of a node's multihash: a 64-byte digest, with a margin for the multihash prefix.
+/// Maximum length of a DAG node's multihash: a 64-byte digest, with a margin for the multihash prefix.
 const MAX_NODE_BYTES: usize = 96;
 
 /// A request of the snapshot protocol.
@@ -75,22 +76,22 @@ pub struct Digest {
 /// One add of a key: the value that one DAG node wrote.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Add {
-    /// Multihash of the node that added the key.
+    /// Multihash of the DAG node that added the key.
     pub node: Vec<u8>,
     /// Height of the DAG node that added the key.
     pub priority: u64,
-    /// The value that the node wrote.
+    /// The value that the DAG node wrote.
     pub value: Vec<u8>,
-    /// For a conditional add (a write that replaces an earlier add, as in a repair), the id of the replaced add.
+    /// If a repair or an edit wrote this add, the id of the earlier add that it replaces.
     pub stands_for: Option<String>,
 }
 
-/// A key and its live adds.
+/// A key and its live adds: the writes of the key that have not been deleted.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Entry {
     /// The key of the entry.
     pub key: String,
-    /// The live adds of the key; never empty.
+    /// The writes of the key that have not been deleted; never empty.
     pub adds: Vec<Add>,
 }
 
@@ -118,7 +119,7 @@ pub enum Frame {
     Deletes(Vec<Vec<u8>>),
     /// Digests of key ranges, sorted by range.
     Digests(Vec<Digest>),
-    /// Entries, sorted by key.
+    /// Keys of the pinset with their values, sorted by key.
     Rows(Vec<Entry>),
     /// The end of the response.
     End,

@@ -6,9 +6,9 @@
 //!      └───── install steps ──────┘ (one at a time; the worker responds whether to continue)
 //! ```
 //!
-//! A transfer only starts for an unfinished walk, walks only start at heads that a trusted peer has announced in a
-//! signed message, and the server must be trusted too. If the connection breaks while entries are sent, the transfer
-//! resumes after the last key.
+//! A transfer only starts while ancestors are missing of a head that a trusted peer has announced in a signed message.
+//! The server must be trusted too. If the connection breaks while entries are sent, the transfer resumes after the last
+//! key.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -31,7 +31,8 @@ use crate::snapshot::digests::{Digests, differing_ranges};
 use crate::snapshot::install::{InstallRequest, InstallStep};
 use crate::trust::Trust;
 
-/// How long fetching the DAG node by node may take before a snapshot is requested instead. It usually finishes sooner.
+/// How long this peer fetches missing DAG nodes individually before it requests a snapshot instead. Fetching usually
+/// finishes sooner.
 pub(crate) const INITIAL_BACKOFF: Duration = Duration::from_secs(2);
 
 /// Upper limit of the exponential backoff between snapshot attempts while DAG nodes remain missing.
@@ -40,11 +41,13 @@ const MAX_BACKOFF: Duration = Duration::from_secs(3600);
 /// If DAG nodes have been missing for this long, a snapshot is installed even if most of its nodes are already merged.
 const OVERDUE_AFTER: Duration = Duration::from_secs(60);
 
-/// With fewer local keys than this, the client requests all entries without comparing range digests.
+/// If the local set has fewer keys than this, the client downloads the whole snapshot instead of first finding out
+/// which key ranges differ.
 const MIN_KEYS: u64 = 1000;
 
-/// Defines a fraction (1/N) of the server's key count. If at least that many keys are missing locally, a snapshot is
-/// installed even if it has few new DAG nodes. Range digests are only compared if at least that many keys are present.
+/// Defines a threshold of 1/N of the server's key count. If the local set is smaller than the server's by that many
+/// keys, a snapshot is installed even if it covers few new DAG nodes. If the local set has fewer keys than the
+/// threshold, the whole snapshot is downloaded without comparing key ranges.
 const MISSING_DIVISOR: u64 = 4;
 
 /// Maximum number of key ranges in one request.
@@ -68,7 +71,7 @@ pub(crate) struct SnapshotClient {
 
 /// The reason why a snapshot transfer did not complete.
 enum Failure {
-    /// The worker declined the snapshot.
+    /// The local replica declined the snapshot, or could not install it.
     Unwanted,
     /// The server, the connection or a local database read failed.
     Peer(String),
@@ -81,8 +84,8 @@ impl From<String> for Failure {
 }
 
 impl SnapshotClient {
-    /// Attempts snapshot transfers, with backoff, whenever a DAG walk takes too long. Returns when the worker has
-    /// stopped.
+    /// Attempts snapshot transfers, with backoff, whenever fetching missing DAG nodes takes too long. Returns when the
+    /// CRDT's worker thread has stopped.
     pub(crate) async fn run(mut self) {
         loop {
             let Ok(Some(since)) = self.walking.wait_for(Option::is_some).await.map(|since| *since) else {
@@ -121,7 +124,7 @@ impl SnapshotClient {
         peers
     }
 
-    /// Sends an installation step to the worker and waits until the worker has performed it.
+    /// Sends one step of installing the snapshot to the CRDT's worker thread, and waits until it has been performed.
     async fn submit(&self, step: InstallStep) -> Result<(), Failure> {
         let (respond_to, response) = oneshot::channel();
         self.parts.send(InstallRequest { step, respond_to }).await.map_err(|_| Failure::Unwanted)?;
@@ -211,7 +214,7 @@ impl SnapshotClient {
                     (Frame::End, _) => break,
                     (other, _) => return Err(Failure::Peer(format!("sent {other:?} in place of rows"))),
                 };
-                // The next frame is downloaded while the worker writes the current one.
+                // The next snapshot message is downloaded while the current one is written to the database.
                 let next = async { Ok(response.next_flagged().await) };
                 ((), frame) = tokio::try_join!(self.submit_page(rows, is_partial, rest), next)?;
             }
@@ -219,8 +222,8 @@ impl SnapshotClient {
         Ok(())
     }
 
-    /// Validates a frame of entries and submits it to the worker. An empty frame ends the current range. A partial
-    /// frame holds some adds of a key whose other adds follow.
+    /// Validates one snapshot message with entries and has it written to the database. An empty message ends the
+    /// current key range. If `is_partial` is set, the message holds only some versions of a key, and the others follow.
     async fn submit_page(
         &self,
         rows: Vec<Entry>,
@@ -304,7 +307,8 @@ impl Response {
         Ok(self.next_flagged().await?.0)
     }
 
-    /// Reads the next frame and reassembles its fragments. Also returns whether more adds of the same key follow.
+    /// Reads the next snapshot message and reassembles its fragments. Also returns whether further versions of the same
+    /// key follow in the next message.
     pub(crate) async fn next_flagged(&mut self) -> Result<(Frame, bool), String> {
         let mut joined = Vec::new();
         let message = loop {

@@ -34,7 +34,7 @@ const MAX_READ_DURATION: Duration = Duration::from_millis(100);
 /// A cache of range digests that is invalidated by commits.
 #[derive(Default)]
 pub(crate) struct Digests {
-    /// Locked briefly by readers, and by the worker after a commit; never held across an await.
+    /// Locked briefly to read digests and to invalidate them after a commit; never held across an await.
     state: Mutex<State>,
 }
 
@@ -149,7 +149,7 @@ fn digest_of(view: &dyn KvRead, range: &str) -> Result<[u8; 16], core::Error> {
     Ok(sum.to_be_bytes())
 }
 
-/// Computes the digest of a key from the key and the node hashes of its live adds.
+/// Computes the digest of a key from the key and the hashes of the DAG nodes that wrote its undeleted versions.
 pub(crate) fn digest_of_entry<'a>(key: &str, nodes: impl Iterator<Item = &'a [u8]>) -> u128 {
     let mut hash = Sha256::new();
     hash.update(key.as_bytes());

@@ -1,4 +1,5 @@
-//! The steps in which the snapshot client passes a snapshot to the worker, and the progress of the installation.
+//! The steps in which a downloaded snapshot is passed to the CRDT's worker thread, and the progress of its
+//! installation.
 
 use std::time::Instant;
 
@@ -9,21 +10,22 @@ use tokio::sync::oneshot;
 use crate::core::snapshot_merge::Step;
 use crate::protocol::set_pb::{Entry, SnapshotHeader};
 
-/// A request to the worker to perform one step of installing a snapshot.
+/// A request to the CRDT's worker thread to perform one step of installing a snapshot.
 pub(crate) struct InstallRequest {
     pub(crate) step: InstallStep,
     /// Receives whether the transfer should continue.
     pub(crate) respond_to: oneshot::Sender<bool>,
 }
 
-/// An installation step that owns its data. Most variants correspond to the core's [`Step`].
+/// One step of installing a snapshot. Most variants are owned versions of the state machine's [`Step`].
 #[derive(Debug)]
 pub(crate) enum InstallStep {
     Begin,
     Nodes(Vec<Vec<u8>>),
     Deletes(Vec<Vec<u8>>),
-    /// Asks whether the snapshot is worth installing, after all node hashes have arrived. If fetching node by node has
-    /// taken too long (`is_overdue`), any snapshot that includes a missing DAG node is accepted.
+    /// Asks whether the snapshot is worth installing, once the hashes of all DAG nodes that it covers have arrived. If
+    /// fetching DAG nodes individually has taken too long (`is_overdue`), any snapshot that covers a missing DAG node
+    /// is accepted.
     CheckUseful {
         is_overdue: bool,
     },
@@ -41,17 +43,18 @@ pub(crate) enum InstallStep {
     Abort,
 }
 
-/// Progress of the snapshot that the worker is installing.
+/// Progress of the snapshot that is being installed.
 pub(crate) struct InstallProgress {
     pub(crate) since: Instant,
-    /// Whether no remote DAG node had been merged recently when the transfer began, which suggests that no peer serves
-    /// the blocks.
+    /// Whether fetching DAG nodes had stalled when the snapshot transfer began, which suggests that no peer serves the
+    /// missing blocks.
     pub(crate) was_stuck: bool,
     pub(crate) bulk: Bulk,
 }
 
 impl InstallStep {
-    /// Converts this step into a step for the core. `joined` is the last key that an earlier call has already merged.
+    /// Converts this step into an input for the CRDT state machine. If an earlier call merged only some of the step's
+    /// entries, `joined` is the last key that it merged.
     pub(crate) fn step<'a>(&'a self, joined: Option<&'a str>) -> Option<Step<'a>> {
         Some(match self {
             Self::Begin => Step::Begin,

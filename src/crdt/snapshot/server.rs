@@ -26,9 +26,9 @@ const MAX_QUEUED_REQUESTS: usize = 16;
 const TRUSTED_REQUESTS: Quota = Quota { per_peer: 2, total: 8 };
 const UNTRUSTED_REQUESTS: Quota = Quota { per_peer: 1, total: 4 };
 
-/// How long an untrusted peer may take to read one response. The database cannot reuse pages while the hashes of all
-/// merged DAG nodes are sent, and other untrusted peers may be waiting. A client that is cut off while it receives
-/// entries resumes after its last key.
+/// How long an untrusted peer may take to read one snapshot response. A slow reader keeps a database transaction open,
+/// which prevents the reuse of freed pages, and may keep other untrusted peers waiting. A client that is cut off while
+/// it receives entries resumes after its last key.
 const UNTRUSTED_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Target payload size of one snapshot frame.
@@ -84,7 +84,7 @@ struct FrameSink {
     can_split: bool,
 }
 
-/// Node hashes or tombstones that are being collected for one frame.
+/// DAG node hashes or tombstones that are being collected for one snapshot message.
 #[derive(Default)]
 struct FrameBuffer {
     items: Vec<Vec<u8>>,
@@ -146,8 +146,8 @@ impl FrameSink {
                 })?;
             }
         } else if n_bytes <= 2 * MAX_FRAME_BYTES {
-            // The computed size of the entry is only an upper bound, so send the entry anyway. The client rejects the
-            // frame if it really is too large.
+            // The entry may be too large for this client, which cannot read split messages. Send it anyway, because the
+            // computed size is only an upper bound. The client rejects the message if it really is too large.
             self.send(&Frame::Rows(vec![entry.to_entry()]))?;
         } else {
             self.send(&Frame::Refused(format!(

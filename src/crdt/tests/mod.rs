@@ -145,8 +145,8 @@ async fn group_commit_preserves_write_order() {
         assert!(pin.is_ok() && unpin.is_ok());
         assert!(peer.crdt.pinset().get(&cid(round)).unwrap().is_none());
     }
-    // Deletes of absent keys create no DAG node. So each of the 20 iterations creates at most five nodes: one for each
-    // of its three writes, its pin and its unpin.
+    // Deletes of absent keys create no DAG node. So each of the 20 iterations creates at most five DAG nodes: one for
+    // each of its four pins, and one for the unpin that removes a pin.
     assert!(peer.db.len(Table::Blocks).unwrap() <= 20 * 5);
     peer.stop().await;
 }

@@ -89,8 +89,8 @@ impl Member {
     }
 }
 
-/// Waits until all members have the same heads, and then until they have the same set. A new peer adopts its first
-/// heads before it has merged their ancestors.
+/// Waits until all members have the same heads, and then until they have the same set. Equal heads are not enough,
+/// because a new peer adopts its first heads before it has merged their ancestors.
 pub(super) async fn wait_for_convergence(members: &[&Member]) {
     let deadline = tokio::time::Instant::now() + TIMEOUT;
     let [first, others @ ..] = members else { return };

@@ -182,8 +182,8 @@ async fn silent_streams_of_untrusted_peers_do_not_block_snapshots() {
     for _ in 0..5 {
         let stranger = Member::start(config::Crdt::default(), &[&server]).await;
         let mut streams = Vec::new();
-        // Open streams that never send a request. If the server served them in arrival order, they would block its four
-        // request slots for much longer than the test's timeout.
+        // Open libp2p streams that never send a request. If the server served streams in arrival order, these would
+        // block its four request slots for much longer than the test's timeout.
         for _ in 0..16 {
             let (mut stream, _) = stranger.network.open(id, &[set_pb::PROTOCOL]).await.unwrap();
             stream.flush().await.unwrap();

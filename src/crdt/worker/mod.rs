@@ -90,15 +90,15 @@ pub(super) struct Worker {
     paused_until: Option<Instant>,
     events: mpsc::Sender<PinsetEvent>,
     heads: watch::Sender<Vec<Cid>>,
-    /// Number of DAG nodes created since startup. The announcer watches this counter.
+    /// Number of DAG nodes created since startup. Each increase triggers an announcement of the heads.
     n_created: watch::Sender<usize>,
     batching: Option<Batching>,
     /// Number of items batched since the last logged batch commit.
     n_batched: usize,
     /// When the pending batch reaches its maximum age.
     due: watch::Sender<Option<Instant>>,
-    /// The result of committing, at startup, the batch that a crash left in the journal. It is kept until the worker
-    /// thread publishes its heads and events.
+    /// The result of committing, at startup, the batch of writes that a crash left uncommitted. It is kept until the
+    /// worker thread starts and publishes the resulting heads and pinset events.
     replayed: Committed,
 }
 
@@ -264,7 +264,7 @@ impl Worker {
             Err(cause) => {
                 error!(target: "crdt", "error writing to the pinset: {cause}");
                 match (group.into_iter().next(), self.batching) {
-                    // The failed batch commit is retried after another `max_age`.
+                    // If committing a batch at its maximum age failed, try again after another `max_age`.
                     (Some(Cmd::BatchAge(_)), Some(batching)) => {
                         self.due.send_replace(Some(Instant::now() + batching.max_age));
                     }
@@ -298,7 +298,7 @@ impl Worker {
                     handle(Event::Commit, &mut done)?;
                 }
                 match (command, batching) {
-                    // A write that is the only command of its group commit gets its own DAG node, as in Go.
+                    // A write that shares its transaction with no other command gets its own DAG node, as in Go.
                     (Cmd::Write { key, value: Some(value), .. }, None) if group.len() == 1 => {
                         handle(Event::Put { key, value }, &mut done)?;
                     }
@@ -374,7 +374,8 @@ impl Worker {
         }
     }
 
-    /// Reloads the core's state from the database, because a failed transaction leaves the in-memory state ahead of it.
+    /// Reloads the in-memory CRDT state from the database, because that state still includes the changes of a failed
+    /// transaction.
     fn reload(&mut self) {
         match kv::read(&*self.kv, State::load) {
             Ok(state) => self.state = state,
@@ -471,8 +472,8 @@ impl Worker {
     }
 }
 
-/// Commits the batch that a crash left in the journal. This must happen before the pinset can be read, because the
-/// batched writes were acknowledged. Performs blocking I/O.
+/// Commits the batch of writes that a crash left uncommitted in the database. This must happen before the pinset can be
+/// read, because those writes were acknowledged. Performs blocking I/O.
 pub(super) fn replay(kv: &dyn Kv, state: &mut State) -> Result<Committed, Error> {
     match state.n_pending() {
         0 => Ok(Committed::default()),

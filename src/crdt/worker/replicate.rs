@@ -1,7 +1,8 @@
 //! Merges the DAG nodes of other peers on the worker thread.
 //!
-//! Each round is one transaction. It handles the announced heads and the fetched nodes, and advances the DAG walk as
-//! far as they allow. A prefetched node is merged in the same round as its child, unless the round is full.
+//! One transaction handles the announced heads and the fetched DAG nodes, and continues with their ancestors as far as
+//! the blocks are available. A prefetched DAG node is merged in the same transaction as its child, unless the
+//! transaction has reached its time or size limit.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
@@ -98,7 +99,8 @@ impl Worker {
         })
     }
 
-    /// Tracks the current synchronization, and logs a summary when a long one has finished.
+    /// Counts the DAG nodes merged while catching up with other peers, and logs a summary at the end if catching up
+    /// took long.
     fn log_sync(&mut self, done: &Committed) {
         let (n_merged, since) = self.replication.sync.unwrap_or_else(|| (0, Instant::now()));
         let n_merged = n_merged + done.stored.len();

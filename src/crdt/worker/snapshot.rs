@@ -37,7 +37,7 @@ impl Worker {
 
     fn send(&self, event: Option<PinsetEvent>) {
         if let Some(event) = event {
-            // Sending only fails if the receiver is shutting down.
+            // Sending a pinset event only fails if its receiver is shutting down.
             let _ = self.events.blocking_send(event);
         }
     }

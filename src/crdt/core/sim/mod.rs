@@ -128,8 +128,8 @@ impl World {
                 }
             }
             _ => {
-                // The batch contains each key at most once, because go-ds-crdt itself can diverge if one node writes a
-                // key twice.
+                // The batch contains each key at most once, because go-ds-crdt itself can diverge if one DAG node
+                // writes a key twice.
                 let skipped = self.chance.below(KEYS.len());
                 for (i, key) in KEYS.iter().enumerate().filter(|(i, _)| *i != skipped) {
                     let value = (i % 2 == 0).then_some(value.as_bytes());
@@ -305,7 +305,7 @@ fn assert_converged(world: &World, seed: u64) {
     }
 }
 
-/// Checks that the heads are the nodes without children, as far as the remaining blocks show.
+/// Checks that the heads are the DAG nodes without children, as far as the remaining blocks show.
 fn assert_heads_have_no_children(world: &World, seed: u64) {
     let (mut nodes, mut parents) = (BTreeSet::new(), BTreeSet::new());
     for (key, row) in world.replicas.iter().flat_map(|replica| replica.rows(Table::Blocks)) {
@@ -341,7 +341,7 @@ fn assert_values_match_live_adds(world: &World, seed: u64) {
     }
 }
 
-/// Checks that every replica has flagged each key on which a conditional add conflicts with a concurrent update, and
+/// Checks that every replica has flagged each key on which a repair or an edit conflicts with a concurrent update, and
 /// that one replica's resolution fixes the key on all replicas.
 fn resolve_conflicts(world: &mut World, seed: u64) {
     let is_late = |replica: &Replica| world.kind == Kind::Compacted && replica.is_go_peer;

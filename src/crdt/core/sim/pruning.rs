@@ -1,5 +1,5 @@
-//! Simulates the pruning of superseded adds during concurrent writes. An add must not be pruned if it would later have
-//! become its key's current value again.
+//! Simulates the removal (pruning) of older versions of keys during concurrent writes. A version must not be pruned if
+//! it would later have become its key's current value again.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -9,7 +9,7 @@ use wire::key::decode_key;
 use super::super::prune::{self, Plan};
 use super::*;
 
-/// A plan of replica 0 for pruning superseded adds, and the members that have not confirmed it yet.
+/// Replica 0's plan for removing older versions of keys, and the replicas that have not confirmed the plan yet.
 struct Round {
     plan: Plan,
     heads: Vec<Cid>,
@@ -19,10 +19,10 @@ struct Round {
 /// Records enough of a history to determine what the result would have been without pruning.
 #[derive(Default)]
 struct Oracle {
-    /// Key, node and priority of each add that was pruned.
+    /// Key, DAG node and priority of each version that was pruned.
     pruned: Vec<(String, Vec<u8>, u64)>,
     /// For each tombstone from a user's operation: its key, and all DAG nodes that its writer had merged. Without
-    /// pruning, the writer would have tombstoned the adds of those nodes.
+    /// pruning, the operation would have deleted every version of the key that those DAG nodes wrote.
     deletes: Vec<(String, BTreeSet<Vec<u8>>)>,
 }
 
@@ -93,8 +93,8 @@ fn pruning_never_removes_add_that_could_win_again() {
     let n_pruned = AtomicUsize::new(0);
     histories("SIM", 50, |seed| {
         let mut world = World::new(seed * 3 + 2);
-        // The other replicas leave compacted mode and keep the adds that they overwrite, so that there is something to
-        // prune.
+        // Turn compaction off on all replicas but the first. They then keep the versions that they overwrite, so that
+        // there is something to prune.
         (1..world.replicas.len()).for_each(|at| world.feed(at, Event::Lean(false)));
         let (mut oracle, mut round) = (Oracle::default(), None);
         for _ in 0..150 {

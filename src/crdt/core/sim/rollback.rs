@@ -47,7 +47,8 @@ fn go_peer_converges_on_its_old_datastore() {
         }
         world.feed(0, Event::Root);
         if world.chance.one_in(2) {
-            // This delete is concurrent with the checkpoint, so it cannot tombstone the checkpoint's chunks.
+            // This delete is concurrent with the checkpoint, so it does not remove the copy of the key that the
+            // checkpoint contains.
             world.feed(1, Event::Delete { key: KEYS[1] });
         }
         world.heal();

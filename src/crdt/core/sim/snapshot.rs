@@ -16,7 +16,7 @@ pub(super) struct Transfer {
     header: SnapshotHeader,
     /// The last key that has been transferred.
     after: String,
-    /// The unsent parts of a snapshot entry that was split for its size, in reverse order.
+    /// The unsent parts of a snapshot entry that was too large to send at once, in reverse order.
     parts: Vec<Entry>,
 }
 
