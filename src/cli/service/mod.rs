@@ -1,6 +1,6 @@
 //! `ipfs-cluster-service`: creates a configuration, runs a peer, and manages the state of a stopped peer.
 //!
-//! Every command works in one configuration directory ([`Context`]). Commands that access files of a running peer hold
+//! Every command works in one configuration directory (`Context`). Commands that access files of a running peer hold
 //! the directory's lock (`daemon::lock`). An error prints one line, `error <operation>: <cause>`, and exits with code
 //! 1.
 

@@ -50,11 +50,11 @@ pub struct Effects {
     pub writes: Vec<Write>,
     /// Changes of current values, in the order in which they happened.
     pub changes: Vec<Change>,
-    /// Blocks to fetch. The caller responds to each with [`Event::Block`] or [`Event::Unavailable`].
+    /// Blocks to fetch. The caller responds to each with `Event::Block` or `Event::Unavailable`.
     pub fetch: Vec<Fetch>,
     /// The DAG node that this event created.
     pub made: Option<Cid>,
-    /// Whether background work remains, in which case the caller sends [`Event::Continue`].
+    /// Whether background work remains, in which case the caller sends `Event::Continue`.
     pub more: bool,
     /// Fetched DAG nodes that could not be decoded, with the error to log.
     pub skipped: Vec<(Cid, Error)>,
@@ -64,7 +64,7 @@ pub struct Effects {
     pub merged: Option<Cid>,
     /// For each compare-and-swap write in the event, whether it was applied.
     pub replaced: Vec<bool>,
-    /// Keys for which a repair or an edit may conflict with a concurrent write or delete. [`Event::Settle`] resolves
+    /// Keys for which a repair or an edit may conflict with a concurrent write or delete. `Event::Settle` resolves
     /// each conflict.
     pub unsettled: Vec<String>,
     /// If the event merged only some of the snapshot entries that it was given, the last key that it merged.

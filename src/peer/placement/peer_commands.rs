@@ -175,7 +175,7 @@ impl PeerCommands {
         }
     }
 
-    /// Moves the pins of a member that is about to be removed, for [`EVACUATION_TIMEOUT`] at most.
+    /// Moves the pins of a member that is about to be removed, for `EVACUATION_TIMEOUT` at most.
     pub async fn evacuate(&self, peer: PeerId) {
         let _leaving = Leaving::begin(&self.context, peer);
         let moved = self.drains.move_all(peer).try_for_each(|_| std::future::ready(Ok(())));
