@@ -153,7 +153,7 @@ fn not_offered<T: Send + 'static>(what: &str) -> Items<T> {
 
 /// A subscription to a peer's events, returned by [`ClusterApi::events`].
 pub struct EventFeed {
-    /// The feed starts after the event with this ID.
+    /// ID of the event that precedes the first event of this subscription.
     pub after: u64,
     /// Whether events after the requested ID are no longer available. If so, the feed starts with the next new event.
     pub is_gone: bool,
@@ -406,7 +406,7 @@ pub trait ClusterApi: Send + Sync + 'static {
         Err(Error::internal("draining peers is not offered by this peer"))
     }
 
-    /// Lists the drained peers.
+    /// Lists the drained peers: those that get no new pins and whose pins are moved to other peers.
     async fn drains(&self) -> Result<Vec<Drain>> {
         Ok(Vec::new())
     }

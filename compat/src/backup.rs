@@ -104,7 +104,7 @@ impl Encoder {
         serde_json::from_slice(&json)
     }
 
-    /// Returns the trailer line.
+    /// Returns the last line of the backup, which holds the pin count and the checksum.
     pub fn finish(self) -> serde_json::Result<Line> {
         serde_json::value::to_raw_value(&self.0.trailer()).map(Line)
     }
@@ -114,7 +114,7 @@ impl Encoder {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// The trailer is missing. Holds the number of pins read.
+    /// The backup is truncated: its final checksum line is missing. Holds the number of pins read.
     #[error("the backup is incomplete: it ends after {0} pins, without its last line")]
     Incomplete(u64),
     /// The backup is malformed, or does not match the pin count or checksum in its trailer.

@@ -35,7 +35,7 @@ impl AtomicFile {
         Ok(this)
     }
 
-    /// Replaces the file. Once this method has returned, the new content survives a power failure.
+    /// Syncs the temporary file and renames it over the target. Afterwards the new content survives a power failure.
     pub fn commit(mut self) -> io::Result<()> {
         self.file.flush()?;
         self.file.get_ref().sync_all()?;

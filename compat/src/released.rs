@@ -1,6 +1,6 @@
 //! Deprecated aliases for names that earlier releases exported.
 
-/// The former name of [`DaemonRequest`](crate::testing::golden::DaemonRequest).
+/// Deprecated alias of [`DaemonRequest`](crate::testing::golden::DaemonRequest).
 #[cfg(feature = "testing")]
 #[deprecated(note = "use `DaemonRequest`")]
 pub type Asked = crate::testing::golden::DaemonRequest;

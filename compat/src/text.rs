@@ -149,7 +149,7 @@ pub struct Utf8Reader<R> {
 }
 
 impl<R: Read> Utf8Reader<R> {
-    /// Wraps `reader`.
+    /// Creates a reader that converts the text of `reader` to UTF-8.
     pub fn new(reader: R) -> Self {
         Self { reader, encoding: None, has_begun: false, ready: Vec::new(), at: 0 }
     }

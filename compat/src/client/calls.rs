@@ -228,13 +228,13 @@ impl RestClient {
         self.document(Method::POST, &format!("/peers/{}/drain{to}", path_escape(peer))).await
     }
 
-    /// Cancels the drain of a peer (`DELETE /peers/{peer}/drain`).
+    /// Stops moving pins off a peer and lets it receive new pins again (`DELETE /peers/{peer}/drain`).
     pub async fn undrain(&self, peer: &str) -> Result<()> {
         let target = format!("/peers/{}/drain", path_escape(peer));
         self.optional::<serde_json::Value>(Method::DELETE, &target, Payload::None).await.map(|_| ())
     }
 
-    /// Lists the drained peers (`GET /peers/drained`).
+    /// Lists the drained peers, which get no new pins and whose pins move to other peers (`GET /peers/drained`).
     pub async fn drains(&self) -> Result<Vec<Drain>> {
         self.document(Method::GET, "/peers/drained").await
     }

@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use super::request::Payload;
 use super::{Error, RestClient};
 
-/// Maximum number of recorded requests. Further requests are dropped.
+/// Maximum number of write requests that a dry run records. Further requests are left out of the record.
 const MAX_RECORDED: usize = 10_000;
 
 /// The write requests recorded by a dry-run client; see [`RestClient::rehearsing`].

@@ -318,7 +318,7 @@ fn too_long(status: StatusCode) -> Error {
 struct Documents {
     response: OpenResponse,
     buffer: BytesMut,
-    /// Length of the buffer prefix that is known to contain no line feed.
+    /// Number of leading bytes of the buffer that have already been searched for a line feed.
     searched: usize,
     trailers: Option<HeaderMap>,
     is_at_end: bool,
@@ -360,7 +360,7 @@ impl Documents {
         }
     }
 
-    /// Returns the upload error or the error in the response trailer, if there is one.
+    /// Fails if reading the upload failed, or if the response's `X-Stream-Error` trailer holds an error.
     fn check_stream_error(&mut self) -> Result<()> {
         if self.response.context.failure.get().is_some() {
             return Err(self.response.context.failed(""));

@@ -34,7 +34,7 @@ impl fmt::Debug for Dialer {
     }
 }
 
-/// Optional transports for reaching an endpoint.
+/// The optional TLS and libp2p settings with which the client connects to a REST API.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Transports {
     /// Settings for HTTP over TLS.

@@ -43,7 +43,7 @@ section! {
         pub connection_manager: ConnectionManager = ConnectionManager::default() => "ConnectionManager" Subsection;
         /// Limits on the memory and file descriptors that libp2p connections may use.
         pub resource_manager: ResourceManager = ResourceManager::default() => "ResourceManager" Subsection;
-        /// Gossipsub parameters.
+        /// Settings of gossipsub, the libp2p protocol with which peers broadcast messages.
         pub pubsub: Pubsub = Pubsub::default() => "PubSub" Subsection;
         /// Timeout for dialling a peer. Default 3 s. Must be positive.
         pub dial_peer_timeout: Duration = Duration::from_secs(3) => "DialPeerTimeout" NonEmpty;
@@ -125,7 +125,7 @@ section! {
 }
 
 section! {
-    /// Gossipsub parameters.
+    /// Settings of gossipsub, the libp2p protocol with which peers broadcast messages.
     Pubsub, PubsubTable = "ipfscluster.pubSubConfigJSON" {
         /// How long a message is remembered in order to drop duplicates. Default 30 min. Must be positive.
         pub seen_messages_ttl: Duration = Duration::from_mins(30) => "SeenMessagesTTL" NonEmpty;

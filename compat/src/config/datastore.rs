@@ -16,20 +16,20 @@ const FORMAT_MAJOR_VERSIONS: std::ops::RangeInclusive<i64> = 13..=24;
 /// The datastore sections. CRDT consensus requires one Go engine's section, the `lmdb` section, or both.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Datastore {
-    /// The section of the Go implementation's Badger 1 engine.
+    /// Settings of the Go implementation's Badger 1 storage engine (`datastore.badger`).
     pub badger: Section<Badger>,
-    /// The section of the Go implementation's Badger 3 engine.
+    /// Settings of the Go implementation's Badger 3 storage engine (`datastore.badger3`).
     pub badger3: Section<Badger3>,
-    /// The section of the Go implementation's LevelDB engine.
+    /// Settings of the Go implementation's LevelDB storage engine (`datastore.leveldb`).
     pub leveldb: Section<Leveldb>,
-    /// The section of the LMDB database. Its values apply even if the file omits it.
+    /// Settings of the LMDB database (`datastore.lmdb`). They apply even if the file omits this section.
     pub lmdb: Section<Lmdb>,
-    /// The section of Pebble, the Go implementation's default engine.
+    /// Settings of Pebble, the Go implementation's default storage engine (`datastore.pebble`).
     pub pebble: Section<Pebble>,
 }
 
 impl Datastore {
-    /// Like [`Self::chosen`], but returns `None` instead of an error.
+    /// Returns the name of the configured storage engine like [`Self::chosen`], but `None` instead of an error.
     pub fn present(&self) -> Option<&'static str> {
         self.chosen().ok()
     }

@@ -1,5 +1,5 @@
 //! The `section!` macro, which declares each configuration key once: its type, default, Go field name and [`Codec`]
-//! (the codec between the typed value and the file).
+//! (the conversion between the typed value and its form in the file).
 //!
 //! ```text
 //! section! {
@@ -204,7 +204,7 @@ impl Codec<u64> for Bytes {
     }
 }
 
-/// A codec for an integer that replaces zero by the given value.
+/// A codec for an integer key: if the file has zero, the wrapped number is used instead.
 pub(super) struct ZeroIs(pub(super) i64);
 
 impl Codec<i64> for ZeroIs {
@@ -224,10 +224,10 @@ impl Codec<i64> for ZeroIs {
 /// of error messages.
 pub(super) struct Addrs(pub(super) &'static str);
 
-/// Like [`Addrs`], but a missing or empty key keeps the current value.
+/// A codec for multiaddresses like [`Addrs`], except that a missing or empty key keeps the current value.
 pub(super) struct NonEmptyAddrs(pub(super) &'static str);
 
-/// Like [`Addrs`], but even a single address is written as a list.
+/// A codec for multiaddresses like [`Addrs`], except that even a single address is written as a list.
 pub(super) struct AddrList(pub(super) &'static str);
 
 impl Codec<Vec<Multiaddr>> for Addrs {
@@ -307,7 +307,7 @@ impl Codec<Multiaddr> for NonEmptyAddrs {
     }
 }
 
-/// A codec for a nested table of raw options, which is always written back.
+/// A codec for a nested object of options, which it reads and writes without converting the values.
 pub(super) struct Options;
 
 impl<T: Table + Default + Clone + fmt::Debug + PartialEq> Codec<T> for Options {

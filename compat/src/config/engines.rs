@@ -14,7 +14,7 @@ use crate::go::quote::quote;
 use crate::go::time::Duration;
 
 table! {
-    /// Options of badger, version 1.
+    /// Tuning options of the Badger 1 storage engine. Only Go peers use them.
     BadgerOptions = "badger.badgerOptions" {
         dir: String = "Dir",
         value_dir: String = "ValueDir",
@@ -40,7 +40,7 @@ table! {
 }
 
 table! {
-    /// Options of badger, version 3.
+    /// Tuning options of the Badger 3 storage engine. Only Go peers use them.
     Badger3Options = "badger3.badgerOptions" {
         dir: String = "Dir",
         value_dir: String = "ValueDir",
@@ -80,7 +80,7 @@ table! {
 }
 
 table! {
-    /// Options of LevelDB; zeros are the library's defaults.
+    /// Tuning options of the LevelDB storage engine. Only Go peers use them. Zero selects LevelDB's default.
     LeveldbOptions = "leveldb.levelDBOptions" {
         block_cache_capacity: i64 = "BlockCacheCapacity",
         block_cache_evict_removed: bool = "BlockCacheEvictRemoved",
@@ -114,7 +114,7 @@ table! {
 }
 
 table! {
-    /// Options of pebble.
+    /// Tuning options of the Pebble storage engine. Only Go peers use them.
     PebbleOptions = "pebble.pebbleOptions" {
         cache_size_bytes: i64 = "CacheSizeBytes" => 1_073_741_824,
         bytes_per_sync: i64 = "BytesPerSync" => 1_048_576,
@@ -197,7 +197,7 @@ impl Value for Nanos {
     }
 }
 
-/// Per-level LevelDB multipliers. An absent list is written as `null`.
+/// Reads and writes LevelDB's lists of size multipliers, one per level. An absent list is written as `null`.
 impl Value for Option<Vec<f64>> {
     fn read(&mut self, json: &Json<'_>, table: &str, path: &str) -> Result<(), String> {
         match &json.kind {

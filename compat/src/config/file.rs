@@ -21,7 +21,7 @@ pub(super) const SECTIONS: [&str; 10] = [
 pub(super) struct Document<'a> {
     /// The URL of a remote configuration. Empty if the file contains the configuration itself.
     pub(super) source: String,
-    /// The `cluster` section.
+    /// The raw JSON of the file's `cluster` section.
     pub(super) cluster: Option<&'a Json<'a>>,
     sections: [Vec<(&'a str, &'a Json<'a>)>; SECTIONS.len()],
 }

@@ -14,7 +14,7 @@ use super::{Config, Consensus, Engine, Error, Identity, parse_json, parse_secret
 use crate::go::time::Duration;
 use crate::types::{Multiaddr, multiaddr_peer, parse_multiaddr};
 
-/// Longest interval that is converted: one year, in seconds.
+/// Longest interval that a 0.0.x configuration may specify, in seconds (one year). Longer ones fail the conversion.
 const MAX_SECONDS: i64 = 365 * 24 * 3600;
 
 /// The result of converting a flat 0.0.x file to the current format.

@@ -8,7 +8,7 @@ use super::section::{Env, Key};
 use super::value::{Value, mismatch};
 use crate::types::parse_cid;
 
-/// The default prefixes of content paths.
+/// The URL path prefixes under which a gateway host serves content by default.
 const PATHS: [&str; 2] = ["/ipfs", "/ipns"];
 
 /// Gateway settings for one host name. (Kubo: `Gateway.PublicGateways`)

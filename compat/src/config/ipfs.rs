@@ -28,7 +28,8 @@ section! {
         pub unpin_timeout: Duration = Duration::from_hours(3) => "UnpinTimeout" NonEmpty;
         /// Timeout for the IPFS daemon's garbage collection. Default 24 h.
         pub repogc_timeout: Duration = Duration::from_hours(24) => "RepoGCTimeout" NonEmpty;
-        /// Number of pins and added blocks after which metrics are published early. Default 0, which disables this.
+        /// Number of pins and added blocks after which the peer publishes its metrics ahead of schedule. Default 0,
+        /// which disables this.
         pub informer_trigger_interval: i64 = 0 => "InformerTriggerInterval" Plain;
         /// Whether the client refuses to unpin content on the IPFS daemon. Default false.
         pub unpin_disable: bool = false => "UnpinDisable" Plain omit_empty;

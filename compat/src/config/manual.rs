@@ -100,7 +100,8 @@ fn components() -> BTreeMap<String, Vec<ManualRow>> {
     found
 }
 
-/// Returns the page with regenerated tables, and a list of the headings and descriptions that it lacks.
+/// Regenerates the key tables in `page`, the text of `docs/configuration.md`. Returns the new text and a list of the
+/// headings and key descriptions that are missing from it.
 fn rewritten(page: &str) -> (String, Vec<String>) {
     let mut components = components();
     let (mut lines, mut missing) = (Vec::new(), Vec::new());

@@ -97,7 +97,7 @@ pub enum Error {
     /// A component failed validation.
     #[error("{component} failed to validate: {reason}")]
     Invalid {
-        /// `cluster section`, or the component's name.
+        /// Name of the component that failed validation, or `cluster section` for the `cluster` section.
         component: String,
         /// The validation error, which names the key.
         reason: String,
@@ -108,18 +108,18 @@ pub enum Error {
          over with `init --convert`"
     )]
     FlatLayout(&'static str),
-    /// The `source` URL, which the variant holds, could not be fetched.
+    /// The remote configuration could not be fetched. Holds the `source` URL.
     #[error("could not fetch configuration from source: {0}")]
     Fetch(String),
     /// The `source` URL responded with an error status.
     #[error("unsuccessful request ({status}): {body}")]
     FetchStatus {
-        /// The HTTP status.
+        /// HTTP status with which the `source` URL responded.
         status: u16,
-        /// The response body.
+        /// Body of the error response from the `source` URL.
         body: String,
     },
-    /// A `source` points to a configuration that has a `source`.
+    /// The configuration fetched from the `source` URL has a `source` of its own, which is not allowed.
     #[error("a sourced configuration cannot point to another source")]
     NestedSource,
 }
@@ -136,15 +136,15 @@ pub enum Consensus {
 /// The datastore section to write into a new configuration. Data is stored in LMDB regardless of this choice.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Engine {
-    /// Badger 1.
+    /// Selects the `datastore.badger` section (Badger 1) for a new configuration file.
     Badger,
-    /// Badger 3.
+    /// Selects the `datastore.badger3` section (Badger 3) for a new configuration file.
     Badger3,
-    /// LevelDB.
+    /// Selects the `datastore.leveldb` section for a new configuration file.
     Leveldb,
-    /// LMDB.
+    /// Selects the `datastore.lmdb` section for a new configuration file.
     Lmdb,
-    /// Pebble.
+    /// Selects the `datastore.pebble` section for a new configuration file.
     Pebble,
 }
 

@@ -168,7 +168,7 @@ fn apply_table<C: Component>(component: &mut C, table: C::Table, config_dir: &Pa
     component.validate()
 }
 
-/// The description of one configuration key.
+/// Metadata of one configuration key: its names, and whether it is hidden in logs or omitted from the file.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Key {
     /// The key's name in the file.

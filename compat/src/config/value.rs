@@ -440,11 +440,11 @@ impl<T: Table + Default> Value for Nested<T> {
     }
 }
 
-/// A table that is nested in another table and is always written.
+/// A JSON object nested in a configuration section. It is always written to the file.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(super) struct Nested<T>(pub(super) T);
 
-/// A nested table that the file may omit entirely.
+/// Reads and writes a nested JSON object that the configuration file may omit.
 impl<T: Table + Default> Value for Option<Nested<T>> {
     fn read(&mut self, json: &Json<'_>, table: &str, path: &str) -> Result<(), String> {
         match json.kind {

@@ -3,7 +3,7 @@
 use std::io;
 use std::path::Path;
 
-/// The former name of [`error_text`].
+/// Alias of [`error_text`], kept for code that uses the former name.
 #[doc(hidden)]
 pub use self::error_text as words;
 

@@ -28,21 +28,22 @@ pub struct Attentive<S> {
 
 #[derive(Debug)]
 enum WriteState {
-    /// No write has failed.
+    /// No write to the stream has failed so far.
     Open,
     /// A write has failed, and no bytes have been received since.
     Failed(io::Error),
-    /// A write has failed, and a later read has consumed the deferred error.
+    /// A write has failed, and a later read has cleared the stored write error.
     ErrorConsumed,
 }
 
 impl<S> Attentive<S> {
-    /// Wraps `stream`. Error messages do not include socket addresses.
+    /// Wraps `stream` so that a server's response can still be read after a write has failed. Error messages do not
+    /// include socket addresses.
     pub fn new(stream: S) -> Self {
         Self::between(stream, String::new())
     }
 
-    /// Wraps `stream` and includes the socket addresses `ends` in error messages.
+    /// Like `new`, but includes the socket addresses `ends` in error messages.
     pub(super) fn between(stream: S, ends: String) -> Self {
         Self { stream, write_state: WriteState::Open, has_received: Arc::default(), ends }
     }

@@ -13,11 +13,11 @@ pub enum Error {
     /// No connection could be established.
     #[error("dial {network}{}{address}: {cause}", if address.is_empty() { "" } else { " " })]
     Dial {
-        /// `tcp` or `unix`.
+        /// The kind of socket that was dialled: `tcp` or `unix`.
         network: &'static str,
         /// The dialled address. Empty if name resolution failed.
         address: String,
-        /// The reason for the failure.
+        /// The reason why the connection could not be established.
         cause: String,
     },
     /// The connection broke during the request or the response, or the response was malformed.

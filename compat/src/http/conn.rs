@@ -299,7 +299,7 @@ struct UnreadBody(Arc<UnreadBodyState>);
 
 #[derive(Default)]
 struct UnreadBodyState {
-    /// The dropped body. The lock is never held across an await.
+    /// The request body that the handler dropped before reading it to the end. The lock is never held across an await.
     body: Mutex<Option<Incoming>>,
     /// Whether reading the body failed or timed out, so that the start of the next request cannot be found.
     is_broken: AtomicBool,

@@ -14,9 +14,10 @@ use tracing::error;
 
 use super::exchange::{MODE_HTTP, Shared};
 
-/// How long a client may delay its first request, or leave a response unread, before it is preferred for eviction.
+/// How long a client may delay its first request, or leave a response unread, before its connection is among the first
+/// to be closed at the connection limit.
 const GRACE: Duration = Duration::from_secs(1);
-/// Interval between searches for a connection to evict.
+/// Interval between searches for a connection to close while the listener is at its connection limit.
 const EVICTION_INTERVAL: Duration = Duration::from_millis(20);
 /// Minimum length of the connection list before finished connections are pruned from it.
 const PRUNE_THRESHOLD: usize = 64;
@@ -37,7 +38,7 @@ struct Connection {
     opened_at: Instant,
 }
 
-/// The cost of evicting a connection. `Low` connections are evicted first.
+/// How disruptive it is to close a connection in order to admit a new one. `Low` connections are closed first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum EvictionCost {
     /// The connection is idle, its client has stopped reading, or it carries a resumable subscription.
@@ -75,7 +76,8 @@ impl ConnectionLimiter {
         Self { limit: limit.max(1), tasks: JoinSet::new(), connections: VecDeque::new() }
     }
 
-    /// Waits for a slot, closing another connection if necessary, and runs `serve` in it.
+    /// Spawns `serve` as the task of a new connection. At the connection limit, first closes another connection or
+    /// waits for one to end.
     pub(super) async fn admit<F>(&mut self, serve: impl FnOnce(Arc<Shared>) -> F)
     where
         F: Future<Output = ()> + Send + 'static,

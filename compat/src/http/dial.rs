@@ -43,11 +43,11 @@ pub struct Error {
 /// The step of connecting that failed.
 #[derive(Debug)]
 pub(super) enum Step {
-    /// Resolving the given host name.
+    /// The DNS lookup of this host name failed.
     Lookup(String),
-    /// Connecting over the given network (`tcp` or `unix`) to the given address.
+    /// Connecting failed. Holds the network (`tcp` or `unix`) and the address.
     Connect(&'static str, String),
-    /// The TLS handshake. Its error messages need no prefix.
+    /// The TLS handshake failed.
     Handshake,
 }
 
@@ -154,7 +154,7 @@ pub fn endpoint(address: &Multiaddr) -> Result<Endpoint, super::Error> {
 }
 
 impl Stream {
-    /// Connects to `endpoint`.
+    /// Opens a connection to `endpoint`.
     pub async fn connect(endpoint: &Endpoint) -> io::Result<Self> {
         connect(endpoint).await.map_err(Error::into_cause)
     }

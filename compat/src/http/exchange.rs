@@ -23,7 +23,7 @@ pub(super) const HIDDEN_TRAILER: &str = "X-Stream-Error";
 pub(super) enum Rewrite {
     /// Renames the `X-Kept-Trailer` header back to `Trailer`.
     RestoreTrailer = 1,
-    /// Removes the `Trailer` header.
+    /// Removes the placeholder `Trailer` header, which was added only to make hyper send trailers.
     RemoveTrailer = 2,
 }
 
@@ -49,7 +49,7 @@ pub(super) const MODE_RAW: u8 = 2;
 /// Per-connection state shared between the I/O layer and the hyper service.
 #[derive(Default)]
 pub(super) struct Shared {
-    /// `MODE_HTTP`, `MODE_UPGRADE_PENDING` or `MODE_RAW`.
+    /// How the connection's input is treated: `MODE_HTTP`, `MODE_UPGRADE_PENDING` or `MODE_RAW`.
     pub(super) mode: AtomicU8,
     /// Number of requests passed to hyper whose responses are not complete.
     pub(super) in_flight: AtomicUsize,
@@ -62,7 +62,8 @@ pub(super) struct Shared {
     pub(super) reader: AtomicWaker,
     /// The time since which writes to the socket have been blocked, if they are. Never locked across an await.
     pub(super) blocked_since: Mutex<Option<Instant>>,
-    /// Whether the current response is a [`Subscription`](super::respond::Subscription).
+    /// Whether the current response is an endless stream that the client can resume
+    /// ([`Subscription`](super::respond::Subscription)).
     pub(super) is_subscribed: AtomicBool,
     /// Whether at least one response has been completed on this connection.
     pub(super) has_been_served: AtomicBool,
@@ -92,7 +93,8 @@ impl Exchange {
         }
     }
 
-    /// Notes whether the response about to be sent is a subscription.
+    /// Records whether the response about to be sent is an endless stream that the client can resume. The connection of
+    /// such a response may be closed to admit another client.
     pub(super) fn set_subscribed(&self, is_subscribed: bool) {
         self.shared.is_subscribed.store(is_subscribed, Ordering::Release);
     }

@@ -13,7 +13,7 @@ const TE_LINE: &[u8] = b"TE: trailers\r\n";
 /// allocation. The size limit is usually reached first.
 const MAX_LINES: usize = 99;
 
-/// How the body after a head is delimited.
+/// How the end of a request body is determined.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Framing {
     /// The body has exactly this many bytes.
@@ -22,7 +22,7 @@ pub(super) enum Framing {
     Chunked,
 }
 
-/// A validated request head.
+/// A request line and headers that have passed validation.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Head {
     /// The request line and headers, modified for hyper.
@@ -255,7 +255,7 @@ pub(super) enum ChunkScanner {
     Data(u64),
     /// Reading the trailer section. Holds whether the current line is empty so far.
     Trailer(bool),
-    /// The body has ended.
+    /// The end of the chunked body has been reached.
     Done,
 }
 

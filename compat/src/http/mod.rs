@@ -44,7 +44,7 @@ mod tls_hello;
 mod upstream;
 mod wire;
 
-/// The former name of [`server`].
+/// Alias of the [`server`] module, kept for code that uses the former name.
 #[doc(hidden)]
 pub mod face {
     pub use super::server::{Answer, Call, Error, ReplacesConfigured, Server as Face, Site};
@@ -56,7 +56,7 @@ use multiaddr::{Multiaddr, Protocol};
 
 pub(crate) use self::stream::writes_through;
 use crate::go::system::error_text;
-/// The former name of [`error_text`].
+/// Alias of [`error_text`], kept for code that uses the former name.
 #[doc(hidden)]
 pub use crate::go::system::error_text as system_words;
 
@@ -72,7 +72,7 @@ pub enum Error {
     /// Resolving or binding the address failed.
     #[error("listen {}: bind: {}", go_address(address), error_text(source))]
     Bind {
-        /// The requested listen address.
+        /// The address on which the server tried to listen.
         address: Multiaddr,
         /// The operating system's error.
         source: io::Error,

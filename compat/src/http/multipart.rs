@@ -57,11 +57,11 @@ pub struct Multipart<B> {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum State {
-    /// Between parts, before a boundary line.
+    /// The parser is between two parts and expects a boundary line.
     Between,
-    /// Inside a part. `is_fresh` is true until its content is first read.
+    /// The parser is inside a part. `is_fresh` is true until the part's content is first read.
     Part { is_fresh: bool },
-    /// After the closing boundary.
+    /// The parser has read the closing boundary, so no parts remain.
     End,
 }
 
@@ -341,7 +341,7 @@ where
 enum Split {
     /// The given number of bytes at the start of the buffer are content of the current part.
     Data(usize),
-    /// The part ends at the start of the buffer.
+    /// The current part has no more content: the buffer starts with the next boundary.
     End,
     /// More input is needed to find the end of the part.
     More,

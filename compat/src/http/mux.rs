@@ -55,7 +55,7 @@ enum Segment {
 pub struct Params(Vec<(&'static str, String)>);
 
 impl Params {
-    /// The captured text, or the empty string if the route has no such name.
+    /// Returns the value of the path parameter `name`, or the empty string if the route has no such parameter.
     pub fn get(&self, name: &str) -> &str {
         self.0.iter().find(|(known, _)| *known == name).map_or("", |(_, value)| value.as_str())
     }

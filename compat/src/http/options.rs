@@ -33,7 +33,7 @@ pub struct ConnOptions {
 }
 
 impl ConnOptions {
-    /// Go's message for a read that has timed out.
+    /// Returns Go's error message for a socket read that has timed out.
     pub(super) fn read_timeout_message(&self) -> String {
         match self.ends {
             Some((local, remote)) => {

@@ -127,7 +127,7 @@ pub struct Link<B: Outgoing = AnyBody> {
     pool: Weak<Pool<B>>,
 }
 
-/// The two halves of a hyper HTTP/1.1 client connection.
+/// A hyper HTTP/1.1 client connection: the handle that sends requests and the future that performs the I/O.
 #[derive(Debug)]
 struct Http1<B: Outgoing> {
     sender: SendRequest<B>,

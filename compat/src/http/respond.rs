@@ -321,14 +321,14 @@ impl<T: Document> futures::Stream for Stream<T> {
     }
 }
 
-/// An encoder of JSON lines that share large buffers, to avoid one allocation per item.
+/// Encodes items as JSON lines. Many lines share one large buffer, to avoid an allocation per item.
 #[derive(Default)]
 pub struct Lines {
     buffer: BytesMut,
     scratch: Vec<u8>,
 }
 
-/// Size of each buffer that JSON lines share.
+/// Size of the buffer that is allocated for many encoded JSON lines at once.
 const LINES_BLOCK: usize = 32 << 10;
 
 impl Lines {
@@ -363,7 +363,7 @@ pub struct Coalesce<S> {
 }
 
 impl<S> Coalesce<S> {
-    /// Wraps a stream of frames.
+    /// Creates an adapter that regroups the data of `frames` into chunks of 2048 bytes.
     pub fn new(frames: S) -> Self {
         Self { frames: Some(frames), buffer: BytesMut::new(), last: None }
     }

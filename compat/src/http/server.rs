@@ -58,7 +58,7 @@ macro_rules! api {
                 &self.0
             }
 
-            /// The former name of [`Self::server`].
+            /// Alias of [`Self::server`], kept for code that uses the former name.
             #[doc(hidden)]
             pub fn face(&self) -> &$crate::http::server::Server {
                 self.server()
@@ -103,7 +103,7 @@ pub struct Site<E: 'static> {
     pub facility: Facility,
     /// The method, path pattern and endpoint of each route. Their order affects the choice between 404 and 405.
     pub routes: &'static [(&'static str, &'static str, E)],
-    /// The handler for all endpoints.
+    /// The function that handles every request that has matched a route.
     pub answer: Answer<E>,
     /// Builds an error body, including its final line feed, and logs the error.
     pub document: Document,
@@ -254,7 +254,7 @@ impl Server {
         }
     }
 
-    /// The former name of [`Self::log_listening`].
+    /// Alias of [`Self::log_listening`], kept for code that uses the former name.
     #[doc(hidden)]
     pub fn tell(&self, how: &str) {
         self.log_listening(how);

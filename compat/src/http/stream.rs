@@ -14,7 +14,7 @@ use tokio_rustls::client::TlsStream;
 pub enum PeerAddr {
     /// The IP address of a TCP client.
     Ip(IpAddr),
-    /// A client on a Unix socket.
+    /// The client is connected over a Unix socket, so it has no address.
     Unix,
     /// The peer ID of a client on a libp2p stream.
     Libp2p(String),
@@ -39,7 +39,7 @@ pub enum Stream {
     Unix(UnixStream),
     /// A client-side TLS connection over another stream.
     Tls(Box<TlsStream<Stream>>),
-    /// A stream supplied by the caller.
+    /// A connection over any other transport, which the caller has opened.
     Given(Given),
 }
 

@@ -15,7 +15,8 @@ use super::pool::{BodyError, Reply};
 
 /// Pieces of at least this size are forwarded without copying if nothing is buffered.
 const LARGE: usize = 2048;
-/// Size at which coalesced data is forwarded at once (the buffer size of Go's reverse proxy).
+/// Number of buffered body bytes at which they are forwarded without waiting for more. It equals the buffer size of
+/// Go's reverse proxy.
 const MAX_JOINED: usize = 32 << 10;
 /// Maximum number of consecutive times that the task yields to wait for more data.
 const MAX_YIELDS: u8 = 2;

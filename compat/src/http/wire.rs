@@ -29,7 +29,7 @@ use super::tls_hello;
 
 /// Bytes by which a request head may exceed `max_header_bytes`, as in Go's server.
 const HEAD_SLACK: usize = 4096;
-/// Size of one read while a request head is incomplete.
+/// Number of bytes read from the socket at a time while the request line and headers are incomplete.
 const HEAD_READ: usize = 8192;
 /// How long a connection that closes with unread input stays half open, so that the last response is not lost.
 const LINGER: Duration = Duration::from_millis(500);
@@ -41,16 +41,16 @@ enum Input {
     Head { scanned: usize },
     /// Reading a body of known length. Holds the remaining bytes.
     Sized(u64),
-    /// Reading a chunked body.
+    /// The connection is reading a request body with chunked encoding.
     Chunked(ChunkScanner),
-    /// Passing bytes through after a protocol upgrade.
+    /// The connection has been upgraded to another protocol, so its bytes pass through unparsed.
     Raw,
     /// The request head was invalid. The error response is sent once all earlier responses have been written.
     Refused(HeadError),
     /// Closing: writing the rest of the error response, shutting down the write side, then waiting for the client to
     /// close.
     Ending { left: Bytes, closed: bool },
-    /// Nothing more is read.
+    /// The connection is finished, and no more input is read from it.
     Closed,
 }
 
@@ -509,7 +509,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Wire<S> {
     }
 }
 
-/// Returns the first non-zero timeout.
+/// Returns the first non-zero duration in `limits`, or `None` if all are zero.
 fn first_set(limits: &[Duration]) -> Option<Duration> {
     limits.iter().copied().find(|limit| !limit.is_zero())
 }

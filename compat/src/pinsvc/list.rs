@@ -40,7 +40,7 @@ const MAX_PAGE: usize = 1000;
 /// Cost of looking up one pin's status, relative to the cost per pin of a full scan.
 const LOOKUP_COST: usize = 8;
 
-/// Handles `GET /pins`.
+/// Handles `GET /pins`: lists the pins that match the request's filters.
 pub(super) async fn list(call: Call) -> Answer {
     let mut options = ListOptions::from_query(&call.query).map_err(Failure::bad_request)?;
     let shared = &call.shared;

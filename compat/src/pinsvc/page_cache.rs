@@ -31,7 +31,8 @@ pub(super) type SortKey = (Time, Cid);
 pub(super) struct TopK<K, T> {
     limit: usize,
     items: Vec<(K, T)>,
-    /// Keys at or below this value cannot be in the result.
+    /// Items with a key at or below this value are discarded, because `limit` items with keys at least as great are
+    /// already held.
     floor: Option<K>,
 }
 
@@ -40,7 +41,7 @@ impl<K: Ord + Copy, T> TopK<K, T> {
         Self { limit, items: Vec::new(), floor: None }
     }
 
-    /// Returns whether an item with `key` could be in the result.
+    /// Returns whether an item with `key` could be among the `limit` items with the greatest keys.
     pub(super) fn wants(&self, key: K) -> bool {
         self.limit > 0 && self.floor.is_none_or(|floor| key > floor)
     }
@@ -72,10 +73,11 @@ impl<K: Ord + Copy, T> TopK<K, T> {
     }
 }
 
-/// The cached remainder of a paginated listing.
+/// The cached position and upcoming sort keys of a paginated `GET /pins` listing, used to serve its next page.
 #[derive(Debug)]
 pub(super) struct CachedListing {
-    /// The filters of the listing.
+    /// The filters of the request that started the listing. The cached listing is used only for requests with the same
+    /// filters.
     pub(super) filters: Filters,
     /// The `created` time of the last pin of the previous page.
     pub(super) boundary: Time,

@@ -20,7 +20,7 @@ use crate::types::{self, Cid, Multiaddr, PeerId, parse_cid, parse_multiaddr};
 /// Maximum size of a pin request body, which holds only metadata and a few addresses.
 const MAX_BODY_BYTES: usize = 1 << 20;
 
-/// Handles `POST /pins`.
+/// Handles `POST /pins`: pins the CID given in the request body.
 pub(super) async fn add(call: Call) -> Answer {
     let (cid, wanted) = match body(call.request).await? {
         Body::Pin(cid, wanted) => (cid, wanted),
@@ -58,7 +58,7 @@ pub(super) async fn replace(call: Call) -> Answer {
     accepted(api, pin).await
 }
 
-/// Handles `GET /pins/{requestID}`.
+/// Handles `GET /pins/{requestID}`: returns the status of one pin.
 pub(super) async fn get(call: Call) -> Answer {
     let cid = request_id(call.params.get("requestID"))?;
     debug!(target: "pinsvcapi", "getPin: {cid}");
@@ -67,7 +67,7 @@ pub(super) async fn get(call: Call) -> Answer {
     Ok(respond::json(StatusCode::OK, &status))
 }
 
-/// Handles `DELETE /pins/{requestID}`.
+/// Handles `DELETE /pins/{requestID}`: removes one pin from the pinset.
 pub(super) async fn remove(call: Call) -> Answer {
     let cid = request_id(call.params.get("requestID"))?;
     debug!(target: "pinsvcapi", "removePin: {cid}");

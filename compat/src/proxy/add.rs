@@ -27,7 +27,7 @@ use crate::types::{AddParams, AddedOutput, Layout, PinOptions};
 
 const ONLY_HASH: &str = "only-hash is not supported when adding to cluster";
 const X_CHUNKED_OUTPUT: HeaderName = HeaderName::from_static("x-chunked-output");
-/// Handles `add`.
+/// Handles Kubo's `add` command by adding the uploaded files to the cluster.
 pub(super) async fn add(shared: &Shared, api: &dyn ClusterApi, query: &Query, request: Request) -> Response {
     let expects = request.headers().contains_key(EXPECT);
     let (head, body) = request.into_parts();
@@ -213,7 +213,6 @@ async fn streamed(
         return error::with_status(StatusCode::BAD_REQUEST, &e.message);
     }
     let first = match first {
-        // The event stream has already ended.
         Some(None) => return stream_response(stream::empty()),
         Some(Some(first)) => Some(first),
         None => None,

@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use super::Error;
 use super::probe::Prober;
 
-/// Backoff after a failed attempt to fetch the headers.
+/// Delay before the proxy retries after it failed to fetch the IPFS daemon's response headers.
 const RETRY_AFTER: Duration = Duration::from_secs(10);
 
 /// The CORS headers that are copied from the IPFS daemon's response to a preflight request.
@@ -64,7 +64,8 @@ impl DaemonHeaders {
         headers
     }
 
-    /// Returns whether the daemon rejected the last header request, which is sent without credentials.
+    /// Returns whether the IPFS daemon rejected the proxy's last attempt to fetch its response headers. That request is
+    /// sent without credentials.
     pub(super) fn was_refused(&self) -> bool {
         self.cache.lock().was_refused
     }

@@ -25,7 +25,7 @@ struct Pins {
     pins: Vec<String>,
 }
 
-/// Returns the response `{"Pins":["…"]}`.
+/// Builds a 200 response that lists `cids` as `{"Pins":["…"]}`.
 pub(super) fn pins(cids: &[Cid]) -> Response {
     ok(json::to_vec(&Pins { pins: cids.iter().map(Cid::to_string).collect() }))
 }
@@ -152,7 +152,7 @@ impl Filter {
         is_kind && self.name.as_ref().is_none_or(|name| pin.options.name.contains(name.as_str()))
     }
 
-    /// Returns the pin type to report for `pin`.
+    /// Returns the type (`recursive` or `direct`) that the `pin/ls` response shows for `pin`.
     fn reported_type(&self, pin: &Pin) -> &'static str {
         if self.streams || self.kind == Kind::Direct {
             mode(pin).as_str()

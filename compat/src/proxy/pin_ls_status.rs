@@ -16,7 +16,7 @@ use crate::go::query::Query;
 use crate::http::respond::{self, Lines, Response, X_STREAM_ERROR};
 use crate::types::{Cid, GlobalPinInfo, PinInfoShort, TrackerStatus};
 
-/// The query option that requests statuses.
+/// The query option with which a client asks `pin/ls` to include each pin's cluster status.
 const OPTION: &str = "cluster-status";
 
 /// Precedence of the peers' statuses, highest first. The highest status present is reported for the pin.
@@ -58,7 +58,7 @@ impl Line {
     }
 }
 
-/// Returns whether the request asks for statuses.
+/// Returns whether a `pin/ls` request asks for each pin's cluster status.
 pub(super) fn is_requested(query: &Query) -> bool {
     options::is_on(query, &[OPTION])
 }

@@ -15,11 +15,11 @@ use crate::types::{Cid, PinOptions, TrackerStatus};
 
 /// How long the response waits for the new pin. If pinning takes longer, the old pin is removed in the background.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
-/// Initial interval between status polls. It doubles up to [`MAX_POLL_INTERVAL`].
+/// Initial interval between checks whether the new pin is pinned. It doubles up to [`MAX_POLL_INTERVAL`].
 const INITIAL_POLL_INTERVAL: Duration = Duration::from_millis(20);
-/// Maximum interval between status polls.
+/// Maximum interval between checks whether the new pin of a `pin/update` is pinned.
 const MAX_POLL_INTERVAL: Duration = Duration::from_secs(5);
-/// How long the background task waits for the new pin. After that, both pins are kept.
+/// How long a background task waits for the new CID to be pinned before it gives up and leaves the old pin in place.
 const BACKGROUND_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 
 /// Pins `to` as an update of `from`. Then unpins `from`, unless the client passed `unpin=false` or the CIDs are equal.

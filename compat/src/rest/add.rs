@@ -25,7 +25,7 @@ use crate::types::{AddParams, AddedOutput, PinOptions};
 /// Header that tells clients that results are streamed while the upload is read.
 const X_CHUNKED_OUTPUT: HeaderName = HeaderName::from_static("x-chunked-output");
 
-/// Handles `POST /add`.
+/// Handles `POST /add`: imports the uploaded files into the cluster.
 pub(super) async fn add(call: Call) -> Answer {
     let (head, body) = call.request.into_parts();
     let (upload, _) = Multipart::new(&head.headers, body).map_err(Failure::bad_request)?;
@@ -65,7 +65,7 @@ fn prefers_reasons(headers: &HeaderMap) -> bool {
     preferred.flat_map(|value| value.split(',')).any(|one| one.trim().eq_ignore_ascii_case(PREFERS_REASONS))
 }
 
-/// Streams the results. Any error is reported in the trailer.
+/// Builds a response that streams the results of an add request. Any error is reported in the HTTP trailer.
 fn streamed(first: Option<Option<api::Result<AddedOutput>>>, outputs: Items<AddedOutput>) -> Response {
     let mut response =
         HttpResponse::new(Body::frames(Outputs { first, outputs, lines: Lines::default(), is_done: false }));

@@ -8,7 +8,7 @@ use super::{Answer, Call, query};
 use crate::http::respond;
 use crate::types::PinTypes;
 
-/// Handles `GET /allocations`.
+/// Handles `GET /allocations`: lists the pinset.
 pub(super) async fn allocations(call: Call) -> Answer {
     let types = PinTypes::parse(call.query.get("filter"))
         .ok_or_else(|| Failure::bad_request("invalid filter value"))?;
@@ -21,14 +21,14 @@ pub(super) async fn allocations(call: Call) -> Answer {
     }
 }
 
-/// Handles `GET /allocations/{hash}`.
+/// Handles `GET /allocations/{hash}`: returns the pinset entry of one CID.
 pub(super) async fn allocation(call: Call) -> Answer {
     let (cid, _) = target(&call)?;
     let pin = call.api.allocation(cid).await?;
     Ok(respond::json(StatusCode::OK, &pin))
 }
 
-/// Handles `GET /backup`.
+/// Handles `GET /backup`: streams a backup of the pinset.
 pub(super) async fn backup(call: Call) -> Answer {
     Ok(respond::stream(call.api.backup(), document).await)
 }

@@ -22,7 +22,7 @@ impl Failure {
         Self { status: StatusCode::BAD_REQUEST, message: message.into() }
     }
 
-    /// Returns the 410 error for data that is no longer retained.
+    /// Returns the 410 Gone error, for requested data that the peer has already discarded.
     pub(super) fn gone(message: impl Into<String>) -> Self {
         Self { status: StatusCode::GONE, message: message.into() }
     }

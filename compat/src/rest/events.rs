@@ -32,12 +32,12 @@ const LAST_EVENT_ID: &str = "last-event-id";
 /// Header that disables response buffering in nginx.
 const UNBUFFERED: HeaderName = HeaderName::from_static("x-accel-buffering");
 
-/// Handles `GET /about`.
+/// Handles `GET /about`: returns facts about this peer from which a user interface decides which actions to offer.
 pub(super) async fn about(call: Call) -> Answer {
     Ok(respond::json(StatusCode::OK, &call.api.about().await?))
 }
 
-/// Handles `GET /events`.
+/// Handles `GET /events`: streams the cluster events that match the request's filter.
 pub(super) async fn events(call: Call) -> Answer {
     let query = &call.query;
     let filter = EventFilter::parse(query.get("type"), query.get("cid"), query.get("peer"))

@@ -7,37 +7,37 @@ use super::{Answer, Call};
 use crate::go::quote::quote;
 use crate::http::respond;
 
-/// Handles `GET /health`.
+/// Handles `GET /health`, a liveness check that always responds with 204.
 pub(super) async fn alive(_: Call) -> Answer {
     Ok(respond::empty_json(StatusCode::NO_CONTENT))
 }
 
-/// Handles `GET /health/graph`.
+/// Handles `GET /health/graph`: returns the connections among cluster peers and among their IPFS daemons.
 pub(super) async fn graph(call: Call) -> Answer {
     Ok(respond::json(StatusCode::OK, &call.api.connect_graph().await?))
 }
 
-/// Handles `GET /health/alerts`.
+/// Handles `GET /health/alerts`: lists this peer's alerts about expired metrics.
 pub(super) async fn alerts(call: Call) -> Answer {
     Ok(respond::json(StatusCode::OK, &call.api.alerts().await?))
 }
 
-/// Handles `GET /health/bandwidth`.
+/// Handles `GET /health/bandwidth`: returns this peer's network traffic per libp2p protocol.
 pub(super) async fn bandwidth(call: Call) -> Answer {
     Ok(respond::json(StatusCode::OK, &call.api.bandwidth().await?))
 }
 
-/// Handles `GET /health/raft`.
+/// Handles `GET /health/raft`: returns the state of the Raft log and membership.
 pub(super) async fn raft(call: Call) -> Answer {
     Ok(respond::json(StatusCode::OK, &call.api.raft_health().await?))
 }
 
-/// Handles `GET /health/summary`.
+/// Handles `GET /health/summary`: returns key figures such as the numbers of members and pins.
 pub(super) async fn summary(call: Call) -> Answer {
     Ok(respond::json(StatusCode::OK, &call.api.summary().await?))
 }
 
-/// Handles `GET /health/audit`.
+/// Handles `GET /health/audit`: compares each pin's actual replicas with the required ones.
 pub(super) async fn audit(call: Call) -> Answer {
     let include_healthy = match call.query.get("all") {
         "" | "false" => false,
@@ -52,23 +52,23 @@ pub(super) async fn audit(call: Call) -> Answer {
     Ok(respond::stream(call.api.audit(include_healthy), document).await)
 }
 
-/// Handles `GET /health/activity`.
+/// Handles `GET /health/activity`: lists the running and queued pin operations of one peer or of all.
 pub(super) async fn activity(call: Call) -> Answer {
     let peer = call.query.get("peer").to_owned();
     Ok(respond::stream(call.api.activity(peer), document).await)
 }
 
-/// Handles `GET /monitor/metrics`.
+/// Handles `GET /monitor/metrics`: lists the names of the known metrics.
 pub(super) async fn metric_names(call: Call) -> Answer {
     Ok(respond::json(StatusCode::OK, &call.api.metric_names().await?))
 }
 
-/// Handles `GET /monitor/metrics/{name}`.
+/// Handles `GET /monitor/metrics/{name}`: returns each peer's latest value of that metric.
 pub(super) async fn metrics(call: Call) -> Answer {
     Ok(respond::json(StatusCode::OK, &call.api.metrics(call.params.get("name")).await?))
 }
 
-/// Handles `POST /ipfs/gc`.
+/// Handles `POST /ipfs/gc`: runs garbage collection on the IPFS daemons.
 pub(super) async fn repo_gc(call: Call) -> Answer {
     Ok(respond::json(StatusCode::OK, &call.api.repo_gc(call.is_local()).await?))
 }

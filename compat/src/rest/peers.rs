@@ -16,27 +16,27 @@ use crate::types::parse_peer_id;
 /// Maximum size of the body of `POST /peers`. A peer ID has about 50 characters.
 const MAX_BODY_BYTES: usize = 64 << 10;
 
-/// Handles `GET /id`.
+/// Handles `GET /id`: returns this peer's identity, addresses and IPFS daemon.
 pub(super) async fn id(call: Call) -> Answer {
     Ok(respond::json(StatusCode::OK, &call.api.id().await?))
 }
 
-/// Handles `GET /version`.
+/// Handles `GET /version`: returns this peer's version.
 pub(super) async fn version(call: Call) -> Answer {
     Ok(respond::json(StatusCode::OK, &call.api.version().await?))
 }
 
-/// Handles `GET /peers`.
+/// Handles `GET /peers`: lists the cluster members.
 pub(super) async fn list(call: Call) -> Answer {
     Ok(respond::stream(call.api.peers(), document).await)
 }
 
-/// Handles `GET /peers/missing`.
+/// Handles `GET /peers/missing`: lists the members that have stopped sending pings.
 pub(super) async fn missing(call: Call) -> Answer {
     Ok(respond::json(StatusCode::OK, &call.api.missing_peers().await?))
 }
 
-/// Handles `POST /peers`.
+/// Handles `POST /peers`: adds a peer to the cluster.
 pub(super) async fn add(call: Call) -> Answer {
     let bad_body = || Failure::bad_request("error decoding request body");
     let Ok(body) = Limited::new(call.request.into_body(), MAX_BODY_BYTES).collect().await else {
@@ -52,7 +52,7 @@ pub(super) async fn add(call: Call) -> Answer {
     Ok(respond::json(StatusCode::OK, &call.api.peer_add(peer).await?))
 }
 
-/// Handles `DELETE /peers/{peer}`.
+/// Handles `DELETE /peers/{peer}`: removes a peer from the cluster.
 pub(super) async fn remove(call: Call) -> Answer {
     let peer = parse_peer_id(call.params.get("peer"))
         .map_err(|error| Failure::bad_request(format!("error decoding Peer ID: {error}")))?;

@@ -10,7 +10,7 @@ use crate::go::path::ContentPath;
 use crate::http::respond;
 use crate::types::{Cid, NOT_UTF8, Pin, PinEdit, PinOptions, parse_cid};
 
-/// Handles `POST /pins/{hash}`.
+/// Handles `POST /pins/{hash}`: adds the CID to the pinset.
 pub(super) async fn pin(call: Call) -> Answer {
     let (cid, options) = target(&call)?;
     check_utf8(&call)?;
@@ -18,7 +18,7 @@ pub(super) async fn pin(call: Call) -> Answer {
     Ok(respond::json(StatusCode::OK, &pin))
 }
 
-/// Handles `PATCH /pins/{hash}`.
+/// Handles `PATCH /pins/{hash}`: changes selected options of an existing pin.
 pub(super) async fn edit(call: Call) -> Answer {
     let cid = cid(&call)?;
     let edit = PinEdit::from_query(&call.query).map_err(Failure::bad_request)?;
@@ -26,14 +26,14 @@ pub(super) async fn edit(call: Call) -> Answer {
     Ok(respond::json(StatusCode::OK, &call.api.edit(cid, edit).await?))
 }
 
-/// Handles `DELETE /pins/{hash}`.
+/// Handles `DELETE /pins/{hash}`: removes the CID from the pinset.
 pub(super) async fn unpin(call: Call) -> Answer {
     let (cid, _) = target(&call)?;
     let pin = call.api.unpin(cid).await?;
     Ok(respond::json(StatusCode::OK, &pin))
 }
 
-/// Handles `POST /pins/{keyType}/{path}`.
+/// Handles `POST /pins/{keyType}/{path}`: pins the CID that an IPFS path resolves to.
 pub(super) async fn pin_path(call: Call) -> Answer {
     let (path, options) = path_target(&call)?;
     check_utf8(&call)?;
@@ -41,19 +41,20 @@ pub(super) async fn pin_path(call: Call) -> Answer {
     Ok(respond::json(StatusCode::OK, &pin))
 }
 
-/// Handles `DELETE /pins/{keyType}/{path}`.
+/// Handles `DELETE /pins/{keyType}/{path}`: unpins the CID that an IPFS path resolves to.
 pub(super) async fn unpin_path(call: Call) -> Answer {
     let (path, _) = path_target(&call)?;
     let pin = call.api.unpin_path(&path).await?;
     Ok(respond::json(StatusCode::OK, &pin))
 }
 
-/// Handles `GET /ipfs/orphans`.
+/// Handles `GET /ipfs/orphans`: lists pins on IPFS daemons that the pinset does not allocate to the daemon's peer.
 pub(super) async fn orphans(call: Call) -> Answer {
     Ok(respond::stream(call.api.orphans(call.is_local()), document).await)
 }
 
-/// Handles `DELETE /ipfs/orphans` and `/ipfs/orphans/{hash}`.
+/// Handles `DELETE /ipfs/orphans[/{hash}]`: removes pins that the cluster created on an IPFS daemon but no longer
+/// allocates to the daemon's peer.
 pub(super) async fn remove_orphans(call: Call) -> Answer {
     let cid = if call.params.get("hash").is_empty() { None } else { Some(cid(&call)?) };
     Ok(respond::stream(call.api.remove_orphans(cid, call.is_local()), document).await)

@@ -14,14 +14,14 @@ use crate::api::{ClusterApi, Error, Items, Result};
 use crate::http::respond::{self, X_NEXT_CURSOR};
 use crate::types::{Cid, Document, GlobalPinInfo, Page, Pin, PinQuery, PinTypes, Shortlist, TrackerStatus};
 
-/// Number of pins read at a time for a list without a limit.
+/// Number of pins read from the pinset at a time while streaming a list that has no limit.
 const PAGE_PINS: usize = 1000;
 
-/// Number of CIDs in one batch of status lookups.
+/// Number of CIDs whose statuses are requested from the cluster in one call.
 const BATCH_PINS: usize = 64;
 
-/// A status-filtered query starts from the list of CIDs that have the status only if there are fewer than this many.
-/// The list takes up to 2 MiB, and each of its CIDs is looked up for every page.
+/// A query that filters by status can first list all CIDs with that status and search only those. It does so only if
+/// there are fewer than this many, because the list takes up to 2 MiB and each CID is looked up for every page.
 const MAX_CANDIDATES: usize = 20_000;
 
 /// Maximum number of pins whose status is checked to fill one page of a status-filtered list.

@@ -13,7 +13,7 @@ use crate::types::{TrackerStatus, parse_cid, parse_peer_id};
 /// Maximum number of concurrent status lookups per request.
 const MAX_CONCURRENT: usize = 64;
 
-/// Handles `GET /pins`.
+/// Handles `GET /pins`: lists pins with their status on each peer.
 pub(super) async fn status_all(call: Call) -> Answer {
     let cids = call.query.get("cids");
     if !cids.is_empty() {
@@ -56,33 +56,33 @@ async fn status_cids(call: &Call, cids: &str) -> Answer {
     Ok(respond::stream(items, document).await)
 }
 
-/// Handles `GET /pins/{hash}`.
+/// Handles `GET /pins/{hash}`: returns the status of one pin on each peer.
 pub(super) async fn status(call: Call) -> Answer {
     let (cid, _) = target(&call)?;
     let info = call.api.status(cid, call.is_local()).await?;
     Ok(respond::json(StatusCode::OK, &info))
 }
 
-/// Handles `GET /pins/{hash}/why`.
+/// Handles `GET /pins/{hash}/why`: explains the pin's status on each peer and how those peers were chosen.
 pub(super) async fn why(call: Call) -> Answer {
     let (cid, _) = target(&call)?;
     Ok(respond::json(StatusCode::OK, &call.api.why(cid).await?))
 }
 
-/// Handles `GET /pins/{hash}/fetching`.
+/// Handles `GET /pins/{hash}/fetching`: returns the download progress of the peers that are fetching the CID.
 pub(super) async fn fetching(call: Call) -> Answer {
     let (cid, _) = target(&call)?;
     Ok(respond::json(StatusCode::OK, &call.api.fetching(cid).await?))
 }
 
-/// Handles `POST /pins/{hash}/recover`.
+/// Handles `POST /pins/{hash}/recover`: retries the CID's failed pin or unpin operation.
 pub(super) async fn recover(call: Call) -> Answer {
     let (cid, _) = target(&call)?;
     let info = call.api.recover(cid, call.is_local()).await?;
     Ok(respond::json(StatusCode::OK, &info))
 }
 
-/// Handles `POST /pins/recover`.
+/// Handles `POST /pins/recover`: retries all failed pin and unpin operations.
 pub(super) async fn recover_all(call: Call) -> Answer {
     Ok(respond::stream(call.api.recover_all(call.is_local()), document).await)
 }

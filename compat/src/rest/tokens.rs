@@ -12,12 +12,12 @@ use crate::types::TokenRequest;
 const OPEN_API: &str = "this API accepts requests without credentials, so a client can simply omit the token; set \
                         basic_auth_credentials or require_token for each API that others can reach";
 
-/// Handles `GET /tokens`.
+/// Handles `GET /tokens`: lists the scoped access tokens.
 pub(super) async fn list(call: Call) -> Answer {
     Ok(respond::json(StatusCode::OK, &call.api.tokens().await?))
 }
 
-/// Handles `POST /tokens`.
+/// Handles `POST /tokens`: creates a scoped access token.
 pub(super) async fn create(call: Call) -> Answer {
     let query = &call.query;
     // Unknown parameters are rejected, so that a misspelt `expire-in` cannot yield a token that never expires.
@@ -37,7 +37,7 @@ pub(super) async fn create(call: Call) -> Answer {
     Ok(response)
 }
 
-/// Handles `DELETE /tokens/{token}`.
+/// Handles `DELETE /tokens/{token}`: revokes a scoped access token.
 pub(super) async fn revoke(call: Call) -> Answer {
     Ok(respond::json(StatusCode::OK, &call.api.revoke_token(call.params.get("token")).await?))
 }

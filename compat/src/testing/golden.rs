@@ -32,7 +32,7 @@ use sha2::{Digest, Sha256};
 pub use self::compare::{Difference, comparable, difference};
 pub use self::replay::{Apis, Outcome, Replay, exchange};
 pub use self::wire::{parse, send};
-/// Former names of [`Api`] and [`Apis`].
+/// Aliases of [`Api`] and [`Apis`], kept for code that uses the former names.
 #[doc(hidden)]
 pub use self::{Api as Face, replay::Faces};
 #[allow(deprecated, reason = "keeps the released path of the alias")]
@@ -144,7 +144,7 @@ pub struct Step {
     /// Whether the order of array elements in a JSON body is ignored.
     #[serde(default, skip_serializing_if = "is_default")]
     pub any_list_order: bool,
-    /// Whether chunk boundaries are ignored.
+    /// Whether the comparison of responses ignores how the body is split into HTTP chunks.
     #[serde(default, skip_serializing_if = "is_default")]
     pub any_chunks: bool,
     /// Names of headers and trailers that are not compared.
@@ -217,7 +217,7 @@ pub enum Data {
     },
     /// Pseudo-random data: the concatenated SHA-256 hashes of `seed:0`, `seed:1` and so on.
     Random {
-        /// Prefix of each hashed string.
+        /// The seed from which the pseudo-random data is generated.
         seed: String,
         /// Length of the data in bytes.
         size: usize,
@@ -357,12 +357,12 @@ pub struct DaemonRequest {
     /// Request headers other than `Host` and `Content-Length`.
     #[serde(default)]
     pub sent: Vec<String>,
-    /// Request body.
+    /// Body of the request that the peer sent to its IPFS daemon.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub body_sent: Option<Data>,
     /// Status code and reason phrase of the response, such as `200 OK`.
     pub status: String,
-    /// Response headers.
+    /// Headers of the IPFS daemon's response.
     pub headers: Vec<String>,
     /// Chunks of the response body, if the response is chunked.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

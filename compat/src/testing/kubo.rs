@@ -45,11 +45,11 @@ const MAX_REQUEST_BYTES: usize = 64 << 20;
 /// One step of a scripted response.
 #[derive(Debug, Clone)]
 pub enum Part {
-    /// Sends these raw HTTP bytes.
+    /// Makes the fake daemon send these raw HTTP bytes.
     Bytes(Vec<u8>),
-    /// Sends nothing for this duration.
+    /// Makes the fake daemon pause its response for this duration.
     Pause(Duration),
-    /// Sends nothing until the client disconnects.
+    /// Makes the fake daemon stall its response until the client disconnects.
     Hang,
 }
 

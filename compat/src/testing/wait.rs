@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// Default timeout of a wait, chosen to be long enough for a heavily loaded machine.
+/// Default time that a test waits for a future or a condition. It is long enough for a heavily loaded machine.
 pub const LIMIT: Duration = Duration::from_secs(120);
 
 /// Interval between two checks of a polled condition.

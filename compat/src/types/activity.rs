@@ -23,7 +23,7 @@ pub struct Activity {
     /// The pins that the daemon is fetching, earliest start first.
     #[serde(default, deserialize_with = "or_default")]
     pub fetching: Vec<FetchedPin>,
-    /// Numbers of queued operations.
+    /// Numbers of pin and unpin operations that are queued on the peer.
     #[serde(default, deserialize_with = "or_default")]
     pub waiting: Waiting,
     /// Time of the next retry of a failed pin or unpin.
@@ -47,16 +47,16 @@ pub struct FetchedPin {
     /// Name of the pin.
     #[serde(default, deserialize_with = "or_default")]
     pub name: String,
-    /// Start time of the current attempt.
+    /// Time at which the current attempt to pin the content started.
     #[serde(default, deserialize_with = "or_default")]
     pub since: Time,
-    /// Number of the current attempt.
+    /// Sequence number of the current attempt to pin the content.
     #[serde(default, deserialize_with = "or_default")]
     pub attempt: u64,
     /// Number of blocks that the daemon has fetched so far.
     #[serde(default, deserialize_with = "or_default")]
     pub blocks: u64,
-    /// Fetch rate, measured over the second before the response.
+    /// Number of blocks fetched per second, measured over the second before the peer responded.
     #[serde(default, deserialize_with = "or_default")]
     pub blocks_per_second: f64,
 }

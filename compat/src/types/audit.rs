@@ -26,7 +26,7 @@ pub struct AuditRow {
     pub name: String,
     /// Minimum number of replicas. For a pin that is replicated everywhere, this is the number of members.
     pub min: u64,
-    /// Maximum number of replicas.
+    /// Maximum number of replicas that the pin should have.
     pub max: u64,
     /// Number of replicas that the members report, including those about to be removed.
     pub held: u64,

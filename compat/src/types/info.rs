@@ -27,9 +27,9 @@ pub struct PinInfoShort {
     pub timestamp: Time,
     /// The error message if the last operation failed, otherwise empty.
     pub error: String,
-    /// Number of attempts made so far.
+    /// Number of times that the peer has attempted the pin or unpin operation.
     pub attempt_count: u64,
-    /// Whether the pin is in the priority queue.
+    /// Whether the peer queues this pin with priority, as it does for recent pins with few failed attempts.
     pub priority_pin: bool,
     /// Set if the peer still keeps a replica although the pin is allocated to other peers (status `remote`). Omitted
     /// from JSON otherwise.
@@ -49,7 +49,7 @@ pub struct PinInfo {
     pub allocations: Option<Vec<PeerId>>,
     /// Addresses of peers that provide the content. `None` is JSON `null`.
     pub origins: Option<Vec<Multiaddr>>,
-    /// The pin's timestamp.
+    /// Time at which the pin was submitted to the cluster.
     pub created: Time,
     /// The pin's metadata. `None` is JSON `null`.
     pub metadata: Option<BTreeMap<String, String>>,
@@ -72,7 +72,7 @@ pub struct GlobalPinInfo {
     /// Addresses of peers that provide the content. `None` is JSON `null`.
     #[serde(default, deserialize_with = "deserialize_addrs")]
     pub origins: Option<Vec<Multiaddr>>,
-    /// The pin's timestamp.
+    /// Time at which the pin was submitted to the cluster.
     #[serde(default, deserialize_with = "or_default")]
     pub created: Time,
     /// The pin's metadata. `None` is JSON `null`.

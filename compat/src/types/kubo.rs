@@ -37,7 +37,7 @@ pub struct RepoStat {
     /// The configured size limit of the repository in bytes.
     #[serde(rename = "StorageMax")]
     pub storage_max: u64,
-    /// Further details of the repository.
+    /// The repository's block count, path and format version.
     #[serde(flatten)]
     pub details: RepoDetails,
 }

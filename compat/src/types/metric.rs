@@ -73,7 +73,7 @@ impl Serialize for Metric {
 /// A notification that a peer's metric expired without being renewed.
 #[derive(Debug, Clone, Deserialize)]
 pub struct Alert {
-    /// The last sample received.
+    /// The last sample of the metric that arrived before it expired.
     #[serde(flatten)]
     pub metric: Metric,
     /// Time at which this peer detected the expiry.

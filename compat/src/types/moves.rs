@@ -29,7 +29,7 @@ pub struct Drain {
     /// Number of pins that still have to move. `None` until they have been counted.
     #[serde(default)]
     pub left: Option<u64>,
-    /// Number of remaining pins that cannot be moved at present.
+    /// Number of the drained peer's remaining pins that cannot be moved to another peer at present.
     #[serde(default, deserialize_with = "or_default")]
     pub stuck: u64,
     /// Number of pins with replication factor -1, which are not moved.
@@ -71,13 +71,13 @@ pub struct MoveProgress {
     /// Name of the member. Empty if unknown.
     #[serde(default, deserialize_with = "or_default")]
     pub peername: String,
-    /// Number of pending moves.
+    /// Number of replica moves that this member has yet to finish.
     pub left: u64,
-    /// Number of completed moves.
+    /// Number of replica moves that this member has completed.
     pub done: u64,
     /// Number of moves that failed and were abandoned.
     pub failed: u64,
-    /// Number of cancelled moves.
+    /// Number of this member's replica moves that were cancelled.
     pub cancelled: u64,
     /// The reason why the most recent failed move was abandoned.
     #[serde(default, deserialize_with = "or_default")]

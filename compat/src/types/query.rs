@@ -490,7 +490,8 @@ impl<'q> Shortlist<'q> {
         Ok(Self { query, order, start_after, limit, found: BTreeMap::new(), has_more: false })
     }
 
-    /// Offers a pin, which is kept if it belongs on the page so far.
+    /// Adds `pin` to the page if it matches the query, sorts after the cursor and is among the first `limit` such pins
+    /// seen so far.
     pub fn push(&mut self, pin: Pin) {
         if !self.query.matches(&pin) {
             return;

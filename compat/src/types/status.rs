@@ -17,9 +17,9 @@ impl TrackerStatus {
     pub const UNDEFINED: Self = Self(0);
     /// The peer or its IPFS daemon could not be queried.
     pub const CLUSTER_ERROR: Self = Self(2);
-    /// Pinning failed.
+    /// The peer failed to pin the content on its IPFS daemon.
     pub const PIN_ERROR: Self = Self(4);
-    /// Unpinning failed.
+    /// The peer failed to unpin the content from its IPFS daemon.
     pub const UNPIN_ERROR: Self = Self(8);
     /// Filter for `CLUSTER_ERROR`, `PIN_ERROR` and `UNPIN_ERROR`.
     pub const ERROR: Self = Self(14);

@@ -69,7 +69,7 @@ pub struct WhyPeer {
     /// The error message if the last operation failed, otherwise empty.
     #[serde(default, deserialize_with = "or_default")]
     pub error: String,
-    /// Number of attempts made so far.
+    /// Number of times that the peer has attempted the pin or unpin operation.
     #[serde(default, deserialize_with = "or_default")]
     pub attempt_count: u64,
     /// Whether the peer's IPFS daemon has pinned the content. `None` if unknown.
@@ -99,10 +99,10 @@ pub struct Fetching {
 /// A record of how a pin's allocations were chosen.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Choice {
-    /// Time of the allocation.
+    /// Time at which the pin's peers were chosen.
     #[serde(default, deserialize_with = "or_default")]
     pub at: Time,
-    /// The peer that made the allocation.
+    /// The peer that chose where the pin is stored.
     #[serde(serialize_with = "write_peer", deserialize_with = "deserialize_some_peer")]
     pub by: PeerId,
     /// The peers that the user requested, which take precedence over others.

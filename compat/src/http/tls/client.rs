@@ -51,13 +51,13 @@ impl Client {
         Self::with(Arc::new(aws_lc_rs::default_provider()), None)
     }
 
-    /// Trusts the first certificate of a file and nothing else.
+    /// Creates a TLS client that trusts only the first certificate in `pem`.
     #[cfg(test)]
     pub(in crate::http) fn trusting_pem(pem: &[u8]) -> Self {
         Self::trusting(crate::pem::certificates(pem).remove(0), aws_lc_rs::default_provider())
     }
 
-    /// Trusts `certificate` and nothing else.
+    /// Creates a TLS client that trusts only `certificate`.
     #[cfg(test)]
     pub(super) fn trusting(certificate: CertificateDer<'static>, provider: CryptoProvider) -> Self {
         let mut roots = rustls::RootCertStore::empty();

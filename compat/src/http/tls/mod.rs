@@ -20,7 +20,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-/// The former name of [`error_text`].
+/// Alias of [`error_text`], kept for code that uses the former name.
 #[doc(hidden)]
 pub use client::error_text as words;
 pub use client::{Client, error_text};

@@ -43,7 +43,7 @@ fn serving(server: &Server, options: ConnOptions) -> (DuplexStream, JoinSet<Opti
     (here, serving)
 }
 
-/// Sends a greeting through TLS; returns what was negotiated.
+/// Exchanges a message over TLS. Returns the negotiated TLS version, key exchange group and ALPN protocol.
 async fn greet(server: &Server, client: &Client) -> io::Result<(ProtocolVersion, NamedGroup, Vec<u8>)> {
     let (here, mut serving) = serving(server, ConnOptions::default());
     let greeting = async {

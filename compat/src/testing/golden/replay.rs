@@ -23,7 +23,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Listen address of each HTTP API of the server under test.
 pub type Apis = BTreeMap<Api, SocketAddr>;
 
-/// The former name of [`Apis`].
+/// Alias of [`Apis`], kept for code that uses the former name.
 #[doc(hidden)]
 pub type Faces = Apis;
 
