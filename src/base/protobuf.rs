@@ -34,7 +34,7 @@ impl From<Error> for String {
 pub enum Value<'a> {
     Varint(u64),
     Bytes(&'a [u8]),
-    /// A number of four or eight bytes, little-endian.
+    /// A fixed-width protobuf number: four or eight bytes, little-endian.
     Fixed(&'a [u8]),
     /// A group, whose content is skipped because no supported message uses groups.
     Group,

@@ -30,7 +30,7 @@ pub struct Tasks {
 
 struct Inner {
     stop: CancellationToken,
-    /// Locked by `spawn`, by finishing tasks and by `join`; never held across an await.
+    /// The group's running tasks. The lock is never held across an await.
     running: Mutex<Running>,
     panicked: watch::Sender<Option<String>>,
 }

@@ -2,8 +2,7 @@
 
 use std::path::{Component, Path, PathBuf};
 
-/// Returns the directory `name` in the user's home directory. It is the default if no flag or environment variable is
-/// set.
+/// Returns the path `name` under the user's home directory, for use as the default configuration directory.
 pub(super) fn home(name: &str) -> PathBuf {
     let home = std::env::var_os("HOME").filter(|home| !home.is_empty()).map(PathBuf::from);
     home.or_else(std::env::home_dir).unwrap_or_default().join(name)

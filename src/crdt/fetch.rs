@@ -282,7 +282,7 @@ impl Fetcher {
         self.wanted.notify_one();
     }
 
-    /// Runs the fetches until `stop` is cancelled.
+    /// Fetches the requested DAG nodes until `stop` is cancelled.
     pub(super) async fn run(
         self: Arc<Self>,
         exchange: Arc<dyn Exchange>,

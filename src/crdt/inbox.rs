@@ -63,7 +63,7 @@ impl Inbox {
         n_dropped
     }
 
-    /// Removes and returns all queued heads.
+    /// Removes and returns all queued DAG heads that other peers have announced.
     pub(super) fn take(&self) -> Vec<Announced> {
         let mut waiting = self.lock();
         let mut holders = std::mem::take(&mut waiting.holders);

@@ -91,7 +91,7 @@ pub fn mark_dirty(kv: &(impl Kv + ?Sized), is_dirty: bool) -> Result<(), Error> 
     })
 }
 
-/// A summary of the DAG.
+/// The heads, height and dirty flag of the CRDT's DAG.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Info {
     /// The heads, sorted by the bytes of their CIDs.

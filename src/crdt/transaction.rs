@@ -24,7 +24,7 @@ pub(super) struct Committed {
     /// Whether the changes come from a snapshot. Such changes are not logged individually, because there may be
     /// millions.
     pub(super) is_from_snapshot: bool,
-    /// Keys whose adds have changed.
+    /// Keys for which this transaction added or removed a version.
     pub(super) touched: Vec<String>,
     pub(super) maintenance: MaintenanceStats,
 }

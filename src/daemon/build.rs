@@ -312,8 +312,8 @@ impl RunningPeer {
         if tokio::time::timeout(SLOW_START_WARNING_AFTER, self.cluster.ready()).await.is_err() {
             let waiting_message = self.waiting_message();
             warn!(target: "service", "{waiting_message}");
-            // Readiness is reported to systemd early, because the APIs are already serving and `systemctl start` would
-            // block.
+            // systemd is told "ready" although the peer is not ready yet, because `systemctl start` would otherwise
+            // block. The APIs are already serving.
             notify_ready(&waiting_message);
             self.cluster.ready().await;
         }

@@ -18,7 +18,8 @@ use super::{Error, RunArgs, signals};
 /// Maximum number of peers. Each needs about twenty file descriptors, and every peer connects to all others.
 pub const MAX_PEERS: usize = 32;
 
-/// Value of the demo peers' intervals and delays. The defaults are needlessly long for a cluster on one machine.
+/// The ping interval, pubsub heartbeat interval and IPFS swarm connection delay of demo peers. The defaults are
+/// needlessly long for a cluster on one machine.
 const SHORT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// One peer of a demo.

@@ -123,8 +123,8 @@ pub fn clean(config: &config::Config) -> Result<(), consensus::Error> {
 }
 
 /// Replaces the database of a CRDT peer with a new one that `job` fills. The records of temporary pins are copied over.
-/// Pins that the new pinset lacks are recorded as possible orphans, because the IPFS daemon may still pin them. A
-/// corrupt database is moved to a backup, and nothing is copied from it.
+/// Old pins that the new pinset lacks are recorded as possible leftovers on the IPFS daemon (orphans). A corrupt
+/// database is moved to a backup, and nothing is copied from it.
 fn rebuild<R>(
     config: &config::Config,
     job: impl FnOnce(&Db, &Path) -> Result<R, consensus::Error>,

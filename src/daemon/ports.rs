@@ -14,7 +14,8 @@ use super::Error;
 /// HTTP listeners.
 const SWARM: &str = "cluster.listen_multiaddress";
 
-/// A setting with listen addresses: its startup step, configuration key, environment variable and value.
+/// A setting with listen addresses: the startup step named in its error message, and its configuration key, environment
+/// variable and value.
 struct ListenSetting<'a> {
     step: &'static str,
     key: &'static str,

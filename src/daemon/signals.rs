@@ -22,7 +22,7 @@ pub struct Signals {
 }
 
 impl Signals {
-    /// Installs the handlers. From then on, the signals no longer terminate the process by default.
+    /// Installs handlers for SIGINT, SIGTERM and SIGHUP, replacing their default action of terminating the process.
     pub fn listen() -> std::io::Result<Self> {
         Ok(Self {
             interrupt: Some(signal(SignalKind::interrupt())?),

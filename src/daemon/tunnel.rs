@@ -70,8 +70,8 @@ impl Tunnel {
         };
         for addr in listening {
             addrs.push_str(&format!("        {addr}\n"));
-            // Only a dedicated host gets the open-access warning, because the cluster secret protects the cluster's
-            // host.
+            // Only an API with its own libp2p host can need the warning that anyone may access it. On the cluster's
+            // host, clients need the cluster secret.
             if matches!(host, TunnelHost::Dedicated(_)) && !listen::is_local(&addr) {
                 server.warn_of_open_access(&addr);
             }

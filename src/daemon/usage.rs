@@ -6,7 +6,7 @@ use base::task::Tasks;
 use net::Network;
 use tracing::{Level, debug, enabled};
 
-/// Interval between log lines.
+/// Interval between log lines with the numbers of tasks, streams and peers.
 const LOG_EVERY: Duration = Duration::from_secs(10);
 
 /// Starts the logging task if the debug level is enabled.

@@ -134,8 +134,8 @@ mod tests {
         assert!(read(&identity_cid(129)).is_err());
     }
 
-    /// Trailing bytes must not become part of a CID. Its length must be bounded, because base58 conversion takes
-    /// quadratic time.
+    /// Bytes that follow an identity CID must not become part of it. The CID's length must stay bounded, because base58
+    /// conversion takes quadratic time.
     #[test]
     fn long_cid_never_includes_trailing_bytes() {
         let padded = [identity_cid(100), vec![7; 10_000]].concat();

@@ -31,7 +31,7 @@ impl PbLink {
         Self { name: Vec::new(), cid, tsize: 0, has_name: false, has_tsize: false, long_cid }
     }
 
-    /// Converts a raw link by decoding its CID.
+    /// Builds a link from a borrowed dag-pb link by parsing its CID bytes.
     pub fn decode(link: &RawLink<'_>) -> Result<Self, String> {
         let (cid, long_cid) = inline::read(link.hash)?;
         Ok(Self {

@@ -50,7 +50,7 @@ impl Sink<'_> {
         }
     }
 
-    /// Adds an item to a list.
+    /// Appends a decoded item to a list, or discards the item if only links are being collected.
     pub(super) fn push(&mut self, items: &mut Vec<Value>, item: Value) -> Result<(), String> {
         if let Self::Values(n_values) = self {
             *n_values += 1;
@@ -60,7 +60,7 @@ impl Sink<'_> {
         Ok(())
     }
 
-    /// Adds an entry to a map.
+    /// Adds a decoded key and value to the map that is being built.
     pub(super) fn insert(&mut self, map: &mut MapBuilder, key: Vec<u8>, value: Value) -> Result<(), String> {
         let start = map.key_bytes.len();
         map.key_bytes.extend_from_slice(&key);
@@ -85,7 +85,7 @@ impl Sink<'_> {
 }
 
 impl MapBuilder {
-    /// Returns the number of entries that were read, including discarded ones.
+    /// Returns the number of map entries that were decoded, including those that were not kept.
     pub(super) fn n_entries(&self) -> usize {
         self.keys.len()
     }

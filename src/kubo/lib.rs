@@ -157,9 +157,9 @@ pub enum IpfsPinStatus {
     Bug,
     /// The daemon could not be queried.
     Error,
-    /// Only the root block is pinned.
+    /// The daemon has a direct pin, which covers only the root block.
     Direct,
-    /// The whole DAG is pinned.
+    /// The daemon has a recursive pin, which covers the whole DAG.
     Recursive,
     /// The block is pinned as part of another DAG.
     Indirect,
@@ -175,7 +175,7 @@ impl IpfsPinStatus {
         match text {
             "direct" => Self::Direct,
             _ if text.starts_with("recursive") => Self::Recursive,
-            // The full text is `indirect through <cid>`.
+            // Kubo reports an indirect pin as `indirect through <cid>`, so only the prefix is compared.
             _ if text.starts_with("indirect") => Self::Indirect,
             _ => Self::Bug,
         }

@@ -44,7 +44,7 @@ impl Client {
         self.pin_counting(pin, &Progress::default()).await
     }
 
-    /// Like [`Client::pin`], but reports to `progress`.
+    /// Pins like [`Client::pin`], and reports the download progress in `progress`.
     pub async fn pin_counting(&self, pin: &Pin, progress: &Progress) -> Result<(), Error> {
         self.pin_after_lookup(pin, None, progress).await
     }
@@ -226,7 +226,7 @@ impl Client {
 /// Stall detection for pins. A check runs every `period` after `start`, and aborts the pin if its last progress is at
 /// least one period old. A stall is therefore detected after one to two periods.
 pub(super) struct StallTimer {
-    /// Interval between checks. Zero disables stall detection.
+    /// Interval between checks of whether a pin request is making progress. Zero disables the checks.
     pub(super) period: Duration,
     pub(super) start: Instant,
 }

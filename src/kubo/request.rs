@@ -60,7 +60,7 @@ pub(super) struct Limit {
 impl Limit {
     pub(super) const NONE: Self = Self { at: None, cause: Cause::DeadlineExceeded };
 
-    /// A deadline `span` from now.
+    /// Returns a deadline that expires after the duration `span`.
     pub(super) fn after(span: std::time::Duration) -> Self {
         Self { at: Instant::now().checked_add(span), cause: Cause::DeadlineExceeded }
     }
@@ -118,7 +118,6 @@ impl Drop for InFlight<'_> {
     }
 }
 
-/// Optional request headers.
 #[derive(Clone)]
 struct ExtraHeaders {
     content_type: Option<HeaderValue>,
@@ -141,7 +140,7 @@ impl Daemon {
         let host =
             HeaderValue::try_from(&host).map_err(|_| Error::Reply(format!("{host} is not a host name")))?;
         let mut authorization = auth.header().map(HeaderValue::try_from).transpose().map_err(|_| {
-            // The message must not include the secret.
+            // The error message omits the value, because it contains the daemon's credentials.
             Error::Argument("ipfshttp.api_auth cannot be sent in a header".into())
         })?;
         if let Some(value) = &mut authorization {

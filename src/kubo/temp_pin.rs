@@ -59,7 +59,7 @@ struct TempPin {
     state: State,
     /// How long this temporary pin keeps waiting for its cluster pins to appear in the pinset, as a deadline.
     expected_until: Option<Instant>,
-    /// Time of the next periodic check.
+    /// When to check next whether this temporary pin can be removed.
     check_at: Instant,
     pause: Duration,
     /// Whether the request to create the temporary pin got no response. The daemon may then create the pin late, so the
@@ -85,7 +85,7 @@ impl TempPin {
 /// The cluster pins that a temporary pin waits for.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct AwaitedPins<'a> {
-    /// The CIDs of the cluster pins.
+    /// The CIDs of the cluster pins that the temporary pin waits for.
     pub cids: &'a [Cid],
     /// Whether another peer submits the cluster pins. If so, the temporary pin waits ten minutes for them, even across
     /// a restart.

@@ -37,7 +37,7 @@ const NO_BYTES: &str = "unsupported value: NaN";
 /// The result of checking the blocks of a pin.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Verified {
-    /// Every block is present.
+    /// The daemon has every block of the pinned DAG.
     Whole,
     /// The daemon does not list the pin.
     NotPinned,

@@ -112,11 +112,11 @@ pub(super) fn is_plausible(claimed: &Multiaddr, seen: &Multiaddr) -> bool {
 /// The scope in which an IP address is reachable.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Reach {
-    /// The same machine.
+    /// The address is reachable only from the same machine.
     Host,
-    /// A private network.
+    /// The address is reachable only within a private network.
     Site,
-    /// The internet.
+    /// The address is reachable from the internet.
     World,
 }
 

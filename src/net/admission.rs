@@ -19,7 +19,7 @@ pub type Trust = Arc<dyn Fn(&PeerId) -> bool + Send + Sync>;
 /// How much of a resource one class of peers (trusted or untrusted) may use at the same time.
 #[derive(Debug, Clone, Copy)]
 pub struct Quota {
-    /// The limit for one peer.
+    /// How much of the resource a single peer may use at the same time.
     pub per_peer: usize,
     /// The limit for all peers of the class together.
     pub total: usize,

@@ -29,7 +29,7 @@ const MIN_SAMPLE: Duration = Duration::from_secs(1);
 /// Traffic counters of all streams since startup. Both locks are held briefly, by a stream that has just negotiated its
 /// protocol or by a reader of the statistics.
 pub(super) struct Traffic {
-    /// Connection statistics of the same swarm.
+    /// The swarm's connection counters.
     pub(super) counts: Counts,
     by_protocol: RwLock<HashMap<String, Arc<Counters>>>,
     last: Mutex<Sample>,

@@ -72,7 +72,7 @@ impl Round {
         let is_done =
             self.dialling.is_empty() && (self.reached.len() >= self.wanted || self.candidates.is_empty());
         if is_done && let Some(respond_to) = self.respond_to.take() {
-            // The caller may have stopped waiting.
+            // A send error is ignored, because the caller may no longer be waiting for the result.
             let _ = respond_to.send(std::mem::take(&mut self.reached));
         }
         is_done

@@ -40,7 +40,7 @@ pub const HTTP: &str = "/libp2p-http";
 const MAX_CONNECTIONS: u32 = 1024;
 /// Maximum number of inbound connections that are still in their handshake.
 const MAX_PENDING: u32 = 128;
-/// Maximum number of connections of one peer.
+/// Maximum number of connections with a single remote peer.
 const MAX_PER_PEER: u32 = 8;
 /// Maximum number of inbound streams of one peer. Each stream carries one HTTP connection.
 const MAX_STREAMS_PER_PEER: usize = 128;
@@ -282,7 +282,7 @@ impl Worker {
 
     fn answer(&mut self, connection: ConnectionId, result: Result<(), String>) {
         if let Some(respond_to) = self.waiting.remove(&connection) {
-            // The caller may have stopped waiting.
+            // A send error is ignored, because the caller may no longer be waiting for the dial's result.
             let _ = respond_to.send(result);
         }
     }

@@ -102,7 +102,7 @@ pub enum Error {
     Listen {
         /// The configured listen address.
         addr: Multiaddr,
-        /// The cause of the failure.
+        /// Why listening on the address failed.
         reason: String,
     },
     /// The listen address uses an unsupported transport.
@@ -128,7 +128,7 @@ pub enum Error {
     /// The identity key cannot be used for the Noise or TLS handshake.
     #[error("cannot use the identity's key: {reason}")]
     Keypair {
-        /// The cause of the failure.
+        /// Why the identity key cannot be used.
         reason: String,
     },
     /// `LIBP2P_FORCE_PNET` requires a private network, but no secret is set. Go: go-libp2p `core/pnet/error.go`.
@@ -143,13 +143,13 @@ pub enum Error {
     /// The address of another peer lacks the `/p2p/<id>` suffix.
     #[error("invalid p2p multiaddr: {addr} does not end in /p2p/<peer id>")]
     NoPeerId {
-        /// The rejected address.
+        /// The address that lacks a peer id.
         addr: Multiaddr,
     },
     /// A `/dnsaddr` address did not resolve to any peer.
     #[error("{addr}: no resolved addresses")]
     Unresolved {
-        /// The unresolved address.
+        /// The `/dnsaddr` address that resolved to no peers.
         addr: Multiaddr,
     },
     /// A peer could not be reached.
@@ -157,7 +157,7 @@ pub enum Error {
     Dial {
         /// The peer that was dialled.
         peer: PeerId,
-        /// The cause of the failure.
+        /// Why the peer could not be dialled.
         reason: String,
     },
     /// The caller tried to open a stream to the local peer.
@@ -166,7 +166,7 @@ pub enum Error {
     /// A stream to a peer could not be opened.
     #[error("cannot open a stream to {peer}: {reason}")]
     Open {
-        /// The remote peer.
+        /// The peer to which the stream could not be opened.
         peer: PeerId,
         /// The proposed protocols and the cause of the failure.
         reason: String,
@@ -192,7 +192,7 @@ pub enum Error {
     /// The protocol already has an acceptor for its inbound streams.
     #[error("streams for {protocol} are accepted already")]
     AlreadyAccepted {
-        /// The protocol id.
+        /// The id of the protocol that is already registered.
         protocol: &'static str,
     },
     /// The block cannot be fetched, because its hash cannot be verified.

@@ -29,11 +29,11 @@ const MEBIBYTE: u64 = 1 << 20;
 /// The watermarks and the grace period of the connection manager.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Watermarks {
-    /// Trimming starts above this number of connections.
+    /// The connection manager starts closing connections when there are more than this many.
     pub(super) high: usize,
-    /// Trimming stops at this number of connections.
+    /// The connection manager stops closing connections when this many remain.
     pub(super) low: usize,
-    /// Connections younger than this are never trimmed.
+    /// The connection manager never closes connections younger than this.
     pub(super) grace: Duration,
 }
 

@@ -106,7 +106,7 @@ pub struct Stats {
     pub opened: Vec<Opened>,
     /// Number of connections since startup, as `(direction, remote key type, count)`.
     pub key_types: Vec<(&'static str, &'static str, u64)>,
-    /// Number of identify messages by direction.
+    /// Numbers of libp2p identify messages sent and received.
     pub identified: [(&'static str, u64); 2],
     /// Number of open streams per protocol, as `[inbound, outbound]`.
     pub streams: BTreeMap<String, [i64; 2]>,

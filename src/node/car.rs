@@ -17,9 +17,9 @@ use super::{Error, repo};
 /// How much of the DAG below a block is exported.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(super) enum ExportScope {
-    /// The whole DAG.
+    /// Export the block and all its descendants.
     All,
-    /// Only the block itself.
+    /// Export only the block itself, without its descendants.
     Block,
     /// The blocks needed to read one UnixFS entity: the given byte range of a file, or all entry names of a directory.
     Entity(Range<u64>),

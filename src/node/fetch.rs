@@ -121,7 +121,7 @@ impl Fetcher {
         Self { inner: Arc::new(Inner { swarm, byte_budget, searches, writes }) }
     }
 
-    /// Starts a new fetch session.
+    /// Starts a Bitswap session, in which related blocks are fetched.
     pub(super) fn session(&self) -> Session {
         let state = SessionState {
             recent_senders: Mutex::default(),

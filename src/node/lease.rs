@@ -57,7 +57,7 @@ pub(super) struct Lease {
 pub(super) struct CollectionStart {
     /// Garbage collection keeps all blocks that were written by this repository transaction or a later one.
     pub(super) horizon: u64,
-    /// Roots of the DAGs that leases protect.
+    /// Roots of the DAGs that are being pinned, which garbage collection must keep.
     pub(super) roots: Vec<Cid>,
     /// Guard that ends the collection when it is dropped.
     pub(super) guard: CollectionGuard,

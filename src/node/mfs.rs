@@ -230,7 +230,7 @@ fn dag_pb(like: &Cid, node: &Node) -> Result<Block, Error> {
 }
 
 impl Edit {
-    /// Returns the block source of this edit.
+    /// Returns the source from which this MFS edit reads blocks.
     pub(super) fn source(&self) -> &Source {
         &self.source
     }

@@ -22,7 +22,7 @@ use tracing::{debug, warn};
 /// Capacity of each announcement queue. A queued CID takes about 100 bytes.
 const MAX_QUEUED: usize = 65_536;
 
-/// Maximum number of concurrent announcements.
+/// Maximum number of provider records that are published to the DHTs concurrently.
 const MAX_RUNNING: usize = 16;
 
 /// Interval at which all blocks are announced to the DHTs again. Provider records expire after two days. Go: Kubo
@@ -54,7 +54,7 @@ struct Shared {
     queues: Mutex<Queues>,
     wake: Notify,
     reprovide: Notify,
-    /// Signals that new roots were queued.
+    /// Signals that root CIDs were queued for announcement to the DHTs.
     roots_added: Notify,
 }
 

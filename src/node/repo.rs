@@ -62,9 +62,9 @@ const LIFETIMES: &[u8] = store::meta::NODE_IPNS_LIFETIME_PREFIX;
 /// How much of a DAG a pin protects from garbage collection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum PinKind {
-    /// Only the root block.
+    /// The pin protects only the root block.
     Direct,
-    /// The whole DAG.
+    /// The pin protects the whole DAG.
     Recursive,
 }
 

@@ -176,7 +176,7 @@ fn tie_breaker(cid: &[u8], peer: &PeerId) -> TieBreaker {
     Blake2b::<U16>::new().chain_update(cid).chain_update(peer.to_bytes()).finalize().into()
 }
 
-/// Sorts peers by their tie-breaking hash.
+/// Sorts peers by the hash that breaks ties between equally good allocation candidates.
 fn in_tie_break_order(peers: &Peers) -> Vec<PeerId> {
     let mut tie_breakers: Vec<(TieBreaker, PeerId)> =
         peers.iter().map(|(peer, tie_breaker)| (*tie_breaker, *peer)).collect();

@@ -373,7 +373,7 @@ fn engine_config(config: &config::Raft) -> Config {
         install_snapshot_timeout: millis(config.network_timeout),
         max_payload_entries: u64::try_from(config.max_append_entries).unwrap_or(1).max(1)
             * MESSAGES_IN_FLIGHT,
-        // `compact_log` triggers snapshots instead of openraft.
+        // openraft's automatic snapshots are off, because `compact_log` decides when to take one.
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: config.trailing_logs,
         purge_batch_size: 1,

@@ -36,7 +36,7 @@ pub(super) struct ElectionTimer {
     pub(super) election_timeout: Duration,
     /// Set to true when this node learns that it has been removed from the cluster.
     pub(super) removed: watch::Sender<bool>,
-    /// The leader status that was last logged.
+    /// The leader (or lack of one) that the last log message reported, so that each change is logged once.
     pub(super) logged: LoggedLeader,
     /// When this node was last the leader, or when it started if it has never led.
     pub(super) led_at: Instant,
@@ -45,7 +45,7 @@ pub(super) struct ElectionTimer {
 /// The leader status as it was last logged, so that each change is logged once.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) enum LoggedLeader {
-    /// No leader status has been logged yet.
+    /// No log message has reported a leader, or the lack of one, yet.
     #[default]
     Nothing,
     Leader(PeerId),

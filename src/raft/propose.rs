@@ -65,7 +65,7 @@ pub(super) struct Proposals {
 
 /// Tracks the batches that this node has proposed and their outcomes.
 struct Batches {
-    /// One permit for each batch in flight.
+    /// Limits the number of batches of pin changes that are being proposed concurrently.
     permits: Arc<Semaphore>,
     /// The highest log index at which a batch from this node was committed.
     last_index: AtomicU64,

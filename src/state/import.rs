@@ -49,13 +49,13 @@ pub struct Import<R> {
 enum ParseState {
     /// Only whitespace has been read so far.
     Start,
-    /// Within a sequence of top-level JSON objects.
+    /// The parser is within a sequence of top-level JSON objects.
     Documents,
     /// After the opening bracket of the array (`is_new`), or after a comma.
     List { is_new: bool },
-    /// After an element of the array.
+    /// The parser has just read an element of the JSON array of pins.
     Item,
-    /// After the closing bracket of the array.
+    /// The parser has read the closing bracket of the JSON array of pins.
     End,
 }
 

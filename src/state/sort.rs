@@ -58,7 +58,7 @@ impl Sorter {
         Self { dir, run_bytes, run: Run::default(), spool: None, written: Vec::new() }
     }
 
-    /// Adds a row to the sort.
+    /// Adds a key and its value to the rows that will be sorted.
     pub fn push(&mut self, key: &[u8], value: &[u8]) -> Result<(), Error> {
         let n_bytes = HEADER_BYTES + key.len() + value.len();
         if !self.run.rows.is_empty() && self.run.rows.len() + n_bytes > self.run_bytes {

@@ -18,7 +18,7 @@ use super::{Error, Staged, remove_path, wal};
 /// The file name of a Go peer's Raft log. Go: `raft-boltdb`.
 const GO_RAFT_LOG: &str = "raft.db";
 
-/// The files of a CRDT state.
+/// The files that make up a CRDT peer's database.
 const CRDT_FILES: &[&str] = &[DATA_FILE, wal::FILE];
 
 /// The files of a Raft state, in the order of their removal. A Go peer's log file is removed after `data.mdb` and

@@ -67,7 +67,7 @@ pub struct Db {
 enum Mode {
     /// Through the write-ahead log during write bursts, and otherwise by an LMDB commit.
     Logged,
-    /// By one LMDB commit per transaction.
+    /// Each transaction is made durable by its own LMDB commit.
     Direct,
     /// By a single sync at the end. Used to fill a [`Staged`] database, mostly in key order.
     Filling,

@@ -15,7 +15,7 @@ const ID_BYTES: usize = size_of::<u64>();
 pub struct Chunk {
     /// The id of the event that precedes the chunk.
     pub after: u64,
-    /// The id of the chunk's last event.
+    /// The id of the last event that is stored in this row.
     pub last: u64,
     /// The encoded events, one per line.
     pub lines: Vec<u8>,
@@ -26,7 +26,7 @@ pub struct Chunk {
 pub struct Extent {
     /// The id of the latest event; 0 if the log is empty.
     pub last: u64,
-    /// Total size of all rows in bytes.
+    /// Total size of the event log's rows in bytes.
     pub n_bytes: u64,
 }
 

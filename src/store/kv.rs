@@ -9,9 +9,9 @@ use super::Error;
 pub enum Table {
     /// Small records of many components; [`super::meta`] lists the keys.
     Meta,
-    /// Blocks by multihash ([`super::blocks`]).
+    /// The table of blocks, keyed by multihash ([`super::blocks`]).
     Blocks,
-    /// CRDT: heads of the DAG.
+    /// The table of the heads of the CRDT's DAG.
     Heads,
     /// CRDT: the add operations, which record which DAG node added which key.
     Adds,
@@ -23,11 +23,11 @@ pub enum Table {
     Journal,
     /// CRDT: DAG nodes that are known but not yet merged, and the new heads that wait for those nodes to be merged.
     Unfinished,
-    /// Embedded IPFS node: block sizes by multihash.
+    /// The table of the embedded IPFS node's block sizes, keyed by multihash.
     Sizes,
-    /// Embedded IPFS node: pins.
+    /// The table of the embedded IPFS node's pins.
     Pins,
-    /// Raft: the log entries.
+    /// The table of Raft log entries.
     RaftLog,
     /// Raft: the vote, the membership, and the positions of the log and the state machine.
     RaftState,

@@ -4,7 +4,7 @@
 //! bytes are part of the database format and must never change. Integers are big-endian, and times are Unix
 //! nanoseconds. Peer ids and CIDs are in binary form.
 
-// The store itself.
+// The following keys belong to the store itself.
 
 /// Store: the format version as text; see [`crate::FORMAT`]. A different text is stored while the write-ahead log is in
 /// use.
@@ -14,7 +14,7 @@ pub const FORMAT: &[u8] = b"format";
 /// in use.
 pub const WAL_EPOCH: &[u8] = b"wal epoch";
 
-// Membership, placement and access control.
+// The following keys hold data for membership, placement and access control.
 
 /// [`crate::members`]: key prefix, followed by a peer id. Value: when the member was last seen (`i64`), then its name.
 pub const MEMBER_PREFIX: &[u8] = b"member/";
@@ -45,7 +45,7 @@ pub const DRAIN_END_PREFIX: &[u8] = b"drain end/";
 /// exchange.
 pub const TOKEN_PREFIX: &[u8] = b"token/";
 
-// The tracker and the Kubo client.
+// The following keys belong to the pin tracker and the Kubo client.
 
 /// Tracker: the pinset key after which the background comparison with the IPFS daemon resumes.
 pub const TRACKER_RECONCILE_CURSOR: &[u8] = b"tracker audit";
@@ -59,7 +59,7 @@ pub const TRACKER_SCRUB_ROUND: &[u8] = b"tracker round";
 /// the temporary pin's own CID, another peer submits those pins.
 pub const TEMP_PIN_PREFIX: &[u8] = b"keeper/";
 
-// The CRDT.
+// The following keys belong to the CRDT.
 
 /// CRDT: present while a branch of the DAG is known to be incomplete. Value: `unfinished` if
 /// [`Table::Unfinished`](crate::Table::Unfinished) lists the missing nodes, and otherwise empty.

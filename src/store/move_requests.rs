@@ -24,7 +24,7 @@ pub struct Drain {
 pub struct Move {
     /// The CID of the pin.
     pub cid: Cid,
-    /// The peer that releases its replica.
+    /// The peer from which the replica is moved.
     pub from: PeerId,
     /// The peer that receives a replica before the source releases its own.
     pub to: PeerId,

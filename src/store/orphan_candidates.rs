@@ -7,7 +7,7 @@ use std::ops::ControlFlow;
 
 use super::{Error, Kv, KvRead, KvWrite, Reads, Table, kv};
 
-/// Number of rows copied per transaction.
+/// Number of rows per transaction when possible leftover pins are copied to a new database.
 const ROWS_PER_PAGE: usize = 8192;
 
 /// Records the pins that the IPFS daemon may still hold after the database is replaced by `next`. Copies all pins of

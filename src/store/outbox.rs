@@ -16,7 +16,7 @@ const INTEGER_BYTES: usize = size_of::<u64>();
 /// Number of outbox rows written per transaction. LMDB keeps uncommitted writes in memory.
 const KEYS_PER_WRITE: usize = 10_000;
 
-/// An entry of the outbox.
+/// A pinset change that has yet to be applied to the local IPFS daemon.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Row {
     /// The number of the transaction that changed the pin, or 0 if this entry exists only because the IPFS daemon lost
@@ -35,7 +35,7 @@ pub struct Failure {
     pub cause: u8,
     /// Whether the daemon holds the pin without all of its blocks.
     pub is_damaged: bool,
-    /// Number of attempts so far.
+    /// Number of attempts so far to apply the change to the IPFS daemon.
     pub n_attempts: u64,
     /// Number of consecutive recent failures that are attributed to the pin itself.
     pub n_failures: u64,

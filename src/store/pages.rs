@@ -54,7 +54,7 @@ pub enum Scope {
     Start,
     /// The tables that an export needs, whatever their size, so that pins can be rescued if another table is damaged.
     Pins,
-    /// Every table.
+    /// Check the pages of every table.
     All,
 }
 

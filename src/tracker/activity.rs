@@ -39,7 +39,7 @@ impl Tracker {
 }
 
 impl Shared {
-    /// Returns the running pins, oldest operation first.
+    /// Returns the pins that the IPFS daemon is currently fetching, oldest first.
     fn fetching(&self) -> Vec<FetchedPin> {
         let state = self.lock();
         let mut ids: Vec<_> = state.running.keys().copied().collect();

@@ -26,11 +26,11 @@ pub struct Failing {
     /// The position of this failure in the sequence of all failures. Pass it to [`Tracker::failing_after`] to continue
     /// after this record.
     pub mark: FailureCursor,
-    /// The CID of the operation.
+    /// The CID that failed to be pinned or unpinned.
     pub cid: Cid,
     /// The current status: failed, queued for a retry, or running.
     pub status: TrackerStatus,
-    /// Number of attempts so far.
+    /// Number of attempts so far to pin or unpin the CID.
     pub n_attempts: u64,
     /// Number of consecutive failures, not counting those caused by an unreachable daemon or a full queue.
     pub n_failures: u64,

@@ -8,7 +8,7 @@ use super::Counts;
 use super::operation::{Kind, OpId, Operation, Phase};
 use super::queue::Priority;
 
-/// The indexed fields of one operation.
+/// The fields by which a pin or unpin operation is indexed, such as its phase and priority.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Entry {
     kind: Kind,

@@ -167,7 +167,7 @@ struct Shared {
     remote_finished: Notify,
     /// Maximum number of queued pins in memory. Further pins wait on disk, in the outbox.
     n_waiting_max: usize,
-    /// Capacity of each queue, from `max_pin_queue_size`.
+    /// Maximum number of operations in each queue, from the `max_pin_queue_size` setting.
     n_queued_max: usize,
     pins_spilled: Notify,
     /// Notified when the pin queues have enough free capacity to load more pins from the on-disk outbox.
@@ -188,7 +188,7 @@ struct Shared {
     replica_check: OnceLock<Arc<dyn ReplicaCheck>>,
     replica_retained: Notify,
     aborted_pins: aborted::AbortedPins,
-    /// Notified when a CID leaves `State::releasing`.
+    /// Notified when the IPFS daemon is no longer unpinning a replica that other peers have taken over.
     released: Notify,
     tasks: Tasks,
 }

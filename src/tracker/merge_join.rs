@@ -78,7 +78,7 @@ pub(super) enum Next {
     DaemonFailed(kubo::Error),
     /// The pinset could not be read.
     PinsetFailed(state::Error),
-    /// Both inputs are exhausted.
+    /// Both the pinset and the IPFS daemon's pin listing have been read to the end.
     End,
 }
 

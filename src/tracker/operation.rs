@@ -13,7 +13,7 @@ use super::retry::Cause;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub(super) struct OpId(pub(super) u64);
 
-/// What an operation does.
+/// The action that a tracker operation performs for its CID, such as pinning or unpinning.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
     /// Pins the CID in the daemon.
@@ -70,7 +70,7 @@ pub(super) struct RetryState {
 pub(super) struct Resumed {
     /// The version of the outbox row: the id of the transaction that enqueued it.
     pub(super) noted_by: u64,
-    /// Number of attempts so far.
+    /// Number of times that the operation has been attempted.
     pub(super) n_attempts: u64,
     /// Whether the daemon has the pin but lacks some of its blocks.
     pub(super) is_damaged: bool,
@@ -89,7 +89,7 @@ pub(super) struct Operation {
     pub(super) n_attempts: u64,
     /// The `priority_pin` flag of the status: whether the pin is recent and has had few attempts.
     pub(super) is_priority: bool,
-    /// Time of the last phase change.
+    /// When the operation last changed its phase, for example from queued to in progress.
     pub(super) changed_at: Time,
     /// The version of the operation's outbox row, or `None` if it has no row.
     pub(super) noted_by: Option<u64>,

@@ -47,7 +47,7 @@ const SMOOTHING_DIVISOR: i64 = 4;
 /// A pool of workers, which serves one kind of operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Lane {
-    /// The `concurrent_pins` workers for pins.
+    /// The workers that run pin operations. The `concurrent_pins` setting gives their number.
     Pins,
     /// The single worker for CIDs that have left the pinset.
     Unpins,
@@ -112,7 +112,7 @@ pub(super) struct Job {
 /// The configured limits of the operation table.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Limits {
-    /// Capacity of each queue.
+    /// Maximum number of operations in each queue.
     pub(super) n_queued_max: usize,
     /// Maximum age at which a pin is still queued with the highest priority.
     pub(super) priority_max_age: Duration,

@@ -21,7 +21,7 @@ pub(super) enum Priority {
     New,
     /// Older pins that have neither failed nor been preempted.
     Old,
-    /// Pins that have failed or been preempted.
+    /// Pins that are queued again after they failed or were interrupted to make way for another pin.
     Retries,
     /// Pins that have failed more than `priority_pin_max_retries` times.
     RetriesExceeded,
@@ -72,7 +72,7 @@ struct Waiting {
 #[derive(Debug)]
 pub(super) struct Queue {
     classes: [Waiting; 6],
-    /// Capacity of each queue.
+    /// Maximum number of operations in each queue.
     limit: usize,
     n_slots: u64,
     n_turns: usize,

@@ -23,7 +23,7 @@ enum Retried {
     Queued(Box<PinInfo>),
     /// The pinset has changed since the status was read, so nothing was queued.
     Outdated,
-    /// The status needs no recovery.
+    /// The pin's status shows no failure, so nothing was queued.
     Healthy,
 }
 

@@ -83,7 +83,7 @@ impl Shared {
                     error!(target: "pintracker", "reading what is left to do: {cause}");
                     break;
                 }
-                // The runtime is shutting down.
+                // A join error means that the runtime is shutting down.
                 Err(_) => break,
             }
         }

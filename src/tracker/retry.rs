@@ -44,7 +44,7 @@ impl Cause {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Failure {
     pub(super) cause: Cause,
-    /// The original error message.
+    /// The error message of the failed attempt.
     pub(super) text: String,
 }
 

@@ -33,7 +33,7 @@ const FAILURE_PAUSE: Duration = Duration::from_secs(60);
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
 
-/// The frequency and time budget of scrubbing.
+/// How often, and with what time budget, the IPFS daemon is checked for unreadable blocks.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Pace {
     /// Minimum time between the starts of two scrubs of the whole pinset. Zero disables scrubbing.
@@ -54,10 +54,10 @@ impl Pace {
     }
 }
 
-/// Whether the check of one pin ran.
+/// The outcome of asking the IPFS daemon to verify one pin's blocks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Check {
-    /// The daemon processed the check.
+    /// The IPFS daemon ran the check of the pin's blocks.
     Ran,
     /// The pin did not need a check.
     Skipped,

@@ -139,7 +139,7 @@ impl Shared {
                 Ok(Ok(Some(last))) => after = Some(last),
                 Ok(Ok(None)) => break,
                 Ok(Err(cause)) => return error!(target: "pintracker", "reading what waits: {cause}"),
-                // The runtime is shutting down.
+                // A join error means that the runtime is shutting down.
                 Err(_) => return,
             }
         }

@@ -219,7 +219,7 @@ impl Builder {
         self.is_full = true;
     }
 
-    /// Adds a block.
+    /// Adds a block and its CID prefix to the message.
     pub fn block(&mut self, prefix: &[u8], data: &[u8]) {
         put_bytes_head(&mut self.blocks, 3, bytes_field_len(prefix.len()) + bytes_field_len(data.len()));
         put_bytes(&mut self.blocks, 1, prefix);

@@ -258,7 +258,7 @@ mod tests {
 
     use super::*;
 
-    /// The expected CIDs of this pin and its removal were confirmed by two independent encoders.
+    /// The DAG nodes that add and remove a sample pin have the expected CIDs, which two independent encoders confirmed.
     #[test]
     fn the_first_node_of_a_set_has_the_known_cid() {
         let value = hex::decode(

@@ -26,9 +26,9 @@ pub struct Directive {
     pub kind: DirectiveKind,
     /// The Lamport timestamp that orders writes to the register.
     pub version: u64,
-    /// False once the instruction has been revoked.
+    /// False once the drain or maintenance instruction has been revoked.
     pub is_active: bool,
-    /// For a drain, the peer that takes all pins.
+    /// For a drain, the peer that takes over all pins of the drained peer.
     pub successor: Option<PeerId>,
     /// The member to which the operator sent the drain or maintenance command.
     pub author: PeerId,

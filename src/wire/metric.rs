@@ -10,14 +10,14 @@ const KEYS: [&str; 8] = ["n", "p", "v", "e", "d", "w", "o", "t"];
 /// The prefix that Go peers up to version 0.13.3 put before each metric.
 const OLD_PREFIX: &[u8] = b"\x09/msgpack\n";
 
-/// Encodes a metric.
+/// Encodes a peer metric as a msgpack message.
 pub fn encode(metric: &Metric) -> Vec<u8> {
     let mut out = Writer::new();
     write(&mut out, metric);
     out.into_bytes()
 }
 
-/// Writes a metric as one value.
+/// Appends a metric to a msgpack writer.
 pub fn write(out: &mut Writer, metric: &Metric) {
     let mut record = out.record();
     record.text("n", &metric.name);
@@ -36,7 +36,7 @@ pub fn decode(data: &[u8]) -> Result<Metric, Error> {
     read(&mut Reader::new(data.strip_prefix(OLD_PREFIX).unwrap_or(data)))
 }
 
-/// Reads a metric as one value.
+/// Reads the next msgpack value as a metric.
 pub fn read(reader: &mut Reader<'_>) -> Result<Metric, Error> {
     let mut metric = Metric {
         name: String::new(),

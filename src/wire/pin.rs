@@ -7,14 +7,14 @@ use super::msgpack::{Reader, Writer};
 
 const KEYS: [&str; 16] = ["rn", "rx", "n", "o", "s", "ua", "e", "m", "pu", "g", "c", "t", "a", "d", "r", "i"];
 
-/// Encodes a pin.
+/// Encodes a pin as a msgpack message.
 pub fn encode(pin: &Pin) -> Vec<u8> {
     let mut out = Writer::new();
     write(&mut out, pin);
     out.into_bytes()
 }
 
-/// Writes a pin as one value.
+/// Appends a pin to a msgpack writer.
 pub fn write(out: &mut Writer, pin: &Pin) {
     let options = &pin.options;
     let mut record = out.record();
@@ -48,7 +48,7 @@ pub fn decode(data: &[u8]) -> Result<Pin, Error> {
     read(&mut Reader::new(data))
 }
 
-/// Reads a pin as one value.
+/// Reads the next msgpack value as a pin.
 pub fn read(reader: &mut Reader<'_>) -> Result<Pin, Error> {
     let mut options = PinOptions::default();
     let mut cid: Option<Cid> = None;

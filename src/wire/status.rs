@@ -11,7 +11,7 @@ use super::msgpack::{Reader, Writer};
 const KEYS: [&str; 18] =
     ["c", "m", "p", "o", "g", "t", "md", "pn", "i", "ia", "st", "ts", "e", "a", "y", "rn", "rc", "rw"];
 
-/// Writes a pin status as one value.
+/// Appends a pin status to a msgpack writer.
 pub fn write(out: &mut Writer, info: &PinInfo) {
     let short = &info.short;
     let mut record = out.record();

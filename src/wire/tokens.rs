@@ -14,12 +14,12 @@ use serde::{Deserialize, Serialize};
 /// Protocol id of the token exchange. Go peers do not support it.
 pub const PROTOCOL: &str = "/ipfs-cluster-rs/tokens/1.0.0";
 
-/// A token as it is stored and exchanged.
+/// An API token in the form in which peers store and exchange it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Record {
     #[serde(flatten)]
     pub token: Token,
-    /// SHA-256 of the secret, in hexadecimal.
+    /// SHA-256 of the token's secret, in hexadecimal.
     pub sha256: String,
 }
 
@@ -28,15 +28,15 @@ pub struct Record {
 pub struct Hello {
     /// Identifies the cluster, so that different clusters with the same secret do not exchange tokens.
     pub cluster: String,
-    /// A digest of all records of the initiator.
+    /// A digest of all token records of the peer that starts the exchange.
     pub digest: String,
 }
 
 /// The response to [`Hello`].
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Offer {
-    /// All records of the responder, or `None` if both peers have the same digest.
+    /// All token records of the responding peer, or `None` if the digests show that both peers have the same records.
     pub records: Option<Vec<Record>>,
-    /// Whether the responder trusts the initiator and waits for its records.
+    /// Whether the responding peer trusts the initiating peer and expects it to send its token records.
     pub wants_records: bool,
 }

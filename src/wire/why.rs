@@ -22,7 +22,7 @@ pub struct Known {
     pub held: Option<bool>,
     /// Number of blocks that the IPFS daemon has fetched so far, while it is pinning.
     pub blocks: Option<u64>,
-    /// The allocation decision for the pin, if this peer made it.
+    /// How the pin's peers were chosen, if this peer chose them.
     pub choice: Option<Choice>,
 }
 

@@ -64,7 +64,7 @@ const LIBRARY_FACILITIES: [(&str, LevelFilter); 7] = [
     ("pebble", LevelFilter::WARN),
 ];
 
-/// Selects the default log levels.
+/// The kind of program that is running, which determines the default log levels.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Program {
     /// `ipfs-cluster-service`, and `run` of `ipfs-cluster-follow`: the cluster's facilities at `info`.
@@ -75,7 +75,7 @@ pub enum Program {
 
 /// Arguments of [`init`].
 pub struct LogArgs<'a> {
-    /// Selects the default log levels.
+    /// The kind of program that is running, which determines the default log levels.
     pub program: Program,
     /// `--loglevel` or `IPFS_CLUSTER_LOG_LEVEL`: `level` and `facility:level`, comma separated; may be empty.
     pub levels: &'a str,

@@ -189,7 +189,7 @@ pub static CRDT_MAX_HEIGHT: Gauge = Gauge::new();
 pub static CRDT_BATCH_ITEMS: Gauge = Gauge::new();
 /// CRDT DAG nodes that are known but not yet merged.
 pub static CRDT_UNFINISHED: Gauge = Gauge::new();
-/// Unmerged CRDT DAG nodes that could not be fetched and wait for a repair.
+/// CRDT DAG nodes that could not be fetched from other peers and are waiting for a retry.
 pub static CRDT_STALLED: Gauge = Gauge::new();
 /// Trace spans that were dropped because the queue was full or the export failed.
 pub static TRACE_SPANS_DROPPED: Counter = Counter::new();

@@ -179,7 +179,7 @@ pub struct TraceArgs<'a> {
     pub service: String,
     /// Looks up the `OTEL_*` environment variables.
     pub env: &'a dyn Fn(&str) -> Option<String>,
-    /// The owner of the exporter task.
+    /// The task group in which the span exporter runs.
     pub tasks: &'a Tasks,
 }
 

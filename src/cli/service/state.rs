@@ -13,7 +13,6 @@ use crate::cli::exit::{Failure, failed, print};
 use crate::cli::table::Run;
 use crate::daemon::offline::{self, Offline};
 
-/// Size of the output buffer.
 const OUTPUT_BUFFER_BYTES: usize = 256 << 10;
 
 pub(super) async fn export(context: &Context, run: &Run) -> Result<(), Failure> {

@@ -25,7 +25,7 @@ const STEP_BYTES: usize = 256 * 1024;
 pub(super) struct CompactionPass {
     /// DAG nodes up to this height may be deleted.
     height: u64,
-    /// Multihash of the last block examined.
+    /// Multihash of the last block that compaction examined. The scan resumes after it.
     after: Vec<u8>,
 }
 

@@ -34,9 +34,9 @@ const WINNER: &[u8] = store::meta::CRDT_CONDITIONAL_WINNER_PREFIX;
 pub struct Replacement<'a> {
     /// The key to write.
     pub key: &'a str,
-    /// The value that the caller read.
+    /// The value that the key must still have for the write to be applied.
     pub read: &'a [u8],
-    /// The new value.
+    /// The value to store if the key is unchanged.
     pub value: &'a [u8],
 }
 

@@ -10,7 +10,7 @@ pub(super) const DIRTY_KEY: &[u8] = store::meta::CRDT_DIRTY;
 /// Value of [`DIRTY_KEY`] if [`Table::Unfinished`] lists all missing DAG nodes.
 const UNFINISHED: &[u8] = b"unfinished";
 
-/// What is known about missing DAG nodes.
+/// Whether the local DAG is complete, lacks known nodes, or must be checked in full.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(super) enum DagDamage {
     /// No DAG nodes are known to be missing.

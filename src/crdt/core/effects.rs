@@ -21,7 +21,7 @@ pub enum Change {
     Put {
         /// The changed key.
         key: String,
-        /// The new value.
+        /// The key's value after the change.
         value: Vec<u8>,
         /// The previous value, if the key had one.
         before: Option<Vec<u8>>,
@@ -52,7 +52,7 @@ pub struct Effects {
     pub changes: Vec<Change>,
     /// Blocks to fetch. The caller responds to each with `Event::Block` or `Event::Unavailable`.
     pub fetch: Vec<Fetch>,
-    /// The DAG node that this event created.
+    /// The DAG node that this peer created while handling the event, if any.
     pub made: Option<Cid>,
     /// Whether background work remains, in which case the caller sends `Event::Continue`.
     pub more: bool,

@@ -16,7 +16,7 @@ pub struct Heads {
 }
 
 impl Heads {
-    /// Reads the stored heads.
+    /// Loads the heads of the DAG from the database.
     pub(super) fn load(view: &dyn KvRead) -> Result<Self, Error> {
         let mut heads = Self::default();
         let mut damaged = None;

@@ -119,7 +119,7 @@ pub enum Event<'a> {
     },
     /// Resolves a conflict between a repair or edit of a pin and a concurrent write or delete of the same pin.
     Settle {
-        /// The key that may have a conflict.
+        /// The key of the pin whose concurrent writes may conflict.
         key: &'a str,
     },
     /// Commits the pending batch as one DAG node.
@@ -212,7 +212,7 @@ impl State {
         &self.heads
     }
 
-    /// Returns whether the pending batch writes `key`.
+    /// Returns whether the uncommitted batch contains a write of `key`.
     pub(super) fn has_pending_write(&self, key: &str) -> bool {
         self.batch.has_write_of(key)
     }
@@ -237,7 +237,7 @@ impl State {
         self.walk.has_claims()
     }
 
-    /// Returns whether [`Event::Continue`] has work to do.
+    /// Returns whether background work remains, which the caller runs by sending [`Event::Continue`].
     pub fn has_more(&self) -> bool {
         match self.snapshot {
             SnapshotState::Merging => false,

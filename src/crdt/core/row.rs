@@ -13,7 +13,7 @@ pub struct Row<'a> {
     pub priority: u64,
     /// Multihash of one DAG node that added the key. May be empty.
     pub add: &'a [u8],
-    /// The current value.
+    /// The current value of the key in the CRDT set.
     pub value: &'a [u8],
 }
 

@@ -65,7 +65,7 @@ pub fn deletes_ahead(
 
 /// A key and its live adds, with the values borrowed from the database.
 pub struct EntryRef<'a> {
-    /// The key of the entry.
+    /// The key in the CRDT set.
     pub key: String,
     pub(super) adds: Vec<AddRef<'a>>,
 }
@@ -81,7 +81,7 @@ impl EntryRef<'_> {
         self.adds.iter().map(|add| add.node.as_slice())
     }
 
-    /// Copies the entry, including all its values.
+    /// Converts this borrowed snapshot entry to an owned one by copying its values.
     pub fn to_entry(&self) -> Entry {
         Entry { key: self.key.clone(), adds: self.adds.iter().map(AddRef::to_add).collect() }
     }
@@ -135,7 +135,7 @@ pub fn rows(view: &dyn KvRead, range: &str, after: &str, max_bytes: usize) -> Re
     })
 }
 
-/// Like [`each_ref`], but copies the values.
+/// Visits the set's entries in a key range like [`each_ref`], but passes owned copies.
 pub fn each(
     view: &dyn KvRead,
     range: &str,

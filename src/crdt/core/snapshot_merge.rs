@@ -48,13 +48,13 @@ pub enum Step<'a> {
     /// holds the last merged key, and the caller must repeat the step for the rest. Key ranges that are equal on both
     /// replicas can be omitted.
     Rows {
-        /// The common prefix of the keys.
+        /// The prefix that all keys in this part of the snapshot share.
         range: &'a str,
         /// Exclusive lower bound of the keys; empty for the start of the range.
         after: &'a str,
         /// Inclusive upper bound of the keys; `None` for the end of the range.
         to: Option<&'a str>,
-        /// The entries, sorted by key.
+        /// The snapshot entries to merge, sorted by key.
         rows: &'a [Entry],
     },
     /// Some versions of a key that has too many for one snapshot message. The remaining versions follow in

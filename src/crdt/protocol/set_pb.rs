@@ -89,7 +89,7 @@ pub struct Add {
 /// A key and its live adds: the writes of the key that have not been deleted.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Entry {
-    /// The key of the entry.
+    /// The key in the CRDT set.
     pub key: String,
     /// The writes of the key that have not been deleted; never empty.
     pub adds: Vec<Add>,
@@ -121,7 +121,7 @@ pub enum Frame {
     Digests(Vec<Digest>),
     /// Keys of the pinset with their values, sorted by key.
     Rows(Vec<Entry>),
-    /// The end of the response.
+    /// Marks the end of a snapshot response.
     End,
     /// The server refuses the request for the given reason.
     Refused(String),

@@ -13,7 +13,7 @@ use crate::protocol::set_pb::{Entry, SnapshotHeader};
 /// A request to the CRDT's worker thread to perform one step of installing a snapshot.
 pub(crate) struct InstallRequest {
     pub(crate) step: InstallStep,
-    /// Receives whether the transfer should continue.
+    /// The channel on which the worker replies whether the snapshot transfer should continue.
     pub(crate) respond_to: oneshot::Sender<bool>,
 }
 

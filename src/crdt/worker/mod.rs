@@ -39,7 +39,7 @@ pub(super) const SHUTTING_DOWN: &str = "shutting down. Pin could not be batched"
 /// The limits at which the pending batch is committed.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Batching {
-    /// Maximum number of items in a batch.
+    /// Number of queued writes and deletes at which a batch is committed.
     pub(super) max_size: usize,
     /// Maximum time since the first item of a batch.
     pub(super) max_age: Duration,
@@ -56,7 +56,7 @@ pub(super) struct WorkerArgs {
     pub(super) batching: Option<Batching>,
     pub(super) inbox: Arc<Inbox>,
     pub(super) arrivals: mpsc::Receiver<Arrival>,
-    /// Installation steps from the snapshot client.
+    /// Requests from the snapshot client to install the next part of a snapshot.
     pub(super) parts: mpsc::Receiver<InstallRequest>,
     /// Signals the worker to retry unavailable DAG nodes.
     pub(super) repair: Arc<Notify>,

@@ -10,7 +10,8 @@ use parking_lot::Mutex;
 /// Minimum capacity of a pooled buffer. The allocator handles smaller buffers cheaply.
 const MIN_POOLED_BYTES: usize = 64 * 1024;
 
-/// Maximum total capacity of the idle buffers of one import. It covers the blocks in flight at the default chunk size.
+/// Maximum total capacity of the idle buffers that one import keeps for reuse. At the default chunk size, this is
+/// enough for all blocks in flight.
 const MAX_IDLE_BYTES: usize = 4 * 1024 * 1024;
 
 /// The idle buffers of one import. Clones share the buffers.

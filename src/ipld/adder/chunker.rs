@@ -163,7 +163,7 @@ pub(super) struct Chunks<'a> {
     progress: Option<u64>,
 }
 
-/// The result of [`Chunks::next`].
+/// The outcome of reading more of a file: a complete chunk, a progress report or the end of the file.
 pub(super) enum Next {
     /// A buffer with [`LEAF_HEAD`] reserved bytes followed by a non-empty chunk.
     Chunk(Buffer),

@@ -132,7 +132,8 @@ impl<'a> DirectoryNodes<'a> {
         self.open.push(OpenDirectory { path_len: self.path.len(), id, remaining });
     }
 
-    /// Returns the number of bytes that an entry counts towards the HAMT threshold.
+    /// Returns the bytes that an entry adds to its directory's size estimate, which decides whether the directory
+    /// becomes a HAMT.
     fn size(&self, id: u32) -> usize {
         let entry = self.tree.entry(id);
         entry.name.len()

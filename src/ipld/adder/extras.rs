@@ -26,7 +26,6 @@ pub(super) struct Extras {
 }
 
 impl Extras {
-    /// Creates the state for an import that computes its CIDs with `cids`.
     pub(super) fn new(cids: CidBuilder) -> Self {
         Self { cids, empty: spare(directory(cids, &[]).block), is_unused: true }
     }

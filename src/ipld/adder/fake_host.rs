@@ -15,7 +15,7 @@ use super::{Batch, Error, Hold, Host};
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Destination {
     Accepts,
-    /// The destination fails after the first batch.
+    /// The fake peer fails after receiving the first batch of blocks.
     Fails,
     /// The destination never reads a block and never finishes.
     Stalls,

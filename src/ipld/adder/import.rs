@@ -183,7 +183,7 @@ struct Importer {
     no_copy: bool,
     wrap: bool,
     walk: Walk,
-    /// For each directory that is open in `walk`, its ID in `tree`.
+    /// The open directories of the upload, outermost first, as IDs in the in-memory directory tree.
     dirs: Vec<Dir>,
     tree: Tree,
     /// The most recently written block. After a file or symlink is finished, this is that entry's root block.
@@ -277,12 +277,12 @@ impl Importer {
         if is_root { self.finish_directory(dir, path).await } else { Ok(()) }
     }
 
-    /// Returns the innermost open directory.
+    /// Returns the directory of the upload that is currently receiving entries.
     fn dir(&self) -> Dir {
         self.dirs.last().copied().unwrap_or(Dir::ROOT)
     }
 
-    /// Imports the entry called `name` in the innermost directory.
+    /// Imports one file, symlink or directory called `name` into the current directory of the upload.
     async fn import_entry(
         &mut self,
         name: Vec<u8>,

@@ -154,12 +154,12 @@ impl Subtree {
         Self { children: Vec::new(), n_leaves: 0, max_depth, depth: 1, repeats: 0 }
     }
 
-    /// Whether this node may get another subtree.
+    /// Whether this trickle node's depth limit allows another subtree.
     fn can_add_subtree(&self) -> bool {
         self.max_depth.is_none_or(|max| self.depth < max)
     }
 
-    /// Adds a finished subtree of the current depth.
+    /// Appends a finished subtree to this trickle node's children.
     fn add(&mut self, child: Child) {
         self.children.push(child);
         self.repeats += 1;
@@ -239,7 +239,7 @@ impl Trickle {
     }
 }
 
-/// Returns the fields of a node that its parent needs.
+/// Returns a node's CID, cumulative size and file size, which its parent needs to link to it.
 fn child(node: &Node) -> Child {
     (node.block.cid, node.tsize, node.file_size)
 }
@@ -314,7 +314,7 @@ mod tests {
         buffer.resize(LEAF_HEAD, 0);
         buffer.extend_from_slice(b"x");
         let leaf = leaf(LeafKind::File, cids(), buffer);
-        // Narrow nodes reach the boundaries of deep trees with few leaves.
+        // With only 4 links per node, a few leaves are enough to test trees of several levels.
         let narrow = (1..=70).chain([255, 256, 257, 261]).map(|n| (4, n));
         let default = [1, 2, 173, 174, 175, 348, 349, 696, 697, 871, 5000].map(|n| (MAX_LINKS, n));
         for (width, n) in narrow.chain(default) {

@@ -58,7 +58,8 @@ impl Walk {
         self.open.len()
     }
 
-    /// Returns the next step towards the entry at `path`, whose components come from [`clean`].
+    /// Decides what to do next for the uploaded part at `path`: open or close a directory, add the entry, or ignore it.
+    /// `path` must have been normalized by [`clean`].
     pub(super) fn step(&mut self, path: &[Vec<u8>]) -> Step {
         let (depth, last) = match self.open.last_mut() {
             Some(frame) => {
@@ -87,7 +88,7 @@ impl Walk {
         Step::Enter
     }
 
-    /// Opens the entry returned by the last step as a directory.
+    /// Opens the directory `name`, so that the following parts of the upload can be placed in it.
     pub(super) fn enter(&mut self, name: Vec<u8>, path: &[Vec<u8>]) {
         self.path.extend_from_slice(&path[self.path.len()..]);
         self.open.push(Frame { name, depth: path.len(), last: None });

@@ -34,8 +34,8 @@ impl RootFinder {
             return;
         }
         for link in index.unwrap_or_else(|| decode::dag_pb_links(block)) {
-            // A shard's index node arrives after the content blocks that it links to, so only linked index nodes can
-            // still follow.
+            // The content blocks of a shard arrive before the index node that links to them. So of an index node's
+            // links, only those to other index nodes can arrive later.
             let may_arrive_later = block.cid.codec() != DAG_CBOR || link.codec() == DAG_CBOR;
             if self.candidates.remove(&link).is_none() && may_arrive_later {
                 self.awaited.insert(link);

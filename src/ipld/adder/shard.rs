@@ -41,7 +41,7 @@ struct CurrentRoot {
     cid: Option<Cid>,
     seen: SeenBlocks,
     shard: Option<Shard>,
-    /// Index node builder with a link to each finished shard of this root.
+    /// The list of this root's finished shards, which is built as a DAG with one link per shard.
     shards: Index,
     n_bytes: u64,
     last_shard: Option<Cid>,
@@ -89,8 +89,8 @@ impl Sharded {
             {
                 shard.blocks.push(&block.cid);
                 shard.n_bytes += len;
-                // The redundant flag is cleared, because the shard's index links to every block and pinning the shard
-                // needs them all.
+                // Even a block that is not part of the imported DAG is sent as a required block, because the shard
+                // links to every block and cannot be pinned without it.
                 return shard.transfer.put(Block { is_spare: false, ..block }).await;
             }
             if shard.n_bytes == 0 {

@@ -32,7 +32,7 @@ pub(super) struct Index {
 }
 
 impl Index {
-    /// Appends a link.
+    /// Appends a link to `cid` to the shard index.
     pub(super) fn push(&mut self, cid: &Cid) {
         if self.last.n == MAX_LINKS {
             self.leaves.push(std::mem::take(&mut self.last).into_node());

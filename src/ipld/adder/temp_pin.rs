@@ -34,7 +34,7 @@ impl TempPinBuilder {
         self.index.len()
     }
 
-    /// Whether nothing has been added.
+    /// Whether the temporary pin protects no blocks yet.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }

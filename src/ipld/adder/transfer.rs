@@ -64,7 +64,7 @@ impl Transfer {
         Self { starts, destinations, hold, stream: None }
     }
 
-    /// Returns the garbage collection protection of the transferred blocks, if any.
+    /// Returns the guard that protects the transferred blocks from garbage collection, if there is one.
     pub(super) fn hold(&self) -> Option<&dyn Hold> {
         self.hold.as_deref()
     }
@@ -115,7 +115,7 @@ impl Transfer {
 }
 
 impl Stream {
-    /// Sends the current batch unless it is empty.
+    /// Sends the current batch of blocks unless it is empty.
     async fn flush(&mut self) {
         let batch = std::mem::take(&mut self.batch);
         self.n_batch_bytes = 0;

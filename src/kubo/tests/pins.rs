@@ -494,7 +494,7 @@ async fn upload_to_hanging_daemon_times_out() {
     assert_eq!(failure, "block/put: the daemon took nothing for 0.7 seconds");
 }
 
-// The following test checks the informer trigger.
+// The following test checks how often the client triggers an update of the peer's metrics.
 
 #[tokio::test]
 async fn every_second_event_triggers_when_the_interval_is_two() {

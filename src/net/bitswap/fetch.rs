@@ -108,7 +108,7 @@ struct Request {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum RequestState {
-    /// The peer has not responded yet.
+    /// The peer has not responded to the block request yet.
     Open,
     /// The request timed out, but a late response is still accepted.
     Late,

@@ -437,7 +437,7 @@ async fn want_flood_does_not_block_other_peers() {
         send_message(&raw, &a, flood).await;
     }
     assert_eq!(fetched(&honest, cid, &[a.id()]).await, &b"block"[..]);
-    // The flooding peer is still served too.
+    // The peer that flooded the server still gets a response to a normal request.
     send_message(&raw, &a, want(&cid, Want::Block)).await;
     let found = async {
         loop {

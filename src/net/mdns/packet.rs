@@ -14,9 +14,9 @@ use crate::addrs;
 /// The mDNS service to discover.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Service {
-    /// The service of cluster peers.
+    /// The mDNS service name under which cluster peers announce themselves.
     Cluster,
-    /// The service of IPFS peers.
+    /// The mDNS service name under which IPFS nodes announce themselves.
     Node,
 }
 
@@ -48,7 +48,7 @@ const MAX_ADDRS: usize = 12;
 /// A decoded mDNS packet.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Packet {
-    /// A query for our service.
+    /// An mDNS query for the service that this peer announces.
     Question,
     /// A response that lists peers and their addresses.
     Peers(BTreeMap<PeerId, Vec<Multiaddr>>),

@@ -28,7 +28,7 @@ impl Checker {
         }
     }
 
-    /// Removes all failure counts of a peer.
+    /// Forgets how many checks have found a peer's metrics expired.
     pub(super) fn forget(&mut self, peer: &PeerId) {
         self.failures.retain(|(failed, _), _| failed != peer);
     }

@@ -132,7 +132,8 @@ impl Monitor {
         self.shared.lock().peers.latest_of(name, peer).map(Window::latest).cloned()
     }
 
-    /// Returns when each peer's latest metric called `name` arrived, in Unix nanoseconds, even if it has expired.
+    /// Returns the arrival time of each peer's latest metric called `name`, in Unix nanoseconds. Expired metrics are
+    /// included.
     pub fn last_received(&self, name: &str) -> Vec<(PeerId, i64)> {
         self.shared.lock().peers.last_received(name)
     }

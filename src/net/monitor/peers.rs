@@ -56,7 +56,7 @@ pub(super) struct Peers {
     untrusted_bytes: usize,
 }
 
-/// The quota usage of one untrusted peer.
+/// The bytes of stored metrics that count against one untrusted peer's quota.
 #[derive(Debug, Default)]
 struct Usage {
     bytes_by_name: HashMap<String, usize>,

@@ -170,7 +170,7 @@ struct Streaming<S> {
     sending: Option<BoxFuture<'static, (WriteHalf<S>, std::io::Result<()>)>>,
     /// The write half of the stream, once sending has finished.
     writer: Option<WriteHalf<S>>,
-    /// The error that interrupted sending, if any.
+    /// The I/O error that interrupted sending the call's arguments, if any.
     unsent: Option<std::io::Error>,
 }
 

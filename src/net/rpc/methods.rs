@@ -59,7 +59,7 @@ pub enum Call {
 /// The description of one RPC method.
 #[derive(Debug, Clone, Copy)]
 pub struct Method {
-    /// The local identifier of the method.
+    /// The enum value that identifies the method within this process.
     pub call: Call,
     /// The service name on the wire.
     pub service: &'static str,

@@ -155,7 +155,7 @@ pub(super) struct PendingOpen {
 #[derive(Debug)]
 pub(super) enum NegotiationError {
     Unsupported,
-    /// The negotiation timed out after this duration.
+    /// Negotiating the stream's protocol timed out after this duration.
     Timeout(Duration),
     Failed(String),
 }
@@ -218,7 +218,7 @@ impl Streams {
         self.read().peers.get(peer).is_some_and(|peer| peer.activity.is_busy(now))
     }
 
-    /// Whether a peer has a connection.
+    /// Whether there is an open connection to `peer`.
     pub(super) fn is_connected(&self, peer: &PeerId) -> bool {
         self.read().peers.contains_key(peer)
     }

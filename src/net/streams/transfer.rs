@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 /// How long a peer counts as busy after a block was exchanged with it, because more blocks may follow.
 const LINGER: Duration = Duration::from_secs(60);
 
-/// The transfer activity of one peer.
+/// The number of running transfers with one peer, and the time of the last block sent or received.
 #[derive(Debug, Default)]
 pub(crate) struct Activity {
     n_transfers: AtomicUsize,

@@ -84,7 +84,7 @@ impl Call {
         self.optional_flag(name).unwrap_or(false)
     }
 
-    /// Returns an integer option.
+    /// Returns the value of the request option `name` as an integer.
     pub(crate) fn number(&self, name: &str) -> Option<i64> {
         self.options.iter().find(|(known, _)| *known == name).and_then(|(_, value)| parse_int(value))
     }

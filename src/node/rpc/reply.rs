@@ -58,7 +58,7 @@ pub(crate) struct Failure {
 /// Determines the HTTP status and body format of an RPC failure.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum FailureKind {
-    /// Status 500 with a JSON error document.
+    /// The failure is sent as status 500 with a JSON error document.
     Server,
     /// Status 400 with a JSON error document. Go: `cmds.ErrClient`.
     Client,

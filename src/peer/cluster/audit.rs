@@ -40,7 +40,7 @@ const WITHOUT_CONTENT: TrackerStatus = TrackerStatus(
         | TrackerStatus::UNEXPECTEDLY_UNPINNED.0,
 );
 
-/// The state of one audit run.
+/// The state of one running check of the pins' replica counts.
 struct Audit {
     auditor: Arc<Auditor>,
     missing: Vec<MissingPeer>,

@@ -42,7 +42,7 @@ const TOO_SLOW: &str = "takes no more blocks";
 /// Maximum number of failed destinations that are named in the error of an upload.
 const MAX_REASONS: usize = 3;
 
-/// The queue of batches for one destination.
+/// The queue of block batches for one peer that receives an upload.
 enum Queue {
     Own(mpsc::Sender<Batch>),
     Other(mpsc::Sender<Vec<Bytes>>),
@@ -88,7 +88,7 @@ impl BlockSender {
             // A panic must fail only this upload, not the process.
             let work = AssertUnwindSafe(this.send_blocks(&destinations, hold, blocks)).catch_unwind();
             if let Some(ended) = stop.run_until_cancelled_owned(work).await {
-                // The caller may have dropped the receiver.
+                // A send error is ignored, because the caller may no longer be waiting for the transfer's result.
                 let _ = respond_to.send(ended.unwrap_or(Err(Error::Interrupted)));
             }
         });

@@ -86,7 +86,7 @@ impl Lifecycle {
         })
     }
 
-    /// Returns a receiver of the startup stage.
+    /// Returns a channel that reports changes of the peer's startup stage.
     pub(super) fn stage(&self) -> watch::Receiver<Stage> {
         self.stage.subscribe()
     }

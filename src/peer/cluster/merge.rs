@@ -17,7 +17,7 @@ use tracing::error;
 pub(super) enum RowError {
     /// The member does not authorize the call. It has no rows, and this is not reported as a failure.
     Refused,
-    /// The request failed with this error.
+    /// The request to a member failed with this error message.
     Failed(String),
 }
 

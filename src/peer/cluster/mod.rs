@@ -173,7 +173,7 @@ pub struct ClusterArgs {
     pub calls: mpsc::Receiver<(PeerId, net::Stream)>,
     /// RPC methods that no other peer may call, even a trusted one, in addition to the methods that are never served.
     pub closed: &'static [rpc::Call],
-    /// The owner of the peer's background tasks.
+    /// The task group in which the peer's background tasks run.
     pub tasks: Tasks,
 }
 

@@ -30,7 +30,7 @@ impl NextRun {
     }
 }
 
-/// Schedules the periodic recover and expiry runs.
+/// Periodically recovers pins that the IPFS daemon has lost, and unpins expired pins.
 pub(super) struct PinsetWatch {
     config: Arc<config::Cluster>,
     tracker: Tracker,
@@ -50,8 +50,8 @@ impl PinsetWatch {
         })
     }
 
-    /// Returns when this peer will next check its IPFS daemon for lost pins, or `None` until the first check has
-    /// finished.
+    /// Returns the time at which this peer will next check its IPFS daemon for lost pins, or `None` until the first
+    /// check has finished.
     pub(super) fn next_recover_at(&self) -> Option<Time> {
         self.recover_at.get()
     }

@@ -161,7 +161,7 @@ impl MetricPublisher {
         });
     }
 
-    /// Publishes the metrics of all informers now.
+    /// Immediately publishes the metrics used for allocation, such as free space and tags.
     pub(super) async fn publish_informers(&self) {
         for informer in &self.informers {
             self.publish_informer(informer).await;

@@ -221,7 +221,7 @@ impl StatusQueries {
                         Some((Err(RowError::Failed(error)), None))
                     }
                     Ok((Ok(row), _)) => Some((Ok(row), Some((this, replies)))),
-                    // A row without a CID is skipped.
+                    // A pin status without a CID is skipped.
                     Ok((Err(wire::Error::RowWithoutCid), _)) => continue,
                     Ok((Err(cause), _)) => Some((Err(RowError::Failed(cause.to_string())), None)),
                     Err(cause) => Some((Err(to_row_error(cause)), None)),

@@ -19,14 +19,14 @@ pub use self::disk::Disk;
 pub use self::pinqueue::{PinQueue, QueueSize};
 pub use self::tags::Tags;
 
-/// A source of allocation metrics.
+/// A source of the metrics by which peers are chosen for new pins.
 #[derive(Debug)]
 pub enum Informer {
     /// Free or used space in the IPFS daemon's repository.
     Disk(Disk),
-    /// Tags from the configuration.
+    /// Reports the peer's configured tags as metrics.
     Tags(Tags),
-    /// Length of the pin queue.
+    /// Reports the length of the peer's pin queue as a metric.
     PinQueue(PinQueue),
 }
 

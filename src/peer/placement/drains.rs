@@ -26,7 +26,7 @@ const PASS_EVERY: Duration = Duration::from_secs(3600);
 /// next pass.
 const MAX_PASS_PAUSE: Duration = Duration::from_secs(10);
 
-/// A drain whose pins this peer moves.
+/// The state of a drain (moving all pins off a peer) that this peer carries out.
 struct ActiveDrain {
     progress: Mutex<Progress>,
     /// Notified when the drain needs another pass over the peer's pins.
@@ -102,7 +102,7 @@ impl Drains {
         }
     }
 
-    /// Returns all drains, sorted by peer.
+    /// Returns the progress of every peer that is being drained, sorted by peer id.
     pub(super) fn list(&self) -> Vec<Drain> {
         self.allocations_left().into_iter().map(|drain| self.with_retained(drain)).collect()
     }

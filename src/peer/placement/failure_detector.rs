@@ -182,8 +182,8 @@ impl FailureDetector {
         is_missing.then_some(self.awake_since)
     }
 
-    /// Returns when the pins of an offline peer are due for repair: first the time for pins below their minimum
-    /// replication factor, then the time for the others. `None` if the peer is online.
+    /// Returns the times at which the pins of an offline peer are due for repair: first for pins below their minimum
+    /// replication factor, then for the others. `None` if the peer is online.
     pub(super) fn due(&self, peer: &PeerId) -> Option<(Uptime, Uptime)> {
         let since = self.missing_since(peer)?;
         let grace = self.grace(peer);
@@ -211,8 +211,8 @@ impl FailureDetector {
         }
     }
 
-    /// Returns when pins with too few allocations may get additional peers: two grace periods (the time that a peer may
-    /// be offline before repair) after a trusted member last failed or came back.
+    /// Returns the time from which pins with too few allocations may get additional peers: two grace periods (the time
+    /// that a peer may be offline before repair) after a trusted member last failed or came back.
     pub(super) fn refill_at(&self) -> Uptime {
         self.changed_at.max(self.awake_since) + self.grace * 2
     }
@@ -270,8 +270,8 @@ impl FailureDetector {
         self.peers.keys()
     }
 
-    /// Returns when any peer or its IPFS daemon last failed or came back. Changes of untrusted peers are rate-limited,
-    /// so some are ignored.
+    /// Returns the last time at which any peer or its IPFS daemon failed or came back. Changes of untrusted peers are
+    /// rate-limited, so some are ignored.
     pub(super) fn changed_at(&self) -> Uptime {
         self.changed_at.max(self.untrusted_changed_at.unwrap_or_default())
     }

@@ -33,7 +33,7 @@ pub(super) struct Moves {
     counts: Mutex<MoveCounts>,
     /// Cancelled to stop a `rebalance` command that is still planning moves.
     planning: Mutex<CancellationToken>,
-    /// Notified when moves are added.
+    /// Notified when new replica moves are requested.
     pub(super) added: Notify,
 }
 

@@ -17,7 +17,7 @@ use super::view::ClusterView;
 /// The state of a pin's replica on an allocated peer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Health {
-    /// The peer reports `pinned`.
+    /// The allocated peer reports that it has pinned the content.
     Pinned,
     /// The peer does not have the content yet, but may still get it.
     Fetching,
@@ -85,7 +85,8 @@ impl<'a> Replication<'a> {
         self.peers.iter().filter(|peer| view.peer(peer).is_online()).count()
     }
 
-    /// Returns when the replica on an offline peer is due for replacement. Peers in maintenance are never replaced.
+    /// Returns the time at which the replica on an offline peer is due for replacement. Peers in maintenance are never
+    /// replaced.
     fn lost_at(&self, peer: &PeerId, view: &ClusterView) -> Option<Uptime> {
         let peer = view.peer(peer);
         let (urgent, later) = peer.repair_at.filter(|_| !peer.in_maintenance)?;
@@ -93,8 +94,8 @@ impl<'a> Replication<'a> {
         Some(if self.peers.iter().filter(is_counted).count() < self.min { urgent } else { later })
     }
 
-    /// Returns when the pin is due for repair, because a replica is lost or because it has fewer allocations than its
-    /// maximum.
+    /// Returns the time at which the pin is due for repair, because a replica is lost or because the pin has fewer
+    /// allocations than its maximum.
     pub(super) fn repair_at(&self, view: &ClusterView) -> Option<Uptime> {
         let lost = self.peers.iter().filter_map(|peer| self.lost_at(peer, view));
         lost.chain((self.peers.len() < self.max).then_some(view.refill_at)).min()

@@ -28,7 +28,7 @@ const MAX_REQUESTS: usize = 32;
 /// other failure domains.
 const MAX_REMEMBERED: usize = 100_000;
 
-/// One run of `rebalance`.
+/// One run of the `rebalance` command, which finds replica moves that even out the peers' usage.
 pub(super) struct Rebalance {
     context: Arc<Context>,
     view: Arc<ClusterView>,

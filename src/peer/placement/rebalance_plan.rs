@@ -44,7 +44,7 @@ struct Imbalance {
 #[derive(Debug)]
 pub(super) struct RebalancePlan {
     imbalances: BTreeMap<PeerId, Imbalance>,
-    /// Bytes that may still move.
+    /// Number of bytes that this rebalance may still move between peers.
     left: u64,
 }
 

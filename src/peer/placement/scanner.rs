@@ -51,7 +51,7 @@ const FAILURES_PER_PING: usize = 32;
 /// Pause before retrying after a database error.
 const FAILURE_PAUSE: Duration = Duration::from_secs(10);
 
-/// The pins that a scan has found.
+/// The pins that a scan of the pinset has found to be due for repair.
 #[derive(Default)]
 struct Findings {
     /// Pins that are due for repair, grouped by their number of online replicas.

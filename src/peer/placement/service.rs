@@ -55,7 +55,7 @@ pub struct PlacementArgs {
     pub tracker: Tracker,
     /// Receives an event when a member comes online or goes offline.
     pub events: EventSink,
-    /// Owner of the background tasks.
+    /// The task group in which the placement service's background tasks run.
     pub tasks: Tasks,
 }
 

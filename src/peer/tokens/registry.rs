@@ -33,7 +33,7 @@ impl Snapshot {
 }
 
 impl Registry {
-    /// Reads the stored set. Performs blocking I/O.
+    /// Loads the API tokens from the database. Performs blocking I/O.
     pub(super) fn open(kv: Arc<dyn Kv>) -> Result<Self, String> {
         let rows = kv::read(&*kv, store::tokens::all).map_err(|cause| cause.to_string())?;
         let records: Result<Vec<Record>, _> = rows.iter().map(|row| serde_json::from_slice(row)).collect();

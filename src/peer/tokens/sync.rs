@@ -26,7 +26,7 @@ use wire::tokens::{Hello, Offer, PROTOCOL, Record};
 use super::registry::Registry;
 use super::set::MAX_MERGED;
 
-/// Timeout of one exchange, including the dial.
+/// Timeout for exchanging API tokens with one peer, including the time to connect.
 const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Interval between checks for peers that are due for an exchange.
 const TICK: Duration = Duration::from_millis(250);
@@ -38,7 +38,7 @@ const REPEAT_EVERY: Duration = Duration::from_secs(300);
 /// Maximum number of concurrent outgoing exchanges. Trusted and untrusted peers each have this limit.
 const MAX_EXCHANGES: usize = 32;
 
-/// Limits on concurrent incoming exchanges.
+/// Limits on concurrent token exchanges that other peers initiate.
 const TRUSTED_QUOTA: Quota = Quota { per_peer: 2, total: 32 };
 const UNTRUSTED_QUOTA: Quota = Quota { per_peer: 1, total: 4 };
 

@@ -182,7 +182,7 @@ impl EncodedChange {
         Self(out)
     }
 
-    /// Returns the encoded size in bytes.
+    /// Returns the size of the encoded change in bytes.
     pub const fn len(&self) -> usize {
         self.0.len()
     }
@@ -216,7 +216,7 @@ impl Batch {
         Ok((id, base, changes))
     }
 
-    /// Returns the encoded size in bytes.
+    /// Returns the size of the encoded batch in bytes.
     pub fn len(&self) -> usize {
         self.0.len()
     }
@@ -268,7 +268,7 @@ pub enum Request {
     Lags,
     /// Asks the leader to compare and swap pins: each pin is replaced only if its stored value is unchanged.
     Replace {
-        /// The expected stored bytes of each pin.
+        /// For each pin, the bytes that must still be stored for the replacement to be applied.
         read: Vec<Vec<u8>>,
         /// The new pins, in the order of `read`. The leader writes only those whose stored bytes still equal the
         /// expected ones.
@@ -324,7 +324,7 @@ pub struct SnapshotHeader {
     pub vote: Vote,
     /// The last log entry that the snapshot includes.
     pub last: LogId,
-    /// The membership as of `last`.
+    /// The cluster membership at the last log entry that the snapshot includes.
     pub membership: StoredMembership,
     /// The log index and id of each recently applied batch, for duplicate detection.
     pub recent: Vec<(u64, BatchId)>,

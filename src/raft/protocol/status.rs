@@ -64,14 +64,14 @@ impl fmt::Display for ClusterIdentity {
 /// A peer's Raft state.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Status {
-    /// The peer has no log.
+    /// The peer has no Raft log.
     Empty {
         /// The members of the cluster to which the peer belonged before.
         former_members: Vec<PeerId>,
         /// The initial-state digest of the cluster that the peer will create if it finds no existing cluster.
         would_found: Option<Origin>,
     },
-    /// The peer has a log.
+    /// The peer has a Raft log, and reports this view of its cluster.
     Member(Box<ClusterView>),
 }
 
@@ -84,7 +84,7 @@ pub struct ClusterView {
     pub members: Vec<PeerId>,
     /// The log id of the latest committed membership.
     pub members_at: LogId,
-    /// The last log entry.
+    /// The id of the peer's last log entry.
     pub last: LogId,
     /// The number of pins in the pinset.
     pub n_pins: u64,

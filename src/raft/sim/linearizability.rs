@@ -81,15 +81,15 @@ mod tests {
             assert!(is_linearizable(&calls), "{calls:?}");
         }
         let impossible = [
-            // An acknowledged write is lost.
+            // Not linearizable: an acknowledged write is lost.
             history(&[(0, Some(1), Write(Some(1))), (2, Some(3), Read(None))]),
-            // A read returns a stale value.
+            // Not linearizable: a read returns a stale value.
             history(&[
                 (0, Some(1), Write(Some(1))),
                 (2, Some(3), Write(Some(2))),
                 (4, Some(5), Read(Some(1))),
             ]),
-            // One write takes effect twice.
+            // Not linearizable: one write takes effect twice.
             history(&[
                 (0, None, Write(Some(1))),
                 (1, Some(2), Read(Some(1))),

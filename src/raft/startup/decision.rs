@@ -7,7 +7,7 @@ use cluster_compat::types::PeerId;
 
 use crate::protocol::{ClusterIdentity, ClusterView, LogId, Origin, Status};
 
-/// All inputs of the start-up decision.
+/// The inputs for deciding whether a starting peer resumes, joins or creates a cluster.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Facts<'a> {
     pub(super) intent: &'a Intent,
@@ -29,11 +29,11 @@ pub(super) struct Intent {
     /// Whether this peer asks to join an existing cluster even if it is not listed as a member. This is set if the peer
     /// leaves its cluster on every shutdown.
     pub(super) always_joins: bool,
-    /// The other peers of the peerstore file.
+    /// The peers listed in the peerstore file, excluding this peer.
     pub(super) peerstore: Vec<PeerId>,
-    /// The other peers of `peer_addresses`.
+    /// The peers listed in the `peer_addresses` setting, excluding this peer.
     pub(super) configured: Vec<PeerId>,
-    /// The other peers of `init_peerset`.
+    /// The peers listed in the `init_peerset` setting, excluding this peer.
     pub(super) cofounders: Vec<PeerId>,
     /// The initial-state digest (origin) of the cluster that this peer would found.
     pub(super) origin: Origin,
@@ -56,7 +56,7 @@ pub(super) enum State {
 #[derive(Debug, Clone)]
 pub(super) struct OwnLog {
     pub(super) cluster: ClusterIdentity,
-    /// The incarnation id of the data directory.
+    /// The id that distinguishes this Raft data directory from earlier ones of the same peer.
     pub(super) incarnation: Option<Vec<u8>>,
     /// The latest membership, committed or not.
     pub(super) members: Vec<PeerId>,
@@ -93,7 +93,7 @@ pub(super) enum Decision {
     Join { cluster: ClusterIdentity, via: PeerId },
     /// Start without a cluster, and decide again when a bootstrap peer has one.
     AwaitBootstrap,
-    /// Found a new cluster.
+    /// Create a new cluster.
     Found,
     /// Move the state to a backup, and decide again.
     SetAside(Obsolete),
@@ -130,7 +130,7 @@ pub(super) enum Obstacle {
     NotAMember {
         via: PeerId,
     },
-    /// Two different clusters list this peer.
+    /// Two different Raft clusters both list this peer as a member.
     TwoClusters {
         via: [PeerId; 2],
     },

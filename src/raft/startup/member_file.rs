@@ -32,7 +32,7 @@ const CHECK_EVERY: Duration = Duration::from_millis(100);
 /// directory is restored from a copy older than this interval, its lower counter reveals that.
 const GENERATION_EVERY: Duration = Duration::from_secs(10);
 
-/// The content of the member file.
+/// The content of `raft-member.json`, in which a peer remembers its cluster outside the Raft directory.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct MemberRecord {
     /// The cluster's id in hexadecimal.
@@ -87,7 +87,7 @@ impl MemberRecord {
     }
 }
 
-/// Keeps the member file up to date.
+/// Keeps `raft-member.json`, the peer's record of its cluster, up to date.
 pub(crate) struct Recorder {
     path: PathBuf,
     record: MemberRecord,

@@ -15,7 +15,7 @@ const MAX_INDIVIDUAL_CHANGES: u64 = 10_000;
 /// divided by this number.
 const REINDEX_DIVISOR: u64 = 4;
 
-/// The state of one bulk load.
+/// The state of loading many pins at once, as when a snapshot is installed.
 pub struct Bulk {
     indexer: Indexer,
     suspension: Option<Suspension>,

@@ -14,9 +14,9 @@ pub const MAX_WRITE_BYTES: usize = 8 << 20;
 /// Settings that an import overrides in every pin. Zero and empty values override nothing.
 #[derive(Debug, Clone, Default)]
 pub struct Overrides {
-    /// The minimum replication factor, applied if positive.
+    /// If positive, replaces the minimum replication factor of every imported pin.
     pub replication_factor_min: i64,
-    /// The maximum replication factor, applied if positive.
+    /// If positive, replaces the maximum replication factor of every imported pin.
     pub replication_factor_max: i64,
     /// The peers to allocate every pin to, applied if not empty.
     pub allocations: Vec<PeerId>,

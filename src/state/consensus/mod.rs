@@ -27,7 +27,7 @@ pub enum PinsetEvent {
     },
     /// A bulk load wrote new pins without individual events. The tracker's outbox ([`store::outbox`]) lists them.
     ManyPinned {
-        /// Whether the bulk load has finished.
+        /// Whether the bulk load (writing many pins at once) has finished.
         is_over: bool,
     },
     /// A CID was removed from the pinset. In CRDT mode a concurrent add may survive, so receivers must check the

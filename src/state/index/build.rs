@@ -264,7 +264,7 @@ impl RowCollector<'_> {
 
 /// The phase of an index build that inserts the sorted rows into the database.
 pub(super) struct RowWriter {
-    /// Number of pins in the snapshot.
+    /// Number of pins in the pinset snapshot from which the index is built.
     n_pins: u64,
     /// The remaining sorted rows; `None` if an earlier build already wrote all of them.
     rows: Option<Sorted>,

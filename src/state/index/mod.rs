@@ -49,7 +49,7 @@ enum Phase {
     Absent,
     /// A build is in progress, and changes to the pinset are logged for it.
     Building,
-    /// The index matches the pinset.
+    /// The index is complete and up to date with the pinset.
     Ready,
 }
 

@@ -50,7 +50,7 @@ pub(super) struct Writer {
     wal: Option<Wal>,
     /// An upper bound on the number of write-ahead log records since the last checkpoint.
     n_records: u64,
-    /// Number of small transactions since `counted_since`.
+    /// Number of small transactions since `counted_since`, used to detect bursts of writes.
     n_small: u32,
     counted_since: Instant,
     burst_ends_at: Instant,

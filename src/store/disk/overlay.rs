@@ -15,7 +15,7 @@ pub(super) struct Overlay {
     tables: [Layer; Table::ALL.len()],
 }
 
-/// The overlay's changes to one table.
+/// The changes to one table that are in the write-ahead log but not yet in LMDB.
 #[derive(Clone, Default)]
 struct Layer {
     /// The changed rows. `None` is a tombstone that hides LMDB's row.

@@ -104,7 +104,7 @@ impl<'a> Reader<'a> {
             Head::Int(value) => {
                 u64::try_from(value).map_err(|_| self.invalid(format!("{value} is negative")))
             }
-            // The upper bound is 2^64.
+            // An integral float fits in a `u64` if it is not negative and is below 2^64.
             Head::Float(value)
                 if value.fract() == 0.0 && (0.0..18_446_744_073_709_551_616.0).contains(&value) =>
             {

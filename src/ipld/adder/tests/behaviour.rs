@@ -53,7 +53,7 @@ async fn wrapping_adds_one_directory_without_a_name() {
     assert_eq!(pinned(&host), [wrapper.cid.unwrap()]);
 }
 
-/// The expected byte counts were recorded from ipfs-cluster 1.1.6 (`progress.json`).
+/// Progress events report the same byte counts as ipfs-cluster 1.1.6 (recorded in `progress.json`).
 #[tokio::test]
 async fn progress_events_match_go() {
     let lens = [
@@ -115,7 +115,8 @@ async fn unwrapped_entries_are_independent_roots_and_all_are_pinned() {
     assert_eq!(host.recorded().puts.len(), events.len() + 1);
 }
 
-/// The expected events were recorded from ipfs-cluster 1.1.6 (`several-and-odd-entries.json`).
+/// Unusual upload entries produce the same events as in ipfs-cluster 1.1.6 (recorded in
+/// `several-and-odd-entries.json`).
 #[tokio::test]
 async fn unusual_entries_are_imported_as_in_go() {
     let check = async |items: &[Item], wrap: bool, expected: &str| {

@@ -262,7 +262,7 @@ impl Generator {
         match self.random.random_range(0..5) {
             0 => content.fill(self.random.random()),
             1 => {
-                // This content repeats with a random period.
+                // Build the file by repeating a random piece of random length.
                 let mut piece = vec![0; self.random.random_range(1..300)];
                 self.random.fill(&mut piece[..]);
                 content.iter_mut().zip(piece.iter().cycle()).for_each(|(byte, piece)| *byte = *piece);

@@ -57,10 +57,10 @@ T45: tests/it/add_faults.rs client_disconnect_leaks_no_pins_or_descriptors
 T46: src/ipld/adder/tests/behaviour.rs upload_without_parts_is_a_bad_request
 ";
 
-/// IDs that are covered only by benchmarks and by scenarios that run against the Go implementation.
+/// IDs of the checklist items that only benchmarks and scenarios against the Go implementation cover.
 const COVERED_EXTERNALLY: [&str; 5] = ["T26", "T37", "T39", "T41", "T44"];
 
-/// Number of IDs for each initial letter.
+/// Number of test vectors or checklist items whose ID starts with each letter.
 const N_ROWS: [(char, usize); 7] =
     [('A', 22), ('B', 29), ('C', 20), ('D', 10), ('E', 3), ('F', 26), ('T', 46)];
 

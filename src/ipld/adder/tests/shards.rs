@@ -96,7 +96,8 @@ async fn events_and_pins_of_a_sharded_file_are_as_recorded() {
     assert_eq!(host.recorded().destinations, [peer(9)]);
 }
 
-/// Covers test vector D05, the directory tree from the Go implementation's sharding test.
+/// Each block of a directory tree ends up in exactly one shard. The tree is from the Go implementation's sharding test
+/// (test vector D05).
 #[tokio::test]
 async fn every_block_of_a_tree_is_in_one_shard() {
     let vectors = include_str!("../../../../fixtures/add/vectors.jsonl").lines();

@@ -266,7 +266,7 @@ impl Inner {
     }
 }
 
-/// Returns when an event that arrives at `now` should be published to the readers.
+/// Returns the time at which an event that arrives at `now` should be published to the readers.
 fn next_publish_at(now: Instant, published_at: Option<Instant>, n_readers: usize) -> Instant {
     let n_readers = u32::try_from(n_readers).unwrap_or(u32::MAX);
     let pause = (Duration::from_secs(1) / WAKES_PER_SECOND).saturating_mul(n_readers).min(MAX_BATCH_DELAY);

@@ -36,7 +36,7 @@ pub(super) struct Part {
 /// The result of looking up the events after a given event id in memory.
 #[derive(Debug)]
 pub(super) enum Lookup {
-    /// The batch that contains the next event.
+    /// The batch of events that contains the first event after the requested id.
     Part(Arc<Part>),
     /// The next event is not in memory, but may be on disk.
     NotInMemory,
