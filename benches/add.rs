@@ -38,7 +38,7 @@ fn main() {
     }
 }
 
-/// An importer host that discards all blocks and pins.
+/// A stand-in for the cluster peer that discards all blocks and pins that the importer produces.
 struct NullHost(PeerId);
 
 #[async_trait]
@@ -121,7 +121,7 @@ impl Upload for Files {
     }
 }
 
-/// Runs an import and returns the number of output events.
+/// Imports `files` and returns the number of progress and result events that the importer emitted.
 fn add(params: AddParams, files: Files) -> usize {
     let runtime = tokio::runtime::Builder::new_multi_thread().build().unwrap();
     let peer = sample_peer_id();

@@ -25,7 +25,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 /// Rate at which the benchmark sends pins.
 const PINS_PER_SECOND: u32 = 100;
 
-/// Lower bound on the total size of the events for one pin.
+/// Minimum number of bytes of events that a subscriber is expected to receive for each pin.
 const MIN_PIN_BYTES: u64 = 500;
 
 /// Time allowed for warming up before a measurement and for draining events after it.

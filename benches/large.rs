@@ -43,7 +43,7 @@ const N_REQUESTS: usize = 21;
 /// Interval for polling a condition that produces no event.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Named results, in the order in which they were measured.
+/// The name and value of each benchmark result, in the order of measurement.
 type Measurements = Vec<(&'static str, f64)>;
 
 fn main() {
@@ -139,7 +139,7 @@ fn disk_bytes(peer: &Peer) -> f64 {
     of(&peer.path("")) as f64
 }
 
-/// Measurements of one list response.
+/// Size, timing and memory measurements for one HTTP response that lists pins.
 struct ListStats {
     n_lines: usize,
     first_byte: Duration,

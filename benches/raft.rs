@@ -26,7 +26,8 @@ use test_support::{Peer, SECRET, cid};
 /// Pairs of the number of concurrent connections and the number of pins written over them.
 const N_PINS: [(usize, usize); 2] = [(1, 1_500), (64, 15_000)];
 
-/// Named results for one implementation. All implementations produce them in the same order.
+/// The name and value of each benchmark result for the Rust or the Go peer. Both produce their results in the same
+/// order.
 type Measurements = Vec<(String, f64)>;
 
 fn main() {

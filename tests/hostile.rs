@@ -1,5 +1,5 @@
-//! Runs every fuzz target in `fuzz/decoders` on recorded inputs with seeded mutations. No decoder may panic or allocate
-//! more than a fixed multiple of its input size.
+//! Runs every fuzz target in `fuzz/decoders` on reproducible random mutations of its sample inputs. No decoder may
+//! panic or allocate more than a fixed multiple of its input size.
 //!
 //! See `fuzz/README.md` for `FUZZ_SECONDS`, `FUZZ_TARGET`, `FUZZ_SEED`, `FUZZ_INPUT` and `FUZZ_SEEDS`.
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "tests")]
@@ -15,16 +15,16 @@ use stats_alloc::{INSTRUMENTED_SYSTEM, Region, StatsAlloc};
 #[global_allocator]
 static ALLOCATOR: &StatsAlloc<System> = &INSTRUMENTED_SYSTEM;
 
-/// Default number of mutated inputs per target.
+/// Default number of mutated inputs on which each fuzz target is run.
 const N_INPUTS: u64 = 1000;
 
 /// Maximum length of a mutated input.
 const MAX_INPUT_BYTES: usize = 16 << 10;
 
-/// Allocation allowed regardless of the input size, for error messages and initial capacities.
+/// Number of bytes that a decoder may allocate regardless of its input size, for error messages and initial capacities.
 const BASE_BYTES: usize = 4 << 10;
 
-/// Mutates seed inputs; deterministic for a given random seed.
+/// Generates fuzz inputs by mutating sample inputs. The same random seed always gives the same mutations.
 struct Mutator(Chance);
 
 impl Mutator {
@@ -37,7 +37,7 @@ impl Mutator {
         self.0.below(data.len() + 1)
     }
 
-    /// Picks a seed input and applies one to four mutations.
+    /// Picks one of the fuzz target's sample inputs and applies one to four random mutations to it.
     fn mutate(&mut self, seeds: &[Vec<u8>]) -> Vec<u8> {
         let mut data = seeds[self.0.below(seeds.len())].clone();
         for _ in 0..1 + self.0.below(4) {
@@ -92,7 +92,8 @@ fn run(target: &Target, input: &[u8]) -> usize {
     n_allocated
 }
 
-/// Runs one input, asserts the allocation limit, and returns the bytes allocated per input byte.
+/// Runs a fuzz target on one input and asserts that it stays within its memory allocation limit. Returns the bytes
+/// allocated per input byte.
 fn check(target: &Target, input: &[u8]) -> usize {
     let n_allocated = run(target, input);
     let allowed = input.len().saturating_mul(target.max_growth).saturating_add(BASE_BYTES);
@@ -122,7 +123,8 @@ fn fuzz(target: &Target, seed: u64, seconds: Option<u64>) {
     }
     let (started, mut n_inputs, mut peak) = (Instant::now(), 0, 0);
     let mut mutator = Mutator(Chance::new(seed));
-    // Run the seeds once first, so that one-time initialisation such as loading the time zone is not counted.
+    // Run the decoder on its sample inputs before measuring, so that one-time initialisation, such as loading the time
+    // zone, does not count towards its memory allocation limit.
     for good in &seeds {
         run(target, good);
     }
@@ -145,7 +147,8 @@ fn fuzz(target: &Target, seed: u64, seconds: Option<u64>) {
     );
 }
 
-/// All targets run in one test, because allocations by concurrent tests would be counted too.
+/// All fuzz targets run in one test, because memory allocations are measured for the whole process and would include
+/// those of concurrent tests.
 #[test]
 fn decoders_neither_panic_nor_overallocate() {
     let seed = setting("FUZZ_SEED").map_or(1, |seed| seed.parse().expect("FUZZ_SEED is a number"));

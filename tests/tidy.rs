@@ -49,7 +49,7 @@ fn manifest_keys(package: &str, table: &str) -> BTreeSet<String> {
     entries.filter_map(|line| Some(line.split_once([' ', '.'])?.0.to_owned())).collect()
 }
 
-/// Cargo refuses cycles. These are the further dependencies that `ARCHITECTURE.md` rules out.
+/// Checks that no crate has a dependency that `ARCHITECTURE.md` forbids. Cargo itself only rejects cycles.
 #[test]
 fn crates_keep_to_their_layers() {
     let forbidden: [(&str, &[&str]); 5] = [

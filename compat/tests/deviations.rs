@@ -12,7 +12,8 @@ use cluster_compat::testing::golden::{Recording, difference};
 /// Subdirectories of `fixtures/` that contain recordings of the HTTP APIs.
 const AREAS: [&str; 5] = ["rest", "proxy", "pinsvc", "security", "connector"];
 
-/// Identifies a step by recording name and step number, such as `("rest/redirects", 3)`.
+/// Identifies one request in a recorded HTTP session by the recording's name and the step number, such as
+/// `("rest/redirects", 3)`.
 type StepRef = (String, usize);
 
 fn root() -> PathBuf {

@@ -96,7 +96,8 @@ async fn subscriber_resumes_after_an_id_and_detects_discarded_events() {
     let (text, _open) = read(&server, "/events", sse, "event: missed").await;
     assert!(text.starts_with("HTTP/1.1 200") && text.contains("id: 7\n"), "{text}");
 
-    // A client that uses the `ClusterApi` trait also learns that events were discarded.
+    // A client that resumes the stream through `ClusterApi::events` is also told that the events it missed are no
+    // longer stored.
     let client = server.client().await;
     let mut feed = ClusterApi::events(&client, Some(5)).await.unwrap();
     assert!(feed.is_gone && feed.after == 7);

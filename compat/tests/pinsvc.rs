@@ -21,8 +21,8 @@ fn text(data: &Data) -> &str {
     data.text()
 }
 
-/// Loads a recording. Returns its Pinning Service steps, each with an "unordered" flag, and the pin statuses found in
-/// its REST API steps.
+/// Loads a recorded HTTP session. Returns its Pinning Service API exchanges, each with a flag that says whether the
+/// order of its results may vary, and the pin statuses from its REST API responses.
 fn fixture(name: &str) -> (Vec<(Step, bool)>, Vec<GlobalPinInfo>) {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../fixtures/pinsvc").join(name);
     let recording: Value = serde_json::from_slice(&std::fs::read(path).unwrap()).unwrap();
@@ -77,7 +77,8 @@ async fn replay(server: &Served, name: &str, wanted: impl Fn(&Step) -> bool) {
 
 #[tokio::test]
 async fn pin_lifecycle_matches_recording() {
-    // The fake cluster lacks the pin that the recording created through the REST API.
+    // Skip the recorded requests that involve the pin created through the REST API, because the fake cluster does not
+    // have that pin.
     let is_in_fake = |step: &Step| !step.target.contains("QmSXeay8qJE8RCK7uHgBLaH37uNBxfV2TTET5c3LHyopv7");
     replay(&Served::pinsvc(&HttpApi::pinsvc()).await, "add-get-delete.json", |step| {
         is_in_fake(step) && !text(&step.answer.body).contains("by REST")
@@ -132,8 +133,8 @@ async fn failed_and_pending_pins_are_as_recorded() {
         let info = infos.into_iter().next().unwrap();
         let id = format!("\"requestid\":\"{}\"", info.cid.unwrap());
         server.fake.insert_info(info);
-        // Skip the steps after the first DELETE, because the fake cluster would still report the pin status that the
-        // test set.
+        // Replay the recorded requests only up to the first DELETE, because the fake cluster would continue to report
+        // the status of the deleted pin.
         let n_before = steps.iter().take_while(|(step, _)| step.method != "DELETE").count();
         let targets: BTreeSet<String> =
             steps[..n_before].iter().map(|(step, _)| step.target.clone()).collect();
@@ -352,7 +353,7 @@ async fn cid_lists_are_filtered_and_paginated() {
         let cids: Vec<String> = range.map(|n| cid_of(n).to_string()).collect();
         format!("cid={}", cids.join(","))
     };
-    // Eleven CIDs exceed the default page size by one.
+    // Request eleven CIDs, one more than the default page size, so that the listing needs a second page.
     let seen = page_through(&server, &list(0..11), truncate_to(9)).await;
     assert_eq!(seen.len(), 11);
     let seen: BTreeSet<String> =
@@ -432,8 +433,8 @@ async fn later_pages_omit_pins_removed_after_the_first_page() {
     let n_scans = || server.fake.calls().iter().filter(|call| *call == "status_all").count();
     let next = |last: &(String, String)| format!("limit=2&before={}", last.1);
     let (count, results) = page(&server, &next(&results[1])).await;
-    // The server notices a removed pin only when it serves that pin's page, so the total count still includes the
-    // removed pin 3.
+    // The server notices that a pin was removed only when it serves the page that would contain the pin. The total
+    // count therefore still includes pin 3, which was removed but belongs to a later page.
     assert_eq!((count, results.len(), n_scans()), (26, 2, 1));
     assert_eq!(results[0].0, cid_of(26).to_string());
     assert_eq!(results[1].0, cid_of(24).to_string());

@@ -270,7 +270,7 @@ fn upload(target: &str) -> Step {
     with_body(target, Some("multipart/form-data; boundary=x"), body)
 }
 
-/// The fake cluster's output for the file in [`upload`].
+/// The JSON that the fake cluster returns when the file from [`upload`] is added.
 const OUTPUT: &str = "{\"name\":\"f\",\"cid\":\"bafkqablimvwgy3y\",\"size\":5,\
                       \"allocations\":[\"12D3KooWFyjPo1BnEk1AFvPoiD2CF1ruwnmAsjr7itumrmhFJgSt\"]}";
 

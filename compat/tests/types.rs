@@ -10,7 +10,7 @@ use cluster_compat::types::{
     PinTypes, TrackerStatus, multiaddr_text, parse_cid_bytes, parse_multiaddr, parse_peer_id,
 };
 
-/// Seed inputs for the mutation fuzzer.
+/// Sample strings that the fuzz tests mutate and pass to the parsers.
 const SEEDS: [&str; 16] = [
     "QmXw2sSTXLXyJjrAv6rnWL1oZ1HA8eqvkrngCm7dpxjtFM",
     "bafkreiardpf2hbld7fyvfdcq2gqfdgg4jffzwwaur5ht3uubb57ueqra4m",

@@ -26,7 +26,7 @@ pub struct Target {
     pub name: &'static str,
     /// Runs the decoder on arbitrary bytes and panics if an invariant fails.
     pub run: fn(&[u8]),
-    /// Returns the seed inputs from which mutation starts.
+    /// Returns the sample inputs that the fuzzer mutates to produce new inputs.
     pub seeds: fn() -> Vec<Vec<u8>>,
     /// Maximum number of bytes that the decoder may allocate per input byte. The worst case is usually a list of empty
     /// items.
@@ -278,7 +278,8 @@ fn items(name: &str, pick: fn(&Value) -> Vec<Vec<u8>>) -> Vec<Vec<u8>> {
     items.iter().flat_map(pick).collect()
 }
 
-/// Builds a protobuf message with one field of about 8,000 bytes that repeats `piece`, to maximise the number of items.
+/// Builds a protobuf message with one field of about 8,000 bytes that repeats `piece`, so that a decoder has to
+/// allocate as many list items as possible.
 fn flood(field: u8, piece: &[u8]) -> Vec<u8> {
     let n_pieces = 8000 / piece.len();
     let length = n_pieces * piece.len();
@@ -345,7 +346,8 @@ fn calls() -> Vec<Vec<u8>> {
     };
     let mut calls: Vec<_> =
         ["wire/rpc-calls.json", "wire/rpc-served.json"].iter().flat_map(|name| items(name, values)).collect();
-    // These seeds have a long list of empty items for each field that may be a list, and deeply nested lists.
+    // Add sample RPC messages for the fuzzer: a long list of empty items in each field that may be a list, and deeply
+    // nested lists.
     for field in ["a", "cp", "cpa", "k", "o", "g", "ia", "md", "ip"] {
         let mut list = vec![0x81, 0xa0 | field.len() as u8];
         list.extend_from_slice(field.as_bytes());

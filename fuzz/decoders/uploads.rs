@@ -93,7 +93,7 @@ impl Upload for OneFile {
     }
 }
 
-/// An importer host that checks each block against its CID and records the pins.
+/// A stand-in for the cluster peer during an import. It checks each block against its CID and records the pins.
 struct VerifyingHost {
     pins: Mutex<Vec<Cid>>,
 }
@@ -204,7 +204,7 @@ pub(super) fn forms() -> Vec<Vec<u8>> {
     forms.iter().zip([0u8, 3, 17, 255]).map(|(form, step)| [&[step], form.as_bytes()].concat()).collect()
 }
 
-/// Returns the recorded CAR files that are smaller than 8 KiB.
+/// Returns the CAR files in `fixtures/add/cars.jsonl` that are smaller than 8 KiB, as sample inputs for the fuzzer.
 pub(super) fn cars() -> Vec<Vec<u8>> {
     let recorded = fixture("add/cars.jsonl");
     let cars = recorded.lines().filter_map(|line| {

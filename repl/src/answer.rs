@@ -12,11 +12,11 @@ use crate::escape::clean;
 /// A typed value in a table row.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Cell {
-    /// An absent or unknown value.
+    /// A table cell whose value is absent or unknown.
     Empty,
-    /// Untrusted text, not yet escaped.
+    /// A table cell with untrusted text that has not been escaped yet.
     Text(String),
-    /// A content identifier.
+    /// A table cell with a CID.
     Cid(Cid),
     /// A peer, displayed by name if its name is known.
     Peer(PeerId),
@@ -24,13 +24,13 @@ pub enum Cell {
     Peers(Vec<PeerId>),
     /// A peer ID that is never replaced by the peer's name.
     Id(PeerId),
-    /// A timestamp.
+    /// A table cell with a timestamp.
     Time(Time),
-    /// A size in bytes.
+    /// A table cell with a size in bytes.
     Bytes(u64),
-    /// An integer.
+    /// A table cell with an integer.
     Number(i64),
-    /// The tracker status of a pin.
+    /// A table cell with the status of a pin, such as `pinned` or `pin_error`.
     State(TrackerStatus),
 }
 
@@ -101,7 +101,7 @@ pub fn essence(error: &str) -> String {
 /// The table rows of one output item, with their column names.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Rows {
-    /// The column names.
+    /// The names of the table's columns.
     pub columns: &'static [&'static str],
     /// The rows, each with one cell per column.
     pub rows: Vec<Vec<Cell>>,
@@ -116,7 +116,7 @@ impl Rows {
         Self { columns, rows, n_shared: 0 }
     }
 
-    /// Creates a single row.
+    /// Creates a table with a single row.
     pub fn one(columns: &'static [&'static str], row: Vec<Cell>) -> Self {
         Self::new(columns, vec![row])
     }
@@ -136,9 +136,9 @@ pub const CARD: [&str; 2] = ["field", "value"];
 pub struct Answer {
     /// The item as table rows, or `None` if the item is plain text.
     pub rows: Option<Rows>,
-    /// The item as ctl prints it.
+    /// The output item in the text format of `ipfs-cluster-ctl`.
     pub text: String,
-    /// The item as the REST API sends it.
+    /// The output item as the JSON that the REST API sends.
     pub json: String,
 }
 

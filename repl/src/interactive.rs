@@ -68,7 +68,7 @@ pub(crate) fn run(runtime: &Handle, mut session: Session, history: Option<PathBu
         session.history = line.history();
         session.screen.disable_echo();
         let outcome = runtime.block_on(async {
-            // Discard interrupts that arrived before this line started.
+            // Discard earlier Ctrl-C presses, so that they do not cancel the command that is about to run.
             while interrupts.recv().now_or_never().is_some() {}
             session.run_until(&text, interrupts.recv().map(drop)).await
         });
@@ -94,7 +94,7 @@ fn print_banner(runtime: &Handle, session: &mut Session, line: &mut Line) {
     let client = session.host().client.clone();
     let (tx, mut rx) = mpsc::channel(1);
     let task = async move {
-        // Sending fails if the receiver has stopped waiting, which is harmless.
+        // Ignore a send error, which only means that nobody is waiting for the banner any more.
         let _ = tx.send(banner::lines(&client).await).await;
     };
     session.background.spawn(task);

@@ -112,7 +112,7 @@ pub fn shell(globals: &Values, flags: &Values, args: Vec<OsString>, env: Env<'_>
     }
     let code =
         run(runtime.handle(), session, mode, flags.bool("keep-going"), &args, editor::history_file(env));
-    // Do not wait for abandoned requests before exiting.
+    // Exit without waiting for API requests that are still in flight.
     runtime.shutdown_background();
     code
 }
@@ -146,7 +146,7 @@ fn mode(flags: &Values, args: &[OsString]) -> Result<Way, String> {
         (true, true) => Err("-c and -f cannot both be given".into()),
         (true, false) => Ok(Way::Script(commands.to_owned())),
         (false, true) => script::read(file).map(Way::Script),
-        // The arguments form a single command, as with ctl.
+        // Treat the program's arguments as one shell command to run, as `ipfs-cluster-ctl` does.
         (false, false) if !args.is_empty() => {
             let quoted = |arg: &OsString| format!("'{}'", arg.to_string_lossy().replace('\'', "'\\''"));
             Ok(Way::Script(args.iter().map(quoted).collect::<Vec<_>>().join(" ")))

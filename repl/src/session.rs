@@ -34,9 +34,9 @@ const MAX_SCRIPT_DEPTH: usize = 16;
 
 /// Arguments for [`Session::new`].
 pub struct SessionArgs {
-    /// The client for the first peer.
+    /// The API client for the peer to which the session initially connects.
     pub client: RestClient,
-    /// The address of the first peer, for display.
+    /// The address of the peer to which the session initially connects, for display.
     pub address: String,
     /// Creates clients for the `connect` command.
     pub connector: Connector,

@@ -219,7 +219,7 @@ async fn ctrl_c_cancels_a_list_and_tables_adapt_to_resizing() {
     terminal.resize(60, 20);
     terminal.press("pins | tail 3\r");
     let text = terminal.wait_until("three rows", |screen| screen.matches("bafkqac").count() == 3);
-    // The echoed command line may still have the layout from before the resize.
+    // Exclude the prompt line from the width check, because it may have been drawn before the terminal was resized.
     let mut rows = text.lines().filter(|line| !line.starts_with("cluster>"));
     assert!(rows.all(|line| line.chars().count() <= 60), "{text}");
     terminal.press("top\r");

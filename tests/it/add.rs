@@ -12,7 +12,7 @@ use crate::raw_http::{Body, RawResponse, exchange};
 
 const CONTENT_TYPE: &str = "multipart/form-data; boundary=b";
 
-/// Inputs with more entries or bytes than these limits are covered only by the importer's own tests.
+/// Test uploads with more entries or bytes than these limits are skipped here; the importer's own tests cover them.
 const MAX_ENTRIES: usize = 2500;
 const MAX_BYTES: usize = 400_000;
 
@@ -42,7 +42,8 @@ fn documents(response: &RawResponse) -> Vec<Value> {
     }
 }
 
-/// Each input is added through both APIs: one streams its response and the other buffers it, alternating by input.
+/// Each test upload is added through both the REST API and the proxy. One streams its response and the other buffers
+/// it, and they swap roles for each upload.
 #[tokio::test(flavor = "multi_thread")]
 async fn known_inputs_yield_known_cids_through_both_apis() {
     let daemon = FakeKubo::start().await.unwrap();
@@ -98,7 +99,7 @@ fn three_files() -> Body {
     ]))
 }
 
-/// The options of the `block/put` request to the daemon are derived from the first block.
+/// The codec and hash function in the `block/put` request to the IPFS daemon are those of the upload's first block.
 #[tokio::test(flavor = "multi_thread")]
 async fn block_put_uses_codec_and_hash_of_the_first_block() {
     let daemon = FakeKubo::start().await.unwrap();
@@ -121,7 +122,8 @@ async fn block_put_uses_codec_and_hash_of_the_first_block() {
     assert!(peer.stop().await.success());
 }
 
-/// The only destination daemon closes the connection in the middle of its `block/put` response.
+/// An upload must fail if the only IPFS daemon that receives its blocks closes the connection in the middle of its
+/// `block/put` response.
 #[tokio::test(flavor = "multi_thread")]
 async fn add_fails_if_its_only_destination_fails() {
     let daemon = FakeKubo::start().await.unwrap();

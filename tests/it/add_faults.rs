@@ -12,10 +12,11 @@ use crate::multipart_attacks::{self, Attack, Expect, form, named, part};
 use crate::raw_http::{Body, RawResponse, exchange};
 use crate::{car_attacks, raw_http};
 
-/// Maximum growth of the peer's memory under attack. Allows for a debug build and several copies of a 32 MiB section.
+/// Maximum growth of the peer's memory during malicious uploads. Allows for a debug build and several copies of a 32
+/// MiB section of a CAR file.
 const MAX_GROWTH_KIB: u64 = 384 << 10;
 
-/// Maximum duration of one attack; a small input must not cause excessive work.
+/// Maximum time that the peer may take to handle one malicious upload; a small input must not cause excessive work.
 const MAX_TIME: Duration = Duration::from_secs(40);
 
 /// The socket and path of both add endpoints, each with a streamed and a buffered response.
@@ -91,7 +92,7 @@ async fn attack(peer: &Peer, daemon: &FakeKubo, attacks: &[Attack]) {
             if pins.status != 200 && pins.status != 204 || !pins.body.is_empty() || !daemon.pins().is_empty()
             {
                 fails(format!("pinned: {} {}", pins.status, pins.text()));
-                // Remove the pins so that the following attacks are not reported as failures too.
+                // Remove the unexpected pins, so that they do not also fail the checks of the following uploads.
                 for cid in peer.pins().await.into_keys() {
                     peer.rest("DELETE", &format!("/pins/{cid}")).await;
                 }
@@ -181,7 +182,7 @@ async fn client_disconnect_leaks_no_pins_or_descriptors() {
         stream.write_all(head.as_bytes()).await.unwrap();
         stream.write_all(&form[..at]).await.unwrap();
         if at > 0 && at.is_multiple_of(2) && path.ends_with("true") {
-            // Disconnect in the middle of the response.
+            // Wait for the first bytes of the response, so that the client disconnects in the middle of it.
             let _ = tokio::time::timeout(raw_http::TIMEOUT, stream.read(&mut [0; 64])).await.unwrap();
         }
     };
@@ -191,7 +192,7 @@ async fn client_disconnect_leaks_no_pins_or_descriptors() {
     }
     let base = open_files(&peer) + 4;
     for n in 0..N_OFFSETS {
-        // The end of the form is never sent.
+        // Stop at least 20 bytes before the end of the multipart body, so that the upload never completes.
         let at = (form.len() - 20) * n / (N_OFFSETS - 1);
         for (api, path) in ENDPOINTS {
             disconnect_at(api, path, at).await;

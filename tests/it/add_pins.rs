@@ -54,7 +54,8 @@ async fn upload_options_are_applied_to_the_pin() {
     assert_eq!(event["allocations"], json!([id]));
     let pin = pin_of(&peer, &event).await.unwrap();
     assert_eq!(pin["allocations"], json!([]));
-    // Adding the same content again refreshes the timestamp, which has a resolution of one second.
+    // Adding the same content again refreshes the pin's timestamp. It may stay equal, because its resolution is one
+    // second.
     let again =
         pin_of(&peer, &add(&peer, "replication-min=-1&replication-max=-1", "two").await).await.unwrap();
     assert!(again["timestamp"].as_str().unwrap() >= pin["timestamp"].as_str().unwrap(), "{again}");

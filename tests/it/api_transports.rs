@@ -48,7 +48,7 @@ async fn api_is_reachable_over_libp2p_only_under_its_peer_id() {
     let run = |args: &[&str]| text(&ctl(&[&["-l", &endpoint], args].concat()));
     assert_eq!(run(&["version"]), (Some(0), "1.1.6\n".into()));
     assert_eq!(run(&["status"]), (Some(0), String::new()));
-    // A large upload and its response share one libp2p stream.
+    // Test a large upload over libp2p, where the request and its response share one stream.
     let file = peer.path("file");
     std::fs::write(&file, vec![7; 3 << 20]).unwrap();
     let (code, added) = run(&["add", &file.display().to_string()]);
@@ -101,7 +101,7 @@ async fn tls_and_credentials_apply_to_every_listener() {
             (200, "{\"count\":0,\"results\":[]}\n".into())
         );
     }
-    // Here ctl trusts the certificate in `SSL_CERT_FILE`. It checks the host name before the certificate chain.
+    // From here on, ctl trusts the test certificate through `SSL_CERT_FILE`.
     let endpoint = format!("/dns4/localhost/tcp/{}", ports[0]);
     let run = |args: &[&str]| text(&ctl(&[&["-l", &endpoint], args].concat()));
     let (code, refusal) = run(&["--basic-auth", "user:wrong", "id"]);
@@ -111,7 +111,7 @@ async fn tls_and_credentials_apply_to_every_listener() {
         code == Some(2) && refusal.contains("Client sent an HTTP request to an HTTPS server."),
         "{refusal}"
     );
-    // The server's error is also reported if it arrives while the upload is still being sent.
+    // ctl must report an error response even if it arrives while ctl is still sending the upload.
     let large = peer.path("large");
     std::fs::write(&large, vec![7; 8 << 20]).unwrap();
     let (code, refusal) = run(&["add", large.to_str().unwrap()]);

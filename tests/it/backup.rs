@@ -63,7 +63,7 @@ pub(crate) fn pins_file(peer: &Peer, name: &str, n_pins: usize) -> String {
     path.display().to_string()
 }
 
-/// Imports a [`pins_file`] and returns the sorted names of its pins.
+/// Imports `n_pins` generated pins with `state import` and returns their sorted names.
 pub(crate) fn import(peer: &Peer, name: &str, n_pins: usize) -> Vec<String> {
     let file = pins_file(peer, name, n_pins);
     run(peer, &["state", "import", "-f", &file]);

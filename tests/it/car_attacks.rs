@@ -90,7 +90,7 @@ pub(crate) fn two_halves() -> (String, Vec<u8>, Vec<u8>) {
     (text, car(&root, &[block(RAW, b"a block")]), car(&root, &[block(RAW, b"the root")]))
 }
 
-/// Returns attacks on the CAR header.
+/// Returns test uploads of CAR files with malformed or unusual headers.
 fn headers() -> Vec<Attack> {
     let hello = block(RAW, b"hello");
     let root = cid_of(RAW, b"hello");
@@ -188,7 +188,7 @@ fn headers() -> Vec<Attack> {
     ]
 }
 
-/// Returns attacks on CAR sections and the CIDs in them.
+/// Returns test uploads of CAR files with malformed or unusual sections and block CIDs.
 fn sections() -> Vec<Attack> {
     let root = cid_of(RAW, b"hello");
     let hello = block(RAW, b"hello");
@@ -307,7 +307,7 @@ fn sections() -> Vec<Attack> {
     ]
 }
 
-/// Returns attacks with blocks that are invalid for their codec.
+/// Returns test uploads of CAR files with blocks that are invalid for their codec.
 fn blocks() -> Vec<Attack> {
     let good = block(RAW, b"hello");
     let root = cid_of(RAW, b"hello");
@@ -371,7 +371,7 @@ fn blocks() -> Vec<Attack> {
     ]
 }
 
-/// Returns attacks on CARv2, and uploads whose part is not a CAR file.
+/// Returns test uploads of malformed or unusual CARv2 files, and of content that is not a CAR file at all.
 fn others() -> Vec<Attack> {
     let inner = car(&cid_of(RAW, b"hello"), &[block(RAW, b"hello")]);
     let size = inner.len() as u64;

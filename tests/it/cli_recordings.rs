@@ -24,7 +24,8 @@ const IDS: [&str; 5] = [
 const KEY: &str =
     "CAESQCir5YnWrLIplhuoC5fAOK1ZvBUYRcJqgv66s3aw8Cj8W4xZF3tcN/MAO5FnnymGO2iZagbZMD4HcB3K9TWbuGE=";
 
-/// Steps, by recording and number, that differ on purpose as documented in `compat/DEVIATIONS.md`.
+/// The recorded commands, by recording name and step number, whose results deliberately differ from Go's.
+/// `compat/DEVIATIONS.md` gives the reasons.
 const DEVIATIONS: [(&str, usize); 9] = [
     ("state-crdt-tools", 4),
     ("config-init-environment", 9),
@@ -50,10 +51,10 @@ static LOG_LINE: LazyLock<Regex> = LazyLock::new(|| regex(r"^\d{4}-\d\d-\d\dT\S+
 static TITLE: LazyLock<Regex> = LazyLock::new(|| regex(r"^([A-Z][A-Z ]+):"));
 static FLAG: LazyLock<Regex> = LazyLock::new(|| regex(r"(?:^|, )(--?[A-Za-z0-9-]+)"));
 
-/// The state of one replay: its temporary directory, ports and file server.
+/// The temporary directory, ports and file server used while one recorded command-line session is replayed.
 struct Run {
     root: tempfile::TempDir,
-    /// Ports by placeholder name, allocated on first use.
+    /// The TCP port that replaces each port placeholder in the recording, allocated on first use.
     ports: Mutex<BTreeMap<String, u16>>,
     /// Content of each edited JSON file before its first edit.
     unedited: BTreeMap<PathBuf, Value>,
@@ -98,7 +99,7 @@ impl Run {
         PORTS.replace_all(&text, name).into_owned()
     }
 
-    /// Returns the directory that a step works in; by default, the peer's configuration directory.
+    /// Returns the directory in which a recorded step runs; by default, the peer's configuration directory.
     fn dir(&self, step: &Value) -> PathBuf {
         self.path(step["in"].as_str().unwrap_or("cluster0"))
     }
@@ -107,7 +108,7 @@ impl Run {
         self.dir(step).join(step["path"].as_str().unwrap())
     }
 
-    /// Executes a step and returns its result, if the step has one.
+    /// Executes one recorded step, such as a command or a file edit. Returns its output for comparison, if it has any.
     fn execute(&mut self, step: &Value) -> Option<Value> {
         match step["do"].as_str().unwrap() {
             "cli" => return Some(self.cli(step)),
@@ -245,7 +246,7 @@ impl Run {
         }
     }
 
-    /// Lists the files below the step's directory, with their modes if the step records them.
+    /// Lists the files below the directory of a recorded step, with their permissions if the recording includes them.
     fn tree(&self, step: &Value) -> Vec<String> {
         fn walk(top: &Path, at: &Path, with_dirs: bool, found: &mut Vec<String>) {
             for entry in std::fs::read_dir(at).into_iter().flatten() {
@@ -276,7 +277,7 @@ impl Run {
         found
     }
 
-    /// Serves the step's documents over HTTP until the test ends.
+    /// Serves the documents that a recorded step lists over HTTP, until the test ends.
     fn serve(&self, step: &Value) {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         self.ports.lock().unwrap().insert("web0".to_owned(), listener.local_addr().unwrap().port());

@@ -35,7 +35,8 @@ async fn peer_and_lines() -> (Peer, FakeKubo, Vec<(String, String)>) {
     let mut peer = Peer::init(&daemon, |config| config["cluster"]["peername"] = "alpha".into());
     peer.start().await;
     let cid = cid(1).to_string();
-    // The shells show the name beside the CID, and must neither run nor insert it.
+    // Give the pin a name with shell syntax and control characters. Tab completion shows the name beside the CID, but
+    // must neither execute nor insert it.
     let pinned = peer.rest("POST", &format!("/pins/{cid}?name=two%20words%0Abafk%24(exit)%1B")).await;
     assert_eq!(pinned.status, 200, "{}", pinned.text());
     let is_known = async || peer.rest("GET", "/monitor/metrics/ping").await.text().contains(&peer.id());

@@ -19,7 +19,7 @@ use wire::{crdt_pb, key};
 
 use crate::scripted_peer::ScriptedPeer;
 
-/// Number of random histories in the fixture. With the histories recorded from the Go implementation, the total is 39.
+/// Number of random CRDT histories to generate for `fixtures/crdt/by-chance.jsonl`.
 const N_HISTORIES: u64 = 11;
 
 struct GeneratedNode {
@@ -44,7 +44,7 @@ fn history(seed: u64) -> Value {
             parents.insert(generated.len() - 1 - back.min(generated.len() - 1));
         }
         let height = parents.iter().map(|at| generated[*at].height).max().unwrap_or(0) + 1;
-        // A node's height is whatever its writer claims, so some heights are arbitrary.
+        // Give some DAG nodes an arbitrary height, because a writer can claim any height for its node.
         let height = if rng.below(12) == 0 { rng.below(20) as u64 } else { height };
         let mut free: Vec<&String> = keys.iter().collect();
         let mut elements = Vec::new();

@@ -93,7 +93,8 @@ async fn query_flags_with_a_cid_are_ignored_with_a_warning() {
         assert_eq!((plain_code, stderr.as_str()), (Some(code), ""));
         assert_eq!(with_flags(&["pin", "ls", cid]), (Some(code), stdout, warning.to_owned()));
     }
-    // A status includes a timestamp, so two outputs cannot be compared as text.
+    // The output of `status` includes a timestamp, so only check that it names the CID instead of comparing it with
+    // another run.
     for args in [&["status", &first][..], &["status", &first, &second]] {
         let (code, stdout, stderr) = with_flags(args);
         assert_eq!((code, stderr.as_str()), (Some(0), warning), "{args:?}");

@@ -263,11 +263,11 @@ async fn check_follower_lifecycle(
     assert_eq!(id["peername"], "from the template");
     let follower_id = id["id"].as_str().unwrap();
     let collected = owner.rest("POST", "/ipfs/gc").await.documents().remove(0);
-    // A peer that rejects the garbage collection is omitted from the response.
+    // The follower rejects the garbage collection request, so the trusted peer omits the follower from its response.
     let rows = collected["peer_map"].as_object().unwrap();
     assert!(rows.contains_key(&ids[0]) && !rows.contains_key(follower_id), "{collected}");
 
-    // After a clean shutdown, `list` reads the pins offline.
+    // After the follower has shut down cleanly, its `list` command reads the pins from disk.
     assert!(!follower.path("peerstore").exists());
     assert_eq!(follower.stop().await, Some(0), "{}", follower.log());
     assert!(!follower.path("api-socket").exists() && follower.path("peerstore").exists());

@@ -132,7 +132,8 @@ fn content() -> Vec<u8> {
     (0..1_500_000_u32).flat_map(u32::to_le_bytes).collect()
 }
 
-/// The query of an unsharded and of a sharded upload, each with the number of pins that it leaves on the daemon.
+/// The query parameters for an unsharded and for a sharded upload, each with the number of pins that the upload leaves
+/// on the IPFS daemon.
 const UPLOAD_MODES: [(&str, usize); 2] = [("", 1), ("&shard=true&shard-size=2500000", 3)];
 
 #[tokio::test(flavor = "multi_thread")]
@@ -189,7 +190,6 @@ async fn stalled_upload_does_not_block_gc_or_lose_blocks() {
             fixture.wait_for_pins(0).await;
             fixture.collect().await;
         }
-        // This client abandons its upload.
         let mut upload = Upload::begin(&fixture.peer, "", content.len()).await;
         upload.send(&content[..content.len() / 2]).await;
         fixture.wait_for_blocks(5).await;
@@ -200,7 +200,8 @@ async fn stalled_upload_does_not_block_gc_or_lose_blocks() {
     }
 }
 
-/// Sends more `pin-update` requests than there are pin workers, all to content that no peer has.
+/// Sends more `pin-update` requests than the peer has pin workers. Each request updates a pin to a CID whose content is
+/// unavailable.
 async fn update_to_unavailable_content(peer: &Peer) {
     let request = with_file(peer.client("rest").post("http://peer/add"), b"old");
     let added: Value = serde_json::from_str(&request.send().await.unwrap().text().await.unwrap()).unwrap();
@@ -295,7 +296,7 @@ async fn pair(here: &FakeKubo, there: &FakeKubo) -> [Peer; 2] {
 async fn received_blocks_are_temporarily_pinned_until_their_pin_completes() {
     let (here, there) = (FakeKubo::start().await.unwrap(), FakeKubo::start().await.unwrap());
     let [mut one, mut other] = pair(&here, &there).await;
-    // The second daemon never completes a `pin/add`.
+    // Make every `pin/add` request to the second peer's IPFS daemon hang.
     there.set_rules(vec![Rule::new("pin/add", vec![Part::Hang])]);
     let request = with_file(one.client("rest").post("http://peer/add"), b"new");
     let added: Value = serde_json::from_str(&request.send().await.unwrap().text().await.unwrap()).unwrap();
@@ -361,7 +362,8 @@ async fn add_is_not_blocked_by_a_stuck_pin_and_a_waiting_gc() {
         eventually("the pin is stuck", is_fetching).await.unwrap();
         let add = async {
             let mut upload = Upload::begin(&fixture.peer, "", 5).await;
-            // Sleep, because Kubo does not signal that its garbage collection is waiting.
+            // Give the concurrent garbage collection time to start. Kubo has no signal for this that the test could
+            // wait for.
             tokio::time::sleep(Duration::from_secs(1)).await;
             upload.send(b"hello").await;
             upload.end(&fixture.peer).await

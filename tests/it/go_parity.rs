@@ -14,7 +14,7 @@ use crate::go_cluster::{MixedCluster, PeerKind, TIMEOUT, go_service, kinds};
 /// Timeout after which a peer is reported as hanging; longer than any legitimate response takes.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(25);
 
-/// Returns all requests that report on the cluster as a whole.
+/// Returns the REST API requests that report on the whole cluster, for comparing the responses of Go and Rust peers.
 fn all_requests() -> Vec<(&'static str, String)> {
     let (everywhere, one, none) = (cid(1), cid(2), cid(3));
     let requests = [
@@ -255,7 +255,8 @@ async fn check_last_peer_frozen_and_killed(letters: &str) {
     comparison.compare(&format!("{letters}: last killed"), &requests).await;
     comparison.compare_eventually(&format!("{letters}: last killed, ping over"), &all_requests()).await;
     let killed = &cluster.ids[last];
-    // A Go peer reports no further alerts after its first ping alert.
+    // A Go peer raises only the `ping` alert for a dead peer, whereas a Rust peer also raises alerts for its other
+    // expired metrics.
     for (kind, peer) in &cluster.peers[..last] {
         let names: &[&str] =
             if *kind == PeerKind::Rust { &["ping", "freespace", "pinqueue"] } else { &["ping"] };

@@ -253,7 +253,7 @@ fn recorded_peers_identify_themselves_with_signed_records() {
     }
 }
 
-/// Starts a subscribed peer and a second peer with a raw stream to it on `protocol`.
+/// Starts a peer that subscribes to a gossip topic, and a second peer that opens a raw `protocol` stream to the first.
 async fn listener(protocol: &'static str) -> (Peer, Peer, mpsc::Receiver<Message>, Stream) {
     let start = async || try_start(&config(), None, vec![]).await.unwrap();
     let (listener, raw) = (start().await, start().await);
@@ -349,7 +349,8 @@ async fn identify_advertises_the_same_protocols_as_go_peers() {
     let file: Value = serde_json::from_str(include_str!("../../fixtures/wire/identify.json")).unwrap();
     let go_protocols: HashSet<&str> =
         file["peers"][0]["protocols"].as_array().unwrap().iter().map(|id| id.as_str().unwrap()).collect();
-    // Bitswap and the cluster protocols are left out, because a bare `Network` does not serve them.
+    // Exclude Bitswap and the cluster protocols from the comparison with Go's protocol list, because the `Network`
+    // under test runs without those services.
     let is_core_protocol = |id: &&str| !id.starts_with("/ipfs/bitswap") && !id.starts_with("/ipfscluster/");
     let spoken: HashSet<&str> =
         identify.protocols.iter().map(String::as_str).filter(is_core_protocol).collect();

@@ -129,7 +129,7 @@ async fn audit_counts_a_replica_on_an_unallocated_peer() {
     .unwrap();
 }
 
-/// Skipped unless `IPFS_CLUSTER_GO` is set.
+/// This test needs Go peers, so it is skipped unless `IPFS_CLUSTER_GO` is set.
 #[tokio::test(flavor = "multi_thread")]
 async fn add_allocated_to_go_peers_is_retained_until_they_pin_it() {
     let Some(go) = go_service() else { return };

@@ -135,7 +135,8 @@ async fn pins_and_unpins_replicate_promptly_in_both_directions() {
     pair.wait_for_rust_pinset(&expected).await;
     assert!(started.elapsed() < PROMPT * 2, "unpins took {:?}", started.elapsed());
 
-    // The Rust peer's next write links to the Go peer's head and becomes the only head.
+    // The CRDT DAG node of the Rust peer's next write must link to the Go peer's latest node, so that the DAG has a
+    // single head.
     expected.extend([pin(&pair.rust, 5).await]);
     pair.wait_for_go_pinset(&expected).await;
     assert_eq!(pair.go.heads().await.len(), 1, "{}", pair.state());
@@ -189,7 +190,7 @@ async fn malformed_nodes_and_gossip_are_tolerated() {
     let made = pair.go.run(&format!("node {node}")).await;
     let first = made["cid"].as_str().unwrap().to_owned();
     pair.go.run(&format!("announce {first}")).await;
-    // An empty value decodes to a pin without a name, as in the Go implementation.
+    // A CRDT entry with an empty value decodes to a pin without a name, as in the Go implementation.
     let mut expected =
         BTreeMap::from([(good.to_string(), "good".to_owned()), (empty.to_string(), String::new())]);
     pair.wait_for_rust_pinset(&expected).await;

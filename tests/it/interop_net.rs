@@ -76,7 +76,7 @@ async fn check_connection(transport: &str, security: &str, has_secret: bool, rus
     let identified = go.event(&what, identify).await;
     assert!(identified["agent"].as_str().unwrap().starts_with("ipfs-cluster-rs/"), "{identified}");
 
-    // After a heartbeat, each peer is in the other's gossip mesh.
+    // Wait for the gossipsub graft event, which shows that the two peers have joined the same gossip mesh.
     let grafted = |event: &serde_json::Value| event["event"] == "graft" && event["topic"] == TOPIC;
     go.event(&format!("{what}: graft"), grafted).await;
     // Publish repeatedly: the Go peer can add the Rust peer to its gossip mesh before the Rust peer has seen the Go

@@ -19,7 +19,7 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15 + 5);
 
 const HOUR: i64 = 3_600_000_000_000;
 
-/// A Rust peer that is connected to scripted members.
+/// The Rust peer under test, connected to Go test peers that can be scripted to misbehave.
 struct Fixture {
     _daemon: FakeKubo,
     rust: Peer,
@@ -128,10 +128,10 @@ async fn faulty_members_affect_only_their_own_rows_within_the_timeout() {
             let refused = hex::encode(head(service, method, "client does not have permissions", 3));
             let rule = match kind {
                 "hangs" => "hang".to_owned(),
-                // The response announces a msgpack string of 4 GiB.
+                // Send the header of a 4 GiB msgpack string, followed by endless data.
                 "floods" => format!("endless {good}dbffffffff 41414141"),
                 "nonsense" => format!("send {good}c1c1c1"),
-                // The response announces a msgpack map of five entries and then ends.
+                // Send the header of a msgpack map with five entries, but none of the entries.
                 "cut" => format!("send {good}85"),
                 _ => format!("send {refused}80"),
             };
@@ -211,7 +211,8 @@ async fn faulty_members_affect_only_their_own_rows_within_the_timeout() {
         ("GET /pins", all.1),
         ("POST /pins/{cid}/recover", recovered.1),
         ("POST /pins/recover", recovered_all.1),
-        // Garbage collection visits members sequentially, as in Go, and two of them never respond.
+        // Halve the measured time, because `/ipfs/gc` calls the members one after another and waits for two of them to
+        // time out.
         ("POST /ipfs/gc", collected.1 / 2),
     ] {
         eprintln!("{what}: {took:.1?}");

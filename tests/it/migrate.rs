@@ -50,7 +50,8 @@ async fn go_peer_starts_on_a_directory_initialised_by_the_rust_peer() {
     }
 }
 
-/// Runs a Go `state` command, with retries: such a command can crash if it finishes before its background repair.
+/// Runs a `state` command of the Go implementation, with retries. The command can crash if it finishes while a
+/// background repair of its datastore is still running.
 fn run_go_state_command(peer: &Peer, args: &[&str]) {
     let is_done = (0..3).any(|_| peer.service(args).status.success());
     assert!(is_done, "{args:?}");
@@ -201,7 +202,7 @@ async fn raft_cluster_migrates_from_go_and_back() {
     assert_eq!(second.rest("POST", &format!("/pins/{}?name=ours", cid(100))).await.status, 200);
     wait_for_pins(&first, 21).await;
 
-    // Migrate back to Go with the same procedure.
+    // Migrate back to Go, again by exporting and importing the pinset.
     assert!(second.stop().await.success(), "{}", second.log());
     assert!(first.stop().await.success(), "{}", first.log());
     run_ok(&first, &["state", "export", "-f", &file]);

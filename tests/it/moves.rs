@@ -69,7 +69,7 @@ async fn drained_peer_hands_over_its_pins_and_gets_no_new_ones() {
         eventually("every member has all pins", async || members.pins(at).await.len() == 61).await.unwrap();
     }
     let before = replica_counts(&members, 0).await;
-    // Drain the peer by its name, through another peer.
+    // Send the drain request to a different peer than the one being drained, and identify the drained peer by name.
     let response = post(&members.peers[0], "/peers/n4/drain").await;
     assert_eq!((&response["id"], &response["moved_by"]), (&members.ids[4].as_str().into(), &response["id"]));
     assert_eq!(
@@ -243,8 +243,8 @@ async fn rebalance_moves_pins_from_full_to_empty_peers() {
         r#"{"CumulativeSize":1000}"#,
     )]);
     let planned = members.peers[0].rest("POST", "/peers/rebalance?dry-run=true").await.documents();
-    // A perfect balance is 20,000 bytes per peer. Each of the two full peers moves 9,000 bytes; the remaining excess of
-    // 1,000 bytes is within the tolerance.
+    // With 30,000 bytes on each of two peers and none on the third, a perfect balance is 20,000 bytes per peer. Each
+    // full peer moves nine pins of 1,000 bytes; its remaining excess is within the tolerance of the rebalancer.
     assert_eq!(planned.len(), 18, "{planned:?}");
     assert!(planned.iter().all(|found| found["to"] == members.ids[2].as_str() && found["bytes"] == 1000));
     let few = members.peers[0].rest("POST", "/peers/rebalance?dry-run=true&max-bytes=3500").await.documents();
@@ -309,7 +309,8 @@ async fn lowering_replication_keeps_the_peers_that_have_the_content() {
         let rule = Rule::reply("/api/v0/pin/add", "500 Internal Server Error", refusal);
         members.daemons[at].set_rules(vec![rule]);
     }
-    // Only one peer's daemon obtains the content, regardless of which peer the allocator would prefer for each CID.
+    // Only one of the three daemons accepts pins. Use many CIDs, so that its peer is not always the one that the
+    // allocator prefers.
     for n in 0..12 {
         pin(&members.peers[0], n, "replication=3").await;
     }
@@ -384,7 +385,7 @@ async fn count_allocated_to(peer: &Peer, id: &str) -> usize {
     pins.iter().filter(|pin| pin["allocations"].to_string().contains(id)).count()
 }
 
-/// Skipped unless `IPFS_CLUSTER_GO` is set.
+/// This test needs Go peers, so it is skipped unless `IPFS_CLUSTER_GO` is set.
 #[tokio::test(flavor = "multi_thread")]
 async fn go_peers_can_be_drained_and_do_not_allocate_to_drained_peers() {
     let Some(go) = go_service() else { return };
@@ -441,7 +442,7 @@ async fn go_peers_can_be_drained_and_do_not_allocate_to_drained_peers() {
             eventually("the old replica is released", async || n_holders() == 1).await.unwrap();
         }
     }
-    // Go peers allocate by metrics, and a drained Rust peer withdraws its metric.
+    // A drained Rust peer stops publishing its allocation metric, so that Go peers no longer allocate pins to it.
     eventually("the Go peers have no metric of the drained peer", async || {
         !metrics_of(2).await.contains(&cluster.ids[1]) && !metrics_of(3).await.contains(&cluster.ids[1])
     })

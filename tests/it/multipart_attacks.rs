@@ -2,7 +2,7 @@
 
 use crate::raw_http::Body;
 
-/// The expected outcome of an attack.
+/// How the peer is expected to respond to a malformed or malicious upload.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Expect {
     /// The upload fails, at once or in a trailer, with a message that contains this text.
@@ -59,7 +59,7 @@ fn complete(parts: &[Vec<u8>]) -> Body {
     Body::Fixed(form(parts))
 }
 
-/// Returns attacks on the multipart boundary and the separators between parts.
+/// Returns test uploads with malformed or unusual multipart boundaries and separators between parts.
 fn boundaries() -> Vec<Attack> {
     let other = |name: &str, content_type: &str, expect| Attack {
         content_type: content_type.into(),
@@ -141,7 +141,7 @@ fn boundaries() -> Vec<Attack> {
     ]
 }
 
-/// Returns attacks on the headers of a part.
+/// Returns test uploads whose multipart parts have malformed or unusual headers.
 fn part_headers() -> Vec<Attack> {
     let head = |name: &str, head: &str, expect| attack(name, complete(&[part(head, "x")]), expect);
     let a = named("a");
@@ -188,7 +188,7 @@ fn part_headers() -> Vec<Attack> {
     ]
 }
 
-/// Returns attacks with file names and directory trees.
+/// Returns test uploads with malicious or unusual file names and directory trees.
 fn names() -> Vec<Attack> {
     let one = |what: &str, name: &str, expect| attack(what, complete(&[file(name, "x")]), expect);
     let deep = |n: usize| vec!["d"; n].join("%2F");
@@ -196,7 +196,6 @@ fn names() -> Vec<Attack> {
         options: "&wrap-with-directory=true",
         ..attack(name, complete(parts), expect)
     };
-    // This path is deep, and each of its directories also has a long name.
     let long_and_deep = vec!["n".repeat(200); 1000].join("/");
     vec![
         one("a bad escape", "100%zz", Accepted("100%zz")),
@@ -290,7 +289,7 @@ fn names() -> Vec<Attack> {
     ]
 }
 
-/// Returns attacks on HTTP framing: `Content-Length` and chunked encoding.
+/// Returns test uploads with malformed or unusual HTTP framing (`Content-Length` and chunked encoding).
 fn framing() -> Vec<Attack> {
     let good = || form(&[file("a", "some content")]);
     let framed = |name: &str, lines: &'static str, bytes: Vec<u8>, expect| {
@@ -370,7 +369,7 @@ fn framing() -> Vec<Attack> {
     ]
 }
 
-/// Returns attacks with invalid query parameters.
+/// Returns test uploads with invalid query parameters.
 fn options() -> Vec<Attack> {
     let option = |options: &'static str, expect| Attack {
         options,

@@ -10,9 +10,9 @@ use tempfile::TempDir;
 use test_support::{ON_LOOPBACK, Peer, eventually, service, spawn_quiet, with_file};
 use tokio::sync::{Mutex, Notify};
 
-/// Default number of rounds in the crash test.
+/// Default number of times that the crash test kills and restarts the node.
 const DEFAULT_ROUNDS: usize = 3;
-/// Environment variable that overrides the number of rounds in the crash test.
+/// Environment variable that overrides how many times the crash test kills the node.
 const ROUNDS: &str = "NODE_KILL_ROUNDS";
 
 /// A standalone embedded node in its own process.
@@ -87,7 +87,7 @@ async fn killed_node_loses_no_acknowledged_write() {
     for round in 0..rounds {
         let client = node.start().await;
         let before = acknowledged.lock().await.len();
-        // Vary the number of writes before the kill from round to round.
+        // Kill the node after a different number of acknowledged writes each time.
         let wanted = before + 1 + round * 7 % 23;
         let progress = Arc::new(Notify::new());
         let mut work = tokio::task::JoinSet::new();
@@ -182,7 +182,7 @@ async fn sharded_mfs_directory_keeps_its_cid_after_add_and_remove() {
     let client = node.start().await;
     let call_ok =
         async |path: &str| call(&client, path, None).await.unwrap_or_else(|| panic!("{path} failed"));
-    // 4,000 names of 100 bytes each are far more than an unsharded directory node holds.
+    // Create 4,000 files with 100-byte names, far more than fit in a directory without HAMT sharding.
     let name = |n: usize| format!("{n:0>100}");
     let form: String = (0..4000)
         .map(|n| {

@@ -25,7 +25,8 @@ pub(crate) async fn start_with(change: impl Fn(usize, &mut Value)) -> Members {
     .await;
     members.exchange_addresses();
     members.start().await;
-    // The nodes are connected explicitly, because members do not share loopback addresses.
+    // Connect the embedded IPFS nodes explicitly, because cluster members do not tell each other the loopback addresses
+    // of their nodes.
     for at in 1..N_MEMBERS {
         for known in 0..at {
             connect_node(&members, at, known).await;

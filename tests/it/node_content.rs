@@ -21,7 +21,7 @@ async fn put(node: &LocalNode, codec: &str, document: &Value) -> String {
 
 /// Stores a directory with a single entry, whose name is not validated, and returns its CID.
 async fn directory(node: &LocalNode, name: &str, entry: &str) -> String {
-    // These bytes are the UnixFS message of a directory.
+    // `[8, 1]` is the protobuf encoding of the UnixFS data that marks a node as a directory.
     let data = STANDARD_NO_PAD.encode([8, 1]);
     let link = serde_json::json!({"Hash": {"/": entry}, "Name": name, "Tsize": 4});
     put(node, "dag-pb", &serde_json::json!({"Data": {"/": {"bytes": data}}, "Links": [link]})).await
@@ -79,7 +79,7 @@ async fn ipns_record_can_be_transferred_to_another_node() {
         assert!(matches!(age.as_str(), "public, max-age=90" | "public, max-age=89"), "{age}");
         response.bytes().await.unwrap().to_vec()
     };
-    // Both values are identity CIDs, with the inline content "hello" and the empty string.
+    // The IPNS name is published twice, each time with an identity CID, which contains its content inline.
     let name = publish("/ipfs/bafkqabtimvwgy3yk").await;
     let first = record(&name).await;
     publish("/ipfs/bafkqaaa").await;
@@ -183,7 +183,8 @@ async fn corrupt_block_does_not_crash_or_hang_the_gateway() {
             let cid = rows[0]["Key"].as_str().unwrap();
             for query in ["/", "/a", "?format=car", "?format=tar", "/a?format=car"] {
                 let path = format!("/ipfs/{cid}{query}");
-                // The response may already have started, in which case it is aborted.
+                // Ignore errors while reading the body, because the gateway aborts a response that has already started
+                // when it finds a corrupt block.
                 let response = within(&path, node.get(&path, &[("accept", "text/html")])).await;
                 let _ = response.bytes().await;
             }

@@ -77,7 +77,8 @@ impl Disk {
         let row: Value =
             serde_json::from_str(reported.lines().last().unwrap()).map_err(|cause| cause.to_string())?;
         let cid = row["Hash"].as_str().unwrap_or_default().to_owned();
-        // Check the pin, because a late error is sent in a trailer, which this client does not read.
+        // Confirm with `pin/ls` that the add succeeded, because a late error is sent in an HTTP trailer, which this
+        // client does not read.
         self.call(&format!("pin/ls?arg={cid}"), None).await.map(|_| cid)
     }
 
@@ -115,7 +116,7 @@ async fn node_starts_on_a_full_disk_and_gc_frees_space() {
     assert!(pinned.len() >= 12, "{} files only", pinned.len());
     assert!(disk.reported_free().await < FILE_BYTES as u64 * 3, "the node reports that the disk is full");
 
-    // Another program fills the rest of the disk.
+    // Fill the rest of the disk from outside the node, as another program might.
     let mut ballast = std::fs::File::create(disk.path().join("ballast")).unwrap();
     while ballast.write_all(&[7; 4096]).is_ok() {}
     assert_eq!(disk.free_bytes(), 0);

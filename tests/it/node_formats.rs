@@ -43,7 +43,7 @@ async fn carv2_is_imported_and_its_index_ignored() {
     }
     car_v2.extend([0; 9]);
     car_v2.extend(&inner);
-    // Append a sorted index: its codec, then bytes that would be misread as a 4 KiB section.
+    // Append a CARv2 index. An importer that failed to skip the index would misread it as another block section.
     car_v2.extend([0x80, 0x08, 0xff, 0x1f, 7, 7, 7]);
     import_and_pin(&node, car_v2.clone(), &file.0).await;
     let got = node.rpc.call_raw("cat", &[("arg", &file.0.to_string())]).await.unwrap();

@@ -78,7 +78,7 @@ fn cids(mut car: &[u8]) -> (String, Vec<String>) {
         Some(section.to_vec())
     };
     let head = section().unwrap();
-    // The root CID follows CBOR tag 42, a byte string head of one or two bytes, and a zero byte.
+    // In the CAR header, the root CID follows CBOR tag 42, a byte string header of one or two bytes, and a zero byte.
     let at = head.windows(2).position(|bytes| bytes == [0xd8, 0x2a]).unwrap() + 2;
     let at = at + if head[at] == 0x58 { 3 } else { 2 };
     let root = cid::Cid::read_bytes(&head[at..]).unwrap().to_string();
@@ -133,7 +133,8 @@ async fn car_repeats_blocks_only_with_dups() {
     };
     let kind = |dups: &str| format!("application/vnd.ipld.car; version=1; order=dfs; dups={dups}");
     assert_eq!(get("?format=car", "*/*").await, (kind("n"), String::new(), 3));
-    // The five blocks are the directory, and for each of the two files its node and its data.
+    // With duplicates included, the CAR file has five blocks: the directory, and a file node and a data block for each
+    // of the two files.
     assert_eq!(get("?format=car&car-dups=y", "*/*").await, (kind("y"), String::new(), 5));
     let named = format!("/ipfs/{root}?car-dups=y&format=car");
     assert_eq!(get("", "application/vnd.ipld.car; dups=y").await, (kind("y"), named, 5));

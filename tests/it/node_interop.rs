@@ -260,7 +260,7 @@ async fn lying_peer_is_disconnected_and_stalled_peer_is_bypassed() {
     lies.lies.store(true, Ordering::Relaxed);
     let block = b"asked for".to_vec();
     let cid = Cid::new_v1(0x55, Code::Sha2_256.digest(&block));
-    // The lying peer is the only one that claims to have the block.
+    // Connect only to the peer that sends wrong data, so that the node has no other source for the block.
     embedded.rpc.call("swarm/connect", &[("arg", &full_addr(&liar).to_string())]).await;
     assert!(is_connected(&embedded.rpc, &liar.local_peer()).await);
     let cid_text = cid.to_string();
@@ -280,7 +280,7 @@ async fn lying_peer_is_disconnected_and_stalled_peer_is_bypassed() {
     let others = async {
         let has_request = async || stalls.n_requests.load(Ordering::Relaxed) > 0;
         eventually("the silent peer gets the request", has_request).await.unwrap();
-        // A third peer that has the block connects while the request is pending.
+        // While the request to the stalled peer is pending, connect another peer that has the block.
         let (network, has) = bad_peer(&tasks).await;
         has.blocks.lock().unwrap().insert(cid.hash().to_bytes(), block.clone());
         embedded.rpc.call("swarm/connect", &[("arg", &full_addr(&network).to_string())]).await;
@@ -310,7 +310,7 @@ async fn dht() -> Option<(Vec<Kubo>, EmbeddedNode, String)> {
         kubos.push(Kubo::start(&program, &ip, with_dht).await);
     }
     let embedded = EmbeddedNode::start(&ip).await;
-    // The first daemon is a hub to which every node connects.
+    // Connect all other nodes to the first Kubo daemon, which acts as the hub of the DHT.
     for other in &kubos[1..] {
         other.rpc.call("swarm/connect", &[("arg", &kubos[0].addr("/tcp/").to_string())]).await;
     }

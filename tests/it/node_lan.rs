@@ -41,7 +41,8 @@ async fn ipns_name_resolves_between_nodes_and_follows_its_key() {
             .unwrap();
     }
 
-    // The key moves to another node, whose first record must supersede the records that other nodes store.
+    // Move the IPNS key to another node. The first record that it publishes must supersede the earlier records for that
+    // key.
     let dir = one.dir.path().join("ipfs/keystore");
     let file = std::fs::read_dir(dir).unwrap().next().unwrap().unwrap().path();
     let key = std::fs::read(file).unwrap();
@@ -133,7 +134,7 @@ async fn force_pnet_refuses_to_start_without_a_key() {
     let refused = run(&["node"]);
     let printed = String::from_utf8_lossy(&refused.stderr).into_owned();
     assert!(!refused.status.success() && printed.contains(expected), "{printed}");
-    // A cluster without a secret is not a private network either.
+    // The peer must also refuse to start if its node requires a private network and the cluster secret is empty.
     assert!(run(&["init"]).status.success());
     let path = dir.path().join("service.json");
     let mut config: serde_json::Value = serde_json::from_slice(&std::fs::read(&path).unwrap()).unwrap();

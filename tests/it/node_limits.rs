@@ -283,7 +283,8 @@ async fn no_archive_writes_outside_of_its_root() {
     let (payload, outside) = (dag.text("PAYLOAD"), dag.symlink("/tmp"));
     let inner = dag.directory(&[("x", payload)]);
     let with_link = dag.directory(&[("x", outside)]);
-    // The bytes beyond this file's declared size would be read as the next tar header.
+    // Build a file that is longer than its declared size. If the excess bytes reached a tar archive, they would be read
+    // as the next entry's header.
     let overlong = dag.text(&format!("{}PAYLOAD", "x".repeat(512)));
     let overlong = dag.file(b"", 1, &[overlong]);
     let trees: [&[(&str, Cid)]; 8] = [
@@ -300,7 +301,8 @@ async fn no_archive_writes_outside_of_its_root() {
     let harmless = dag.directory(&[("a", outside), ("b", inner)]);
     dag.store(&node.rpc).await;
     let has_payload = async |root: Cid| {
-        // The RPC API ends a failed response cleanly, so everything written before the failure arrives.
+        // Use the RPC API, which ends a failed response cleanly, so that the test receives all archive bytes written
+        // before the failure.
         let archive = node.rpc.call_raw("get", &[("arg", &root.to_string())]).await.unwrap_or_default();
         archive.windows(7).any(|bytes| bytes == b"PAYLOAD")
     };

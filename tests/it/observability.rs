@@ -334,7 +334,7 @@ fn environment_controls_log_output_format_and_level() {
     assert!(out.is_empty() && err.is_empty() && file.contains(message));
     let (out, err, file) = logged(&[("GOLOG_FILE", "FILE"), ("GOLOG_OUTPUT", "stdout+stderr+file")], &[]);
     assert!([out, err, file].iter().all(|text| text.contains(message)));
-    // Levels can be set by flag or environment variable, globally or per facility.
+    // Log levels can be set by flag or environment variable, globally or per logging subsystem.
     for levels in ["warn", "service:error", "info,service:fatal", "service:critical"] {
         assert_eq!(logged(&[], &["--loglevel", levels]).1, "", "{levels}");
         assert_eq!(logged(&[("IPFS_CLUSTER_LOG_LEVEL", levels)], &[]).1, "", "{levels}");
@@ -342,7 +342,8 @@ fn environment_controls_log_output_format_and_level() {
     for levels in ["debug", "error,service:INFO", "crdt:error"] {
         assert!(logged(&[], &["--loglevel", levels]).1.contains(message), "{levels}");
     }
-    // The `GOLOG` variables affect only the facilities for which the program sets no level.
+    // `GOLOG_LOG_LEVEL` and `IPFS_LOGGING` affect only the logging subsystems for which the program sets no level
+    // itself.
     for key in ["GOLOG_LOG_LEVEL", "IPFS_LOGGING"] {
         assert!(logged(&[(key, "error,service=debug")], &[]).1.contains(message));
     }

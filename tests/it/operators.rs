@@ -22,7 +22,7 @@ async fn edit_preserves_other_fields_and_concurrent_edits() {
     assert_eq!((&edited["name"], &edited["metadata"]), (&json!("manual"), &json!({"b": "2", "c": "3"})));
     assert_eq!(edited["allocations"].as_array().unwrap().len(), 1);
 
-    // All of many concurrent edits must be applied.
+    // Edit the same pin concurrently through all peers. No edit may be lost.
     let keys: Vec<String> = (0..12).map(|n| format!("k{n}")).collect();
     let edits = keys.iter().enumerate().map(|(n, key)| {
         let peer = &three.peers[n % 3];
@@ -72,7 +72,8 @@ async fn orphan_removal_spares_pins_that_the_cluster_did_not_create() {
     let expected = [(&other, &json!(""), &no), (&one, &json!("n1"), &yes), (&two, &json!("n2"), &yes)];
     assert_eq!(rows, expected);
 
-    // A pin that the cluster did not create is neither removed by CID nor by the bulk removal.
+    // The orphan removal endpoints must keep a pin on the IPFS daemon that the cluster did not create, even if the
+    // request names its CID.
     let refused = document(&peer, "DELETE", &format!("/ipfs/orphans/{}", cid(9))).await;
     assert!(refused["error"].as_str().unwrap().contains("the cluster did not pin it"), "{refused}");
     assert_eq!(peer.rest("DELETE", "/ipfs/orphans").await.documents().len(), 2);

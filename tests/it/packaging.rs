@@ -101,7 +101,8 @@ fn entrypoint_initialises_a_missing_configuration_and_runs_the_service() {
     assert!(output.status.success());
     let init = service("[init] [--consensus] [crdt]");
     assert_eq!(calls, [service("[--version]"), init, service("[daemon] [--stats] [--leave]")]);
-    // An empty consensus name is passed on to the service, which rejects it.
+    // The entrypoint script passes an empty `IPFS_CLUSTER_CONSENSUS` on to `init`, and exits with the code of the
+    // failed `init`.
     let (output, calls) = image.run(&["daemon"], &[("IPFS_CLUSTER_CONSENSUS", ""), ("FAIL", "init")]);
     assert_eq!(output.status.code(), Some(7));
     assert_eq!(calls[1..], [service("[init] [--consensus] []")]);

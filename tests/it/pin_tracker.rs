@@ -7,7 +7,8 @@ const N_PINS: usize = 40;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn unpins_interrupted_by_a_kill_resume_after_restart() {
-    // Each of these commands runs between the kill and the restart; neither may lose the pending unpins.
+    // In each iteration, one of these commands runs after the peer is killed and before it restarts. Neither command
+    // may discard the peer's pending unpins.
     let commands: [&[&str]; 2] = [&["version"], &["state", "cleanup", "--force"]];
     for command in commands {
         let daemon = FakeKubo::start().await.unwrap();

@@ -19,7 +19,7 @@ const KILL_FOR: Duration = Duration::from_secs(15);
 /// Number of leaders that are killed to measure the failover time.
 const N_ELECTIONS: usize = 4;
 
-/// The default `election_timeout`.
+/// The default value of the Raft setting `election_timeout`.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(crate) async fn health(peer: &Peer) -> Value {
@@ -153,7 +153,7 @@ async fn writes_resume_within_two_election_timeouts_of_a_leader_crash() {
         let n_elections = peer.logged("stands for election").len();
         assert!(n_elections <= 3 * N_ELECTIONS, "{n_elections} elections");
     }
-    // Only the fastest failover counts, because a busy machine can delay any single election.
+    // Check only the fastest failover against the time limit, because a busy machine can delay any single election.
     assert!(waits.iter().min().unwrap() < &(2 * ELECTION_TIMEOUT), "{waits:?}");
 }
 

@@ -95,7 +95,8 @@ async fn newcomer_that_lost_its_directory_while_joining_can_retry() {
     };
     let member = format!("{{\"peer\":\"{id}\",\"peername\"");
     for _ in 0..3 {
-        // The newcomer is killed as soon as it is a member, whether it is a learner or already a voter.
+        // Kill the joining peer as soon as it knows that it is a Raft member, whether it is still a learner or already
+        // a voter.
         eventually("the newcomer knows that it is a member", async || knows(&member).await)
             .await
             .unwrap_or_else(|missing| panic!("{missing}\n{}\n---\n{}", first.log(), newcomer.log()));

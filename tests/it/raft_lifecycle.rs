@@ -135,7 +135,7 @@ impl Deployment {
     async fn heal(&mut self, which: &[usize]) {
         let is_healthy = async || {
             which.iter().for_each(|n| self.spawn(*n));
-            // Polling more often would take CPU time from the peers.
+            // Pause between health checks, because frequent polling would take CPU time from the peers.
             tokio::time::sleep(Duration::from_millis(200)).await;
             for n in which {
                 if !self.has_voters(*n, which).await {

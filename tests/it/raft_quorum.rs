@@ -74,7 +74,8 @@ async fn failed_add_keeps_its_content_only_if_its_pin_commits() {
     let (mut three, leader) = leader_alone().await;
     let add = three.peers[leader].client("rest").post("http://peer/add?local=true&stream-channels=false");
     let text = with_file(add, b"only here").send().await.unwrap().text().await.unwrap();
-    // On a slow machine, the leader notices the loss of quorum before the add tries to commit its pin.
+    // Accept either error message: on a slow machine, the leader notices the loss of quorum before the upload tries to
+    // commit its pin.
     let is_in_doubt = text.contains("the write may still take effect");
     assert!(is_in_doubt || text.contains("the write was not applied"), "{text}");
 

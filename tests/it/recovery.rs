@@ -24,7 +24,7 @@ fn zero_meta_pages(file: &mut [u8]) {
     file[..end].fill(0);
 }
 
-/// Writes `bytes` at the same offset in both meta pages.
+/// Writes `bytes` at offset `at` in both meta pages of an LMDB file.
 fn patch_meta_pages(file: &mut [u8], at: usize, bytes: &[u8]) {
     for at in [at, at + page_bytes(file)] {
         file[at..at + bytes.len()].copy_from_slice(bytes);

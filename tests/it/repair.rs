@@ -84,7 +84,7 @@ async fn member_missing_after_a_full_restart_is_detected_and_replaced() {
         .await
         .unwrap();
     }
-    // Removing a permanently lost member removes it on every peer.
+    // After a lost member is removed through one peer, no peer may still list it as missing.
     let target = format!("/peers/{}", members.ids[3]);
     assert_eq!(members.peers[0].rest("DELETE", &target).await.status, 204);
     for n in 0..3 {

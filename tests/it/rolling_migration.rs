@@ -38,7 +38,7 @@ const REBROADCAST_EVERY: Duration = Duration::from_secs(5);
 /// Timeout for every wait in this module.
 const TIMEOUT: Duration = Duration::from_secs(180);
 
-/// The record of which requests were acknowledged.
+/// A record of the pin and unpin requests that the peers acknowledged, and of those that failed.
 #[derive(Default)]
 struct Ledger {
     /// Pins that are never unpinned, as a map from CID to name.
@@ -107,7 +107,7 @@ impl Load {
     /// acknowledged.
     async fn send_to_available_peer(&self, n: usize, method: &str, cid: &str, query: &str) -> bool {
         for at in (n..n + N_PEERS).map(|n| n % N_PEERS) {
-            // While a peer is being replaced, the flag that lets it receive requests is write-locked or false.
+            // Skip a peer that is being replaced; its `in_rotation` flag is then write-locked or false.
             let Ok(in_rotation) = self.in_rotation[at].try_read() else { continue };
             if !*in_rotation {
                 continue;

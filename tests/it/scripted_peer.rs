@@ -27,7 +27,7 @@ fn find_program() -> Result<PathBuf, String> {
         .arg(&path)
         .arg(".")
         .current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/interop"))
-        // These settings make a missing module fail at once and keep `go.mod` unchanged.
+        // These settings make `go build` fail at once if a module is missing, and keep `go.mod` unchanged.
         .envs([("GOPROXY", "off"), ("GOFLAGS", "-mod=readonly"), ("GOTOOLCHAIN", "local"), ("GOWORK", "off")])
         .stdin(Stdio::null())
         .output()
@@ -75,7 +75,7 @@ impl ScriptedPeer {
         let (input, output) = (child.stdin.take().unwrap(), child.stdout.take().unwrap());
         let events = Arc::new(Mutex::new(Vec::new()));
         let sink = Arc::clone(&events);
-        // The thread ends when the child closes its standard output.
+        // This reader thread ends when the Go peer closes its standard output.
         std::thread::spawn(move || {
             for line in BufReader::new(output).lines().map_while(Result::ok) {
                 let event = serde_json::from_str(&line).unwrap_or_else(|e| panic!("{line}: {e}"));
@@ -168,7 +168,7 @@ impl ScriptedPeer {
         heads
     }
 
-    /// Kills the process.
+    /// Kills the Go peer's process.
     pub(crate) fn kill(mut self) {
         self.child.kill().unwrap();
     }

@@ -100,7 +100,8 @@ impl Load {
         match send(&self.clients[at], method, &target).await {
             Ok(reply) if reply.status == 200 && oldest.is_none() => self.pins.lock().await.push_back(cid),
             Ok(reply) if reply.status == 200 => {}
-            // The restarting peer may be offline, or may not have received the pin yet.
+            // Tolerate failed requests to the peer that is restarted regularly: it may be offline, or may not yet have
+            // the pin that is being unpinned.
             reply if at + 1 == N_PEERS => {
                 drop(reply);
                 self.n_lost.fetch_add(1, Ordering::Relaxed);
@@ -133,7 +134,7 @@ fn median(samples: &[Sample], read: fn(&Sample) -> usize) -> usize {
 /// Compares a peer's resource usage after warm-up with that at the end, and describes each resource that grew.
 fn check(at: usize, samples: &[Sample]) -> Vec<String> {
     let n = samples.len();
-    // The first fifth of the samples is warm-up. The first and last quarters of the rest are compared.
+    // Discard the first fifth of the resource samples as warm-up, and compare the first and last quarters of the rest.
     let measured = &samples[n / 5..];
     let quarter = measured.len() / 4;
     let (early, late) = (&measured[..quarter], &measured[measured.len() - quarter..]);

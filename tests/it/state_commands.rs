@@ -187,7 +187,7 @@ fn malformed_import_changes_nothing() {
         assert_eq!(importing.wait().unwrap().code(), Some(1), "{bad}");
         assert_eq!(dir.state(), before, "{bad}");
     }
-    // A valid stream is imported. If a CID occurs twice, its last line wins.
+    // Valid input must be imported. If a CID occurs on several lines, the last of those lines wins.
     let mut importing = dir.piped(&["state", "import", "-f"]);
     let text = format!("{good}{}", lines("newer", 2));
     importing.stdin.take().unwrap().write_all(text.as_bytes()).unwrap();

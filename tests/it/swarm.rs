@@ -245,7 +245,8 @@ async fn peer_without_known_address_is_found_through_the_dht() {
         peer.network.add_addr(&hub_addr).unwrap();
         peer.network.dial(hub.network.local_peer()).await.unwrap();
     }
-    // The dial is retried until the hub has identified both peers.
+    // Retry the dial, because the hub peer can supply the target's address only after libp2p identify has completed
+    // with both peers.
     let is_dialled = async || leaf.network.dial(other.network.local_peer()).await.is_ok();
     eventually("the hub gives one the address of the other", is_dialled).await.unwrap();
     let error = leaf.network.dial(PeerId::random()).await.unwrap_err().to_string();

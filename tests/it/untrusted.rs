@@ -35,7 +35,8 @@ async fn untrusted_member_with_a_frozen_daemon_affects_only_its_own_rows() {
     let (peer, frozen) = (&members.peers[0], members.ids[2].as_str());
     assert_eq!(peer.rest("POST", &format!("/pins/{}", cid(1))).await.status, 200);
     eventually("the pin arrives", async || !members.daemons[2].pins().is_empty()).await.unwrap();
-    // The daemon still responds to `id`, so the member continues to ping.
+    // Make the untrusted member's daemon hang on `pin/ls` and `repo/gc`. It still responds to `id`, so the member
+    // continues to send pings.
     let rules = ["pin/ls", "repo/gc"].map(|path| Rule::new(path, vec![Part::Hang]));
     members.daemons[2].set_rules(rules.into());
     let requests = async {

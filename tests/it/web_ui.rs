@@ -107,7 +107,6 @@ async fn user_can_view_peers_upload_search_and_unpin() {
     browser.wait("[...document.querySelectorAll('tbody tr')].filter((row) => row.innerText.includes('up')).length === 3");
     browser.wait("document.getElementById('live').textContent === 'Live'");
 
-    // Upload files from disk.
     browser.go("#/add");
     browser.wait_for("Drop files or folders here");
     check_accessible_names(&mut browser, "add");
@@ -116,7 +115,6 @@ async fn user_can_view_peers_upload_search_and_unpin() {
     let first = client.allocation(cid_of(&mut browser, "annual report.pdf")).await.unwrap();
     assert_eq!(first.allocations.as_deref(), Some(&[][..]), "the pin is allocated to all peers");
 
-    // Limit one of the pins to two replicas.
     let lecture = cid_of(&mut browser, "lecture 1.webm");
     let options = PinOptions {
         name: "lecture 1.webm".into(),
@@ -148,7 +146,6 @@ async fn user_can_view_peers_upload_search_and_unpin() {
     );
     browser.wait("document.querySelector('tbody th').innerText === 'lecture 1.webm'");
 
-    // Open the details of one pin and download its file.
     browser.eval("document.querySelector('tbody a').click()");
     browser.wait("document.querySelector('h1').innerText === 'lecture 1.webm' && document.querySelectorAll('tbody tr').length === 3");
     check_accessible_names(&mut browser, "pin");
@@ -158,7 +155,7 @@ async fn user_can_view_peers_upload_search_and_unpin() {
     let served = reqwest::get(file.as_str().unwrap()).await.unwrap();
     assert_eq!(served.bytes().await.unwrap().len(), 300_000);
 
-    // Unpinning asks for confirmation first.
+    // The UI must ask for confirmation before it unpins.
     browser.press("Unpin");
     browser.wait("document.getElementById('question').open");
     browser.press("Cancel");
@@ -166,7 +163,7 @@ async fn user_can_view_peers_upload_search_and_unpin() {
     browser.press("Unpin");
     browser.wait("document.getElementById('question').open");
     browser.eval("document.getElementById('question-yes').click()");
-    // The list keeps its search filter and no longer shows the unpinned lecture.
+    // After the unpin, the pin list must keep its search filter and no longer show the removed pin.
     browser.wait("location.hash === '#/pins' && document.querySelectorAll('tbody tr').length === 1");
     assert_eq!(client.allocations("all").count().await, 5);
 
@@ -261,7 +258,7 @@ async fn errors_are_grouped_and_retried_after_sign_in() {
     assert_eq!(fake.calls().iter().filter(|call| *call == "recover").count(), 4);
     assert_eq!(browser.eval("Object.values(sessionStorage).join().includes('Bearer ')"), true);
 
-    // Uploads must be authenticated too.
+    // The UI must also send the user's credentials with file uploads.
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("letter.txt");
     std::fs::write(&file, "Dear all").unwrap();

@@ -69,7 +69,7 @@ async fn upload_pin_and_unpin_work_while_a_peer_is_down() {
     browser.wait(&format!("{states} === '! away,✓ up,✓ up'"));
     browser.wait("[...document.querySelectorAll('tbody tr')].some((row) => /garden[^]*! away[^]*last heard/.test(row.innerText))");
 
-    // Drop a file and a directory. The upload must continue while the user visits another page.
+    // Drag a file and a directory onto the upload page. The upload must continue while the user visits another page.
     let dir = tempfile::tempdir().unwrap();
     let photos = dir.path().join("photos");
     std::fs::create_dir_all(photos.join("café")).unwrap();

@@ -92,12 +92,12 @@ impl Kubo {
             }
         };
         tokio::time::timeout(START_TIMEOUT, ready).await.expect("a daemon that is ready");
-        // Kubo dies if it prints to a closed pipe.
+        // Keep the pipe for Kubo's standard output open, because Kubo dies if it prints to a closed pipe.
         child.stdout = Some(lines.into_inner().into_inner());
         child
     }
 
-    /// Changes the configuration for the next start.
+    /// Edits the Kubo configuration file. The change takes effect when the daemon next starts.
     pub fn reconfigure(&self, change: impl FnOnce(&mut Value)) {
         let path = self.dir.path().join("config");
         let mut config: Value = serde_json::from_slice(&std::fs::read(&path).unwrap()).unwrap();

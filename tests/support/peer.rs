@@ -126,7 +126,7 @@ impl Reply {
 }
 
 impl Peer {
-    /// Runs `init`, then applies [`Peer::configure`].
+    /// Creates a peer's configuration with `ipfs-cluster-service init`, then adapts it with [`Peer::configure`].
     pub fn init(daemon: &FakeKubo, change: impl FnOnce(&mut Value)) -> Self {
         Self::init_program(program(), daemon, change)
     }
@@ -290,7 +290,7 @@ impl Peer {
     /// Spawns the peer without waiting for it to become ready.
     pub fn spawn(&mut self, args: &[&str]) {
         for name in ["rest", "proxy"] {
-            // A killed peer leaves its socket files behind.
+            // Remove the socket files that a killed peer may have left behind.
             let _ = std::fs::remove_file(self.path(name));
         }
         let log = std::fs::File::options().create(true).append(true).open(self.path("log")).unwrap();
@@ -310,7 +310,7 @@ impl Peer {
 
     /// Returns an HTTP client that sends every request to the named Unix socket of the peer, ignoring the URL's host.
     pub fn client(&self, socket: &str) -> reqwest::Client {
-        // Loading the system's certificates for every request would take most of a test's time.
+        // Use no root certificates, because loading the system's for every request would take most of a test's time.
         reqwest::Client::builder().tls_certs_only([]).unix_socket(self.path(socket)).build().unwrap()
     }
 

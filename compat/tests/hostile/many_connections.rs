@@ -57,7 +57,7 @@ async fn oldest_idle_connection_is_evicted_at_the_limit() {
         served.expect("the next client is served").unwrap();
         clients.push(client);
     }
-    // The oldest idle connection was evicted, and only after its response was complete.
+    // The server must have closed the oldest idle connection, but only after sending its complete response.
     let mut rest = Vec::new();
     let ended = tokio::time::timeout(TEST_TIMEOUT, clients[0].read_to_end(&mut rest)).await;
     ended.expect("the first connection is closed").unwrap();

@@ -232,7 +232,7 @@ async fn client_disconnect_cancels_the_daemon_request() {
 
 #[tokio::test]
 async fn backpressure_propagates_in_both_directions() {
-    // First case: the daemon does not read the upload.
+    // Test backpressure on an upload that the daemon does not read.
     let (addr, _daemon) = tcp_server(|mut stream| async move {
         read_head(&mut stream).await.unwrap();
         std::future::pending::<()>().await;
@@ -248,7 +248,7 @@ async fn backpressure_propagates_in_both_directions() {
         "an upload is not buffered in the proxy"
     );
 
-    // Second case: the client does not read the download.
+    // Test backpressure on a download that the client does not read.
     let (sent_tx, mut sent) = mpsc::channel(1);
     let (addr, _daemon) = tcp_server(move |mut stream| {
         let sent = sent_tx.clone();

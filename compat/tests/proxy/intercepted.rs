@@ -334,7 +334,7 @@ async fn options_are_parsed_like_kubo() {
         ("&unpin=True", 200, 1),
     ] {
         for cid in both {
-            // The error is ignored, because the CID may not be pinned.
+            // Ignore a failure to unpin, because the CID may not be pinned.
             let _ = server.fake.unpin(cid.parse().unwrap()).await;
         }
         server.fake.insert_pin(pin(ALPHA, PinMode::Recursive, ""));
@@ -360,7 +360,7 @@ async fn options_are_parsed_like_kubo() {
     let response =
         send(&server, "POST", "/api/v0/add?pin=False&wrap-with-directory=", FORM, body.as_bytes()).await;
     assert_eq!((response.status, server.fake.pins().len()), (200, n_pins), "{response:?}");
-    // When the daemon pins a block, the cluster must pin the block too.
+    // A `block/put` request with `pin=true` must also pin the block in the cluster.
     let mut rules = header_rules();
     let object = format!("{{\"Key\":\"{ABSENT}\",\"Size\":3}}\n");
     rules.insert(0, Rule::stream("POST /api/v0/block/put", &[&object], None));

@@ -1,7 +1,7 @@
 //! Replays recordings of ipfs-cluster 1.1.6 against the HTTP APIs, backed by a fake cluster and a fake daemon.
 //!
-//! Each test names a recording and seeds the cluster state that the recording assumes; `testing::golden` does the
-//! replay. Steps that need a real peer have a `whole` field in the file and are skipped.
+//! Each test names a recording and sets up the cluster state that the recording assumes; `testing::golden` does the
+//! replay. Recorded requests that need a real peer are marked with a `whole` field in the file and are skipped.
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a failed test may panic")]
 
 mod proxy;

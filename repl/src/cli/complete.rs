@@ -9,7 +9,7 @@ use super::exit::Failure;
 use super::man;
 use super::table::{App, Command, Flag, Kind, Run};
 
-/// Wildcard in a command path that matches any word.
+/// A wildcard that matches any word in a sequence of command and subcommand names.
 const ANY: &str = "*";
 
 /// The `completion` subcommand with which a script asks the program to complete a line.

@@ -5,7 +5,7 @@ use cluster_compat::go::time::Duration;
 /// The declaration of a command-line program.
 #[derive(Debug, Clone, Default)]
 pub struct App {
-    /// The program name. A nested program has a name of two words.
+    /// The program name shown in help pages. It can include an argument, as in `ipfs-cluster-follow CLUSTER`.
     pub name: String,
     /// One-line summary of the program.
     pub usage: String,
@@ -61,7 +61,7 @@ pub struct Flag {
 pub enum Kind {
     /// A switch that is `true` if the flag is given.
     Bool,
-    /// A string value.
+    /// A flag that takes a string, with its default value.
     String(String),
     /// An integer, which may have one of Go's base prefixes such as `0x`.
     Int(i64),

@@ -16,5 +16,6 @@ pub mod man;
 pub mod table;
 mod values;
 
-// `offers` is built on the shell's completion, so it is defined there. Nothing in `cli` uses it.
+// The `offers` module (dynamic tab completion) is defined in `shell` because it uses the shell's completion code. `cli`
+// only re-exports it.
 pub use crate::shell::offers;

@@ -64,7 +64,6 @@ impl Table {
             let head = self.columns.iter().zip(&self.widths);
             let mut line = String::new();
             for (name, width) in head.filter(|(_, width)| **width > 0) {
-                // Writing to a `String` cannot fail.
                 let _ = write!(line, "{:w$}", truncate(&name.to_uppercase(), *width), w = width + GAP);
             }
             out.push_str(line.trim_end());

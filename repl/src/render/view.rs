@@ -34,7 +34,7 @@ pub(crate) struct View {
     pub(crate) now: Time,
 }
 
-/// The semantic colour of a piece of text.
+/// The category that determines the colour of a piece of text, such as good, waiting or bad.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Tone {
     Plain,
@@ -176,7 +176,6 @@ impl View {
             Cell::Peers(peers) => {
                 let mut text = String::new();
                 for (n, peer) in peers.iter().enumerate() {
-                    // Writing to a `String` cannot fail.
                     let _ = write!(text, "{}{}", if n == 0 { "" } else { " " }, self.peer(peer));
                 }
                 text

@@ -46,7 +46,7 @@ pub(crate) struct CacheSnapshot {
 #[derive(Clone)]
 pub(crate) struct Cache {
     snapshot: Arc<watch::Sender<CacheSnapshot>>,
-    /// The refresh state. The lock is never held across an `await`.
+    /// The start times and tasks of the cache's background refreshes. The lock is never held across an `await`.
     state: Arc<Mutex<RefreshState>>,
 }
 

@@ -224,7 +224,7 @@ pub(crate) fn has_secret(line: &str) -> bool {
     });
     let has_curl_user = lower.contains("curl") && line.contains(" -u");
     let has_key = line.split(|c: char| !c.is_ascii_hexdigit()).any(|digits| digits.len() >= SECRET_DIGITS);
-    // Every JWT begins with "eyJ".
+    // Detect JSON Web Tokens by their fixed prefix "eyJ".
     has_password
         || has_user
         || has_curl_user

@@ -53,7 +53,8 @@ pub(crate) fn describe_call_error(error: &client::Error) -> String {
 
 /// Appends a suggestion for what to try next to a recognized error message.
 pub(crate) fn with_suggestion(message: &str) -> String {
-    // Example input: `Get "http://127.0.0.1:9094/id": dial tcp 127.0.0.1:9094: connect: connection refused`.
+    // Recognize connection errors such as `Get "http://127.0.0.1:9094/id": dial tcp 127.0.0.1:9094: connect: connection
+    // refused`.
     if let Some((_, cause)) = message.split_once("\": dial ") {
         let cause = cause.strip_prefix("tcp ").or(cause.strip_prefix("unix ")).unwrap_or(cause);
         let cause = cause.replace(": connect: ", ": ");

@@ -181,7 +181,7 @@ impl Filter {
                     op: Op::Is,
                     value: Value::Status(status),
                 }) => Some(*status),
-                // Other comparisons and negations do not restrict the status.
+                // A pin of any status can match the remaining kinds of comparison, or a negation.
                 Node::Comparison(_) | Node::Not(_) => None,
                 Node::All(nodes) => nodes.iter().filter_map(walk).min_by_key(|status| status.0.count_ones()),
                 Node::Any(nodes) => nodes
@@ -281,7 +281,8 @@ impl Comparison {
         }
     }
 
-    /// Returns whether `text` equals or matches the value, ignoring any negation in the operator.
+    /// Returns whether `text` equals the comparison's value or matches its regular expression. The caller applies any
+    /// negation in the operator.
     fn matches_text(&self, text: &str) -> bool {
         match &self.value {
             Value::Text(value) => text == value,
@@ -334,7 +335,7 @@ fn tokens(words: &[Word]) -> Result<Vec<Token>, String> {
     for word in words {
         let chars = &word.chars;
         let mut text: Option<(String, bool)> = None;
-        // A value may contain any character except an unbalanced closing parenthesis.
+        // After a comparison operator, the value may contain any character except an unbalanced closing parenthesis.
         let (mut at, mut is_value) = (0, matches!(found.last(), Some(Token::Op(_))));
         let mut n_open = 0;
         while let Some(&(c, is_quoted)) = chars.get(at) {

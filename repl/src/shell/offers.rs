@@ -73,7 +73,7 @@ fn offers(
         found = complete_with(&snapshot(globals));
     }
     let Completions { start, candidates, files, .. } = found;
-    // In `--filter=a,b`, the shells replace everything after the equals sign.
+    // When completing a word such as `--filter=a,b`, the user's shell replaces everything after the equals sign.
     let is_flag = typed.last.starts_with('-');
     let value = typed.last.find('=').filter(|_| is_flag).map_or(0, |at| at + 1);
     let before = line.get(command.len() + value..start).unwrap_or_default();
@@ -116,7 +116,7 @@ fn snapshot(
             _ => CacheSnapshot::default(),
         }
     });
-    // Do not wait for requests that are still in flight.
+    // Return the completion data without waiting for API requests that are still in flight.
     runtime.shutdown_background();
     snapshot
 }

@@ -251,7 +251,7 @@ impl Pipe {
                     let rows = Rows::one(&CARD, vec![Cell::text("count"), Cell::number(*n)]);
                     let text = format!("{n}\n");
                     let json = n.to_string();
-                    // The count is printed as a bare number, except in CSV.
+                    // The result of `| count` is printed as a bare number, except in CSV, where it is a table row.
                     let rows = Some(rows).filter(|_| self.format == Format::Csv);
                     vec![Answer { rows, text, json }]
                 }
@@ -454,7 +454,8 @@ impl Sink for Pipe {
         if is_one || !matches!(self.format, Format::Table | Format::Csv) {
             return self.pass(0, answer);
         }
-        // Split independent rows into separate items, so that the stages filter and sort each row.
+        // Split an output item with several table rows into one item per row, so that pipeline stages filter and sort
+        // each row separately.
         let Some(Rows { columns, rows, .. }) = answer.rows else { return true };
         rows.into_iter()
             .all(|row| self.pass(0, Answer { rows: Some(Rows::one(columns, row)), ..Answer::default() }))

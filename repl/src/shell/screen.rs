@@ -185,7 +185,7 @@ impl Screen {
     /// Clears the terminal.
     pub(crate) fn clear(&self) {
         if self.is_full_terminal() {
-            // An error means that the terminal was closed, and is ignored.
+            // Ignore a failure to clear the screen, which means that the terminal was closed.
             let _ = execute!(io::stdout(), Clear(ClearType::All), MoveTo(0, 0));
         }
     }

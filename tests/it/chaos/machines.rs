@@ -28,7 +28,8 @@ pub(super) struct Endpoint {
     proxy: Client,
     pinsvc: Client,
     daemon: (Client, String),
-    /// Held during garbage collection on the daemon. A client also holds it to protect blocks that are not pinned yet.
+    /// A lock that the test holds while it runs garbage collection on the IPFS daemon. A test client takes the lock to
+    /// protect blocks that it has not pinned yet.
     pub(super) gc_lock: Mutex<()>,
     /// Counter that increases whenever the peer or its daemon is killed, frozen or resumed.
     pub(super) n_faults: Cell<u64>,

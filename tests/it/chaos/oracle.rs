@@ -17,12 +17,12 @@ const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(240);
 /// another, so a single search can miss content that is moving between them.
 const N_SEARCHES: usize = 3;
 
-/// The expected final state of a CID.
+/// Whether a CID is expected to be pinned or unpinned at the end of the chaos test.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Fate {
     Pinned,
     Unpinned,
-    /// An unpin may or may not have taken effect.
+    /// Either state is acceptable, because an unpin request for the CID may or may not have taken effect.
     Unknown,
 }
 

@@ -11,7 +11,7 @@ use test_support::with_file;
 use super::machines::{Endpoint, documents, succeeded};
 use super::oracle::{Fate, Ledger};
 
-/// Small chunks give each file several blocks.
+/// The `add` option for 1 KiB chunks, so that even a small file has several blocks.
 const CHUNKER: &str = "chunker=size-1024";
 
 pub(super) struct Workload<'a> {
@@ -104,8 +104,8 @@ impl<'a> Workload<'a> {
             _ => via.pinsvc("POST", "/pins").body(json!({ "cid": cid }).to_string()),
         };
         succeeded(request).await?;
-        // Do not track the CID if the peer or its daemon had a fault meanwhile, because the peer may have been unable
-        // to protect the blocks.
+        // Exclude the CID from the checks for lost content if the peer or its daemon had a fault during the upload,
+        // because the peer may have been unable to protect the blocks from garbage collection.
         (via.n_faults.get() == n_faults).then_some(cid)
     }
 

@@ -23,7 +23,7 @@ enum Fault {
     Cleanup,
     /// The member loses all files except its configuration and identity.
     ReplaceMachine,
-    /// The member's Raft directory is restored from its last copy.
+    /// The member's Raft directory is replaced with the most recent backup copy of it.
     Restore,
     Remove,
     RemoveWhileOffline,

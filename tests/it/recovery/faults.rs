@@ -148,7 +148,8 @@ async fn unrecoverable_write_failure_stops_the_process() {
                 });
             }),
         };
-        // A failing peer must not leave its cluster and wipe its state.
+        // Even with `--leave`, a peer that exits because of a database failure must not leave its cluster and wipe its
+        // state.
         peer.start_with(&["--leave"]).await;
         let add = async |peer: &Peer, content: &[u8]| {
             with_file(peer.client("rest").post("http://peer/add"), content).send().await?.text().await
@@ -161,7 +162,8 @@ async fn unrecoverable_write_failure_stops_the_process() {
         assert_eq!(before.len(), 1);
 
         fs::write(&trigger, "").unwrap();
-        // The result is ignored, because the process may exit before it responds.
+        // Send a write to trigger the database failure. Ignore the response, because the peer may exit before sending
+        // it.
         match database {
             "blocks" => drop(add(&peer, b"lost").await),
             _ => drop(send(&peer.client("rest"), "POST", &format!("/pins/{}", cid(1))).await),

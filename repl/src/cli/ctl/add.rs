@@ -104,8 +104,8 @@ pub(super) async fn add(request: &Request<'_>, output: &mut Output<'_>) -> Resul
                 }
                 let added = Added { output: item, quiet };
                 if is_last_only {
-                    // Remember only the content's root and ignore shards, which the peer may still report after the
-                    // root.
+                    // Only the root of the added content is to be printed, so ignore shards, which the peer may still
+                    // report after the root.
                     if !is_shard_metadata {
                         buffered = vec![added];
                     }
@@ -161,7 +161,7 @@ fn parameters(request: &Request<'_>) -> Result<(AddParams, Query), Failure> {
     let flags = request.flags;
     let user_allocations = match flags.string("allocations") {
         "" => None,
-        // Invalid peer IDs are silently dropped. Go: `main.go:541`.
+        // Invalid peer IDs in `--allocations` are silently dropped, as in Go (`main.go:541`).
         text => Some(text.split(',').filter_map(|text| parse_peer_id(text).ok()).collect()),
     };
     let defaults = AddParams::default();

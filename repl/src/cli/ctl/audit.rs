@@ -16,7 +16,7 @@ const COPIES_ARE_MISSING: u8 = 4;
 /// Note shown for a pin whose replicas `rebalance` would spread over more failure domains.
 const SHARED_ZONE: &str = "Replicas share a failure domain";
 
-/// Totals over all rows of an audit.
+/// Counts over all audited pins, for the summary line of the `audit` command.
 #[derive(Default)]
 struct Totals {
     n_pins: u64,

@@ -132,7 +132,6 @@ fn shorten(id: &str) -> String {
 mod tests {
     use super::*;
 
-    /// Renders two cluster peers, one of which has an IPFS daemon that did not respond.
     #[test]
     fn unreachable_daemon_is_drawn_as_errored_node() {
         let one = "12D3KooWFyjPo1BnEk1AFvPoiD2CF1ruwnmAsjr7itumrmhFJgSt";

@@ -198,7 +198,6 @@ fn progress(drain: &Drain) -> String {
         Some(0) => "drained, no pin is left to move".to_owned(),
         Some(n) => format!("drained, {} left to move", pins(n)),
     };
-    // Writing to a `String` cannot fail.
     if let Some(to) = drain.to {
         let _ = write!(text, " to {to}");
     }

@@ -18,7 +18,8 @@ pub(super) async fn version(request: &Request<'_>, output: &mut Output<'_>) -> R
 /// Runs the `peers ls` command.
 pub(super) async fn ls(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
     output.stream(request.client.peers()).await?;
-    // Errors of the following requests are ignored, because a Go peer does not have their endpoints.
+    // Ignore errors when fetching the lists of missing and drained peers, because a Go peer does not have those
+    // endpoints.
     for missing in request.client.missing_peers().await.unwrap_or_default() {
         let since = missing.missing_since.to_string();
         output.note(&format!("{} | {} | missing since {since}", missing.id, missing.peername));

@@ -40,7 +40,7 @@ pub(super) fn flags() -> Vec<Flag> {
     flags.map(Flag::hidden).into()
 }
 
-/// The part of a command's description that explains the flags.
+/// The help text for the search, sort and pagination flags of `pin ls` and `status`.
 macro_rules! query_help {
     () => {
         "

@@ -40,7 +40,7 @@ pub(super) async fn why(request: &Request<'_>, output: &mut Output<'_>) -> Resul
     output.show(&Report { why, view: None })
 }
 
-/// The `why` report as an output item.
+/// The report of the `why` command about one CID, with the settings for displaying it.
 pub(crate) struct Report {
     pub(crate) why: Why,
     /// The shell's display settings, or `None` for the defaults of ctl.

@@ -48,7 +48,7 @@ pub(crate) async fn run(
         )));
     }
     let host = Host::new(name.clone(), address.multiaddress, client);
-    // Reusing a name replaces the earlier connection.
+    // If a connection with the same name exists, the new connection replaces it.
     let index = match hosts.iter().position(|other| other.name == name) {
         Some(index) => {
             hosts[index] = host;
@@ -66,7 +66,7 @@ pub(crate) async fn run(
 /// Name of the session's first connection until a second one is added.
 pub(crate) const FIRST_HOST_NAME: &str = "main";
 
-/// Timeout for fetching the name of the first peer.
+/// Timeout for fetching the name of the peer to which the session initially connected.
 const NAME_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Gives the session's first connection the name of its peer, because the prompt shows connection names once there are

@@ -195,7 +195,7 @@ async fn retry(
     if is_dry_run {
         let (client, dry_run) = client.rehearsing();
         for cid in cids {
-            // A dry run only records the request, so its result is irrelevant.
+            // In a dry run, the client records the recover request instead of sending it, so its result is ignored.
             let _ = client.recover(cid, false).await;
             if !pipe.print_line(&dry_run.take().join("\n")) {
                 return Err(CommandError::OutputClosed);

@@ -136,7 +136,7 @@ async fn print_by_status(
         };
         match pin {
             Ok(pin) => Ok(Some((info, pin))),
-            // The pin was removed after its status was read.
+            // Skip a pin that was unpinned between reading its status and fetching the pin.
             Err(error) if error.code == 404 => Ok(None),
             Err(error) => Err(error),
         }

@@ -209,7 +209,7 @@ pub(crate) async fn run(client: RestClient, screen: &Screen) -> CommandResult {
         loop {
             match sample(&client).await {
                 Ok(sample) => drop(tx.send_replace(sample)),
-                // Keep the last successful result on the screen, and add the error.
+                // If a poll of the cluster fails, keep showing the last successful result together with the error.
                 Err(error) => tx.send_modify(|sample| {
                     sample.failure = Some(crate::shell::error::describe_call_error(&error))
                 }),
@@ -227,7 +227,8 @@ pub(crate) async fn run(client: RestClient, screen: &Screen) -> CommandResult {
         }
         let drawn = terminal.draw(|frame| draw(frame, &shown, &controls, screen.colour));
         drawn.map_err(|error| CommandError::Message(format!("top: {error}")))?;
-        // This call blocks the thread, while the polling task continues on the runtime's worker threads.
+        // Waiting for a key blocks this thread, but the task that polls the cluster continues on the runtime's worker
+        // threads.
         let key = event::poll(KEY_TIMEOUT).and_then(|has_event| has_event.then(event::read).transpose());
         match key.map_err(|error| CommandError::Message(format!("top: {error}")))? {
             Some(Event::Key(key)) if key.kind != KeyEventKind::Release => {

@@ -42,7 +42,7 @@ impl AlternateScreen {
 
 impl Drop for AlternateScreen {
     fn drop(&mut self) {
-        // An error means that the terminal was closed, and is ignored.
+        // Ignore a failure to restore the screen, which means that the terminal was closed.
         let _ = execute!(std::io::stdout(), LeaveAlternateScreen, EnableLineWrap, cursor::Show);
         self.0.print(&self.1);
     }
@@ -218,7 +218,6 @@ fn draw(screen: &Screen, title: &str, text: &str, before: Option<&str>) {
     let previous_lines: HashSet<String> = before.unwrap_or(text).lines().map(strip_relative_times).collect();
     let mut out = Vec::new();
     let head = truncate(&format!("{}   Ctrl-C leaves", excerpt(title, columns.saturating_sub(20))), columns);
-    // Writing to a `Vec` cannot fail.
     let _ = queue!(out, cursor::MoveTo(0, 0));
     let _ = write!(out, "{head}");
     let _ = queue!(out, Clear(ClearType::UntilNewLine));
