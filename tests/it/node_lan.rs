@@ -134,7 +134,7 @@ async fn force_pnet_refuses_to_start_without_a_key() {
     let refused = run(&["node"]);
     let printed = String::from_utf8_lossy(&refused.stderr).into_owned();
     assert!(!refused.status.success() && printed.contains(expected), "{printed}");
-    // The peer must also refuse to start if its node requires a private network and the cluster secret is empty.
+    // With `LIBP2P_FORCE_PNET` set, a cluster peer with an empty secret must also refuse to start.
     assert!(run(&["init"]).status.success());
     let path = dir.path().join("service.json");
     let mut config: serde_json::Value = serde_json::from_slice(&std::fs::read(&path).unwrap()).unwrap();
