@@ -23,10 +23,10 @@ use wire::crdt_pb::SNAPSHOT_PROTOCOL;
 use super::allocate::PinAllocator;
 use super::blocks::BlockSender;
 use super::callers::add_only_token;
+use super::handles::Handles;
 use super::ingest::Ingest;
 use super::reader::PinReader;
 use super::sharded::{ShardedPins, larger_factors};
-use super::wiring::Handles;
 use super::with_memory;
 use super::writer::{PinWriter, Source, check_size};
 

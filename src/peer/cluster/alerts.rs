@@ -11,8 +11,8 @@ use tokio::sync::mpsc;
 use tracing::warn;
 
 use super::feed::Feed;
+use super::handles::Handles;
 use super::members::MemberClient;
-use super::wiring::Handles;
 
 /// Maximum number of alerts about trusted peers. The whole list is cleared when it is exceeded. Go: `cluster.go`,
 /// `maxAlerts`.

@@ -9,8 +9,8 @@ use cluster_compat::types::{Choice, Cid, PeerId, Pin, PinOptions};
 use net::monitor::Monitor;
 
 use super::choices::ChoiceLog;
+use super::handles::Handles;
 use super::publisher::MetricPublisher;
-use super::wiring::Handles;
 use super::{internal_error, refuse_follower};
 use crate::allocator::{AllocateArgs, allocate};
 use crate::placement::Placement;

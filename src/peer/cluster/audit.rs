@@ -16,13 +16,13 @@ use state::consensus::Consensus;
 use tracker::Tracker;
 use wire::orphan::Wanted;
 
+use super::handles::Handles;
 use super::members::{MemberClient, REQUEST_TIMEOUT, WaitBudget};
 use super::orphans::Orphans;
 use super::reader::PinReader;
 use super::refuse_follower;
 use super::sharded::ShardedPins;
 use super::status::StatusQueries;
-use super::wiring::Handles;
 use crate::placement::{ClusterView, Placement};
 
 /// Maximum number of pins for which one audit tracks replicas on unallocated peers. Each takes about 150 bytes.

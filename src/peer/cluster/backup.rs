@@ -17,7 +17,7 @@ use futures::stream::StreamExt as _;
 use state::consensus::Consensus;
 use tokio::sync::mpsc;
 
-use super::wiring::Handles;
+use super::handles::Handles;
 use super::{internal_error, with_memory};
 
 /// Maximum number of concurrent backups. Each uses a thread and may keep a copy of the pinset on disk.

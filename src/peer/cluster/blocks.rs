@@ -22,8 +22,8 @@ use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 use tracing::error;
 
+use super::handles::Handles;
 use super::members::{MemberClient, REQUEST_TIMEOUT, WaitBudget};
-use super::wiring::Handles;
 
 /// Capacity of each destination's queue, in batches. A batch is 128 KiB or a single block.
 const QUEUE_BATCHES: usize = 2;

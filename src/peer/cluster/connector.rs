@@ -13,9 +13,9 @@ use net::rpc::{Call, NOTHING};
 use state::consensus::Consensus;
 use tracing::{debug, info, warn};
 
+use super::handles::Handles;
 use super::members::{MAX_CONCURRENT_REQUESTS, MemberClient, REQUEST_TIMEOUT};
 use super::peers::PeerDirectory;
-use super::wiring::Handles;
 
 /// How long a newly connected peer counts as a member before its first ping arrives. Go: `cluster.go`, `pstoreman`.
 pub(super) const NEW_PEER_LIFETIME: Duration = Duration::from_secs(30);

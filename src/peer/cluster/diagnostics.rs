@@ -17,11 +17,11 @@ use wire::msgpack::Writer;
 use wire::why::Known;
 
 use super::allocate::{PING, PinAllocator};
+use super::handles::Handles;
 use super::internal_error;
 use super::members::{MAX_CONCURRENT_REQUESTS, MemberClient, REQUEST_TIMEOUT};
 use super::pinset_watch::PinsetWatch;
 use super::reader::PinReader;
-use super::wiring::Handles;
 use crate::placement::Placement;
 
 /// The error shown for a Go peer, which does not implement the call.

@@ -18,10 +18,10 @@ use wire::edit::{EditRequest, Edited};
 use wire::pin_pb;
 
 use super::allocate::PinAllocator;
+use super::handles::Handles;
 use super::members::{MemberClient, REQUEST_TIMEOUT};
 use super::reader::PinReader;
 use super::sharded::{ShardedPins, larger_factors};
-use super::wiring::Handles;
 use super::writer::check_size;
 use super::{internal_error, refuse_follower};
 use crate::placement::{Placement, n_closer};

@@ -11,7 +11,7 @@ use tracker::Tracker;
 use super::callers::Authors;
 use super::conflicts::Conflicts;
 use super::feed::Feed;
-use super::wiring::Handles;
+use super::handles::Handles;
 use crate::placement::Placement;
 
 /// Passes pinset changes to the components that react to them.

@@ -16,9 +16,9 @@ use state::consensus::Consensus;
 use tracing::{error, info, warn};
 
 use super::allocate::PING;
+use super::handles::Handles;
 use super::members::REQUEST_TIMEOUT;
 use super::reader::PinReader;
-use super::wiring::Handles;
 use super::writer::PinWriter;
 use crate::placement::{Placement, n_closer};
 

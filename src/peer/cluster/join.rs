@@ -14,11 +14,11 @@ use tracing::{error, info};
 use wire::msgpack::Writer;
 
 use super::connector::{Connector, NEW_PEER_LIFETIME};
+use super::handles::Handles;
 use super::internal_error;
 use super::members::MemberClient;
 use super::pinset_watch::PinsetWatch;
 use super::publisher::MetricPublisher;
-use super::wiring::Handles;
 
 /// Delay after a join before this peer looks for members that joined at the same time.
 const CONCURRENT_JOIN_DELAY: std::time::Duration = std::time::Duration::from_secs(3);

@@ -13,11 +13,11 @@ use tokio::sync::watch;
 use tracing::{error, info};
 
 use super::connector::Connector;
+use super::handles::Handles;
 use super::peers::PeerDirectory;
 use super::pinset_watch::PinsetWatch;
 use super::publisher::MetricPublisher;
 use super::temp_pins::TempPinReleaser;
-use super::wiring::Handles;
 use super::{End, Stage, VERSION};
 use crate::placement::Placement;
 

@@ -17,8 +17,8 @@ use state::consensus::Consensus;
 use tokio::time::Instant;
 
 use super::allocate::PING;
+use super::handles::Handles;
 use super::internal_error;
-use super::wiring::Handles;
 
 /// Timeout for a request to a member that returns a single value. Go: `cluster.go` uses 15 s in three places.
 pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);

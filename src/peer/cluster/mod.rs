@@ -67,6 +67,7 @@ mod edit;
 mod events;
 mod expiry;
 mod feed;
+mod handles;
 mod ingest;
 mod join;
 mod lifecycle;

@@ -13,10 +13,10 @@ use tracker::Tracker;
 use wire::orphan::Wanted;
 
 use super::diagnostics::UNSUPPORTED_BY_GO_PEER;
+use super::handles::Handles;
 use super::members::{MAX_CONCURRENT_REQUESTS, MemberClient};
 use super::reader::PinReader;
 use super::refuse_follower;
-use super::wiring::Handles;
 use crate::placement::Placement;
 
 /// Lists and removes orphans (daemon pins that the pinset does not allocate to their peer) on this peer and on other

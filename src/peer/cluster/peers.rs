@@ -14,8 +14,8 @@ use tokio::time::Instant;
 use tracing::{debug, error, info, warn};
 use wire::msgpack::Reader;
 
+use super::handles::Handles;
 use super::members::{MAX_CONCURRENT_REQUESTS, MemberClient, REQUEST_TIMEOUT};
-use super::wiring::Handles;
 use super::{VERSION, internal_error};
 
 /// Timeout for a member to list its peers. The member queries each of them, and each query may take

@@ -14,7 +14,7 @@ use tracing::error;
 use tracker::Tracker;
 
 use super::expiry::Expiry;
-use super::wiring::Handles;
+use super::handles::Handles;
 
 /// The time at which a job runs next, in Unix nanoseconds. Zero means unknown.
 #[derive(Default)]

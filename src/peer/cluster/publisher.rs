@@ -14,7 +14,7 @@ use tokio::sync::watch;
 
 use super::DaemonSeen;
 use super::allocate::PING;
-use super::wiring::Handles;
+use super::handles::Handles;
 use crate::informer::Informer;
 use crate::placement::Placement;
 

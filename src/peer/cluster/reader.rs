@@ -10,7 +10,7 @@ use futures::{StreamExt as _, TryStreamExt as _, future, stream};
 use state::Stored;
 use state::consensus::Consensus;
 
-use super::wiring::Handles;
+use super::handles::Handles;
 use super::{LIST_BYTES, internal_error, with_memory};
 
 /// Page size of the query for expired pins.

@@ -15,9 +15,9 @@ use tracing::{debug, info, warn};
 use wire::msgpack::Writer;
 
 use super::audit::Auditor;
+use super::handles::Handles;
 use super::internal_error;
 use super::members::{MAX_CONCURRENT_REQUESTS, MemberClient, REQUEST_TIMEOUT};
-use super::wiring::Handles;
 use crate::placement::Placement;
 
 /// Removes members from the cluster.

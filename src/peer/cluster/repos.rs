@@ -11,9 +11,9 @@ use net::rpc::{Call, NOTHING};
 use state::consensus::Consensus;
 use tracing::{debug, error};
 
+use super::handles::Handles;
 use super::internal_error;
 use super::members::{MAX_CONCURRENT_REQUESTS, MemberClient};
-use super::wiring::Handles;
 
 /// Operations on the repositories of the members' IPFS daemons.
 pub(super) struct Repos {

@@ -15,9 +15,9 @@ use state::consensus::Consensus;
 use tracing::{info, warn};
 use tracker::Tracker;
 
+use super::handles::Handles;
 use super::internal_error;
 use super::reader::PinReader;
-use super::wiring::Handles;
 
 /// Maximum number of cluster DAG blocks that are read from the IPFS daemon concurrently.
 const MAX_READING: usize = 8;

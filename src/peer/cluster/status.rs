@@ -17,11 +17,11 @@ use tracing::{debug, error};
 use tracker::Tracker;
 use wire::msgpack::Writer;
 
+use super::handles::Handles;
 use super::members::{MAX_CONCURRENT_REQUESTS, MemberClient, REQUEST_TIMEOUT};
 use super::merge::{RowError, Rows, merge_rows};
 use super::reader::PinReader;
 use super::sharded::ShardedPins;
-use super::wiring::Handles;
 use super::{DaemonSeen, internal_error};
 use crate::placement::Placement;
 

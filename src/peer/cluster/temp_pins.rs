@@ -7,8 +7,8 @@ use cluster_compat::types::{PeerId, Pin, PinType};
 use kubo::DueTempPin;
 use tracker::Tracker;
 
+use super::handles::Handles;
 use super::reader::PinReader;
-use super::wiring::Handles;
 
 /// Releases temporary pins that are no longer needed.
 pub(super) struct TempPinReleaser {

@@ -1,16 +1,13 @@
 //! Builds the components of a peer in dependency order and starts their tasks.
 
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
 
 use base::memory::Memory;
-use base::task::Tasks;
 use cluster_compat::config;
 use cluster_compat::types::{Multiaddr, PeerId};
 use net::monitor::Monitor;
 use net::{Network, rpc};
 use state::consensus::Consensus;
-use tracker::Tracker;
 
 use super::add::Uploads;
 use super::alerts::Alerts;
@@ -18,7 +15,6 @@ use super::allocate::PinAllocator;
 use super::audit::Auditor;
 use super::backup::Backups;
 use super::blocks::BlockSender;
-use super::callers::Authors;
 use super::conflicts::Conflicts;
 use super::connector::Connector;
 use super::diagnostics::Diagnostics;
@@ -26,6 +22,7 @@ use super::edit::PinEditor;
 use super::events::EventDispatcher;
 use super::expiry::Expiry;
 use super::feed::Feed;
+use super::handles::Handles;
 use super::join::Joiner;
 use super::lifecycle::Lifecycle;
 use super::members::MemberClient;
@@ -41,32 +38,9 @@ use super::sharded::ShardedPins;
 use super::status::StatusQueries;
 use super::temp_pins::TempPinReleaser;
 use super::writer::PinWriter;
-use super::{ClusterArgs, DaemonSeen, LIST_BYTES, MAX_LISTS};
+use super::{ClusterArgs, LIST_BYTES, MAX_LISTS};
 use crate::placement::{Placement, PlacementArgs};
 use crate::tokens::Tokens;
-
-/// Settings and shared handles from which each component's constructor clones what it needs.
-pub(super) struct Handles {
-    pub(super) peer: PeerId,
-    pub(super) config: Arc<config::Cluster>,
-    pub(super) allocate_by: Vec<String>,
-    pub(super) connect_swarms_delay: Duration,
-    pub(super) consensus: Arc<dyn Consensus>,
-    pub(super) network: Network,
-    pub(super) rpc: rpc::Client,
-    pub(super) ipfs: kubo::Client,
-    pub(super) tracker: Tracker,
-    pub(super) monitor: Monitor,
-    pub(super) placement: Placement,
-    pub(super) feed: Feed,
-    pub(super) authors: Arc<Authors>,
-    pub(super) daemon_seen: DaemonSeen,
-    pub(super) memory: Memory,
-    /// The memory budget for list responses: the peer's general budget if that is limited, and otherwise a separate
-    /// fixed one.
-    pub(super) list_memory: Memory,
-    pub(super) tasks: Tasks,
-}
 
 /// The components and handles that [`Cluster`](super::Cluster) delegates to.
 pub(super) struct Components {

@@ -15,9 +15,9 @@ use wire::pin_pb;
 
 use super::allocate::PinAllocator;
 use super::callers::{Authors, add_only_token, check_unchanged};
+use super::handles::Handles;
 use super::reader::PinReader;
 use super::sharded::ShardedPins;
-use super::wiring::Handles;
 use super::{internal_error, refuse_follower};
 use crate::placement::Placement;
 

@@ -1,0 +1,41 @@
+//! The settings and shared handles that the components of a peer are built from.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use base::memory::Memory;
+use base::task::Tasks;
+use cluster_compat::config;
+use cluster_compat::types::PeerId;
+use net::monitor::Monitor;
+use net::{Network, rpc};
+use state::consensus::Consensus;
+use tracker::Tracker;
+
+use super::DaemonSeen;
+use super::callers::Authors;
+use super::feed::Feed;
+use crate::placement::Placement;
+
+/// Settings and shared handles from which each component's constructor clones what it needs.
+pub(super) struct Handles {
+    pub(super) peer: PeerId,
+    pub(super) config: Arc<config::Cluster>,
+    pub(super) allocate_by: Vec<String>,
+    pub(super) connect_swarms_delay: Duration,
+    pub(super) consensus: Arc<dyn Consensus>,
+    pub(super) network: Network,
+    pub(super) rpc: rpc::Client,
+    pub(super) ipfs: kubo::Client,
+    pub(super) tracker: Tracker,
+    pub(super) monitor: Monitor,
+    pub(super) placement: Placement,
+    pub(super) feed: Feed,
+    pub(super) authors: Arc<Authors>,
+    pub(super) daemon_seen: DaemonSeen,
+    pub(super) memory: Memory,
+    /// The memory budget for list responses: the peer's general budget if that is limited, and otherwise a separate
+    /// fixed one.
+    pub(super) list_memory: Memory,
+    pub(super) tasks: Tasks,
+}
