@@ -20,7 +20,7 @@
 //! - `queue` and `retry`: priority scheduling, preemption of pins without a provider, and exponential backoff.
 //! - `spill` and `remotes`: backpressure. Work that does not fit into the table waits in the outbox.
 //! - `handover`: the rule for removing a replica of a pin that is allocated to other peers.
-//! - `reconcile` and `scrub`: background searches for lost pins and for damaged blocks.
+//! - `reconcile` and `scrub`: background searches for pins that the daemon has lost, and for damaged blocks.
 //!
 //! The design is described in `docs/design/tracker.md`.
 
@@ -174,7 +174,8 @@ struct Shared {
     pins_drained: Notify,
     /// Notified to start a background search of the pinset for pins that the daemon has lost.
     reconcile_requested: Notify,
-    /// Whether a lost pin was seen since `recover_all` last compared the whole pinset with the daemon.
+    /// Whether the tracker has found an allocated pin missing from the IPFS daemon since `recover_all` last compared the
+    /// whole pinset with the daemon.
     has_seen_loss: AtomicBool,
     /// Wakes the retry task after a failure, whose retry may be due before all others.
     next_retry_changed: Notify,

@@ -1,4 +1,4 @@
-//! The `recover` operations, which immediately retry failed operations and lost pins.
+//! The `recover` operations, which immediately retry failed operations and restore pins that the IPFS daemon has lost.
 
 use std::sync::atomic::Ordering;
 

@@ -10,7 +10,8 @@ static MAX_CONNECTIONS: AtomicUsize = AtomicUsize::new(16_384);
 /// Timeouts and limits of server connections. A timeout of zero disables that timeout, unless stated otherwise.
 #[derive(Debug, Clone, Copy)]
 pub struct ConnOptions {
-    /// Timeout for reading request headers, from their first byte or from the accept. Zero selects `read_timeout`.
+    /// Timeout for reading request headers. It starts when the connection is accepted, and for later requests on the
+    /// connection at their first byte. Zero selects `read_timeout`.
     pub read_header_timeout: Duration,
     /// Timeout for reading a whole request, including its body.
     pub read_timeout: Duration,

@@ -1,4 +1,4 @@
-//! Periodic maintenance of the pinset: recovering lost pins and unpinning expired ones.
+//! Periodic maintenance of the pinset: restoring pins that the IPFS daemon has lost, and unpinning expired ones.
 //!
 //! Both jobs run in one loop, so they never overlap.
 
