@@ -110,14 +110,9 @@ function showLive(isLive) {
   wasLive = isLive;
 }
 
-/** How long to wait for `/about` before rendering without it, in milliseconds. */
-const PATIENCE = 500;
-
 async function start() {
-  let isLate = false;
-  const introduced = get('/about').then(introduce, (error) => note(errorText(error))).then(() => isLate && show(true));
-  await Promise.race([introduced, new Promise((resolve) => setTimeout(resolve, PATIENCE))]);
-  isLate = true;
+  // The views depend on this response. Rendering them earlier, and again when it arrives, would discard the user's input.
+  await get('/about').then(introduce, (error) => note(errorText(error)));
   show(true);
   window.addEventListener('hashchange', () => show(false));
   // Stop the browser from navigating to a file that is dropped outside the drop zone.

@@ -240,6 +240,10 @@ async fn errors_are_grouped_and_retried_after_sign_in() {
     let config = HttpApi { basic_auth_credentials: Some(users), ..HttpApi::rest() };
     let (address, _serving) = served(&fake, config).await;
     browser.open(&format!("{address}/ui/#/errors"));
+    browser.wait_for("Sign in");
+    // `/about` cannot be answered before the sign-in. A view that appeared meanwhile would be replaced when it arrives.
+    browser.eval("new Promise((resolve) => setTimeout(resolve, 1000))");
+    assert_eq!(browser.eval("document.querySelector('main h1') === null"), true);
     for (password, reason) in [("wrong", "wants to know"), ("sécret", "does not know")] {
         browser.wait_for(reason);
         browser.fill("input[name=user]", "me");
