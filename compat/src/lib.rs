@@ -39,6 +39,7 @@
 //! | [`config`] | `service.json`, `identity.json` and the peerstore file |
 //! | [`backup`] | the backup format |
 //! | [`rest`], [`proxy`], [`pinsvc`] | servers: REST API (port 9094), IPFS proxy (9095), Pinning Service API (9097) |
+//! | [`rpc`] | options, responses and errors of Kubo's RPC API, for servers that implement it |
 //! | [`access`] | authentication and per-route permissions of the HTTP APIs |
 //! | [`http`] | HTTP/1.1 that behaves like Go's `net/http` |
 //! | [`go`] | Go's formats that clients can observe: JSON, times, query strings, sizes |
@@ -59,6 +60,7 @@ pub mod pinsvc;
 pub mod proxy;
 mod released;
 pub mod rest;
+pub mod rpc;
 #[cfg(feature = "testing")]
 pub mod testing;
 pub mod text;

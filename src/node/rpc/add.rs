@@ -6,6 +6,8 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bytes::Bytes;
 use cluster_compat::api::{Entry, EntryKind, Result as ApiResult, Upload};
+use cluster_compat::rpc::call::{Call, Files};
+use cluster_compat::rpc::reply::{Failure, Reply};
 use cluster_compat::types::{AddParams, AddedOutput, Cid, Layout};
 use futures::StreamExt as _;
 use ipld::adder::{Shape, import_shaped};
@@ -14,10 +16,8 @@ use parking_lot::Mutex;
 use serde::Serialize;
 
 use super::super::Core;
-use super::call::{Call, Files};
 use super::host::NodeHost;
 use super::mfs;
-use super::reply::{Failure, Reply};
 
 /// Kubo options that this node rejects, because ignoring them would produce different content than was requested.
 const UNSUPPORTED: [&str; 9] = [

@@ -4,6 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_compat::go::time::Duration as GoDuration;
+use cluster_compat::rpc::call::Call;
+use cluster_compat::rpc::reply::{Failure, Reply};
 use cluster_compat::types::Cid;
 use cluster_compat::types::kubo::Link;
 use futures::{StreamExt as _, stream};
@@ -11,8 +13,6 @@ use serde::Serialize;
 
 use super::super::Core;
 use super::super::swarm::Swarm;
-use super::call::Call;
-use super::reply::{Failure, Reply};
 use super::swarm::peer_id;
 
 /// Minimum polling interval of `stats/bw`.

@@ -4,6 +4,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use cluster_compat::api::{EntryKind, Upload as _};
+use cluster_compat::rpc::call::{Call, Files, content, failed};
+use cluster_compat::rpc::encoder::Encoder;
+use cluster_compat::rpc::reply::{Failure, Reply};
 use cluster_compat::types::{Block, Cid};
 use futures::{StreamExt as _, stream};
 use ipld::names;
@@ -14,9 +17,7 @@ use super::super::pins::{self, Progress};
 use super::super::repo::{Pin, PinKind};
 use super::super::source::{Source, compute};
 use super::super::{Core, Error, blocking};
-use super::call::{Call, Encoder, Files, content, failed};
 use super::pin::root_of;
-use super::reply::{Failure, Reply};
 
 /// Size of the largest block that peers can exchange. Go: Kubo `cmdutils.SoftBlockLimit`.
 const SOFT_LIMIT: usize = 2 << 20;

@@ -5,6 +5,8 @@ use std::sync::Arc;
 
 use bytes::{Buf as _, Bytes, BytesMut};
 use cluster_compat::api::{EntryKind, Upload as _};
+use cluster_compat::rpc::call::{Call, Files, failed};
+use cluster_compat::rpc::reply::{Failure, Reply};
 use cluster_compat::types::kubo::Link;
 use cluster_compat::types::{Block, Cid};
 use futures::StreamExt as _;
@@ -20,10 +22,8 @@ use super::super::source::{Source, compute};
 use super::super::walk::MAX_VISITED;
 use super::super::{Core, Error, blocking};
 use super::block::check_size;
-use super::call::{Call, Files, failed};
 use super::pin::root_of;
 use super::refs::async_rows;
-use super::reply::{Failure, Reply};
 
 /// Maximum size of a CAR header or section. Go: `go-car/v2`, `DefaultMaxAllowedSectionSize`.
 const MAX_SECTION_BYTES: u64 = 8 << 20;

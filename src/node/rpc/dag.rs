@@ -3,6 +3,8 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use cluster_compat::rpc::call::Call;
+use cluster_compat::rpc::reply::{Failure, Reply};
 use cluster_compat::types::kubo::Link;
 use cluster_compat::types::{Block, Cid};
 use futures::{StreamExt as _, stream};
@@ -15,9 +17,7 @@ use super::super::source::compute;
 use super::super::walk::{Fingerprint, LinkList, MAX_VISITED, Visited};
 use super::super::{Core, Error, blocking, path};
 use super::block::{HARD_LIMIT, check_size, next_file};
-use super::call::Call;
 use super::refs::async_rows;
-use super::reply::{Failure, Reply};
 
 /// Looks up a multicodec code by its name.
 fn codec(name: &str) -> Result<u64, Failure> {

@@ -7,6 +7,9 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use bytes::Bytes;
 use cluster_compat::go::json;
 use cluster_compat::go::time::Time;
+use cluster_compat::rpc::call::Call;
+use cluster_compat::rpc::encoder::Encoder;
+use cluster_compat::rpc::reply::{Failure, Reply, enclosed};
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use futures::stream::BoxStream;
@@ -20,8 +23,6 @@ use super::super::source::{Source, compute};
 use super::super::unixfs::{self, Entry, EntryKind};
 use super::super::walk::LinkList;
 use super::super::{Core, Error, path, tar};
-use super::call::{Call, Encoder};
-use super::reply::{Failure, Reply, enclosed};
 
 /// Number of directory entries whose metadata is fetched concurrently.
 const PREFETCH: usize = 16;

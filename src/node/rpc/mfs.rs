@@ -7,6 +7,8 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use bytes::Bytes;
 use cluster_compat::api::{EntryKind as PartKind, Upload as _};
 use cluster_compat::go::json;
+use cluster_compat::rpc::call::Call;
+use cluster_compat::rpc::reply::{Failure, Reply, enclosed};
 use cluster_compat::types::{AddParams, Block, Cid, Layout};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use ipld::adder::import;
@@ -20,11 +22,9 @@ use super::super::source::Source;
 use super::super::unixfs::{self, EntryKind};
 use super::super::walk::{Fingerprint, LinkList, MAX_VISITED, Visited};
 use super::super::{Core, Error, blocking, path};
-use super::call::Call;
 use super::files::with_entries;
 use super::host::NodeHost;
 use super::patch::{Content, Patched};
-use super::reply::{Failure, Reply, enclosed};
 
 /// Validates and normalizes an MFS path, preserving a trailing slash.
 fn normalize_path(path: &str) -> Result<String, Failure> {

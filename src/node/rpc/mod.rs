@@ -10,7 +10,6 @@
 mod add;
 mod bitswap;
 mod block;
-mod call;
 pub(super) mod car;
 mod dag;
 mod files;
@@ -20,7 +19,6 @@ mod name;
 mod patch;
 mod pin;
 mod refs;
-mod reply;
 mod repo;
 mod routing;
 mod swarm;
@@ -33,6 +31,9 @@ use cluster_compat::access::{Guard, Secret, rpc_permission, rpc_refusal};
 use cluster_compat::http::conn::{Handler, PeerAddr, Request};
 use cluster_compat::http::mux;
 use cluster_compat::http::respond::Response;
+pub(super) use cluster_compat::rpc::KUBO_VERSION;
+use cluster_compat::rpc::call::Call;
+use cluster_compat::rpc::reply::{self, Failure, Reply, plain};
 use futures::FutureExt as _;
 use http::header::{
     ACCESS_CONTROL_ALLOW_METHODS, ACCESS_CONTROL_ALLOW_ORIGIN, ACCESS_CONTROL_REQUEST_METHOD, HeaderMap,
@@ -40,12 +41,13 @@ use http::header::{
 };
 use http::{Method, StatusCode};
 
-use self::call::Call;
-use self::reply::{Failure, Reply, plain};
 use super::Core;
 
-/// The Kubo version that this RPC emulates and reports. Some clients check it.
-pub(super) const KUBO_VERSION: &str = "0.42.0";
+impl From<super::Error> for Failure {
+    fn from(cause: super::Error) -> Self {
+        Self::new(cause.to_string())
+    }
+}
 
 /// Access control settings of one RPC listener.
 #[derive(Debug, Clone)]
@@ -103,7 +105,7 @@ async fn dispatch(core: Arc<Core>, request: Request) -> Response {
     let Some((endpoint, arg)) = path.strip_prefix("/api/v0/").and_then(table::find) else {
         return plain(StatusCode::NOT_FOUND, "404 page not found");
     };
-    let mut call = match Call::parse(endpoint, arg, request) {
+    let mut call = match Call::parse(&endpoint.signature, arg, request) {
         Ok(call) => call,
         Err(rejection) => return plain(StatusCode::BAD_REQUEST, &rejection),
     };
@@ -194,7 +196,7 @@ fn clean_path_redirect(request: &Request) -> Option<Response> {
 mod tests {
     #[test]
     fn every_endpoint_declares_a_permission() {
-        let paths = super::table::ENDPOINTS.iter().map(|endpoint| endpoint.path);
+        let paths = super::table::ENDPOINTS.iter().map(|endpoint| endpoint.signature.path);
         let undeclared: Vec<&str> =
             paths.filter(|path| cluster_compat::access::command_scope(path).is_none()).collect();
         assert!(undeclared.is_empty(), "add these to compat/src/http/access/commands.rs: {undeclared:?}");

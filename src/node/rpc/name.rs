@@ -4,6 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_compat::go::time::Duration as GoDuration;
+use cluster_compat::rpc::call::Call;
+use cluster_compat::rpc::encoder::base;
+use cluster_compat::rpc::reply::{Failure, Reply};
 use cluster_compat::types::PeerId;
 use futures::stream;
 use libp2p::identity::Keypair;
@@ -12,8 +15,6 @@ use serde::Serialize;
 
 use super::super::names::{self, PublishArgs, SELF};
 use super::super::{Core, ipns, path};
-use super::call::{Call, base};
-use super::reply::{Failure, Reply};
 
 /// Maximum size of an imported key file.
 const MAX_KEY_BYTES: usize = 16 << 10;

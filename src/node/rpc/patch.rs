@@ -3,13 +3,13 @@
 use async_trait::async_trait;
 use bytes::Bytes;
 use cluster_compat::api::{self, Entry, EntryKind as PartKind, Upload};
+use cluster_compat::rpc::call::Files;
 use cluster_compat::types::Cid;
 use futures::stream::BoxStream;
 use futures::{StreamExt as _, stream};
 
 use super::super::source::Source;
 use super::super::{Error, unixfs};
-use super::call::Files;
 
 /// A chunk of zeros for filling the gap between the end of a file and the write offset.
 const ZEROS: Bytes = Bytes::from_static(&[0; 64 << 10]);

@@ -5,6 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_compat::go::json;
+use cluster_compat::rpc::call::Call;
+use cluster_compat::rpc::encoder::Encoder;
+use cluster_compat::rpc::reply::{Failure, Reply, enclosed};
 use cluster_compat::types::Cid;
 use futures::{Stream, StreamExt as _, stream};
 use serde::Serialize;
@@ -15,8 +18,6 @@ use super::super::repo::{Pin, PinKind, Repo};
 use super::super::source::Source;
 use super::super::walk::Fingerprint;
 use super::super::{Core, Error, blocking, path};
-use super::call::{Call, Encoder};
-use super::reply::{Failure, Reply, enclosed};
 
 /// Interval between two progress lines of `pin/add`.
 const PROGRESS_EVERY: Duration = Duration::from_millis(500);

@@ -2,6 +2,9 @@
 
 use std::sync::Arc;
 
+use cluster_compat::rpc::call::Call;
+use cluster_compat::rpc::encoder::Encoder;
+use cluster_compat::rpc::reply::{Failure, Reply};
 use cluster_compat::types::Cid;
 use futures::stream;
 use ipld::pb::PbLink;
@@ -12,9 +15,7 @@ use tokio::time::Instant;
 use super::super::source::Source;
 use super::super::walk::{Fingerprint, LinkList, MAX_VISITED, Visited};
 use super::super::{Core, Error, blocking, gc};
-use super::call::{Call, Encoder};
 use super::pin::root_of;
-use super::reply::{Failure, Reply};
 
 /// Number of buffered output rows. It is small, because one task both produces and consumes the rows, and a row can be
 /// as large as a block.

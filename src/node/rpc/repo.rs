@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use cluster_compat::rpc::call::Call;
+use cluster_compat::rpc::reply::{Failure, Reply};
 use cluster_compat::types::Cid;
 use cluster_compat::types::kubo::{Link, RemovedBlock, RepoDetails, RepoStat};
 use futures::stream;
@@ -9,8 +11,6 @@ use serde::Serialize;
 use tokio::sync::mpsc;
 
 use super::super::{Core, blocking, gc};
-use super::call::Call;
-use super::reply::{Failure, Reply};
 use super::system::REPO_VERSION;
 
 /// Number of output rows buffered before a slow client applies backpressure.

@@ -4,6 +4,8 @@ use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use cluster_compat::rpc::call::Call;
+use cluster_compat::rpc::reply::{Failure, Reply};
 use cluster_compat::types::{Cid, Multiaddr, PeerId};
 use futures::{StreamExt as _, stream};
 use libp2p::multiaddr::Protocol;
@@ -12,8 +14,6 @@ use serde::Serialize;
 
 use super::super::names::parse_ipns_name;
 use super::super::{Core, blocking, ipns};
-use super::call::Call;
-use super::reply::{Failure, Reply};
 use super::swarm::peer_id;
 
 /// Default number of providers that `routing/findprovs` searches for.

@@ -7,6 +7,8 @@ use std::time::Duration;
 use base64::Engine as _;
 use cluster_compat::go::quote::quote;
 use cluster_compat::go::time::Duration as GoDuration;
+use cluster_compat::rpc::call::Call;
+use cluster_compat::rpc::reply::{Failure, Reply};
 use cluster_compat::types::{Multiaddr, PeerId};
 use futures::{StreamExt as _, stream};
 use libp2p::multiaddr::Protocol;
@@ -16,8 +18,6 @@ use tokio::time::Instant;
 
 use super::super::Core;
 use super::super::swarm::{Pinger, Swarm};
-use super::call::Call;
-use super::reply::{Failure, Reply};
 
 /// Interval between two pings of one `ping` call.
 const PING_EVERY: Duration = Duration::from_secs(1);

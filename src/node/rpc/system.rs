@@ -4,15 +4,16 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use cluster_compat::go::quote::quote;
+use cluster_compat::rpc::call::Call;
+use cluster_compat::rpc::reply::{Failure, Reply};
+use cluster_compat::rpc::signature::{GLOBAL, Opt};
 use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::super::{Core, path};
 use super::KUBO_VERSION;
-use super::call::Call;
-use super::reply::{Failure, Reply};
 use super::swarm::PeerInfo;
-use super::table::{ENDPOINTS, GLOBAL};
+use super::table::ENDPOINTS;
 
 /// The Kubo repository version that the node reports to clients.
 pub(super) const REPO_VERSION: &str = "18";
@@ -192,21 +193,21 @@ struct CommandOption {
 /// Handles `commands`, which lists the endpoint table.
 pub(super) async fn commands(_core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
     let shows_options = call.flag("flags");
-    let options = |options: &'static [super::table::Opt]| {
+    let options = |options: &'static [Opt]| {
         let list = options.iter().map(|option| CommandOption { names: option.names.to_vec() });
         shows_options.then(|| list.collect::<Vec<_>>())
     };
     let mut groups: BTreeMap<&str, Command> = BTreeMap::new();
     for endpoint in ENDPOINTS {
-        let (group, name) = endpoint.path.split_once('/').unwrap_or((endpoint.path, ""));
+        let (group, name) = endpoint.signature.path.split_once('/').unwrap_or((endpoint.signature.path, ""));
         let command =
             groups.entry(group).or_insert_with(|| Command { name: group.to_owned(), ..Command::default() });
         if name.is_empty() {
-            command.options = options(endpoint.options);
+            command.options = options(endpoint.signature.options);
         } else {
             command.subcommands.get_or_insert_default().push(Command {
                 name: name.to_owned(),
-                options: options(endpoint.options),
+                options: options(endpoint.signature.options),
                 ..Command::default()
             });
         }

@@ -2,12 +2,16 @@
 
 use std::sync::Arc;
 
+use cluster_compat::rpc::call::Call;
+use cluster_compat::rpc::commands;
+use cluster_compat::rpc::reply::{Failure, Reply};
+use cluster_compat::rpc::signature::{
+    Opt, Signature, arg, arg_or_body, bool, default_true, file, int, int64, optional_arg, text, uint,
+};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 
 use super::super::Core;
-use super::call::Call;
-use super::reply::{Failure, Reply};
 use super::{add, bitswap, block, car, dag, files, mfs, name, pin, refs, repo, routing, swarm, system};
 
 /// Handler function of an RPC endpoint.
@@ -15,105 +19,9 @@ type Run = fn(Arc<Core>, Call) -> BoxFuture<'static, Result<Reply, Failure>>;
 
 /// Definition of an RPC endpoint.
 pub(super) struct Endpoint {
-    /// URL path of the endpoint, relative to `/api/v0/`.
-    pub(super) path: &'static str,
-    pub(super) args: &'static [Arg],
-    pub(super) options: &'static [Opt],
+    pub(super) signature: Signature,
     pub(super) run: Run,
 }
-
-/// How a positional argument is passed.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum ArgKind {
-    Text,
-    /// Text in the query string, or one argument per line in the request body.
-    TextOrBody,
-    File,
-}
-
-/// Definition of a positional argument of an endpoint.
-pub(super) struct Arg {
-    pub(super) name: &'static str,
-    pub(super) required: bool,
-    pub(super) kind: ArgKind,
-}
-
-/// Value type of an RPC option.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Kind {
-    Bool,
-    Int,
-    Int64,
-    Uint,
-    Text,
-    Texts,
-}
-
-/// Definition of an RPC option. The first name is canonical, and the others are aliases.
-pub(super) struct Opt {
-    pub(super) names: &'static [&'static str],
-    pub(super) kind: Kind,
-    pub(super) default: &'static str,
-}
-
-const fn arg(name: &'static str) -> Arg {
-    Arg { name, required: true, kind: ArgKind::Text }
-}
-
-const fn arg_or_body(name: &'static str) -> Arg {
-    Arg { name, required: true, kind: ArgKind::TextOrBody }
-}
-
-const fn optional_arg(name: &'static str) -> Arg {
-    Arg { name, required: false, kind: ArgKind::Text }
-}
-
-const fn file(name: &'static str) -> Arg {
-    Arg { name, required: true, kind: ArgKind::File }
-}
-
-const fn bool(names: &'static [&'static str]) -> Opt {
-    Opt { names, kind: Kind::Bool, default: "" }
-}
-
-const fn default_true(names: &'static [&'static str]) -> Opt {
-    Opt { names, kind: Kind::Bool, default: "true" }
-}
-
-const fn text(names: &'static [&'static str], default: &'static str) -> Opt {
-    Opt { names, kind: Kind::Text, default }
-}
-
-const fn int(names: &'static [&'static str], default: &'static str) -> Opt {
-    Opt { names, kind: Kind::Int, default }
-}
-
-const fn int64(names: &'static [&'static str]) -> Opt {
-    Opt { names, kind: Kind::Int64, default: "" }
-}
-
-const fn uint(names: &'static [&'static str]) -> Opt {
-    Opt { names, kind: Kind::Uint, default: "" }
-}
-
-/// Options that every RPC endpoint accepts.
-pub(super) const GLOBAL: &[Opt] = &[
-    text(&["encoding", "enc"], ""),
-    bool(&["stream-channels"]),
-    text(&["timeout"], ""),
-    text(&["cid-base"], ""),
-    bool(&["upgrade-cidv0-in-output"]),
-    bool(&["offline"]),
-    text(&["api"], ""),
-    text(&["repo-dir"], ""),
-    text(&["config-file"], ""),
-    text(&["config", "c"], ""),
-    bool(&["debug", "D"]),
-    bool(&["help"]),
-    bool(&["h"]),
-    bool(&["local", "L"]),
-    text(&["api-auth"], ""),
-];
 
 const FLUSH: Opt = default_true(&["flush", "f"]);
 const PARENTS: Opt = bool(&["parents", "p"]);
@@ -122,75 +30,22 @@ const HASH: Opt = text(&["hash"], "");
 
 const IPNS_BASE: Opt = text(&["ipns-base"], "");
 
-const PROVIDE_ROOT: Opt = bool(&["fast-provide-root"]);
-const PROVIDE_DAG: Opt = bool(&["fast-provide-dag"]);
-const PROVIDE_WAIT: Opt = bool(&["fast-provide-wait"]);
-
 macro_rules! endpoint {
     ($path:literal, [$($arg:expr),*], [$($option:expr),* $(,)?], $run:path) => {
-        Endpoint { path: $path, args: &[$($arg),*], options: &[$($option),*], run: |core, call| $run(core, call).boxed() }
+        endpoint!(Signature { path: $path, args: &[$($arg),*], options: &[$($option),*] }, $run)
+    };
+    ($signature:expr, $run:path) => {
+        Endpoint { signature: $signature, run: |core, call| $run(core, call).boxed() }
     };
 }
 
 /// All RPC endpoints that the node implements.
 pub(super) const ENDPOINTS: &[Endpoint] = &[
-    endpoint!(
-        "add",
-        [file("path")],
-        [
-            bool(&["recursive", "r"]),
-            bool(&["quiet", "q"]),
-            bool(&["quieter", "Q"]),
-            bool(&["silent"]),
-            bool(&["progress", "p"]),
-            bool(&["trickle", "t"]),
-            bool(&["only-hash", "n"]),
-            bool(&["wrap-with-directory", "w"]),
-            text(&["chunker", "s"], ""),
-            bool(&["raw-leaves"]),
-            bool(&["nocopy"]),
-            bool(&["fscache"]),
-            int(&["cid-version"], ""),
-            text(&["hash"], ""),
-            bool(&["inline"]),
-            int(&["inline-limit"], ""),
-            default_true(&["pin"]),
-            text(&["pin-name"], ""),
-            text(&["to-files"], ""),
-            bool(&["preserve-mode"]),
-            bool(&["preserve-mtime"]),
-            uint(&["mode"]),
-            int64(&["mtime"]),
-            uint(&["mtime-nsecs"]),
-            int(&["max-file-links"], ""),
-            int(&["max-directory-links"], ""),
-            int(&["max-hamt-fanout"], ""),
-            bool(&["hidden", "H"]),
-            bool(&["dereference-args"]),
-            bool(&["dereference-symlinks"]),
-            bool(&["include-empty-dirs", "E"]),
-            PROVIDE_ROOT,
-            PROVIDE_DAG,
-            PROVIDE_WAIT,
-        ],
-        add::add
-    ),
+    endpoint!(commands::ADD, add::add),
     endpoint!("bitswap/stat", [], [bool(&["verbose", "v"]), bool(&["human"])], bitswap::stat),
     endpoint!("bitswap/wantlist", [], [text(&["peer", "p"], "")], bitswap::wantlist),
     endpoint!("block/get", [arg_or_body("cid")], [], block::get),
-    endpoint!(
-        "block/put",
-        [file("data")],
-        [
-            text(&["cid-codec"], "raw"),
-            text(&["mhtype"], ""),
-            int(&["mhlen"], "-1"),
-            bool(&["pin"]),
-            bool(&["allow-big-block"]),
-            text(&["format", "f"], ""),
-        ],
-        block::put
-    ),
+    endpoint!(commands::BLOCK_PUT, block::put),
     endpoint!("block/rm", [arg("cid")], [bool(&["force", "f"]), bool(&["quiet", "q"])], block::rm),
     endpoint!("block/stat", [arg_or_body("cid")], [], block::stat),
     endpoint!(
@@ -209,33 +64,8 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
     endpoint!("config/show", [], [bool(&["expand-auto"])], system::config_show),
     endpoint!("dag/export", [arg("root")], [bool(&["progress", "p"]), bool(&["local-only"])], car::export),
     endpoint!("dag/get", [arg_or_body("ref")], [text(&["output-codec"], "dag-json")], dag::get),
-    endpoint!(
-        "dag/import",
-        [file("path")],
-        [
-            bool(&["pin-roots"]),
-            bool(&["local-only"]),
-            bool(&["silent"]),
-            bool(&["stats"]),
-            bool(&["allow-big-block"]),
-            PROVIDE_ROOT,
-            PROVIDE_DAG,
-            PROVIDE_WAIT,
-        ],
-        car::import
-    ),
-    endpoint!(
-        "dag/put",
-        [file("object data")],
-        [
-            text(&["store-codec"], "dag-cbor"),
-            text(&["input-codec"], "dag-json"),
-            bool(&["pin"]),
-            text(&["hash"], ""),
-            bool(&["allow-big-block"]),
-        ],
-        dag::put
-    ),
+    endpoint!(commands::DAG_IMPORT, car::import),
+    endpoint!(commands::DAG_PUT, dag::put),
     endpoint!("dag/resolve", [arg_or_body("ref")], [], dag::resolve),
     endpoint!("dag/stat", [arg_or_body("root")], [default_true(&["progress", "p"])], dag::stat),
     endpoint!(
@@ -355,39 +185,11 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
         ],
         name::resolve
     ),
-    endpoint!(
-        "pin/add",
-        [arg_or_body("ipfs-path")],
-        [
-            default_true(&["recursive", "r"]),
-            text(&["name", "n"], ""),
-            bool(&["progress"]),
-            PROVIDE_ROOT,
-            PROVIDE_DAG,
-            PROVIDE_WAIT,
-        ],
-        pin::add
-    ),
-    endpoint!(
-        "pin/ls",
-        [optional_arg("ipfs-path")],
-        [
-            text(&["type", "t"], "all"),
-            bool(&["quiet", "q"]),
-            text(&["name", "n"], ""),
-            bool(&["stream", "s"]),
-            bool(&["names"]),
-        ],
-        pin::ls
-    ),
-    endpoint!("pin/rm", [arg_or_body("ipfs-path")], [default_true(&["recursive", "r"])], pin::rm),
-    endpoint!(
-        "pin/update",
-        [arg("from-path"), arg("to-path")],
-        [default_true(&["unpin"]), PROVIDE_ROOT, PROVIDE_DAG, PROVIDE_WAIT,],
-        pin::update
-    ),
-    endpoint!("pin/verify", [], [bool(&["verbose"]), bool(&["quiet", "q"])], pin::verify),
+    endpoint!(commands::PIN_ADD, pin::add),
+    endpoint!(commands::PIN_LS, pin::ls),
+    endpoint!(commands::PIN_RM, pin::rm),
+    endpoint!(commands::PIN_UPDATE, pin::update),
+    endpoint!(commands::PIN_VERIFY, pin::verify),
     endpoint!("ping", [arg_or_body("peer ID")], [int(&["count", "n"], "10")], swarm::ping),
     endpoint!(
         "refs",
@@ -402,8 +204,8 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
         refs::refs
     ),
     endpoint!("refs/local", [], [], refs::local),
-    endpoint!("repo/gc", [], [bool(&["stream-errors"]), bool(&["quiet", "q"]), bool(&["silent"])], repo::gc),
-    endpoint!("repo/stat", [], [bool(&["size-only", "s"]), bool(&["human", "H"])], repo::stat),
+    endpoint!(commands::REPO_GC, repo::gc),
+    endpoint!(commands::REPO_STAT, repo::stat),
     endpoint!(
         "repo/verify",
         [],
@@ -483,7 +285,7 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
 
 /// Finds the endpoint for a URL path. An extra last segment is returned as the endpoint's first argument.
 pub(super) fn find(path: &str) -> Option<(&'static Endpoint, Option<&str>)> {
-    let exact = |path: &str| ENDPOINTS.iter().find(|endpoint| endpoint.path == path);
+    let exact = |path: &str| ENDPOINTS.iter().find(|endpoint| endpoint.signature.path == path);
     if let Some(endpoint) = exact(path) {
         return Some((endpoint, None));
     }

@@ -3,51 +3,53 @@
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use cluster_compat::api::{self, EntryKind, Upload as _};
-use cluster_compat::go::query::{Query, parse_switch};
-use cluster_compat::go::quote::quote;
-use cluster_compat::go::time::Duration as GoDuration;
-use cluster_compat::http::conn::{Request, RequestBody};
-use cluster_compat::http::multipart::Multipart;
-use cluster_compat::types::Cid;
 use http::header::{CONTENT_TYPE, HeaderMap};
 use multibase::Base;
 use tokio::time::Instant;
 
+use super::encoder::{Encoder, base};
 use super::reply::Failure;
-use super::table::{ArgKind, Endpoint, GLOBAL, Kind, Opt};
+use super::signature::{ArgKind, GLOBAL, Kind, Opt, Signature};
+use crate::api::{self, EntryKind, Upload as _};
+use crate::go::query::{Query, parse_switch};
+use crate::go::quote::quote;
+use crate::go::time::Duration as GoDuration;
+use crate::http::conn::{Request, RequestBody};
+use crate::http::multipart::Multipart;
 
 /// Maximum total size of the arguments read from a request body.
 const MAX_BODY_ARG: usize = 1 << 20;
 
 /// A parsed RPC request.
-pub(crate) struct Call {
+pub struct Call {
     /// The positional arguments.
     pub args: Vec<String>,
     options: Vec<(&'static str, String)>,
-    pub(crate) headers: HeaderMap,
+    /// The request headers.
+    pub headers: HeaderMap,
+    /// The request body, which has not been read yet.
     pub body: RequestBody,
     /// Deadline of the call, derived from its `timeout` option.
     pub deadline: Option<Instant>,
 }
 
 /// The files in the multipart body of a request.
-pub(crate) type Files = Multipart<RequestBody>;
+pub type Files = Multipart<RequestBody>;
 
 impl Call {
-    /// Parses a request for an endpoint. The error is the message for a 400 response.
-    pub(super) fn parse(endpoint: &Endpoint, arg: Option<&str>, request: Request) -> Result<Self, String> {
+    /// Parses a request for a command. The error is the message for a 400 response.
+    pub fn parse(signature: &Signature, arg: Option<&str>, request: Request) -> Result<Self, String> {
         let query = Query::parse(request.uri().query().unwrap_or_default());
         let (head, body) = request.into_parts();
         let mut args: Vec<String> = arg.map(str::to_owned).into_iter().collect();
         args.extend(query.get_all("arg").map(str::to_owned));
-        let options = options(endpoint, &query)?;
+        let options = options(signature, &query)?;
         let is_form = head
             .headers
             .get(CONTENT_TYPE)
             .is_some_and(|kind| kind.as_bytes().starts_with(b"multipart/form-data"));
-        let n_texts = endpoint.args.iter().filter(|arg| arg.kind != ArgKind::File && arg.required).count();
-        for (at, wanted) in endpoint.args.iter().filter(|arg| arg.required).enumerate() {
+        let n_texts = signature.args.iter().filter(|arg| arg.kind != ArgKind::File && arg.required).count();
+        for (at, wanted) in signature.args.iter().filter(|arg| arg.required).enumerate() {
             match wanted.kind {
                 ArgKind::File if !is_form => {
                     return Err(format!("file argument '{}' is required", wanted.name));
@@ -65,46 +67,47 @@ impl Call {
     }
 
     /// Returns the value of an option, its default, or an empty string if it has neither.
-    pub(crate) fn text(&self, name: &str) -> &str {
+    pub fn text(&self, name: &str) -> &str {
         self.options.iter().find(|(known, _)| *known == name).map_or("", |(_, value)| value.as_str())
     }
 
     /// Returns whether an option was given or has a default.
-    pub(crate) fn has(&self, name: &str) -> bool {
+    pub fn has(&self, name: &str) -> bool {
         self.options.iter().any(|(known, _)| *known == name)
     }
 
     /// Returns a boolean option, or `None` if it was not given and has no default.
-    pub(crate) fn optional_flag(&self, name: &str) -> Option<bool> {
+    pub fn optional_flag(&self, name: &str) -> Option<bool> {
         self.options.iter().find(|(known, _)| *known == name).and_then(|(_, value)| parse_switch(value))
     }
 
     /// Returns a boolean option, or false if it was not given and has no default.
-    pub(crate) fn flag(&self, name: &str) -> bool {
+    pub fn flag(&self, name: &str) -> bool {
         self.optional_flag(name).unwrap_or(false)
     }
 
     /// Returns the value of the request option `name` as an integer.
-    pub(crate) fn number(&self, name: &str) -> Option<i64> {
+    pub fn number(&self, name: &str) -> Option<i64> {
         self.options.iter().find(|(known, _)| *known == name).and_then(|(_, value)| parse_int(value))
     }
 
     /// Returns whether the call must use only local data.
-    pub(crate) fn is_offline(&self) -> bool {
+    pub fn is_offline(&self) -> bool {
         self.flag("offline")
     }
 
     /// Returns the `timeout` option, or an error if it is not a valid duration.
-    pub(super) fn timeout(&self) -> Result<Option<Duration>, ()> {
+    pub fn timeout(&self) -> Result<Option<Duration>, Failure> {
         if !self.has("timeout") {
             return Ok(None);
         }
-        let limit = GoDuration::parse(self.text("timeout")).map_err(drop)?;
+        let limit =
+            GoDuration::parse(self.text("timeout")).map_err(|cause| Failure::request(cause.to_string()))?;
         Ok(Some(limit.to_std()))
     }
 
     /// Returns the CID encoder that the `cid-base` and `upgrade-cidv0-in-output` options select.
-    pub(crate) fn encoder(&self) -> Result<Encoder, Failure> {
+    pub fn encoder(&self) -> Result<Encoder, Failure> {
         let name = self.text("cid-base");
         if name.is_empty() {
             return Ok(Encoder { base: None });
@@ -116,14 +119,14 @@ impl Call {
     }
 
     /// Opens the multipart body of the request.
-    pub(crate) fn files(self) -> Result<Files, Failure> {
+    pub fn files(self) -> Result<Files, Failure> {
         let (files, _) = Multipart::new(&self.headers, self.body).map_err(Failure::request)?;
         Ok(files)
     }
 
     /// Reads the first file of the body, or no bytes if it has none. `what` names the file in the error for exceeding
     /// `limit`.
-    pub(super) async fn file(self, what: &str, limit: usize) -> Result<Bytes, Failure> {
+    pub async fn file(self, what: &str, limit: usize) -> Result<Bytes, Failure> {
         let mut files = self.files()?;
         while let Some(entry) = files.next_entry().await.map_err(failed)? {
             if entry.kind == EntryKind::File {
@@ -134,7 +137,7 @@ impl Call {
     }
 
     /// Takes the positional arguments. If the URL has none, they are read from the body, one per line.
-    pub(crate) async fn take_args(&mut self) -> Result<Vec<String>, Failure> {
+    pub async fn take_args(&mut self) -> Result<Vec<String>, Failure> {
         let mut args = std::mem::take(&mut self.args);
         let is_form = self.headers.get(CONTENT_TYPE).is_some();
         if !args.is_empty() || !is_form {
@@ -154,7 +157,7 @@ impl Call {
 }
 
 /// Reads the current part of a multipart body. If it exceeds `limit` bytes, the callback supplies the error message.
-pub(super) async fn content(
+pub async fn content(
     files: &mut Files,
     limit: usize,
     error_message: impl FnOnce() -> String,
@@ -170,63 +173,8 @@ pub(super) async fn content(
 }
 
 /// Converts an error from reading a multipart body to an RPC failure.
-pub(super) fn failed(cause: api::Error) -> Failure {
+pub fn failed(cause: api::Error) -> Failure {
     Failure::new(cause.message)
-}
-
-/// Names of the supported multibase encodings for CIDs. Go: `go-multibase`.
-const BASES: [(&str, Base); 12] = [
-    ("base2", Base::Base2),
-    ("base8", Base::Base8),
-    ("base10", Base::Base10),
-    ("base16", Base::Base16Lower),
-    ("base16upper", Base::Base16Upper),
-    ("base32", Base::Base32Lower),
-    ("base32upper", Base::Base32Upper),
-    ("base36", Base::Base36Lower),
-    ("base36upper", Base::Base36Upper),
-    ("base58btc", Base::Base58Btc),
-    ("base64", Base::Base64),
-    ("base64url", Base::Base64Url),
-];
-
-/// Looks up a multibase encoding by its name or its prefix character.
-pub(super) fn base(name: &str) -> Option<Base> {
-    let letter = || {
-        let mut chars = name.chars();
-        let only = chars.next()?;
-        chars.next().is_none().then_some(only).and_then(|code| Base::from_code(code).ok())
-    };
-    BASES.iter().find(|(known, _)| *known == name).map(|(_, base)| *base).or_else(letter)
-}
-
-/// Formats CIDs in the multibase encoding that the caller requested.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Encoder {
-    /// The requested encoding, and whether CIDv0 is upgraded to CIDv1.
-    base: Option<(Base, bool)>,
-}
-
-impl Encoder {
-    /// Formats the CID of a link. `long` has the original bytes if the CID is too long for [`Cid`].
-    pub(crate) fn link(self, cid: &Cid, long: Option<&[u8]>) -> String {
-        match long {
-            None => self.text(cid),
-            Some(long) => multibase::encode(self.base.map_or(Base::Base32Lower, |(base, _)| base), long),
-        }
-    }
-
-    /// Formats a CID as text.
-    pub(crate) fn text(self, cid: &Cid) -> String {
-        match self.base {
-            None => cid.to_string(),
-            Some((_, false)) if cid.version() == cid::Version::V0 => cid.to_string(),
-            Some((base, _)) => {
-                let cid = Cid::new_v1(cid.codec(), *cid.hash());
-                multibase::encode(base, cid.to_bytes())
-            }
-        }
-    }
 }
 
 fn parse_int(text: &str) -> Option<i64> {
@@ -239,10 +187,10 @@ fn parse_int(text: &str) -> Option<i64> {
 }
 
 /// Validates the options in a query, keys them by canonical name, and adds the defaults of absent options.
-fn options(endpoint: &Endpoint, query: &Query) -> Result<Vec<(&'static str, String)>, String> {
+fn options(signature: &Signature, query: &Query) -> Result<Vec<(&'static str, String)>, String> {
     let mut found: Vec<(&'static str, String)> = Vec::new();
     for (key, _) in query.iter() {
-        let all = endpoint.options.iter().chain(GLOBAL);
+        let all = signature.options.iter().chain(GLOBAL);
         let Some(option) = all.into_iter().find(|option| option.names.contains(&key)) else { continue };
         let name = option.names[0];
         if found.iter().any(|(known, _)| *known == name) {
@@ -259,7 +207,7 @@ fn options(endpoint: &Endpoint, query: &Query) -> Result<Vec<(&'static str, Stri
         check(option, key, value)?;
         found.push((name, values.join(",")));
     }
-    for option in endpoint.options {
+    for option in signature.options {
         if !option.default.is_empty() && !found.iter().any(|(known, _)| *known == option.names[0]) {
             found.push((option.names[0], option.default.to_owned()));
         }

@@ -4,9 +4,6 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
-use cluster_compat::go::json;
-use cluster_compat::http::respond::{self, Body, BodyError, Response, X_STREAM_ERROR};
-use cluster_compat::types::kubo::KuboError;
 use futures::stream::BoxStream;
 use futures::{Stream, StreamExt as _, stream};
 use http::StatusCode;
@@ -18,7 +15,9 @@ use hyper::body::Frame;
 use serde::Serialize;
 use tokio::time::Instant;
 
-use super::super::Error;
+use crate::go::json;
+use crate::http::respond::{self, Body, BodyError, Response, X_STREAM_ERROR};
+use crate::types::kubo::KuboError;
 
 const EXPOSED: HeaderValue = HeaderValue::from_static("X-Stream-Output, X-Chunked-Output, X-Content-Length");
 const X_CHUNKED_OUTPUT: HeaderName = HeaderName::from_static("x-chunked-output");
@@ -31,10 +30,10 @@ const MAX_CHUNK: usize = 64 << 10;
 const MAX_COLLECTED_BYTES: usize = 4 << 20;
 
 /// Stream of the chunks of a response body, which ends at the first failure.
-pub(crate) type Lines = BoxStream<'static, Result<Bytes, Failure>>;
+pub type Lines = BoxStream<'static, Result<Bytes, Failure>>;
 
 /// The output of an RPC endpoint, before HTTP framing.
-pub(crate) enum Reply {
+pub enum Reply {
     /// A single JSON document.
     One(Bytes),
     /// A single JSON document that is too large to buffer and is streamed in chunks.
@@ -45,12 +44,13 @@ pub(crate) enum Reply {
     Many(Lines),
     /// A media type, the total length if it is known, and a stream of bytes.
     Bytes(&'static str, Option<u64>, Lines),
+    /// A failure before any output.
     Failure(Failure),
 }
 
 /// The error of a failed RPC call.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Failure {
+pub struct Failure {
     message: String,
     kind: FailureKind,
 }
@@ -68,22 +68,22 @@ enum FailureKind {
 
 impl Failure {
     /// Creates a failure with status 500, which Kubo uses for most errors.
-    pub(crate) fn new(message: impl Into<String>) -> Self {
+    pub fn new(message: impl Into<String>) -> Self {
         Self { message: message.into(), kind: FailureKind::Server }
     }
 
     /// Creates the failure for a malformed request.
-    pub(crate) fn request(message: impl Into<String>) -> Self {
+    pub fn request(message: impl Into<String>) -> Self {
         Self { message: message.into(), kind: FailureKind::Request }
     }
 
     /// Creates the failure for options that contradict each other.
-    pub(crate) fn client(message: impl Into<String>) -> Self {
+    pub fn client(message: impl Into<String>) -> Self {
         Self { message: message.into(), kind: FailureKind::Client }
     }
 
     /// Creates the failure for a call that exceeded its `timeout` option.
-    pub(crate) fn deadline() -> Self {
+    pub fn deadline() -> Self {
         Self::new("context deadline exceeded")
     }
 }
@@ -94,21 +94,15 @@ impl std::fmt::Display for Failure {
     }
 }
 
-impl From<Error> for Failure {
-    fn from(cause: Error) -> Self {
-        Self::new(cause.to_string())
-    }
-}
-
 /// Encodes a value as JSON followed by a newline.
-pub(crate) fn line<T: Serialize + ?Sized>(value: &T) -> Bytes {
+pub fn line<T: Serialize + ?Sized>(value: &T) -> Bytes {
     let mut text = json::to_vec(value);
     text.push(b'\n');
     text.into()
 }
 
 /// Streams a JSON array or object: `opening`, the already encoded members separated by commas, and `closing`.
-pub(crate) fn enclosed(
+pub fn enclosed(
     opening: impl Into<Bytes>,
     members: impl Stream<Item = Result<Vec<u8>, Failure>> + Send + 'static,
     closing: &'static str,
@@ -122,13 +116,13 @@ pub(crate) fn enclosed(
 
 impl Reply {
     /// Creates a response with a single JSON document.
-    pub(crate) fn one<T: Serialize + ?Sized>(value: &T) -> Self {
+    pub fn one<T: Serialize + ?Sized>(value: &T) -> Self {
         Self::One(line(value))
     }
 
     /// Creates a response with one JSON document of any size. A large document is streamed, with failures in the
     /// trailer.
-    pub(crate) async fn document(mut pieces: Lines) -> Result<Self, Failure> {
+    pub async fn document(mut pieces: Lines) -> Result<Self, Failure> {
         let mut collected = Vec::new();
         while let Some(piece) = pieces.next().await {
             collected.extend_from_slice(&piece?);
@@ -140,13 +134,13 @@ impl Reply {
     }
 
     /// Creates a response that streams newline-delimited JSON documents.
-    pub(crate) fn many<T: Serialize>(items: impl Stream<Item = Result<T, Failure>> + Send + 'static) -> Self {
+    pub fn many<T: Serialize>(items: impl Stream<Item = Result<T, Failure>> + Send + 'static) -> Self {
         Self::Many(items.map(|item| item.map(|item| line(&item))).boxed())
     }
 
     /// Builds the HTTP response. A failure before the first chunk sets the status; a later failure is sent in the
     /// trailer.
-    pub(super) async fn into_response(self, deadline: Option<Instant>) -> Response {
+    pub async fn into_response(self, deadline: Option<Instant>) -> Response {
         match self {
             Self::Failure(failure) => failed(&failure),
             Self::One(document) => chunks("application/json", stream::iter([Ok(Frame::data(document))])),
@@ -282,7 +276,7 @@ fn failed(failure: &Failure) -> Response {
 }
 
 /// Builds a plain-text error response like Go's `http.Error`.
-pub(crate) fn plain(status: StatusCode, message: &str) -> Response {
+pub fn plain(status: StatusCode, message: &str) -> Response {
     let mut response = Response::new(Body::whole(format!("{message}\n")));
     *response.status_mut() = status;
     let headers = response.headers_mut();
@@ -293,7 +287,7 @@ pub(crate) fn plain(status: StatusCode, message: &str) -> Response {
 }
 
 /// Sets the headers of a response to an `OPTIONS` request.
-pub(super) fn options(response: &mut Response, is_preflight: bool) {
+pub fn options(response: &mut Response, is_preflight: bool) {
     let headers = response.headers_mut();
     if is_preflight {
         let names = "Origin, Access-Control-Request-Method, Access-Control-Request-Headers";
@@ -305,7 +299,7 @@ pub(super) fn options(response: &mut Response, is_preflight: bool) {
 }
 
 /// Builds the empty 200 response that Kubo sends if the `timeout` option cannot be parsed.
-pub(super) fn empty() -> Response {
+pub fn empty() -> Response {
     let mut response = respond::empty(StatusCode::OK);
     response.headers_mut().insert(SERVER, server());
     response.headers_mut().insert(VARY, HeaderValue::from_static("Origin"));
