@@ -2,6 +2,7 @@
 
 pub mod chance;
 pub mod cluster;
+mod commands;
 pub mod events;
 pub mod golden;
 pub mod kubo;
@@ -10,4 +11,5 @@ pub mod served;
 mod skip;
 pub mod wait;
 
+pub use self::commands::{KuboCommand, kubo_commands};
 pub use self::skip::{program_of, skip, take_skipped};
