@@ -103,10 +103,10 @@ paths:
       summary: Uploads and pins files
       description: >-
         With `stream-channels=false` the answer is one list, or one error; otherwise a document for each entry, and
-        failures come in the trailer `X-Stream-Error`.
+        failures come in the trailer `X-Stream-Error`. Kubo's options `to-files` and `cid-base` are refused.
       parameters:
         - { $ref: "#/components/parameters/name" }
-        - { $ref: "#/components/parameters/mode" }
+        - { name: mode, in: query, description: "A number such as `0644` is the file mode of all entries; a pin mode has no effect", schema: { type: string } }
         - { $ref: "#/components/parameters/replication" }
         - { $ref: "#/components/parameters/replication-min" }
         - { $ref: "#/components/parameters/replication-max" }
@@ -132,6 +132,18 @@ paths:
         - { name: stream-channels, in: query, description: Answers while it adds, schema: { $ref: "#/components/schemas/Boolean" } }
         - { name: nocopy, in: query, description: References files instead of copying them, schema: { $ref: "#/components/schemas/Boolean" } }
         - { name: no-pin, in: query, description: Adds blocks alone, schema: { $ref: "#/components/schemas/Boolean" } }
+        - { name: only-hash, in: query, description: Computes the CIDs and stores nothing, schema: { $ref: "#/components/schemas/Boolean" } }
+        - { name: trickle, in: query, description: The same as `layout=trickle`, schema: { $ref: "#/components/schemas/Boolean" } }
+        - { name: inline, in: query, description: Inlines small blocks into their CIDs, schema: { $ref: "#/components/schemas/Boolean" } }
+        - { name: inline-limit, in: query, description: "Largest inlined block: 32 bytes by default, at most 64", schema: { type: integer } }
+        - { name: max-file-links, in: query, description: Most links in a node of a file, schema: { type: integer } }
+        - { name: max-directory-links, in: query, description: A directory with more entries becomes a HAMT, schema: { type: integer } }
+        - { name: max-hamt-fanout, in: query, description: A power of two from 8 to 1024, schema: { type: integer } }
+        - { name: empty-dirs, in: query, description: "With `false`, empty directories are left out", schema: { $ref: "#/components/schemas/Boolean" } }
+        - { name: preserve-mode, in: query, description: Stores the mode in each part's form name, schema: { $ref: "#/components/schemas/Boolean" } }
+        - { name: preserve-mtime, in: query, description: Stores the time in each part's form name, schema: { $ref: "#/components/schemas/Boolean" } }
+        - { name: mtime, in: query, description: Modification time of all entries in Unix seconds, schema: { type: integer } }
+        - { name: mtime-nsecs, in: query, description: Nanoseconds of `mtime`, schema: { type: integer } }
       requestBody:
         required: true
         content:

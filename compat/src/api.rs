@@ -14,10 +14,10 @@ use http::StatusCode;
 
 use crate::types::{
     About, Activity, AddParams, AddedOutput, Alert, AuditRow, Bandwidths, Cid, ConnectGraph, CreatedToken,
-    Drain, EventBatch, Fetching, GlobalPinInfo, GlobalRepoGc, Id, IpfsRepoStat, Maintenance, Metric,
-    MissingPeer, MoveProgress, NOT_UTF8, Orphan, Page, PeerId, Pin, PinAtRisk, PinEdit, PinMove, PinOptions,
-    PinQuery, PinTypes, RaftHealth, Revocation, Shortlist, Summary, Token, TokenRequest, TrackerStatus,
-    Version, Why,
+    Drain, EventBatch, Fetching, FileMetadata, GlobalPinInfo, GlobalRepoGc, Id, ImportEvent, ImportOptions,
+    IpfsRepoStat, Maintenance, Metric, MissingPeer, MoveProgress, NOT_UTF8, Orphan, Page, PeerId, Pin,
+    PinAtRisk, PinEdit, PinMove, PinOptions, PinQuery, PinTypes, RaftHealth, Revocation, Shortlist, Summary,
+    Token, TokenRequest, TrackerStatus, Version, Why,
 };
 
 /// Error message for a CID that is not in the pinset. The HTTP APIs return it with 404. Go: `state/interface.go`.
@@ -206,6 +206,10 @@ pub trait Upload: Send {
     async fn next_entry(&mut self) -> Result<Option<Entry>>;
     /// Returns the next chunk of the current file, or `None` at the end of the file. Chunks may have any length.
     async fn read(&mut self) -> Result<Option<Bytes>>;
+    /// Returns the mode and modification time that the client sent with the current entry.
+    fn metadata(&self) -> FileMetadata {
+        FileMetadata::default()
+    }
 }
 
 /// Implements [`ClusterApi::why`] using only calls that Go peers support too.
@@ -238,14 +242,24 @@ pub async fn page_among(mut pins: Items<Pin>, query: &PinQuery) -> Result<Page<P
 /// fails at the pinning step.
 pub(crate) fn add_unpinnable(
     api: &dyn ClusterApi,
-    mut params: AddParams,
+    params: AddParams,
     upload: Box<dyn Upload>,
 ) -> Items<AddedOutput> {
-    if std::mem::replace(&mut params.no_pin, true) {
-        return api.add(params, upload);
+    import_unpinnable(api, params, ImportOptions::default(), upload).map(|event| Ok(event?.output)).boxed()
+}
+
+/// Like [`add_unpinnable`], with import options.
+pub(crate) fn import_unpinnable(
+    api: &dyn ClusterApi,
+    mut params: AddParams,
+    options: ImportOptions,
+    upload: Box<dyn Upload>,
+) -> Items<ImportEvent> {
+    if std::mem::replace(&mut params.no_pin, true) || options.only_hash {
+        return api.import(params, options, upload);
     }
     let end = stream::once(async { Err(Error::internal(NOT_UTF8)) });
-    let outputs = api.add(params, upload).chain(end);
+    let outputs = api.import(params, options, upload).chain(end);
     // The stream ends after the first error.
     outputs
         .scan(false, |has_failed, output| {
@@ -491,4 +505,21 @@ pub trait ClusterApi: Send + Sync + 'static {
     /// Imports files and pins their root. Results are yielded while the upload is read. Dropping the stream aborts the
     /// import.
     fn add(&self, params: AddParams, upload: Box<dyn Upload>) -> Items<AddedOutput>;
+
+    /// Like [`add`](Self::add), with the options of Kubo's `add` that [`AddParams`] lacks. The default implementation
+    /// accepts only the default options.
+    fn import(
+        &self,
+        params: AddParams,
+        options: ImportOptions,
+        upload: Box<dyn Upload>,
+    ) -> Items<ImportEvent> {
+        if options != ImportOptions::default() {
+            let message =
+                format!("this cluster API supports only the default import options, not {options:?}");
+            return stream::iter([Err(Error::bad_request(message))]).boxed();
+        }
+        let wraps = params.wrap_with_directory;
+        self.add(params, upload).map(move |output| Ok(ImportEvent::of_add(output?, wraps))).boxed()
+    }
 }

@@ -139,6 +139,7 @@ fn parsed_parameters_are_documented() {
     uploads.extend(literals_after("types/add.rs", "query.get(\""));
     uploads.extend(literals_after("types/add.rs", "parse_bool(query, \""));
     uploads.extend(["chunker".to_owned(), "hash".to_owned()]);
+    uploads.extend(cluster_compat::rpc::add::REST_OPTIONS.map(str::to_owned));
     assert_eq!(parameters(&document, "post", "/add", "query"), uploads);
     let written = AddParams::default().to_query().encode();
     let written: BTreeSet<String> =

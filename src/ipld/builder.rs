@@ -1,12 +1,12 @@
 //! Encodes the UnixFS blocks of files, symlinks and directories exactly as Kubo does.
 
-use base::protobuf::{put_bytes, put_bytes_head};
+use base::protobuf::{Fields, Value as Field, put_bytes, put_bytes_head};
 use bytes::Bytes;
 use cluster_compat::types::{Block, Cid};
 
 use super::cids::CidBuilder;
 use super::pb::RawLink;
-use super::unixfs::{self, Kind};
+use super::unixfs::{self, Kind, UnixFs};
 
 /// Bytes reserved before a chunk for the headers of a dag-pb leaf: two one-byte tags, each with a length of up to four
 /// bytes, and two bytes for the UnixFS type.
@@ -89,6 +89,36 @@ pub fn symlink(cids: CidBuilder, target: &[u8]) -> Node {
 /// Encodes a single-node directory. `links` must be sorted by name.
 pub fn directory(cids: CidBuilder, links: &[Link]) -> Node {
     with_links(cids, links, &unixfs::with_type(Kind::Directory))
+}
+
+/// Adds a mode and a modification time to a node that this module has encoded. A raw block is returned unchanged.
+pub(crate) fn with_metadata(
+    cids: CidBuilder,
+    node: Node,
+    mode: Option<u32>,
+    mtime: Option<(i64, u32)>,
+) -> Node {
+    if (mode.is_none() && mtime.is_none()) || node.block.cid.codec() != super::DAG_PB {
+        return node;
+    }
+    let old = &node.block.data[..];
+    let mut fields = Fields::new(old);
+    let mut n_link_bytes = 0;
+    // The links come first, and the UnixFS message is the last field.
+    let message = loop {
+        match fields.next() {
+            Ok(Some((1, Field::Bytes(message)))) => break UnixFs::with_meta(message, mode, mtime).ok(),
+            Ok(Some(_)) => n_link_bytes = old.len() - fields.rest().len(),
+            Ok(None) | Err(_) => break None,
+        }
+    };
+    #[expect(clippy::expect_used, reason = "this module encoded the node")]
+    let message = message.expect("a node from this module has a valid UnixFS message");
+    let mut data = old[..n_link_bytes].to_vec();
+    put_bytes(&mut data, 1, &message);
+    let tsize = (node.tsize - old.len() as u64).saturating_add(data.len() as u64);
+    let block = Block { cid: cids.dag_pb(&data), data: data.into(), is_spare: false };
+    Node { block, tsize, file_size: node.file_size }
 }
 
 /// Encodes a dag-pb node with named links and a UnixFS message.

@@ -13,10 +13,8 @@ use super::unixfs;
 #[error("sharded directory too deep")]
 pub struct TooDeep;
 
-/// Number of slots in each HAMT node that this module writes.
+/// Default number of slots in a HAMT node.
 const FANOUT: usize = 256;
-/// Maximum depth of a HAMT. Each level consumes one byte of the 64-bit name hash.
-const LEVELS: usize = 8;
 
 /// Hashes an entry name. The numeric order of the hashes is the order of the entries in the HAMT.
 pub use crate::hash::murmur3 as hash;
@@ -26,37 +24,48 @@ pub use crate::hash::murmur3 as hash;
 #[derive(Debug)]
 pub(crate) struct Trie {
     cids: CidBuilder,
+    /// Number of slots in each node, a power of two of at least 8.
+    fanout: usize,
     /// The unfinished nodes, starting with the root.
     open: Vec<Shard>,
 }
 
 /// An unfinished HAMT node.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct Shard {
-    /// Bitmap of the occupied slots, as a big-endian number of [`FANOUT`] bits.
-    bits: [u8; FANOUT / 8],
+    /// Bitmap of the occupied slots, as a big-endian number with one bit per slot.
+    bits: Vec<u8>,
     links: Vec<Link>,
 }
 
 impl Shard {
+    fn new(fanout: usize) -> Self {
+        Self { bits: vec![0; fanout / 8], links: Vec::new() }
+    }
+
+    fn fanout(&self) -> u64 {
+        self.bits.len() as u64 * 8
+    }
+
     /// Puts a link into a slot. A link with an empty name points to a child node rather than a directory entry.
-    fn put(&mut self, slot: u8, link: Link) {
-        self.bits[FANOUT / 8 - 1 - usize::from(slot) / 8] |= 1 << (slot % 8);
-        let mut name = format!("{slot:02X}").into_bytes();
+    fn put(&mut self, slot: usize, link: Link) {
+        let at = self.bits.len() - 1 - slot / 8;
+        self.bits[at] |= 1 << (slot % 8);
+        let mut name = format!("{slot:0width$X}", width = prefix_len(self.fanout())).into_bytes();
         name.extend_from_slice(&link.name);
         self.links.push(Link { name, ..link });
     }
 
     fn into_node(self, cids: CidBuilder) -> Node {
         let zeros = self.bits.iter().take_while(|&&byte| byte == 0).count();
-        with_links(cids, &self.links, &unixfs::hamt(FANOUT as u64, &self.bits[zeros..]))
+        with_links(cids, &self.links, &unixfs::hamt(self.fanout(), &self.bits[zeros..]))
     }
 }
 
 impl Trie {
-    /// Creates a builder for an empty directory.
-    pub(crate) fn new(cids: CidBuilder) -> Self {
-        Self { cids, open: vec![Shard::default()] }
+    /// Creates a builder for an empty directory. `fanout` must be a power of two of at least 8.
+    pub(crate) fn new(cids: CidBuilder, fanout: usize) -> Self {
+        Self { cids, fanout, open: vec![Shard::new(fanout)] }
     }
 
     /// Adds the entry whose name hash is `hash`, and passes finished nodes to `out`. `next` is the hash of the
@@ -68,41 +77,51 @@ impl Trie {
         link: Link,
         mut out: impl FnMut(Node),
     ) -> Result<(), TooDeep> {
-        // An entry goes one level deeper for each hash byte that it shares with a neighbour. The nodes for the bytes
+        // An entry goes one level deeper for each slot that it shares with a neighbour. The nodes for the slots
         // shared with the previous entry already exist, so only those shared with the next entry are added.
-        let n_shared = next.map_or(0, |next| ((hash ^ next).leading_zeros() / 8) as usize);
-        if n_shared == LEVELS {
+        let n_bits = self.fanout.trailing_zeros() as usize;
+        let n_shared = next.map_or(0, |next| (hash ^ next).leading_zeros() as usize / n_bits);
+        if n_shared >= 64 / n_bits {
             return Err(TooDeep);
         }
         while self.open.len() <= n_shared {
-            self.open.push(Shard::default());
+            self.open.push(Shard::new(self.fanout));
         }
-        let slots = hash.to_be_bytes();
+        let slot = |level: usize| ((hash << (level * n_bits)) >> (64 - n_bits)) as usize;
         let level = self.open.len() - 1;
-        self.open[level].put(slots[level], link);
+        self.open[level].put(slot(level), link);
         while self.open.len() > n_shared + 1 {
             let Some(shard) = self.open.pop() else { break };
             let node = shard.into_node(self.cids);
             let link = Link { name: Vec::new(), cid: node.block.cid, tsize: node.tsize };
             out(node);
             let level = self.open.len() - 1;
-            self.open[level].put(slots[level], link);
+            self.open[level].put(slot(level), link);
         }
         Ok(())
     }
 
     /// Returns the root node. The last call to `push` must have had `None` as `next`.
     pub(crate) fn finish(mut self) -> Node {
-        self.open.pop().unwrap_or_default().into_node(self.cids)
+        self.open.pop().unwrap_or_else(|| Shard::new(self.fanout)).into_node(self.cids)
     }
 }
 
 /// Builds the nodes of a HAMT directory. Children precede their parents, so the root is last.
 pub fn build(links: Vec<Link>, cids: CidBuilder) -> Result<Vec<Node>, TooDeep> {
+    build_with_fanout(links, cids, FANOUT)
+}
+
+/// Like [`build`], with `fanout` slots in each node.
+pub(crate) fn build_with_fanout(
+    links: Vec<Link>,
+    cids: CidBuilder,
+    fanout: usize,
+) -> Result<Vec<Node>, TooDeep> {
     let mut hashed: Vec<(u64, Link)> = links.into_iter().map(|link| (hash(&link.name), link)).collect();
     hashed.sort_by_key(|entry| entry.0);
     let next: Vec<u64> = hashed.iter().skip(1).map(|entry| entry.0).collect();
-    let (mut trie, mut nodes) = (Trie::new(cids), Vec::new());
+    let (mut trie, mut nodes) = (Trie::new(cids, fanout), Vec::new());
     for (i, (hash, link)) in hashed.into_iter().enumerate() {
         trie.push(hash, next.get(i).copied(), link, |node| nodes.push(node))?;
     }
@@ -178,13 +197,13 @@ mod tests {
     fn name_hash_collision_is_an_error() {
         let cids = CidBuilder::new(0, "sha2-256").unwrap();
         let link = Link { name: b"a".to_vec(), cid: cids.dag_pb(b""), tsize: 0 };
-        assert_eq!(Trie::new(cids).push(7, Some(7), link, |_| ()), Err(TooDeep));
+        assert_eq!(Trie::new(cids, FANOUT).push(7, Some(7), link, |_| ()), Err(TooDeep));
     }
 
     /// Builds a HAMT recursively, as an oracle: entries with the same slot go into one child node.
     fn by_recursion(entries: &[(u64, Link)], level: usize, cids: CidBuilder, out: &mut Vec<Node>) -> Node {
-        let mut shard = Shard::default();
-        let slot = |hash: u64| hash.to_be_bytes()[level];
+        let mut shard = Shard::new(FANOUT);
+        let slot = |hash: u64| usize::from(hash.to_be_bytes()[level]);
         for same in entries.chunk_by(|a, b| slot(a.0) == slot(b.0)) {
             let link = match same {
                 [(_, link)] => link.clone(),
@@ -216,7 +235,7 @@ mod tests {
             entries.sort_by_key(|entry| entry.0);
             let mut expected = Vec::new();
             let root = by_recursion(&entries, 0, cids, &mut expected);
-            let (mut trie, mut found) = (Trie::new(cids), Vec::new());
+            let (mut trie, mut found) = (Trie::new(cids, FANOUT), Vec::new());
             for (i, (hash, link)) in entries.iter().enumerate() {
                 let next = entries.get(i + 1).map(|entry| entry.0);
                 trie.push(*hash, next, link.clone(), |node| found.push(node)).unwrap();

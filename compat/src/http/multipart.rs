@@ -20,7 +20,8 @@ use self::quoted_printable::Decoder;
 use super::media_type;
 use super::mux::clean_bytes;
 use crate::api::{Entry, EntryKind, Error, Result, Upload};
-use crate::go::query::try_unescape;
+use crate::go::query::{Query, try_unescape};
+use crate::types::FileMetadata;
 
 /// Maximum length of a line between parts (Go: the size of its read buffer).
 const MAX_LINE: usize = 4096;
@@ -53,6 +54,8 @@ pub struct Multipart<B> {
     /// The decoder of the current part, if the part is quoted-printable.
     decoder: Option<Decoder>,
     started: Option<oneshot::Sender<()>>,
+    /// The form name of the current part, which may carry its mode and modification time.
+    form_name: Vec<u8>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -93,6 +96,7 @@ where
             state: State::Between,
             decoder: None,
             started: Some(started),
+            form_name: Vec::new(),
         };
         Ok((multipart, when_started))
     }
@@ -394,8 +398,9 @@ impl PartHeaders {
         self.transfer_encoding.as_ref().is_some_and(|name| name.eq_ignore_ascii_case(b"quoted-printable"))
     }
 
-    /// Builds the upload entry from the part's headers. The caller fills in the target of a symlink.
-    fn entry(&self) -> Result<Entry> {
+    /// Builds the upload entry from the part's headers. The caller fills in the target of a symlink. The part's form
+    /// name is written to `form_name`.
+    fn entry(&self, form_name: &mut Vec<u8>) -> Result<Entry> {
         let kind = match self.essence()?.as_deref() {
             Some("multipart/form-data" | "application/x-directory") => EntryKind::Directory,
             Some("application/symlink") => EntryKind::Symlink(Vec::new()),
@@ -407,6 +412,10 @@ impl PartHeaders {
                     "multipart: a part has no Content-Disposition that can be read: {error}"
                 ))
             })?;
+        form_name.clear();
+        if disposition.essence == "form-data" {
+            form_name.extend_from_slice(disposition.param("name").unwrap_or_default());
+        }
         let name = disposition.param("filename").unwrap_or_default();
         let name = try_unescape(name).unwrap_or_else(|_| name.to_vec());
         let mut path = clean_bytes(&[b"/", &name[..]].concat());
@@ -445,7 +454,7 @@ where
             return Ok(None);
         }
         let head = self.read_part_headers().await?;
-        let mut entry = head.entry()?;
+        let mut entry = head.entry(&mut self.form_name)?;
         self.decoder = head.is_quoted_printable().then(Decoder::default);
         if let EntryKind::Symlink(target) = &mut entry.kind {
             while let Some(piece) = self.read_decoded().await? {
@@ -465,6 +474,25 @@ where
 
     async fn read(&mut self) -> Result<Option<Bytes>> {
         self.read_decoded().await
+    }
+
+    fn metadata(&self) -> FileMetadata {
+        metadata_of(&self.form_name)
+    }
+}
+
+/// Parses a form name such as `file?mode=0644&mtime=1604320482&mtime-nsecs=5`. As in Kubo, an unreadable value counts as
+/// absent, and a query without `mtime` means the Unix epoch.
+fn metadata_of(form_name: &[u8]) -> FileMetadata {
+    const NANOS: i64 = 1_000_000_000;
+    let Some(at) = memchr::memchr(b'?', form_name) else { return FileMetadata::default() };
+    let query = Query::parse(&String::from_utf8_lossy(&form_name[at + 1..]));
+    let seconds = if query.contains("mtime") { query.get("mtime").parse::<i64>().ok() } else { Some(0) };
+    let nanos: i64 = query.get("mtime-nsecs").parse().unwrap_or(0);
+    FileMetadata {
+        mode: u32::from_str_radix(query.get("mode"), 8).unwrap_or(0),
+        mtime: seconds
+            .map(|seconds| (seconds.wrapping_add(nanos.div_euclid(NANOS)), nanos.rem_euclid(NANOS) as u32)),
     }
 }
 

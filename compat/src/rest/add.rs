@@ -20,6 +20,7 @@ use crate::http::respond::{
     self, Body, BodyError, Lines, MAX_COLLECTED_BYTES, Response, X_STREAM_ERROR, header_safe,
 };
 use crate::http::server::ReplacesConfigured;
+use crate::rpc::add::rest_options;
 use crate::types::{AddParams, AddedOutput, PinOptions};
 
 /// Header that tells clients that results are streamed while the upload is read.
@@ -29,12 +30,14 @@ const X_CHUNKED_OUTPUT: HeaderName = HeaderName::from_static("x-chunked-output")
 pub(super) async fn add(call: Call) -> Answer {
     let (head, body) = call.request.into_parts();
     let (upload, _) = Multipart::new(&head.headers, body).map_err(Failure::bad_request)?;
-    let params = AddParams::from_query(&call.query).map_err(Failure::bad_request)?;
+    let mut params = AddParams::from_query(&call.query).map_err(Failure::bad_request)?;
+    let options = rest_options(&call.query, &mut params).map_err(Failure::bad_request)?;
     let is_streamed = params.stream_channels;
-    let mut outputs = match PinOptions::can_be_stored(&call.query) {
-        true => call.api.add(params, Box::new(upload)),
-        false => api::add_unpinnable(&*call.api, params, Box::new(upload)),
+    let events = match PinOptions::can_be_stored(&call.query) {
+        true => call.api.import(params, options, Box::new(upload)),
+        false => api::import_unpinnable(&*call.api, params, options, Box::new(upload)),
     };
+    let mut outputs: Items<AddedOutput> = events.map(|event| Ok(event?.output)).boxed();
     if !prefers_reasons(&head.headers) {
         outputs = api::without_reasons(outputs);
     }

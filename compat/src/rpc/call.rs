@@ -177,17 +177,19 @@ pub fn failed(cause: api::Error) -> Failure {
     Failure::new(cause.message)
 }
 
-fn parse_int(text: &str) -> Option<i64> {
+/// Parses an integer whose prefix selects the base, as in Go: `0x`, `0b`, and `0o` or `0` for octal.
+pub(super) fn parse_int(text: &str) -> Option<i64> {
     let (sign, digits) = text.strip_prefix('-').map_or((1, text), |digits| (-1, digits));
-    let number = match digits.to_ascii_lowercase().strip_prefix("0x") {
-        Some(hex) => i64::from_str_radix(hex, 16).ok()?,
-        None => digits.parse().ok()?,
-    };
-    Some(sign * number)
+    let digits = digits.to_ascii_lowercase();
+    let prefixed = [("0x", 16), ("0b", 2), ("0o", 8), ("0", 8)].into_iter().find_map(|(prefix, radix)| {
+        Some((digits.strip_prefix(prefix).filter(|rest| !rest.is_empty())?, radix))
+    });
+    let (digits, radix) = prefixed.unwrap_or((&digits, 10));
+    i64::try_from(sign * i128::from(u64::from_str_radix(digits, radix).ok()?)).ok()
 }
 
 /// Validates the options in a query, keys them by canonical name, and adds the defaults of absent options.
-fn options(signature: &Signature, query: &Query) -> Result<Vec<(&'static str, String)>, String> {
+pub(super) fn options(signature: &Signature, query: &Query) -> Result<Vec<(&'static str, String)>, String> {
     let mut found: Vec<(&'static str, String)> = Vec::new();
     for (key, _) in query.iter() {
         let all = signature.options.iter().chain(GLOBAL);

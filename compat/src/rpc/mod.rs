@@ -3,6 +3,7 @@
 //! A [`Signature`](signature::Signature) declares a command, a [`Call`](call::Call) is a request that was checked
 //! against it, and a [`Reply`](reply::Reply) is the output before HTTP framing.
 
+pub mod add;
 pub mod call;
 pub mod commands;
 pub mod encoder;

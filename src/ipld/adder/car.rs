@@ -7,7 +7,7 @@ use std::collections::{HashMap, VecDeque};
 
 use bytes::Bytes;
 use cluster_compat::api::{Entry, EntryKind, Upload};
-use cluster_compat::types::{AddedOutput, Block, Cid};
+use cluster_compat::types::{AddedOutput, Block, Cid, ImportEvent, Imported};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
@@ -27,7 +27,7 @@ const MAX_CHECKING: usize = 4;
 pub(super) async fn read(
     upload: &mut dyn Upload,
     sink: &mut Sink,
-    outputs: &mpsc::Sender<AddedOutput>,
+    outputs: &mpsc::Sender<ImportEvent>,
 ) -> Result<Vec<Cid>, Error> {
     let Some(entry) = upload.next_entry().await? else { return Err(Error::NoParts) };
     let name = name(&entry)?;
@@ -63,7 +63,7 @@ pub(super) async fn read(
             allocations: sink.allocations(),
         };
         // A send error is ignored. It means that the client dropped the event stream, which also cancels the import.
-        let _ = outputs.send(output).await;
+        let _ = outputs.send(ImportEvent::new(output, Imported::Other, true)).await;
     }
     Ok(roots)
 }

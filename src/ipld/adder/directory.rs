@@ -3,16 +3,49 @@
 use std::collections::VecDeque;
 use std::ops::Range;
 
-use cluster_compat::types::{Block, Cid};
+use base::protobuf::{bytes_field_len, varint_len};
+use cluster_compat::api;
+use cluster_compat::types::{Block, Cid, DirectoryLimits, FileMetadata, ImportOptions, SizeEstimation};
 
 use super::Error;
 use super::tree::{Dir, Kind, Tree};
-use crate::builder::{Link, Node, directory};
+use crate::builder::{Link, Node, directory, with_metadata};
 use crate::cids::CidBuilder;
 use crate::hamt;
 
-/// A directory becomes a HAMT if its names and CIDs total more bytes than this. Go: `boxo/ipld/unixfs/io`.
-const HAMT_THRESHOLD_BYTES: usize = 262_144;
+/// Whether a directory must be a HAMT. Each entry is given as its name length, CID length and cumulative size, and
+/// `empty_len` is the length of the directory's block without entries. Go: `boxo/ipld/unixfs/io`.
+fn needs_hamt(
+    limits: DirectoryLimits,
+    empty_len: usize,
+    entries: impl ExactSizeIterator<Item = (usize, usize, u64)>,
+) -> Result<bool, Error> {
+    let has_too_many = limits.max_links.is_some_and(|max| entries.len() > max);
+    if limits.hamt_threshold == 0 {
+        let refusal = || api::Error::internal("BasicDirectory: cannot add child: maxLinks reached").into();
+        return if has_too_many { Err(refusal()) } else { Ok(false) };
+    }
+    let size: usize = match limits.size_estimation {
+        SizeEstimation::Links => entries.map(|(name, cid, _)| name + cid).sum(),
+        SizeEstimation::Block => {
+            let links = entries.map(|(name, cid, tsize)| {
+                bytes_field_len(bytes_field_len(cid) + bytes_field_len(name) + 1 + varint_len(tsize))
+            });
+            empty_len + links.sum::<usize>()
+        }
+        SizeEstimation::Disabled => 0,
+    };
+    Ok(has_too_many || size as u64 > limits.hamt_threshold)
+}
+
+fn link_sizes(link: &Link) -> (usize, usize, u64) {
+    (link.name.len(), link.cid.encoded_len(), link.tsize)
+}
+
+/// Adds metadata to the root node of a directory.
+fn with_directory_metadata(cids: CidBuilder, root: Node, metadata: FileMetadata) -> Node {
+    with_metadata(cids, root, (metadata.mode != 0).then(|| metadata.permissions()), metadata.mtime)
+}
 
 /// An entry of a directory that is built by [`directory_of`].
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -36,12 +69,11 @@ pub fn directory_of(
     hash: &str,
 ) -> Result<Vec<(Block, u64)>, Error> {
     let cids = CidBuilder::new(version, hash)?;
-    let size: usize = entries.iter().map(|entry| entry.name.len() + entry.cid.encoded_len()).sum();
     entries.sort_by(|one, other| one.name.cmp(&other.name));
     let links: Vec<Link> =
         entries.into_iter().map(|DirectoryEntry { name, cid, tsize }| Link { name, cid, tsize }).collect();
-    let nodes =
-        if size > HAMT_THRESHOLD_BYTES { hamt::build(links, cids)? } else { vec![directory(cids, &links)] };
+    let is_sharded = needs_hamt(DirectoryLimits::default(), 0, links.iter().map(link_sizes))?;
+    let nodes = if is_sharded { hamt::build(links, cids)? } else { vec![directory(cids, &links)] };
     Ok(nodes.into_iter().map(|node| (node.block, node.tsize)).collect())
 }
 
@@ -52,8 +84,9 @@ pub(super) struct DirectoryNodes<'a> {
     /// IDs of all entries, grouped by parent directory.
     entries: Vec<u32>,
     cids: CidBuilder,
-    /// Length of a directory's CID, used to decide whether its parent becomes a HAMT.
-    cid_len: usize,
+    limits: DirectoryLimits,
+    /// The node of an empty directory without metadata.
+    empty: Node,
     open: Vec<OpenDirectory>,
     /// Path of the innermost open directory. The paths of the other open directories are prefixes of it.
     path: Vec<u8>,
@@ -67,6 +100,8 @@ struct OpenDirectory {
     path_len: usize,
     /// The directory's entry ID in its parent, and the hash of its name if the parent is a HAMT.
     id: Option<(u32, u64)>,
+    dir: Dir,
+    limits: DirectoryLimits,
     remaining: Remaining,
 }
 
@@ -95,13 +130,20 @@ pub(super) enum Step {
 
 impl<'a> DirectoryNodes<'a> {
     /// Starts a traversal of the directory `dir`, whose path is `path`.
-    pub(super) fn new(tree: &'a Tree, dir: Dir, path: Vec<u8>, cids: CidBuilder) -> Self {
-        let cid_len = cids.with_inline(None).dag_pb(b"").encoded_len();
+    pub(super) fn new(
+        tree: &'a Tree,
+        dir: Dir,
+        path: Vec<u8>,
+        cids: CidBuilder,
+        options: &ImportOptions,
+    ) -> Result<Self, Error> {
         let entries = tree.descendants(dir);
         let (open, complete) = (Vec::new(), VecDeque::new());
-        let mut nodes = Self { tree, entries, cids, cid_len, open, path, complete };
-        nodes.enter(dir, None);
-        nodes
+        let (limits, empty) = (options.directories, directory(cids, &[]));
+        let mut nodes = Self { tree, entries, cids, limits, empty, open, path, complete };
+        let root_limits = options.root_directory.filter(|_| tree.metadata(dir).is_empty());
+        nodes.enter(dir, None, root_limits.unwrap_or(limits))?;
+        Ok(nodes)
     }
 
     /// Whether every directory in the tree has at most one subdirectory.
@@ -116,31 +158,40 @@ impl<'a> DirectoryNodes<'a> {
         directories.all(|parent| last.replace(parent) != Some(parent))
     }
 
-    fn enter(&mut self, dir: Dir, id: Option<(u32, u64)>) {
+    fn enter(&mut self, dir: Dir, id: Option<(u32, u64)>, limits: DirectoryLimits) -> Result<(), Error> {
         let start = self.entries.partition_point(|id| self.tree.parent(*id) < dir);
         let len = self.entries[start..].partition_point(|id| self.tree.parent(*id) == dir);
         let entries = &self.entries[start..start + len];
-        let size: usize = entries.iter().map(|id| self.size(*id)).sum();
-        let remaining = if size > HAMT_THRESHOLD_BYTES {
+        let empty_len = self.empty_node(dir).block.data.len();
+        let remaining = if needs_hamt(limits, empty_len, entries.iter().map(|id| self.initial_sizes(*id)))? {
             let mut rest: Vec<_> = entries.iter().map(|id| (hamt::hash(self.tree.name(*id)), *id)).collect();
             rest.sort_unstable();
             rest.reverse();
-            Remaining::Sharded { rest, trie: hamt::Trie::new(self.cids) }
+            Remaining::Sharded { rest, trie: hamt::Trie::new(self.cids, limits.hamt_fanout) }
         } else {
             Remaining::Basic { rest: start..start + len, links: Vec::with_capacity(len) }
         };
-        self.open.push(OpenDirectory { path_len: self.path.len(), id, remaining });
+        self.open.push(OpenDirectory { path_len: self.path.len(), id, dir, limits, remaining });
+        Ok(())
     }
 
-    /// Returns the bytes that an entry adds to its directory's size estimate, which decides whether the directory
-    /// becomes a HAMT.
-    fn size(&self, id: u32) -> usize {
+    /// Returns the node that `dir` would have without entries.
+    fn empty_node(&self, dir: Dir) -> Node {
+        with_directory_metadata(self.cids, self.empty.clone(), self.tree.metadata(dir))
+    }
+
+    /// Returns the name length, CID length and cumulative size of an entry. A subdirectory is not built yet and counts
+    /// as empty, so its parent is measured again when it is finished.
+    fn initial_sizes(&self, id: u32) -> (usize, usize, u64) {
         let entry = self.tree.entry(id);
-        entry.name.len()
-            + match entry.kind {
-                Kind::Directory(_) => self.cid_len,
-                Kind::Leaf(cid, _) => cid.encoded_len(),
+        let (cid, tsize) = match entry.kind {
+            Kind::Directory(dir) => {
+                let node = self.empty_node(dir);
+                (node.block.cid, node.tsize)
             }
+            Kind::Leaf(cid, tsize) => (cid, tsize),
+        };
+        (entry.name.len(), cid.encoded_len(), tsize)
     }
 
     /// Returns the next finished node. The root of the top directory is returned last.
@@ -165,7 +216,7 @@ impl<'a> DirectoryNodes<'a> {
                         self.path.push(b'/');
                     }
                     self.path.extend_from_slice(self.tree.name(id));
-                    self.enter(dir, Some((id, hash)));
+                    self.enter(dir, Some((id, hash)), self.limits)?;
                 }
             }
         }
@@ -189,9 +240,21 @@ impl<'a> DirectoryNodes<'a> {
     fn leave(&mut self) -> Result<(), Error> {
         let Some(open) = self.open.pop() else { return Ok(()) };
         let (root, is_sharded) = match open.remaining {
-            Remaining::Basic { links, .. } => (directory(self.cids, &links), false),
+            Remaining::Basic { links, .. } => {
+                let empty_len = self.empty_node(open.dir).block.data.len();
+                if needs_hamt(open.limits, empty_len, links.iter().map(link_sizes))? {
+                    let mut nodes = hamt::build_with_fanout(links, self.cids, open.limits.hamt_fanout)?;
+                    #[expect(clippy::expect_used, reason = "the builder always returns the root")]
+                    let root = nodes.pop().expect("a HAMT has a root");
+                    self.complete.extend(nodes.into_iter().map(Step::Node));
+                    (root, true)
+                } else {
+                    (directory(self.cids, &links), false)
+                }
+            }
             Remaining::Sharded { trie, .. } => (trie.finish(), true),
         };
+        let root = with_directory_metadata(self.cids, root, self.tree.metadata(open.dir));
         let (cid, tsize) = (root.block.cid, root.tsize);
         let path = self.path[..open.path_len].to_vec();
         self.path.truncate(self.open.last().map_or(0, |above| above.path_len));

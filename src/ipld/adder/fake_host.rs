@@ -71,7 +71,9 @@ impl FakeHost {
         let recorded = self.recorded();
         let mut todo = vec![root];
         while let Some(cid) = todo.pop() {
-            let data = recorded.blocks.get(&cid).unwrap_or_else(|| panic!("{cid} was not put"));
+            let inlined = (cid.hash().code() == crate::names::IDENTITY).then(|| cid.hash().digest());
+            let data = inlined.or(recorded.blocks.get(&cid).map(|data| &data[..]));
+            let data = data.unwrap_or_else(|| panic!("{cid} was not put"));
             if cid.codec() == 0x70 {
                 todo.extend(links(data));
             }

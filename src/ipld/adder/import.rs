@@ -1,28 +1,30 @@
 //! Drives an import: turns entries into DAG nodes, writes the nodes to the sink and reports events to the client.
 
 use std::collections::VecDeque;
-use std::pin::{Pin, pin};
+use std::pin::pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
 
-use cluster_compat::api::{Entry, EntryKind, Upload};
-use cluster_compat::types::{AddParams, AddedOutput, Block, Cid, Format, Layout as LayoutParam};
-use futures::future::BoxFuture;
-use futures::stream::{BoxStream, Stream, StreamExt};
+use cluster_compat::api::{self, Entry, EntryKind, Upload};
+use cluster_compat::types::{
+    AddParams, AddedOutput, Block, Cid, DirectoryLimits, FileMetadata, Format, ImportEvent, ImportOptions,
+    Imported, Layout as LayoutParam,
+};
+use futures::stream::{BoxStream, StreamExt};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
 use super::buffer::{Buffer, Pool};
 use super::chunker::{Chunker, Chunks, Next};
 use super::directory::{DirectoryNodes, Step as DirectoryStep};
+use super::event_stream::Import;
 use super::extras::{self, Extras};
-use super::layout::{Balanced, Finished, Layout, MAX_LINKS, Trickle};
+use super::layout::{Balanced, Layout, MAX_LINKS, Trickle};
 use super::paths::{self, Step, Walk};
 use super::placement::PinRollback;
 use super::sink::Sink;
 use super::tree::{Dir, Tree};
 use super::{BATCH_BYTES, Error, Host, MAX_QUEUED_BATCHES, MAX_QUEUED_OUTPUTS, car, transfer};
-use crate::builder::{LEAF_HEAD, LeafKind, Node, leaf, symlink};
+use crate::builder::{LEAF_HEAD, LeafKind, Node, leaf, symlink, with_metadata};
 use crate::cids::CidBuilder;
 
 /// Minimum size of a chunk that is hashed on a blocking thread. Smaller chunks are not worth the thread switch.
@@ -34,6 +36,9 @@ const MAX_HASHING: usize = 16;
 fn max_hashing() -> usize {
     std::thread::available_parallelism().map_or(2, usize::from).clamp(2, MAX_HASHING)
 }
+
+/// The mode that Kubo reports for every symbolic link: Go's symlink bit and all permissions.
+const SYMLINK_MODE: u32 = (1 << 27) | 0o777;
 
 /// Estimated memory use of an import, excluding its chunks.
 const FIXED_BYTES: usize = 4 << 20;
@@ -82,59 +87,34 @@ pub fn import_shaped(
     upload: Box<dyn Upload>,
     host: Arc<dyn Host>,
 ) -> BoxStream<'static, Result<AddedOutput, Error>> {
+    let mut options = ImportOptions::default();
+    (options.inline_limit, options.max_file_links) = (shape.inline_limit, shape.max_file_links);
+    import_with(params, options, upload, host).map(|event| Ok(event?.output)).boxed()
+}
+
+/// Like [`import`], with all options of Kubo's `add`. With `only_hash`, `host` is never called.
+pub fn import_with(
+    params: AddParams,
+    options: ImportOptions,
+    upload: Box<dyn Upload>,
+    host: Arc<dyn Host>,
+) -> BoxStream<'static, Result<ImportEvent, Error>> {
     let (outputs, received) = mpsc::channel(MAX_QUEUED_OUTPUTS);
-    let work = run(params, shape, upload, host, outputs);
-    Import { work: Some(Box::pin(work)), outputs: received, failure: None }.boxed()
-}
-
-/// The event stream of an import. The import makes progress only while the stream is polled.
-struct Import {
-    work: Option<BoxFuture<'static, Result<(), Error>>>,
-    outputs: mpsc::Receiver<AddedOutput>,
-    failure: Option<Error>,
-}
-
-impl Stream for Import {
-    type Item = Result<AddedOutput, Error>;
-
-    fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        loop {
-            match self.outputs.poll_recv(cx) {
-                Poll::Ready(Some(output)) => return Poll::Ready(Some(Ok(output))),
-                // The import has finished and all its events have been delivered.
-                Poll::Ready(None) if self.work.is_none() => {
-                    return Poll::Ready(self.failure.take().map(Err));
-                }
-                Poll::Ready(None) | Poll::Pending => {}
-            }
-            match &mut self.work {
-                Some(work) => match work.as_mut().poll(cx) {
-                    Poll::Ready(result) => {
-                        self.work = None;
-                        self.failure = result.err();
-                    }
-                    // If polling the import sent an event, the event channel has already woken this task, so no event
-                    // is missed.
-                    Poll::Pending => return Poll::Pending,
-                },
-                None => return Poll::Pending,
-            }
-        }
-    }
+    Import::new(Box::pin(run(params, options, upload, host, outputs)), received).boxed()
 }
 
 /// Runs the import and its block transfers concurrently. On failure, rolls back the pins made so far.
 async fn run(
     params: AddParams,
-    shape: Shape,
+    options: ImportOptions,
     upload: Box<dyn Upload>,
     host: Arc<dyn Host>,
-    outputs: mpsc::Sender<AddedOutput>,
+    outputs: mpsc::Sender<ImportEvent>,
 ) -> Result<(), Error> {
     let (starts, started) = transfer::starts();
     let rollback = Arc::new(PinRollback::new(host.clone()));
-    let sink = Sink::new(&params, &rollback, starts, outputs.clone());
-    let mut import = pin!(import_and_pin(params, shape, upload, sink, outputs));
+    let sink = Sink::new(&params, &options, &rollback, starts, outputs.clone());
+    let mut import = pin!(import_and_pin(params, options, upload, sink, outputs));
     let mut transfers = pin!(transfer::run(host, started));
     let mut transfers_ended = false;
     let result = loop {
@@ -152,10 +132,10 @@ async fn run(
 /// Reads the upload into the sink and pins the roots. The caller must poll the block transfers concurrently.
 async fn import_and_pin(
     params: AddParams,
-    shape: Shape,
+    options: ImportOptions,
     mut upload: Box<dyn Upload>,
     mut sink: Sink,
-    outputs: mpsc::Sender<AddedOutput>,
+    outputs: mpsc::Sender<ImportEvent>,
 ) -> Result<(), Error> {
     if params.format == Format::Car {
         if params.wrap_with_directory {
@@ -164,7 +144,7 @@ async fn import_and_pin(
         let roots = car::read(&mut *upload, &mut sink, &outputs).await?;
         return sink.finish(&roots).await;
     }
-    let mut importer = Importer::new(params, shape, sink, outputs)?;
+    let mut importer = Importer::new(params, options, sink, outputs)?;
     importer.read(&mut *upload).await?;
     importer.sink.finish(&importer.roots).await
 }
@@ -172,12 +152,16 @@ async fn import_and_pin(
 /// The state of a running UnixFS import.
 struct Importer {
     sink: Sink,
-    outputs: mpsc::Sender<AddedOutput>,
+    outputs: mpsc::Sender<ImportEvent>,
     cids: CidBuilder,
     /// The parsed chunker, or its parse error. As in Go, the error is reported only when the first file arrives.
     chunker: Result<Chunker, Error>,
     layout: LayoutParam,
-    max_file_links: usize,
+    options: ImportOptions,
+    /// The metadata that was uploaded with the current top-level entry. It stays empty if the upload is wrapped.
+    root_metadata: FileMetadata,
+    /// The innermost open directory, if it is new and no part of the upload has been inside it.
+    childless: Option<Dir>,
     raw_leaves: bool,
     progress: bool,
     no_copy: bool,
@@ -204,11 +188,19 @@ struct Root {
 impl Importer {
     fn new(
         params: AddParams,
-        shape: Shape,
+        options: ImportOptions,
         sink: Sink,
-        outputs: mpsc::Sender<AddedOutput>,
+        outputs: mpsc::Sender<ImportEvent>,
     ) -> Result<Self, Error> {
-        let cids = CidBuilder::new(params.cid_version, &params.hash)?.with_inline(shape.inline_limit);
+        let cids = CidBuilder::new(params.cid_version, &params.hash)?.with_inline(options.inline_limit);
+        for limits in [Some(options.directories), options.root_directory].into_iter().flatten() {
+            let fanout = i64::try_from(limits.hamt_fanout).unwrap_or(i64::MAX);
+            DirectoryLimits::check_fanout(fanout).map_err(api::Error::bad_request)?;
+        }
+        let mut tree = Tree::default();
+        if params.wrap_with_directory {
+            tree.set_metadata(Dir::ROOT, options.metadata);
+        }
         Ok(Self {
             sink,
             outputs,
@@ -216,14 +208,16 @@ impl Importer {
             cids,
             chunker: Chunker::parse(&params.chunker),
             layout: params.layout,
-            max_file_links: shape.max_file_links.max(2),
+            options,
+            root_metadata: FileMetadata::default(),
+            childless: None,
             raw_leaves: params.raw_leaves,
             progress: params.progress,
             no_copy: params.no_copy,
             wrap: params.wrap_with_directory,
             walk: Walk::default(),
             dirs: Vec::new(),
-            tree: Tree::default(),
+            tree,
             last: None,
             roots: Vec::new(),
             buffers: Pool::default(),
@@ -242,7 +236,12 @@ impl Importer {
                     Step::Enter => {
                         let (dir, is_new) = self.tree.child(self.dir(), self.walk.name())?;
                         self.dirs.push(dir);
+                        self.childless = None;
+                        if is_new {
+                            self.tree.set_metadata(dir, self.options.metadata);
+                        }
                         if self.walk.depth() == 1 {
+                            self.root_metadata = FileMetadata::default();
                             self.begin_root(&path, is_new).await?;
                         }
                         self.extras.directory(is_new, self.walk.depth(), self.wrap, &mut self.sink).await?;
@@ -274,6 +273,9 @@ impl Importer {
         let dir = self.dir();
         self.walk.leave();
         self.dirs.pop();
+        if self.childless.take() == Some(dir) && !is_root && !self.options.empty_dirs {
+            self.tree.remove_if_last(dir);
+        }
         if is_root { self.finish_directory(dir, path).await } else { Ok(()) }
     }
 
@@ -294,25 +296,34 @@ impl Importer {
             EntryKind::Directory => self.tree.child(self.dir(), &name)?,
             EntryKind::File | EntryKind::Symlink(_) => (self.dir(), true),
         };
-        if self.walk.depth() == 0 {
+        let is_root = self.walk.depth() == 0 && !self.wrap;
+        // Reading the metadata takes time, so it is skipped for entries that neither store nor report it.
+        let is_needed = is_root || self.options.preserve_mode || self.options.preserve_mtime;
+        let sent = if is_needed { upload.metadata() } else { FileMetadata::default() };
+        let metadata = self.options.stored_metadata(sent);
+        if is_root {
+            let is_symlink = matches!(entry.kind, EntryKind::Symlink(_));
+            self.root_metadata =
+                FileMetadata { mode: if is_symlink { SYMLINK_MODE } else { sent.mode }, ..sent };
             self.begin_root(path, is_new).await?;
         }
+        self.childless = (entry.kind == EntryKind::Directory && is_new).then_some(dir);
         let root = match &entry.kind {
             EntryKind::Directory => {
+                if is_new || (is_root && name.is_empty()) {
+                    self.tree.set_metadata(dir, metadata);
+                }
                 self.walk.enter(name, path);
                 self.dirs.push(dir);
                 self.extras.directory(is_new, self.walk.depth(), self.wrap, &mut self.sink).await?;
                 return Ok(());
             }
             EntryKind::Symlink(target) => {
-                let node = symlink(self.cids, target);
-                let root = Root { cid: node.block.cid, tsize: node.tsize };
-                self.put(node.block).await?;
-                root
+                self.put_root(symlink(self.cids, target), FileMetadata { mode: 0, ..metadata }).await?
             }
-            EntryKind::File => self.import_file(&name, &entry, upload).await?,
+            EntryKind::File => self.import_file(&name, &entry, metadata, upload).await?,
         };
-        let is_single_file = !self.wrap && self.walk.depth() == 0 && self.extras.is_unused();
+        let is_single_file = is_root && self.extras.is_unused();
         self.extras.entry(&mut self.sink).await?;
         if self.wrap || self.walk.depth() > 0 {
             // An unnamed directory entry gets its CID as its name, as in Kubo.
@@ -322,7 +333,7 @@ impl Importer {
             self.add_root(root.cid);
         }
         let path = paths::join(self.walk.names().chain([&name[..]]));
-        self.report(&path, &root).await;
+        self.report(&path, &root, Imported::File, is_root).await;
         if is_single_file && let Some(block) = self.last.take() {
             self.extras.after_single_file(block, root.tsize, &mut self.sink).await?;
         }
@@ -347,20 +358,22 @@ impl Importer {
         &mut self,
         name: &[u8],
         entry: &Entry,
+        metadata: FileMetadata,
         upload: &mut dyn Upload,
     ) -> Result<Root, Error> {
         let chunker = self.chunker.clone()?;
         if self.no_copy && entry.abspath.as_ref().is_none_or(String::is_empty) {
             return Err(Error::MissingPath);
         }
-        // Paths in progress events omit their first component. Go: `adder/ipfsadd`.
-        let skipped = usize::from(!self.wrap);
+        // By default, paths in progress events omit their first component. Go: `adder/ipfsadd`.
+        let skipped = usize::from(!self.wrap && !self.options.full_progress_paths);
         let progress_name = paths::text(&paths::join(
             self.walk.names().chain([name]).skip(skipped).collect::<Vec<_>>().into_iter(),
         ));
+        let width = self.options.max_file_links.max(2);
         let mut layout = match self.layout {
-            LayoutParam::Balanced => Layout::Balanced(Balanced::with_width(self.cids, self.max_file_links)),
-            LayoutParam::Trickle => Layout::Trickle(Trickle::with_width(self.cids, self.max_file_links)),
+            LayoutParam::Balanced => Layout::Balanced(Balanced::with_width(self.cids, width)),
+            LayoutParam::Trickle => Layout::Trickle(Trickle::with_width(self.cids, width)),
         };
         let kind = if self.raw_leaves { LeafKind::Raw } else { layout.leaf_kind() };
         let mut chunks = Chunks::new(upload, chunker, self.buffers.clone(), self.progress);
@@ -379,26 +392,41 @@ impl Importer {
                 Next::End => break,
             }
         }
+        // The only leaf of a balanced file is its root, so it is held back until it has its metadata.
+        let mut only_leaf = None;
+        if self.layout == LayoutParam::Balanced
+            && hashing.len() == 1
+            && let Some(pending) = hashing.pop_front()
+        {
+            layout.push(only_leaf.insert(pending.finish().await?), &mut Vec::new());
+        }
         while !hashing.is_empty() {
             self.push_oldest(&mut layout, &mut hashing).await?;
         }
         let mut nodes = Vec::new();
-        let finished = layout.finish(&mut nodes);
+        let reads_at_end = layout.finish(&mut nodes).map_or(0, |finished| finished.reads_at_end);
+        let root = nodes.pop().or(only_leaf).unwrap_or_else(|| {
+            let mut empty = Buffer::default();
+            empty.resize(LEAF_HEAD, 0);
+            leaf(kind, self.cids, empty)
+        });
         self.put_all(nodes).await?;
-        let Some(Finished { cid, tsize, reads_at_end }) = finished else {
-            buffer = Buffer::default();
-            buffer.resize(LEAF_HEAD, 0);
-            let node = leaf(kind, self.cids, buffer);
-            let root = Root { cid: node.block.cid, tsize: node.tsize };
-            self.put(node.block).await?;
-            return Ok(root);
-        };
+        let root = self.put_root(root, metadata).await?;
         if self.progress && chunks.ended_on_chunk_boundary() {
             for _ in 0..reads_at_end {
                 self.report_progress(&progress_name, chunks.n_bytes()).await;
             }
         }
-        Ok(Root { cid, tsize })
+        Ok(root)
+    }
+
+    /// Adds the metadata of a file or symlink to its root node, and sends that node.
+    async fn put_root(&mut self, node: Node, metadata: FileMetadata) -> Result<Root, Error> {
+        let mode = Some(metadata.permissions()).filter(|mode| *mode != 0);
+        let node = with_metadata(self.cids, node, mode, metadata.mtime);
+        let root = Root { cid: node.block.cid, tsize: node.tsize };
+        self.put(node.block).await?;
+        Ok(root)
     }
 
     /// Waits until the oldest pending leaf is hashed, and adds it to the file's DAG. Sends any inner nodes that are now
@@ -434,7 +462,8 @@ impl Importer {
         // The tree is moved out of `self` only temporarily, because a later part of the upload may add to the same
         // directory.
         let tree = std::mem::take(&mut self.tree);
-        let mut nodes = DirectoryNodes::new(&tree, dir, path, self.cids);
+        let root_path_len = path.len();
+        let mut nodes = DirectoryNodes::new(&tree, dir, path, self.cids, &self.options)?;
         let mut to_resend = nodes.is_chain().then(Vec::new);
         let mut root = None;
         while let Some(step) = nodes.next()? {
@@ -447,7 +476,7 @@ impl Importer {
                         to_resend.push(node.block.clone());
                     }
                     self.put(node.block).await?;
-                    self.report(&path, &top).await;
+                    self.report(&path, &top, Imported::Directory, path.len() == root_path_len).await;
                     root = Some(top.cid);
                 }
             }
@@ -468,9 +497,8 @@ impl Importer {
         }
     }
 
-    /// Reports a finished entry to the client. A send error is ignored, because dropping the event stream also cancels
-    /// the import.
-    async fn report(&self, path: &[u8], root: &Root) {
+    /// Reports a finished entry to the client.
+    async fn report(&self, path: &[u8], root: &Root, subject: Imported, is_root: bool) {
         let output = AddedOutput {
             name: paths::text(path),
             cid: Some(root.cid),
@@ -478,12 +506,18 @@ impl Importer {
             size: root.tsize,
             allocations: self.sink.allocations(),
         };
-        let _ = self.outputs.send(output).await;
+        self.send(ImportEvent::new(output, subject, is_root)).await;
     }
 
     async fn report_progress(&self, name: &str, bytes: u64) {
         let output = AddedOutput { name: name.to_string(), bytes, ..AddedOutput::default() };
-        let _ = self.outputs.send(output).await;
+        self.send(ImportEvent::new(output, Imported::Other, false)).await;
+    }
+
+    /// Sends an event. A send error is ignored, because dropping the event stream also cancels the import.
+    async fn send(&self, mut event: ImportEvent) {
+        event.root_metadata = self.root_metadata;
+        let _ = self.outputs.send(event).await;
     }
 }
 

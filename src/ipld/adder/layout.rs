@@ -24,12 +24,8 @@ pub(super) enum Layout {
     Trickle(Trickle),
 }
 
-/// The result of finishing a file's DAG.
+/// The result of finishing a file's DAG. The root is the last node that was emitted, or the only leaf of a balanced file.
 pub(super) struct Finished {
-    /// The root CID: the last node that was emitted, or the only leaf of a balanced file.
-    pub(super) cid: Cid,
-    /// Cumulative size of the DAG in bytes.
-    pub(super) tsize: u64,
     /// Number of times that the Go builder asks for another chunk after the last one. If the file ended on a chunk
     /// boundary, each of these reads produces a progress event.
     pub(super) reads_at_end: usize,
@@ -112,17 +108,17 @@ impl Balanced {
         loop {
             let is_top = level + 1 == self.levels.len();
             let children = std::mem::take(self.levels.get_mut(level)?);
-            if let (true, &[(cid, tsize, _)]) = (is_top, &children[..]) {
+            if is_top && children.len() == 1 {
                 // A top level with one child means a single-leaf file, whose leaf is the root. Larger files have at
                 // least two.
-                return Some(Finished { cid, tsize, reads_at_end });
+                return Some(Finished { reads_at_end });
             }
             reads_at_end += usize::from(children.len() < self.max_links);
             let node = file_node(self.cids, &children);
             let (cid, tsize, file_size) = child(&node);
             out.push(node);
             if is_top {
-                return Some(Finished { cid, tsize, reads_at_end });
+                return Some(Finished { reads_at_end });
             }
             level += 1;
             self.add(level, (cid, tsize, file_size));
@@ -215,9 +211,7 @@ impl Trickle {
         let mut reads_at_end = innermost.map_or(0, |node| {
             usize::from(node.n_leaves < self.max_links) + usize::from(node.can_add_subtree())
         });
-        let mut root = None;
-        while let Some(closed) = self.close(out) {
-            root = Some(closed);
+        while self.close(out).is_some() {
             if let Some(parent) = self.open.last() {
                 // Count the reads that Go attempts at the end of the file: after finishing a child, one for another
                 // subtree of the same depth and one for the next depth.
@@ -226,16 +220,7 @@ impl Trickle {
                 reads_at_end += usize::from(parent.max_depth.is_none_or(|max| next < max));
             }
         }
-        match root {
-            Some((cid, tsize, _)) => Finished { cid, tsize, reads_at_end },
-            // This case is unreachable, because `open` starts with the root and only this function removes the root.
-            None => {
-                let node = file_node(self.cids, &[]);
-                let (cid, tsize, _) = child(&node);
-                out.push(node);
-                Finished { cid, tsize, reads_at_end }
-            }
-        }
+        Finished { reads_at_end }
     }
 }
 
@@ -299,13 +284,13 @@ mod tests {
         fill(width, None, &mut leaves)
     }
 
-    fn build(mut layout: Layout, leaves: &[Node]) -> (Cid, Vec<Node>) {
+    fn build(mut layout: Layout, leaves: &[Node]) -> Cid {
         let mut out = Vec::new();
         for leaf in leaves {
             layout.push(leaf, &mut out);
         }
-        let root = layout.finish(&mut out).unwrap();
-        (root.cid, out)
+        layout.finish(&mut out).unwrap();
+        out.last().unwrap_or(&leaves[0]).block.cid
     }
 
     #[test]
@@ -320,16 +305,14 @@ mod tests {
         for (width, n) in narrow.chain(default) {
             let leaves = vec![leaf.clone(); n];
             let children = vec![child(&leaf); n];
-            let (root, nodes) = build(Layout::Balanced(Balanced::with_width(cids(), width)), &leaves);
+            let root = build(Layout::Balanced(Balanced::with_width(cids(), width)), &leaves);
             assert_eq!(
                 root,
                 balanced_by_recursion(width, &children).0,
                 "balanced, {n} leaves, width {width}"
             );
-            assert!(n == 1 || nodes.last().unwrap().block.cid == root, "the root comes last");
-            let (root, nodes) = build(Layout::Trickle(Trickle::with_width(cids(), width)), &leaves);
+            let root = build(Layout::Trickle(Trickle::with_width(cids(), width)), &leaves);
             assert_eq!(root, trickle_by_recursion(width, &children).0, "trickle, {n} leaves, width {width}");
-            assert_eq!(nodes.last().unwrap().block.cid, root);
         }
     }
 
@@ -337,7 +320,7 @@ mod tests {
     fn only_trickle_layout_emits_a_node_for_an_empty_file() {
         let mut out = Vec::new();
         assert!(Layout::Balanced(Balanced::new(cids())).finish(&mut out).is_none());
-        let root = Layout::Trickle(Trickle::new(cids())).finish(&mut out).unwrap();
-        assert_eq!(root.cid.to_string(), "QmbFMke1KXqnYyBBWxB74N4c5SBnJMVAiMNRcGu6x1AwQH");
+        Layout::Trickle(Trickle::new(cids())).finish(&mut out).unwrap();
+        assert_eq!(out[0].block.cid.to_string(), "QmbFMke1KXqnYyBBWxB74N4c5SBnJMVAiMNRcGu6x1AwQH");
     }
 }

@@ -24,6 +24,7 @@ mod car;
 mod chunker;
 mod decode;
 mod directory;
+mod event_stream;
 mod extras;
 #[cfg(test)]
 mod fake_host;
@@ -48,7 +49,7 @@ use cluster_compat::api::{self, NO_DESTINATION};
 
 pub use self::directory::{DirectoryEntry, directory_of};
 pub use self::host::{Batch, Guard, Hold, Host};
-pub use self::import::{Shape, import, import_shaped, memory_of};
+pub use self::import::{Shape, import, import_shaped, import_with, memory_of};
 pub use self::root_finder::RootFinder;
 pub use self::shard_dag::shard_links;
 pub use self::temp_pin::TempPinBuilder;

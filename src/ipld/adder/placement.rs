@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
-use cluster_compat::types::{AddedOutput, Cid, PeerId, PinOptions};
+use cluster_compat::types::{Block, Cid, ImportEvent, PeerId, PinOptions};
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
 use super::transfer::{RequestSender, Transfer};
 use super::{Error, Host};
+use crate::names::IDENTITY;
 
 /// Arguments common to the block sinks of sharded and unsharded imports.
 pub(super) struct SinkArgs {
@@ -19,12 +20,20 @@ pub(super) struct SinkArgs {
     pub(super) no_pin: bool,
     /// Whether the upload may contain only part of the DAGs under its roots, as a CAR file can.
     pub(super) may_lack: bool,
+    /// Whether small blocks are inlined into their CIDs.
+    pub(super) inlines: bool,
     pub(super) starts: RequestSender,
-    pub(super) outputs: mpsc::Sender<AddedOutput>,
+    pub(super) outputs: mpsc::Sender<ImportEvent>,
     pub(super) rollback: Arc<PinRollback>,
 }
 
 impl SinkArgs {
+    /// Whether a block is not sent. An inlined block needs no storage, and its hash function would restart the block
+    /// stream. The Go implementation cannot inline, so its spare blocks are left out too.
+    pub(super) fn omits(&self, block: &Block) -> bool {
+        self.inlines && (block.is_spare || block.cid.hash().code() == IDENTITY)
+    }
+
     /// Creates a transfer to `destinations`. Blocks that will be pinned are protected from garbage collection.
     pub(super) fn transfer(&self, destinations: Vec<PeerId>) -> Transfer {
         let hold = if self.no_pin { None } else { self.host.hold(&destinations) };

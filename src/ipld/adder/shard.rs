@@ -16,7 +16,7 @@ use std::collections::HashSet;
 use std::hash::{BuildHasher, RandomState};
 
 use cluster_compat::go::time::Time;
-use cluster_compat::types::{AddedOutput, Block, Cid, PeerId, Pin, PinType};
+use cluster_compat::types::{AddedOutput, Block, Cid, ImportEvent, Imported, PeerId, Pin, PinType};
 use tracing::{debug, info};
 
 use super::placement::{Allocated, SinkArgs};
@@ -73,8 +73,12 @@ impl Sharded {
         self.current.shard.as_ref().map(|shard| shard.allocations.clone()).unwrap_or_default()
     }
 
-    /// Adds a block to the current shard unless it is a duplicate. A shard that cannot fit the block is flushed first.
     pub(super) async fn put(&mut self, block: Block) -> Result<(), Error> {
+        if self.args.omits(&block) { Ok(()) } else { self.add(block).await }
+    }
+
+    /// Adds a block to the current shard unless it is a duplicate. A shard that cannot fit the block is flushed first.
+    async fn add(&mut self, block: Block) -> Result<(), Error> {
         if !self.current.seen.insert(&block.cid) {
             return Ok(());
         }
@@ -140,6 +144,11 @@ impl Sharded {
             self.args.rollback.roll_back_from(self.current.n_pins_before).await;
             self.current.shard = None;
         } else {
+            let inlined = Block { cid: root, data: root.hash().digest().to_vec().into(), is_spare: false };
+            if self.args.omits(&inlined) {
+                // An inlined root is listed in a shard, so that each root has a shard and a cluster DAG of its own.
+                self.add(inlined).await?;
+            }
             self.flush().await?;
             let CurrentRoot { shards, n_bytes, .. } = std::mem::take(&mut self.current);
             self.complete.push(ShardedRoot { root, shards, n_bytes });
@@ -236,7 +245,7 @@ impl Sharded {
     /// Sends an event to the client. A send error is ignored, because dropping the event stream also cancels the
     /// import.
     async fn report(&self, output: AddedOutput) {
-        let _ = self.args.outputs.send(output).await;
+        let _ = self.args.outputs.send(ImportEvent::new(output, Imported::Other, false)).await;
     }
 }
 

@@ -21,11 +21,13 @@ pub(super) struct Single {
     started: Option<(Vec<PeerId>, Transfer)>,
     /// CIDs of the last two blocks. A block that repeats one of them is skipped. Go: `adder/single/dag_service.go`.
     recent: [Option<Cid>; 2],
+    /// Whether any block was sent. None is if the whole upload is inlined.
+    has_sent: bool,
 }
 
 impl Single {
     pub(super) fn new(args: SinkArgs) -> Self {
-        Self { args, started: None, recent: [None; 2] }
+        Self { args, started: None, recent: [None; 2], has_sent: false }
     }
 
     pub(super) fn allocations(&self) -> Vec<PeerId> {
@@ -37,13 +39,19 @@ impl Single {
             return Ok(());
         }
         self.recent = [self.recent[1], Some(block.cid)];
-        if let Some((_, transfer)) = &mut self.started {
-            return transfer.put(block).await;
-        }
         let args = &self.args;
-        let Allocated { allocations, destinations } =
-            Allocated::new(&*args.host, &args.options, args.is_local).await?;
-        let (_, transfer) = self.started.insert((allocations, args.transfer(destinations)));
+        let (_, transfer) = match &mut self.started {
+            Some(started) => started,
+            none => {
+                let Allocated { allocations, destinations } =
+                    Allocated::new(&*args.host, &args.options, args.is_local).await?;
+                none.insert((allocations, args.transfer(destinations)))
+            }
+        };
+        if args.omits(&block) {
+            return Ok(());
+        }
+        self.has_sent = true;
         transfer.put(block).await
     }
 
@@ -55,6 +63,7 @@ impl Single {
         if let Some(transfer) = &mut transfer {
             transfer.end().await?;
             if let Some(hold) = transfer.hold()
+                && self.has_sent
                 && !roots.is_empty()
             {
                 pre_pinned.roots = hold.keep(roots, may_lack).await?;

@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use cluster_compat::types::{AddParams, AddedOutput, Block, Cid, Format, PeerId, PinMode, PinOptions};
+use cluster_compat::types::{
+    AddParams, Block, Cid, Format, ImportEvent, ImportOptions, PeerId, PinMode, PinOptions,
+};
 use tokio::sync::mpsc;
 
 use super::Error;
@@ -16,16 +18,22 @@ use crate::cids::identifies_block;
 pub(super) enum Sink {
     Single(Box<Single>),
     Sharded(Box<Sharded>),
+    /// Drops the blocks, for an import that only computes CIDs.
+    Discard,
 }
 
 impl Sink {
     /// Creates the sink that `params` selects.
     pub(super) fn new(
         params: &AddParams,
+        import: &ImportOptions,
         rollback: &Arc<PinRollback>,
         starts: RequestSender,
-        outputs: mpsc::Sender<AddedOutput>,
+        outputs: mpsc::Sender<ImportEvent>,
     ) -> Self {
+        if import.only_hash {
+            return Self::Discard;
+        }
         let args = SinkArgs {
             host: rollback.host.clone(),
             // Added content is always pinned recursively and never as an update of another pin.
@@ -33,6 +41,7 @@ impl Sink {
             is_local: params.local,
             no_pin: params.no_pin,
             may_lack: params.format == Format::Car,
+            inlines: import.inline_limit.is_some() && params.format != Format::Car,
             starts,
             outputs,
             rollback: rollback.clone(),
@@ -50,6 +59,7 @@ impl Sink {
         match self {
             Self::Single(sink) => sink.allocations(),
             Self::Sharded(sink) => sink.allocations(),
+            Self::Discard => Vec::new(),
         }
     }
 
@@ -61,6 +71,7 @@ impl Sink {
         match self {
             Self::Single(sink) => sink.put(block).await,
             Self::Sharded(sink) => sink.put(block).await,
+            Self::Discard => Ok(()),
         }
     }
 
@@ -72,7 +83,7 @@ impl Sink {
     /// Marks the start of a new root's blocks.
     pub(super) async fn begin_root(&mut self) -> Result<(), Error> {
         match self {
-            Self::Single(_) => Ok(()),
+            Self::Single(_) | Self::Discard => Ok(()),
             Self::Sharded(sink) => sink.begin_root().await,
         }
     }
@@ -89,6 +100,7 @@ impl Sink {
         match self {
             Self::Single(sink) => sink.finish(roots).await,
             Self::Sharded(sink) => sink.finish().await,
+            Self::Discard => Ok(()),
         }
     }
 }

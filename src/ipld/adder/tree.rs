@@ -3,9 +3,10 @@
 //! The tree is designed for a million entries. Each entry is a record in an arena, an offset and a hash table slot,
 //! which take about 90 bytes plus the name. Records are immutable, so replacing an entry leaves its old record unused.
 
+use std::collections::HashMap;
 use std::hash::{BuildHasher as _, RandomState};
 
-use cluster_compat::types::Cid;
+use cluster_compat::types::{Cid, FileMetadata};
 use hashbrown::HashTable;
 
 use super::{Error, paths};
@@ -55,6 +56,8 @@ pub(super) struct Tree {
     /// Entry IDs, hashed by parent directory and name.
     table: HashTable<u32>,
     hasher: RandomState,
+    /// The metadata of the directories that have any.
+    metadata: HashMap<Dir, FileMetadata>,
 }
 
 impl Tree {
@@ -85,6 +88,30 @@ impl Tree {
                 }
             },
         }
+    }
+
+    /// Sets the mode and modification time of a directory.
+    pub(super) fn set_metadata(&mut self, dir: Dir, metadata: FileMetadata) {
+        if !metadata.is_empty() {
+            self.metadata.insert(dir, metadata);
+        }
+    }
+
+    pub(super) fn metadata(&self, dir: Dir) -> FileMetadata {
+        self.metadata.get(&dir).copied().unwrap_or_default()
+    }
+
+    /// Removes `dir` if it is the entry that was added last, which implies that it is empty.
+    pub(super) fn remove_if_last(&mut self, dir: Dir) {
+        if dir == Dir::ROOT || dir.0 as usize + 1 != self.offsets.len() {
+            return;
+        }
+        let hash = self.hasher.hash_one((self.parent(dir.0), self.name(dir.0)));
+        if let Ok(slot) = self.table.find_entry(hash, |id| *id == dir.0) {
+            slot.remove();
+        }
+        self.offsets.pop();
+        self.metadata.remove(&dir);
     }
 
     /// Returns the IDs of all descendants of `dir`, sorted by their parent's creation order and then by name.

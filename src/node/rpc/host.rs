@@ -20,16 +20,15 @@ pub(super) struct NodeHost {
     core: Arc<Core>,
     peer: PeerId,
     name: String,
-    only_hash: bool,
     /// Protects the imported blocks from garbage collection until they are pinned.
     _lease: Lease,
 }
 
 impl NodeHost {
-    /// Creates an importer backend whose pins are called `name`. With `only_hash`, it stores no blocks.
-    pub(super) fn new(core: Arc<Core>, name: String, only_hash: bool) -> Self {
+    /// Creates an importer backend whose pins are called `name`.
+    pub(super) fn new(core: Arc<Core>, name: String) -> Self {
         let (peer, lease) = (core.keypair.public().to_peer_id(), core.repo.leases().acquire(None));
-        Self { peer, name, only_hash, _lease: lease, core }
+        Self { peer, name, _lease: lease, core }
     }
 }
 
@@ -56,9 +55,6 @@ impl Host for NodeHost {
             {
                 n_bytes += more.iter().map(|block| block.data.len()).sum::<usize>();
                 batch.extend(more);
-            }
-            if self.only_hash {
-                continue;
             }
             let repo = self.core.repo.clone();
             let cids: Vec<Cid> = batch.iter().map(|block| block.cid).collect();

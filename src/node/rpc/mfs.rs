@@ -518,7 +518,7 @@ pub(super) async fn write(core: Arc<Core>, call: Call) -> Result<Reply, Failure>
     }
     let upload =
         Patched { is_started: false, content: Content::new(source.clone(), old, files, offset, count) };
-    let host = NodeHost::new(Arc::clone(&core), String::new(), false);
+    let host = NodeHost::new(Arc::clone(&core), String::new());
     let mut events = import(params, Box::new(upload), Arc::new(host));
     let mut root = None;
     while let Some(event) = events.next().await {

@@ -8,10 +8,12 @@ use base::task::Tasks;
 use cluster_compat::api;
 use cluster_compat::api::{Items, Upload};
 use cluster_compat::go::time::Time;
-use cluster_compat::types::{AddParams, AddedOutput, Cid, PeerId, Pin, PinOptions, PinType, Token};
+use cluster_compat::types::{
+    AddParams, Cid, ImportEvent, ImportOptions, PeerId, Pin, PinOptions, PinType, Token,
+};
 use futures::{StreamExt as _, stream};
 use ipld::adder;
-use ipld::adder::{Batch, Error, Host, import};
+use ipld::adder::{Batch, Error, Host, import_with};
 use kubo::AwaitedPins;
 use net::{Network, rpc};
 use state::Pinset;
@@ -76,15 +78,16 @@ impl Uploads {
     pub(super) fn add(
         self: &Arc<Self>,
         params: AddParams,
+        options: ImportOptions,
         upload: Box<dyn Upload>,
         caller: Option<Arc<Token>>,
-    ) -> Items<AddedOutput> {
+    ) -> Items<ImportEvent> {
         if let Err(refusal) = check_size(&Pin::with_options(Cid::default(), params.options.clone())) {
             return stream::iter([Err(refusal)]).boxed();
         }
         let host = UploadHost { uploads: Arc::clone(self), caller };
         with_memory(&self.memory, adder::memory_of(&params), move || {
-            import(params, upload, Arc::new(host)).map(|item| item.map_err(Into::into)).boxed()
+            import_with(params, options, upload, Arc::new(host)).map(|item| item.map_err(Into::into)).boxed()
         })
     }
 }

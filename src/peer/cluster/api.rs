@@ -6,9 +6,10 @@ use async_trait::async_trait;
 use cluster_compat::api::{ClusterApi, Error, EventFeed, Items, Result, Session, Upload};
 use cluster_compat::types::{
     About, Activity, AddParams, AddedOutput, Alert, AuditRow, Bandwidths, Cid, ConnectGraph, CreatedToken,
-    Drain, Event, Fetching, GlobalPinInfo, GlobalRepoGc, Id, IpfsRepoStat, Maintenance, Metric, MissingPeer,
-    MoveProgress, Multiaddr, Orphan, Page, PeerId, Pin, PinAtRisk, PinEdit, PinMove, PinOptions, PinQuery,
-    PinTypes, RaftHealth, Revocation, Scope, Summary, Token, TokenRequest, TrackerStatus, Version, Why,
+    Drain, Event, Fetching, GlobalPinInfo, GlobalRepoGc, Id, ImportEvent, ImportOptions, IpfsRepoStat,
+    Maintenance, Metric, MissingPeer, MoveProgress, Multiaddr, Orphan, Page, PeerId, Pin, PinAtRisk, PinEdit,
+    PinMove, PinOptions, PinQuery, PinTypes, RaftHealth, Revocation, Scope, Summary, Token, TokenRequest,
+    TrackerStatus, Version, Why,
 };
 use futures::{StreamExt as _, TryStreamExt as _};
 use state::consensus::operation;
@@ -317,6 +318,15 @@ impl ClusterApi for Cluster {
     }
 
     fn add(&self, params: AddParams, upload: Box<dyn Upload>) -> Items<AddedOutput> {
-        self.inner.uploads.add(params, upload, self.caller.clone())
+        self.import(params, ImportOptions::default(), upload).map_ok(|event| event.output).boxed()
+    }
+
+    fn import(
+        &self,
+        params: AddParams,
+        options: ImportOptions,
+        upload: Box<dyn Upload>,
+    ) -> Items<ImportEvent> {
+        self.inner.uploads.add(params, options, upload, self.caller.clone())
     }
 }

@@ -1,6 +1,6 @@
 //! Differential tests against a real Kubo. They are skipped unless `KUBO_BIN` is set.
 //!
-//! An offline daemon receives the same request bodies as the importer through `add?only-hash=true`, and both must
+//! An offline daemon receives the same request bodies as the importer through `add`, and both must
 //! report the same events in the same order. `ADD_CASES=10000` sets the number of random uploads, `ADD_FROM=n` sets the
 //! first seed, and `ADD_SEED=n` reruns the single upload that a failure names.
 
@@ -16,24 +16,20 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use cluster_compat::api::{Entry, EntryKind};
-use cluster_compat::go::query::Query;
-use cluster_compat::http::multipart::Multipart;
 use cluster_compat::testing::program_of;
-use cluster_compat::types::{AddParams, AddedOutput, Layout};
+use cluster_compat::types::AddParams;
 use futures::{StreamExt as _, stream};
-use http::HeaderMap;
-use http::header::CONTENT_TYPE;
-use http_body_util::Full;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
-use serde_json::Value;
+use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::process::{Child, Command};
 
+use super::options::{kubo_add, profile_2025};
 use super::random_uploads::{self, BOUNDARY, Case};
-use super::{FakeHost, MemoryUpload, add, entry, import, params};
+use super::{FakeHost, MemoryUpload, add, entry, params};
 
 /// Default number of random uploads. The environment variable `ADD_CASES` overrides it.
 const N_CASES: u64 = 100;
@@ -61,15 +57,22 @@ struct Kubo {
 }
 
 impl Kubo {
-    async fn start(program: OsString) -> Self {
+    async fn start(program: OsString, import: &Value) -> Self {
         let repo = tempfile::tempdir().unwrap();
         let run = |args: &[&str]| {
             let mut command = Command::new(&program);
-            command.env("IPFS_PATH", repo.path()).args(args);
+            command.env("IPFS_PATH", repo.path()).env("IPFS_TELEMETRY", "off").args(args);
             command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null()).kill_on_drop(true);
             command
         };
         assert!(run(&["init", "--empty-repo", "--profile=test"]).output().await.unwrap().status.success());
+        let path = repo.path().join("config");
+        let text = fs::read_to_string(&path).unwrap().replace(r#""sync": true"#, r#""sync": false"#);
+        let mut config: Value = serde_json::from_str(&text).unwrap();
+        if !import.is_null() {
+            config["Import"] = import.clone();
+        }
+        fs::write(path, config.to_string()).unwrap();
         let mut child = run(&["daemon", "--offline"]).spawn().unwrap();
         let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
         let ready = async {
@@ -84,59 +87,31 @@ impl Kubo {
 
     /// Uploads a case to Kubo and returns one line per event, in the format of [`importer_events`].
     async fn add(&self, case: &Case) -> Vec<String> {
-        let mut url = format!("{}/api/v0/add?only-hash=true&pin=false&progress=false", self.api);
-        for (name, value) in &case.query {
-            url.push_str(&format!("&{name}={value}"));
-        }
+        let url = format!("{}/api/v0/add?{}", self.api, query_of(case));
         let kind = format!("multipart/form-data; boundary={BOUNDARY}");
         let request = self.client.post(url).header("Content-Type", kind).body(case.body.clone());
         let response = request.send().await.unwrap();
         let status = response.status();
         let text = response.text().await.unwrap();
         if !status.is_success() {
-            return vec![format!("{status} {text}")];
+            let error: Value = serde_json::from_str(&text).unwrap();
+            return vec![format!("! {}", error["Message"].as_str().unwrap())];
         }
-        let events = text.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
-        let text = |event: &Value, key: &str| event[key].as_str().unwrap_or_default().to_owned();
-        events
-            .map(|event| {
-                let (name, cid, size) = (text(&event, "Name"), text(&event, "Hash"), text(&event, "Size"));
-                format!("{name:?} {cid} {size}")
-            })
-            .collect()
+        text.lines().map(|line| serde_json::from_str::<Value>(line).unwrap().to_string()).collect()
     }
 }
 
-/// Imports a case and returns one line per event, with names as Kubo reports them.
-async fn importer_events(case: &Case) -> Vec<String> {
-    let mut raw = String::new();
-    for (name, value) in &case.query {
-        raw.push_str(&format!("&{name}={value}"));
-    }
-    let query = Query::parse(&raw);
-    let mut params = AddParams::from_query(&query).unwrap();
-    if query.get("trickle") == "true" {
-        params.layout = Layout::Trickle;
-    }
-    let mut headers = HeaderMap::new();
-    headers.insert(CONTENT_TYPE, format!("multipart/form-data; boundary={BOUNDARY}").parse().unwrap());
-    let body = Full::<Bytes>::from(case.body.clone());
-    let (upload, _) = Multipart::new(&headers, body).unwrap();
+/// Returns the query of a case. Kubo stores nothing unless the case asks for it.
+fn query_of(case: &Case) -> String {
+    let pairs: Vec<_> = case.query.iter().map(|(name, value)| format!("{name}={value}")).collect();
+    let only_hash = if case.query.iter().any(|(name, _)| *name == "only-hash") { "" } else { "only-hash&" };
+    format!("{only_hash}{}", pairs.join("&"))
+}
+
+/// Imports a case as the embedded node does, and returns one line per event.
+async fn importer_events(case: &Case, import: &Value) -> Vec<String> {
     let host = Arc::new(FakeHost::new());
-    let wraps = params.wrap_with_directory;
-    let events = import(params, Box::new(upload), host.clone());
-    let show = |event: AddedOutput| {
-        let cid = event.cid.unwrap();
-        let name = if event.name.is_empty() && !wraps { cid.to_string() } else { event.name };
-        format!("{name:?} {cid} {}", event.size)
-    };
-    let lines: Vec<String> = events
-        .map(|event| match event {
-            Ok(event) => show(event),
-            Err(error) => format!("! {error}"),
-        })
-        .collect()
-        .await;
+    let lines = kubo_add(&query_of(case), import, case.body.clone(), &host).await;
     let pins: Vec<_> = host.recorded().pins.iter().map(|pin| pin.cid).collect();
     pins.into_iter().for_each(|root| host.assert_complete(root));
     lines
@@ -168,17 +143,43 @@ fn difference(seed: u64, case: &Case, importer_events: &[String], kubo: &[String
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn random_uploads_produce_the_same_events_as_kubo() {
+    compare_random_uploads(&Value::Null, false, N_CASES).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn random_options_produce_the_same_events_as_kubo() {
+    compare_random_uploads(&Value::Null, true, N_CASES).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn import_settings_produce_the_same_events_as_kubo() {
+    let by_count = json!({
+        "UnixFSDirectoryMaxLinks": 2,
+        "UnixFSHAMTDirectoryMaxFanout": 16,
+        "UnixFSHAMTDirectorySizeEstimation": "disabled",
+        "UnixFSDAGLayout": "trickle",
+        "HashFunction": "blake3",
+    });
+    let by_size =
+        json!({"UnixFSHAMTDirectorySizeThreshold": "100 kB", "CidVersion": 1, "UnixFSFileMaxLinks": 5});
+    for import in [profile_2025(), by_count, by_size] {
+        compare_random_uploads(&import, true, N_CASES / 4).await;
+    }
+}
+
+/// Compares random uploads with a Kubo whose `Import` section is `import`.
+async fn compare_random_uploads(import: &Value, has_options: bool, n_cases: u64) {
     let Some(program) = program() else { return };
-    let kubo = Kubo::start(program).await;
+    let kubo = Kubo::start(program, import).await;
     let from = setting("ADD_SEED").or(setting("ADD_FROM")).unwrap_or(1);
-    let n_cases = if setting("ADD_SEED").is_some() { 1 } else { setting("ADD_CASES").unwrap_or(N_CASES) };
+    let n_cases = if setting("ADD_SEED").is_some() { 1 } else { setting("ADD_CASES").unwrap_or(n_cases) };
     let (mut n_events, mut n_bytes, started) = (0, 0, Instant::now());
     let mut differences = Vec::new();
     let kubo = &kubo;
     let mut compared = stream::iter(from..from + n_cases)
         .map(|seed| async move {
-            let case = random_uploads::case(seed);
-            let (importer_events, kubo) = tokio::join!(importer_events(&case), kubo.add(&case));
+            let case = random_uploads::case(seed, has_options);
+            let (importer_events, kubo) = tokio::join!(importer_events(&case, import), kubo.add(&case));
             (difference(seed, &case, &importer_events, &kubo), importer_events.len(), case.body.len())
         })
         .buffer_unordered(N_CONCURRENT);
@@ -200,9 +201,9 @@ async fn random_uploads_produce_the_same_events_as_kubo() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn go_test_cases_produce_the_same_events_as_kubo() {
     let Some(program) = program() else { return };
-    let kubo = Kubo::start(program).await;
+    let kubo = Kubo::start(program, &Value::Null).await;
     for case in random_uploads::fixed() {
-        let (importer_events, kubo) = tokio::join!(importer_events(&case), kubo.add(&case));
+        let (importer_events, kubo) = tokio::join!(importer_events(&case, &Value::Null), kubo.add(&case));
         assert_eq!(difference(0, &case, &importer_events, &kubo), None);
     }
 }

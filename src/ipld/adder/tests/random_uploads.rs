@@ -45,6 +45,8 @@ struct Generator {
     leaf_cid: usize,
     node_cid: usize,
     has_wide: bool,
+    /// Whether the CID lengths are right and directories are measured by them, so that their sizes are known.
+    knows_sizes: bool,
 }
 
 /// Returns the cases that the Go implementation's tests compare with Kubo: two files and a directory, each with several
@@ -93,7 +95,8 @@ fn end(case: &mut Case) {
     case.body.extend_from_slice(format!("--{BOUNDARY}--\r\n").as_bytes());
 }
 
-pub(super) fn case(seed: u64) -> Case {
+/// Generates a request. With `has_options`, it has options that only Kubo has, and suits any `Import` configuration.
+pub(super) fn case(seed: u64, has_options: bool) -> Case {
     let mut random = StdRng::seed_from_u64(seed);
     let mut query = Vec::new();
     let lengths = chunker(&mut random, &mut query);
@@ -104,7 +107,12 @@ pub(super) fn case(seed: u64) -> Case {
     if random.random_bool(0.4) {
         query.push(("wrap-with-directory", random.random_bool(0.8).to_string()));
     }
-    let mut generator = Generator { random, lengths, n_left: MAX_BYTES, leaf_cid, node_cid, has_wide: false };
+    if has_options {
+        options(&mut random, &mut query);
+    }
+    let (has_wide, knows_sizes) = (has_options, !has_options);
+    let mut generator =
+        Generator { random, lengths, n_left: MAX_BYTES, leaf_cid, node_cid, has_wide, knows_sizes };
     let top_entries = generator.top_entries();
     let mut case = Case { query, body: Vec::new(), has_wide: generator.has_wide, parts: Vec::new() };
     for (name, node) in &top_entries {
@@ -112,6 +120,35 @@ pub(super) fn case(seed: u64) -> Case {
     }
     end(&mut case);
     case
+}
+
+/// Chooses options that the Go implementation lacks.
+fn options(random: &mut StdRng, query: &mut Vec<(&'static str, String)>) {
+    let choices: [(&str, f64, &[&str]); 13] = [
+        ("inline", 0.3, &["true"]),
+        ("inline-limit", 0.5, &["0", "8", "40", "64"]),
+        ("max-file-links", 0.3, &["0", "2", "3", "11", "1024"]),
+        ("max-directory-links", 0.4, &["0", "1", "2", "3", "100"]),
+        ("max-hamt-fanout", 0.4, &["8", "16", "32", "512", "1024"]),
+        ("empty-dirs", 0.4, &["false"]),
+        ("preserve-mode", 0.2, &["true"]),
+        ("preserve-mtime", 0.2, &["true"]),
+        ("mode", 0.15, &["0", "420", "0755", "2541", "512", "8389101"]),
+        ("mtime", 0.15, &["-5", "1", "1700000000"]),
+        ("mtime-nsecs", 0.05, &["0", "999999999"]),
+        ("silent", 0.1, &["true"]),
+        ("cid-base", 0.1, &["base36", "base58btc"]),
+    ];
+    for (name, probability, values) in choices {
+        if random.random_bool(probability) {
+            query.push((name, values.choose(random).unwrap().to_string()));
+        }
+    }
+    // With `only-hash`, Kubo fails for a directory that has metadata.
+    let has_metadata = query.iter().any(|(name, _)| name.ends_with("mode") || name.ends_with("mtime"));
+    if random.random_bool(0.6) || has_metadata {
+        query.push(("only-hash", "false".into()));
+    }
 }
 
 /// Chooses a chunker, and returns file lengths near the points at which a chunk or a DAG node becomes full.
@@ -336,6 +373,7 @@ impl Generator {
         let holds_directory = self.random.random_bool(0.15);
         let below = self.random.random_range(0..2);
         let total = match self.random.random_range(0..8) {
+            _ if !self.knows_sizes && (holds_directory || kind == 0) => HAMT_THRESHOLD_BYTES + 200_000,
             0 | 1 if !holds_directory => HAMT_THRESHOLD_BYTES - below,
             2..5 if !holds_directory && kind != 0 => HAMT_THRESHOLD_BYTES + 1 + below,
             0..5 => HAMT_THRESHOLD_BYTES - 5000,
@@ -399,7 +437,8 @@ fn write(case: &mut Case, random: &mut StdRng, path: &[u8], node: &Node) {
 }
 
 fn part(case: &mut Case, random: &mut StdRng, path: &[u8], kind: &str, content: &[u8]) {
-    let names = ["file", "file", "x", "file?mode=0644&mtime=1604320482&mtime-nsecs=55555"];
+    let names =
+        ["file", "file", "file?mode=020000000755", "file?mode=0644&mtime=1604320482&mtime-nsecs=55555"];
     let mut lines = vec![format!(
         "Content-Disposition: form-data; name=\"{}\"; filename=\"{}\"",
         names.choose(random).unwrap(),

@@ -52,7 +52,7 @@ fn hamt_of_200_empty_directories_has_its_known_cid() {
 }
 
 /// Covers test vector B27. Kubo's `unixfs-v1-2025` profile measures directories differently and makes this one a HAMT,
-/// whereas the importer keeps it in one node.
+/// whereas the importer by default keeps it in one node.
 #[tokio::test]
 async fn hamt_of_the_2025_profile_has_its_known_cid() {
     let names = names(4766, 11, 22, "hamt-unixfs-v1-2025");

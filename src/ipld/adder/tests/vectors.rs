@@ -117,8 +117,8 @@ fn file_with_wide_nodes_has_its_known_cid() {
         layout.push(&leaf(LeafKind::File, cids, buffer), &mut nodes);
     }
     assert_eq!(nodes.len(), 0, "all leaves fit in one node");
-    let root = layout.finish(&mut nodes).unwrap();
-    assert_eq!(root.cid.to_string(), "QmbBftNHWmjSWKLC49dMVrfnY8pjrJYntiAXirFJ7oJrNk");
+    layout.finish(&mut nodes).unwrap();
+    assert_eq!(nodes[0].block.cid.to_string(), "QmbBftNHWmjSWKLC49dMVrfnY8pjrJYntiAXirFJ7oJrNk");
 }
 
 /// Checks the port of Go's random number generator, which produces the input of several vectors.

@@ -1,0 +1,57 @@
+//! Turns a running import into a stream of its events.
+
+use std::pin::Pin;
+use std::task::{Context, Poll};
+
+use cluster_compat::types::ImportEvent;
+use futures::future::BoxFuture;
+use futures::stream::Stream;
+use tokio::sync::mpsc;
+
+use super::Error;
+
+/// The event stream of an import. The import makes progress only while the stream is polled.
+pub(super) struct Import {
+    work: Option<BoxFuture<'static, Result<(), Error>>>,
+    outputs: mpsc::Receiver<ImportEvent>,
+    failure: Option<Error>,
+}
+
+impl Import {
+    /// Creates the stream of the events that `work` sends to `outputs`, followed by its error if it fails.
+    pub(super) fn new(
+        work: BoxFuture<'static, Result<(), Error>>,
+        outputs: mpsc::Receiver<ImportEvent>,
+    ) -> Self {
+        Self { work: Some(work), outputs, failure: None }
+    }
+}
+
+impl Stream for Import {
+    type Item = Result<ImportEvent, Error>;
+
+    fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        loop {
+            match self.outputs.poll_recv(cx) {
+                Poll::Ready(Some(output)) => return Poll::Ready(Some(Ok(output))),
+                // The import has finished and all its events have been delivered.
+                Poll::Ready(None) if self.work.is_none() => {
+                    return Poll::Ready(self.failure.take().map(Err));
+                }
+                Poll::Ready(None) | Poll::Pending => {}
+            }
+            match &mut self.work {
+                Some(work) => match work.as_mut().poll(cx) {
+                    Poll::Ready(result) => {
+                        self.work = None;
+                        self.failure = result.err();
+                    }
+                    // If polling the import sent an event, the event channel has already woken this task, so no event
+                    // is missed.
+                    Poll::Pending => return Poll::Pending,
+                },
+                None => return Poll::Pending,
+            }
+        }
+    }
+}
