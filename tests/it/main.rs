@@ -55,6 +55,7 @@ mod operators;
 mod packaging;
 mod pin_tracker;
 mod placement;
+mod proxy_differential;
 mod raft;
 mod raft_faults;
 mod raft_joins;
