@@ -143,14 +143,14 @@ impl Given {
             params.layout = Layout::Trickle;
         }
         let is_sha256 = params.hash.eq_ignore_ascii_case("sha2-256");
-        params.cid_version = match self.number("cid-version").or(defaults.cid_version) {
-            Some(..=0) | None if is_sha256 => 0,
-            Some(0) => return Err("CIDv0 only supports sha2-256".into()),
-            Some(-1 | 1) | None => 1,
-            Some(other) => return Err(format!("unknown CID version: {other}")),
+        let version = match self.number("cid-version").or(defaults.cid_version) {
+            Some(..=0) | None if is_sha256 => Ok(0),
+            Some(0) => Err("CIDv0 only supports sha2-256".to_owned()),
+            Some(-1 | 1) | None => Ok(1),
+            Some(other) => Err(format!("unknown CID version: {other}")),
         };
         let raw_leaves = self.optional_flag("raw-leaves").or(defaults.raw_leaves);
-        params.raw_leaves = raw_leaves.unwrap_or(params.cid_version > 0);
+        params.raw_leaves = raw_leaves.unwrap_or(version == Ok(1));
         let mut import = self.import_options(defaults, &mut params, raw_leaves == Some(true))?;
         import.full_progress_paths = params.progress && !params.wrap_with_directory;
         if import.only_hash {
@@ -171,10 +171,12 @@ impl Given {
             }
         }
         let conflict = ["only-hash", "wrap-with-directory"].into_iter().find(|name| self.flag(name));
-        match conflict.filter(|_| self.text("to-files").is_some()) {
-            Some(name) => Err(format!("{name} and to-files options are not compatible")),
-            None => Ok((params, import)),
+        if let Some(name) = conflict.filter(|_| self.text("to-files").is_some()) {
+            return Err(format!("{name} and to-files options are not compatible"));
         }
+        // Kubo reports an invalid version only if the other options are valid.
+        params.cid_version = version?;
+        Ok((params, import))
     }
 
     /// Reads the options that [`AddParams`] lacks. Metadata turns raw leaves off, and is refused if the user has asked
@@ -191,10 +193,19 @@ impl Given {
             empty_dirs: self.flag("empty-dirs"),
             preserve_mode: self.flag("preserve-mode"),
             preserve_mtime: self.flag("preserve-mtime"),
-            metadata: self.metadata()?,
             only_hash: self.flag("only-hash"),
             ..ImportOptions::default()
         };
+        let is_set = |name: &str| self.number(name).is_some_and(|number| number != 0);
+        if import.preserve_mode || import.preserve_mtime || is_set("mode") || is_set("mtime") {
+            if asks_for_raw_leaves {
+                return Err(
+                    "raw-leaves can't be used with UnixFS metadata like mode or modification time".into()
+                );
+            }
+            params.raw_leaves = false;
+        }
+        import.metadata = self.metadata()?;
         let positive = |number: i64| usize::try_from(number).ok().filter(|number| *number > 0);
         if let Some(links) = self.number("max-file-links").or(defaults.max_file_links).and_then(positive) {
             if !(2..=MAX_FILE_LINKS).contains(&links) {
@@ -207,14 +218,6 @@ impl Given {
         }
         if let Some(fanout) = self.number("max-hamt-fanout") {
             import.directories.hamt_fanout = DirectoryLimits::check_fanout(fanout)?;
-        }
-        if import.preserve_mode || import.preserve_mtime || !import.metadata.is_empty() {
-            if asks_for_raw_leaves {
-                return Err(
-                    "raw-leaves can't be used with UnixFS metadata like mode or modification time".into()
-                );
-            }
-            params.raw_leaves = false;
         }
         if params.format == Format::Car {
             let switches =

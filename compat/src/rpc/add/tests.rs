@@ -18,6 +18,7 @@ fn invalid_options_are_refused_by_name() {
         ("max-file-links=1", "max-file-links is 1"),
         ("max-hamt-fanout=12", "HAMT fanout must be a power of 2, between 8 and 1024 (got 12)"),
         ("raw-leaves&mode=420", "raw-leaves can't be used with UnixFS metadata"),
+        ("raw-leaves&mode=420&mtime-nsecs=1&cid-version=2", "raw-leaves can't be used"),
         ("mtime-nsecs=1", r#"option "mtime-nsecs" requires "mtime""#),
         ("mtime=1&mtime-nsecs=1000000000", "mtime nanoseconds must be in range"),
         ("n&pin-name=a", "pin-name option requires pin to be set"),

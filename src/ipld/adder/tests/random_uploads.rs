@@ -133,7 +133,7 @@ fn options(random: &mut StdRng, query: &mut Vec<(&'static str, String)>) {
         ("empty-dirs", 0.4, &["false"]),
         ("preserve-mode", 0.2, &["true"]),
         ("preserve-mtime", 0.2, &["true"]),
-        ("mode", 0.15, &["0", "420", "0755", "2541", "512", "8389101"]),
+        ("mode", 0.15, &["0", "420", "0755", "2541", "1000", "8389101"]),
         ("mtime", 0.15, &["-5", "1", "1700000000"]),
         ("mtime-nsecs", 0.05, &["0", "999999999"]),
         ("silent", 0.1, &["true"]),
