@@ -18,8 +18,11 @@ use super::{Error, RunArgs, signals};
 /// Maximum number of peers. Each needs about twenty file descriptors, and every peer connects to all others.
 pub const MAX_PEERS: usize = 32;
 
-/// The ping interval, pubsub heartbeat interval and IPFS swarm connection delay of demo peers. The defaults are
-/// needlessly long for a cluster on one machine.
+/// The ping interval of demo peers. A peer that stalls for longer, as on a busy machine, counts as offline.
+const PING_INTERVAL: Duration = Duration::from_secs(4);
+
+/// The pubsub heartbeat interval and IPFS swarm connection delay of demo peers. The defaults are needlessly long for a
+/// cluster on one machine.
 const SHORT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// One peer of a demo.
@@ -205,7 +208,7 @@ fn config(
     config.cluster.secret = secret;
     config.cluster.listen_multiaddress = vec![cluster.clone()];
     config.cluster.mdns_interval = Duration::ZERO;
-    config.cluster.monitor_ping_interval = SHORT_INTERVAL;
+    config.cluster.monitor_ping_interval = PING_INTERVAL;
     config.cluster.pubsub.heartbeat_interval = SHORT_INTERVAL;
     config.restapi.http_listen_multiaddress = vec![rest.clone()];
     config.ipfsproxy.listen_multiaddress = vec![proxy.clone()];
