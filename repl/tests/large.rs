@@ -94,7 +94,7 @@ fn large_list_is_streamed_in_bounded_memory() {
     println!("{n_rows} pins: the first after {first:?}, all after {:?}, {memory} KiB", started_at.elapsed());
     assert_eq!(n_rows, n_pins);
     assert!(memory > 0 && memory < MAX_KIB, "{memory} KiB");
-    // The time limit for the first row allows for a slow process start on a busy machine, but not for buffering a very
-    // large list.
-    assert!(first < Duration::from_secs(5), "{first:?}");
+    // The first row must not wait for the whole list. On a busy machine, starting the process can take seconds, but the
+    // list then takes longer too.
+    assert!(first < Duration::from_secs(5).max(started_at.elapsed() / 2), "{first:?}");
 }

@@ -24,7 +24,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 const SHELL_HOST_VAR: &str = "CLUSTER_REPL_TEST_HOST";
 
 /// Timeout for expected output to appear on the screen.
-const TIMEOUT: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = cluster_compat::testing::wait::LIMIT;
 
 const CID: &str = "QmZULkCELmmk5XNfCgTnCyFgAVxBRBXyDHGGMVoLFLiXEN";
 
@@ -256,8 +256,13 @@ async fn large_paste_asks_once_and_shell_survives_a_peer_restart() {
     terminal.wait_for_text("cannot be reached");
     terminal.wait_for_prompt("cluster(offline)>");
     let (_, _guard) = serve(&cluster, &host).await;
-    terminal.press("\r");
-    terminal.wait_for_prompt("cluster>");
+    // Before each prompt, the shell waits only briefly for an offline peer. A busy machine needs several prompts.
+    let started_at = Instant::now();
+    while !terminal.wait_for_text("cluster").trim_end().ends_with("cluster>") {
+        assert!(started_at.elapsed() < TIMEOUT, "the shell stays offline");
+        terminal.press("\r");
+        std::thread::sleep(Duration::from_millis(200));
+    }
     terminal.press("version\r");
     terminal.wait_for_text("1.1.6");
     terminal.exit();

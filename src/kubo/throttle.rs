@@ -174,7 +174,7 @@ mod tests {
         assert!(throttle.pass().now_or_never().is_none());
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn cancelled_request_does_not_use_a_time_slot() {
         let pause = Duration::from_secs(1);
         let throttle = failing(pause, 12).await;

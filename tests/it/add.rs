@@ -85,7 +85,7 @@ async fn known_inputs_yield_known_cids_through_both_apis() {
         n_added += 1;
     }
     assert!(n_added > 60, "{n_added}");
-    assert!(daemon.pins().is_empty());
+    crate::add_faults::wait_until_unpinned(&daemon).await.unwrap();
     eprintln!("{n_added} inputs through both APIs");
     assert!(peer.stop().await.success());
 }
@@ -188,7 +188,7 @@ async fn add_survives_one_failed_destination_which_pins_later() {
     let mut response = None;
     eventually("all three are allocated", async || {
         let add = exchange(&peers[0].1.path("rest"), options, CONTENT_TYPE, &three_files()).await;
-        let is_allocated = add.trailer_error.is_none();
+        let is_allocated = add.failure().is_none();
         response = Some(add);
         is_allocated
     })

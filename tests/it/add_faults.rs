@@ -1,7 +1,7 @@
 //! Sends truncated, corrupt and malicious uploads to a peer process through the REST API and the proxy. Each must be
 //! rejected with a reason, nothing may be pinned, and the peer must keep working in bounded memory.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use cluster_compat::testing::kubo::FakeKubo;
 use test_support::{Peer, eventually};
@@ -16,8 +16,8 @@ use crate::{car_attacks, raw_http};
 /// MiB section of a CAR file.
 const MAX_GROWTH_KIB: u64 = 384 << 10;
 
-/// Maximum time that the peer may take to handle one malicious upload; a small input must not cause excessive work.
-const MAX_TIME: Duration = Duration::from_secs(40);
+/// Maximum CPU time that the peer may spend on one malicious upload; a small input must not cause excessive work.
+const MAX_CPU_TIME: Duration = Duration::from_secs(40);
 
 /// The socket and path of both add endpoints, each with a streamed and a buffered response.
 const ENDPOINTS: [(&str, &str); 4] = [
@@ -32,6 +32,21 @@ fn memory(peer: &Peer, line: &str) -> u64 {
     let status = std::fs::read_to_string(format!("/proc/{}/status", peer.pid())).unwrap();
     let value = status.lines().find_map(|text| text.strip_prefix(line)).unwrap();
     value.trim_start_matches(':').split_whitespace().next().unwrap().parse().unwrap()
+}
+
+/// Returns the CPU time that the peer has used. Unlike elapsed time, it does not grow with the load of the machine.
+fn cpu_time(peer: &Peer) -> Duration {
+    let stat = std::fs::read_to_string(format!("/proc/{}/stat", peer.pid())).unwrap();
+    // The user and system times are the 12th and 13th fields after the program's name, in hundredths of a second.
+    let times = stat.rsplit_once(')').unwrap().1.split_whitespace().skip(11).take(2);
+    Duration::from_millis(times.map(|ticks| ticks.parse::<u64>().unwrap() * 10).sum())
+}
+
+/// Waits until the daemon has no pins. An upload that takes several seconds protects its blocks with temporary pins,
+/// which are released in the background.
+pub(crate) async fn wait_until_unpinned(daemon: &FakeKubo) -> Result<(), String> {
+    let released = eventually("the daemon has no pins", async || daemon.pins().is_empty()).await;
+    released.map_err(|missing| format!("{missing}: {:?}", daemon.pins()))
 }
 
 fn open_files(peer: &Peer) -> usize {
@@ -78,26 +93,27 @@ async fn attack(peer: &Peer, daemon: &FakeKubo, attacks: &[Attack]) {
             // Valid uploads are sent with `no-pin`, so that any pin indicates a bug.
             let pin = if matches!(attack.expect, Expect::Accepted(_)) { "&no-pin=true" } else { "" };
             let target = format!("{path}{}{pin}", attack.options);
-            let since = Instant::now();
+            let used_before = cpu_time(peer);
             let response = exchange(&peer.path(api), &target, &attack.content_type, &attack.body).await;
-            let took = since.elapsed();
+            let took = cpu_time(peer) - used_before;
             let mut fails = |why: String| failures.push(format!("{}, {api} {target}: {why}", attack.name));
             if let Err(why) = check_response(attack.expect, &response) {
                 fails(why);
             }
-            if took > MAX_TIME {
-                fails(format!("took {took:.1?}"));
+            if took > MAX_CPU_TIME {
+                fails(format!("took {took:.1?} of CPU time"));
             }
             let pins = peer.rest("GET", "/allocations").await;
-            if pins.status != 200 && pins.status != 204 || !pins.body.is_empty() || !daemon.pins().is_empty()
-            {
+            if pins.status != 200 && pins.status != 204 || !pins.body.is_empty() {
                 fails(format!("pinned: {} {}", pins.status, pins.text()));
                 // Remove the unexpected pins, so that they do not also fail the checks of the following uploads.
                 for cid in peer.pins().await.into_keys() {
                     peer.rest("DELETE", &format!("/pins/{cid}")).await;
                 }
-                eventually("the daemon unpins", async || daemon.pins().is_empty()).await.unwrap();
             }
+            wait_until_unpinned(daemon)
+                .await
+                .unwrap_or_else(|why| panic!("{}, {api} {target}: {why}", attack.name));
         }
         growth.push((memory(peer, "VmHWM").saturating_sub(peak), &attack.name));
     }
@@ -205,7 +221,8 @@ async fn client_disconnect_leaks_no_pins_or_descriptors() {
     });
     closed.await.unwrap_or_else(|missing| panic!("{missing}: {n_open} of {base}"));
     let pins = peer.rest("GET", "/allocations").await;
-    assert!(pins.body.is_empty() && daemon.pins().is_empty(), "{}", pins.text());
+    assert!(pins.body.is_empty(), "{}", pins.text());
+    wait_until_unpinned(&daemon).await.unwrap();
     let puts = daemon.saw("block/put").len();
     assert_eq!(peer.logged("panicked"), Vec::<String>::new());
     assert_uploads_work(&peer, &daemon).await;
@@ -220,14 +237,13 @@ async fn client_disconnect_leaks_no_pins_or_descriptors() {
 #[tokio::test(flavor = "multi_thread")]
 async fn stalled_upload_times_out_but_slow_upload_succeeds() {
     let daemon = FakeKubo::start().await.unwrap();
-    let mut peer = started(&daemon, |config| {
-        config["api"]["restapi"]["read_timeout"] = "3s".into();
-        config["api"]["ipfsproxy"]["read_timeout"] = "3s".into();
-        config["ipfs_connector"]["ipfshttp"]["ipfs_request_timeout"] = "1s".into();
-    })
-    .await;
+    let set_read_timeout = |config: &mut serde_json::Value, timeout: &str| {
+        config["api"]["restapi"]["read_timeout"] = timeout.into();
+        config["api"]["ipfsproxy"]["read_timeout"] = timeout.into();
+    };
+    let mut peer = started(&daemon, |config| set_read_timeout(config, "3s")).await;
     let form = long_form();
-    let send = async |api: &str, path: &str, pause: Option<Duration>| {
+    let send = async |peer: &Peer, api: &str, path: &str, pause: Option<Duration>| {
         let stream = UnixStream::connect(peer.path(api)).await.unwrap();
         let (mut read, mut write) = stream.into_split();
         let head = format!(
@@ -247,14 +263,21 @@ async fn stalled_upload_times_out_but_slow_upload_succeeds() {
         RawResponse::parse(&bytes)
     };
     for (api, path) in ENDPOINTS {
-        let response = send(api, path, None).await;
+        let response = send(&peer, api, path, None).await;
         assert!(response.failure().is_some() || !response.is_complete, "{api} {path}: {response:?}");
     }
     let pins = peer.rest("GET", "/allocations").await;
-    assert!(pins.body.is_empty() && daemon.pins().is_empty(), "{}", pins.text());
+    assert!(pins.body.is_empty(), "{}", pins.text());
+    wait_until_unpinned(&daemon).await.unwrap();
+    assert!(peer.stop().await.success());
+    peer.reconfigure(|config| {
+        set_read_timeout(config, "2m");
+        config["ipfs_connector"]["ipfshttp"]["ipfs_request_timeout"] = "2s".into();
+    });
+    peer.start().await;
     // This pause is longer than `ipfs_request_timeout` but shorter than `read_timeout`.
     for (api, path) in ENDPOINTS {
-        let response = send(api, path, Some(Duration::from_millis(1800))).await;
+        let response = send(&peer, api, path, Some(Duration::from_millis(2800))).await;
         assert!(response.status == 200 && response.failure().is_none(), "{api} {path}: {response:?}");
     }
     assert!(peer.stop().await.success());

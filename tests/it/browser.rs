@@ -147,9 +147,13 @@ impl Browser {
         self.call("Page.navigate", json!({ "url": url }));
     }
 
-    /// Navigates within the page by setting the URL fragment.
+    /// Navigates within the page by setting the URL fragment, and waits until the page has replaced its view.
     pub(crate) fn go(&mut self, hash: &str) {
-        self.eval(&format!("location.hash = {}", json!(hash)));
+        let hash = json!(hash);
+        self.eval(&format!(
+            "location.hash === {hash} || new Promise((done) => {{ \
+             addEventListener('hashchange', () => done(), {{ once: true }}); location.hash = {hash}; }})"
+        ));
     }
 
     /// Evaluates a JavaScript expression and returns its value, awaiting it if it is a promise.
@@ -186,20 +190,25 @@ impl Browser {
         self.wait(&format!("document.body.innerText.includes({})", json!(text)));
     }
 
-    /// Clicks the visible button or link whose label is `text`.
+    /// Waits until the expression `find` yields an element, and calls its `method`. Both happen in one step, so the
+    /// page cannot replace the element in between.
+    fn call_on(&mut self, find: &str, method: &str) {
+        self.wait(&format!("({find}).{method}() === undefined"));
+    }
+
+    /// Clicks the visible and enabled button or link whose label is `text`.
     pub(crate) fn press(&mut self, text: &str) {
         let find = format!(
-            "[...document.querySelectorAll('button, a')].find((one) => one.innerText.trim() === {} && one.checkVisibility())",
+            "[...document.querySelectorAll('button, a')]\
+             .find((one) => one.innerText.trim() === {} && one.checkVisibility() && !one.disabled)",
             json!(text)
         );
-        self.wait(&find);
-        self.eval(&format!("{find}.click()"));
+        self.call_on(&find, "click");
     }
 
     /// Types `text` into the input field that matches `selector`.
     pub(crate) fn fill(&mut self, selector: &str, text: &str) {
-        self.wait(&format!("document.querySelector({})", json!(selector)));
-        self.eval(&format!("document.querySelector({}).focus()", json!(selector)));
+        self.call_on(&format!("document.querySelector({})", json!(selector)), "focus");
         self.call("Input.insertText", json!({ "text": text }));
     }
 

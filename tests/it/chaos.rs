@@ -25,6 +25,12 @@ use self::workload::Workload;
 
 const DEFAULT_SECONDS: u64 = 50;
 
+/// Number of acknowledged pins that a run needs to prove anything.
+const MIN_ACKNOWLEDGED: usize = 10;
+
+/// How much longer faults are injected if too few pins have been acknowledged, as on a slow machine.
+const MAX_EXTENSION: Duration = Duration::from_secs(240);
+
 /// Parses an environment variable as a number. Returns `None` if the variable is not set.
 pub(crate) fn number(variable: &str) -> Option<u64> {
     let text = std::env::var(variable).ok()?;
@@ -44,8 +50,12 @@ async fn run(is_raft: bool, default_seed: u64) {
     let (mut machines, endpoints) = Machines::start(3 + usize::try_from(seed % 3).unwrap(), is_raft).await;
     let (ledger, is_over, end) = (Ledger::default(), Cell::new(false), Instant::now() + end);
     let chance = |stream: u64| Chance::new(seed * 8 + stream);
+    let should_continue = || {
+        let is_conclusive = ledger.n_acknowledged() >= MIN_ACKNOWLEDGED;
+        Instant::now() < if is_conclusive { end } else { end + MAX_EXTENSION }
+    };
     let faults = async {
-        let result = Faults::new(&mut machines, &endpoints, &ledger, chance(0)).run(end).await;
+        let result = Faults::new(&mut machines, &endpoints, &ledger, chance(0)).run(should_continue).await;
         is_over.set(true);
         result
     };
@@ -59,7 +69,7 @@ async fn run(is_raft: bool, default_seed: u64) {
         panic!("seed {seed}: {violation}\n{}", machines.logs_about(&violation));
     }
     eprintln!("seed {seed}, {} peers: {}", endpoints.len(), ledger.summary());
-    assert!(ledger.n_acknowledged() >= 10, "too few requests succeeded to prove anything");
+    assert!(ledger.n_acknowledged() >= MIN_ACKNOWLEDGED, "too few requests succeeded to prove anything");
 }
 
 #[tokio::test(flavor = "multi_thread")]

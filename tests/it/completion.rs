@@ -74,12 +74,19 @@ async fn type_lines(shell: &str, args: &[&str], before: &[&str]) {
     }
     terminal.send_keys("echo re''ady\r");
     terminal.wait_for_text("ready").await;
-    for (n, (typed, expected)) in lines.iter().enumerate() {
-        // After Tab, Ctrl-A moves to the start of the line, where `echo` is inserted to print the completed line.
-        terminal.send_keys(&format!("{typed}\t"));
-        terminal.send_keys(&format!("\x01echo li''ne-{n} \r"));
-        terminal.wait_for_text(&format!("line-{n} ")).await;
-        terminal.wait_for_text(&format!("line-{n} {expected}\r\n")).await;
+    let mut n = 0;
+    for (typed, expected) in &lines {
+        // Tab offers nothing if the peer takes more than 700 ms to respond. A user would then press it again.
+        let is_completed = async || {
+            n += 1;
+            // After Tab, Ctrl-A moves to the start of the line, where `echo` is inserted to print the completed line.
+            terminal.send_keys(&format!("{typed}\t"));
+            terminal.send_keys(&format!("\x01echo li''ne-{n} \recho en''d-{n}.\r"));
+            terminal.wait_for_text(&format!("end-{n}.")).await;
+            terminal.text().contains(&format!("line-{n} {expected}\r\n"))
+        };
+        let completed = eventually(expected, is_completed).await;
+        completed.unwrap_or_else(|missing| panic!("{missing}\n{}", terminal.text()));
     }
     assert!(peer.stop().await.success());
 }

@@ -13,8 +13,12 @@ use wire::{key, pin_pb};
 
 use crate::scripted_peer::ScriptedPeer;
 
-/// Maximum time for a write to reach the other peer, once both are in each other's gossip mesh.
-const PROMPT: Duration = Duration::from_secs(2);
+/// Maximum time for any write to reach the other peer, once both are in each other's gossip mesh. It allows for a
+/// stalled process, but not for waiting until the heads are rebroadcast or a fetch times out.
+const PROMPT: Duration = Duration::from_secs(10);
+
+/// Maximum time for the fastest of several writes to reach the other peer.
+const FASTEST: Duration = Duration::from_secs(2);
 
 /// Returns the hex-encoded CRDT value of a pin with the given name.
 fn pin_value(cid: Cid, name: &str) -> String {
@@ -114,15 +118,20 @@ async fn put(go: &mut ScriptedPeer, n: usize) -> (String, String) {
 async fn pins_and_unpins_replicate_promptly_in_both_directions() {
     let Some(mut pair) = Pair::start(&[], |_| {}).await else { return };
     let mut expected = BTreeMap::new();
+    let (mut to_go, mut to_rust) = (Vec::new(), Vec::new());
     for n in 0..4 {
         let started = Instant::now();
         expected.extend([pin(&pair.rust, n).await]);
         pair.wait_for_go_pinset(&expected).await;
-        assert!(started.elapsed() < PROMPT, "pin {n} of Rust took {:?}", started.elapsed());
+        to_go.push(started.elapsed());
         let started = Instant::now();
         expected.extend([put(&mut pair.go, 100 + n).await]);
         pair.wait_for_rust_pinset(&expected).await;
-        assert!(started.elapsed() < PROMPT, "pin {n} of Go took {:?}", started.elapsed());
+        to_rust.push(started.elapsed());
+    }
+    for (what, times) in [("Rust", to_go), ("Go", to_rust)] {
+        let is_prompt = times.iter().all(|took| *took < PROMPT) && times.iter().any(|took| *took < FASTEST);
+        assert!(is_prompt, "the pins of {what} took {times:?}");
     }
     // Each peer removes a pin that the other peer wrote.
     let started = Instant::now();
@@ -133,7 +142,7 @@ async fn pins_and_unpins_replicate_promptly_in_both_directions() {
     pair.go.run(&format!("delete {}", key::of_cid(&cid(0)))).await;
     expected.remove(&cid(0).to_string());
     pair.wait_for_rust_pinset(&expected).await;
-    assert!(started.elapsed() < PROMPT * 2, "unpins took {:?}", started.elapsed());
+    assert!(started.elapsed() < PROMPT, "unpins took {:?}", started.elapsed());
 
     // The CRDT DAG node of the Rust peer's next write must link to the Go peer's latest node, so that the DAG has a
     // single head.

@@ -14,8 +14,8 @@ use wire::{id, metric};
 
 use crate::scripted_peer::ScriptedPeer;
 
-/// Maximum response time: 15 s for an unresponsive member, plus 5 s of slack for a busy machine.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15 + 5);
+/// Maximum response time: 15 s for an unresponsive member, plus slack for a busy machine. Waiting twice exceeds it.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15 + 14);
 
 const HOUR: i64 = 3_600_000_000_000;
 

@@ -2,11 +2,16 @@
 
 use rustix::process::{Pid, Signal};
 use serde_json::Value;
-use test_support::{Members, Peer, SECRET, cid, eventually, send, with_file};
+use test_support::{Members, Peer, SECRET, cid, eventually, send, tolerate_stalls, with_file};
 
 /// Starts two members; the second bootstraps to the first.
 async fn two(args: &[&str], change: impl Fn(usize, &mut Value)) -> Members {
-    let make = |n, daemon: &_| Peer::init_member(daemon, SECRET, |config| change(n, config));
+    let make = |n, daemon: &_| {
+        Peer::init_member(daemon, SECRET, |config| {
+            tolerate_stalls(config);
+            change(n, config);
+        })
+    };
     let mut two = Members::init(2, make).await;
     two.peers[0].start().await;
     let addr = two.peers[0].addr();

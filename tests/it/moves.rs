@@ -206,7 +206,7 @@ async fn pin_renamed_during_a_move_loses_no_replica() {
     pin(&members.peers[2], 0, &format!("replication=1&user-allocations={}", members.ids[0])).await;
     let refusal =
         Rule::reply("", "500 Internal Server Error", r#"{"Message":"busy","Code":0,"Type":"error"}"#);
-    let slow = vec![Part::Pause(Duration::from_secs(4)), Part::Bytes(refusal.bytes())];
+    let slow = vec![Part::Pause(Duration::from_secs(10)), Part::Bytes(refusal.bytes())];
     members.daemons[1].set_rules(vec![Rule::new("/api/v0/pin/add", slow).times(1)]);
     post(&members.peers[2], &format!("/pins/{}/move?to=n1", cid(0))).await;
     members.daemons[1].wait_for("/api/v0/pin/add", 1).await;
@@ -270,13 +270,8 @@ async fn move_and_drain_work_through_any_raft_member() {
     let three = start_three().await;
     let leader = three.wait_for_leader().await;
     let (queried, other) = ((leader + 1) % 3, (leader + 2) % 3);
-    for peer in &three.peers {
-        eventually("all metrics of all are known", async || {
-            let metrics = peer.rest("GET", "/monitor/metrics/freespace").await.text();
-            three.ids.iter().all(|id| metrics.contains(id))
-        })
-        .await
-        .unwrap();
+    for at in 0..3 {
+        three.wait_for_metrics(at, &[0, 1, 2]).await;
     }
     let options = format!("replication=1&user-allocations={}", three.ids[queried]);
     for n in 0..10 {
@@ -331,6 +326,7 @@ async fn lowering_replication_keeps_the_peers_that_have_the_content() {
         match n % 2 {
             0 => pin(&members.peers[0], n, "replication=1").await,
             _ => {
+                assert_eq!(allocations(&members.peers[2], n).await.len(), 3);
                 let target = format!("/pins/{}?replication-min=1&replication-max=1", cid(n));
                 assert_eq!(members.peers[2].rest("PATCH", &target).await.status, 200);
             }

@@ -1,7 +1,7 @@
 //! Tests a cluster in which every member uses its embedded node, so that content moves between members by Bitswap.
 
 use serde_json::{Value, json};
-use test_support::{Members, Peer, SECRET, eventually, with_file};
+use test_support::{Members, Peer, SECRET, eventually, tolerate_stalls, with_file};
 
 const N_MEMBERS: usize = 3;
 
@@ -19,6 +19,7 @@ pub(crate) async fn start_with(change: impl Fn(usize, &mut Value)) -> Members {
                 "bootstrap": [],
                 "mdns": false,
             });
+            tolerate_stalls(config);
             change(at, config);
         })
     })

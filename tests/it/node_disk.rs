@@ -17,25 +17,29 @@ const FILE_BYTES: usize = 8 << 20;
 struct Disk {
     holder: Child,
     dir: tempfile::TempDir,
+    /// A file outside the disk, to which the shell loop appends a line whenever the node has exited.
+    exits: tempfile::NamedTempFile,
 }
 
 impl Disk {
     /// Mounts the disk and starts the node. Returns `None` if this machine does not allow mounts.
     async fn start() -> Option<Self> {
-        let dir = tempfile::tempdir().unwrap();
+        let (dir, exits) = (tempfile::tempdir().unwrap(), tempfile::NamedTempFile::new().unwrap());
         let script = format!(
-            "mount -t tmpfs -o size={DISK_BYTES} tmpfs \"$1\" || exit 3; while :; do \"$2\" --config \"$1\" node; done"
+            "mount -t tmpfs -o size={DISK_BYTES} tmpfs \"$1\" || exit 3; \
+             while :; do \"$2\" --config \"$1\" node; echo >> \"$3\"; done"
         );
         let holder = Command::new("unshare")
             .args(["--user", "--map-root-user", "--mount", "sh", "-c", &script, "sh"])
             .arg(dir.path())
             .arg(env!("CARGO_BIN_EXE_ipfs-cluster-service"))
+            .arg(exits.path())
             .envs(ON_LOOPBACK)
             .stdin(Stdio::null())
             .stdout(Stdio::null())
             .stderr(Stdio::null())
             .spawn();
-        let mut disk = Self { holder: holder.ok()?, dir };
+        let mut disk = Self { holder: holder.ok()?, dir, exits };
         let up = async || disk.path().join("node-socket").exists();
         let is_up = eventually("a node on a disk of its own", up).await.is_ok();
         if !is_up && disk.holder.try_wait().unwrap().is_some() {
@@ -67,6 +71,14 @@ impl Disk {
         let is_ok = response.status().is_success();
         let text = response.text().await.map_err(|cause| cause.to_string())?;
         if is_ok && !text.contains("\"Type\":\"error\"") { Ok(text) } else { Err(text) }
+    }
+
+    /// Restarts the node. The old process still responds for a moment after `shutdown`, so its exit is awaited first.
+    async fn restart(&self, what: &str) {
+        let n_exits = || self.exits.as_file().metadata().unwrap().len();
+        let n_before = n_exits();
+        let _ = self.call("shutdown", None).await;
+        eventually(what, async || n_exits() > n_before && self.call("id", None).await.is_ok()).await.unwrap();
     }
 
     async fn add(&self, n: u8) -> Result<String, String> {
@@ -120,8 +132,7 @@ async fn node_starts_on_a_full_disk_and_gc_frees_space() {
     let mut ballast = std::fs::File::create(disk.path().join("ballast")).unwrap();
     while ballast.write_all(&[7; 4096]).is_ok() {}
     assert_eq!(disk.free_bytes(), 0);
-    let _ = disk.call("shutdown", None).await;
-    eventually("the node starts on a full disk", async || disk.call("id", None).await.is_ok()).await.unwrap();
+    disk.restart("the node starts on a full disk").await;
 
     for cid in &pinned {
         disk.call(&format!("pin/rm?arg={cid}"), None).await.unwrap();
@@ -132,10 +143,7 @@ async fn node_starts_on_a_full_disk_and_gc_frees_space() {
     let reported = disk.reported_free().await;
     assert!(reported > 0 && reported <= disk.free_bytes() + (24 << 20), "{reported}");
 
-    let _ = disk.call("shutdown", None).await;
-    eventually("the node starts with an empty repository", async || disk.call("id", None).await.is_ok())
-        .await
-        .unwrap();
+    disk.restart("the node starts with an empty repository").await;
     let cid = disk.add(99).await.unwrap();
     assert_eq!(disk.call(&format!("cat?arg={cid}"), None).await.map(|text| text.len() > 1000), Ok(true));
 }

@@ -59,16 +59,16 @@ async fn ipns_name_resolves_between_nodes_and_follows_its_key() {
 #[tokio::test(flavor = "multi_thread")]
 async fn ipns_record_is_republished_before_expiry_and_after_restart() {
     let node = LocalNode::start().await;
-    let args = [("lifetime", "3s"), ("allow-offline", "true")];
+    let args = [("lifetime", "8s"), ("allow-offline", "true")];
     let name = publish(&node, FIRST, &args).await.unwrap();
     let resolves = async |node: &LocalNode| {
         let args = [("arg", name.as_str()), ("offline", "true")];
         node.rpc.call_raw("name/resolve", &args).await.is_ok()
     };
-    tokio::time::sleep(Duration::from_secs(4)).await;
+    tokio::time::sleep(Duration::from_secs(9)).await;
     assert!(resolves(&node).await, "the record was republished before it expired");
     let dir = node.stop().await;
-    tokio::time::sleep(Duration::from_secs(4)).await;
+    tokio::time::sleep(Duration::from_secs(9)).await;
     let node = LocalNode::start_in(dir).await.unwrap();
     eventually("the expired record is republished", async || resolves(&node).await).await.unwrap();
     node.stop().await;

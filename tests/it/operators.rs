@@ -17,6 +17,7 @@ async fn edit_preserves_other_fields_and_concurrent_edits() {
     let three = start_three().await;
     let (pin, follower) = (format!("/pins/{}", cid(1)), (three.wait_for_leader().await + 1) % 3);
     let peer = &three.peers[follower];
+    three.wait_for_metrics(follower, &[follower]).await;
     document(peer, "POST", &format!("{pin}?name=docs&replication=1&meta-a=1&meta-b=2")).await;
     let edited = document(peer, "PATCH", &format!("{pin}?name=manual&remove-meta=a&meta-c=3")).await;
     assert_eq!((&edited["name"], &edited["metadata"]), (&json!("manual"), &json!({"b": "2", "c": "3"})));

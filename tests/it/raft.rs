@@ -125,12 +125,12 @@ async fn acknowledged_pins_survive_crashes_under_load() {
         let has_all = async || pinned_cids(peer).await.is_superset(&acknowledged);
         eventually(&format!("member {n} lists all that was acknowledged"), has_all).await.unwrap();
     }
-    let pinsets = [
-        pinned_cids(&three.peers[0]).await,
-        pinned_cids(&three.peers[1]).await,
-        pinned_cids(&three.peers[2]).await,
-    ];
-    assert!(pinsets[0] == pinsets[1] && pinsets[1] == pinsets[2], "the members differ");
+    // A write that was not acknowledged may still be on its way to a follower.
+    let are_equal = async || {
+        let pinsets = futures::future::join_all(three.peers.iter().map(pinned_cids)).await;
+        pinsets[0] == pinsets[1] && pinsets[1] == pinsets[2]
+    };
+    eventually("the members have the same pinset", are_equal).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -162,6 +162,8 @@ async fn write_without_quorum_times_out_and_is_logged_once() {
     let mut three = start_three().await;
     let leader = three.wait_for_leader().await;
     assert_eq!(three.peers[leader].rest("POST", &format!("/pins/{}", cid(1))).await.status, 200);
+    // The member also logs the missing quorum if it started long before the others.
+    let n_logged_before = three.peers[leader].logged("members answer").len();
     for n in (0..3).filter(|n| *n != leader) {
         three.peers[n].kill();
     }
@@ -172,7 +174,7 @@ async fn write_without_quorum_times_out_and_is_logged_once() {
     // Committed pins can still be read without a quorum.
     assert_eq!(pinned_cids(&three.peers[leader]).await.len(), 1);
     let logged = three.peers[leader].logged("members answer");
-    assert_eq!(logged.len(), 1, "{}", three.peers[leader].log());
+    assert_eq!(logged.len(), n_logged_before + 1, "{}", three.peers[leader].log());
     for n in (0..3).filter(|n| *n != leader) {
         three.peers[n].start().await;
     }

@@ -2,10 +2,9 @@
 //! identity.
 
 use std::collections::BTreeSet;
-use std::os::unix::fs::PermissionsExt as _;
 
 use cluster_compat::testing::kubo::FakeKubo;
-use test_support::{Peer, SECRET, cid, eventually, send};
+use test_support::{Peer, SECRET, cid, eventually, send, write_script};
 
 use crate::raft::{health, pinned_cids, start_three, start_three_with};
 
@@ -179,11 +178,7 @@ async fn removing_a_dead_member_forgets_its_addresses() {
     let mut three = start_three().await;
     // Wait for the third member's metrics, or the pin would be allocated to another member.
     three.wait_until_connected().await;
-    eventually("the metrics are known", async || {
-        three.peers[0].rest("GET", "/monitor/metrics/freespace").await.text().contains(&three.ids[2])
-    })
-    .await
-    .unwrap();
+    three.wait_for_metrics(0, &[2]).await;
     let dead = three.peers[2].id();
     let target = format!("/pins/{}?replication=1&user-allocations={dead}", cid(1));
     assert_eq!(three.peers[0].rest("POST", &target).await.status, 200);
@@ -198,7 +193,9 @@ async fn removing_a_dead_member_forgets_its_addresses() {
             async || !peer.rest("GET", "/peers").await.text().contains(&format!("\"id\":\"{dead}\""));
         eventually("the dead member is no longer listed", is_removed).await.unwrap();
         let cause = || async { peer.rest("GET", &format!("/pins/{}", cid(1))).await.text() };
-        assert!(cause().await.contains("\"error\":\"routing: not found\""), "{}", cause().await);
+        let has_no_address = async || cause().await.contains("\"error\":\"routing: not found\"");
+        let forgotten = eventually("the dead member's addresses are forgotten", has_no_address).await;
+        assert!(forgotten.is_ok(), "{}", cause().await);
     }
 }
 
@@ -215,8 +212,7 @@ async fn leader_with_a_full_disk_is_replaced_and_rejoins_when_space_is_freed() {
     let program = dir.path().join("service");
     let service = env!("CARGO_BIN_EXE_ipfs-cluster-service");
     // The wrapper script ignores SIGXFSZ, because a real full disk sends no signal.
-    std::fs::write(&program, format!("#!/bin/sh\ntrap '' XFSZ\nexec '{service}' \"$@\"\n")).unwrap();
-    std::fs::set_permissions(&program, std::fs::Permissions::from_mode(0o700)).unwrap();
+    write_script(&program, &format!("trap '' XFSZ\nexec '{service}' \"$@\""));
     let three = start_three_with(program.as_os_str()).await;
     let full = three.wait_for_leader().await;
     let data = std::fs::metadata(three.peers[full].path("raft/data.mdb")).unwrap();

@@ -59,7 +59,8 @@ async fn cluster_restarts_with_its_bootstrap_command_lines() {
     start_others(&mut three);
     three.wait_for_leader().await;
     for peer in &three.peers {
-        assert_eq!(pinned_cids(peer).await.len(), 1, "{}", peer.log());
+        let has_pin = eventually("the peer has the pin", async || pinned_cids(peer).await.len() == 1).await;
+        has_pin.unwrap_or_else(|missing| panic!("{missing}\n{}", peer.log()));
     }
     assert_eq!(three.peers[2].rest("POST", &format!("/pins/{}", cid(2))).await.status, 200);
     let lines = three.peers[1].logged("its Raft data folder stays");

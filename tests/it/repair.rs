@@ -7,19 +7,20 @@ use cluster_compat::testing::kubo::Rule;
 use serde_json::Value;
 use test_support::{Members, Peer, SECRET, cid, eventually};
 
-/// Initialises members with a replication factor of 2 to 3 and short intervals, so that they detect failures quickly.
+/// Initialises members with a replication factor of 2 to 3 and short intervals, so that they detect failures within
+/// seconds. A peer that stalls for less than two seconds still counts as online.
 pub(crate) async fn init(n: usize, disable_repinning: bool) -> Members {
     let make = |n, daemon: &_| {
         Peer::init_member(daemon, SECRET, |config| {
             let cluster = &mut config["cluster"];
             cluster["peername"] = format!("n{n}").into();
             cluster["disable_repinning"] = disable_repinning.into();
-            cluster["monitor_ping_interval"] = "500ms".into();
+            cluster["monitor_ping_interval"] = "2s".into();
             cluster["pin_recover_interval"] = "1s".into();
             cluster["replication_factor_min"] = 2.into();
             cluster["replication_factor_max"] = 3.into();
-            config["informer"]["disk"]["metric_ttl"] = "2s".into();
-            config["informer"]["tags"]["metric_ttl"] = "2s".into();
+            config["informer"]["disk"]["metric_ttl"] = "8s".into();
+            config["informer"]["tags"]["metric_ttl"] = "8s".into();
         })
     };
     Members::init(n, make).await

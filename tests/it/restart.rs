@@ -81,12 +81,19 @@ async fn every_pin_acknowledged_before_a_kill_is_listed_and_gets_pinned() {
         missing.len(),
         acknowledged.len()
     );
-    eventually("every acknowledged pin is pinned", async || {
-        let pins = daemon.pins();
-        acknowledged.iter().all(|cid| pins.contains_key(cid))
-    })
-    .await
-    .unwrap();
+    // Pinning them all can take a slow machine longer than one timeout, so it applies to each step of progress.
+    let mut unpinned = acknowledged;
+    while !unpinned.is_empty() {
+        let n_before = unpinned.len();
+        let has_progressed = async || {
+            // Copying the daemon's pins blocks the daemon, so it is done rarely.
+            tokio::time::sleep(std::time::Duration::from_millis(250)).await;
+            let pins = daemon.pins();
+            unpinned.retain(|cid| !pins.contains_key(cid));
+            unpinned.len() < n_before
+        };
+        eventually("more of the acknowledged pins are pinned", has_progressed).await.unwrap();
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,27 +1,24 @@
 //! Tests that a flood of RPC calls from one peer does not delay the calls of another peer.
 
-use std::time::Duration;
-
 use base::task::Tasks;
 use cluster_compat::config::Cluster;
 use cluster_compat::testing::kubo::{FakeKubo, Part, Rule};
+use cluster_compat::testing::wait::within;
 use cluster_compat::types::{Multiaddr, PeerId};
+use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
 use libp2p::identity::Keypair;
 use net::rpc::{Call, Client};
 use net::{Network, NetworkArgs};
 use test_support::Peer;
-use tokio::time::Instant;
 
 const SECRET: [u8; 32] = [42; 32];
 
 /// Number of concurrent calls from the flooding peer.
 const N_CALLS: usize = 500;
 
-/// Time that the fake daemon takes for each `repo/stat` request.
-const SLOW: Duration = Duration::from_millis(300);
-
-/// Maximum extra latency for the second peer's calls. Allows for a busy CPU, but not for queueing behind the flood.
-const QUICK: Duration = Duration::from_secs(1);
+/// Number of calls of one trusted peer that the server runs at a time.
+const N_RUNNING: usize = 64;
 
 /// An empty msgpack map, the argument of calls that take no parameters.
 const NO_ARGUMENT: &[u8] = b"\x80";
@@ -43,56 +40,42 @@ async fn caller(addr: &Multiaddr, peer: PeerId, tasks: &Tasks) -> Client {
     Client::new(network)
 }
 
-async fn timed(client: &Client, peer: PeerId, call: Call) -> Duration {
-    let started = Instant::now();
-    client.call(peer, call, NO_ARGUMENT.to_vec(), Some(Duration::from_secs(60))).await.unwrap();
-    started.elapsed()
+async fn call(client: &Client, peer: PeerId, call: Call) {
+    client.call(peer, call, NO_ARGUMENT.to_vec(), None).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rpc_flood_from_one_peer_does_not_delay_another() {
     let daemon = FakeKubo::start().await.unwrap();
-    let mut peer = Peer::init_member(&daemon, &hex::encode(SECRET), |_| {});
+    let mut peer = Peer::init_member(&daemon, &hex::encode(SECRET), |config| {
+        // The peer measures its free space only at its start, so all later `repo/stat` requests belong to RPC calls.
+        config["informer"]["disk"]["metric_ttl"] = "1h".into();
+    });
     peer.start().await;
     let (id, addr) = peer.id_and_addr().await;
     let (id, addr): (PeerId, Multiaddr) = (id.parse().unwrap(), addr.parse().unwrap());
     let tasks = Tasks::new();
     let (flooder, other) = (caller(&addr, id, &tasks).await, caller(&addr, id, &tasks).await);
-    let body = r#"{"RepoSize":1,"StorageMax":2}"#;
-    let reply = format!(
-        "HTTP/1.1 200 OK\r\nContent-Type: application/json\r\nConnection: close\r\nContent-Length: {}\r\n\r\n{body}",
-        body.len()
-    );
-    daemon.set_rules(vec![Rule::new("repo/stat", vec![Part::Pause(SLOW), Part::Bytes(reply.into_bytes())])]);
-
-    let started = Instant::now();
-    let calls = async {
-        let calls = (0..N_CALLS).map(|_| timed(&flooder, id, Call::RepoStat));
-        futures::future::join_all(calls).await;
-        started.elapsed()
-    };
-    tokio::pin!(calls);
-    let (mut quick, mut slow) = (Vec::new(), Vec::new());
-    let took = loop {
-        let both = async {
-            let (first, second) =
-                tokio::join!(timed(&other, id, Call::Version), timed(&other, id, Call::RepoStat));
-            quick.push(first);
-            slow.push(second);
-        };
-        tokio::select! {
-            biased;
-            took = &mut calls => break took,
-            () = both => {}
+    // The daemon never responds to the first calls of the flood, so they use up the flooding peer's quota and the other
+    // calls of the flood wait behind them.
+    let n_before = daemon.wait_for("repo/stat", 1).await.len();
+    daemon.set_rules(vec![Rule::new("repo/stat", vec![Part::Hang])]);
+    let mut flood: FuturesUnordered<_> = (0..N_CALLS).map(|_| call(&flooder, id, Call::RepoStat)).collect();
+    let other_calls = async {
+        daemon.wait_for("repo/stat", n_before + N_RUNNING).await;
+        daemon.set_rules(Vec::new());
+        for _ in 0..10 {
+            tokio::join!(call(&other, id, Call::Version), call(&other, id, Call::RepoStat));
         }
     };
-    let (quickest, slowest) = (quick.iter().max(), slow.iter().max());
-    eprintln!(
-        "{N_CALLS} calls took {took:.2?}; {} of another took at most {quickest:.2?}, slow ones {slowest:.2?}",
-        quick.len()
-    );
-    assert!(quick.len() > 2, "the calls were too few to disturb: {took:?}");
-    assert!(quick.iter().all(|took| *took < QUICK), "{quick:?}");
-    assert!(slow.iter().all(|took| *took < SLOW + QUICK), "{slow:?}");
+    tokio::select! {
+    () = within("the calls of the other peer", other_calls) => {}
+    () = async { while flood.next().await.is_some() {} } => panic!("the flood ended although the daemon hangs"),
+    }
+
+    // Once the daemon responds, a flood is served completely.
+    drop(flood);
+    let flood = (0..N_CALLS).map(|_| call(&other, id, Call::RepoStat));
+    within("all calls of a flood", futures::future::join_all(flood)).await;
     tasks.stop();
 }

@@ -126,7 +126,9 @@ async fn daemon_with_shell_flag_stops_when_the_shell_exits() {
     service.wait_for_text("1.1.6\r\n").await;
     // The shell calls its peer in-process, and Ctrl-C must interrupt only the shell's command, not the peer.
     service.send_keys("watch version\r");
-    tokio::time::sleep(std::time::Duration::from_millis(300)).await;
+    let is_watching =
+        async || service.text().split_once("watch version").is_some_and(|(_, shown)| shown.contains("1.1.6"));
+    eventually("the command runs", is_watching).await.unwrap();
     service.send_keys("\x03");
     service.wait_for_text("stopped").await;
     service.send_keys("exit\r");

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use cluster_compat::testing::kubo::{Part, Rule};
-use test_support::{Members, Peer, cid, eventually};
+use test_support::{Members, Peer, cid, eventually, tolerate_stalls};
 
 const SECRET: &str = "5151515151515151515151515151515151515151515151515151515151515151";
 
@@ -27,6 +27,7 @@ async fn diff_lists_exactly_the_pins_whose_status_differs() {
     // The first peer trusts no other peer, so it ignores the second peer's writes.
     let mut members = Members::init(2, |n, daemon| {
         Peer::init_member(daemon, SECRET, |config| {
+            tolerate_stalls(config);
             if n == 0 {
                 config["consensus"]["crdt"]["trusted_peers"] = serde_json::json!([]);
             }

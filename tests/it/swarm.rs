@@ -108,7 +108,7 @@ async fn gossip_flows_both_ways_between_peers_with_the_same_secret() {
 
     drop(a);
     wait_for_subscribers(&b, 0).await;
-    assert!(b.network.connected_peers().is_empty());
+    eventually("b sees the disconnect", async || b.network.connected_peers().is_empty()).await.unwrap();
 }
 
 #[tokio::test]

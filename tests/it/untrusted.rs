@@ -5,12 +5,15 @@ use std::time::Duration;
 
 use cluster_compat::testing::kubo::{Part, Rule};
 use serde_json::{Value, json};
-use test_support::{Members, Peer, SECRET, cid, eventually};
+use test_support::{Members, Peer, SECRET, cid, eventually, tolerate_stalls};
 
 /// Initialises three peers that all trust only the first two. `change` edits the configuration of the third.
 async fn cluster(change: impl FnOnce(&mut Value)) -> Members {
     let members = Members::init(3, |n, daemon| {
-        Peer::init_member(daemon, SECRET, |config| config["cluster"]["peername"] = format!("peer{n}").into())
+        Peer::init_member(daemon, SECRET, |config| {
+            tolerate_stalls(config);
+            config["cluster"]["peername"] = format!("peer{n}").into();
+        })
     })
     .await;
     for peer in &members.peers {

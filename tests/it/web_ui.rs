@@ -97,7 +97,10 @@ async fn user_can_view_peers_upload_search_and_unpin() {
         RestClient::new(Options { hosts: vec![peer.rest.clone()], ..Options::default() }).await.unwrap();
     let see_each_other = async || {
         let free = client.metrics("freespace").await.unwrap().unwrap_or_default();
-        free.len() == 3 && client.metrics("ping").await.unwrap().unwrap_or_default().len() == 3
+        let tags = client.metrics("tag:group").await.unwrap().unwrap_or_default();
+        free.len() == 3
+            && tags.len() == 3
+            && client.metrics("ping").await.unwrap().unwrap_or_default().len() == 3
     };
     eventually("three members", see_each_other).await.unwrap();
 
@@ -115,6 +118,15 @@ async fn user_can_view_peers_upload_search_and_unpin() {
     let first = client.allocation(cid_of(&mut browser, "annual report.pdf")).await.unwrap();
     assert_eq!(first.allocations.as_deref(), Some(&[][..]), "the pin is allocated to all peers");
 
+    // A peer that is still fetching a file would stay allocated when the replication factor is lowered below.
+    for pin in client.allocations("all").collect::<Vec<_>>().await {
+        let cid = pin.unwrap().cid;
+        let is_pinned_everywhere = async || {
+            let statuses = ClusterApi::status(&client, cid, false).await.unwrap().peer_map;
+            statuses.iter().filter(|(_, info)| info.status == TrackerStatus::PINNED).count() == 3
+        };
+        eventually("every peer has the file", is_pinned_everywhere).await.unwrap();
+    }
     let lecture = cid_of(&mut browser, "lecture 1.webm");
     let options = PinOptions {
         name: "lecture 1.webm".into(),

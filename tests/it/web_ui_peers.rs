@@ -65,6 +65,8 @@ async fn upload_pin_and_unpin_work_while_a_peer_is_down() {
     let states = "[...document.querySelectorAll('tbody tr')].map((row) => row.innerText.match(/✓ up|! away/)?.[0]).sort().join()";
     browser.wait(&format!("{states} === '✓ up,✓ up,✓ up'"));
 
+    // The activity page shows only the events that occur after the page has subscribed.
+    browser.wait("document.getElementById('live').textContent === 'Live'");
     members.peers[2].kill();
     browser.wait(&format!("{states} === '! away,✓ up,✓ up'"));
     browser.wait("[...document.querySelectorAll('tbody tr')].some((row) => /garden[^]*! away[^]*last heard/.test(row.innerText))");

@@ -16,5 +16,5 @@ pub use cluster_compat::testing::wait::{eventually, eventually_within};
 pub use self::members::Members;
 pub use self::peer::{
     ON_LOOPBACK, Peer, Reply, SECRET, cid, free_port, keep_requesting, program, send, service, set_member,
-    spawn_quiet, with_file,
+    spawn_quiet, tolerate_stalls, with_file, write_script,
 };

@@ -80,6 +80,21 @@ pub fn set_member(config: &mut Value, secret: &str) {
     config["cluster"]["pubsub"]["heartbeat_interval"] = "500ms".into();
 }
 
+/// Lengthens the ping interval, for tests in which a running peer must never count as offline. A ping is valid for two
+/// intervals, so a peer may stall for one interval.
+pub fn tolerate_stalls(config: &mut Value) {
+    config["cluster"]["monitor_ping_interval"] = "4s".into();
+}
+
+/// Creates an executable shell script.
+///
+/// A child process writes the file. If the test process did, a process that another test forks meanwhile would inherit
+/// the open file, and running the script would fail with `ETXTBSY`.
+pub fn write_script(path: &Path, commands: &str) {
+    let write = r#"printf '#!/bin/sh\n%s\n' "$1" > "$0" && chmod 700 "$0""#;
+    assert!(Command::new("sh").args(["-c", write]).arg(path).arg(commands).status().unwrap().success());
+}
+
 /// A cluster peer with its own temporary configuration directory. Dropping it kills the process.
 pub struct Peer {
     program: OsString,

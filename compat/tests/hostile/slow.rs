@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use cluster_compat::http::conn::{self, ConnOptions, Handler, boxed};
 use cluster_compat::http::respond;
+use cluster_compat::testing::wait::within;
 use cluster_compat::types::{Pin, parse_cid};
 use futures::StreamExt;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -130,8 +131,7 @@ async fn unread_listings_apply_backpressure_and_block_no_client() {
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     };
-    let n_made =
-        tokio::time::timeout(TEST_TIMEOUT, stalled).await.expect("unread listings stop producing rows");
+    let n_made = within("unread listings stop producing rows", stalled).await;
     assert!(n_made <= N_CLIENTS * MAX_ROWS, "{n_made} rows for {N_CLIENTS} clients that read none");
     for client in clients {
         client.set_zero_linger().unwrap();

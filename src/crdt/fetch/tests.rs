@@ -59,7 +59,7 @@ impl Exchange for FakeExchange {
     }
 }
 
-/// Timeouts that keep the tests short, and differ enough to be distinguished on a busy machine.
+/// The timeouts of the tests, which run in simulated time.
 const SHORT: Limits = Limits {
     fetch: Duration::from_millis(1500),
     stream: Duration::from_millis(200),
@@ -110,7 +110,7 @@ fn block(n: usize) -> Vec<u8> {
     format!("block {n}").into_bytes()
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn unserved_node_times_out_without_blocking_other_fetches() {
     let (missing, there) = (node_cid(b"missing"), node_cid(&block(1)));
     let mut fixture = fixture(FakeExchange { blocks: [(there, block(1))].into(), ..FakeExchange::default() });
@@ -129,7 +129,7 @@ async fn unserved_node_times_out_without_blocking_other_fetches() {
     fixture.stop().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn chain_is_fetched_with_one_stream() {
     let chain: Vec<_> = (0..100).map(block).collect();
     let cids: Vec<_> = chain.iter().map(|block| node_cid(block)).collect();
@@ -153,7 +153,7 @@ async fn chain_is_fetched_with_one_stream() {
     fixture.stop().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn stream_that_hangs_does_not_keep_others_waiting() {
     let chain: Vec<_> = (0..3).map(block).collect();
     let cids: Vec<_> = chain.iter().map(|block| node_cid(block)).collect();
@@ -172,7 +172,7 @@ async fn stream_that_hangs_does_not_keep_others_waiting() {
     fixture.stop().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn prefetch_buffer_is_bounded_and_expires() {
     let chain: Vec<_> = (0..40usize).map(|n| vec![n as u8; 1 << 20]).collect();
     let first = node_cid(&chain[0]);
@@ -185,7 +185,7 @@ async fn prefetch_buffer_is_bounded_and_expires() {
         let deadline = Instant::now() + Duration::from_secs(30);
         while fixture.fetcher.lock().prefetched_bytes != n_bytes {
             assert!(Instant::now() < deadline, "{} bytes are kept", fixture.fetcher.lock().prefetched_bytes);
-            tokio::task::yield_now().await;
+            sleep(Duration::from_millis(1)).await;
         }
     };
     wait_for(MAX_PREFETCHED_BYTES).await;
@@ -193,7 +193,7 @@ async fn prefetch_buffer_is_bounded_and_expires() {
     fixture.stop().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn bogus_heads_delay_only_their_announcer() {
     let there = node_cid(&block(1));
     let mut fixture = fixture(FakeExchange { blocks: [(there, block(1))].into(), ..FakeExchange::default() });
@@ -219,7 +219,7 @@ async fn bogus_heads_delay_only_their_announcer() {
     fixture.stop().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn stream_size_grows_only_while_streams_deliver_new_nodes() {
     let chain: Vec<Vec<u8>> = (0..1000).map(|n| [block(n), vec![0; 2048]].concat()).collect();
     let cids: Vec<Cid> = chain.iter().map(|block| node_cid(block)).collect();

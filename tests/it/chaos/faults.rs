@@ -5,7 +5,7 @@ use std::time::Duration;
 use cluster_compat::testing::chance::Chance;
 use rustix::process::{Pid, Signal, kill_process};
 use test_support::SECRET;
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
 use super::machines::{Endpoint, Machines, connect_daemons, succeeded};
 use super::oracle::Ledger;
@@ -31,9 +31,9 @@ impl<'a> Faults<'a> {
         Self { machines, endpoints, ledger, chance }
     }
 
-    /// Injects faults until `end`. Returns an error as soon as acknowledged content is lost.
-    pub(super) async fn run(mut self, end: Instant) -> Result<(), String> {
-        while Instant::now() < end {
+    /// Injects faults while `should_continue` is true. Returns an error as soon as acknowledged content is lost.
+    pub(super) async fn run(mut self, should_continue: impl Fn() -> bool) -> Result<(), String> {
+        while should_continue() {
             self.pause(1000, 3000).await;
             self.command().await;
             let victims = self.victims();

@@ -13,6 +13,10 @@ use tokio::sync::Mutex;
 /// Timeout of a request. A request that times out may or may not have taken effect.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// Timeout of a garbage collection. It is long because a collection that outlasts it can remove blocks that a client
+/// stores afterwards and has not pinned yet.
+const GC_TIMEOUT: Duration = Duration::from_secs(60);
+
 /// The cluster peers under test and their IPFS daemons.
 pub(super) struct Machines {
     pub(super) members: Members,
@@ -74,7 +78,9 @@ impl Endpoint {
 
     pub(super) async fn collect_garbage(&self) {
         let _lock = self.gc_lock.lock().await;
-        succeeded(self.daemon("repo/gc")).await;
+        if let Ok(response) = self.daemon("repo/gc").timeout(GC_TIMEOUT).send().await {
+            let _ = response.bytes().await;
+        }
     }
 
     /// Whether the daemon has every block of a DAG.

@@ -1,14 +1,14 @@
 //! Tests crashes at every step of an import or a cleanup, unusual data directories, and a database that fails to write.
 
 use std::fs;
-use std::os::unix::fs::{PermissionsExt as _, symlink};
+use std::os::unix::fs::symlink;
 use std::os::unix::process::ExitStatusExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use cluster_compat::testing::kubo::FakeKubo;
 use cluster_compat::testing::skip;
-use test_support::{Peer, SECRET, cid, eventually, send, service, with_file};
+use test_support::{Peer, SECRET, cid, eventually, send, service, with_file, write_script};
 
 use crate::backup::{MODES, exported, import, names, peer_of, pins_file, run, succeeded};
 
@@ -137,8 +137,7 @@ async fn unrecoverable_write_failure_stops_the_process() {
             library.display(),
             trigger.display()
         );
-        fs::write(&program, format!("#!/bin/sh\n{variables} exec '{SERVICE}' \"$@\"\n")).unwrap();
-        fs::set_permissions(&program, fs::Permissions::from_mode(0o700)).unwrap();
+        write_script(&program, &format!("{variables} exec '{SERVICE}' \"$@\""));
         let mut peer = match database {
             "raft" => Peer::init_raft_program(program.into(), &daemon, SECRET, |_| {}),
             "lmdb" => Peer::init_program(program.into(), &daemon, |_| {}),
