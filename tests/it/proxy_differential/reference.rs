@@ -86,18 +86,26 @@ impl Reference {
             .collect()
     }
 
-    /// Returns the sorted names in an MFS directory, each with whether it is a directory itself.
+    /// Converts an MFS path to a path below the CID of the MFS root. Looking into MFS itself would fill the daemon's
+    /// cache of directory entries, and Kubo may rewrite a sharded directory when it flushes that cache.
+    async fn immutable_path(&self, path: &str) -> String {
+        if path.starts_with("/ipfs/") {
+            return path.to_owned();
+        }
+        let root = self.value(Command::new("files/stat").with("arg", "/")).await;
+        format!("/ipfs/{}{path}", text(&root["Hash"]))
+    }
+
+    /// Returns the names in an MFS directory, each with whether it is a directory itself.
     pub(super) async fn mfs_entries(&self, path: &str) -> Vec<(String, bool)> {
-        let listing = self.value(Command::new("files/ls").with("arg", path).with("long", true)).await;
-        let entries = listing["Entries"].as_array().into_iter().flatten();
-        let mut entries = Vec::from_iter(entries.map(|entry| (text(&entry["Name"]), entry["Type"] == 1)));
-        entries.sort_unstable();
-        entries
+        let listing = self.value(Command::new("ls").with("arg", self.immutable_path(path).await)).await;
+        let links = listing["Objects"][0]["Links"].as_array().expect("an MFS directory can be listed");
+        links.iter().map(|link| (text(&link["Name"]), link["Type"] == 1)).collect()
     }
 
     /// Returns the output of `files/stat`, or `Null` if there is no such file or directory.
     pub(super) async fn stat(&self, path: &str) -> Value {
-        self.value(Command::new("files/stat").with("arg", path)).await
+        self.value(Command::new("files/stat").with("arg", self.immutable_path(path).await)).await
     }
 
     /// Exports a complete DAG as a CAR.

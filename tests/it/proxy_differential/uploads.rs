@@ -102,7 +102,6 @@ pub(super) fn add(chance: &mut Chance, to_files: Option<String>) -> Command {
     }
     chance.maybe(4, &mut add, "pin", &["false", "false", "0", "true"]);
     chance.maybe(6, &mut add, "pin-name", &PIN_NAMES);
-    chance.flag(12, &mut add, "only-hash");
     if chance.one_in(8) {
         add.set("inline", true);
         chance.maybe(2, &mut add, "inline-limit", &["16", "60"]);
@@ -116,6 +115,11 @@ pub(super) fn add(chance: &mut Chance, to_files: Option<String>) -> Command {
     if chance.one_in(16) {
         add.set("mtime", 1_100_000_000);
         chance.maybe(2, &mut add, "mtime-nsecs", &["7"]);
+    }
+    // With `only-hash`, Kubo fails halfway through a directory that has a mode or a time.
+    let sets_metadata = has_metadata || add.option("mode").or(add.option("mtime")).is_some();
+    if !sets_metadata || add.parts.iter().all(|part| part.content_type == FILE) {
+        chance.flag(12, &mut add, "only-hash");
     }
     chance.maybe(6, &mut add, "max-file-links", &["2", "3"]);
     chance.maybe(8, &mut add, "max-directory-links", &["2", "3"]);
