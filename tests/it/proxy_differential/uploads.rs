@@ -118,7 +118,8 @@ pub(super) fn add(chance: &mut Chance, to_files: Option<String>) -> Command {
     }
     // With `only-hash`, Kubo fails halfway through a directory that has a mode or a time.
     let sets_metadata = has_metadata || add.option("mode").or(add.option("mtime")).is_some();
-    if !sets_metadata || add.parts.iter().all(|part| part.content_type == FILE) {
+    let is_wrapped = add.option("wrap-with-directory").is_some();
+    if !sets_metadata || (!is_wrapped && add.parts.iter().all(|part| part.content_type == FILE)) {
         chance.flag(12, &mut add, "only-hash");
     }
     chance.maybe(6, &mut add, "max-file-links", &["2", "3"]);
