@@ -24,7 +24,7 @@ paths:
         - { name: match, in: query, description: How names are compared, schema: { type: string, enum: [exact, iexact, partial, ipartial] } }
         - { name: status, in: query, description: "Statuses, separated by commas; unknown ones are ignored beside a known one", schema: { type: string }, example: "queued,pinning" }
         - { name: before, in: query, description: "RFC 3339", schema: { type: string, format: date-time } }
-        - { name: after, in: query, description: "RFC 3339", schema: { type: string, format: date-time } }
+        - { name: after, in: query, description: "RFC 3339; only pins created later are listed", schema: { type: string, format: date-time } }
         - { name: limit, in: query, schema: { type: integer, minimum: 0 }, example: 10 }
         - { name: meta, in: query, description: "A JSON object of strings that the metadata has", schema: { type: string }, example: '{"key":"value"}' }
       responses:
@@ -60,7 +60,7 @@ paths:
         "500": { $ref: "#/components/responses/Failed" }
     post:
       operationId: replace
-      summary: Replaces a pin
+      summary: Replaces a pin, with its metadata and origins
       requestBody:
         required: true
         content: { application/json: { schema: { $ref: "#/components/schemas/Pin" } } }
@@ -148,7 +148,7 @@ components:
         status: { type: string, enum: [queued, pinning, pinned, failed] }
         created: { type: string, format: date-time }
         pin: { $ref: "#/components/schemas/Pin" }
-        delegates: { type: array, items: { type: string, pattern: "^/" } }
+        delegates: { type: array, maxItems: 20, uniqueItems: true, items: { type: string, pattern: "^/" } }
         info: { type: object, additionalProperties: { type: string } }
     PinResults:
       type: object

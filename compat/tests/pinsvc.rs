@@ -2,6 +2,9 @@
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a failed test may panic")]
 
+#[path = "pinsvc/specification.rs"]
+mod specification;
+
 use std::collections::BTreeSet;
 use std::path::Path;
 
@@ -53,6 +56,8 @@ fn sort_results(mut response: Answer) -> Answer {
 
 /// Replays the steps of a recording that `wanted` selects, and compares every response.
 async fn replay(server: &Served, name: &str, wanted: impl Fn(&Step) -> bool) {
+    // The recordings have no delegates, so the fake must not report addresses of its daemon.
+    server.fake.fail("id", api::Error::internal("no daemon"));
     let mut differences = Vec::new();
     let mut n_steps = 0;
     for (step, is_unordered) in fixture(name).0.into_iter().filter(|(step, _)| wanted(step)) {

@@ -1,5 +1,6 @@
 //! Conversions between the cluster's pins and statuses and those of the Pinning Service API.
 
+use super::delegates;
 use super::types::{Filters, Pin, PinStatus, Status};
 use crate::go::time::{Duration, Time};
 use crate::types::{self, Cid, GlobalPinInfo, PinOptions, TrackerStatus};
@@ -55,7 +56,8 @@ pub(super) fn submitted(pin: types::Pin) -> PinStatus {
 pub(super) fn to_pin_status(cid: Cid, info: GlobalPinInfo) -> Option<PinStatus> {
     let union = info.peer_map.values().fold(TrackerStatus::UNDEFINED, |union, row| union.union(row.status));
     let status = from_tracker(union)?;
-    let delegates = info.peer_map.into_values().flat_map(|row| row.ipfs_peer_addresses).collect();
+    let allocated = info.peer_map.into_values().filter(|row| row.status != TrackerStatus::REMOTE);
+    let delegates = delegates::choose(allocated.map(|row| (row.ipfs_peer_id, row.ipfs_peer_addresses)));
     let pin = Pin {
         cid: info.cid,
         name: info.name,
@@ -70,9 +72,17 @@ pub(super) fn to_pin_status(cid: Cid, info: GlobalPinInfo) -> Option<PinStatus> 
 pub(super) fn is_listed(info: &GlobalPinInfo, at: Time, filters: &Filters, before: Time) -> bool {
     let union = info.peer_map.values().fold(TrackerStatus::UNDEFINED, |union, row| union.union(row.status));
     from_tracker(union).is_some()
-        && (filters.after.is_zero() || at >= filters.after)
+        && is_after(at, filters.after)
         && is_before(at, before)
         && filters.match_pin(&info.name, info.metadata.as_ref())
+}
+
+/// Returns whether a pin's `created` time `at` is later than the `after` parameter. Clients send back the `created`
+/// time of a pin, which they may have truncated to milliseconds or microseconds. That pin must not match, so times are
+/// compared at the precision of the bound.
+fn is_after(at: Time, after: Time) -> bool {
+    let unit = [MILLISECOND, 1000].into_iter().find(|unit| after.subsec_nanos().is_multiple_of(*unit));
+    after.is_zero() || at >= after.add(Duration(unit.map_or(1, i64::from)))
 }
 
 /// Returns whether a pin's `created` time `at` satisfies the `before` parameter. As in Go, the bound is inclusive if it

@@ -24,12 +24,12 @@ use super::convert::{is_listed, list_time, to_pin_status, to_tracker};
 use super::error::Failure;
 use super::page_cache::{CachedListing, MAX_CACHED_KEYS, SortKey, TopK};
 use super::types::{Filters, ListOptions, PinList, PinStatus};
-use super::{Answer, Call, Shared};
+use super::{Answer, Call, Shared, delegates};
 use crate::api::{self, Items};
 use crate::go::json;
 use crate::go::time::Time;
 use crate::http::respond::{self, Body, BodyError, Coalesce, Response};
-use crate::types::{Cid, GlobalPinInfo, MAX_PAGE_PINS, PinQuery, TrackerStatus};
+use crate::types::{Cid, GlobalPinInfo, MAX_PAGE_PINS, Multiaddr, PinQuery, TrackerStatus};
 
 /// Maximum number of concurrent status lookups per request.
 const MAX_CONCURRENT: usize = 64;
@@ -45,7 +45,7 @@ pub(super) async fn list(call: Call) -> Answer {
     let mut options = ListOptions::from_query(&call.query).map_err(Failure::bad_request)?;
     let shared = &call.shared;
     if !options.cids.is_empty() {
-        return Ok(respond::json(StatusCode::OK, &list_cids(shared, &options).await?));
+        return Ok(page_response(shared, list_cids(shared, &options).await?).await);
     }
     let page_size = usize::try_from(options.limit).unwrap_or(usize::MAX);
     if (1..=MAX_PAGE).contains(&page_size)
@@ -56,14 +56,19 @@ pub(super) async fn list(call: Call) -> Answer {
         options.before = cached.boundary;
         let is_cheaper_than_scan = cached.n_left > (page_size * LOOKUP_COST) as u64;
         if is_cheaper_than_scan && let Some(page) = next_page(shared, &options, cached, page_size).await? {
-            return Ok(respond::json(StatusCode::OK, &page));
+            return Ok(page_response(shared, page).await);
         }
     }
     let found = search(shared, &options, page_size).await?;
     if page_size > MAX_PAGE && found.count > MAX_PAGE as u64 {
-        return Ok(stream_list(shared, &options, &found));
+        return Ok(stream_list(shared, &options, &found, delegates::local(shared).await));
     }
-    Ok(respond::json(StatusCode::OK, &PinList { count: found.count, results: found.results }))
+    Ok(page_response(shared, PinList { count: found.count, results: found.results }).await)
+}
+
+async fn page_response(shared: &Shared, mut page: PinList) -> Response {
+    delegates::fill(shared, &mut page.results).await;
+    respond::json(StatusCode::OK, &page)
 }
 
 /// Lists the requested CIDs that match all filters, newest first. Pins without a Pinning Service status are omitted.
@@ -226,8 +231,13 @@ async fn search(shared: &Shared, options: &ListOptions, page_size: usize) -> Res
 }
 
 /// Streams a list of more than [`MAX_PAGE`] pins in pinset order. A mid-stream error aborts the connection, because the
-/// count has already been sent.
-fn stream_list(shared: &Shared, options: &ListOptions, found: &SearchResult) -> Response {
+/// count has already been sent. `local` has the delegates for pins that have none.
+fn stream_list(
+    shared: &Shared,
+    options: &ListOptions,
+    found: &SearchResult,
+    local: Vec<Multiaddr>,
+) -> Response {
     let n_results = usize::try_from(found.count.min(options.limit)).unwrap_or(usize::MAX);
     let (oldest, options) = (found.oldest, options.clone());
     let items = shared.api.status_all(to_tracker(options.filters.status), false);
@@ -240,8 +250,9 @@ fn stream_list(shared: &Shared, options: &ListOptions, found: &SearchResult) -> 
         });
         future::ready(Ok(result))
     });
-    let results = results.take(n_results).enumerate().map(|(n, result)| {
-        let result = result.map_err(|failure| Box::new(failure) as BodyError)?;
+    let results = results.take(n_results).enumerate().map(move |(n, result)| {
+        let mut result = result.map_err(|failure| Box::new(failure) as BodyError)?;
+        result.default_delegates(&local);
         let mut text = if n > 0 { vec![b','] } else { Vec::new() };
         json::write_into(&mut text, &result);
         Ok(Frame::data(Bytes::from(text)))

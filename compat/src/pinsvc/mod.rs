@@ -8,9 +8,11 @@
 //! - The request ID of a pin is its CID, so all clients share one pin request per CID.
 //! - Handlers validate all parameters before they call the cluster, so a rejected request has no side effects.
 //! - Each response is a single JSON document. Lists of more than 1,000 pins are streamed.
-//! - The only state between requests is a cache for pagination (`page_cache`).
+//! - The only state between requests is a cache for pagination (`page_cache`) and the local daemon's addresses
+//!   (`delegates`).
 
 mod convert;
+mod delegates;
 mod error;
 mod list;
 mod page_cache;
@@ -23,6 +25,7 @@ use std::sync::Arc;
 use futures::future::{BoxFuture, FutureExt};
 use http::StatusCode;
 
+use self::delegates::LocalDaemon;
 use self::error::Failure;
 use self::page_cache::PageCache;
 use crate::access::{Caller, Permission};
@@ -45,6 +48,7 @@ type Answer = Result<Response, Failure>;
 struct Shared {
     api: Arc<dyn ClusterApi>,
     cache: PageCache,
+    local_daemon: LocalDaemon,
 }
 
 /// A request that has been matched to a route.
@@ -121,7 +125,8 @@ impl PinSvc {
     /// Creates a server on top of `api`. Relative paths in `config` are resolved against `base_dir`.
     pub fn new(config: &HttpApi, base_dir: &Path, api: Arc<dyn ClusterApi>) -> Result<Self, Error> {
         let cluster = Some(Arc::clone(&api));
-        let shared = Arc::new(Shared { api, cache: PageCache::default() });
+        let shared =
+            Arc::new(Shared { api, cache: PageCache::default(), local_daemon: LocalDaemon::default() });
         let answer: server::Answer<Endpoint> = Arc::new(move |endpoint, call| {
             let server::Call { params, query, request } = call;
             let api = Caller::api_for(&request, &shared.api);

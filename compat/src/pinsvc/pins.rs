@@ -1,21 +1,18 @@
 //! Handlers for a single pin: add, get, replace and remove.
 
-use std::collections::BTreeMap;
-
 use http::header::CONNECTION;
 use http::{HeaderValue, StatusCode};
 use http_body_util::{BodyExt, LengthLimitError, Limited};
-use serde::Deserialize;
-use tracing::{debug, error};
+use tracing::debug;
 
 use super::error::Failure;
-use super::types::Pin;
-use super::{Answer, Call, convert};
-use crate::api::{ClusterApi, ErrorKind};
+use super::types::{Pin, PinStatus};
+use super::{Answer, Call, Shared, convert, delegates};
+use crate::api::{self, ErrorKind};
 use crate::go::query::lossy;
 use crate::http::conn::{Request, body_error};
 use crate::http::respond::{self, Response};
-use crate::types::{self, Cid, Multiaddr, PeerId, parse_cid, parse_multiaddr};
+use crate::types::{self, Cid, PinType, parse_cid};
 
 /// Maximum size of a pin request body, which holds only metadata and a few addresses.
 const MAX_BODY_BYTES: usize = 1 << 20;
@@ -28,11 +25,11 @@ pub(super) async fn add(call: Call) -> Answer {
     };
     debug!(target: "pinsvcapi", "addPin: {cid}");
     let pin = call.api.pin(convert::to_cluster(wanted, cid)).await?;
-    accepted(&*call.api, pin).await
+    accepted(&call.shared, pin).await
 }
 
-/// Handles `POST /pins/{requestID}`. The new pin inherits the old pin's options, except for the name. If the CID is
-/// unchanged, the pin is overwritten in place.
+/// Handles `POST /pins/{requestID}`. The new pin has the metadata and origins of the request, and inherits the old
+/// pin's replication factors and expiry time. If the CID is unchanged, the pin is overwritten in place.
 pub(super) async fn replace(call: Call) -> Answer {
     let id = call.params.get("requestID").to_owned();
     let (cid, wanted) = match body(call.request).await? {
@@ -43,11 +40,22 @@ pub(super) async fn replace(call: Call) -> Answer {
     debug!(target: "pinsvcapi", "addPin: {cid} instead of {old}");
     let api = &*call.api;
     let mut wanted = convert::to_cluster(wanted, cid);
+    let replaced = api.allocation_for_write(old).await?;
+    wanted.options.replication_factor_min = replaced.options.replication_factor_min;
+    wanted.options.replication_factor_max = replaced.options.replication_factor_max;
+    wanted.options.expire_at = replaced.options.expire_at;
     if old == cid {
-        api.allocation_for_write(cid).await?;
-        return accepted(api, api.pin(wanted).await?).await;
+        return accepted(&call.shared, api.pin(wanted).await?).await;
     }
-    wanted.options.pin_update = Some(old);
+    if replaced.pin_type != PinType::Data {
+        return Err(api::Error::internal("this pin type cannot be updated").into());
+    }
+    if wanted.options.name.is_empty() {
+        wanted.options.name = replaced.options.name;
+    }
+    // The peers of the old pin are preferred, because they have the blocks that both DAGs share. `pin_update` would
+    // choose them too, but it also copies the metadata and origins.
+    wanted.options.user_allocations = replaced.allocations.filter(|peers| !peers.is_empty());
     let pin = api.pin(wanted).await?;
     match api.unpin(old).await {
         Ok(_) => {}
@@ -55,7 +63,7 @@ pub(super) async fn replace(call: Call) -> Answer {
         Err(failure) if failure.kind == ErrorKind::NotFound => {}
         Err(failure) => return Err(failure.after_other_writes().into()),
     }
-    accepted(api, pin).await
+    accepted(&call.shared, pin).await
 }
 
 /// Handles `GET /pins/{requestID}`: returns the status of one pin.
@@ -64,7 +72,7 @@ pub(super) async fn get(call: Call) -> Answer {
     debug!(target: "pinsvcapi", "getPin: {cid}");
     let info = call.api.status(cid, false).await?;
     let status = convert::to_pin_status(cid, info).ok_or_else(Failure::no_pin)?;
-    Ok(respond::json(StatusCode::OK, &status))
+    Ok(status_response(&call.shared, StatusCode::OK, status).await)
 }
 
 /// Handles `DELETE /pins/{requestID}`: removes one pin from the pinset.
@@ -104,36 +112,13 @@ async fn body(request: Request) -> Result<Body, Failure> {
     Ok(Body::Pin(cid, pin))
 }
 
-async fn accepted(api: &dyn ClusterApi, pin: types::Pin) -> Answer {
-    let delegates = delegates(api, &pin).await;
-    let status = super::types::PinStatus { delegates, ..convert::submitted(pin) };
-    Ok(respond::json(StatusCode::ACCEPTED, &status))
+async fn accepted(shared: &Shared, pin: types::Pin) -> Answer {
+    let delegates = delegates::of_new_pin(&*shared.api, &pin).await;
+    Ok(status_response(shared, StatusCode::ACCEPTED, PinStatus { delegates, ..convert::submitted(pin) })
+        .await)
 }
 
-/// Returns the addresses of the IPFS daemons that a pin is allocated to, as announced in their peers' ping metrics.
-async fn delegates(api: &dyn ClusterApi, pin: &types::Pin) -> Vec<Multiaddr> {
-    let pings = match api.metrics("ping").await {
-        Ok(pings) => pings,
-        Err(failure) => {
-            error!(target: "pinsvcapi", "no delegates: {failure}");
-            return Vec::new();
-        }
-    };
-    let announced = pings.into_iter().filter_map(|ping| Some((ping.peer?, daemon_addresses(&ping.value))));
-    if pin.is_pin_everywhere() {
-        return announced.flat_map(|(_, addresses)| addresses).collect();
-    }
-    let mut announced: BTreeMap<PeerId, Vec<Multiaddr>> = announced.collect();
-    pin.allocations.iter().flatten().flat_map(|peer| announced.remove(peer).unwrap_or_default()).collect()
-}
-
-/// Extracts the IPFS daemon's addresses from a ping metric, skipping invalid ones.
-fn daemon_addresses(ping: &str) -> Vec<Multiaddr> {
-    #[derive(Deserialize, Default)]
-    #[serde(default)]
-    struct Ping {
-        ipfs_addresses: Option<Vec<String>>,
-    }
-    let ping: Ping = serde_json::from_str(ping).unwrap_or_default();
-    ping.ipfs_addresses.iter().flatten().filter_map(|addr| parse_multiaddr(addr).ok()).collect()
+async fn status_response(shared: &Shared, code: StatusCode, mut status: PinStatus) -> Response {
+    delegates::fill(shared, std::slice::from_mut(&mut status)).await;
+    respond::json(code, &status)
 }

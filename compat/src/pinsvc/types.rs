@@ -82,6 +82,15 @@ pub(super) struct PinStatus {
     pub(super) delegates: Vec<Multiaddr>,
 }
 
+impl PinStatus {
+    /// Sets the delegates if there are none.
+    pub(super) fn default_delegates(&mut self, delegates: &[Multiaddr]) {
+        if self.delegates.is_empty() {
+            self.delegates = delegates.to_vec();
+        }
+    }
+}
+
 /// One page of the response to `GET /pins`.
 #[derive(Debug)]
 pub(super) struct PinList {
@@ -108,7 +117,7 @@ pub(super) struct Filters {
     matching: Matching,
     pub(super) status: Status,
     meta: BTreeMap<String, String>,
-    /// Lower bound on the creation time. The zero time means no bound.
+    /// Exclusive lower bound on the creation time. The zero time means no bound.
     pub(super) after: Time,
 }
 
