@@ -75,6 +75,11 @@ impl DnsLinks {
         link
     }
 
+    /// Removes the cached result for a domain.
+    pub(super) fn forget(&self, domain: &str) {
+        self.cache.lock().remove(&normalize(domain));
+    }
+
     /// Returns whether a domain has a DNSLink, either configured or in DNS.
     pub(super) async fn has(&self, domain: &str) -> bool {
         let domain = normalize(domain);
@@ -197,6 +202,9 @@ mod tests {
         let hit = links.resolve("kept.example").await.unwrap();
         assert!(hit.max_age > Duration::from_secs(50) && hit.max_age <= Duration::from_secs(60));
         assert!(links.cached("over.example").is_none());
+        links.cache_result("forgotten.example".into(), link(60));
+        links.forget("Forgotten.example");
+        assert!(links.cached("forgotten.example").is_none());
         assert!(!links.has("none.example").await);
         for at in 0..2 * MAX_CACHED {
             links.cache_result(format!("{at}.example"), link(60));

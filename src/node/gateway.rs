@@ -37,6 +37,7 @@ use cluster_compat::go::query::Query;
 use cluster_compat::http::conn::{Handler, PeerAddr, Request};
 use cluster_compat::http::mux;
 use cluster_compat::http::respond::{self, Body, Response};
+use cluster_compat::rpc::encoder::Encoder;
 use futures::FutureExt as _;
 use http::header::{
     ALLOW, CACHE_CONTROL, CONTENT_LOCATION, CONTENT_TYPE, ETAG, HeaderMap, HeaderName, HeaderValue, LOCATION,
@@ -367,7 +368,9 @@ fn etags(
 ) -> Result<Vec<String>, GatewayError> {
     let cid = &resolved.cid;
     Ok(match request.format {
-        Some(Format::Car) => vec![request.car.etag(&resolved.to_path(), path_blocks, resolved.cid)],
+        Some(Format::Car) => {
+            vec![request.car.etag(&resolved.to_path(Encoder::default()), path_blocks, resolved.cid)]
+        }
         Some(Format::Raw | Format::Tar) => vec![headers::etag(cid, request.format)],
         Some(Format::DagJson | Format::DagCbor) => {
             vec![headers::etag(cid, Some(block::document_format(native_format, request)?))]
@@ -434,7 +437,12 @@ async fn serve_tar(
     let entry = unixfs::stat(&source, resolved.cid).await?;
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
     let now = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
-    let pieces = tar::pack(source, entry, resolved.cid.to_string().into_bytes(), now);
+    let pieces = tar::pack(
+        source,
+        entry,
+        resolved.cid.to_string().into_bytes(),
+        tar::Times { now, has_fractions: false },
+    );
     let mut response = Response::new(response::prefetched_body(pieces, 1).await?);
     let name = format!("{}.tar", resolved.cid);
     block::set_content_headers(&mut response, Format::Tar, request, headers::Disposition::Attachment, &name);

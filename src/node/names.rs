@@ -62,6 +62,24 @@ pub(super) struct Names {
     /// Wakes the republish task after a publication, because the new record may need republishing sooner than the
     /// others.
     changed: Arc<Notify>,
+    search: Search,
+}
+
+/// How names are looked up.
+#[derive(Clone, Copy)]
+pub(super) struct Search {
+    /// Timeout of a DHT search.
+    pub(super) timeout: Duration,
+    /// Number of valid records after which a DHT search stops.
+    pub(super) max_records: u64,
+    /// Whether DNS is asked even if a result is cached. IPNS records are never cached.
+    pub(super) skips_cache: bool,
+}
+
+impl Default for Search {
+    fn default() -> Self {
+        Self { timeout: SEARCH_TIMEOUT, max_records: u64::MAX, skips_cache: false }
+    }
 }
 
 /// Contents of an IPNS record that is about to be signed.
@@ -82,6 +100,8 @@ pub(super) struct PublishArgs {
     pub(super) sequence: Option<u64>,
     /// Whether publishing succeeds without DHT peers, in which case the record is only stored locally.
     pub(super) allow_offline: bool,
+    /// Whether the call must not use the network. The record is then left for the next republication.
+    pub(super) is_offline: bool,
 }
 
 /// Returns the name of a key's file in the keystore.
@@ -93,7 +113,13 @@ impl Names {
     /// Creates the name service for the node whose data is in the given directory.
     pub(super) fn new(dir: &FilePath, keypair: Keypair, repo: Repo, swarm: Swarm, links: DnsLinks) -> Self {
         let (published, imported, changed) = (Arc::default(), Arc::default(), Arc::default());
-        Self { keystore: dir.join("keystore"), keypair, repo, swarm, links, published, imported, changed }
+        let (keystore, search) = (dir.join("keystore"), Search::default());
+        Self { keystore, keypair, repo, swarm, links, published, imported, changed, search }
+    }
+
+    /// Returns a clone that looks names up as `search` says.
+    pub(super) fn with_search(&self, search: Search) -> Self {
+        Self { search, ..self.clone() }
     }
 
     /// Returns the DNSLink resolver.
@@ -237,8 +263,9 @@ impl Names {
 
     /// Signs a new IPNS record with `key`, stores it, and publishes it to the DHTs.
     pub(super) async fn publish(&self, key: &Keypair, args: PublishArgs) -> Result<(), Error> {
-        let PublishArgs { value, lifetime, ttl, sequence, allow_offline } = args;
-        let before = self.latest(&key.public().to_peer_id()).await?;
+        let PublishArgs { value, lifetime, ttl, sequence, allow_offline, is_offline } = args;
+        let name = key.public().to_peer_id();
+        let before = if is_offline { self.local_record(&name).await? } else { self.latest(&name).await? };
         let sequence = match (sequence, &before) {
             (Some(wanted), Some(before)) if wanted <= before.sequence => {
                 let current = before.sequence;
@@ -251,7 +278,11 @@ impl Names {
             // The sequence number is incremented only if the value changes.
             (None, Some(before)) => before.sequence + u64::from(before.value != value),
         };
-        let published = self.sign_and_publish(key, RecordContent { value, sequence, ttl, lifetime }).await?;
+        let content = RecordContent { value, sequence, ttl, lifetime };
+        if is_offline {
+            return self.sign_and_store(key, content).await.map(drop);
+        }
+        let published = self.sign_and_publish(key, content).await?;
         self.changed.notify_one();
         match published {
             Err(net::Error::NoDhtPeers) if allow_offline => Ok(()),
@@ -265,6 +296,16 @@ impl Names {
         key: &Keypair,
         publication: RecordContent,
     ) -> Result<Result<(), net::Error>, Error> {
+        let (name, bytes) = (key.public().to_peer_id(), self.sign_and_store(key, publication).await?);
+        let published = self.swarm.put_value(ipns::routing_key(&name), bytes).await;
+        if published.is_ok() {
+            self.published.lock().insert(name, Instant::now());
+        }
+        Ok(published)
+    }
+
+    /// Signs and stores a record, and returns its bytes.
+    async fn sign_and_store(&self, key: &Keypair, publication: RecordContent) -> Result<Vec<u8>, Error> {
         let RecordContent { value, sequence, ttl, lifetime } = publication;
         let name = key.public().to_peer_id();
         let end = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().saturating_add(lifetime);
@@ -274,11 +315,7 @@ impl Names {
         let bytes = ipns::sign(&record, key).map_err(Error::message)?;
         let (repo, row, stored) = (self.repo.clone(), name.to_bytes(), bytes.clone());
         blocking(move || repo.set_name_record(&row, stored, lifetime)).await?;
-        let published = self.swarm.put_value(ipns::routing_key(&name), bytes).await;
-        if published.is_ok() {
-            self.published.lock().insert(name, Instant::now());
-        }
-        Ok(published)
+        Ok(bytes)
     }
 
     /// Returns the locally stored record of a name, even if it has expired.
@@ -305,7 +342,12 @@ impl Names {
     pub(super) async fn resolve_once(&self, name: &str, is_offline: bool) -> Result<Resolution, Error> {
         match parse_ipns_name(name) {
             Some(peer) => self.lookup(&peer, is_offline).await,
-            None => self.links.resolve(name).await,
+            None => {
+                if self.search.skips_cache {
+                    self.links.forget(name);
+                }
+                self.links.resolve(name).await
+            }
         }
     }
 
@@ -341,12 +383,13 @@ impl Names {
         best.ok_or_else(|| Error::message(UNRESOLVED))
     }
 
-    /// Verifies and stores an already signed IPNS record, and publishes it to the DHTs.
+    /// Verifies and stores an already signed IPNS record, and publishes it to the DHTs unless `is_offline` is set.
     pub(super) async fn put_record(
         &self,
         name: &PeerId,
         bytes: Vec<u8>,
         allow_offline: bool,
+        is_offline: bool,
     ) -> Result<(), Error> {
         let now = SystemTime::now();
         let signed = SignedRecord::read(name, bytes, now).map_err(Error::message)?;
@@ -360,6 +403,9 @@ impl Names {
         let (repo, row, bytes) = (self.repo.clone(), name.to_bytes(), signed.bytes.clone());
         let lifetime = signed.record.remaining_lifetime(now);
         blocking(move || repo.set_name_record(&row, bytes, lifetime)).await?;
+        if is_offline {
+            return Ok(());
+        }
         match self.swarm.put_value(key, signed.bytes).await {
             Err(net::Error::NoDhtPeers) if allow_offline => Ok(()),
             published => published.map_err(|cause| Error::message(cause.to_string())),
@@ -376,9 +422,12 @@ impl Names {
         let found = self.swarm.get_values(ipns::routing_key(name)).await;
         let mut found = found.map_err(|cause| Error::message(cause.to_string()))?;
         let (mut best, mut deadline): (Option<SignedRecord>, _) =
-            (None, tokio::time::Instant::now() + SEARCH_TIMEOUT);
-        while let Ok(Some(bytes)) = tokio::time::timeout_at(deadline, found.recv()).await {
-            match SignedRecord::read(name, bytes, now) {
+            (None, tokio::time::Instant::now() + self.search.timeout);
+        let mut n_records = 0;
+        while n_records < self.search.max_records
+            && let Ok(Some(bytes)) = tokio::time::timeout_at(deadline, found.recv()).await
+        {
+            match SignedRecord::read(name, bytes, now).inspect(|_| n_records += 1) {
                 Ok(found)
                     if best.as_ref().is_none_or(|best| best.record.sequence < found.record.sequence) =>
                 {

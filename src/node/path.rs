@@ -5,6 +5,7 @@ pub(super) mod text;
 use std::time::Duration;
 
 use cluster_compat::go::quote::quote;
+use cluster_compat::rpc::encoder::Encoder;
 use cluster_compat::types::Cid;
 use ipld::{LongCid, Value};
 
@@ -40,8 +41,9 @@ impl Resolved {
     }
 
     /// Formats the result as an immutable content path.
-    pub(super) fn to_path(&self) -> String {
-        let mut text = format!("/{}/{}", self.namespace.as_str(), self.cid_text());
+    pub(super) fn to_path(&self, encoder: Encoder) -> String {
+        let cid = encoder.link(&self.cid, self.long_cid.as_deref());
+        let mut text = format!("/{}/{cid}", self.namespace.as_str());
         for segment in &self.remainder {
             text.push('/');
             text.push_str(segment);

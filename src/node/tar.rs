@@ -25,13 +25,21 @@ const MAX_PATH_BYTES: usize = 64 << 10;
 /// Maximum number of bytes of a file name quoted in an error message.
 const MAX_SHOWN_BYTES: usize = 255;
 
+/// How modification times are written.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Times {
+    /// The modification time for entries that have none.
+    pub(super) now: i64,
+    /// Whether fractions of a second are kept. Otherwise times are rounded to the nearest second, as in Kubo.
+    pub(super) has_fractions: bool,
+}
+
 /// Streams `entry` as a tar archive whose root is called `name`, or by its CID if `name` is not a valid file name.
-/// `now` is the modification time for entries that have none.
 pub(super) fn pack(
     source: Source,
     entry: Entry,
     name: Vec<u8>,
-    now: i64,
+    times: Times,
 ) -> impl Stream<Item = Result<Bytes, Error>> + Send + 'static {
     let is_valid = paths::check_name(&name, 0).is_ok() && paths::depth(&name) == 0;
     let name = if is_valid { name } else { entry.cid.to_string().into_bytes() };
@@ -45,7 +53,7 @@ pub(super) fn pack(
         left: 0,
         padding: 0,
         is_done: false,
-        now,
+        times,
     };
     stream::try_unfold(state, |mut state| async move {
         let piece = state.next().await?;
@@ -78,7 +86,7 @@ struct State {
     /// Number of zero bytes that pad the current file to a whole tar block.
     padding: usize,
     is_done: bool,
-    now: i64,
+    times: Times,
 }
 
 impl State {
@@ -106,7 +114,7 @@ impl State {
         let entry = unixfs::stat(&self.source, cid).await?;
         self.check(&entry, &path)
             .map_err(|why| Error::message(format!("the entry {:?} cannot be packed: {why}", shown(&path))))?;
-        let header = header(&entry, &path, self.now);
+        let header = header(&entry, &path, self.times);
         match &entry.kind {
             EntryKind::Directory => self.enter(cid, path).await?,
             EntryKind::File => {
@@ -185,10 +193,10 @@ fn shown(name: &[u8]) -> std::borrow::Cow<'_, str> {
 }
 
 /// Encodes the tar header of an entry, preceded by a PAX extended header if necessary.
-fn header(entry: &Entry, name: &[u8], now: i64) -> Vec<u8> {
+fn header(entry: &Entry, name: &[u8], times: Times) -> Vec<u8> {
     let (kind, mode, size, target) = match &entry.kind {
-        EntryKind::Directory => (b'5', 0o755, 0, &[][..]),
-        EntryKind::File => (b'0', 0o644, entry.size, &[][..]),
+        EntryKind::Directory => (b'5', entry.mode.unwrap_or(0o755), 0, &[][..]),
+        EntryKind::File => (b'0', entry.mode.unwrap_or(0o644), entry.size, &[][..]),
         EntryKind::Symlink(target) => (b'2', 0o777, 0, &target[..]),
     };
     let mut records = Vec::new();
@@ -212,14 +220,23 @@ fn header(entry: &Entry, name: &[u8], now: i64) -> Vec<u8> {
     if size > MAX_OCTAL {
         record("size", size.to_string().as_bytes());
     }
-    let mtime = entry.mtime.map_or(now, |(seconds, _)| seconds).max(0);
+    let (seconds, nanos) = match entry.mtime.unwrap_or((times.now, 0)) {
+        exact if times.has_fractions => exact,
+        (seconds, nanos) => (seconds.saturating_add(i64::from(nanos >= 500_000_000)), 0),
+    };
+    let mtime = seconds.clamp(0, MAX_OCTAL as i64);
+    if mtime != seconds || nanos > 0 {
+        let total = (i128::from(seconds) * 1_000_000_000 + i128::from(nanos)).unsigned_abs();
+        let sign = if seconds < 0 { "-" } else { "" };
+        let text = format!("{sign}{}.{:09}", total / 1_000_000_000, total % 1_000_000_000);
+        record("mtime", text.trim_end_matches('0').trim_end_matches('.').as_bytes());
+    }
     let mut out = Vec::new();
     if !records.is_empty() {
         out.extend(ustar(b"PaxHeaders.0", b'x', 0o644, records.len() as u64, &[], mtime));
         out.extend_from_slice(&records);
         out.resize(out.len().next_multiple_of(BLOCK), 0);
     }
-    let mode = entry.mode.map_or(mode, |mode| mode & 0o7777);
     out.extend(ustar(name, kind, mode, size.min(MAX_OCTAL), target, mtime));
     out
 }
@@ -239,7 +256,7 @@ fn ustar(name: &[u8], kind: u8, mode: u32, size: u64, target: &[u8], mtime: i64)
     put(108, 8, b"0000000");
     put(116, 8, b"0000000");
     put(124, 12, format!("{size:011o}").as_bytes());
-    put(136, 12, format!("{:011o}", mtime.min(MAX_OCTAL as i64)).as_bytes());
+    put(136, 12, format!("{mtime:011o}").as_bytes());
     put(148, 8, b"        ");
     put(156, 1, &[kind]);
     put(157, 100, target);
@@ -265,7 +282,7 @@ mod tests {
         let source = Source::new(repo, None, None);
         let entry = unixfs::stat(&source, file.cid).await.unwrap();
         assert_eq!(entry.size, 1000);
-        let packed = pack(source, entry, b"file".to_vec(), 0).try_collect::<Vec<_>>().await;
+        let packed = pack(source, entry, b"file".to_vec(), Times::default()).try_collect::<Vec<_>>().await;
         assert_eq!(packed.unwrap_err().to_string(), "a file has 995 bytes less than it says");
     }
 }

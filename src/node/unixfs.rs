@@ -31,8 +31,22 @@ pub(super) struct Entry {
     pub(super) size: u64,
     /// Cumulative DAG size for a directory, and content size for a file or symbolic link.
     pub(super) total: u64,
+    /// The Unix permission bits, unless all are zero.
     pub(super) mode: Option<u32>,
     pub(super) mtime: Option<(i64, u32)>,
+}
+
+impl Entry {
+    /// Returns the mode as Kubo reports it: as Go's `fs.FileMode`, which has its own bits for the type, setuid, setgid
+    /// and the sticky bit.
+    pub(super) fn go_mode(&self) -> Option<u32> {
+        let kind = match self.kind {
+            EntryKind::File => 0,
+            EntryKind::Directory => 1 << 31,
+            EntryKind::Symlink(_) => 1 << 27,
+        };
+        self.mode.map(|mode| kind | (mode & 0o6000) << 12 | (mode & 0o1000) << 11 | mode & 0o777)
+    }
 }
 
 /// Type of a UnixFS entry. A symbolic link carries its target.
@@ -59,7 +73,9 @@ pub(super) async fn stat(source: &Source, cid: Cid) -> Result<Entry, Error> {
             Kind::Symlink => (EntryKind::Symlink(unixfs.data), size),
             Kind::Metadata => return Err(Error::message("unrecognized object in IPFS")),
         };
-        Ok(Entry { cid, kind, size, total, mode: unixfs.mode, mtime: unixfs.mtime })
+        let mode = unixfs.mode.map(|mode| mode & 0o7777).filter(|mode| *mode != 0);
+        let mtime = unixfs.mtime.filter(|(_, nanos)| *nanos < 1_000_000_000);
+        Ok(Entry { cid, kind, size, total, mode, mtime })
     });
     entry.await
 }

@@ -48,6 +48,7 @@ mod node_gateway;
 mod node_interop;
 mod node_lan;
 mod node_limits;
+mod node_options;
 mod node_websites;
 mod observability;
 mod open_swarm;

@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 use super::encoder::{Encoder, base};
 use super::reply::Failure;
-use super::signature::{ArgKind, GLOBAL, Kind, Opt, Signature};
+use super::signature::{ArgKind, GLOBAL, Kind, Opt, Signature, Treatment};
 use crate::api::{self, EntryKind, Upload as _};
 use crate::go::query::{Query, parse_switch};
 use crate::go::quote::quote;
@@ -93,7 +93,18 @@ impl Call {
 
     /// Returns whether the call must use only local data.
     pub fn is_offline(&self) -> bool {
-        self.flag("offline")
+        self.flag("offline") || self.flag("local")
+    }
+
+    /// Refuses a call whose `encoding` option asks for anything but JSON.
+    pub fn require_json(&self) -> Result<(), Failure> {
+        match self.text("encoding") {
+            "" | "json" => Ok(()),
+            name @ ("text" | "textnl" | "xml") => Err(Failure::request(format!(
+                "option \"encoding\" is not supported with the value \"{name}\" for this command; use json"
+            ))),
+            name => Err(Failure::request(format!("invalid encoding: {name}"))),
+        }
     }
 
     /// Returns the `timeout` option, or an error if it is not a valid duration.
@@ -110,7 +121,8 @@ impl Call {
     pub fn encoder(&self) -> Result<Encoder, Failure> {
         let name = self.text("cid-base");
         if name.is_empty() {
-            return Ok(Encoder { base: None });
+            let upgrades = self.flag("upgrade-cidv0-in-output");
+            return Ok(Encoder { base: upgrades.then_some((Base::Base32Lower, true)) });
         }
         let base =
             base(name).ok_or_else(|| Failure::new(format!("unsupported multibase encoding: {name}")))?;
@@ -207,6 +219,10 @@ pub(super) fn options(signature: &Signature, query: &Query) -> Result<Vec<(&'sta
         }
         let value = values.first().copied().unwrap_or_default();
         check(option, key, value)?;
+        if option.treatment == Treatment::Unsupported && !is_default(option, value) {
+            let (name, value) = (quote(name), quote(value));
+            return Err(format!("option {name} is not supported with the value {value}; leave it out"));
+        }
         found.push((name, values.join(",")));
     }
     for option in signature.options {
@@ -215,6 +231,13 @@ pub(super) fn options(signature: &Signature, query: &Query) -> Result<Vec<(&'sta
         }
     }
     Ok(found)
+}
+
+fn is_default(option: &Opt, value: &str) -> bool {
+    match option.kind {
+        Kind::Bool => parse_switch(value) == Some(option.default == "true"),
+        _ => value == option.default,
+    }
 }
 
 fn check(option: &Opt, key: &str, value: &str) -> Result<(), String> {

@@ -1,10 +1,11 @@
 //! The signatures of the commands that both the IPFS proxy and the embedded node implement.
 
 use super::signature::{
-    Opt, Signature, arg, arg_or_body, bool, default_true, file, int, int64, optional_arg, text, uint,
+    Kind, Opt, Signature, arg, arg_or_body, bool, default_true, file, int, int64, optional_arg, text, uint,
 };
 
-const PROVIDE_ROOT: Opt = bool(&["fast-provide-root"]);
+/// A new root is always queued for announcement at once.
+const PROVIDE_ROOT: Opt = bool(&["fast-provide-root"]).satisfied();
 const PROVIDE_DAG: Opt = bool(&["fast-provide-dag"]);
 const PROVIDE_WAIT: Opt = bool(&["fast-provide-wait"]);
 
@@ -13,9 +14,9 @@ pub const ADD: Signature = Signature {
     path: "add",
     args: &[file("path")],
     options: &[
-        bool(&["recursive", "r"]),
-        bool(&["quiet", "q"]),
-        bool(&["quieter", "Q"]),
+        bool(&["recursive", "r"]).client_side(),
+        bool(&["quiet", "q"]).client_side(),
+        bool(&["quieter", "Q"]).client_side(),
         bool(&["silent"]),
         bool(&["progress", "p"]),
         bool(&["trickle", "t"]),
@@ -40,13 +41,13 @@ pub const ADD: Signature = Signature {
         int(&["max-file-links"], ""),
         int(&["max-directory-links"], ""),
         int(&["max-hamt-fanout"], ""),
-        bool(&["hidden", "H"]),
-        bool(&["dereference-args"]),
-        bool(&["dereference-symlinks"]),
+        bool(&["hidden", "H"]).client_side(),
+        bool(&["dereference-args"]).client_side(),
+        bool(&["dereference-symlinks"]).client_side(),
         default_true(&["empty-dirs", "E"]),
-        text(&["stdin-name"], ""),
-        Opt { names: &["ignore"], kind: super::signature::Kind::Texts, default: "" },
-        text(&["ignore-rules-path"], ""),
+        text(&["stdin-name"], "").client_side(),
+        Opt::new(&["ignore"], Kind::Texts, "").client_side(),
+        text(&["ignore-rules-path"], "").client_side(),
         PROVIDE_ROOT,
         PROVIDE_DAG,
         PROVIDE_WAIT,
@@ -74,7 +75,7 @@ pub const DAG_IMPORT: Signature = Signature {
     options: &[
         bool(&["pin-roots"]),
         bool(&["local-only"]),
-        bool(&["silent"]),
+        bool(&["silent"]).client_side(),
         bool(&["stats"]),
         bool(&["allow-big-block"]),
         PROVIDE_ROOT,
@@ -116,7 +117,7 @@ pub const PIN_LS: Signature = Signature {
     args: &[optional_arg("ipfs-path")],
     options: &[
         text(&["type", "t"], "all"),
-        bool(&["quiet", "q"]),
+        bool(&["quiet", "q"]).client_side(),
         text(&["name", "n"], ""),
         bool(&["stream", "s"]),
         bool(&["names"]),
@@ -145,9 +146,12 @@ pub const PIN_VERIFY: Signature =
 pub const REPO_GC: Signature = Signature {
     path: "repo/gc",
     args: &[],
-    options: &[bool(&["stream-errors"]), bool(&["quiet", "q"]), bool(&["silent"])],
+    options: &[bool(&["stream-errors"]), bool(&["quiet", "q"]).client_side(), bool(&["silent"])],
 };
 
 /// The signature of `repo/stat`.
-pub const REPO_STAT: Signature =
-    Signature { path: "repo/stat", args: &[], options: &[bool(&["size-only", "s"]), bool(&["human", "H"])] };
+pub const REPO_STAT: Signature = Signature {
+    path: "repo/stat",
+    args: &[],
+    options: &[bool(&["size-only", "s"]), bool(&["human", "H"]).client_side()],
+};

@@ -38,6 +38,12 @@ pub struct Encoder {
 }
 
 impl Encoder {
+    /// Returns an encoder that writes CIDs in the version and encoding of `cid`, which is the text of a CID.
+    pub fn like(cid: &str) -> Self {
+        let base = cid.chars().next().and_then(|code| Base::from_code(code).ok());
+        Self { base: base.map(|base| (base, true)) }
+    }
+
     /// Formats the CID of a link. `long` has the original bytes if the CID is too long for [`Cid`].
     pub fn link(self, cid: &Cid, long: Option<&[u8]>) -> String {
         match long {

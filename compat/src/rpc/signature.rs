@@ -48,6 +48,19 @@ pub enum Kind {
     Texts,
 }
 
+/// What a server that implements a command does with one of its options.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Treatment {
+    /// The handler reads the option.
+    Handled,
+    /// Only Kubo's command line or its text output interprets the option. It does not change a JSON response.
+    ClientSide,
+    /// The server's behaviour satisfies every value of the option.
+    Satisfied,
+    /// A request is refused unless the option has its default value.
+    Unsupported,
+}
+
 /// Definition of an RPC option. The first name is canonical, and the others are aliases.
 pub struct Opt {
     /// The canonical name, followed by the aliases.
@@ -56,6 +69,30 @@ pub struct Opt {
     pub kind: Kind,
     /// The default value, or an empty string if there is none.
     pub default: &'static str,
+    /// What the server does with the option.
+    pub treatment: Treatment,
+}
+
+impl Opt {
+    /// Declares an option that the handler reads.
+    pub const fn new(names: &'static [&'static str], kind: Kind, default: &'static str) -> Self {
+        Self { names, kind, default, treatment: Treatment::Handled }
+    }
+
+    /// Marks the option as [`Treatment::ClientSide`].
+    pub const fn client_side(self) -> Self {
+        Self { treatment: Treatment::ClientSide, ..self }
+    }
+
+    /// Marks the option as [`Treatment::Satisfied`].
+    pub const fn satisfied(self) -> Self {
+        Self { treatment: Treatment::Satisfied, ..self }
+    }
+
+    /// Marks the option as [`Treatment::Unsupported`].
+    pub const fn unsupported(self) -> Self {
+        Self { treatment: Treatment::Unsupported, ..self }
+    }
 }
 
 /// Declares a required argument in the query.
@@ -80,49 +117,49 @@ pub const fn file(name: &'static str) -> Arg {
 
 /// Declares a boolean option without a default.
 pub const fn bool(names: &'static [&'static str]) -> Opt {
-    Opt { names, kind: Kind::Bool, default: "" }
+    Opt::new(names, Kind::Bool, "")
 }
 
 /// Declares a boolean option that is true by default.
 pub const fn default_true(names: &'static [&'static str]) -> Opt {
-    Opt { names, kind: Kind::Bool, default: "true" }
+    Opt::new(names, Kind::Bool, "true")
 }
 
 /// Declares a text option. An empty `default` means that it has none.
 pub const fn text(names: &'static [&'static str], default: &'static str) -> Opt {
-    Opt { names, kind: Kind::Text, default }
+    Opt::new(names, Kind::Text, default)
 }
 
 /// Declares a 32-bit integer option. An empty `default` means that it has none.
 pub const fn int(names: &'static [&'static str], default: &'static str) -> Opt {
-    Opt { names, kind: Kind::Int, default }
+    Opt::new(names, Kind::Int, default)
 }
 
 /// Declares a 64-bit integer option without a default.
 pub const fn int64(names: &'static [&'static str]) -> Opt {
-    Opt { names, kind: Kind::Int64, default: "" }
+    Opt::new(names, Kind::Int64, "")
 }
 
 /// Declares an unsigned 32-bit option without a default.
 pub const fn uint(names: &'static [&'static str]) -> Opt {
-    Opt { names, kind: Kind::Uint, default: "" }
+    Opt::new(names, Kind::Uint, "")
 }
 
 /// Options that every RPC endpoint accepts.
 pub const GLOBAL: &[Opt] = &[
     text(&["encoding", "enc"], ""),
-    bool(&["stream-channels"]),
+    bool(&["stream-channels"]).satisfied(),
     text(&["timeout"], ""),
     text(&["cid-base"], ""),
     bool(&["upgrade-cidv0-in-output"]),
     bool(&["offline"]),
-    text(&["api"], ""),
-    text(&["repo-dir"], ""),
-    text(&["config-file"], ""),
-    text(&["config", "c"], ""),
-    bool(&["debug", "D"]),
-    bool(&["help"]),
-    bool(&["h"]),
+    text(&["api"], "").client_side(),
+    text(&["repo-dir"], "").client_side(),
+    text(&["config-file"], "").client_side(),
+    text(&["config", "c"], "").client_side(),
+    bool(&["debug", "D"]).client_side(),
+    bool(&["help"]).client_side(),
+    bool(&["h"]).client_side(),
     bool(&["local", "L"]),
-    text(&["api-auth"], ""),
+    text(&["api-auth"], "").client_side(),
 ];

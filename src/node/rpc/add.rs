@@ -13,16 +13,19 @@ use parking_lot::Mutex;
 use super::super::Core;
 use super::host::NodeHost;
 use super::mfs;
+use super::options::Announcement;
 
 /// Handles the `add` endpoint.
 pub(super) async fn add(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
     let AddRequest { params, import, pin_name, to_files, output } =
         AddRequest::parse(&call, &ImportDefaults::default(), AddParams::default())?;
+    let announcement = Announcement::of(&call)?;
+    let waits = announcement.waits && !import.only_hash;
     let host = NodeHost::new(Arc::clone(&core), pin_name.unwrap_or_default());
     let target = to_files.map(|path| (core.source(call.is_offline()), path));
-    // The names and CIDs of the roots, for `to-files`. The lock is never held across an await.
+    // The names and CIDs of the roots, for `to-files` and `fast-provide-wait`. The lock is never held across an await.
     let roots = Arc::new(Mutex::new(Vec::new()));
-    let added = target.is_some().then(|| Arc::clone(&roots));
+    let added = (target.is_some() || waits).then(|| Arc::clone(&roots));
     let events = import_with(params, import, Box::new(call.files()?), Arc::new(host));
     let events = events.filter_map(move |event| {
         future::ready(match event {
@@ -35,14 +38,18 @@ pub(super) async fn add(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
             Err(cause) => Some(Err(output.failure(&cause.into()))),
         })
     });
-    let Some((source, path)) = target else { return Ok(Reply::many(events)) };
     let end = stream::once(async move {
         let roots = std::mem::take(&mut *roots.lock());
-        mfs::put_added(&core, source, &path, roots)
-            .await
-            .map_err(|cause| Failure::new(format!("to-files: {cause}")))
+        if let Some((source, path)) = target {
+            let linked = mfs::put_added(&core, source, &path, roots.clone()).await;
+            linked.map_err(|cause| Failure::new(format!("to-files: {cause}")))?;
+        }
+        for (_, root) in roots.into_iter().filter(|_| waits) {
+            announcement.announce(&core, root).await?;
+        }
+        Ok::<_, Failure>(())
     });
-    // An error from `to-files` is reported after the events of the added files.
+    // An error of these last steps is reported after the events of the added files.
     let end = end.filter_map(|done| future::ready(done.err().map(Err)));
     Ok(Reply::many(events.chain(end)))
 }

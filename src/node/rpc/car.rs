@@ -22,6 +22,7 @@ use super::super::source::{Source, compute};
 use super::super::walk::MAX_VISITED;
 use super::super::{Core, Error, blocking};
 use super::block::check_size;
+use super::options::Announcement;
 use super::pin::root_of;
 use super::refs::async_rows;
 
@@ -41,6 +42,11 @@ const V2_HEADER: u64 = 40;
 /// Handles the `dag/export` endpoint.
 pub(super) async fn export(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
     let is_local = call.flag("local-only");
+    if is_local && call.optional_flag("offline") == Some(false) {
+        return Err(Failure::new(
+            "--local-only implies --offline and cannot be combined with --offline=false; please drop one of them",
+        ));
+    }
     let source = core.source(call.is_offline() || is_local);
     let root = root_of(&source, &call.args[0]).await?;
     let spec = ExportSpec {
@@ -91,6 +97,7 @@ pub(super) async fn import(core: Arc<Core>, call: Call) -> Result<Reply, Failure
     }
     let pins_roots = pins_roots.unwrap_or(true) && !is_local;
     let (shows_stats, allows_big) = (call.flag("stats"), call.flag("allow-big-block"));
+    let announcement = Announcement::of(&call)?;
     let lease = core.repo.leases().acquire(None);
     let source = core.source(true);
     let mut reader = Reader { files: call.files()?, rest: BytesMut::new(), payload_left: None };
@@ -110,7 +117,7 @@ pub(super) async fn import(core: Arc<Core>, call: Call) -> Result<Reply, Failure
                 let pin_error = done.err().map(|cause| cause.to_string()).unwrap_or_default();
                 let pin_error = pin_error.strip_prefix("pin: ").unwrap_or(&pin_error).to_owned();
                 if pin_error.is_empty() {
-                    core.provide(&[cid]);
+                    announcement.announce(&core, cid).await?;
                 }
                 let root = Root { cid: Link { cid: cid.to_string() }, pin_error };
                 if rows.send(Ok(Imported { root: Some(root), stats: None })).await.is_err() {

@@ -15,7 +15,7 @@ use flate2::write::GzEncoder;
 use futures::stream::BoxStream;
 use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use ipld::pb::PbLink;
-use ipld::{DAG_PB, pb};
+use ipld::{DAG_PB, RAW, pb};
 use serde::Serialize;
 
 use super::super::directory::Entries;
@@ -110,7 +110,7 @@ pub(super) async fn get(core: Arc<Core>, mut call: Call) -> Result<Reply, Failur
         unixfs::bytes(source, entry.cid, 0..entry.size).boxed()
     } else {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |now| now.as_secs() as i64);
-        tar::pack(source, entry, name.into_bytes(), now).boxed()
+        tar::pack(source, entry, name.into_bytes(), tar::Times { now, has_fractions: !archives }).boxed()
     };
     let pieces = pieces.map(|piece| piece.map_err(Failure::from));
     if !is_gzipped {
@@ -272,10 +272,16 @@ fn row(link: &PbLink, entry: Option<Entry>, encoder: Encoder) -> LsLink {
         mode: 0,
         mod_time: Time::ZERO,
     };
-    let Some(entry) = entry else { return row };
-    row.mode = entry.mode.unwrap_or(0) & 0o777;
+    let Some(entry) = entry else {
+        // A raw block is known to be a file without being read.
+        if link.cid.codec() == RAW {
+            (row.kind, row.size) = (2, link.tsize);
+        }
+        return row;
+    };
+    row.mode = entry.go_mode().unwrap_or(0);
     if let Some((seconds, nanos)) = entry.mtime {
-        row.mod_time = Time::from_unix(seconds, nanos);
+        row.mod_time = Time::from_unix(seconds, nanos).local();
     }
     match entry.kind {
         EntryKind::File => (row.kind, row.size) = (2, entry.size),

@@ -26,6 +26,10 @@ use super::files::with_entries;
 use super::host::NodeHost;
 use super::patch::{Content, Patched};
 
+/// The `format` that Kubo's command line sends with every `files/stat` unless the user gives another.
+const DEFAULT_STAT_FORMAT: &str = "<hash>\nSize: <size>\nCumulativeSize: <cumulsize>\nChildBlocks: <childs>\n\
+                                   Type: <type>\nMode: <mode> (<mode-octal>)\nMtime: <mtime>";
+
 /// Validates and normalizes an MFS path, preserving a trailing slash.
 fn normalize_path(path: &str) -> Result<String, Failure> {
     if path.is_empty() {
@@ -117,7 +121,8 @@ fn is_zero(number: &u64) -> bool {
 
 /// Handles the `files/stat` endpoint.
 pub(super) async fn stat(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
-    let formats = [call.flag("hash"), call.flag("size"), !call.text("format").is_empty()];
+    let has_format = !["", DEFAULT_STAT_FORMAT].contains(&call.text("format"));
+    let formats = [call.flag("hash"), call.flag("size"), has_format];
     if formats.into_iter().filter(|is_on| *is_on).count() > 1 {
         return Err(Failure::client(
             "invalid parameters: format was set by multiple options. Only one format option is allowed",
@@ -135,8 +140,7 @@ pub(super) async fn stat(core: Arc<Core>, call: Call) -> Result<Reply, Failure> 
     };
     let is_link = matches!(entry.kind, EntryKind::Symlink(_));
     // The default mode of a symbolic link is Go's `os.ModeSymlink | 0777`.
-    let mode = entry.mode.filter(|mode| *mode != 0).or_else(|| is_link.then_some(0o1_000_000_777));
-    let mtime = entry.mtime.filter(|(seconds, nanos)| (*seconds, *nanos) != (0, 0));
+    let mode = entry.go_mode().or_else(|| is_link.then_some(0o1_000_000_777));
     let mut stat = Stat {
         hash: call.encoder()?.text(&cid),
         size: entry.size,
@@ -146,8 +150,8 @@ pub(super) async fn stat(core: Arc<Core>, call: Call) -> Result<Reply, Failure> 
         with_locality: call.flag("with-local"),
         local: false,
         size_local: 0,
-        mtime: mtime.map(|(seconds, _)| seconds),
-        mtime_nanos: mtime.map(|(_, nanos)| nanos).filter(|nanos| *nanos > 0),
+        mtime: entry.mtime.map(|(seconds, _)| seconds).filter(|seconds| *seconds != 0),
+        mtime_nanos: entry.mtime.map(|(_, nanos)| nanos).filter(|nanos| *nanos > 0),
         mode: mode.map(|mode| format!("{mode:04o}")),
     };
     if stat.with_locality {

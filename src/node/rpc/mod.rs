@@ -16,6 +16,7 @@ mod files;
 mod host;
 mod mfs;
 mod name;
+mod options;
 mod patch;
 mod pin;
 mod refs;
@@ -24,6 +25,8 @@ mod routing;
 mod swarm;
 mod system;
 mod table;
+#[cfg(test)]
+mod tests;
 
 use std::sync::Arc;
 
@@ -109,6 +112,11 @@ async fn dispatch(core: Arc<Core>, request: Request) -> Response {
         Ok(call) => call,
         Err(rejection) => return plain(StatusCode::BAD_REQUEST, &rejection),
     };
+    if endpoint.is_json_only()
+        && let Err(refusal) = call.require_json()
+    {
+        return Reply::Failure(refusal).into_response(None).await;
+    }
     let Ok(timeout) = call.timeout() else { return reply::empty() };
     let deadline = timeout.map(|timeout| tokio::time::Instant::now() + timeout);
     call.deadline = deadline;
@@ -190,15 +198,4 @@ fn clean_path_redirect(request: &Request) -> Option<Response> {
     let mut response = cluster_compat::http::respond::empty(StatusCode::TEMPORARY_REDIRECT);
     response.headers_mut().insert(http::header::LOCATION, location);
     Some(response)
-}
-
-#[cfg(test)]
-mod tests {
-    #[test]
-    fn every_endpoint_declares_a_permission() {
-        let paths = super::table::ENDPOINTS.iter().map(|endpoint| endpoint.signature.path);
-        let undeclared: Vec<&str> =
-            paths.filter(|path| cluster_compat::access::command_scope(path).is_none()).collect();
-        assert!(undeclared.is_empty(), "add these to compat/src/http/access/commands.rs: {undeclared:?}");
-    }
 }

@@ -9,12 +9,13 @@ use cluster_compat::rpc::encoder::base;
 use cluster_compat::rpc::reply::{Failure, Reply};
 use cluster_compat::types::PeerId;
 use futures::stream;
-use libp2p::identity::Keypair;
+use libp2p::identity::{KeyType, Keypair};
 use multibase::Base;
 use serde::Serialize;
 
-use super::super::names::{self, PublishArgs, SELF};
+use super::super::names::{self, Names, PublishArgs, SELF};
 use super::super::{Core, ipns, path};
+use super::options::resolver;
 
 /// Maximum size of an imported key file.
 const MAX_KEY_BYTES: usize = 16 << 10;
@@ -46,7 +47,7 @@ struct Renamed {
 }
 
 /// Formats an IPNS name as `b58mh` or in a multibase encoding, by default base 36. Go: Kubo `keyencode`.
-fn encode_name(encoding: &str, peer: &PeerId) -> Result<String, Failure> {
+pub(super) fn encode_name(encoding: &str, peer: &PeerId) -> Result<String, Failure> {
     let cid = ipns::name_cid(peer);
     Ok(match encoding {
         "" => multibase::encode(Base::Base36Lower, cid.to_bytes()),
@@ -115,10 +116,17 @@ pub(super) async fn import(core: Arc<Core>, call: Call) -> Result<Reply, Failure
         return Err(Failure::new(format!("unrecognized import format: {format}; this node reads {wanted}")));
     }
     encode_name(call.text("ipns-base"), &core.keypair.public().to_peer_id())?;
-    let bases = call.text("ipns-base").to_owned();
+    let (bases, allows_any) = (call.text("ipns-base").to_owned(), call.flag("allow-any-key-type"));
     let bytes = call.file("a key", MAX_KEY_BYTES).await?;
     let key = names::decode_key(&bytes);
     let key = key.map_err(|cause| Failure::new(format!("unable to unmarshall format={wanted}: {cause}")))?;
+    if !allows_any && !matches!(key.key_type(), KeyType::RSA | KeyType::Ed25519) {
+        return Err(Failure::new(format!(
+            "key type {} is not allowed to be imported, only RSA or Ed25519; use flag --allow-any-key-type if you are \
+             sure of what you're doing",
+            key.key_type()
+        )));
+    }
     core.names.store(&name, &key).await?;
     core.names.mark_imported(&key);
     let id = encode_name(&bases, &key.public().to_peer_id())?;
@@ -142,7 +150,9 @@ pub(super) async fn publish(core: Arc<Core>, mut call: Call) -> Result<Reply, Fa
     let lifetime = time("lifetime", names::LIFETIME)
         .map_err(|cause| Failure::new(format!("error parsing lifetime option: {cause}")))?;
     let ttl = time("ttl", names::TTL).map_err(Failure::new)?;
-    let sequence = call.number("sequence").and_then(|number| u64::try_from(number).ok());
+    let sequence = call.number("sequence").map(u64::try_from).transpose();
+    let sequence = sequence
+        .map_err(|_| Failure::new(format!("sequence must be >= 0, but is {}", call.text("sequence"))))?;
     let (source, checks) = (core.source(call.is_offline()), call.flag("resolve"));
     let (key, allow_offline) = (call.text("key").to_owned(), call.flag("allow-offline"));
     let arg = call.take_args().await?.into_iter().next().unwrap_or_default();
@@ -153,9 +163,10 @@ pub(super) async fn publish(core: Arc<Core>, mut call: Call) -> Result<Reply, Fa
     }
     let value = parsed.to_string();
     let key = core.names.key_of(if key.is_empty() { SELF } else { &key }).await?;
-    let args = PublishArgs { value: value.clone(), lifetime, ttl, sequence, allow_offline };
+    let name = encode_name(call.text("ipns-base"), &key.public().to_peer_id())?;
+    let is_offline = call.is_offline();
+    let args = PublishArgs { value: value.clone(), lifetime, ttl, sequence, allow_offline, is_offline };
     core.names.publish(&key, args).await?;
-    let name = encode_name("", &key.public().to_peer_id())?;
     Ok(Reply::one(&Published { name, value }))
 }
 
@@ -170,19 +181,27 @@ pub(super) async fn resolve(core: Arc<Core>, call: Call) -> Result<Reply, Failur
     let own = || core.keypair.public().to_peer_id().to_base58();
     let arg = call.args.first().cloned().unwrap_or_else(own);
     let arg = arg.strip_prefix("/ipns/").unwrap_or(&arg);
-    let (name, rest) =
-        arg.split_once('/').map_or((arg, String::new()), |(name, rest)| (name, format!("/{rest}")));
-    let found = match call.flag("recursive") {
-        true => core.names.resolve(name, call.is_offline()).await,
-        false => core.names.resolve_once(name, call.is_offline()).await,
-    };
+    let found = resolve_name(&resolver(&core, &call)?, arg, call.flag("recursive"), call.is_offline()).await;
     if !call.flag("stream") {
-        return Ok(Reply::one(&Path { path: found?.path + &rest }));
+        return Ok(Reply::one(&Path { path: found? }));
     }
     // In streaming mode, a failed resolution yields an empty stream instead of an error.
-    let rows: Vec<Result<Path, Failure>> =
-        found.into_iter().map(|found| Ok(Path { path: found.path + &rest })).collect();
-    Ok(Reply::many(stream::iter(rows)))
+    Ok(Reply::many(stream::iter(found.ok().map(|path| Ok(Path { path })))))
+}
+
+/// Resolves the name at the start of `NAME/PATH`, and returns the result with the rest of the path appended.
+pub(super) async fn resolve_name(
+    names: &Names,
+    text: &str,
+    is_recursive: bool,
+    is_offline: bool,
+) -> Result<String, Failure> {
+    let (name, rest) = text.split_at(text.find('/').unwrap_or(text.len()));
+    let found = match is_recursive {
+        true => names.resolve(name, is_offline).await?,
+        false => names.resolve_once(name, is_offline).await?,
+    };
+    Ok(found.path + rest)
 }
 
 #[derive(Serialize)]

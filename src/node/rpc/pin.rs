@@ -18,6 +18,7 @@ use super::super::repo::{Pin, PinKind, Repo};
 use super::super::source::Source;
 use super::super::walk::Fingerprint;
 use super::super::{Core, Error, blocking, path};
+use super::options::Announcement;
 
 /// Interval between two progress lines of `pin/add`.
 const PROGRESS_EVERY: Duration = Duration::from_millis(500);
@@ -68,7 +69,7 @@ pub(super) async fn add(core: Arc<Core>, mut call: Call) -> Result<Reply, Failur
     let source = core.source(call.is_offline());
     let kind = if call.flag("recursive") { PinKind::Recursive } else { PinKind::Direct };
     let pin = Pin { kind, name: call.text("name").to_owned() };
-    let encoder = call.encoder()?;
+    let (encoder, announcement) = (call.encoder()?, Announcement::of(&call)?);
     let progress = Arc::new(Progress::default());
     let shown = Arc::clone(&progress);
     let work = async move {
@@ -76,10 +77,10 @@ pub(super) async fn add(core: Arc<Core>, mut call: Call) -> Result<Reply, Failur
         for arg in &args {
             let cid = root_of(&source, arg).await?;
             pins::pin(&source, cid, pin.clone(), Arc::clone(&progress)).await?;
-            core.provide(&[cid]);
+            announcement.announce(&core, cid).await?;
             pins.push(encoder.text(&cid));
         }
-        Ok::<_, Error>(pins)
+        Ok::<_, Failure>(pins)
     };
     if !call.flag("progress") {
         return Ok(Reply::one(&Added { pins: work.await?, ..Added::default() }));
@@ -95,7 +96,7 @@ pub(super) async fn add(core: Arc<Core>, mut call: Call) -> Result<Reply, Failur
             };
             match tokio::time::timeout(PROGRESS_EVERY, &mut work).await {
                 Err(_) => Some((vec![Ok(line(Vec::new()))], Some(work))),
-                Ok(Err(cause)) => Some((vec![Err(Failure::from(cause))], None)),
+                Ok(Err(cause)) => Some((vec![Err(cause)], None)),
                 Ok(Ok(pins)) => {
                     let mut lines = Vec::new();
                     if shown.get().0 > 0 {
@@ -127,11 +128,11 @@ pub(super) async fn rm(core: Arc<Core>, mut call: Call) -> Result<Reply, Failure
 /// Handles the `pin/update` endpoint.
 pub(super) async fn update(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
     let source = core.source(call.is_offline());
-    let encoder = call.encoder()?;
+    let (encoder, announcement) = (call.encoder()?, Announcement::of(&call)?);
     let from = root_of(&source, &call.args[0]).await?;
     let to = root_of(&source, &call.args[1]).await?;
     pins::update(&source, from, to, call.flag("unpin")).await?;
-    core.provide(&[to]);
+    announcement.announce(&core, to).await?;
     Ok(Reply::one(&Pins { pins: vec![encoder.text(&from), encoder.text(&to)] }))
 }
 
@@ -390,6 +391,7 @@ pub(super) async fn verify(core: Arc<Core>, call: Call) -> Result<Reply, Failure
             if ok && !is_verbose {
                 continue;
             }
+            let bad_nodes = if is_quiet { Vec::new() } else { bad_nodes };
             let row = Verified { cid: encoder.text(&root), err: String::new(), ok, bad_nodes };
             if rows.blocking_send(Ok(row)).is_err() {
                 return;

@@ -11,6 +11,7 @@ use serde::Serialize;
 use tokio::sync::mpsc;
 
 use super::super::{Core, blocking, gc};
+use super::options::time_limit;
 use super::system::REPO_VERSION;
 
 /// Number of output rows buffered before a slow client applies backpressure.
@@ -86,6 +87,7 @@ struct Verified {
 /// Handles `repo/verify`, which rehashes every stored block.
 pub(super) async fn verify(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
     let heals = call.flag("heal");
+    let heal_timeout = time_limit(&call, "heal-timeout")?;
     let drops = heals || call.flag("drop");
     let repo = core.repo.clone();
     let source = core.source(call.is_offline());
@@ -118,7 +120,11 @@ pub(super) async fn verify(core: Arc<Core>, call: Call) -> Result<Reply, Failure
                         }
                     }
                     if heals {
-                        match runtime.block_on(source.block(cid)) {
+                        let fetched = async {
+                            let fetched = tokio::time::timeout(heal_timeout, source.block(cid)).await;
+                            fetched.map_err(|_| Failure::deadline())?.map_err(Failure::from)
+                        };
+                        match runtime.block_on(fetched) {
                             Ok(_) => msg.push_str(", healed"),
                             Err(cause) => msg.push_str(&format!(", failed to heal ({cause})")),
                         }

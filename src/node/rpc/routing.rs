@@ -14,6 +14,7 @@ use serde::Serialize;
 
 use super::super::names::parse_ipns_name;
 use super::super::{Core, blocking, ipns};
+use super::options::require_online;
 use super::swarm::peer_id;
 
 /// Default number of providers that `routing/findprovs` searches for.
@@ -76,6 +77,7 @@ fn parse(text: &str) -> Result<Cid, Failure> {
 
 /// Handles the `routing/findprovs` endpoint.
 pub(super) async fn find_providers(core: Arc<Core>, mut call: Call) -> Result<Reply, Failure> {
+    require_online(&call)?;
     let n_providers = call.number("num-providers").unwrap_or(N_PROVIDERS);
     if n_providers < 1 {
         return Err(Failure::new("number of providers must be greater than 0"));
@@ -97,6 +99,7 @@ pub(super) async fn find_providers(core: Arc<Core>, mut call: Call) -> Result<Re
 
 /// Handles the `routing/findpeer` endpoint.
 pub(super) async fn find_peer(core: Arc<Core>, mut call: Call) -> Result<Reply, Failure> {
+    require_online(&call)?;
     let peer = peer_id(&call.take_args().await?.into_iter().next().unwrap_or_default())?;
     let known = |core: &Core| {
         let known = core.swarm.known_peers().into_iter().find(|known| known.peer == peer);
@@ -112,6 +115,7 @@ pub(super) async fn find_peer(core: Arc<Core>, mut call: Call) -> Result<Reply, 
 
 /// Handles the `routing/provide` endpoint.
 pub(super) async fn provide(core: Arc<Core>, mut call: Call) -> Result<Reply, Failure> {
+    require_online(&call)?;
     if core.swarm.connections().is_empty() {
         return Err(Failure::new("cannot provide, no connected peers"));
     }
@@ -130,7 +134,8 @@ pub(super) async fn provide(core: Arc<Core>, mut call: Call) -> Result<Reply, Fa
 }
 
 /// Handles the `routing/reprovide` endpoint.
-pub(super) async fn reprovide(core: Arc<Core>, _call: Call) -> Result<Reply, Failure> {
+pub(super) async fn reprovide(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
+    require_online(&call)?;
     core.swarm.reprovide();
     Ok(Reply::many(stream::empty::<Result<Event, Failure>>()))
 }
@@ -153,8 +158,9 @@ pub(super) async fn get_value(core: Arc<Core>, call: Call) -> Result<Reply, Fail
 /// Handles the `routing/put` endpoint.
 pub(super) async fn put_value(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
     let (name, allow_offline) = (name_of(&call.args[0])?, call.flag("allow-offline"));
+    let is_offline = call.is_offline();
     let bytes = call.file("a record", ipns::MAX_BYTES).await?;
-    core.names.put_record(&name, bytes.into(), allow_offline).await?;
+    core.names.put_record(&name, bytes.into(), allow_offline, is_offline).await?;
     let value = Value { id: name.to_base58(), kind: VALUE, responses: None, extra: String::new() };
     Ok(Reply::many(stream::iter([Ok(value)])))
 }

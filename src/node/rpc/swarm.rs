@@ -18,6 +18,7 @@ use tokio::time::Instant;
 
 use super::super::Core;
 use super::super::swarm::{Pinger, Swarm};
+use super::options::require_online;
 
 /// Interval between two pings of one `ping` call.
 const PING_EVERY: Duration = Duration::from_secs(1);
@@ -62,6 +63,11 @@ impl PeerInfo {
             agent_version: agent.to_owned(),
             protocols: (!protocols.is_empty()).then_some(protocols),
         }
+    }
+
+    /// Replaces the text of the peer's ID.
+    pub(super) fn with_id(self, id: String) -> Self {
+        Self { id, ..self }
     }
 
     /// Describes a remote peer. `identity` is `None` if the peer has not completed the identify exchange.
@@ -229,6 +235,7 @@ fn dial_failure(swarm: &Swarm, peer: PeerId, cause: &net::Error) -> String {
 
 /// Handles the `swarm/connect` endpoint.
 pub(super) async fn connect(core: Arc<Core>, mut call: Call) -> Result<Reply, Failure> {
+    require_online(&call)?;
     let mut strings = Vec::new();
     for (peer, addr) in peer_addrs(&call.take_args().await?).await? {
         if let Err(e) = core.swarm.connect(&addr).await {
@@ -377,6 +384,7 @@ impl Pinging {
 
 /// Handles the `ping` endpoint.
 pub(super) async fn ping(core: Arc<Core>, mut call: Call) -> Result<Reply, Failure> {
+    require_online(&call)?;
     let arg = call.take_args().await?.into_iter().next().unwrap_or_default();
     let failed = |e: &Failure| Failure::new(format!("failed to parse peer address '{arg}': {e}"));
     let (peer, addr) = if arg.starts_with('/') {
@@ -418,13 +426,10 @@ pub(super) async fn ping(core: Arc<Core>, mut call: Call) -> Result<Reply, Failu
     Ok(Reply::many(steps.boxed()))
 }
 
-/// Handles `id` for a remote peer, connecting to the peer if necessary.
-pub(super) async fn id_of(core: &Core, text: &str) -> Result<Reply, Failure> {
-    cluster_compat::types::check_id_length(text)
-        .map_err(|e| Failure::new(format!("invalid peer id: {e}")))?;
-    let peer = peer_id(text).map_err(|_| Failure::new("invalid peer id"))?;
+/// Describes a remote peer for `id`. Unless `is_offline` is set, connects to the peer if necessary.
+pub(super) async fn id_of(core: &Core, peer: PeerId, is_offline: bool) -> Result<PeerInfo, Failure> {
     let known = |core: &Core| core.swarm.connections().into_iter().find(|known| known.peer == peer);
-    if known(core).is_none() {
+    if !is_offline && known(core).is_none() {
         let addr = Multiaddr::empty().with(Protocol::P2p(peer));
         let dialled = core.swarm.connect(&addr).await;
         dialled.map_err(|e| Failure::new(dial_failure(&core.swarm, peer, &e)))?;
@@ -432,5 +437,5 @@ pub(super) async fn id_of(core: &Core, text: &str) -> Result<Reply, Failure> {
     let addrs = core.swarm.known_peers().into_iter().find(|known| known.peer == peer);
     let addrs = addrs.map(|known| known.addrs).unwrap_or_default();
     let identity = known(core).and_then(|connection| connection.identity);
-    Ok(Reply::one(&PeerInfo::of(peer, identity.as_deref(), &addrs)))
+    Ok(PeerInfo::of(peer, identity.as_deref(), &addrs))
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use cluster_compat::go::quote::quote;
 use cluster_compat::rpc::call::Call;
+use cluster_compat::rpc::encoder::Encoder;
 use cluster_compat::rpc::reply::{Failure, Reply};
 use cluster_compat::rpc::signature::{GLOBAL, Opt};
 use serde::Serialize;
@@ -12,7 +13,9 @@ use serde_json::{Value, json};
 
 use super::super::{Core, path};
 use super::KUBO_VERSION;
-use super::swarm::PeerInfo;
+use super::name::{encode_name, resolve_name};
+use super::options::resolver;
+use super::swarm::{PeerInfo, id_of, peer_id};
 use super::table::ENDPOINTS;
 
 /// The Kubo repository version that the node reports to clients.
@@ -48,8 +51,15 @@ pub(super) async fn version(_core: Arc<Core>, call: Call) -> Result<Reply, Failu
         golang: format!("ipfs-cluster-rs/{}", env!("CARGO_PKG_VERSION")),
     };
     Ok(match call.text("encoding") {
-        "text" if call.flag("number") => Reply::Text("text/plain", format!("{KUBO_VERSION}\n")),
+        "text" if call.flag("all") => Reply::Text(
+            "text/plain",
+            format!(
+                "Kubo version: {KUBO_VERSION}\nRepo version: {REPO_VERSION}\nSystem version: {}\nGolang version: {}\n",
+                version.system, version.golang
+            ),
+        ),
         "text" if call.flag("repo") => Reply::Text("text/plain", format!("{REPO_VERSION}\n")),
+        "text" if call.flag("number") => Reply::Text("text/plain", format!("{KUBO_VERSION}\n")),
         "text" => Reply::Text("text/plain", format!("ipfs version {KUBO_VERSION}\n")),
         "xml" => Reply::Text(
             "application/xml",
@@ -59,23 +69,34 @@ pub(super) async fn version(_core: Arc<Core>, call: Call) -> Result<Reply, Failu
                 version.version, version.repo, version.system, version.golang
             ),
         ),
-        _ => Reply::one(&version),
+        _ => call.require_json().map(|()| Reply::one(&version))?,
     })
 }
 
 /// Handles the `id` endpoint.
 pub(super) async fn id(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
-    let peer = core.keypair.public().to_peer_id();
-    if let Some(other) = call.args.first()
-        && *other != peer.to_base58()
-    {
-        return super::swarm::id_of(&core, other).await;
-    }
-    let mut protocols = core.protocols();
-    protocols.sort();
-    let public_key = core.keypair.public().encode_protobuf();
-    let id = PeerInfo::new(peer, &core.addrs(), &public_key, &format!("kubo/{KUBO_VERSION}"), protocols);
-    Ok(Reply::one(&id))
+    let own = core.keypair.public().to_peer_id();
+    let peer = match call.args.first() {
+        Some(text) => {
+            cluster_compat::types::check_id_length(text)
+                .map_err(|e| Failure::new(format!("invalid peer id: {e}")))?;
+            peer_id(text).map_err(|_| Failure::new("invalid peer id"))?
+        }
+        None => own,
+    };
+    let id = match call.text("peerid-base") {
+        "" => peer.to_base58(),
+        base => encode_name(base, &peer)?,
+    };
+    let info = if peer == own {
+        let mut protocols = core.protocols();
+        protocols.sort();
+        let public_key = core.keypair.public().encode_protobuf();
+        PeerInfo::new(peer, &core.addrs(), &public_key, &format!("kubo/{KUBO_VERSION}"), protocols)
+    } else {
+        id_of(&core, peer, call.is_offline()).await?
+    };
+    Ok(Reply::one(&info.with_id(id)))
 }
 
 #[derive(Serialize)]
@@ -88,8 +109,21 @@ struct Path {
 pub(super) async fn resolve(core: Arc<Core>, mut call: Call) -> Result<Reply, Failure> {
     let source = core.source(call.is_offline());
     let arg = call.take_args().await?.into_iter().next().unwrap_or_default();
-    let resolved = path::resolve(&source, &path::parse(&arg)?).await?;
-    Ok(Reply::one(&Path { path: resolved.to_path() }))
+    let (mut parsed, mut encoder) = (path::parse(&arg)?, call.encoder()?);
+    if let Some(name) = arg.strip_prefix("/ipns/") {
+        let is_recursive = call.flag("recursive");
+        let path = resolve_name(&resolver(&core, &call)?, name, is_recursive, call.is_offline()).await?;
+        if !is_recursive {
+            return Ok(Reply::one(&Path { path }));
+        }
+        parsed = path::parse(&path)?;
+    } else if call.text("cid-base").is_empty() {
+        // As in Kubo, the result has the encoding of the CID in the argument.
+        let root = if arg.starts_with('/') { arg.split('/').nth(2) } else { Some(arg.as_str()) };
+        encoder = Encoder::like(root.unwrap_or_default());
+    }
+    let resolved = path::resolve(&source, &parsed).await?;
+    Ok(Reply::one(&Path { path: resolved.to_path(encoder) }))
 }
 
 /// Returns the node's configuration in the JSON structure of Kubo's configuration.

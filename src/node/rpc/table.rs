@@ -21,28 +21,59 @@ type Run = fn(Arc<Core>, Call) -> BoxFuture<'static, Result<Reply, Failure>>;
 pub(super) struct Endpoint {
     pub(super) signature: Signature,
     pub(super) run: Run,
+    /// The handler's path, for the test that checks which options it reads.
+    #[cfg(test)]
+    pub(super) handler: &'static str,
 }
 
-const FLUSH: Opt = default_true(&["flush", "f"]);
+impl Endpoint {
+    /// Returns whether the output is always JSON. The other endpoints send bytes or nothing, whatever the `encoding`
+    /// option says, or they read that option themselves.
+    pub(super) fn is_json_only(&self) -> bool {
+        match self.signature.path {
+            "files/flush" | "files/ls" | "files/rm" | "files/stat" => true,
+            "block/get" | "cat" | "dag/export" | "dag/get" | "get" | "routing/reprovide" | "shutdown"
+            | "version" => false,
+            path => !path.starts_with("files/"),
+        }
+    }
+}
+
+/// Every change to MFS is durable before its response.
+const FLUSH: Opt = default_true(&["flush", "f"]).satisfied();
 const PARENTS: Opt = bool(&["parents", "p"]);
 const CID_VERSION: Opt = int(&["cid-version", "cid-ver"], "");
 const HASH: Opt = text(&["hash"], "");
 
 const IPNS_BASE: Opt = text(&["ipns-base"], "");
+const DHT_RECORD_COUNT: Opt = uint(&["dht-record-count", "dhtrc"]);
+const DHT_TIMEOUT: Opt = text(&["dht-timeout", "dhtt"], "");
+
+const VERBOSE: Opt = bool(&["verbose", "v"]).client_side();
+/// These two give the type of a new configuration value, and the node refuses every new value.
+const AS_BOOL: Opt = bool(&["bool"]).satisfied();
+const AS_JSON: Opt = bool(&["json"]).satisfied();
+/// The node's configuration has no `auto` values to expand.
+const EXPAND_AUTO: Opt = bool(&["expand-auto"]).satisfied();
 
 macro_rules! endpoint {
     ($path:literal, [$($arg:expr),*], [$($option:expr),* $(,)?], $run:path) => {
         endpoint!(Signature { path: $path, args: &[$($arg),*], options: &[$($option),*] }, $run)
     };
     ($signature:expr, $run:path) => {
-        Endpoint { signature: $signature, run: |core, call| $run(core, call).boxed() }
+        Endpoint {
+            signature: $signature,
+            run: |core, call| $run(core, call).boxed(),
+            #[cfg(test)]
+            handler: stringify!($run),
+        }
     };
 }
 
 /// All RPC endpoints that the node implements.
 pub(super) const ENDPOINTS: &[Endpoint] = &[
     endpoint!(commands::ADD, add::add),
-    endpoint!("bitswap/stat", [], [bool(&["verbose", "v"]), bool(&["human"])], bitswap::stat),
+    endpoint!("bitswap/stat", [], [VERBOSE, bool(&["human"]).client_side()], bitswap::stat),
     endpoint!("bitswap/wantlist", [], [text(&["peer", "p"], "")], bitswap::wantlist),
     endpoint!("block/get", [arg_or_body("cid")], [], block::get),
     endpoint!(commands::BLOCK_PUT, block::put),
@@ -51,18 +82,18 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
     endpoint!(
         "cat",
         [arg_or_body("ipfs-path")],
-        [int64(&["offset", "o"]), int64(&["length", "l"]), default_true(&["progress", "p"]),],
+        [int64(&["offset", "o"]), int64(&["length", "l"]), bool(&["progress", "p"]).client_side(),],
         files::cat
     ),
     endpoint!("commands", [], [bool(&["flags", "f"])], system::commands),
+    endpoint!("config", [arg("key"), optional_arg("value")], [AS_BOOL, AS_JSON, EXPAND_AUTO], system::config),
+    endpoint!("config/show", [], [AS_BOOL, AS_JSON, EXPAND_AUTO], system::config_show),
     endpoint!(
-        "config",
-        [arg("key"), optional_arg("value")],
-        [bool(&["bool"]), bool(&["json"]), bool(&["expand-auto"]),],
-        system::config
+        "dag/export",
+        [arg("root")],
+        [bool(&["progress", "p"]).client_side(), bool(&["local-only"])],
+        car::export
     ),
-    endpoint!("config/show", [], [bool(&["expand-auto"])], system::config_show),
-    endpoint!("dag/export", [arg("root")], [bool(&["progress", "p"]), bool(&["local-only"])], car::export),
     endpoint!("dag/get", [arg_or_body("ref")], [text(&["output-codec"], "dag-json")], dag::get),
     endpoint!(commands::DAG_IMPORT, car::import),
     endpoint!(commands::DAG_PUT, dag::put),
@@ -72,11 +103,11 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
         "get",
         [arg_or_body("ipfs-path")],
         [
-            text(&["output", "o"], ""),
+            text(&["output", "o"], "").client_side(),
             bool(&["archive", "a"]),
             bool(&["compress", "C"]),
             int(&["compression-level", "l"], ""),
-            default_true(&["progress", "p"]),
+            bool(&["progress", "p"]).client_side(),
         ],
         files::get
     ),
@@ -89,7 +120,12 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
         mfs::cp
     ),
     endpoint!("files/flush", [optional_arg("path")], [FLUSH], mfs::flush),
-    endpoint!("files/ls", [optional_arg("path")], [bool(&["long", "l"]), bool(&["U"]), FLUSH], mfs::ls),
+    endpoint!(
+        "files/ls",
+        [optional_arg("path")],
+        [bool(&["long", "l"]), bool(&["U"]).client_side(), FLUSH],
+        mfs::ls
+    ),
     endpoint!("files/mkdir", [arg("path")], [PARENTS, CID_VERSION, HASH, FLUSH], mfs::mkdir),
     endpoint!("files/mv", [arg("source"), arg("dest")], [FLUSH], mfs::mv),
     endpoint!(
@@ -98,7 +134,12 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
         [int64(&["offset", "o"]), int64(&["count", "n"]), FLUSH],
         mfs::read
     ),
-    endpoint!("files/rm", [arg("path")], [bool(&["recursive", "r"]), bool(&["force"]), FLUSH], mfs::rm),
+    endpoint!(
+        "files/rm",
+        [arg("path")],
+        [bool(&["recursive", "r"]), bool(&["force"]), default_true(&["flush", "f"])],
+        mfs::rm
+    ),
     endpoint!(
         "files/stat",
         [arg("path")],
@@ -125,13 +166,14 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
     endpoint!(
         "id",
         [optional_arg("peerid")],
-        [text(&["format", "f"], ""), text(&["peerid-base"], "")],
+        [text(&["format", "f"], "").client_side(), text(&["peerid-base"], "")],
         system::id
     ),
     endpoint!(
         "key/gen",
         [arg("name")],
-        [text(&["type", "t"], "ed25519"), int(&["size", "s"], ""), IPNS_BASE],
+        // Only RSA keys have a size, and the node refuses to generate them.
+        [text(&["type", "t"], "ed25519"), int(&["size", "s"], "").satisfied(), IPNS_BASE],
         name::generate
     ),
     endpoint!(
@@ -140,19 +182,19 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
         [text(&["format", "f"], "libp2p-protobuf-cleartext"), bool(&["allow-any-key-type"]), IPNS_BASE],
         name::import
     ),
-    endpoint!("key/list", [], [bool(&["l"]), IPNS_BASE], name::list),
-    endpoint!("key/ls", [], [bool(&["l"]), IPNS_BASE], name::list),
+    endpoint!("key/list", [], [bool(&["l"]).client_side(), IPNS_BASE], name::list),
+    endpoint!("key/ls", [], [bool(&["l"]).client_side(), IPNS_BASE], name::list),
     endpoint!("key/rename", [arg("name"), arg("newName")], [bool(&["force", "f"]), IPNS_BASE], name::rename),
-    endpoint!("key/rm", [arg("name")], [bool(&["l"]), IPNS_BASE], name::remove),
+    endpoint!("key/rm", [arg("name")], [bool(&["l"]).client_side(), IPNS_BASE], name::remove),
     endpoint!(
         "ls",
         [arg_or_body("ipfs-path")],
         [
-            bool(&["headers", "v"]),
+            bool(&["headers", "v"]).client_side(),
             default_true(&["resolve-type"]),
             default_true(&["size"]),
             bool(&["stream", "s"]),
-            bool(&["long", "l"]),
+            bool(&["long", "l"]).client_side(),
         ],
         files::ls
     ),
@@ -164,9 +206,10 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
             default_true(&["resolve"]),
             text(&["lifetime", "t"], ""),
             text(&["ttl"], ""),
-            bool(&["quieter", "Q"]),
-            default_true(&["v1compat"]),
+            bool(&["quieter", "Q"]).client_side(),
+            default_true(&["v1compat"]).unsupported(),
             bool(&["allow-offline"]),
+            bool(&["allow-delegated"]).unsupported(),
             int64(&["sequence"]),
             IPNS_BASE,
         ],
@@ -179,8 +222,8 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
         [
             default_true(&["recursive", "r"]),
             bool(&["nocache", "n"]),
-            uint(&["dht-record-count", "dhtrc"]),
-            text(&["dht-timeout", "dhtt"], ""),
+            DHT_RECORD_COUNT,
+            DHT_TIMEOUT,
             bool(&["stream", "s"]),
         ],
         name::resolve
@@ -203,39 +246,46 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
         ],
         refs::refs
     ),
-    endpoint!("refs/local", [], [], refs::local),
+    endpoint!(
+        "refs/local",
+        [],
+        // The options are inherited from `refs`. The list has every block once, and no links.
+        [
+            text(&["format"], "<dst>").unsupported(),
+            bool(&["edges", "e"]).unsupported(),
+            bool(&["unique", "u"]).satisfied(),
+            bool(&["recursive", "r"]).satisfied(),
+            int(&["max-depth"], "-1").unsupported(),
+        ],
+        refs::local
+    ),
     endpoint!(commands::REPO_GC, repo::gc),
     endpoint!(commands::REPO_STAT, repo::stat),
     endpoint!(
         "repo/verify",
         [],
-        [bool(&["drop"]), bool(&["heal"]), text(&["heal-timeout"], ""),],
+        [bool(&["drop"]), bool(&["heal"]), text(&["heal-timeout"], "30s")],
         repo::verify
     ),
-    endpoint!("repo/version", [], [bool(&["quiet", "q"])], repo::version),
+    endpoint!("repo/version", [], [bool(&["quiet", "q"]).client_side()], repo::version),
     endpoint!(
         "resolve",
         [arg_or_body("name")],
-        [
-            default_true(&["recursive", "r"]),
-            uint(&["dht-record-count", "dhtrc"]),
-            text(&["dht-timeout", "dhtt"], ""),
-            bool(&["stream", "s"]),
-        ],
+        [default_true(&["recursive", "r"]), DHT_RECORD_COUNT, DHT_TIMEOUT],
         system::resolve
     ),
-    endpoint!("routing/findpeer", [arg("peerID")], [bool(&["verbose", "v"])], routing::find_peer),
+    endpoint!("routing/findpeer", [arg("peerID")], [VERBOSE], routing::find_peer),
     endpoint!(
         "routing/findprovs",
         [arg("key")],
-        [bool(&["verbose", "v"]), int(&["num-providers", "n"], "20")],
+        [VERBOSE, int(&["num-providers", "n"], "20")],
         routing::find_providers
     ),
     endpoint!("routing/get", [arg("key")], [], routing::get_value),
     endpoint!(
         "routing/provide",
         [arg_or_body("key")],
-        [bool(&["verbose", "v"]), bool(&["recursive", "r"])],
+        [VERBOSE, bool(&["recursive", "r"]).unsupported()],
         routing::provide
     ),
     endpoint!(
@@ -246,7 +296,7 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
     ),
     endpoint!("routing/reprovide", [], [], routing::reprovide),
     endpoint!("shutdown", [], [], system::shutdown),
-    endpoint!("stats/bitswap", [], [bool(&["verbose", "v"]), bool(&["human"])], bitswap::stat),
+    endpoint!("stats/bitswap", [], [VERBOSE, bool(&["human"]).client_side()], bitswap::stat),
     endpoint!(
         "stats/bw",
         [],
@@ -268,7 +318,7 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
         [],
         [
             bool(&["verbose", "v"]),
-            bool(&["streams"]),
+            bool(&["streams"]).unsupported(),
             bool(&["latency"]),
             bool(&["direction"]),
             bool(&["identify"]),
@@ -278,7 +328,8 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
     endpoint!(
         "version",
         [],
-        [bool(&["number", "n"]), bool(&["commit"]), bool(&["repo"]), bool(&["all"]),],
+        // The node has no commit to add to its version.
+        [bool(&["number", "n"]), bool(&["commit"]).satisfied(), bool(&["repo"]), bool(&["all"]),],
         system::version
     ),
 ];
