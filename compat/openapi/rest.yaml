@@ -720,6 +720,25 @@ paths:
         "401": { $ref: "#/components/responses/Unauthorized" }
         "403": { $ref: "#/components/responses/Forbidden" }
         "500": { $ref: "#/components/responses/Failed" }
+  /ipfs/mfs/restore:
+    post:
+      operationId: restoreMfs
+      tags: [pins]
+      summary: Copies the replicated MFS of a peer into the daemon of the contacted peer
+      parameters:
+        - name: peer
+          in: query
+          required: true
+          description: The name of the peer, or the ID of its IPFS daemon.
+          schema: { type: string, minLength: 1 }
+      responses:
+        "200":
+          description: The pin of the MFS root that was copied.
+          content: { application/json: { schema: { $ref: "#/components/schemas/Pin" } } }
+        "400": { $ref: "#/components/responses/Refused" }
+        "401": { $ref: "#/components/responses/Unauthorized" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "500": { $ref: "#/components/responses/Failed" }
   /backup:
     get:
       operationId: backup

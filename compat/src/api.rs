@@ -4,14 +4,23 @@
 //! the shell. It is implemented by the in-process peer, by [`RestClient`](crate::client::RestClient) and by the fake
 //! cluster of the tests. Long results are streams ([`Items`]), which yield errors as items.
 
+mod error;
+mod proxied;
+
 use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::future;
 use futures::stream::{self, BoxStream, StreamExt};
-use http::StatusCode;
 
+pub use self::error::{
+    Error, ErrorKind, NO_DESTINATION, NO_LEADER, NOT_APPLIED, PARTLY_APPLIED, PIN_NOT_FOUND, PREFERS_REASONS,
+    split_reason, with_reason,
+};
+pub use self::proxied::{
+    DaemonResponse, FetchLimits, FetchProgress, LocalBlocks, MfsWrite, PinRequest, Requester,
+};
 use crate::types::{
     About, Activity, AddParams, AddedOutput, Alert, AuditRow, Bandwidths, Cid, ConnectGraph, CreatedToken,
     Drain, EventBatch, Fetching, FileMetadata, GlobalPinInfo, GlobalRepoGc, Id, ImportEvent, ImportOptions,
@@ -19,121 +28,6 @@ use crate::types::{
     PinAtRisk, PinEdit, PinMove, PinOptions, PinQuery, PinTypes, RaftHealth, Revocation, Shortlist, Summary,
     Token, TokenRequest, TrackerStatus, Version, Why,
 };
-
-/// Error message for a CID that is not in the pinset. The HTTP APIs return it with 404. Go: `state/interface.go`.
-pub const PIN_NOT_FOUND: &str = "pin is not part of the pinset";
-
-/// Prefix of the message of [`Error::forbidden`].
-const FORBIDDEN: &str = "forbidden: ";
-
-/// The category of an [`Error`], which determines the HTTP status.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum ErrorKind {
-    /// The request is invalid (400).
-    BadRequest,
-    /// The caller is not authenticated or lacks permission (401).
-    Unauthorized,
-    /// The pin does not exist ([`PIN_NOT_FOUND`]), or the request does not apply to this cluster (404).
-    NotFound,
-    /// The peer failed to carry out the request (500).
-    Internal,
-}
-
-impl ErrorKind {
-    /// Returns the HTTP status for this kind of error.
-    pub const fn status(self) -> StatusCode {
-        match self {
-            Self::BadRequest => StatusCode::BAD_REQUEST,
-            Self::Unauthorized => StatusCode::UNAUTHORIZED,
-            Self::NotFound => StatusCode::NOT_FOUND,
-            Self::Internal => StatusCode::INTERNAL_SERVER_ERROR,
-        }
-    }
-}
-
-/// The error of a [`ClusterApi`] call. Messages that clients can see match those of the Go implementation.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{message}")]
-pub struct Error {
-    /// The category of the error.
-    pub kind: ErrorKind,
-    /// The message shown to the client.
-    pub message: String,
-}
-
-impl Error {
-    /// Creates an error for an invalid request.
-    pub fn bad_request(message: impl Into<String>) -> Self {
-        Self { kind: ErrorKind::BadRequest, message: message.into() }
-    }
-
-    /// Creates an error for an authenticated caller that lacks the required permission.
-    pub fn forbidden(reason: impl std::fmt::Display) -> Self {
-        Self { kind: ErrorKind::Unauthorized, message: format!("{FORBIDDEN}{reason}") }
-    }
-
-    /// Returns the HTTP status: 403 for [`Error::forbidden`], otherwise [`ErrorKind::status`].
-    pub fn status(&self) -> StatusCode {
-        match self.kind {
-            ErrorKind::Unauthorized if self.message.starts_with(FORBIDDEN) => StatusCode::FORBIDDEN,
-            kind => kind.status(),
-        }
-    }
-
-    /// Creates the error for a CID that is not in the pinset.
-    pub fn not_found() -> Self {
-        Self { kind: ErrorKind::NotFound, message: PIN_NOT_FOUND.into() }
-    }
-
-    /// Creates the error for a Raft request to a cluster that does not use Raft.
-    pub fn not_raft() -> Self {
-        let message = "this cluster has no raft log: its consensus is another one";
-        Self { kind: ErrorKind::NotFound, message: message.into() }
-    }
-
-    /// Creates an internal error. As in Go, the message [`PIN_NOT_FOUND`] gets the kind [`ErrorKind::NotFound`].
-    pub fn internal(message: impl Into<String>) -> Self {
-        let message = message.into();
-        let kind = if message == PIN_NOT_FOUND { ErrorKind::NotFound } else { ErrorKind::Internal };
-        Self { kind, message }
-    }
-
-    /// Changes the error message from "not applied" ([`NOT_APPLIED`]) to "may have been applied in part"
-    /// ([`PARTLY_APPLIED`]). Used if earlier writes of the same request succeeded.
-    #[must_use]
-    pub(crate) fn after_other_writes(self) -> Self {
-        Self { message: self.message.replace(NOT_APPLIED, PARTLY_APPLIED), ..self }
-    }
-}
-
-/// Prefix of the error of a write to a Raft cluster that has no quorum. Go: `consensus/raft/consensus.go`.
-pub const NO_LEADER: &str = "timed out waiting for leader: context deadline exceeded";
-
-/// Suffix of the error of a write that is guaranteed never to take effect.
-pub const NOT_APPLIED: &str = "the write was not applied";
-
-/// Suffix of the error of a failed write, used instead of [`NOT_APPLIED`] if an earlier write of the same request
-/// succeeded.
-pub const PARTLY_APPLIED: &str = "the request may have been applied in part";
-
-/// Error message of an add request whose blocks no peer stored. Go: `adder/util.go`.
-pub const NO_DESTINATION: &str = "failed to put block on all destinations";
-
-/// Value of the `Prefer` header (RFC 7240) with which a client asks that the cause be appended to the error
-/// [`NO_DESTINATION`] (no peer stored the blocks). Other clients get only that error message.
-pub const PREFERS_REASONS: &str = "reasons";
-
-/// Appends `reason`, unless it is empty, to an error message of the Go implementation.
-pub fn with_reason(text: &str, reason: &str) -> String {
-    if reason.is_empty() { text.to_owned() } else { format!("{text}: {reason}") }
-}
-
-/// Splits an error message built by [`with_reason`] into the Go implementation's message and the appended cause. The
-/// cause is empty unless the message is [`NO_DESTINATION`].
-pub fn split_reason(message: &str) -> (&str, &str) {
-    let reason = message.strip_prefix(NO_DESTINATION).and_then(|rest| rest.strip_prefix(": "));
-    reason.map_or((message, ""), |reason| (NO_DESTINATION, reason))
-}
 
 /// Strips the appended causes from the error messages of an add request, because the Go implementation sends none.
 pub fn without_reasons<T: Send + 'static>(items: Items<T>) -> Items<T> {
@@ -240,15 +134,6 @@ pub async fn page_among(mut pins: Items<Pin>, query: &PinQuery) -> Result<Page<P
 
 /// Handles an add request whose pin options are not valid UTF-8. As in Go, the files are imported and the request then
 /// fails at the pinning step.
-pub(crate) fn add_unpinnable(
-    api: &dyn ClusterApi,
-    params: AddParams,
-    upload: Box<dyn Upload>,
-) -> Items<AddedOutput> {
-    import_unpinnable(api, params, ImportOptions::default(), upload).map(|event| Ok(event?.output)).boxed()
-}
-
-/// Like [`add_unpinnable`], with import options.
 pub(crate) fn import_unpinnable(
     api: &dyn ClusterApi,
     mut params: AddParams,
@@ -299,6 +184,27 @@ pub trait ClusterApi: Send + Sync + 'static {
     /// daemon no longer has the block. The default implementation calls `pin`.
     async fn pin_stored_block(&self, pin: Pin) -> Result<Pin> {
         self.pin(pin).await
+    }
+    /// Like [`ClusterApi::pin`], but an existing pin keeps the options that the request does not set. The default
+    /// implementation reads the pin and submits it again, and records no [owner](crate::types::Owner).
+    async fn merge_pin(&self, request: PinRequest) -> Result<Pin> {
+        let mut pin = request.pin;
+        match self.allocation_for_write(pin.cid).await {
+            Ok(existing) => pin.options.inherit(&existing.options),
+            Err(error) if error.kind == ErrorKind::NotFound => {}
+            Err(error) => return Err(error),
+        }
+        if request.is_stored { self.pin_stored_block(pin).await } else { self.pin(pin).await }
+    }
+    /// Makes one IPFS daemon fetch the content, and then writes the pin like [`ClusterApi::merge_pin`]. The stream ends
+    /// when both are done. If fetching fails or the stream is dropped meanwhile, the pinset is unchanged.
+    fn fetch_and_pin(&self, _request: PinRequest, _limits: FetchLimits) -> Items<FetchProgress> {
+        not_offered("waiting for the content of a pin")
+    }
+    /// Removes a pin unless another [owner](crate::types::Owner) still needs it. The default implementation calls
+    /// `unpin`.
+    async fn release_pin(&self, cid: Cid, _requester: Requester) -> Result<()> {
+        self.unpin(cid).await.map(drop)
     }
     /// Resolves an IPFS path with the IPFS daemon and unpins the resulting CID.
     async fn unpin_path(&self, path: &str) -> Result<Pin>;
@@ -478,6 +384,30 @@ pub trait ClusterApi: Send + Sync + 'static {
         Ok(About::default())
     }
 
+    /// Lists the peers whose IPFS daemons [`ClusterApi::query_daemon`] can ask: first this peer, and then the trusted
+    /// peers that are online.
+    fn daemon_peers(&self) -> Vec<PeerId> {
+        Vec::new()
+    }
+
+    /// Runs a read-only Kubo command, such as `cat?arg=…`, on a peer's IPFS daemon. An error means that the daemon could
+    /// not be asked.
+    async fn query_daemon(&self, _peer: PeerId, _command: &str) -> Result<DaemonResponse> {
+        Err(Error::internal("querying the daemons of peers is not offered by this peer"))
+    }
+
+    /// Reports that a client reads content through this peer's daemon, which may have to fetch it from the others.
+    fn on_read(&self) {}
+
+    /// Reports a client's write to the MFS of this peer's daemon, so that the new root is replicated.
+    async fn on_mfs_write(&self, _write: MfsWrite) {}
+
+    /// Copies the replicated MFS of a peer, given by its name or by its daemon's ID, into the MFS of this peer's daemon.
+    /// Returns the pin of the copied root.
+    async fn restore_mfs(&self, _peer: &str) -> Result<Pin> {
+        Err(Error::internal("restoring MFS is not offered by this peer"))
+    }
+
     /// Creates a scoped token.
     async fn create_token(&self, _request: TokenRequest) -> Result<CreatedToken> {
         no_tokens()
@@ -506,6 +436,19 @@ pub trait ClusterApi: Send + Sync + 'static {
     /// import.
     fn add(&self, params: AddParams, upload: Box<dyn Upload>) -> Items<AddedOutput>;
 
+    /// Like [`import`](Self::import), but the roots are pinned as by [`merge_pin`](Self::merge_pin). The default
+    /// implementation calls `import`, so it replaces the options of an existing pin.
+    fn merge_import(
+        &self,
+        mut params: AddParams,
+        options: ImportOptions,
+        local: LocalBlocks,
+        upload: Box<dyn Upload>,
+    ) -> Items<ImportEvent> {
+        params.local |= local == LocalBlocks::Only;
+        self.import(params, options, upload)
+    }
+
     /// Like [`add`](Self::add), with the options of Kubo's `add` that [`AddParams`] lacks. The default implementation
     /// accepts only the default options.
     fn import(
@@ -514,9 +457,8 @@ pub trait ClusterApi: Send + Sync + 'static {
         options: ImportOptions,
         upload: Box<dyn Upload>,
     ) -> Items<ImportEvent> {
-        if options != ImportOptions::default() {
-            let message =
-                format!("this cluster API supports only the default import options, not {options:?}");
+        if (ImportOptions { full_progress_paths: false, ..options }) != ImportOptions::default() {
+            let message = "this cluster API supports only the default import options";
             return stream::iter([Err(Error::bad_request(message))]).boxed();
         }
         let wraps = params.wrap_with_directory;

@@ -18,7 +18,7 @@ use serde_json::Value;
 use store::{Mem, Table, kv, wal};
 use wire::bitswap_pb::{Builder, Message, Part};
 use wire::msgpack::{Reader, Scanner};
-use wire::{add, call, crdt_pb, directives, edit, gc, id, key, metric, moves, pin, pin_pb, status};
+use wire::{add, call, crdt_pb, daemon, directives, edit, gc, id, key, metric, moves, pin, pin_pb, status};
 
 /// A fuzz target: one decoder and its checks.
 pub struct Target {
@@ -172,7 +172,9 @@ fn all_calls(data: &[u8]) {
     }
     let _ = (id::decode(data), id::decode_version(data), gc::decode(data, from), gc::decode_stat(data));
     let _ = (status::decode(data, from), status::decode_filter(data));
+    let _ = (daemon::decode_head(data), daemon::decode_fetch(data), daemon::decode_progress(data));
     let _ = (directives::decode_exchange(data), edit::decode_request(data), edit::decode_response(data));
+    let _ = edit::decode_upper(data);
     let _ = (moves::decode_request(data), moves::decode_progress(data, from));
     let _ = add::decode(&Bytes::copy_from_slice(data));
 }

@@ -237,6 +237,9 @@ pub(super) async fn build(mut args: RunArgs) -> Result<RunningPeer, Error> {
         apis.spawn("pinning service api", pinsvc.serve(pinsvc_listeners, apis.token()));
     }
     if config.ipfsproxy.present {
+        if config.ipfsproxy.is_kubo_mode() {
+            cluster.replicate_mfs();
+        }
         let proxy = Proxy::with_daemon(&config.ipfsproxy, folder, api, &daemon_rules);
         let proxy = proxy.map_err(Error::step("creating IPFS Proxy component"))?.layered(layer);
         apis.spawn_until_stopped(
@@ -368,6 +371,8 @@ fn knows_peers(RunArgs { config, bootstrap, .. }: &RunArgs) -> bool {
 fn daemon_rules(config: &Config, ipfs: &kubo::Client, is_embedded: bool) -> proxy::Daemon {
     let mut rules = proxy::Daemon::default();
     rules.secret = ipfs.authorization();
+    let ipfs = ipfs.clone();
+    rules.is_cluster = Some(Arc::new(move || ipfs.is_cluster()));
     rules.is_private = config.cluster.follower_mode;
     if is_embedded {
         rules.api_token.clone_from(&config.embedded.api_token);

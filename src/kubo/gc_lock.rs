@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use base::observe::metrics;
 use bytes::Bytes;
+use cluster_compat::proxy::ROOTS_BOUNDARY;
 use cluster_compat::types::{Block, Cid};
 use http::HeaderValue;
 use ipld::car::{header, put_section};
@@ -22,9 +23,6 @@ use super::json::{self, Documents, Text};
 use super::request::{Deferred, EarlyResponse, Limit, Reply};
 use super::upload::Outgoing;
 use super::{Client, Error};
-
-/// The multipart boundary of the import request. A CAR header never contains this text.
-const BOUNDARY: &str = "ipfs-cluster-roots";
 
 /// Lowest expected speed, in bytes per second, at which a daemon traverses a local DAG. Used to scale timeouts.
 const MIN_WALK_BYTES_PER_SEC: u64 = 4 << 20;
@@ -139,8 +137,8 @@ impl Client {
 
     async fn open_import(&self, timeout: Duration) -> Result<Import, Error> {
         let (roots, body) = oneshot::channel();
-        let content_type = HeaderValue::try_from(format!("multipart/form-data; boundary={BOUNDARY}"))
-            .map_err(|_| Error::Argument(format!("{BOUNDARY} is not a boundary")))?;
+        let content_type = HeaderValue::try_from(format!("multipart/form-data; boundary={ROOTS_BOUNDARY}"))
+            .map_err(|_| Error::Argument(format!("{ROOTS_BOUNDARY} is not a boundary")))?;
         let path = "dag/import?pin-roots=true";
         let limit = Limit::after(timeout);
         let mut deferred =
@@ -219,7 +217,7 @@ fn is_unsupported(failure: &Error) -> bool {
 /// Builds the multipart body of `dag/import`: a single CAR file with the given roots and blocks.
 fn body(roots: &[Cid], blocks: &[Block]) -> Bytes {
     let mut body = format!(
-        "--{BOUNDARY}\r\nContent-Disposition: form-data; name=\"file\"; filename=\"roots\"\r\n\
+        "--{ROOTS_BOUNDARY}\r\nContent-Disposition: form-data; name=\"file\"; filename=\"roots\"\r\n\
          Content-Type: application/octet-stream\r\n\r\n"
     )
     .into_bytes();
@@ -227,6 +225,6 @@ fn body(roots: &[Cid], blocks: &[Block]) -> Bytes {
     for block in blocks {
         put_section(&mut body, &block.cid.to_bytes(), &block.data);
     }
-    body.extend_from_slice(format!("\r\n--{BOUNDARY}--\r\n").as_bytes());
+    body.extend_from_slice(format!("\r\n--{ROOTS_BOUNDARY}--\r\n").as_bytes());
     body.into()
 }

@@ -20,7 +20,9 @@
 //! The modules `gc_lock` and `temp_pin` protect newly added blocks from garbage collection.
 
 mod block;
+mod command;
 mod config;
+mod empty_block;
 mod gc_lock;
 mod http_proxy;
 mod inflate;
@@ -50,6 +52,7 @@ use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
+pub use self::command::Output;
 pub use self::gc_lock::GcLock;
 use self::http_proxy::HttpProxy;
 pub use self::local::LocalContent;

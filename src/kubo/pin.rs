@@ -4,9 +4,12 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use base::observe::metrics;
+use cluster_compat::api::PIN_NOT_FOUND;
+use cluster_compat::go::query::escape;
+use cluster_compat::rpc::{MAX_PIN_NAME_BYTES, NOT_PINNED};
 use cluster_compat::types::{Cid, Pin, PinMode};
-use futures::StreamExt;
 use futures::stream::FuturesUnordered;
+use futures::{FutureExt as _, StreamExt};
 use tokio::time::Instant;
 use tracing::{debug, info};
 
@@ -17,9 +20,6 @@ use super::{Cause, Client, Error, LocalContent};
 
 /// Maximum number of a pin's origins that the daemon is asked to connect to.
 const MAX_ORIGINS: usize = 10;
-
-/// Kubo's exact error message for `pin/rm` of a CID that is not pinned. Go: boxo, `pinning/pinner`.
-const NOT_PINNED: &str = "not pinned or pinned indirectly";
 
 json::object! {
     /// One line of a `pin/add` response.
@@ -61,7 +61,8 @@ impl Client {
             Some(LocalContent::Absent) => false,
             _ => self.pin_ls_cid(&pin.cid, pin.max_depth).await?.is_pinned(pin.max_depth),
         };
-        if is_pinned {
+        // A lower cluster learns the pin's name, and that this peer needs the pin, only from a `pin/add` request.
+        if is_pinned && !self.merges_pins() {
             debug!(target: "ipfshttp", "IPFS object is already pinned: {}", pin.cid);
         } else {
             self.connect_and_fetch(pin, progress).await?;
@@ -77,7 +78,8 @@ impl Client {
         let mut connecting: FuturesUnordered<_> =
             origins.iter().take(MAX_ORIGINS).map(|origin| self.connect(origin, Limit::NONE)).collect();
         let work = self.fetch(pin, progress);
-        tokio::pin!(work);
+        let empty_block = Box::pin(self.put_empty_block_for(&pin.cid, progress)).fuse();
+        tokio::pin!(work, empty_block);
         loop {
             // Attempts to connect to the pin's origins are cancelled if they are still pending when the pin ends.
             tokio::select! {
@@ -86,6 +88,7 @@ impl Client {
                 Some(result) = connecting.next() => if let Err(failure) = result {
                     debug!(target: "ipfshttp", "{failure}");
                 },
+                () = &mut empty_block => {}
             }
         }
     }
@@ -104,6 +107,7 @@ impl Client {
                 // have timed out, since `pin/update` reports no progress. Blocks that were already fetched are reused.
                 progress.has_begun.store(true, Ordering::Relaxed);
                 match self.pin_update(from, &pin.cid).await {
+                    Ok(()) if self.merges_pins() => {}
                     Ok(()) => return Ok(()),
                     Err(failure) => {
                         info!(target: "ipfshttp", "IPFS Pin Update request failed, pinning anew: {failure}");
@@ -112,7 +116,7 @@ impl Client {
             }
         }
         metrics::PIN_ADD.inc();
-        let added = self.pin_add(&pin.cid, pin.max_depth, progress).await;
+        let added = self.pin_add(pin, progress).await;
         added.inspect_err(|_| metrics::PIN_ADD_ERRORS.inc())?;
         metrics::IPFS_PINS.add(1);
         info!(target: "ipfshttp", "IPFS Pin request succeeded: {}", pin.cid);
@@ -146,13 +150,22 @@ impl Client {
         Ok(())
     }
 
-    pub(super) async fn pin_add(&self, cid: &Cid, depth: i64, progress: &Progress) -> Result<(), Error> {
-        let path = match depth {
+    pub(super) async fn pin_add(&self, pin: &Pin, progress: &Progress) -> Result<(), Error> {
+        let (cid, depth, name) = (pin.cid, pin.max_depth, &pin.options.name);
+        let mut path = match depth {
             ..0 => format!("pin/add?arg={cid}&recursive=true&progress=true"),
             0 => format!("pin/add?arg={cid}&recursive=false&progress=true"),
             1.. => format!("pin/add?arg={cid}&max-depth={depth}&recursive=true&progress=true"),
         };
+        if self.merges_pins() && !name.is_empty() {
+            path = format!("{path}&name={}", escape(&name[..name.floor_char_boundary(MAX_PIN_NAME_BYTES)]));
+        }
         self.follow_pin(&path, self.inner.options.pin_timeout, progress).await
+    }
+
+    /// Returns whether the daemon is the IPFS proxy of a lower cluster that keeps the options of existing pins.
+    fn merges_pins(&self) -> bool {
+        self.inner.daemon.merges_pins.load(Ordering::Relaxed)
     }
 
     /// Sends a `pin/add` request and follows its progress. The first block must arrive within `first_timeout`; after
@@ -203,7 +216,11 @@ impl Client {
         if self.inner.options.unpin_disable {
             return Err(Error::UnpinDisabled);
         }
-        self.remove_pin(cid).await
+        match self.remove_pin(cid).await {
+            // The IPFS proxy of a lower cluster reports a missing pin in its own words.
+            Err(Error::Daemon { message, .. }) if message == PIN_NOT_FOUND => Ok(()),
+            removed => removed,
+        }
     }
 
     pub(super) async fn remove_pin(&self, cid: &Cid) -> Result<(), Error> {

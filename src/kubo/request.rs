@@ -11,6 +11,7 @@ use bytes::{Bytes, BytesMut};
 use cluster_compat::config::ApiAuth;
 use cluster_compat::http::client::{self, Client};
 use cluster_compat::http::dial::Endpoint;
+use cluster_compat::proxy::MERGES_PINS;
 use futures::future::BoxFuture;
 use http::header::{
     ACCEPT_ENCODING, AUTHORIZATION, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, EXPECT, HOST, LOCATION,
@@ -102,6 +103,8 @@ pub(super) struct Daemon {
     throttle: Throttle,
     /// Whether the last `pin/ls` response came from the IPFS proxy of another cluster rather than from Kubo.
     pub(super) is_cluster: AtomicBool,
+    /// Whether that proxy keeps the options of an existing pin if it is pinned again.
+    pub(super) merges_pins: AtomicBool,
 }
 
 /// A guard that reports a failure to the rate limiter if its request ends without a response.
@@ -147,8 +150,8 @@ impl Daemon {
             value.set_sensitive(true);
         }
         let server = Client::with_bodies(proxy.as_ref().map_or(address, |proxy| proxy.endpoint.clone()));
-        let (throttle, is_cluster) = (Throttle::new(PAUSE), AtomicBool::new(false));
-        Ok(Self { server, proxy, is_unix, origin, host, authorization, throttle, is_cluster })
+        let (throttle, [is_cluster, merges_pins]) = (Throttle::new(PAUSE), [false; 2].map(AtomicBool::new));
+        Ok(Self { server, proxy, is_unix, origin, host, authorization, throttle, is_cluster, merges_pins })
     }
 
     /// Whether the last request got a response.
@@ -252,15 +255,18 @@ impl Daemon {
     fn reply(&self, path: &str, response: RawResponse) -> Reply {
         let encoding = response.headers().get(CONTENT_ENCODING);
         let is_compressed = encoding.is_some_and(|name| name.as_bytes().eq_ignore_ascii_case(b"gzip"));
-        if path.starts_with("pin/ls") {
+        if path.starts_with("pin/ls?stream=true") {
             let server = response.headers().get(SERVER);
             let is_cluster = server.is_some_and(|name| name.as_bytes().starts_with(PROXY));
             self.is_cluster.store(is_cluster, Ordering::Relaxed);
+            self.merges_pins.store(response.headers().contains_key(MERGES_PINS), Ordering::Relaxed);
         }
+        let (head, body) = response.into_parts();
         Reply {
             path: path.to_owned(),
-            status: response.status().as_u16(),
-            body: Some(response.into_body()),
+            status: head.status.as_u16(),
+            headers: head.headers,
+            body: Some(body),
             inflate: is_compressed.then(|| Box::new(Inflate::new())),
             n_frames: 0,
             trailer_error: None,
@@ -313,6 +319,8 @@ impl Daemon {
         body: Outgoing,
     ) -> Request<Outgoing> {
         let is_streamed = !matches!(body, Outgoing::Empty);
+        // Go's proxy discards a part of an unfinished upload when the response starts, unless the connection will close.
+        let must_close = matches!(body, Outgoing::Blocks(_)) && self.is_cluster.load(Ordering::Relaxed);
         let mut request = Request::new(body);
         *request.method_mut() = target.method.clone();
         *request.uri_mut() = target.uri.clone();
@@ -329,6 +337,7 @@ impl Daemon {
         } else if target.method == Method::POST {
             headers.insert(CONTENT_LENGTH, HeaderValue::from_static("0"));
         }
+        headers.extend(must_close.then_some((http::header::CONNECTION, HeaderValue::from_static("close"))));
         headers.insert(CONTENT_TYPE, content_type.unwrap_or_else(|| HeaderValue::from_static("")));
         if let Some(traceparent) = traceparent {
             headers.insert(TRACEPARENT, traceparent);
@@ -446,6 +455,7 @@ impl Deferred {
 pub(super) struct Reply {
     path: String,
     status: u16,
+    pub(super) headers: http::HeaderMap,
     /// The unread body. `None` after its end, or if the rest was discarded.
     body: Option<client::Reply<Outgoing>>,
     /// The gzip decoder, while a compressed body is being read.

@@ -113,7 +113,7 @@ impl Client {
                 Verified::Whole | Verified::NotPinned => Ok(()),
             };
         }
-        self.pin_add(&pin.cid, pin.max_depth, progress).await
+        self.pin_add(pin, progress).await
     }
 
     async fn fetch_dag(&self, pin: &Pin) -> Result<(), Error> {

@@ -116,6 +116,9 @@ pub const CRDT_CHECKPOINT_NAME_PREFIX: &[u8] = b"crdt/root/name/";
 /// - `s`, the pinset key of a stale add, a zero byte and the add's id.
 pub const CRDT_RECONCILE_PREFIX: &[u8] = b"crdt/reconcile/";
 
+/// MFS replication: the random incarnation number (`u32`) in the metadata of this peer's pins of MFS roots.
+pub const MFS_INCARNATION: &[u8] = b"mfs/incarnation";
+
 // The embedded IPFS node, which has a database of its own.
 
 /// Embedded node: the number of stored blocks (`u64`).

@@ -13,6 +13,7 @@ pub mod add;
 pub mod bitswap_pb;
 pub mod call;
 pub mod crdt_pb;
+pub mod daemon;
 pub mod directives;
 pub mod edit;
 pub mod gc;

@@ -157,6 +157,28 @@ async fn add_fails_if_its_only_destination_fails() {
 /// An add succeeds although one of three daemons fails. The pin is allocated to all three peers, and the third pins it
 /// after its daemon has recovered.
 #[tokio::test(flavor = "multi_thread")]
+async fn add_fails_if_the_only_destination_that_stored_the_blocks_loses_them() {
+    let mut members = test_support::Members::init(2, |_, daemon| {
+        Peer::init_member(daemon, SECRET, test_support::tolerate_stalls)
+    })
+    .await;
+    members.exchange_addresses();
+    members.start_and_wait_for_metrics(&[0, 1]).await;
+    let failure = |path: &str| {
+        Rule::reply(
+            path,
+            "500 Internal Server Error",
+            r#"{"Message":"block is lost","Code":0,"Type":"error"}"#,
+        )
+    };
+    members.daemons[0].set_rules(vec![failure("dag/import"), failure("pin/add")]);
+    members.daemons[1].set_rules(vec![failure("block/put")]);
+    let response = exchange(&members.peers[0].path("rest"), "/add", CONTENT_TYPE, &three_files()).await;
+    assert!(response.failure().is_some_and(|text| text.contains("block is lost")), "{response:?}");
+    assert!(members.pins(0).await.is_empty());
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn add_survives_one_failed_destination_which_pins_later() {
     let mut peers: Vec<(FakeKubo, Peer)> = Vec::new();
     for _ in 0..3 {

@@ -56,6 +56,7 @@ mod operators;
 mod packaging;
 mod pin_tracker;
 mod placement;
+mod proxy_cluster;
 mod proxy_differential;
 mod raft;
 mod raft_faults;

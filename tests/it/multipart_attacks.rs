@@ -181,10 +181,8 @@ fn part_headers() -> Vec<Attack> {
             &format!("{a}\r\nAbspath-Encoded: a%2"),
             Refused("invalid URL escape"),
         ),
-        Attack {
-            options: "&nocopy=true",
-            ..head("no path to refer to", &a, Refused("missing file path or URL"))
-        },
+        // The REST API reports a missing file path, and the proxy that it has no filestore.
+        Attack { options: "&nocopy=true", ..head("no path to refer to", &a, Refused(" file")) },
     ]
 }
 

@@ -1,6 +1,7 @@
 //! Tests a cluster that uses another cluster's IPFS proxy as its daemon: requests propagate to the inner cluster, and
 //! failures to the outer one. If `IPFS_CLUSTER_GO` is set, Go peers are tested in both positions.
 
+use std::collections::BTreeMap;
 use std::ffi::OsString;
 
 use cluster_compat::testing::kubo::{FakeKubo, Rule};
@@ -8,6 +9,7 @@ use serde_json::{Value, json};
 use test_support::{Peer, cid, eventually, free_port, with_file};
 
 use crate::go_cluster::go_service;
+use crate::proxy_cluster::{add, command, pin_of, start, use_embedded_node};
 
 /// An outer peer whose IPFS daemon is the proxy of an inner peer.
 struct NestedClusters {
@@ -75,6 +77,18 @@ impl NestedClusters {
         };
         eventually("the inner peer and its daemon have unpinned the CID", is_unpinned).await.unwrap();
         self.wait_for_status(&pinned, "unpinned").await;
+
+        // The inner cluster no longer has this pin when the outer one removes it.
+        assert_eq!(self.inner.rest("DELETE", &format!("/pins/{added}")).await.status, 200);
+        assert_eq!(self.outer.rest("DELETE", &format!("/pins/{added}")).await.status, 200);
+        let is_idle = async || {
+            self.outer.rest("GET", &format!("/pins/{added}?local=true")).await.text().contains("\"unpinned\"")
+        };
+        eventually("the unpin succeeds", is_idle)
+            .await
+            .unwrap_or_else(|e| panic!("{e}\n{}", self.outer.log()));
+        let has_no_pins = async || self.daemon.pins().is_empty();
+        eventually("the daemon has no pins left", has_no_pins).await.unwrap();
     }
 }
 
@@ -104,4 +118,91 @@ async fn go_peer_works_as_outer_or_inner_cluster() {
     let Some(go) = go_service() else { return };
     NestedClusters::start(Some(go.clone()), None).await.check_basic_operations().await;
     NestedClusters::start(None, Some(go)).await.check_basic_operations().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn three_levels_pass_names_down_and_remove_only_their_own_pins() {
+    let unused = FakeKubo::start().await.unwrap();
+    let mut levels: Vec<Peer> = Vec::new();
+    for mode in ["", "kubo", ""] {
+        let below = levels.last().map(|peer| format!("/unix{}", peer.path("proxy").display()));
+        let mut peer = Peer::init(&unused, |config| {
+            config["api"]["ipfsproxy"]["mode"] = mode.into();
+            match &below {
+                None => use_embedded_node(config),
+                Some(proxy) => {
+                    config["ipfs_connector"]["ipfshttp"]["node_multiaddress"] = json!(proxy);
+                    config["api"]["ipfsproxy"]["node_multiaddress"] = json!(proxy);
+                }
+            }
+        });
+        peer.start().await;
+        levels.push(peer);
+    }
+    let [bottom, middle, top] = &levels[..] else { unreachable!() };
+    let wait_for_pins = async |peer: &Peer, pins: &[(&String, &str)]| {
+        let wanted = pins.iter().map(|(cid, name)| ((*cid).clone(), (*name).to_owned())).collect();
+        let seen = eventually("the level has exactly these pins", async || peer.pins().await == wanted).await;
+        let found = peer.pins().await;
+        seen.unwrap_or_else(|e| panic!("{e}: {pins:?}, but {found:?}\n{}\n{}", top.log(), middle.log()));
+    };
+    let n_node_pins = async || {
+        command(bottom, "node-socket", "pin/ls?type=recursive&stream=true", None).await.documents().len()
+    };
+    let n_initial = n_node_pins().await;
+
+    // Adding content that is already pinned below needs temporary pins, which must be released on every level.
+    let shared = add(bottom, "name=own&meta-k=v", b"shared").await;
+    let before = pin_of(bottom, &shared).await;
+    assert_eq!(add(top, "name=theirs", b"shared").await, shared);
+    assert_eq!(add(top, "", b"shared").await, shared);
+    let added = add(top, "name=added", b"added").await;
+    let put = command(top, "proxy", "block/put?pin=true", Some(b"put")).await.documents().remove(0);
+    let put = put["Key"].as_str().unwrap().to_owned();
+    wait_for_pins(middle, &[(&shared, "theirs"), (&added, "added"), (&put, "")]).await;
+    wait_for_pins(bottom, &[(&shared, "own"), (&added, "added"), (&put, "")]).await;
+
+    // A user of the bottom level now needs a pin that the top level made.
+    assert_eq!(command(bottom, "proxy", &format!("pin/add?arg={added}"), None).await.status, 200);
+    for cid in [&shared, &added, &put] {
+        assert_eq!(top.rest("DELETE", &format!("/pins/{cid}")).await.status, 200);
+    }
+    wait_for_pins(middle, &[]).await;
+    wait_for_pins(bottom, &[(&shared, "own"), (&added, "added")]).await;
+    assert_eq!(pin_of(bottom, &shared).await, before);
+    let has_two_pins = async || n_node_pins().await == n_initial + 2;
+    eventually("the node has only the bottom level's own pins", has_two_pins).await.unwrap();
+}
+
+/// Sends a command to a peer's proxy with the headers of an upper cluster's peer.
+async fn from_above(peer: &Peer, command: &str) {
+    let request = peer.client("proxy").post(format!("http://peer/api/v0/{command}"));
+    let response =
+        request.header("user-agent", "Go-http-client/1.1").header("content-type", "").send().await.unwrap();
+    let (status, text) = (response.status(), response.text().await.unwrap());
+    assert_eq!(status, 200, "{command}: {text}\n{}", peer.log());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn simultaneous_pins_from_above_through_different_peers_keep_both_owners() {
+    let members = start("", true).await;
+    let [first, second, _] = &members.peers[..] else { unreachable!() };
+    let mut expected = BTreeMap::new();
+    for n in 0..12 {
+        let (cid, kept) = (cid(n).to_string(), if n % 2 == 0 { first } else { second });
+        let (add, remove) = (format!("pin/add?arg={cid}"), format!("pin/rm?arg={cid}"));
+        tokio::join!(from_above(first, &add), from_above(second, &add));
+        tokio::join!(from_above(kept, &add), from_above(if n % 2 == 0 { second } else { first }, &remove));
+        expected.insert(cid, json!({ format!("pinned-for:cluster/{}", kept.id()): "true" }));
+    }
+    for peer in &members.peers {
+        let has_expected_owners = async || {
+            let pins = peer.rest("GET", "/allocations").await.documents();
+            let owners =
+                pins.iter().map(|pin| (pin["cid"].as_str().unwrap().to_owned(), pin["metadata"].clone()));
+            owners.collect::<BTreeMap<String, Value>>() == expected
+        };
+        let seen = eventually("each pin has the owner that kept it", has_expected_owners).await;
+        seen.unwrap_or_else(|e| panic!("{e}\n{}", members.logs()));
+    }
 }

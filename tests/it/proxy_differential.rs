@@ -20,11 +20,12 @@ use cluster_compat::testing::wait::LIMIT;
 use futures::future::join_all;
 use serde_json::json;
 use test_support::kubo::{self, Kubo};
-use test_support::{Members, Peer, SECRET};
+use test_support::{Members, Peer, SECRET, eventually};
 
 use self::exchange::Endpoint;
 use self::generator::Generator;
 use self::reference::Reference;
+use crate::proxy_cluster::{add, command};
 
 /// Number of preceding commands that the report of a difference shows.
 const N_SHOWN_COMMANDS: usize = 12;
@@ -94,6 +95,8 @@ async fn cluster_responds_to_random_commands_like_one_kubo() {
     };
 
     let mut generator = Generator::new(seed, Reference::new(single.clone()));
+    let [reference, cluster_pins] = [&single, &tested].map(|endpoint| Reference::new(endpoint.clone()));
+    let mut names = reference.names().await;
     let mut history: Vec<String> = Vec::new();
     let mut counts: BTreeMap<&str, Counts> = BTreeMap::new();
     let mut n_differences = 0;
@@ -103,6 +106,18 @@ async fn cluster_responds_to_random_commands_like_one_kubo() {
         let (expected, found) = tokio::join!(single.send(&command, LIMIT), tested.send(&command, timeout));
         assert!(expected.broken.is_none(), "PROXY_SEED={seed}: Kubo broke off {n}: {command}\n{expected}");
         let [expected, found] = [expected, found].map(|output| permitted::normalize(&command, output));
+        if !is_control {
+            reference.restore_names(&names).await;
+        }
+        names = reference.names().await;
+        // A difference in the pins is reported at the command that causes it, even if the responses are equal.
+        let found_names = cluster_pins.names().await;
+        assert!(
+            expected != found || names == found_names,
+            "PROXY_SEED={seed}: the pins differ after command {n}: {command}\n{expected}\nonly in Kubo: {:?}\nonly in the cluster: {:?}",
+            Vec::from_iter(names.iter().filter(|(cid, pin)| found_names.get(*cid) != Some(pin))),
+            Vec::from_iter(found_names.iter().filter(|(cid, pin)| names.get(*cid) != Some(pin))),
+        );
         generator.observe(&command, &expected);
 
         let count = counts.entry(command.path).or_default();
@@ -136,6 +151,25 @@ async fn cluster_responds_to_random_commands_like_one_kubo() {
         n_differences == 0,
         "PROXY_SEED={seed}: {n_differences} responses differ. The peers logged:\n{problems}"
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn empty_file_does_not_keep_content_from_moving_between_kubo_daemons() {
+    let Some(program) = kubo::program() else { return };
+    let daemons = join_all(["10GB"; 3].map(|max| start_daemon(&program, max))).await;
+    let cluster = start_cluster(&daemons).await;
+    let [first, second, reader] = &cluster.peers[..] else { unreachable!() };
+    let query = format!(
+        "cid-version=1&wrap-with-directory=true&local=true&user-allocations={},{}",
+        first.id(),
+        second.id()
+    );
+    let root = add(first, &query, b"").await;
+    let is_pinned =
+        async || daemons[1].rpc.call_raw("pin/ls", &[("arg", &root), ("type", "recursive")]).await.is_ok();
+    eventually("the second daemon has pinned the directory", is_pinned).await.unwrap();
+    let read = command(reader, "proxy", &format!("cat?arg={root}/f&timeout=100s"), None).await;
+    assert_eq!((read.status, read.text().as_str()), (200, ""));
 }
 
 /// How often one command was sent, how Kubo responded, and how often the proxy responded differently.

@@ -268,6 +268,11 @@ impl RestClient {
         self.document(method, &format!("/peers/{}/maintenance", path_escape(peer))).await
     }
 
+    /// Copies the replicated MFS of a peer into the contacted peer's daemon (`POST /ipfs/mfs/restore`).
+    pub async fn restore_mfs(&self, peer: &str) -> Result<Pin> {
+        self.document(Method::POST, &format!("/ipfs/mfs/restore?peer={}", escape(peer))).await
+    }
+
     /// Creates a scoped token (`POST /tokens`).
     pub async fn create_token(&self, request: &TokenRequest) -> Result<CreatedToken> {
         let TokenRequest { name, scope, expire_in } = request;

@@ -208,6 +208,10 @@ impl ClusterApi for RestClient {
         Ok(RestClient::set_maintenance(self, peer, is_on).await?)
     }
 
+    async fn restore_mfs(&self, peer: &str) -> Result<Pin> {
+        Ok(RestClient::restore_mfs(self, peer).await?)
+    }
+
     async fn create_token(&self, request: TokenRequest) -> Result<CreatedToken> {
         Ok(RestClient::create_token(self, &request).await?)
     }

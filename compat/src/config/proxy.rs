@@ -62,10 +62,17 @@ section! {
         /// Host names that requests may use, besides IP addresses and `localhost`. Default empty, which allows every
         /// name.
         pub allowed_hosts: Vec<String> = Vec::new() => "AllowedHosts" Plain omit_empty;
+        /// `kubo` makes the proxy answer like one Kubo daemon. Default empty, which answers like the Go implementation.
+        pub mode: String = String::new() => "Mode" Plain omit_empty;
     }
 }
 
 impl Proxy {
+    /// Returns whether `mode` is `kubo`.
+    pub fn is_kubo_mode(&self) -> bool {
+        self.mode == "kubo"
+    }
+
     /// Returns the paths of the certificate and the private key, if HTTPS is configured.
     pub fn tls_paths(&self, config_dir: &Path) -> Option<(PathBuf, PathBuf)> {
         super::api::tls_paths(config_dir, &self.ssl_cert_file, &self.ssl_key_file)
@@ -87,6 +94,8 @@ impl Component for Proxy {
     fn validate(&self) -> Result<(), String> {
         check_allowed_hosts(self.key(), &self.allowed_hosts)?;
         self.authorizations.check()?;
+        let modes = format!("ipfsproxy.mode is {:?}, but it must be \"kubo\" or be left out", self.mode);
+        require(self.mode.is_empty() || self.is_kubo_mode(), &modes)?;
         let has_both = self.ssl_cert_file.is_empty() == self.ssl_key_file.is_empty();
         require(has_both, "ipfsproxy.ssl_cert_file and ipfsproxy.ssl_key_file must be set together")?;
         let enough = self.max_header_bytes >= MIN_MAX_HEADER_BYTES;

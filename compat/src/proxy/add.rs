@@ -1,287 +1,357 @@
 //! The intercepted `add` command, which adds files to the cluster instead of the IPFS daemon.
 //!
-//! `only-hash` and empty uploads are rejected before anything is added. As in Kubo, progress events carry full paths,
-//! and an unnamed entry is reported under its CID.
+//! Progress is streamed, but CIDs are held back until the content is stored and pinned. Many clients cannot read HTTP
+//! trailers, and would take a CID as proof of success.
 
 use std::collections::VecDeque;
-use std::sync::Arc;
 
-use async_trait::async_trait;
 use bytes::Bytes;
-use futures::{StreamExt, stream};
-use http::StatusCode;
-use http::header::{CACHE_CONTROL, CONNECTION, EXPECT, HeaderMap, HeaderName, HeaderValue, TRAILER};
+use futures::stream::BoxStream;
+use futures::{StreamExt as _, TryStreamExt as _, future, stream};
+use http::header::{CACHE_CONTROL, CONNECTION, HeaderMap, HeaderName, HeaderValue, TRAILER};
+use http::{StatusCode, Uri};
 use http_body::Frame;
-use parking_lot::Mutex;
 use serde::Serialize;
-use tracing::warn;
+use tokio::time::{Instant, timeout_at};
 
-use super::{Shared, error, options};
-use crate::api::{self, ClusterApi, Entry, EntryKind, ErrorKind, Items, Result, Upload};
-use crate::go::json;
+use super::dispatch::Context;
+use super::provide::Provide;
+use super::{error, options, to_files};
+use crate::access::Caller;
+use crate::api::{self, Error, Items, LocalBlocks};
 use crate::go::query::Query;
 use crate::http::conn::Request;
-use crate::http::multipart::{Multipart, Started};
-use crate::http::respond::{self, Body, BodyError, Lines, MAX_COLLECTED_BYTES, Response, X_STREAM_ERROR};
-use crate::types::{AddParams, AddedOutput, Layout, PinOptions};
+use crate::http::multipart::Multipart;
+use crate::http::respond::{self, Body, BodyError, MAX_COLLECTED_BYTES, Response, X_STREAM_ERROR};
+use crate::rpc::add::{AddRequest, ImportDefaults, Output};
+use crate::rpc::call::Call;
+use crate::rpc::commands::ADD;
+use crate::rpc::reply::{self, Failure, Reply};
+use crate::rpc::signature::{Kind, Signature};
+use crate::types::{AddParams, Cid, ImportEvent, PinOptions};
 
-const ONLY_HASH: &str = "only-hash is not supported when adding to cluster";
 const X_CHUNKED_OUTPUT: HeaderName = HeaderName::from_static("x-chunked-output");
+
+/// Maximum size of the held lines that are not about roots, which is enough for about 300,000 files. Beyond it, the
+/// oldest of them are sent early.
+const MAX_HELD_BYTES: usize = 32 << 20;
+
 /// Handles Kubo's `add` command by adding the uploaded files to the cluster.
-pub(super) async fn add(shared: &Shared, api: &dyn ClusterApi, query: &Query, request: Request) -> Response {
-    let expects = request.headers().contains_key(EXPECT);
+pub(super) async fn add(context: Context, request: Request) -> Response {
+    let (is_kubo_mode, may_write) = (context.shared.is_kubo_mode, Caller::may_write(&request));
     let (head, body) = request.into_parts();
-    let (upload, started) = match Multipart::new(&head.headers, body) {
-        Ok(upload) => upload,
+    let upload = match Multipart::new(&head.headers, body) {
+        Ok((upload, _)) => upload,
+        Err(_) if is_kubo_mode => {
+            return reply::plain(StatusCode::BAD_REQUEST, "file argument 'path' is required");
+        }
         Err(message) => return error::internal(&format!("error reading request: {message}")),
     };
-    let flags = |names: &[&str]| options::switch(query, names);
-    let flags = flags(&["only-hash", "n"])
-        .and_then(|hashes| Ok((hashes, flags(&["trickle", "t"])?, flags(&["pin"])?)));
-    let (only_hash, trickle, pin) = match flags {
-        Ok(flags) => flags,
-        Err(message) => return error::with_status(StatusCode::BAD_REQUEST, &message),
+    let parsed = match is_kubo_mode {
+        true => parse_like_kubo(&context).await,
+        false => parse_like_go(&context.query),
     };
-    if only_hash == Some(true) {
-        return error::internal(ONLY_HASH);
-    }
-    let mut params = match AddParams::from_query(&normalize_options(query)) {
-        Ok(params) => params,
-        Err(message) => return error::internal(&format!("error parsing options:{message}")),
+    let (AddRequest { params, import, to_files, output, .. }, deadline) = match parsed {
+        Ok(parsed) => parsed,
+        Err(refusal) => return refusal,
     };
-    if trickle == Some(true) {
-        params.layout = Layout::Trickle;
+    if to_files.is_some() && !may_write {
+        return error::from_api(&Error::forbidden(
+            "to-files changes MFS, which needs a token with the scope write",
+        ));
     }
-    params.no_pin |= pin == Some(false);
-    if params.options.name.is_empty() {
-        params.options.name = query.get("pin-name").to_string();
-    }
-    warn!(target: "ipfsproxy", "Proxy/add does not support all IPFS params. Current options: {params:?}");
-
-    let streams = params.stream_channels;
-    let files = PendingFiles::default();
-    let converter = EventConverter { files: files.clone(), wraps: params.wrap_with_directory };
-    let upload: Box<dyn Upload> =
-        if params.progress { Box::new(RecordingUpload { upload, files }) } else { Box::new(upload) };
-    let can_be_pinned = PinOptions::can_be_stored(query) && !query.is_altered(|key| key == "pin-name");
+    let provide = Provide::of(&context.query);
+    // Unpinned blocks and MFS depend on this daemon, so it is used for them even if it was too slow for the access check.
+    let needs_daemon = params.no_pin || to_files.is_some();
+    let is_down = !context.is_daemon_up && (!needs_daemon || context.shared.daemon.connect().await.is_err());
+    let local = match () {
+        () if is_down && to_files.is_some() => {
+            return error::daemon_is_down("no connection", ", and to-files needs it");
+        }
+        () if is_down => LocalBlocks::Never,
+        () if params.no_pin => LocalBlocks::Only,
+        () if to_files.is_some() || provide.is_wanted() => LocalBlocks::Always,
+        () => LocalBlocks::IfAllocated,
+    };
+    let is_streamed = params.stream_channels || is_kubo_mode;
+    let pins = !params.no_pin && !import.only_hash;
+    let provide = (!import.only_hash).then_some(provide);
+    let can_be_pinned =
+        PinOptions::can_be_stored(&context.query) && !context.query.is_altered(|key| key == "pin-name");
     let events = match can_be_pinned {
-        true => api.add(params, upload),
-        false => api::add_unpinnable(api, params, upload),
+        true => context.api.merge_import(params, import, local, Box::new(upload)),
+        false => api::import_unpinnable(&*context.api, params, import, Box::new(upload)),
     };
-    // Stopping the server aborts running uploads.
-    let events = api::without_reasons(events).take_until(shared.stop.clone().cancelled_owned()).boxed();
-    if streams {
-        streamed(events, converter, started, expects).await
-    } else {
-        collected(events, converter).await
+    let errors = output.clone();
+    let lines = Upload {
+        context,
+        events,
+        output,
+        deadline,
+        pins,
+        to_files,
+        provide,
+        roots: Vec::new(),
+        held: Held::default(),
+    }
+    .lines();
+    match (is_kubo_mode, is_streamed) {
+        (true, _) => {
+            Reply::Many(lines.map_err(move |cause| kubo_failure(&errors, cause)).boxed())
+                .into_response(None)
+                .await
+        }
+        (false, true) => streamed(lines).await,
+        (false, false) => collected(lines).await,
     }
 }
 
-/// Rewrites Kubo's short option names and boolean spellings in the query to the forms that the cluster's `add` accepts.
-/// As in Go, the short option `w` is ignored.
-fn normalize_options(query: &Query) -> Query {
-    const SWITCHES: [&[&str]; 7] = [
-        &["recursive", "r"],
-        &["hidden", "H"],
-        &["wrap-with-directory"],
-        &["progress", "p"],
-        &["raw-leaves"],
-        &["stream-channels"],
-        &["nocopy"],
-    ];
+fn kubo_failure(output: &Output, cause: Error) -> Failure {
+    if cause.status() == StatusCode::FORBIDDEN { cause.into() } else { output.failure(&cause) }
+}
+
+/// Checks Kubo's options of `add` against their types.
+fn parse_options(query: &Query) -> Result<Call, String> {
+    let mut request = Request::new(Bytes::new().into());
+    *request.uri_mut() = Uri::try_from(format!("/?{}", query.encode())).map_err(|cause| cause.to_string())?;
+    Call::parse(&Signature { args: &[], ..ADD }, None, request)
+}
+
+/// Reads the options that only a cluster has, such as `replication`.
+fn cluster_options(query: &Query) -> Result<AddParams, String> {
     let mut query = query.clone();
-    for names in SWITCHES {
-        options::normalize_bool(&mut query, names);
+    for option in ADD.options.iter().filter(|option| option.kind == Kind::Bool) {
+        options::normalize_bool(&mut query, option.names);
     }
-    if !query.contains("chunker") && query.contains("s") {
-        let chunker = query.get("s").to_owned();
-        query.set("chunker", chunker);
-    }
-    query
+    options::normalize_bool(&mut query, &["stream-channels"]);
+    AddParams::from_query(&query)
 }
 
-/// One line of Kubo's `add` output, with the fields in Kubo's order.
-#[derive(Serialize)]
-struct Event {
-    #[serde(rename = "Name")]
-    name: String,
-    #[serde(rename = "Hash", skip_serializing_if = "Option::is_none")]
-    hash: Option<String>,
-    #[serde(rename = "Bytes", skip_serializing_if = "is_zero")]
-    bytes: u64,
-    #[serde(rename = "Size", skip_serializing_if = "Option::is_none")]
-    size: Option<String>,
-}
-
-fn is_zero(n: &u64) -> bool {
-    *n == 0
-}
-
-/// Paths of the files that have been read but not yet reported as added, in upload order. The length is bounded by how
-/// far the importer runs ahead of its output. The lock is never held across an await.
-type PendingFiles = Arc<Mutex<VecDeque<String>>>;
-
-/// Converts the cluster's add output to Kubo's events.
-struct EventConverter {
-    files: PendingFiles,
-    /// Whether `wrap-with-directory` is set. If so, the unnamed root keeps its empty name instead of showing its CID.
-    wraps: bool,
-}
-
-impl EventConverter {
-    fn event(&self, output: AddedOutput) -> Event {
-        let hash = output.cid.map(|cid| cid.to_string());
-        if hash.is_some() {
-            self.mark_done(&output.name);
+/// Parses a request in `kubo` mode, in which the daemon's settings are the defaults.
+async fn parse_like_kubo(context: &Context) -> Result<(AddRequest, Option<Instant>), Response> {
+    let call =
+        parse_options(&context.query).map_err(|message| reply::plain(StatusCode::BAD_REQUEST, &message))?;
+    let deadline = options::deadline(&context.query).map_err(|_| reply::empty())?;
+    let parsed = async {
+        // Kubo has no text output for `add`, and responds with JSON.
+        if call.text("encoding") != "text" {
+            call.require_json()?;
         }
-        let name = match &hash {
-            Some(hash) if output.name.is_empty() && !self.wraps => hash.clone(),
-            Some(_) => output.name,
-            None => self.progress_name(output.name),
-        };
-        Event { name, hash, bytes: output.bytes, size: (output.size != 0).then(|| output.size.to_string()) }
-    }
-
-    /// Restores the first path segment, which the importer omits from progress events but Kubo's clients expect.
-    fn progress_name(&self, name: String) -> String {
-        if self.wraps {
-            return name;
-        }
-        let files = self.files.lock();
-        let below = |path: &str| path.split_once('/').map_or("", |(_, below)| below).to_string();
-        files.iter().find(|path| below(path) == name).cloned().unwrap_or(name)
-    }
-
-    /// Removes a finished file, and all files uploaded before it, from the list of files not yet reported as added.
-    fn mark_done(&self, name: &str) {
-        let mut files = self.files.lock();
-        if let Some(at) = files.iter().position(|path| path == name) {
-            files.drain(..=at);
-        }
-    }
-}
-
-/// An upload wrapper that records the path of each file read.
-struct RecordingUpload<U> {
-    upload: U,
-    files: PendingFiles,
-}
-
-#[async_trait]
-impl<U: Upload> Upload for RecordingUpload<U> {
-    async fn next_entry(&mut self) -> Result<Option<Entry>> {
-        let entry = self.upload.next_entry().await?;
-        if let Some(entry) = &entry
-            && entry.kind == EntryKind::File
-        {
-            let path = String::from_utf8_lossy(&entry.path).into_owned();
-            self.files.lock().push_back(path);
-        }
-        Ok(entry)
-    }
-
-    async fn read(&mut self) -> Result<Option<Bytes>> {
-        self.upload.read().await
-    }
-}
-
-fn no_cache(headers: &mut HeaderMap) {
-    headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-cache"));
-    headers.insert(CONNECTION, HeaderValue::from_static("close"));
-}
-
-/// Responds with one line per event. An error after the headers have been sent goes into the trailer.
-async fn streamed(
-    mut events: Items<AddedOutput>,
-    converter: EventConverter,
-    started: Started,
-    expects: bool,
-) -> Response {
-    let mut first = None;
-    // Wait for the upload to start, so that an empty upload can still get an error status. A client that expects "100
-    // Continue" gets its response immediately.
-    if !expects {
-        tokio::select! {
-            biased;
-            event = events.next() => first = Some(event),
-            _ = started => {}
-        }
-    }
-    if let Some(Some(Err(e))) = &first
-        && e.kind == ErrorKind::BadRequest
-    {
-        return error::with_status(StatusCode::BAD_REQUEST, &e.message);
-    }
-    let first = match first {
-        Some(None) => return stream_response(stream::empty()),
-        Some(Some(first)) => Some(first),
-        None => None,
+        let settings = context.shared.import_settings.current(&*context.api, context.is_daemon_up).await;
+        AddRequest::parse(
+            &call,
+            &settings.map_err(Failure::new)?,
+            cluster_options(&context.query).map_err(Failure::new)?,
+        )
     };
-    let mut lines = Lines::default();
-    let frames = stream::iter(first).chain(events).scan(false, move |failed, event| {
-        let frame = match event {
-            _ if *failed => None,
-            Ok(output) => Some(Frame::data(lines.line(&converter.event(output)))),
-            Err(e) => {
-                *failed = true;
-                let mut trailers = HeaderMap::new();
-                trailers.insert(X_STREAM_ERROR, respond::header_safe(&e.message));
-                Some(Frame::trailers(trailers))
-            }
-        };
-        futures::future::ready(frame.map(Ok))
-    });
-    stream_response(frames)
+    match parsed.await {
+        Ok(request) => Ok((request, deadline)),
+        Err(failure) => Err(Reply::Failure(failure).into_response(None).await),
+    }
 }
 
-fn stream_response(
-    frames: impl futures::Stream<Item = std::result::Result<Frame<Bytes>, BodyError>> + Send + 'static,
-) -> Response {
-    let mut response = Response::new(Body::frames(frames));
-    no_cache(response.headers_mut());
+/// Parses a request in the default mode, which also accepts what only the Go implementation accepts.
+#[expect(clippy::result_large_err, reason = "the error is the response, which is returned at once")]
+fn parse_like_go(query: &Query) -> Result<(AddRequest, Option<Instant>), Response> {
+    let bad_request = |message: String| error::with_status(StatusCode::BAD_REQUEST, &message);
+    for names in [&["only-hash", "n"][..], &["trickle", "t"], &["pin"]] {
+        options::switch(query, names).map_err(bad_request)?;
+    }
+    let mut base = cluster_options(query)
+        .map_err(|message| error::internal(&format!("error parsing options:{message}")))?;
+    if base.options.name.is_empty() {
+        query.get("pin-name").clone_into(&mut base.options.name);
+    }
+    let is_sha256 = base.hash.eq_ignore_ascii_case("sha2-256");
+    let mut lenient = Query::default();
+    for (key, value) in query.iter() {
+        let is_bool =
+            ADD.options.iter().any(|option| option.kind == Kind::Bool && option.names.contains(&key));
+        let is_skipped = match key {
+            "pin-name" => true,
+            // The Go implementation reads `mode` as the pin mode.
+            "mode" => !value.starts_with(|first: char| first.is_ascii_digit()),
+            // Another hash function upgrades the CID version.
+            "cid-version" if !is_sha256 && value == "0" => true,
+            _ => value.is_empty() && !is_bool && key != "to-files",
+        };
+        if !is_skipped && !lenient.contains(key) {
+            lenient.set(key, value);
+        }
+    }
+    let call = parse_options(&lenient).map_err(bad_request)?;
+    let parsed = AddRequest::parse(&call, &ImportDefaults::default(), base);
+    parsed
+        .and_then(|request| Ok((request, options::deadline(query)?)))
+        .map_err(|failure| error::internal(&failure.to_string()))
+}
+
+/// The output lines that wait for the end of the upload.
+#[derive(Default)]
+struct Held {
+    /// Each line, and whether it reports a root.
+    lines: VecDeque<(Bytes, bool)>,
+    n_bytes: usize,
+    /// The lines of roots that were skipped when later lines were sent early.
+    roots: Vec<Bytes>,
+}
+
+impl Held {
+    fn push(&mut self, line: Bytes, is_root: bool) {
+        self.n_bytes += line.len();
+        self.lines.push_back((line, is_root));
+    }
+
+    /// Removes the oldest line that is not about a root, if more than `limit` bytes are held.
+    fn pop_excess(&mut self, limit: usize) -> Option<Bytes> {
+        while self.n_bytes > limit {
+            let (line, is_root) = self.lines.pop_front()?;
+            self.n_bytes -= line.len();
+            match is_root {
+                true => self.roots.push(line),
+                false => return Some(line),
+            }
+        }
+        None
+    }
+
+    fn into_lines(self) -> impl Iterator<Item = Bytes> {
+        self.roots.into_iter().chain(self.lines.into_iter().map(|(line, _)| line))
+    }
+}
+
+/// A running upload.
+struct Upload {
+    context: Context,
+    events: Items<ImportEvent>,
+    output: Output,
+    deadline: Option<Instant>,
+    /// Whether the roots are pinned.
+    pins: bool,
+    to_files: Option<String>,
+    provide: Option<Provide>,
+    roots: Vec<(String, Cid)>,
+    held: Held,
+}
+
+impl Upload {
+    /// Returns the lines for the client.
+    fn lines(self) -> Items<Bytes> {
+        let parts = stream::try_unfold(Some(self), |upload| async move {
+            let Some(mut upload) = upload else { return Ok(None) };
+            let part: (BoxStream<'static, Bytes>, _) = match upload.next_early_line().await? {
+                Some(line) => (stream::iter([line]).boxed(), Some(upload)),
+                None => (stream::iter(upload.finish().await?.into_lines()).boxed(), None),
+            };
+            Ok::<_, Error>(Some((part.0.map(Ok), part.1)))
+        });
+        parts.try_flatten().boxed()
+    }
+
+    /// Runs the import until there is a line that need not wait for its end.
+    async fn next_early_line(&mut self) -> Result<Option<Bytes>, Error> {
+        loop {
+            if let Some(line) = self.held.pop_excess(MAX_HELD_BYTES) {
+                return Ok(Some(line));
+            }
+            let Some(event) = self.next_event().await? else { return Ok(None) };
+            let root = Output::root(&event);
+            match self.output.event(event) {
+                Some(event) if event.is_progress() => return Ok(Some(reply::line(&event))),
+                Some(event) => self.held.push(reply::line(&event), root.is_some()),
+                None => {}
+            }
+            self.roots.extend(root);
+        }
+    }
+
+    async fn next_event(&mut self) -> Result<Option<ImportEvent>, Error> {
+        let event = self.context.shared.stop.run_until_cancelled(self.events.try_next());
+        let event = match self.deadline {
+            Some(deadline) => timeout_at(deadline, event)
+                .await
+                .map_err(|_| Error::internal(Failure::deadline().to_string()))?,
+            None => event.await,
+        };
+        event.unwrap_or_else(|| {
+            Err(Error::internal("the upload was aborted, because the peer is shutting down"))
+        })
+    }
+
+    /// Runs the steps that follow a successful import.
+    async fn finish(self) -> Result<Held, Error> {
+        let Self { context, pins, to_files, provide, roots, held, .. } = self;
+        if context.shared.is_kubo_mode && pins {
+            for (_, root) in &roots {
+                super::kubo_mode::commit_batch(&*context.api, *root).await;
+            }
+        }
+        if let Some(path) = to_files {
+            to_files::link(&context, &path, &roots).await.map_err(Error::internal)?;
+        }
+        if let Some(provide) = provide {
+            provide.announce(&context, &roots.iter().map(|(_, cid)| *cid).collect::<Vec<Cid>>()).await;
+        }
+        Ok(held)
+    }
+}
+
+fn no_cache(mut response: Response) -> Response {
+    response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-cache"));
+    response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+    response
+}
+
+fn status_of(cause: &Error) -> StatusCode {
+    match cause.status() {
+        status @ (StatusCode::BAD_REQUEST | StatusCode::FORBIDDEN) => status,
+        _ => StatusCode::INTERNAL_SERVER_ERROR,
+    }
+}
+
+/// Responds with one line per event. An error after the first line goes into the trailer.
+async fn streamed(lines: Items<Bytes>) -> Response {
+    let mut lines = lines.fuse();
+    let first = match lines.try_next().await {
+        Ok(first) => first,
+        Err(cause) => return error::with_status(status_of(&cause), &cause.message),
+    };
+    let frames = stream::iter(first.map(Ok)).chain(lines).map(|line| {
+        Ok::<_, BodyError>(match line {
+            Ok(line) => Frame::data(line),
+            Err(cause) => Frame::trailers(HeaderMap::from_iter([(
+                X_STREAM_ERROR,
+                respond::header_safe(&cause.message),
+            )])),
+        })
+    });
+    let mut response = no_cache(Response::new(Body::frames(frames)));
     response.headers_mut().insert(X_CHUNKED_OUTPUT, HeaderValue::from_static("1"));
     response.headers_mut().insert(TRAILER, HeaderValue::from_static("X-Stream-Error"));
     response
 }
 
 /// Responds with all events in one JSON array, or with an error in the REST API's format.
-async fn collected(mut events: Items<AddedOutput>, converter: EventConverter) -> Response {
-    let mut list = Vec::new();
-    let mut failure = None;
-    while let Some(event) = events.next().await {
-        match event {
-            Ok(output) => {
-                list.push(if list.is_empty() { b'[' } else { b',' });
-                json::write_into(&mut list, &converter.event(output));
-                if list.len() > MAX_COLLECTED_BYTES {
-                    let message = respond::too_large_to_collect(MAX_COLLECTED_BYTES);
-                    failure = Some((ErrorKind::BadRequest, message));
-                    break;
-                }
-            }
-            Err(e) => {
-                failure = Some((e.kind, e.message));
-                break;
-            }
+async fn collected(lines: Items<Bytes>) -> Response {
+    let list = lines.try_fold(Vec::new(), |mut list, line| {
+        list.push(if list.is_empty() { b'[' } else { b',' });
+        list.extend_from_slice(line.trim_ascii_end());
+        future::ready(match list.len() > MAX_COLLECTED_BYTES {
+            true => Err(Error::bad_request(respond::too_large_to_collect(MAX_COLLECTED_BYTES))),
+            false => Ok(list),
+        })
+    });
+    no_cache(match list.await {
+        Err(cause) => {
+            let status = status_of(&cause);
+            respond::json(
+                status,
+                &ErrorBody { code: status.as_u16(), message: api::split_reason(&cause.message).0 },
+            )
         }
-    }
-    let mut response = match failure {
-        Some((kind, message)) => {
-            let status = match kind {
-                ErrorKind::BadRequest => StatusCode::BAD_REQUEST,
-                ErrorKind::Unauthorized => StatusCode::FORBIDDEN,
-                _ => StatusCode::INTERNAL_SERVER_ERROR,
-            };
-            respond::json(status, &ErrorBody { code: status.as_u16(), message: &message })
-        }
-        None if list.is_empty() => respond::document(StatusCode::OK, "null\n"),
-        None => {
-            list.extend_from_slice(b"]\n");
-            respond::document(StatusCode::OK, list)
-        }
-    };
-    no_cache(response.headers_mut());
-    response
+        Ok(list) if list.is_empty() => respond::document(StatusCode::OK, "null\n"),
+        Ok(list) => respond::document(StatusCode::OK, [&list[..], b"]\n"].concat()),
+    })
 }
 
 #[derive(Serialize)]
@@ -293,60 +363,15 @@ struct ErrorBody<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::types::parse_cid;
-
-    fn converter(files: &[&str], wraps: bool) -> EventConverter {
-        EventConverter { files: Arc::new(Mutex::new(files.iter().map(ToString::to_string).collect())), wraps }
-    }
-
-    fn json(converter: &EventConverter, output: AddedOutput) -> String {
-        String::from_utf8(json::to_vec(&converter.event(output))).unwrap()
-    }
-
-    const CID: &str = "QmV4STRyo1dygxGhZcr877TQ1M9AZuXhfm6HrXjxW1TYNP";
 
     #[test]
-    fn progress_has_full_path_when_upload_runs_ahead() {
-        let converter = converter(&["dir/sub/a", "other/sub/a", "a.txt", ""], false);
-        let progress = |name: &str| {
-            json(&converter, AddedOutput { name: name.into(), bytes: 5, ..AddedOutput::default() })
-        };
-        let done = |name: &str| {
-            let cid = Some(parse_cid(CID).unwrap());
-            json(&converter, AddedOutput { name: name.into(), cid, ..AddedOutput::default() })
-        };
-        for _ in 0..2 {
-            assert_eq!(progress("sub/a"), r#"{"Name":"dir/sub/a","Bytes":5}"#);
+    fn root_is_never_sent_early() {
+        let mut held = Held::default();
+        for (line, is_root) in [("a/1", false), ("a", true), ("b/1", false), ("b/2", false), ("b", true)] {
+            held.push(line.into(), is_root);
         }
-        done("dir/sub/a");
-        assert_eq!(progress("sub/a"), r#"{"Name":"other/sub/a","Bytes":5}"#);
-        done("other/sub/a");
-        assert_eq!(progress(""), r#"{"Name":"a.txt","Bytes":5}"#);
-        done("a.txt");
-        assert_eq!(progress(""), r#"{"Name":"","Bytes":5}"#, "a file without a name");
-        assert_eq!(progress("elsewhere"), r#"{"Name":"elsewhere","Bytes":5}"#);
-    }
-
-    #[test]
-    fn progress_paths_are_unchanged_when_wrapping() {
-        let converter = converter(&["d/a", "a"], true);
-        for name in ["a", "d/a"] {
-            let output = AddedOutput { name: name.into(), bytes: 5, ..AddedOutput::default() };
-            assert_eq!(json(&converter, output), format!(r#"{{"Name":"{name}","Bytes":5}}"#));
-        }
-    }
-
-    #[test]
-    fn unnamed_entry_is_reported_under_its_cid() {
-        let output =
-            || AddedOutput { cid: Some(parse_cid(CID).unwrap()), size: 14, ..AddedOutput::default() };
-        assert_eq!(
-            json(&converter(&[], false), output()),
-            format!(r#"{{"Name":"{CID}","Hash":"{CID}","Size":"14"}}"#)
-        );
-        assert_eq!(
-            json(&converter(&[], true), output()),
-            format!(r#"{{"Name":"","Hash":"{CID}","Size":"14"}}"#)
-        );
+        let early: Vec<Bytes> = std::iter::from_fn(|| held.pop_excess(4)).collect();
+        assert_eq!(early, ["a/1", "b/1"]);
+        assert_eq!(held.into_lines().collect::<Vec<Bytes>>(), ["a", "b/2", "b"]);
     }
 }

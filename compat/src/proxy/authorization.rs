@@ -60,12 +60,21 @@ struct VerdictCache {
 }
 
 /// The command and client headers of a request that needs authorisation.
+#[derive(Clone)]
 pub(super) struct AccessRequest {
     command: &'static str,
     method: Method,
     headers: HeaderMap,
     /// Whether the proxy itself has checked the client's credentials.
     is_authenticated: bool,
+}
+
+/// The result of checking a request that is allowed.
+pub(super) struct Permit {
+    /// The headers that the daemon would have added to its response.
+    pub(super) headers: HeaderMap,
+    /// Whether the daemon responded to the check.
+    pub(super) is_daemon_up: bool,
 }
 
 enum Verdict {
@@ -82,10 +91,13 @@ impl Verdicts {
         Self { prober, headers, cache: Mutex::default() }
     }
 
-    /// Returns the headers for the intercepted response if the request is allowed, or else the rejection to send.
-    pub(super) async fn check(&self, access: AccessRequest) -> Result<HeaderMap, Box<Response>> {
+    /// Checks a request. The error is the rejection to send.
+    pub(super) async fn check(&self, access: AccessRequest) -> Result<Permit, Box<Response>> {
         let preflight = self.prober.send(Method::OPTIONS, access.command, access.preflight_headers()).await;
         let headers = self.headers.for_response(preflight.as_ref().map(http::Response::headers)).await;
+        // A proxy between this peer and its daemon responds with a server error while the daemon is down.
+        let is_daemon_up =
+            preflight.as_ref().is_some_and(|response| !matches!(response.status().as_u16(), 502..=504));
         let needs_post = access.is_browser() || self.headers.was_refused();
         let verdict = match preflight.map(verdict_of) {
             None => Verdict::Unknown,
@@ -111,7 +123,15 @@ impl Verdicts {
                 return Err(Box::new(error::with_status(StatusCode::SERVICE_UNAVAILABLE, NO_VERDICT)));
             }
         }
-        Ok(headers)
+        Ok(Permit { headers, is_daemon_up })
+    }
+
+    /// Caches the daemon's verdict on a forwarded request, in case the daemon is down when the client repeats it.
+    pub(super) fn observe(&self, access: &AccessRequest, status: StatusCode) {
+        let is_refused = matches!(status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN);
+        if !access.headers.is_empty() && (is_refused || status.is_success()) {
+            self.cache.lock().record_client(access, !is_refused);
+        }
     }
 
     /// Probes the IPFS daemon until it is known whether it allows clients without a secret. The result is cached, in
@@ -142,6 +162,10 @@ impl VerdictCache {
                 return;
             }
         }
+        self.record_client(access, is_allowed);
+    }
+
+    fn record_client(&mut self, access: &AccessRequest, is_allowed: bool) {
         if self.allowed.len() >= MAX_CACHED_VERDICTS {
             self.allowed.clear();
         }

@@ -1,6 +1,7 @@
 //! Error responses of intercepted commands, in Kubo's JSON format.
 
-use http::StatusCode;
+use http::header::CONTENT_TYPE;
+use http::{HeaderValue, StatusCode};
 use tracing::error;
 
 use crate::api;
@@ -11,12 +12,22 @@ use crate::types::kubo::KuboError;
 /// Logs an error and returns it as a response with the given status.
 pub(super) fn with_status(status: StatusCode, message: &str) -> Response {
     error!(target: "ipfsproxy", "sending error response: {}: {message}", status.as_u16());
-    respond::document(status, json::to_vec(&KuboError::new(message, 0)))
+    let mut response = respond::document(status, json::to_vec(&KuboError::new(message, 0)));
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+    response
 }
 
 /// Returns a 500 response, the status that Kubo uses for almost all errors.
 pub(super) fn internal(message: &str) -> Response {
     with_status(StatusCode::INTERNAL_SERVER_ERROR, message)
+}
+
+/// Returns the 502 response for a request that the daemon did not answer. `detail` continues the first sentence.
+pub(super) fn daemon_is_down(cause: &str, detail: &str) -> Response {
+    with_status(
+        StatusCode::BAD_GATEWAY,
+        &format!("the IPFS daemon of this cluster peer does not respond ({cause}){detail}"),
+    )
 }
 
 /// Converts a cluster error to a response: 403 if the caller lacks permission, otherwise 500.

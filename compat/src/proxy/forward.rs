@@ -17,8 +17,8 @@ use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
-use tracing::error;
 
+use super::error::{daemon_is_down, with_status};
 use crate::http::client::{Client, ClientBody, Reply, no_body};
 use crate::http::conn::{PeerAddr, Request, RequestBody};
 use crate::http::respond::{self, Body, BodyError, Response, UnannouncedTrailers};
@@ -52,28 +52,31 @@ impl ReverseProxy {
         Self { daemon, tunnels, stop }
     }
 
-    /// Forwards a request and returns the daemon's response, or an empty 502 if the daemon does not respond.
-    pub(super) async fn send(&self, mut request: Request, peer: &PeerAddr) -> Response {
+    /// Forwards a request and returns the daemon's response, or a 502 if the daemon does not respond.
+    pub(super) async fn send(&self, request: Request, peer: &PeerAddr) -> Response {
+        self.try_send(request, peer).await.unwrap_or_else(|cause| daemon_is_down(&cause, ""))
+    }
+
+    /// Like [`ReverseProxy::send`], but returns the cause if the daemon does not respond.
+    pub(super) async fn try_send(&self, mut request: Request, peer: &PeerAddr) -> Result<Response, String> {
         let on_upgrade = request.extensions_mut().remove::<OnUpgrade>();
         let is_head = request.method() == Method::HEAD;
         let (request, decompresses) = match self.outgoing(request, peer) {
             Ok(outgoing) => outgoing,
-            Err(e) => return bad_gateway(&e.to_string()),
+            Err(e) => return Ok(bad_gateway(&e.to_string())),
         };
         let sent = match request.headers().contains_key(UPGRADE) {
             false => self.daemon.send(request).await,
             true => self.daemon.send_upgradable(request, &self.tunnels).await,
         };
-        match sent {
-            Err(e) => bad_gateway(&e.to_string()),
-            Ok(response) if response.status() == StatusCode::SWITCHING_PROTOCOLS => {
-                self.tunnel(response, on_upgrade)
-            }
-            Ok(response) => match frame(response) {
-                Ok(response) => incoming(response, decompresses, is_head).await,
-                Err(cause) => bad_gateway(&cause),
-            },
+        let response = sent.map_err(|e| e.to_string())?;
+        if response.status() == StatusCode::SWITCHING_PROTOCOLS {
+            return Ok(self.tunnel(response, on_upgrade));
         }
+        Ok(match frame(response) {
+            Ok(response) => incoming(response, decompresses, is_head).await,
+            Err(cause) => bad_gateway(&cause),
+        })
     }
 
     /// Builds the request for the daemon. The flag is `true` if the proxy added `Accept-Encoding: gzip` and must
@@ -322,9 +325,9 @@ impl GzipBody {
     }
 }
 
-/// Returns a body's frames, decompressed if the body is gzip-encoded and `decompresses` is set.
-pub(super) fn frames(headers: &HeaderMap, body: Reply, decompresses: bool) -> Frames {
-    if decompresses && is_gzip(headers) && !body.is_end_stream() {
+/// Returns a body's frames, decompressed if the body is gzip-encoded.
+pub(super) fn frames(headers: &HeaderMap, body: Reply) -> Frames {
+    if is_gzip(headers) && !body.is_end_stream() {
         return decompress(body);
     }
     StreamExt::boxed(BodyStream::new(body))
@@ -335,8 +338,7 @@ fn is_gzip(headers: &HeaderMap) -> bool {
 }
 
 fn bad_gateway(cause: &str) -> Response {
-    error!(target: "ipfsproxy", "http: proxy error: {cause}");
-    respond::empty(StatusCode::BAD_GATEWAY)
+    with_status(StatusCode::BAD_GATEWAY, &format!("cannot relay the request to the IPFS daemon: {cause}"))
 }
 
 /// Removes the standard hop-by-hop headers and those listed in `Connection`. For `Connection: close` in a response, the

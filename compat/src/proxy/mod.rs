@@ -1,57 +1,64 @@
 //! The IPFS proxy (port 9095). It serves Kubo's RPC API, but redirects pins and uploads to the cluster.
 //!
 //! ```text
-//!  request ── log ── access rules ── clean path ── table ──┬─ pin, add, put, repo   if the daemon would allow it:
-//!                                                          │                        handled through ClusterApi
-//!                                                          └─ forward               everything else, streamed
+//!  request ── log ── access rules ── dispatch ──┬─ pins, add, repo   handled through ClusterApi, if the daemon would allow it
+//!                                               ├─ put               forwarded, and the results are pinned
+//!                                               ├─ reads             forwarded, or served by a peer that has the content
+//!                                               └─ forward           everything else
 //! ```
 //!
 //! - Bodies are streamed in both directions. Only a listing that the client wants as one document is collected.
-//! - The proxy's own requests to the daemon have timeouts. While the daemon is down, intercepted commands still work
-//!   for the clients that it allowed before.
-//! - Errors of intercepted commands have Kubo's JSON format and the cluster's message.
+//! - No CID is reported before it is stored and pinned.
+//! - While the daemon is down, intercepted commands and reads still work for the clients that it allowed before.
+//! - By default, intercepted commands respond like the Go implementation. In `kubo` mode they respond like Kubo.
 
 mod access_control;
 mod add;
 mod args;
 mod authorization;
+mod dispatch;
 mod error;
 mod forward;
 mod headers;
+mod holders;
+mod import_settings;
+mod kubo_mode;
 mod lines;
 mod options;
 mod path;
 mod pin;
 mod pin_ls_status;
 mod probe;
+mod provide;
 mod put;
+mod reads;
 mod repo;
+mod to_files;
 mod update;
+mod upper;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use futures::future::BoxFuture;
-use http::header::ORIGIN;
-use http::{HeaderMap, HeaderValue, Method, StatusCode};
+use http::{HeaderMap, HeaderValue, StatusCode};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
-use tracing::{error, info, warn};
+use tracing::{info, warn};
 
-use self::authorization::{AccessRequest, Verdicts};
+use self::authorization::Verdicts;
+use self::dispatch::Dispatcher;
 use self::forward::ReverseProxy;
 use self::headers::DaemonHeaders;
-use self::probe::Prober;
-use crate::access::{Caller, Refusal, is_cross_origin, rpc_refusal};
+use self::import_settings::ImportSettings;
+use self::probe::{OwnCalls, Prober};
+pub use self::upper::{MERGES_PINS, ROOTS_BOUNDARY};
 use crate::api::ClusterApi;
 use crate::config;
-use crate::go::query::Query;
 use crate::http::client::Client;
-use crate::http::conn::{self, ConnOptions, Handler, Layer, PeerAddr, Request, boxed};
+use crate::http::conn::{self, ConnOptions, Handler, Layer};
 use crate::http::listen::{self, Listener};
 use crate::http::log::{AccessLog, Facility};
-use crate::http::mux::{self, Found, Mux, Params, Route};
 use crate::http::respond::Response;
 use crate::http::tls;
 
@@ -80,6 +87,9 @@ pub enum Error {
     },
 }
 
+/// The type of [`Daemon::is_cluster`].
+pub type IsCluster = Arc<dyn Fn() -> bool + Send + Sync>;
+
 /// Access settings of the IPFS daemon behind the proxy.
 #[derive(Clone, Default)]
 #[non_exhaustive]
@@ -91,6 +101,8 @@ pub struct Daemon {
     /// Whether the cluster's scoped tokens must not grant access to the IPFS daemon. Set for a peer in follower mode,
     /// which cannot change the pinset.
     pub is_private: bool,
+    /// Returns whether the daemon is currently known to be the IPFS proxy of a lower cluster.
+    pub is_cluster: Option<IsCluster>,
 }
 
 /// The IPFS proxy server.
@@ -106,9 +118,12 @@ pub struct Proxy {
 
 struct Shared {
     api: Arc<dyn ClusterApi>,
-    /// Maps a request to its intercepted command and to the command's path without the argument.
-    mux: Mux<(Intercepted, &'static str)>,
+    is_kubo_mode: bool,
+    is_follower: bool,
+    is_cluster: Option<IsCluster>,
     daemon: Client,
+    own_calls: OwnCalls,
+    import_settings: ImportSettings,
     forward: ReverseProxy,
     verdicts: Verdicts,
     node: String,
@@ -116,37 +131,6 @@ struct Shared {
     tasks: TaskTracker,
     stop: CancellationToken,
 }
-
-/// The Kubo commands that the proxy handles itself.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Intercepted {
-    PinAdd,
-    PinRm,
-    PinLs,
-    PinUpdate,
-    Add,
-    RepoStat,
-    RepoGc,
-    BlockPut,
-    DagPut,
-}
-
-/// The HTTP methods that are intercepted for each path.
-const METHODS: [&str; 3] = ["POST", "GET", "PUT"];
-const PATHS: [(&str, Intercepted); 12] = [
-    ("/api/v0/pin/add/{arg}", Intercepted::PinAdd),
-    ("/api/v0/pin/add", Intercepted::PinAdd),
-    ("/api/v0/pin/rm/{arg}", Intercepted::PinRm),
-    ("/api/v0/pin/rm", Intercepted::PinRm),
-    ("/api/v0/pin/ls/{arg}", Intercepted::PinLs),
-    ("/api/v0/pin/ls", Intercepted::PinLs),
-    ("/api/v0/pin/update", Intercepted::PinUpdate),
-    ("/api/v0/add", Intercepted::Add),
-    ("/api/v0/repo/stat", Intercepted::RepoStat),
-    ("/api/v0/repo/gc", Intercepted::RepoGc),
-    ("/api/v0/block/put", Intercepted::BlockPut),
-    ("/api/v0/dag/put", Intercepted::DagPut),
-];
 
 impl Proxy {
     /// Creates a proxy in front of the daemon named in `config`. Intercepted commands go to `api`. Relative paths in
@@ -174,13 +158,10 @@ impl Proxy {
         let log_path = config.log_path(base_dir);
         let log = AccessLog::open(log_path.as_deref(), Facility::Proxy)
             .map_err(|source| Error::Log { path: log_path.unwrap_or_default(), source })?;
-        let routes = PATHS.into_iter().flat_map(|(pattern, target)| {
-            let target = (target, pattern.trim_end_matches("/{arg}"));
-            METHODS.into_iter().map(move |method| Route { method, pattern, target })
-        });
         let tasks = TaskTracker::new();
         let stop = CancellationToken::new();
         let prober = Prober::new(daemon.clone());
+        let own_calls = OwnCalls::new(prober.clone(), rules.secret.clone());
         let headers = DaemonHeaders::new(
             prober.clone(),
             &config.extract_headers_path,
@@ -189,7 +170,11 @@ impl Proxy {
         )?;
         let shared = Arc::new(Shared {
             api,
-            mux: Mux::new(routes),
+            is_kubo_mode: config.is_kubo_mode(),
+            is_follower: rules.is_private,
+            is_cluster: rules.is_cluster.clone(),
+            import_settings: ImportSettings::new(own_calls.clone()),
+            own_calls,
             forward: ReverseProxy::new(daemon.clone(), tasks.clone(), stop.clone()),
             verdicts: Verdicts::new(prober, headers),
             daemon,
@@ -197,10 +182,10 @@ impl Proxy {
             tasks,
             stop,
         });
-        let (state, is_open) = (Arc::clone(&shared), guard.is_open());
-        let handler: Handler = Arc::new(move |request, peer| Arc::clone(&state).handle(request, peer));
+        let (dispatcher, is_open) = (Dispatcher::new(Arc::clone(&shared)), guard.is_open());
+        let handler: Handler = Arc::new(move |request, peer| dispatcher.handle(request, peer));
         let handler = log.layer(access_control::layer(handler, config, rules, guard));
-        let options = ConnOptions {
+        let mut options = ConnOptions {
             read_header_timeout: config.read_header_timeout.to_std(),
             read_timeout: config.read_timeout.to_std(),
             write_timeout: config.write_timeout.to_std(),
@@ -209,13 +194,19 @@ impl Proxy {
             large_bodies: true,
             ..ConnOptions::default()
         };
+        if shared.is_kubo_mode {
+            // Kubo cancels a command as soon as its client closes the connection, for example after Ctrl-C.
+            options.half_closed_grace = std::time::Duration::from_millis(100);
+        }
         Ok(Self { shared, handler, options, tls, is_open, layer: None })
     }
 
     /// Probes the daemon until it is known whether it requires a secret. Without this call, if the daemon goes down
     /// before the first request, the proxy serves only the clients that it can authenticate itself.
+    /// Then reads the daemon's `Import` settings, and warns if `add` does not follow them.
     pub async fn learn_daemon_rules(self) {
         self.shared.verdicts.get_first_verdict().await;
+        self.shared.import_settings.learn(self.shared.is_kubo_mode).await;
     }
 
     /// Wraps the proxy's handler in the middleware `layer`.
@@ -265,78 +256,16 @@ impl Proxy {
     }
 }
 
-impl Shared {
-    fn handle(self: Arc<Self>, request: Request, peer: PeerAddr) -> BoxFuture<'static, Response> {
-        if let Some(redirect) = mux::clean_redirect_of(&request) {
-            return boxed(async { redirect });
-        }
-        let found = match self.mux.find(request.method(), &mux::decoded_path(request.uri())) {
-            Found::Route(&(target, command), params) => Some((target, command, params)),
-            Found::NotFound | Found::MethodNotAllowed => None,
-        };
-        // The futures for forwarding and intercepting are boxed separately, so that the common case, forwarding, needs
-        // only a small allocation.
-        match found {
-            None => boxed(async move { self.forward.send(request, &peer).await }),
-            Some((target, command, params)) => boxed(self.intercept(target, command, params, request, peer)),
-        }
-    }
-
-    async fn intercept(
-        self: Arc<Self>,
-        target: Intercepted,
-        command: &'static str,
-        params: Params,
-        request: Request,
-        peer: PeerAddr,
-    ) -> Response {
-        let mut query = Query::parse(request.uri().query().unwrap_or_default());
-        if !params.get("arg").is_empty() {
-            error!(target: "ipfsproxy", path = %request.uri().path(), "an undocumented form of the API was used: the argument belongs into the query");
-            query.set("arg", params.get("arg"));
-        }
-        let is_put = matches!(target, Intercepted::BlockPut | Intercepted::DagPut);
-        if is_put && !options::is_on_strict(&query, &["pin"])
-            || target == Intercepted::PinLs && pin::lists_indirect_pins(&query)
-        {
-            return self.forward.send(request, &peer).await;
-        }
-        // Refuse a cross-site GET without `Origin`, which an image or link on another site can trigger. Kubo would not
-        // run a command for such a request either.
-        if request.method() == Method::GET
-            && !request.headers().contains_key(ORIGIN)
-            && is_cross_origin(request.headers())
-        {
-            return rpc_refusal(&Refusal::Forbidden(
-                "a web page of another origin may not call this command by GET".into(),
-            ));
-        }
-        let mut headers = match self.verdicts.check(AccessRequest::new(command, &request)).await {
-            Ok(headers) => headers,
-            Err(refusal) => return *refusal,
-        };
-        headers::match_go_for_path_argument(&mut headers, params.get("arg"));
-        let api = Caller::api_for(&request, &self.api);
-        let response = match target {
-            Intercepted::PinAdd => pin::add(&*api, &query, request).await,
-            Intercepted::PinRm => pin::rm(&*api, &query, request).await,
-            Intercepted::PinLs => pin::ls(&*api, &query).await,
-            Intercepted::PinUpdate => update::update(&self, &api, &query).await,
-            Intercepted::Add => add::add(&self, &*api, &query, request).await,
-            Intercepted::RepoStat => repo::stat(&self, &query, request).await,
-            Intercepted::RepoGc => repo::gc(&*api, &query).await,
-            Intercepted::BlockPut => put::block(self, query, request).await,
-            Intercepted::DagPut => put::dag(self, query, request).await,
-        };
-        with_headers(headers, response)
-    }
-}
-
 /// Merges the response headers. In rising precedence: the daemon's, the proxy's defaults, the handler's.
 fn with_headers(mut headers: HeaderMap, mut response: Response) -> Response {
     headers.insert(http::header::CONTENT_TYPE, http::HeaderValue::from_static("application/json"));
     headers.insert(http::header::SERVER, http::HeaderValue::from_static(SERVER));
-    let own = std::mem::take(response.headers_mut());
+    let mut own = std::mem::take(response.headers_mut());
+    // An upper cluster recognises the proxy by its `Server` header.
+    own.remove(http::header::SERVER);
+    if headers.contains_key(http::header::ACCESS_CONTROL_EXPOSE_HEADERS) {
+        own.remove(http::header::ACCESS_CONTROL_EXPOSE_HEADERS);
+    }
     for (name, value) in own {
         if let Some(name) = name {
             headers.insert(name, value);

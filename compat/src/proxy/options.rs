@@ -1,8 +1,12 @@
 //! Parses query options the way Kubo does: short names are accepted, booleans are case-insensitive, and a boolean
 //! without a value is true. The Go implementation accepts only lower case, so it unpins despite `unpin=False`.
 
+use tokio::time::Instant;
+
 use crate::go::query::{Query, parse_switch};
 use crate::go::quote::quote;
+use crate::go::time::Duration;
+use crate::rpc::reply::Failure;
 
 /// Returns the first non-empty value among an option's names, or `""`.
 pub(super) fn text<'a>(query: &'a Query, names: &[&str]) -> &'a str {
@@ -46,6 +50,18 @@ pub(super) fn is_on_strict(query: &Query, names: &[&str]) -> bool {
     let given = || names.iter().filter(|name| query.contains(name)).map(|name| query.get(name));
     given().any(|value| value != "1" && parse_switch(value) == Some(true))
         && !given().any(|value| parse_switch(value) == Some(false))
+}
+
+/// Returns the deadline that the option `timeout` sets, if it is given.
+pub(super) fn deadline(query: &Query) -> Result<Option<Instant>, Failure> {
+    match query.get("timeout") {
+        "" => Ok(None),
+        text => {
+            let limit =
+                Duration::parse(text).map_err(|cause| Failure::new(format!("invalid timeout: {cause}")))?;
+            Ok(Instant::now().checked_add(limit.to_std()))
+        }
+    }
 }
 
 /// Rewrites a boolean option to its long name and to `true` or `false`. An invalid value is kept, so that it is

@@ -10,13 +10,18 @@ use http::header::HeaderMap;
 use http_body::Frame;
 use serde::Serialize;
 
+use super::dispatch::Context;
+use super::holders::{daemon_message, resolve};
 use super::lines::streamed;
+use super::provide::Provide;
 use super::{args, error, ok, options, path, pin_ls_status};
-use crate::api::{ClusterApi, Error, ErrorKind, Items};
+use crate::api::{ClusterApi, Error, ErrorKind, Items, PinRequest, Requester};
 use crate::go::json;
 use crate::go::query::Query;
 use crate::http::conn::Request;
 use crate::http::respond::{self, BodyError, Lines, Response, X_STREAM_ERROR};
+use crate::rpc::NOT_PINNED;
+use crate::rpc::encoder::Encoder;
 use crate::types::{Cid, NOT_UTF8, Pin, PinMode, PinOptions, PinType, PinTypes, parse_cid};
 
 #[derive(Serialize)]
@@ -26,8 +31,8 @@ struct Pins {
 }
 
 /// Builds a 200 response that lists `cids` as `{"Pins":["…"]}`.
-pub(super) fn pins(cids: &[Cid]) -> Response {
-    ok(json::to_vec(&Pins { pins: cids.iter().map(Cid::to_string).collect() }))
+pub(super) fn pins(cids: &[Cid], encoder: Encoder) -> Response {
+    ok(json::to_vec(&Pins { pins: cids.iter().map(|cid| encoder.text(cid)).collect() }))
 }
 
 /// Parses the path arguments and the optional `recursive` flag of a request.
@@ -39,7 +44,8 @@ async fn arguments(query: &Query, request: Request) -> Result<(Vec<String>, Opti
 }
 
 /// Handles `pin/add` by pinning each argument in turn.
-pub(super) async fn add(api: &dyn ClusterApi, query: &Query, request: Request) -> Response {
+pub(super) async fn add(context: &Context, query: &Query, request: Request) -> Response {
+    let api = &*context.api;
     let (paths, recursive) = match arguments(query, request).await {
         Ok(arguments) => arguments,
         Err(refusal) => return refusal,
@@ -53,33 +59,50 @@ pub(super) async fn add(api: &dyn ClusterApi, query: &Query, request: Request) -
     for path in &paths {
         let name = options::text(query, &["name", "n"]).to_string();
         let options = PinOptions { mode, name, ..PinOptions::default() };
-        match api.pin_path(path, options).await {
+        let pinned = async {
+            let pin = Pin::with_options(resolve(api, path).await?, options);
+            api.merge_pin(PinRequest::new(pin, context.requester)).await
+        };
+        match pinned.await {
             Ok(pin) => cids.push(pin.cid),
             Err(e) => return failure(e, &cids),
         }
     }
-    pins(&cids)
+    Provide::of(query).announce(context, &cids).await;
+    pins(&cids, context.encoder)
 }
 
 /// Handles `pin/rm` by unpinning each argument in turn.
-pub(super) async fn rm(api: &dyn ClusterApi, query: &Query, request: Request) -> Response {
+pub(super) async fn rm(context: &Context, query: &Query, request: Request) -> Response {
     let (paths, recursive) = match arguments(query, request).await {
         Ok(arguments) => arguments,
         Err(refusal) => return refusal,
     };
     let mut cids = Vec::with_capacity(paths.len());
     for path in &paths {
-        if recursive == Some(false)
-            && let Err(refusal) = check_direct(api, path).await
-        {
-            return failure(refusal, &cids);
-        }
-        match api.unpin_path(path).await {
-            Ok(pin) => cids.push(pin.cid),
+        match remove(context, path, recursive).await {
+            Ok(cid) => cids.push(cid),
             Err(e) => return failure(e, &cids),
         }
     }
-    pins(&cids)
+    pins(&cids, context.encoder)
+}
+
+/// Unpins one argument of `pin/rm`.
+async fn remove(context: &Context, path: &str, recursive: Option<bool>) -> Result<Cid, Error> {
+    let api = &*context.api;
+    let cid = resolve(api, path).await?;
+    if recursive == Some(false) {
+        check_direct(api, cid).await?;
+    }
+    match context.requester {
+        Requester::User => api.unpin(cid).await.map(|_| cid),
+        // An upper cluster unpins every CID on all of its peers, and tolerates only Kubo's message for a missing pin.
+        Requester::UpperCluster => match api.release_pin(cid, context.requester).await {
+            Err(cause) if cause.kind == ErrorKind::NotFound => Err(Error::internal(NOT_PINNED)),
+            released => released.map(|()| cid),
+        },
+    }
 }
 
 /// Returns the error response for a request that failed after it had written the pins in `done`.
@@ -87,9 +110,8 @@ fn failure(cause: Error, done: &[Cid]) -> Response {
     error::from_api(&if done.is_empty() { cause } else { cause.after_other_writes() })
 }
 
-/// Fails with Kubo's message if `path` is pinned recursively. A missing pin is left for the unpin call to report.
-async fn check_direct(api: &dyn ClusterApi, path: &str) -> Result<(), Error> {
-    let cid = api.resolve(path).await?;
+/// Fails with Kubo's message if `cid` is pinned recursively. A missing pin is left for the unpin call to report.
+async fn check_direct(api: &dyn ClusterApi, cid: Cid) -> Result<(), Error> {
     match api.allocation_for_write(cid).await {
         Ok(pin) if mode(&pin) == PinMode::Recursive || pin.pin_type == PinType::Meta => {
             Err(Error::internal(format!("{cid} is pinned recursively")))
@@ -106,6 +128,7 @@ struct Filter {
     name: Option<String>,
     shows_names: bool,
     streams: bool,
+    encoder: Encoder,
 }
 
 /// Returns whether `pin/ls` asks for indirect pins. The cluster has none, so such a request is forwarded.
@@ -121,7 +144,7 @@ enum Kind {
 }
 
 impl Filter {
-    fn parse(query: &Query) -> Result<Self, String> {
+    fn parse(query: &Query, encoder: Encoder) -> Result<Self, String> {
         let kind = match options::text(query, &["type", "t"]) {
             "" | "all" => Kind::All,
             "recursive" => Kind::Recursive,
@@ -138,6 +161,7 @@ impl Filter {
             shows_names: name.is_some() || options::is_on(query, &["names"]),
             name,
             streams: options::is_on_strict(query, &["stream", "s"]),
+            encoder,
         })
     }
 
@@ -163,7 +187,7 @@ impl Filter {
 
     fn line(&self, pin: &Pin) -> Line {
         let name = Some(&pin.options.name).filter(|name| self.shows_names && !name.is_empty()).cloned();
-        Line { cid: pin.cid.to_string(), name, kind: self.reported_type(pin) }
+        Line { cid: self.encoder.text(&pin.cid), name, kind: self.reported_type(pin) }
     }
 }
 
@@ -193,9 +217,10 @@ struct Key {
 }
 
 /// Handles `pin/ls`. Lists the pins named in the arguments, or all pins if there are none.
-pub(super) async fn ls(api: &dyn ClusterApi, query: &Query) -> Response {
+pub(super) async fn ls(context: &Context, query: &Query) -> Response {
+    let api = &*context.api;
     let args: Vec<&str> = query.get_all("arg").filter(|arg| !arg.is_empty()).collect();
-    let filter = match Filter::parse(query) {
+    let filter = match Filter::parse(query, context.encoder) {
         Ok(filter) => filter,
         Err(message) => return error::internal(&message),
     };
@@ -237,7 +262,9 @@ pub(super) async fn ls(api: &dyn ClusterApi, query: &Query) -> Response {
 async fn find(api: &dyn ClusterApi, arg: &str, filter: &Filter) -> Result<Pin, String> {
     let cid = match (parse_cid(arg), path::parse(arg)) {
         (Ok(cid), _) => cid,
-        (Err(_), Ok(path)) => api.resolve(&path).await.map_err(|e| daemon_message(&e.message))?,
+        (Err(_), Ok(path)) => resolve(api, &path)
+            .await
+            .map_err(|e| daemon_message(&e.message).unwrap_or(&e.message).to_owned())?,
         // If the argument is neither a CID nor a path, report the CID parser's error, because the Go implementation
         // accepts only CIDs here.
         (Err(error), Err(_)) => return Err(error),
@@ -248,15 +275,9 @@ async fn find(api: &dyn ClusterApi, arg: &str, filter: &Filter) -> Result<Pin, S
     }
 }
 
-/// Strips the cluster's prefix from a daemon error, because clients compare the message with Kubo's.
-fn daemon_message(message: &str) -> String {
-    let parts = message.strip_prefix("IPFS error (").and_then(|rest| rest.split_once(" Message: "));
-    parts.map_or(message, |(_, inner)| inner).to_string()
-}
-
 fn key(filter: &Filter, pin: &Pin) -> (String, Key) {
     let name = filter.shows_names.then(|| pin.options.name.clone());
-    (pin.cid.to_string(), Key { kind: filter.reported_type(pin), name })
+    (filter.encoder.text(&pin.cid), Key { kind: filter.reported_type(pin), name })
 }
 
 /// Encodes `{"Keys":{…}}` with the keys sorted and deduplicated.

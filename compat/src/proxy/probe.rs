@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::header::{ACCEPT_ENCODING, CONTENT_LENGTH, HeaderMap, HeaderValue, USER_AGENT};
-use http::{Method, Request, Response};
+use http::header::{ACCEPT_ENCODING, AUTHORIZATION, CONTENT_LENGTH, HeaderMap, HeaderValue, USER_AGENT};
+use http::{Method, Request, Response, StatusCode};
 use http_body_util::{BodyExt as _, Limited};
+use serde_json::Value;
 use tracing::error;
 
 use crate::http::client::{Client, no_body};
@@ -66,5 +67,45 @@ impl Prober {
         };
         let timed_out = || Err(format!("no answer in {:?}", self.timeout));
         tokio::time::timeout(self.timeout, exchange).await.unwrap_or_else(|_| timed_out())
+    }
+}
+
+/// Runs short commands on the daemon with the peer's own credentials.
+#[derive(Clone)]
+pub(super) struct OwnCalls {
+    prober: Prober,
+    secret: Option<HeaderValue>,
+}
+
+/// The reason why a command of [`OwnCalls`] failed.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum CallError {
+    #[error("the IPFS daemon does not respond: {0}")]
+    NoResponse(String),
+    /// The daemon's status and message.
+    #[error("{1}")]
+    Failed(StatusCode, String),
+}
+
+impl OwnCalls {
+    pub(super) const fn new(prober: Prober, secret: Option<HeaderValue>) -> Self {
+        Self { prober, secret }
+    }
+
+    /// Runs a command and returns its output. `command` is the path and query after `/api/v0/`.
+    pub(super) async fn call(&self, command: &str, timeout: Duration) -> Result<Bytes, CallError> {
+        let mut headers = HeaderMap::from_iter([(ACCEPT_ENCODING, HeaderValue::from_static("identity"))]);
+        headers.extend(self.secret.clone().map(|secret| (AUTHORIZATION, secret)));
+        let prober = Prober { timeout, ..self.prober.clone() };
+        let response = prober.try_send(Method::POST, &format!("/api/v0/{command}"), headers).await;
+        let (head, body) = response.map_err(CallError::NoResponse)?.into_parts();
+        if head.status == StatusCode::OK {
+            return Ok(body);
+        }
+        let document: Value = serde_json::from_slice(&body).unwrap_or_default();
+        let message = document["Message"]
+            .as_str()
+            .map_or_else(|| String::from_utf8_lossy(&body).trim().to_owned(), str::to_owned);
+        Err(CallError::Failed(head.status, message))
     }
 }

@@ -1,97 +1,275 @@
-//! `block/put` and `dag/put` with `pin=true`: the daemon stores the blocks and the cluster pins them. The daemon's
-//! trailers are relayed, because they carry mid-stream errors.
+//! `block/put`, `dag/put` and `dag/import`: the daemon stores the blocks, and the cluster pins what the daemon reports.
+//!
+//! The daemon's output is relayed unchanged, but a line is held back until its CID is pinned in the cluster.
 
 use std::sync::Arc;
 
-use bytes::{Buf, Bytes, BytesMut};
-use futures::{StreamExt, stream};
-use http::StatusCode;
-use http::header::{HOST, HeaderMap, HeaderValue, USER_AGENT};
+use bytes::Bytes;
+use futures::{StreamExt as _, TryStreamExt as _, future, stream};
+use http::header::{ACCEPT_ENCODING, HOST, HeaderMap, HeaderValue, USER_AGENT};
+use http::{StatusCode, Uri};
 use http_body::Frame;
-use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
+use http_body_util::BodyStream;
+use serde::Deserialize;
 
 use super::forward::{Frames, add_accept_encoding, client_body};
 use super::lines::streamed;
-use super::{Shared, error, forward};
+use super::upper::{FROM_CLUSTER, requester};
+use super::{Shared, error, forward, kubo_mode, options};
 use crate::access::Caller;
-use crate::api::{ClusterApi, NO_LEADER};
+use crate::api::{self, ClusterApi, Items, PinRequest, Requester};
 use crate::go::query::Query;
-use crate::go::quote::quote_char;
-use crate::http::conn::Request;
-use crate::http::respond::{Body, BodyError, Coalesce, Lines, Response, X_STREAM_ERROR, header_safe};
-use crate::types::{Cid, Pin, PinOptions, parse_cid};
+use crate::http::conn::{PeerAddr, Request};
+use crate::http::respond::{Body, BodyError, Coalesce, Response, X_STREAM_ERROR, header_safe};
+use crate::rpc::encoder::Encoder;
+use crate::rpc::lines::{lines, parse_line};
+use crate::types::{Cid, Pin, parse_cid};
 
 /// Maximum size of an error body that is buffered and sent with `Content-Length`. Larger ones are streamed.
 const MAX_BUFFERED_ERROR_BYTES: usize = 2048;
-/// Maximum size of one JSON object in the daemon's response.
-const MAX_OBJECT_BYTES: usize = 1 << 20;
 
-/// The daemon's response object for one stored block or DAG node.
-trait PutResult: DeserializeOwned + Serialize + Send + 'static {
-    /// Returns the CID as the daemon wrote it.
-    fn cid(&self) -> &str;
-    /// Replaces the CID text, to normalise its multibase.
-    fn set_cid(&mut self, cid: String);
+/// Maximum size of the output of one `dag/put` request, which is enough for about 200,000 nodes.
+const MAX_HELD_BYTES: usize = 16 << 20;
+
+/// Maximum number of pins of one request that are written at the same time.
+const MAX_CONCURRENT_PINS: usize = 32;
+
+const UPGRADE: &str = "upgrade-cidv0-in-output";
+
+/// A command that stores blocks.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Put {
+    Block,
+    Dag,
+    Import,
 }
 
-#[derive(Serialize, Deserialize)]
-struct Block {
-    #[serde(rename = "Key", default)]
-    key: String,
-    #[serde(rename = "Size", default)]
-    size: i64,
+/// One line of the JSON output of any of the commands.
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Line {
+    key: Option<String>,
+    cid: Option<Link>,
+    root: Option<Box<Line>>,
+    #[serde(default)]
+    pin_error_msg: String,
 }
 
-impl PutResult for Block {
-    fn cid(&self) -> &str {
-        &self.key
-    }
-
-    fn set_cid(&mut self, cid: String) {
-        self.key = cid;
-    }
-}
-
-#[derive(Serialize, Deserialize)]
-struct Node {
-    #[serde(rename = "Cid")]
-    cid: Link,
-}
-
-#[derive(Serialize, Deserialize)]
+#[derive(Deserialize)]
 struct Link {
     #[serde(rename = "/")]
     cid: String,
 }
 
-impl PutResult for Node {
-    fn cid(&self) -> &str {
-        &self.cid.cid
+impl Put {
+    /// Returns whether the daemon may pin something for a request with this query.
+    pub(super) fn may_pin(self, query: &Query) -> bool {
+        self == Self::Import
+            || options::switch(query, &["pin"]) == Ok(Some(true))
+            || options::is_on_strict(query, &["pin"])
     }
 
-    fn set_cid(&mut self, cid: String) {
-        self.cid.cid = cid;
+    /// Returns whether the daemon must not pin the blocks itself. It would not fetch the blocks that they link to. Such
+    /// a pin would pass for a complete replica, and would make the daemon's garbage collection fail.
+    fn needs_fetching(self, query: &Query) -> bool {
+        let is_raw = |names: &[&str]| matches!(options::text(query, names), "" | "raw");
+        self == Self::Dag || self == Self::Block && !(is_raw(&["cid-codec"]) && is_raw(&["format", "f"]))
+    }
+
+    /// Returns the CID that a line of the daemon's output reports as pinned, if there is one.
+    fn pinned_in(self, line: &[u8], is_text: bool) -> api::Result<Option<Cid>> {
+        let text = String::from_utf8_lossy(line);
+        let cid = match (self, text.trim()) {
+            (_, "") => None,
+            (Self::Import, text) if is_text => text.split('\t').nth(1).map(str::to_owned),
+            (_, text) if is_text => Some(text.to_owned()),
+            (Self::Import, _) => {
+                let root = parse_line::<Line>(line)?.root.filter(|root| root.pin_error_msg.is_empty());
+                root.and_then(|root| root.cid).map(|link| link.cid)
+            }
+            (Self::Block, _) => Some(parse_line::<Line>(line)?.key.unwrap_or_default()),
+            (Self::Dag, _) => Some(parse_line::<Line>(line)?.cid.map(|link| link.cid).unwrap_or_default()),
+        };
+        cid.map(|cid| parse_cid(&cid).map_err(api::Error::internal)).transpose()
     }
 }
 
-/// Handles `block/put`. The daemon gets the query unchanged.
-pub(super) async fn block(shared: Arc<Shared>, _query: Query, request: Request) -> Response {
-    let target = request.uri().path_and_query().map_or("/", |target| target.as_str()).to_string();
-    put::<Block>(shared, &target, request).await
+/// Pins the CIDs in the output of one request.
+struct Pinner {
+    api: Arc<dyn ClusterApi>,
+    put: Put,
+    requester: Requester,
+    is_kubo_mode: bool,
+    is_text: bool,
+    /// Whether the client wants no output. The daemon is asked for it anyway, because it names the CIDs.
+    is_silent: bool,
+    /// The client's format of CIDs, if it may turn a CIDv0 into a CIDv1. The two are different pins, so the daemon is
+    /// asked for the true version, and the proxy converts it.
+    encoder: Option<Encoder>,
 }
 
-/// Handles `dag/put`. The daemon gets `pin=false`, because the cluster does the pinning.
-pub(super) async fn dag(shared: Arc<Shared>, mut query: Query, request: Request) -> Response {
-    query.set("pin", "false");
-    let target = format!("{}?{}", request.uri().path(), query.encode());
-    put::<Node>(shared, &target, request).await
+impl Pinner {
+    /// Reads what it needs from a request, and adjusts the request so that the daemon's output can be read.
+    fn new(
+        shared: &Shared,
+        put: Put,
+        mut query: Query,
+        request: &mut Request,
+    ) -> Result<Self, Box<Response>> {
+        let is_text = match options::text(&query, &["encoding", "enc"]) {
+            "" | "json" => false,
+            "text" => true,
+            other => {
+                let message = format!(
+                    "option \"encoding\" is not supported with the value {other:?} for a command that pins; use json or text"
+                );
+                return Err(Box::new(error::with_status(StatusCode::BAD_REQUEST, &message)));
+            }
+        };
+        let is_silent = is_text && put == Put::Import && options::is_on(&query, &["silent"]);
+        let before = query.encode();
+        if is_silent {
+            query.remove("silent");
+        }
+        if put.needs_fetching(&query) {
+            query.set("pin", "false");
+        }
+        // The daemon rejects invalid values itself.
+        let upgrades = options::switch(&query, &[UPGRADE]).ok();
+        let encoder = upgrades.and_then(|upgrades| Encoder::new(query.get("cid-base"), upgrades).ok());
+        let encoder = encoder.filter(|_| {
+            (is_text || put == Put::Block) && (query.contains("cid-base") || query.contains(UPGRADE))
+        });
+        if encoder.is_some() {
+            query.set(UPGRADE, "false");
+        }
+        if query.encode() != before {
+            let target = Uri::try_from(format!("{}?{}", request.uri().path(), query.encode()));
+            *request.uri_mut() = target.map_err(|cause| Box::new(error::internal(&cause.to_string())))?;
+        }
+        let requester = requester(request.headers());
+        if shared.is_cluster.as_ref().is_some_and(|is_cluster| is_cluster()) {
+            request.headers_mut().insert(FROM_CLUSTER, HeaderValue::from_static("true"));
+        }
+        let (api, is_kubo_mode) = (Caller::api_for(request, &shared.api), shared.is_kubo_mode);
+        Ok(Self { api, put, requester, is_kubo_mode, is_text, is_silent, encoder })
+    }
+
+    async fn pin(self: Arc<Self>, mut line: Bytes) -> api::Result<Bytes> {
+        if let Some(cid) = self.put.pinned_in(&line, self.is_text)? {
+            let request = PinRequest { is_stored: true, ..PinRequest::new(Pin::new(cid), self.requester) };
+            self.api.merge_pin(request).await?;
+            if self.is_kubo_mode {
+                kubo_mode::commit_batch(&*self.api, cid).await;
+            }
+            if let Some(encoder) = self.encoder {
+                line = String::from_utf8_lossy(&line).replace(&cid.to_string(), &encoder.text(&cid)).into();
+            }
+        }
+        Ok(if self.is_silent { Bytes::new() } else { line })
+    }
+
+    /// Converts the daemon's output to the frames for the client, or to an error response if the first line fails.
+    async fn relay(self, body: Frames) -> Result<Frames, Response> {
+        let pinner = Arc::new(self);
+        let mut output = lines(data_of(body));
+        if pinner.put == Put::Dag {
+            // Kubo reports the nodes of `dag/put` before it stores them, and stores none if a later one is invalid.
+            output = stream::once(hold_back(output)).try_flatten().boxed();
+        }
+        let pinned = output.map_ok(move |line| Arc::clone(&pinner).pin(line));
+        // A failure of the daemon is passed on in order, so that the lines before it are pinned and sent first.
+        let mut pinned = pinned.map(|pin| async { pin?.await }).buffered(MAX_CONCURRENT_PINS);
+        let first = pinned.next().await.transpose().map_err(|cause| error::from_api(&cause))?;
+        let frames = stream::iter(first.map(Ok)).chain(pinned).scan(false, |has_failed, line| {
+            let frame = match line {
+                _ if *has_failed => None,
+                Ok(line) => Some(Frame::data(line)),
+                Err(cause) => {
+                    *has_failed = true;
+                    let message = header_safe(&cause.after_other_writes().message);
+                    Some(Frame::trailers(HeaderMap::from_iter([(X_STREAM_ERROR, message)])))
+                }
+            };
+            future::ready(frame.map(Ok::<_, BodyError>))
+        });
+        Ok(frames.boxed())
+    }
 }
 
-async fn put<T: PutResult>(shared: Arc<Shared>, target: &str, request: Request) -> Response {
-    let api = Caller::api_for(&request, &shared.api);
+/// Returns the data of a daemon's response. The failure in its trailer becomes an error.
+fn data_of(body: Frames) -> Items<Bytes> {
+    let data = body.map(|frame| match frame.map(Frame::into_data) {
+        Ok(Ok(data)) => Ok(data),
+        Ok(Err(frame)) => match frame.trailers_ref().and_then(|trailers| trailers.get(X_STREAM_ERROR)) {
+            Some(message) if !message.is_empty() => {
+                Err(api::Error::internal(String::from_utf8_lossy(message.as_bytes())))
+            }
+            _ => Ok(Bytes::new()),
+        },
+        Err(cause) => {
+            Err(api::Error::internal(format!("the response of the IPFS daemon was cut off: {cause}")))
+        }
+    });
+    data.boxed()
+}
+
+/// Reads all lines before it yields the first.
+async fn hold_back(mut lines: Items<Bytes>) -> api::Result<Items<Bytes>> {
+    let (mut held, mut n_bytes) = (Vec::new(), 0);
+    while let Some(line) = lines.try_next().await? {
+        n_bytes += line.len();
+        if n_bytes > MAX_HELD_BYTES {
+            let message = format!(
+                "the output of dag/put exceeds {MAX_HELD_BYTES} bytes; pin fewer nodes in one request"
+            );
+            return Err(api::Error::internal(message));
+        }
+        held.push(Ok(line));
+    }
+    Ok(stream::iter(held).boxed())
+}
+
+/// Forwards the request like any other, so the daemon checks the client's access and chooses the response headers.
+pub(super) async fn forwarded(
+    shared: Arc<Shared>,
+    put: Put,
+    query: Query,
+    mut request: Request,
+    peer: PeerAddr,
+) -> Response {
+    let pinner = match Pinner::new(&shared, put, query, &mut request) {
+        Ok(pinner) => pinner,
+        Err(refusal) => return *refusal,
+    };
+    request.headers_mut().remove(ACCEPT_ENCODING);
+    let response = shared.forward.send(request, &peer).await;
+    if response.status() != StatusCode::OK {
+        return response;
+    }
+    let (mut head, body) = response.into_parts();
+    head.headers.remove(http::header::CONTENT_LENGTH);
+    match pinner.relay(BodyStream::new(body).boxed()).await {
+        Ok(frames) => Response::from_parts(head, Body::frames(frames)),
+        Err(mut failure) => {
+            let is_cors =
+                |(name, _): &(&http::HeaderName, &HeaderValue)| name.as_str().starts_with("access-control-");
+            failure.headers_mut().extend(
+                head.headers.iter().filter(is_cors).map(|(name, value)| (name.clone(), value.clone())),
+            );
+            failure
+        }
+    }
+}
+
+/// Sends the request as the Go implementation does.
+pub(super) async fn like_go(shared: &Shared, put: Put, query: Query, mut request: Request) -> Response {
+    let pinner = match Pinner::new(shared, put, query, &mut request) {
+        Ok(pinner) => pinner,
+        Err(refusal) => return *refusal,
+    };
     let (mut head, body) = request.into_parts();
-    let uri = match shared.daemon.uri(target) {
+    let uri = match shared.daemon.uri(head.uri.path_and_query().map_or("/", |target| target.as_str())) {
         Ok(uri) => uri,
         Err(e) => return error::internal(&e.to_string()),
     };
@@ -101,41 +279,21 @@ async fn put<T: PutResult>(shared: Arc<Shared>, target: &str, request: Request) 
     } else {
         head.headers.insert(USER_AGENT, HeaderValue::from_static("Go-http-client/1.1"));
     }
-    let decompresses = add_accept_encoding(&head.method, &mut head.headers);
+    add_accept_encoding(&head.method, &mut head.headers);
     let mut outgoing = http::Request::new(client_body(&head.method, &mut head.headers, body));
     *outgoing.method_mut() = head.method;
     *outgoing.uri_mut() = uri;
     *outgoing.headers_mut() = head.headers;
-    let response = match shared.daemon.send(outgoing).await {
-        Ok(response) => forward::frame(response),
-        Err(e) => Err(e.to_string()),
-    };
-    let response = match response {
-        Ok(response) => response,
+    let response = shared.daemon.send(outgoing).await.map_err(|e| e.to_string());
+    let (head, body) = match response.and_then(forward::frame) {
+        Ok(response) => response.into_parts(),
         Err(cause) => return error::internal(&cause),
     };
-    if response.status() != StatusCode::OK {
-        let (daemon, body) = response.into_parts();
-        return relay_error(daemon.status, forward::frames(&daemon.headers, body, decompresses)).await;
+    let body = forward::frames(&head.headers, body);
+    match head.status {
+        StatusCode::OK => pinner.relay(body).await.map_or_else(|failure| failure, streamed),
+        status => relay_error(status, body).await,
     }
-    let (head, body) = response.into_parts();
-    let reader = Reader::<T> {
-        api,
-        body: forward::frames(&head.headers, body, decompresses),
-        buffer: BytesMut::new(),
-        lines: Lines::default(),
-        trailers: HeaderMap::new(),
-        kind: std::marker::PhantomData,
-    };
-    let frames = stream::unfold(Some(reader), |reader| async {
-        let mut reader = reader?;
-        match reader.next().await {
-            Some(line) => Some((Ok(Frame::data(line)), Some(reader))),
-            None if reader.trailers.is_empty() => None,
-            None => Some((Ok::<_, BodyError>(Frame::trailers(std::mem::take(&mut reader.trailers))), None)),
-        }
-    });
-    streamed(frames)
 }
 
 /// Relays the daemon's error response. A short body is sent with `Content-Length`.
@@ -158,101 +316,4 @@ async fn relay_error(status: StatusCode, mut frames: Frames) -> Response {
     let mut response = Response::new(body);
     *response.status_mut() = status;
     response
-}
-
-/// Reads the daemon's response objects, pins each one, and collects errors for the trailer.
-struct Reader<T> {
-    api: Arc<dyn ClusterApi>,
-    body: Frames,
-    buffer: BytesMut,
-    lines: Lines,
-    trailers: HeaderMap,
-    kind: std::marker::PhantomData<T>,
-}
-
-impl<T: PutResult> Reader<T> {
-    /// Pins the next object and returns it as a response line. Returns `None` at the end or if the response is invalid.
-    async fn next(&mut self) -> Option<Bytes> {
-        let mut object = match self.object().await {
-            Ok(object) => object?,
-            Err(message) => {
-                self.record_error(&message);
-                return None;
-            }
-        };
-        match parse_cid(object.cid()) {
-            Err(message) => {
-                self.record_error(&message);
-                return None;
-            }
-            Ok(cid) => {
-                object.set_cid(cid.to_string());
-                self.pin(cid).await;
-            }
-        }
-        Some(self.lines.line(&object))
-    }
-
-    async fn pin(&mut self, cid: Cid) {
-        // Fail fast after a "no leader" error. Otherwise each further block would wait for the leader timeout.
-        let errors = self.trailers.get_all(X_STREAM_ERROR);
-        if errors.iter().any(|error| error.as_bytes().starts_with(NO_LEADER.as_bytes())) {
-            return self.record_error(&format!("{cid} was not pinned, because the cluster has no leader"));
-        }
-        let pin = Pin::with_options(cid, PinOptions::default());
-        if let Err(e) = self.api.pin_stored_block(pin).await {
-            tracing::error!(target: "ipfsproxy", %cid, "error pinning: {e}");
-            self.record_error(&e.message);
-        }
-    }
-
-    fn record_error(&mut self, message: &str) {
-        self.trailers.append(X_STREAM_ERROR, header_safe(message));
-    }
-
-    /// Reads the next JSON object of the daemon's response, or `None` at the end.
-    async fn object(&mut self) -> Result<Option<T>, String> {
-        loop {
-            let start = self.buffer.iter().take_while(|byte| byte.is_ascii_whitespace()).count();
-            self.buffer.advance(start);
-            if let Some(first) = self.buffer.first() {
-                if *first != b'{' {
-                    let c = quote_char(char::from(*first));
-                    return Err(format!("invalid character {c} looking for beginning of value"));
-                }
-                let mut values = serde_json::Deserializer::from_slice(&self.buffer).into_iter::<T>();
-                match values.next() {
-                    Some(Ok(value)) => {
-                        let used = values.byte_offset();
-                        self.buffer.advance(used);
-                        return Ok(Some(value));
-                    }
-                    Some(Err(e)) if e.is_eof() => {}
-                    Some(Err(e)) => return Err(e.to_string()),
-                    None => {}
-                }
-            }
-            if self.buffer.len() > MAX_OBJECT_BYTES {
-                return Err("the daemon's answer is too long".to_string());
-            }
-            match self.body.next().await {
-                None if self.buffer.is_empty() => return Ok(None),
-                None => return Err("unexpected EOF".to_string()),
-                Some(Err(_)) => return Err("unexpected EOF".to_string()),
-                Some(Ok(frame)) => match frame.into_data() {
-                    Ok(data) => self.buffer.extend_from_slice(&data),
-                    Err(frame) => {
-                        // Relay the error in the daemon's trailer to the client.
-                        for value in frame
-                            .trailers_ref()
-                            .into_iter()
-                            .flat_map(|trailers| trailers.get_all(X_STREAM_ERROR))
-                        {
-                            self.trailers.append(X_STREAM_ERROR, value.clone());
-                        }
-                    }
-                },
-            }
-        }
-    }
 }

@@ -1,7 +1,6 @@
 //! `repo/stat` and `repo/gc` across all of the cluster's IPFS daemons. `repo/stat` also includes the fields that Kubo's
 //! CLI needs, taken from this peer's daemon.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use futures::stream;
@@ -27,14 +26,26 @@ const MAX_STAT_BYTES: usize = 1 << 20;
 /// Timeout of the local daemon's `repo/stat`. Counting the objects of a large repository is slow.
 const LOCAL_STAT_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Handles `repo/stat` by summing the sizes of all repositories.
-pub(super) async fn stat(shared: &Arc<Shared>, query: &Query, request: Request) -> Response {
+/// Handles `repo/stat`.
+pub(super) async fn stat(shared: &Shared, query: &Query, request: Request) -> Response {
     let (head, _) = request.into_parts();
-    let (raw_query, secret) = (head.uri.query(), head.headers.get(AUTHORIZATION));
     let is_human = options::text(query, &["encoding", "enc"]) == "text";
-    let raw_query = raw_query.filter(|_| !is_human);
+    let raw_query = head.uri.query().filter(|_| !is_human);
+    match sum(shared, options::is_on(query, &["size-only", "s"]), raw_query, &head.headers).await {
+        Ok(stat) => ok(json::to_vec(&stat)),
+        Err(e) => reply::from_api(&e),
+    }
+}
+
+/// Sums the sizes of all repositories, and asks this peer's daemon for the other fields with the client's credentials.
+pub(super) async fn sum(
+    shared: &Shared,
+    wants_sizes_only: bool,
+    raw_query: Option<&str>,
+    headers: &HeaderMap,
+) -> crate::api::Result<RepoStat> {
+    let secret = headers.get(AUTHORIZATION);
     // With `size-only`, Kubo omits the object count and the path, so the daemon is not asked for them.
-    let wants_sizes_only = options::is_on(query, &["size-only", "s"]);
     let details = async {
         if wants_sizes_only {
             RepoDetails::default()
@@ -43,12 +54,7 @@ pub(super) async fn stat(shared: &Arc<Shared>, query: &Query, request: Request) 
         }
     };
     let (sum, details) = tokio::join!(shared.api.repo_stat(), details);
-    match sum {
-        Ok(sum) => {
-            ok(json::to_vec(&RepoStat { repo_size: sum.repo_size, storage_max: sum.storage_max, details }))
-        }
-        Err(e) => reply::from_api(&e),
-    }
+    sum.map(|sum| RepoStat { repo_size: sum.repo_size, storage_max: sum.storage_max, details })
 }
 
 /// Fetches the local daemon's repository details. Returns empty details if the request fails.

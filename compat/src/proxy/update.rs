@@ -8,10 +8,13 @@ use http::StatusCode;
 use tokio::time::Instant;
 use tracing::{error, warn};
 
-use super::{Shared, error as reply, options, path, pin};
-use crate::api::ClusterApi;
+use super::dispatch::Context;
+use super::holders::resolve;
+use super::provide::Provide;
+use super::{error as reply, options, path, pin};
+use crate::api::{ClusterApi, PinRequest};
 use crate::go::query::Query;
-use crate::types::{Cid, PinOptions, TrackerStatus};
+use crate::types::{Cid, Pin, PinOptions, TrackerStatus};
 
 /// How long the response waits for the new pin. If pinning takes longer, the old pin is removed in the background.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -23,7 +26,7 @@ const MAX_POLL_INTERVAL: Duration = Duration::from_secs(5);
 const BACKGROUND_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 
 /// Pins `to` as an update of `from`. Then unpins `from`, unless the client passed `unpin=false` or the CIDs are equal.
-pub(super) async fn update(shared: &Shared, api: &Arc<dyn ClusterApi>, query: &Query) -> super::Response {
+pub(super) async fn update(context: &Context, query: &Query) -> super::Response {
     let mut args = query.get_all("arg");
     let Some(from) = args.next() else {
         return reply::with_status(StatusCode::BAD_REQUEST, "argument \"from-path\" is required");
@@ -43,23 +46,20 @@ pub(super) async fn update(shared: &Shared, api: &Arc<dyn ClusterApi>, query: &Q
         Ok(unpin) => unpin == Some(false),
         Err(message) => return reply::with_status(StatusCode::BAD_REQUEST, &message),
     };
-    match perform(shared, api, &from, &to, keeps).await {
-        Ok((from, to)) => pin::pins(&[from, to]),
+    match perform(context, &from, &to, keeps).await {
+        Ok((from, to)) => {
+            Provide::of(query).announce(context, &[to]).await;
+            pin::pins(&[from, to], context.encoder)
+        }
         Err(e) => reply::from_api(&e),
     }
 }
 
-async fn perform(
-    shared: &Shared,
-    api: &Arc<dyn ClusterApi>,
-    from: &str,
-    to: &str,
-    keeps: bool,
-) -> crate::api::Result<(Cid, Cid)> {
-    let from = api.resolve(from).await?;
-    let options = PinOptions { pin_update: Some(from), ..PinOptions::default() };
-    let pin = api.pin_path(to, options).await?;
-    let to = pin.cid;
+async fn perform(context: &Context, from: &str, to: &str, keeps: bool) -> crate::api::Result<(Cid, Cid)> {
+    let Context { shared, api, requester, .. } = context;
+    let (from, to) = (resolve(&**api, from).await?, resolve(&**api, to).await?);
+    let options = PinOptions { pin_update: Some(from).filter(|from| *from != to), ..PinOptions::default() };
+    api.merge_pin(PinRequest::new(Pin::with_options(to, options), *requester)).await?;
     if keeps || from == to {
         return Ok((from, to));
     }
@@ -92,7 +92,7 @@ async fn unpin_later(api: &dyn ClusterApi, from: Cid, to: Cid) {
 }
 
 /// Polls a pin's status. Returns `Some(true)` once it is pinned, `Some(false)` if it failed, and `None` on timeout.
-async fn wait(api: &dyn ClusterApi, cid: Cid, timeout: Duration) -> Option<bool> {
+pub(super) async fn wait(api: &dyn ClusterApi, cid: Cid, timeout: Duration) -> Option<bool> {
     let until = Instant::now() + timeout;
     let mut pause = INITIAL_POLL_INTERVAL;
     loop {

@@ -115,10 +115,11 @@ enum Endpoint {
     CreateToken,
     RevokeToken,
     Backup,
+    RestoreMfs,
 }
 
 /// All routes. Their order determines whether an unmatched request gets 404 or 405.
-const ROUTES: [(&str, &str, Endpoint); 54] = [
+const ROUTES: [(&str, &str, Endpoint); 55] = [
     ("GET", "/id", Endpoint::Id),
     ("GET", "/version", Endpoint::Version),
     ("GET", "/peers", Endpoint::Peers),
@@ -174,6 +175,7 @@ const ROUTES: [(&str, &str, Endpoint); 54] = [
     ("POST", "/tokens", Endpoint::CreateToken),
     ("DELETE", "/tokens/{token}", Endpoint::RevokeToken),
     ("GET", "/backup", Endpoint::Backup),
+    ("POST", "/ipfs/mfs/restore", Endpoint::RestoreMfs),
 ];
 
 impl Endpoint {
@@ -190,7 +192,9 @@ impl Endpoint {
             Add | Pin | PinPath => Scope::Add,
             Unpin | UnpinPath | Edit | Recover | RecoverAll | Move => Scope::Write,
             PeerAdd | PeerRemove | RepoGc | RemoveOrphans | Drain | Undrain | Rebalance | CancelMoves
-            | BeginMaintenance | EndMaintenance | Token | Tokens | CreateToken | RevokeToken => Scope::Admin,
+            | BeginMaintenance | EndMaintenance | Token | Tokens | CreateToken | RevokeToken | RestoreMfs => {
+                Scope::Admin
+            }
         })
     }
 
@@ -242,6 +246,7 @@ impl Endpoint {
             Self::BeginMaintenance => moves::set_maintenance(call, true).boxed(),
             Self::EndMaintenance => moves::set_maintenance(call, false).boxed(),
             Self::Maintenance => moves::maintenance(call).boxed(),
+            Self::RestoreMfs => peers::restore_mfs(call).boxed(),
             Self::SafeToStop => moves::safe_to_stop(call).boxed(),
             Self::Tokens => tokens::list(call).boxed(),
             Self::CreateToken => tokens::create(call).boxed(),

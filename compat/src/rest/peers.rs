@@ -99,6 +99,16 @@ impl<'de> Visitor<'de> for AddPeerVisitor {
     }
 }
 
+/// Handles `POST /ipfs/mfs/restore`: copies the replicated MFS of a peer into this peer's daemon.
+pub(super) async fn restore_mfs(call: Call) -> Answer {
+    match call.query.get("peer") {
+        "" => {
+            Err(Failure::bad_request("parameter peer is missing: the name of the peer whose MFS is restored"))
+        }
+        peer => Ok(respond::json(StatusCode::OK, &call.api.restore_mfs(peer).await?)),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

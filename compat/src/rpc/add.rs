@@ -15,6 +15,7 @@ mod tests;
 
 pub use self::defaults::ImportDefaults;
 pub use self::output::{AddEvent, Output};
+use super::MAX_PIN_NAME_BYTES;
 use super::call::{self, Call, parse_int};
 use super::commands::ADD;
 use super::reply::Failure;
@@ -27,8 +28,6 @@ const KUBO_MAX_INLINE: i64 = 128;
 const MAX_INLINE: i64 = 64;
 /// Upper bound of `max-file-links`, which keeps a DAG node below the block size that other IPFS nodes accept.
 const MAX_FILE_LINKS: usize = 16_384;
-/// Maximum length of a pin name in Kubo.
-const MAX_PIN_NAME_BYTES: usize = 255;
 
 /// The options of Kubo's `add` that the REST API accepts in addition to those of [`AddParams`].
 pub const REST_OPTIONS: [&str; 13] = [
@@ -163,17 +162,19 @@ impl Given {
             if name.len() > MAX_PIN_NAME_BYTES {
                 return Err(format!("pin name is {} bytes (max {MAX_PIN_NAME_BYTES} bytes)", name.len()));
             }
-            if !pins {
-                return Err("pin-name option requires pin to be set".into());
-            }
             if params.options.name.is_empty() {
                 params.options.name = name.to_owned();
             }
         }
-        let conflict = ["only-hash", "wrap-with-directory"].into_iter().find(|name| self.flag(name));
-        if let Some(name) = conflict.filter(|_| self.text("to-files").is_some()) {
-            return Err(format!("{name} and to-files options are not compatible"));
+        let check_to_files = |name: &str| match self.flag(name) && self.text("to-files").is_some() {
+            true => Err(format!("{name} and to-files options are not compatible")),
+            false => Ok(()),
+        };
+        check_to_files("only-hash")?;
+        if !pins && self.text("pin-name").is_some() {
+            return Err("pin-name option requires pin to be set".into());
         }
+        check_to_files("wrap-with-directory")?;
         // Kubo reports an invalid version only if the other options are valid.
         params.cid_version = version?;
         Ok((params, import))

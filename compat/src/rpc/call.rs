@@ -4,10 +4,9 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use http::header::{CONTENT_TYPE, HeaderMap};
-use multibase::Base;
 use tokio::time::Instant;
 
-use super::encoder::{Encoder, base};
+use super::encoder::Encoder;
 use super::reply::Failure;
 use super::signature::{ArgKind, GLOBAL, Kind, Opt, Signature, Treatment};
 use crate::api::{self, EntryKind, Upload as _};
@@ -119,15 +118,7 @@ impl Call {
 
     /// Returns the CID encoder that the `cid-base` and `upgrade-cidv0-in-output` options select.
     pub fn encoder(&self) -> Result<Encoder, Failure> {
-        let name = self.text("cid-base");
-        if name.is_empty() {
-            let upgrades = self.flag("upgrade-cidv0-in-output");
-            return Ok(Encoder { base: upgrades.then_some((Base::Base32Lower, true)) });
-        }
-        let base =
-            base(name).ok_or_else(|| Failure::new(format!("unsupported multibase encoding: {name}")))?;
-        let upgrades = self.optional_flag("upgrade-cidv0-in-output").unwrap_or(base != Base::Base58Btc);
-        Ok(Encoder { base: Some((base, upgrades)) })
+        Encoder::new(self.text("cid-base"), self.optional_flag("upgrade-cidv0-in-output"))
     }
 
     /// Opens the multipart body of the request.

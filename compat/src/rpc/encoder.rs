@@ -2,6 +2,7 @@
 
 use multibase::Base;
 
+use super::reply::Failure;
 use crate::types::Cid;
 
 /// Names of the supported multibase encodings for CIDs. Go: `go-multibase`.
@@ -34,7 +35,7 @@ pub fn base(name: &str) -> Option<Base> {
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Encoder {
     /// The requested encoding, and whether CIDv0 is upgraded to CIDv1.
-    pub(super) base: Option<(Base, bool)>,
+    base: Option<(Base, bool)>,
 }
 
 impl Encoder {
@@ -42,6 +43,16 @@ impl Encoder {
     pub fn like(cid: &str) -> Self {
         let base = cid.chars().next().and_then(|code| Base::from_code(code).ok());
         Self { base: base.map(|base| (base, true)) }
+    }
+
+    /// Creates the encoder for the values of `cid-base`, which may be empty, and `upgrade-cidv0-in-output`.
+    pub fn new(name: &str, upgrades: Option<bool>) -> Result<Self, Failure> {
+        if name.is_empty() {
+            return Ok(Self { base: (upgrades == Some(true)).then_some((Base::Base32Lower, true)) });
+        }
+        let base =
+            base(name).ok_or_else(|| Failure::new(format!("unsupported multibase encoding: {name}")))?;
+        Ok(Self { base: Some((base, upgrades.unwrap_or(base != Base::Base58Btc))) })
     }
 
     /// Formats the CID of a link. `long` has the original bytes if the CID is too long for [`Cid`].

@@ -64,6 +64,8 @@ enum FailureKind {
     Client,
     /// Status 400 with plain text, for a malformed request.
     Request,
+    /// Status 403 with a JSON error document, for a caller that lacks a permission.
+    Forbidden,
 }
 
 impl Failure {
@@ -86,11 +88,32 @@ impl Failure {
     pub fn deadline() -> Self {
         Self::new("context deadline exceeded")
     }
+
+    /// Builds the response for a request with `encoding=text`, in which the message is not wrapped in JSON.
+    fn into_text_response(self) -> Response {
+        let mut response = failed(&self);
+        if self.kind != FailureKind::Request {
+            response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("text/plain"));
+            *response.body_mut() = Body::whole(self.message);
+        }
+        response
+    }
 }
 
 impl std::fmt::Display for Failure {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(&self.message)
+    }
+}
+
+impl From<crate::api::Error> for Failure {
+    fn from(cause: crate::api::Error) -> Self {
+        let kind = if cause.status() == StatusCode::FORBIDDEN {
+            FailureKind::Forbidden
+        } else {
+            FailureKind::Server
+        };
+        Self { message: cause.message, kind }
     }
 }
 
@@ -136,6 +159,23 @@ impl Reply {
     /// Creates a response that streams newline-delimited JSON documents.
     pub fn many<T: Serialize>(items: impl Stream<Item = Result<T, Failure>> + Send + 'static) -> Self {
         Self::Many(items.map(|item| item.map(|item| line(&item))).boxed())
+    }
+
+    /// Like [`Reply::into_response`], for output that was encoded as text because the request has `encoding=text`.
+    pub async fn into_text_response(self, deadline: Option<Instant>) -> Response {
+        let reply = match self {
+            Self::Failure(failure) => Err(failure),
+            Self::Many(lines) => await_first_chunk(lines, deadline).await.map(Self::Many),
+            other => Ok(other),
+        };
+        let mut response = match reply {
+            Ok(reply) => reply.into_response(deadline).await,
+            Err(failure) => return failure.into_text_response(),
+        };
+        if response.status() == StatusCode::OK {
+            response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("text/plain"));
+        }
+        response
     }
 
     /// Builds the HTTP response. A failure before the first chunk sets the status; a later failure is sent in the
@@ -267,6 +307,7 @@ fn failed(failure: &Failure) -> Response {
     let (status, code) = match failure.kind {
         FailureKind::Request => return plain(StatusCode::BAD_REQUEST, &failure.message),
         FailureKind::Client => (StatusCode::BAD_REQUEST, 1),
+        FailureKind::Forbidden => (StatusCode::FORBIDDEN, 0),
         FailureKind::Server => (StatusCode::INTERNAL_SERVER_ERROR, 0),
     };
     let document = line(&KuboError::new(&failure.message, code));

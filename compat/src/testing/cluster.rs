@@ -19,9 +19,9 @@ use crate::api::{ClusterApi, EntryKind, Error, EventFeed, Items, Result, Upload,
 use crate::go::time::Time;
 use crate::types::{
     Activity, AddParams, AddedOutput, Alert, AuditRow, Bandwidths, Cid, ConnectGraph, Drain, GlobalPinInfo,
-    GlobalRepoGc, Id, IpfsId, IpfsRepoStat, Metric, Multiaddr, Orphan, PeerId, Pin, PinInfo, PinInfoShort,
-    PinMode, PinMove, PinOptions, PinTypes, RepoGc, Summary, TrackerStatus, Version, Why, parse_cid,
-    parse_multiaddr, parse_peer_id,
+    GlobalRepoGc, Id, ImportEvent, ImportOptions, IpfsId, IpfsRepoStat, Metric, Multiaddr, Orphan, PeerId,
+    Pin, PinInfo, PinInfoShort, PinMode, PinMove, PinOptions, PinTypes, RepoGc, Summary, TrackerStatus,
+    Version, Why, parse_cid, parse_multiaddr, parse_peer_id,
 };
 
 /// Id of the cluster peer in the recorded fixtures.
@@ -497,6 +497,18 @@ impl ClusterApi for FakeCluster {
             }
         })
         .boxed()
+    }
+
+    /// The fake builds no DAGs, so it follows only the option `only_hash`.
+    fn import(
+        &self,
+        mut params: AddParams,
+        options: ImportOptions,
+        upload: Box<dyn Upload>,
+    ) -> Items<ImportEvent> {
+        params.no_pin |= options.only_hash;
+        let wraps = params.wrap_with_directory;
+        self.add(params, upload).map(move |output| Ok(ImportEvent::of_add(output?, wraps))).boxed()
     }
 }
 

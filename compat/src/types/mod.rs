@@ -27,6 +27,7 @@ mod misc;
 mod moves;
 mod options;
 mod orphan;
+mod owner;
 mod peer;
 mod pin;
 mod query;
@@ -60,6 +61,7 @@ pub use self::misc::{Bandwidth, Bandwidths, Block, GlobalRepoGc, IpfsRepoStat, R
 pub use self::moves::{Drain, Maintenance, MoveProgress, PinAtRisk, PinMove};
 pub use self::options::{NOT_UTF8, PinMode, PinOptions};
 pub use self::orphan::Orphan;
+pub use self::owner::Owner;
 pub use self::peer::{PeerId, parse_peer_id};
 pub use self::pin::{Pin, PinDepth, PinType, PinTypes};
 pub(crate) use self::query::folded;

@@ -213,21 +213,27 @@ async fn ambiguous_response_framing_is_normalized_or_rejected() {
     for (lines, body, status, length) in [
         ("Content-Length: 9\r\nTransfer-Encoding: chunked", "2\r\nok\r\n0\r\n\r\n", 200, None),
         ("Content-Length: 2\r\nContent-Length: 2", "ok", 200, Some("2")),
-        ("Content-Length: 2\r\nContent-Length: 3", "okk", 502, Some("0")),
-        ("Content-Length: -2", "ok", 502, Some("0")),
-        ("Transfer-Encoding: gzip", "ok", 502, Some("0")),
-        ("Transfer-Encoding: gzip, chunked", "0\r\n\r\n", 502, Some("0")),
+        ("Content-Length: 2\r\nContent-Length: 3", "okk", 502, None),
+        ("Content-Length: -2", "ok", 502, None),
+        ("Transfer-Encoding: gzip", "ok", 502, None),
+        ("Transfer-Encoding: gzip, chunked", "0\r\n\r\n", 502, None),
     ] {
         let reply =
             format!("HTTP/1.1 200 OK\r\nContent-Type: a/b\r\nConnection: close\r\n{lines}\r\n\r\n{body}");
         kubo.set_rules(vec![Rule::new("/x", vec![Part::Bytes(reply.into_bytes())])]);
         let response = post(&server, "/x").await;
-        assert_eq!((response.status, header(&response, "Content-Length")), (status, length), "{lines}");
-        assert_eq!(text(&response), if status == 200 { "ok" } else { "" }, "{lines}");
+        assert_eq!(response.status, status, "{lines}");
+        match status {
+            200 => {
+                assert_eq!((text(&response), header(&response, "Content-Length")), ("ok", length), "{lines}")
+            }
+            _ => assert!(text(&response).contains("IPFS daemon"), "{lines}: {response:?}"),
+        }
         let response = send(&server, "HEAD", "/x", "", b"").await;
         assert_eq!(response.status, status, "HEAD {lines}");
         let response = send(&server, "POST", "/api/v0/block/put?pin=true&/x", "", b"").await;
-        assert_eq!(response.status == 500, status == 502, "block/put {lines}");
+        let has_read_body = text(&response).contains("cannot read the output");
+        assert_eq!((response.status, has_read_body), (500, status == 200), "block/put {lines}");
     }
     let reply = "HTTP/1.1 304 Not Modified\r\nContent-Length: 55\r\nConnection: close\r\n\r\n";
     kubo.set_rules(vec![Rule::new("/x", vec![Part::Bytes(reply.into())])]);

@@ -193,15 +193,17 @@ async fn intercepted_commands_work_while_daemon_is_down() {
     let response = post(&server, "/api/v0/pin/ls").await;
     assert_eq!((response.status, text(&response), header(&response, "Vary")), (200, "{\"Keys\":{}}", None));
     for (method, target) in
-        [("POST", "/api/v0/version"), ("HEAD", "/api/v0/version"), ("OPTIONS", "/x"), ("GET", "/")]
+        [("POST", "/api/v0/id"), ("POST", "/api/v0/cat?arg=x"), ("OPTIONS", "/x"), ("GET", "/")]
     {
         let response = send(&server, method, target, "", b"").await;
         assert_eq!(
-            (response.status, text(&response), header(&response, "Server")),
-            (502, "", None),
-            "{method} {target}"
+            (response.status, header(&response, "Content-Type")),
+            (502, Some("application/json")),
+            "{target}"
         );
+        assert!(text(&response).contains("daemon of this cluster peer does not respond"), "{response:?}");
     }
+    assert!(text(&post(&server, "/api/v0/version").await).contains("\"Version\":\"0.42.0\""));
     let response = send(&server, "POST", "/api/v0/block/put?pin=true", "", b"x").await;
     assert!(
         response.status == 500 && text(&response).contains("connect: connection refused"),
@@ -247,8 +249,8 @@ async fn add_imports_into_the_cluster_and_streams_events() {
 
     server.fake.fail_late("add", api::Error::internal("failed to put block on all destinations"));
     let response = send(&server, "POST", "/api/v0/add", FORM, body.as_bytes()).await;
-    let trailer = ("X-Stream-Error".to_string(), "failed to put block on all destinations".to_string());
-    assert_eq!((response.status, response.trailers), (200, vec![trailer]));
+    let failure = "{\"Message\":\"failed to put block on all destinations\",\"Code\":0,\"Type\":\"error\"}";
+    assert_eq!((response.status, text(&response)), (500, failure), "no CID is reported for a failed upload");
     let response = send(&server, "POST", "/api/v0/add?stream-channels=false", FORM, body.as_bytes()).await;
     assert_eq!(text(&response), "{\"code\":500,\"message\":\"failed to put block on all destinations\"}\n");
 }
@@ -257,10 +259,8 @@ async fn add_imports_into_the_cluster_and_streams_events() {
 async fn invalid_uploads_are_rejected() {
     let (server, _kubo) = with_kubo().await;
     let body = format!("{PART}--b--\r\n");
-    let response = send(&server, "POST", "/api/v0/add?only-hash=true", FORM, body.as_bytes()).await;
-    let expected =
-        "{\"Message\":\"only-hash is not supported when adding to cluster\",\"Code\":0,\"Type\":\"error\"}";
-    assert_eq!((response.status, text(&response)), (500, expected));
+    let response = send(&server, "POST", "/api/v0/add?fscache=true", FORM, body.as_bytes()).await;
+    assert!(response.status == 500 && text(&response).contains("fscache is not supported"), "{response:?}");
     let response = send(&server, "POST", "/api/v0/add?raw-leaves=maybe", FORM, body.as_bytes()).await;
     assert!(text(&response).contains("error parsing options:parameter raw-leaves invalid"), "{response:?}");
     let response =
@@ -269,7 +269,7 @@ async fn invalid_uploads_are_rejected() {
     assert_eq!(response.status, 400, "{response:?}");
     assert!(server.fake.pins().is_empty());
     let response = send(&server, "POST", "/api/v0/add", FORM, b"garbage").await;
-    assert_eq!((response.status, response.trailers[0].1.as_str()), (200, "multipart: NextPart: EOF"));
+    assert!(response.status == 500 && text(&response).contains("multipart: NextPart: EOF"), "{response:?}");
 }
 
 #[tokio::test]
@@ -281,22 +281,42 @@ async fn blocks_and_nodes_stored_by_the_daemon_are_pinned() {
         0,
         Rule::stream("POST /api/v0/block/put", &[&object, &object[..9], &object[9..]], Some("daemon late")),
     );
-    rules.insert(
-        0,
-        Rule::stream("POST /api/v0/dag/put", &[&format!("{{\"Cid\":{{\"/\":\"{BRAVO}\"}}}}junk")], None),
-    );
+    let node = format!("{{\"Cid\":{{\"/\":\"{BRAVO}\"}}}}\n");
+    rules.insert(0, Rule::stream("POST /api/v0/dag/put", &[&node], None));
+    rules
+        .insert(0, Rule::stream("POST /api/v0/dag/put", &[&node], Some("the next node is invalid")).times(1));
     kubo.set_rules(rules);
     let response = send(&server, "POST", "/api/v0/block/put?pin=true&x=1", FORM, b"body").await;
     assert_eq!((response.status, text(&response)), (200, [&object[..], &object].concat().as_str()));
     assert_eq!(response.trailers, [("X-Stream-Error".to_string(), "daemon late".to_string())]);
     assert_eq!(kubo.saw("POST /api/v0/block/put"), ["POST /api/v0/block/put?pin=true&x=1"]);
+    // Kubo reports a node before it stores it, and stores nothing if the command fails later.
     let response = send(&server, "POST", "/api/v0/dag/put?pin=true&a=b", FORM, b"body").await;
-    assert_eq!(text(&response), format!("{{\"Cid\":{{\"/\":\"{BRAVO}\"}}}}\n"));
-    assert_eq!(response.trailers[0].1, "invalid character 'j' looking for beginning of value");
-    assert_eq!(kubo.saw("POST /api/v0/dag/put"), ["POST /api/v0/dag/put?a=b&pin=false"]);
+    assert!(response.status == 500 && text(&response).contains("the next node is invalid"), "{response:?}");
+    assert_eq!(server.fake.pins().len(), 1);
+    let response = send(&server, "POST", "/api/v0/dag/put?pin=true&a=b", FORM, b"body").await;
+    assert_eq!((response.status, text(&response)), (200, node.as_str()));
+    assert_eq!(kubo.saw("POST /api/v0/dag/put"), ["POST /api/v0/dag/put?a=b&pin=false"; 2]);
     assert_eq!(server.fake.pins().len(), 2);
     let response = send(&server, "POST", "/api/v0/block/put", FORM, b"body").await;
     assert_eq!(header(&response, "Server"), Some("kubo/0.42.0"), "without pin=true the request is forwarded");
+}
+
+#[tokio::test]
+async fn blocks_with_links_are_not_pinned_by_the_daemon() {
+    let (server, kubo) = with_kubo().await;
+    let mut rules = header_rules();
+    rules.insert(0, Rule::stream("POST /api/v0/block/put", &[&format!("{{\"Key\":\"{ALPHA}\"}}\n")], None));
+    kubo.set_rules(rules);
+    for query in ["cid-codec=dag-pb&pin=1", "f=v0&pin=true"] {
+        assert_eq!(
+            send(&server, "POST", &format!("/api/v0/block/put?{query}"), FORM, b"body").await.status,
+            200
+        );
+    }
+    let requests = kubo.saw("POST /api/v0/block/put");
+    assert!(requests.len() == 2 && requests.iter().all(|line| line.ends_with("&pin=false")), "{requests:?}");
+    assert_eq!(server.fake.pins().len(), 1);
 }
 
 #[tokio::test]
@@ -352,11 +372,11 @@ async fn options_are_parsed_like_kubo() {
         format!("{{\"Cid\":\"{ALPHA}\",\"Name\":\"short\",\"Type\":\"direct\"}}\n")
     );
     let body = format!("{PART}--b--\r\n");
+    let n_pins = server.fake.pins().len();
     for hash in ["only-hash=True", "only-hash", "n=1"] {
         let response = send(&server, "POST", &format!("/api/v0/add?{hash}"), FORM, body.as_bytes()).await;
-        assert!(text(&response).contains("only-hash is not supported"), "{hash}: {response:?}");
+        assert_eq!((response.status, server.fake.pins().len()), (200, n_pins), "{hash}: {response:?}");
     }
-    let n_pins = server.fake.pins().len();
     let response =
         send(&server, "POST", "/api/v0/add?pin=False&wrap-with-directory=", FORM, body.as_bytes()).await;
     assert_eq!((response.status, server.fake.pins().len()), (200, n_pins), "{response:?}");

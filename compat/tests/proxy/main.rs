@@ -7,3 +7,4 @@ mod connections;
 mod forwarding;
 mod harness;
 mod intercepted;
+mod options;

@@ -212,7 +212,7 @@ pub(crate) fn writes(path: &[&str]) -> bool {
             | ["moves", "cancel"]
             | ["token", "create" | "revoke"]
             | ["rebalance"]
-            | ["ipfs", "gc"]
+            | ["ipfs", "gc" | "restore-mfs"]
     )
 }
 

@@ -18,6 +18,9 @@ pub trait Hold: Send + Sync {
     /// Writes blocks to the local IPFS daemon until the channel is closed.
     async fn store(&self, blocks: mpsc::Receiver<Batch>) -> Result<(), String>;
 
+    /// Reports that no other destination has stored the blocks of a transfer, so they must not be lost here.
+    fn on_only_replica(&self) {}
+
     /// Pins `roots` in the local IPFS daemon and returns the roots that were not pinned there before. A missing block
     /// is an error unless `may_lack` is set. In that case, the block is fetched later, when the cluster pins the root.
     async fn keep(&self, roots: &[Cid], may_lack: bool) -> Result<Vec<Cid>, Error>;

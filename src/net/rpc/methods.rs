@@ -54,6 +54,9 @@ pub enum Call {
     Moves,
     Edit,
     Holds,
+    Query,
+    FetchAndPin,
+    PinForUpper,
 }
 
 /// The description of one RPC method.
@@ -97,7 +100,7 @@ const STAT: Kind = Kind::Unary { zero: b"\x81\xa1s\x00" };
 use Kind::Streaming;
 use Policy::{Open, Trusted};
 
-static METHODS: [Method; 27] = [
+static METHODS: [Method; 30] = [
     row(Call::Id, "Cluster", "ID", Open, EMPTY),
     row(Call::IdStream, "Cluster", "IDStream", Open, Streaming),
     row(Call::Version, "Cluster", "Version", Open, EMPTY),
@@ -128,6 +131,9 @@ static METHODS: [Method; 27] = [
     // Any peer may call this method, because an untrusted peer must confirm that others hold a pin before it drops its
     // own replica. The reply reveals only whether the CID is pinned.
     row(Call::Holds, "PinTracker", "Holds", Open, EMPTY),
+    row(Call::Query, "IPFSConnector", "Query", Trusted, Streaming),
+    row(Call::FetchAndPin, "Cluster", "FetchAndPin", Trusted, Streaming),
+    with_pins(row(Call::PinForUpper, "Cluster", "PinForUpper", Trusted, EMPTY)),
 ];
 
 /// Methods that a Go peer calls only on itself. Remote calls to them get an authorization error.
@@ -177,8 +183,10 @@ const fn with_pins(method: Method) -> Method {
 /// own content, which the cluster must neither list nor garbage-collect. `follows` is true for `ipfs-cluster-follow`.
 pub const fn closed_calls(follows: bool, follower_mode: bool) -> &'static [Call] {
     match (follows, follower_mode) {
-        (true, _) => &[Call::Orphans, Call::RepoGcLocal, Call::LogPin, Call::LogUnpin],
-        (false, true) => &[Call::Orphans],
+        (true, _) => {
+            &[Call::Orphans, Call::Query, Call::FetchAndPin, Call::RepoGcLocal, Call::LogPin, Call::LogUnpin]
+        }
+        (false, true) => &[Call::Orphans, Call::Query, Call::FetchAndPin],
         (false, false) => &[],
     }
 }

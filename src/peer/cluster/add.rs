@@ -1,15 +1,16 @@
 //! Adding content: runs the importer on an upload and implements the importer's `Host` trait for this peer.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use async_trait::async_trait;
 use base::memory::Memory;
 use base::task::Tasks;
 use cluster_compat::api;
-use cluster_compat::api::{Items, Upload};
+use cluster_compat::api::{Items, LocalBlocks, Upload};
 use cluster_compat::go::time::Time;
 use cluster_compat::types::{
-    AddParams, Cid, ImportEvent, ImportOptions, PeerId, Pin, PinOptions, PinType, Token,
+    AddParams, Cid, ImportEvent, ImportOptions, Owner, PeerId, Pin, PinOptions, PinType, Token,
 };
 use futures::{StreamExt as _, stream};
 use ipld::adder;
@@ -18,7 +19,7 @@ use kubo::AwaitedPins;
 use net::{Network, rpc};
 use state::Pinset;
 use state::consensus::Consensus;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{Notify, mpsc, oneshot};
 use tracing::{info, warn};
 use wire::crdt_pb::SNAPSHOT_PROTOCOL;
 
@@ -27,6 +28,7 @@ use super::blocks::BlockSender;
 use super::callers::add_only_token;
 use super::handles::Handles;
 use super::ingest::Ingest;
+use super::owners::PinOwners;
 use super::reader::PinReader;
 use super::sharded::{ShardedPins, larger_factors};
 use super::with_memory;
@@ -47,6 +49,8 @@ pub(super) struct Uploads {
     allocator: Arc<PinAllocator>,
     shards: Arc<ShardedPins>,
     writer: Arc<PinWriter>,
+    owners: Arc<PinOwners>,
+    connect_daemons: Arc<Notify>,
     block_sender: Arc<BlockSender>,
 }
 
@@ -57,6 +61,7 @@ impl Uploads {
         allocator: &Arc<PinAllocator>,
         shards: &Arc<ShardedPins>,
         writer: &Arc<PinWriter>,
+        owners: &Arc<PinOwners>,
         block_sender: &Arc<BlockSender>,
     ) -> Arc<Self> {
         Arc::new(Self {
@@ -70,22 +75,26 @@ impl Uploads {
             allocator: Arc::clone(allocator),
             shards: Arc::clone(shards),
             writer: Arc::clone(writer),
+            owners: Arc::clone(owners),
+            connect_daemons: Arc::clone(&handles.connect_daemons),
             block_sender: Arc::clone(block_sender),
         })
     }
 
-    /// Imports an upload. The blocks go to the allocated peers, and the root is pinned at the end.
+    /// Imports an upload. The blocks go to the allocated peers, and the root is pinned at the end. `proxied` is set
+    /// for an upload through the IPFS proxy, which keeps the options of an existing pin.
     pub(super) fn add(
         self: &Arc<Self>,
         params: AddParams,
         options: ImportOptions,
+        proxied: Option<LocalBlocks>,
         upload: Box<dyn Upload>,
         caller: Option<Arc<Token>>,
     ) -> Items<ImportEvent> {
         if let Err(refusal) = check_size(&Pin::with_options(Cid::default(), params.options.clone())) {
             return stream::iter([Err(refusal)]).boxed();
         }
-        let host = UploadHost { uploads: Arc::clone(self), caller };
+        let host = UploadHost { uploads: Arc::clone(self), caller, proxied };
         with_memory(&self.memory, adder::memory_of(&params), move || {
             import_with(params, options, upload, Arc::new(host)).map(|item| item.map_err(Into::into)).boxed()
         })
@@ -96,8 +105,8 @@ impl Uploads {
 struct LocalDestination {
     ipfs: kubo::Client,
     ingest: Ingest,
-    /// Whether this daemon is the only destination of the blocks.
-    is_alone: bool,
+    /// Whether some blocks were stored by no other destination.
+    is_alone: AtomicBool,
     /// The pinset, if the upload uses a token with the `add` scope. Such a token must not change existing pins, even in
     /// the IPFS daemon.
     read_only_pinset: Option<Pinset>,
@@ -118,10 +127,10 @@ impl LocalDestination {
         Ok(())
     }
 
-    /// Handles a failure to protect the blocks in the local daemon. The upload fails only if it has no other
-    /// destination.
+    /// Handles a failure to protect the blocks in the local daemon. The upload fails unless another
+    /// destination has stored them.
     fn on_protection_failure(&self, cause: &kubo::Error) -> Result<(), Error> {
-        if self.is_alone {
+        if self.is_alone.load(Ordering::Relaxed) {
             let text = format!("the daemon does not hold what was added: {cause}");
             return Err(Error::Api(api::Error::internal(text)));
         }
@@ -146,6 +155,10 @@ impl adder::Guard for TempPinGuard {
 impl adder::Hold for LocalDestination {
     async fn store(&self, blocks: mpsc::Receiver<Batch>) -> Result<(), String> {
         self.ingest.store(blocks).await.map_err(|cause| cause.to_string())
+    }
+
+    fn on_only_replica(&self) {
+        self.is_alone.store(true, Ordering::Relaxed);
     }
 
     async fn keep(&self, roots: &[Cid], may_lack: bool) -> Result<Vec<Cid>, Error> {
@@ -184,6 +197,8 @@ struct UploadHost {
     uploads: Arc<Uploads>,
     /// The scoped token of the request, if any.
     caller: Option<Arc<Token>>,
+    /// The role of the local daemon, if the upload came through the IPFS proxy.
+    proxied: Option<LocalBlocks>,
 }
 
 #[async_trait]
@@ -193,7 +208,18 @@ impl Host for UploadHost {
     }
 
     async fn allocate(&self, options: &PinOptions) -> Result<Vec<PeerId>, Error> {
-        Ok(self.uploads.allocator.allocate_blocks(options).await?)
+        let Uploads { peer, allocator, connect_daemons, .. } = &*self.uploads;
+        let without_self = match self.proxied {
+            Some(LocalBlocks::Only) => return Ok(vec![allocator.local_destination()?]),
+            Some(LocalBlocks::Never) => allocator.allocate_blocks(options, &[*peer]).await.ok(),
+            _ => None,
+        };
+        // The client may read the content through the local daemon next, and a destination that fails must fetch it.
+        connect_daemons.notify_one();
+        match without_self {
+            Some(peers) => Ok(peers),
+            None => Ok(allocator.allocate_blocks(options, &[]).await?),
+        }
     }
 
     async fn put_blocks(
@@ -216,16 +242,20 @@ impl Host for UploadHost {
         let is_go =
             |peer: &PeerId| network.speaks(peer, rpc::PROTOCOL) && !network.speaks(peer, SNAPSHOT_PROTOCOL);
         let has_only_go_peers = self.uploads.consensus.kind() == "crdt"
+            && self.proxied != Some(LocalBlocks::Never)
             && !destinations.is_empty()
             && destinations.iter().all(is_go);
-        if !destinations.contains(&self.uploads.peer) && !has_only_go_peers {
+        if !destinations.contains(&self.uploads.peer)
+            && !has_only_go_peers
+            && self.proxied != Some(LocalBlocks::Always)
+        {
             return None;
         }
         let ipfs = self.uploads.ipfs.clone();
         let ingest = Ingest::new(ipfs.clone(), self.uploads.tasks.clone());
         let read_only_pinset =
             add_only_token(self.caller.as_deref()).map(|_| self.uploads.consensus.pinset());
-        Some(Arc::new(LocalDestination { ipfs, ingest, is_alone: destinations.len() == 1, read_only_pinset }))
+        Some(Arc::new(LocalDestination { ipfs, ingest, is_alone: AtomicBool::new(false), read_only_pinset }))
     }
 
     fn let_go(&self, roots: Vec<Cid>) {
@@ -265,6 +295,13 @@ impl Host for UploadHost {
             if pin.options.expire_at != shared.options.expire_at {
                 pin.options.expire_at = Time::ZERO;
             }
+        }
+        if pin.pin_type == PinType::Data && self.proxied.is_some() {
+            return Ok(self
+                .uploads
+                .owners
+                .pin(pin, &Owner::User, Source::Upload, self.caller.as_deref())
+                .await?);
         }
         if pin.pin_type != PinType::Meta {
             return Ok(self.uploads.writer.submit(pin, Source::Upload, self.caller.as_deref()).await?);

@@ -120,6 +120,17 @@ impl PinAllocator {
         options: &PinOptions,
         complete: &[PeerId],
     ) -> Result<Vec<PeerId>> {
+        self.allocate_except(cid, current, options, complete, &[])
+    }
+
+    fn allocate_except(
+        &self,
+        cid: &Cid,
+        current: &[PeerId],
+        options: &PinOptions,
+        complete: &[PeerId],
+        blacklist: &[PeerId],
+    ) -> Result<Vec<PeerId>> {
         let metrics: Vec<_> =
             self.allocate_by.iter().map(|name| (name.clone(), self.monitor.latest_valid(name))).collect();
         let chosen = allocate(&AllocateArgs {
@@ -128,7 +139,7 @@ impl PinAllocator {
             max: options.replication_factor_max,
             current,
             complete,
-            blacklist: &[],
+            blacklist,
             preferred: options.user_allocations.as_deref().unwrap_or_default(),
             metrics: &metrics,
             is_eligible: &|peer| self.placement.may_hold(peer),
@@ -149,8 +160,12 @@ impl PinAllocator {
     }
 
     /// Chooses the destinations for the blocks of an upload: the peers that a pin with these options would get, or all
-    /// live peers if it is pinned everywhere.
-    pub(super) async fn allocate_blocks(&self, options: &PinOptions) -> Result<Vec<PeerId>> {
+    /// live peers if it is pinned everywhere. The `excluded` peers are not chosen.
+    pub(super) async fn allocate_blocks(
+        &self,
+        options: &PinOptions,
+        excluded: &[PeerId],
+    ) -> Result<Vec<PeerId>> {
         refuse_follower(&self.config)?;
         let mut pin = Pin::with_options(Cid::default(), options.clone());
         self.apply_default_factors(&mut pin);
@@ -160,12 +175,18 @@ impl PinAllocator {
         if pin.options.replication_factor_min < 0 {
             let mut live: Vec<PeerId> =
                 self.monitor.latest_valid(PING).into_iter().filter_map(|metric| metric.peer).collect();
+            live.retain(|peer| !excluded.contains(peer));
             if live.is_empty() {
                 live.push(self.peer);
             }
             return Ok(live);
         }
-        self.allocate(&pin.cid, &[], &pin.options, &[])
+        self.allocate_except(&pin.cid, &[], &pin.options, &[], excluded)
+    }
+
+    /// Returns this peer as the destination of blocks that are not pinned. A follower accepts no uploads.
+    pub(super) fn local_destination(&self) -> Result<PeerId> {
+        refuse_follower(&self.config).map(|()| self.peer)
     }
 
     /// Waits up to [`OWN_METRICS_TIMEOUT`] for this peer's first metrics. Without them, an upload right after startup

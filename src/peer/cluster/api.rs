@@ -3,19 +3,24 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use cluster_compat::api::{ClusterApi, Error, EventFeed, Items, Result, Session, Upload};
+use cluster_compat::api::{
+    ClusterApi, DaemonResponse, Error, EventFeed, FetchLimits, FetchProgress, Items, LocalBlocks, MfsWrite,
+    PinRequest, Requester, Result, Session, Upload,
+};
 use cluster_compat::types::{
     About, Activity, AddParams, AddedOutput, Alert, AuditRow, Bandwidths, Cid, ConnectGraph, CreatedToken,
     Drain, Event, Fetching, GlobalPinInfo, GlobalRepoGc, Id, ImportEvent, ImportOptions, IpfsRepoStat,
-    Maintenance, Metric, MissingPeer, MoveProgress, Multiaddr, Orphan, Page, PeerId, Pin, PinAtRisk, PinEdit,
-    PinMove, PinOptions, PinQuery, PinTypes, RaftHealth, Revocation, Scope, Summary, Token, TokenRequest,
-    TrackerStatus, Version, Why,
+    Maintenance, Metric, MissingPeer, MoveProgress, Multiaddr, Orphan, Owner, Page, PeerId, Pin, PinAtRisk,
+    PinEdit, PinMove, PinOptions, PinQuery, PinTypes, RaftHealth, Revocation, Scope, Summary, Token,
+    TokenRequest, TrackerStatus, Version, Why,
 };
 use futures::{StreamExt as _, TryStreamExt as _};
 use state::consensus::operation;
+use wire::daemon::FetchRequest;
 use wire::moves::MovesRequest;
 use wire::orphan::Wanted;
 
+use super::fetch::Origin;
 use super::writer::Source;
 use super::{Cluster, LIST_BYTES, VERSION, refuse_follower, with_memory};
 
@@ -63,7 +68,61 @@ impl ClusterApi for Cluster {
     }
 
     async fn unpin(&self, cid: Cid) -> Result<Pin> {
-        operation(self.inner.writer.unpin(cid, self.caller.as_deref())).await
+        self.inner.mfs.before_unpin().await;
+        let removed = operation(self.inner.writer.unpin(cid, self.caller.as_deref())).await;
+        removed.inspect(|pin| self.inner.mfs.on_unpinned(pin))
+    }
+
+    async fn merge_pin(&self, request: PinRequest) -> Result<Pin> {
+        let source = if request.is_stored { Source::LocalBlock } else { Source::Network };
+        let (pin, caller) = (request.pin, self.caller.as_deref());
+        match request.requester {
+            Requester::UpperCluster => {
+                operation(self.inner.upper_pins.pin(pin, self.peer(), source, caller)).await
+            }
+            Requester::User => operation(self.inner.owners.pin(pin, &Owner::User, source, caller)).await,
+        }
+    }
+
+    fn fetch_and_pin(&self, request: PinRequest, limits: FetchLimits) -> Items<FetchProgress> {
+        let upper_cluster = (request.requester == Requester::UpperCluster).then(|| self.peer());
+        let request = FetchRequest { pin: request.pin, upper_cluster, limits };
+        Arc::clone(&self.inner.fetcher).fetch_and_pin(request, Origin::Client(self.caller.clone()))
+    }
+
+    async fn release_pin(&self, cid: Cid, requester: Requester) -> Result<()> {
+        self.inner.mfs.before_unpin().await;
+        let caller = self.caller.as_deref();
+        match requester {
+            Requester::UpperCluster => {
+                operation(self.inner.upper_pins.release(cid, self.peer(), caller)).await
+            }
+            Requester::User => operation(self.inner.owners.release(cid, &Owner::User, caller)).await,
+        }
+    }
+
+    fn daemon_peers(&self) -> Vec<PeerId> {
+        self.inner.daemons.peers()
+    }
+
+    async fn query_daemon(&self, peer: PeerId, command: &str) -> Result<DaemonResponse> {
+        if !self.inner.daemons.peers().contains(&peer) {
+            return Err(Error::internal(format!("{peer} is offline or not trusted")));
+        }
+        self.inner.daemons.query(peer, command).await
+    }
+
+    fn on_read(&self) {
+        self.inner.daemons.prepare_read();
+    }
+
+    async fn on_mfs_write(&self, write: MfsWrite) {
+        self.inner.mfs.on_write(write).await;
+    }
+
+    async fn restore_mfs(&self, peer: &str) -> Result<Pin> {
+        refuse_follower(&self.inner.config)?;
+        self.inner.mfs.restore(peer).await
     }
 
     async fn pin_path(&self, path: &str, options: PinOptions) -> Result<Pin> {
@@ -91,7 +150,7 @@ impl ClusterApi for Cluster {
     }
 
     async fn allocation_for_write(&self, cid: Cid) -> Result<Pin> {
-        self.inner.reader.get_existing(&cid).await
+        self.inner.reader.get_fresh(&cid).await?.ok_or_else(Error::not_found)
     }
 
     async fn status(&self, cid: Cid, local: bool) -> Result<GlobalPinInfo> {
@@ -124,6 +183,7 @@ impl ClusterApi for Cluster {
     }
 
     async fn repo_gc(&self, local: bool) -> Result<GlobalRepoGc> {
+        self.inner.mfs.flush().await?;
         self.inner.repos.repo_gc(local).await
     }
 
@@ -327,6 +387,16 @@ impl ClusterApi for Cluster {
         options: ImportOptions,
         upload: Box<dyn Upload>,
     ) -> Items<ImportEvent> {
-        self.inner.uploads.add(params, options, upload, self.caller.clone())
+        self.inner.uploads.add(params, options, None, upload, self.caller.clone())
+    }
+
+    fn merge_import(
+        &self,
+        params: AddParams,
+        options: ImportOptions,
+        local: LocalBlocks,
+        upload: Box<dyn Upload>,
+    ) -> Items<ImportEvent> {
+        self.inner.uploads.add(params, options, Some(local), upload, self.caller.clone())
     }
 }

@@ -102,6 +102,7 @@ impl BlockSender {
         mut blocks: mpsc::Receiver<Batch>,
     ) -> Result<(), Error> {
         if destinations == [self.peer] {
+            hold.iter().for_each(|hold| hold.on_only_replica());
             let ended = self.send_to_own(hold, blocks).await;
             return ended.map_err(|cause| self.all_failed_error(&[(self.peer, cause)]));
         }
@@ -172,10 +173,13 @@ impl BlockSender {
                 Some(end) = ends.next() => ended.push(end),
             }
         };
-        let mut n_succeeded = 0;
+        let (mut n_succeeded, mut is_stored_elsewhere) = (0, false);
         let mut failures = Vec::new();
         let mut count = |(peer, ended): (PeerId, Result<(), String>)| match ended {
-            Ok(()) if fully_fed.contains(&peer) => 1,
+            Ok(()) if fully_fed.contains(&peer) => {
+                is_stored_elsewhere |= peer != self.peer;
+                1
+            }
             Ok(()) => {
                 failures.push((peer, TOO_SLOW.to_owned()));
                 0
@@ -217,6 +221,7 @@ impl BlockSender {
         if n_succeeded == 0 {
             return Err(self.all_failed_error(&failures));
         }
+        hold.iter().filter(|_| !is_stored_elsewhere).for_each(|hold| hold.on_only_replica());
         metrics::ADD_FAILED_DESTINATIONS.add((destinations.len() - n_succeeded) as u64);
         Ok(())
     }

@@ -47,6 +47,17 @@ pub(super) fn check_unchanged(token: &Token, existing: &Pin, wanted: &Pin) -> Re
     }
 }
 
+/// Fails if `wanted` claims to be the MFS root of a peer. With an `add` token, a client could otherwise choose the files
+/// that a restore of MFS copies.
+pub(super) fn check_no_mfs_root(token: &Token, wanted: &Pin) -> Result<()> {
+    match wanted.options.mfs_owners().next() {
+        None => Ok(()),
+        Some((key, _)) => {
+            Err(Error::forbidden(format!("the token {:?} may not set the metadata key {key:?}", token.name)))
+        }
+    }
+}
+
 /// Returns the caller's token if it may create pins but not change them.
 pub(super) fn add_only_token(caller: Option<&Token>) -> Option<&Token> {
     caller.filter(|token| token.scope < Scope::Write)

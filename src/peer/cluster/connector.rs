@@ -6,11 +6,13 @@ use std::time::Duration;
 use base::task::Tasks;
 use cluster_compat::config;
 use cluster_compat::types::{Id, Multiaddr, PeerId, multiaddr_peer};
+use futures::stream::FuturesUnordered;
 use futures::{StreamExt as _, stream};
 use net::Network;
 use net::monitor::Monitor;
 use net::rpc::{Call, NOTHING};
 use state::consensus::Consensus;
+use tokio::sync::Notify;
 use tracing::{debug, info, warn};
 
 use super::handles::Handles;
@@ -33,6 +35,12 @@ const MAX_DIALED_ADDRESSES: usize = 128;
 /// Timeout for connecting to the members that one peer knows.
 const CONNECT_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(5);
 
+/// Minimum interval between two checks that the local daemon is connected to the members' daemons.
+const DAEMON_CHECK_PAUSE: Duration = Duration::from_secs(5);
+
+/// Maximum number of members whose daemons are dialled at the same time.
+const MAX_CONCURRENT_DAEMON_DIALS: usize = 8;
+
 /// Opens connections to other members, and between the members' IPFS daemons.
 pub(super) struct Connector {
     peer: PeerId,
@@ -43,6 +51,7 @@ pub(super) struct Connector {
     ipfs: kubo::Client,
     monitor: Monitor,
     tasks: Tasks,
+    connect_daemons: Arc<Notify>,
     members: Arc<MemberClient>,
     directory: Arc<PeerDirectory>,
 }
@@ -62,6 +71,7 @@ impl Connector {
             ipfs: handles.ipfs.clone(),
             monitor: handles.monitor.clone(),
             tasks: handles.tasks.clone(),
+            connect_daemons: Arc::clone(&handles.connect_daemons),
             members: Arc::clone(members),
             directory: Arc::clone(directory),
         })
@@ -135,13 +145,47 @@ impl Connector {
         wire::id::decode(&reply).ok()
     }
 
-    /// Connects the local IPFS daemon to the members' daemons once, after `connect_swarms_delay`. A zero delay disables
-    /// this.
+    /// Connects the local IPFS daemon to the members' daemons after `connect_swarms_delay`, and whenever content must
+    /// move between them. A zero delay disables both.
     pub(super) fn spawn_connect_swarms(self: &Arc<Self>) {
-        let delay = self.connect_swarms_delay;
-        if !delay.is_zero() {
-            self.connect_swarms_after(delay);
+        let (this, delay) = (Arc::clone(self), self.connect_swarms_delay);
+        if delay.is_zero() {
+            return;
         }
+        self.connect_swarms_after(delay);
+        self.tasks.spawn_until_stopped("connect daemons on demand", async move {
+            loop {
+                this.connect_daemons.notified().await;
+                if this.connect_missing_daemons().await {
+                    tokio::time::sleep(DAEMON_CHECK_PAUSE).await;
+                }
+            }
+        });
+    }
+
+    /// Connects the local IPFS daemon to the daemons of the trusted members that it is not connected to. Returns false
+    /// if there are no such members.
+    async fn connect_missing_daemons(&self) -> bool {
+        let mut members = self.consensus.peers().await.unwrap_or_default();
+        members.retain(|peer| *peer != self.peer && self.consensus.is_trusted(peer));
+        if members.is_empty() {
+            return false;
+        }
+        let Ok(connected) = self.ipfs.swarm_peers().await else { return true };
+        members.retain(|peer| {
+            self.members.last_ping(peer).ipfs_id.is_none_or(|daemon| !connected.contains(&daemon))
+        });
+        let connect = async |peer: PeerId| {
+            let addresses = self.request_id(peer).await.and_then(|id| id.ipfs.addresses).unwrap_or_default();
+            // All addresses are dialled at once, because some of them may never respond.
+            let mut dials: FuturesUnordered<_> =
+                addresses.iter().map(|addr| self.ipfs.swarm_connect(addr)).collect();
+            while let Some(Err(cause)) = dials.next().await {
+                debug!(target: "ipfshttp", "connecting to the daemon of {peer}: {cause}");
+            }
+        };
+        stream::iter(members).for_each_concurrent(MAX_CONCURRENT_DAEMON_DIALS, connect).await;
+        true
     }
 
     pub(super) fn connect_swarms_after(self: &Arc<Self>, delay: Duration) {

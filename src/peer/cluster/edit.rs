@@ -30,9 +30,9 @@ use crate::placement::{Placement, n_closer};
 const MAX_ATTEMPTS: usize = 64;
 
 /// How long a peer waits to receive a version of a pin that another peer already has.
-const VERSION_TIMEOUT: Duration = Duration::from_secs(3);
+pub(super) const VERSION_TIMEOUT: Duration = Duration::from_secs(3);
 
-const VERSION_POLL_EVERY: Duration = Duration::from_millis(10);
+pub(super) const VERSION_POLL_EVERY: Duration = Duration::from_millis(10);
 
 /// Applies edits to pins, or forwards each edit to its coordinator (the reachable Rust peer closest to the CID).
 pub(super) struct PinEditor {
@@ -78,12 +78,7 @@ impl PinEditor {
             apply(&before, edit)?;
         }
         let request = wire::edit::encode_request(&EditRequest { cid, edit: edit.clone(), version });
-        let (mut members, connected) =
-            (self.placement.membership().live_members(), self.network.connected_peers());
-        members.retain(|peer| *peer == self.peer || connected.contains(peer));
-        let all = members.clone();
-        members.sort_by_cached_key(|peer| n_closer(&cid, peer, &all));
-        for coordinator in members.into_iter().take_while(|peer| *peer != self.peer) {
+        for coordinator in self.other_coordinators(&cid) {
             let response = async {
                 let reply =
                     self.members.request(coordinator, Call::Edit, &request, Some(REQUEST_TIMEOUT)).await?;
@@ -109,6 +104,16 @@ impl PinEditor {
         self.edit_local(cid, edit).await
     }
 
+    /// Returns the reachable members that are closer to a CID than this peer, the closest first.
+    pub(super) fn other_coordinators(&self, cid: &Cid) -> Vec<PeerId> {
+        let (mut members, connected) =
+            (self.placement.membership().live_members(), self.network.connected_peers());
+        members.retain(|peer| *peer == self.peer || connected.contains(peer));
+        let all = members.clone();
+        members.sort_by_cached_key(|peer| n_closer(cid, peer, &all));
+        members.into_iter().take_while(|peer| *peer != self.peer).collect()
+    }
+
     /// Applies an edit that another member has forwarded. Returns `None` if this peer is a follower or does not receive
     /// that member's version of the pin in time.
     pub(super) async fn coordinate_edit(&self, request: EditRequest) -> Result<Option<Edited>> {
@@ -121,7 +126,7 @@ impl PinEditor {
     }
 
     /// Waits until this peer has at least this version of a pin. Returns `false` on timeout.
-    async fn wait_for_version(&self, cid: &Cid, version: u64) -> bool {
+    pub(super) async fn wait_for_version(&self, cid: &Cid, version: u64) -> bool {
         let caught_up = async {
             while self.consensus.version_of(cid).is_some_and(|own| own < version) {
                 tokio::time::sleep(VERSION_POLL_EVERY).await;

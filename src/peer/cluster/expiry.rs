@@ -18,8 +18,8 @@ use tracing::{error, info, warn};
 use super::allocate::PING;
 use super::handles::Handles;
 use super::members::REQUEST_TIMEOUT;
+use super::owners::PinOwners;
 use super::reader::PinReader;
-use super::writer::PinWriter;
 use crate::placement::{Placement, n_closer};
 
 /// A member that has been offline for this long is left out when computing the majority that is needed to expire pins.
@@ -41,11 +41,11 @@ pub(super) struct Expiry {
     monitor: Monitor,
     placement: Placement,
     reader: Arc<PinReader>,
-    writer: Arc<PinWriter>,
+    owners: Arc<PinOwners>,
 }
 
 impl Expiry {
-    pub(super) fn new(handles: &Handles, reader: &Arc<PinReader>, writer: &Arc<PinWriter>) -> Arc<Self> {
+    pub(super) fn new(handles: &Handles, reader: &Arc<PinReader>, owners: &Arc<PinOwners>) -> Arc<Self> {
         Arc::new(Self {
             peer: handles.peer,
             config: Arc::clone(&handles.config),
@@ -53,7 +53,7 @@ impl Expiry {
             monitor: handles.monitor.clone(),
             placement: handles.placement.clone(),
             reader: Arc::clone(reader),
-            writer: Arc::clone(writer),
+            owners: Arc::clone(owners),
         })
     }
 
@@ -88,7 +88,7 @@ impl Expiry {
                 continue;
             };
             info!(target: "cluster", "Unpinning {}: pin expired at {}", pin.cid, pin.options.expire_at);
-            if let Err(cause) = self.writer.remove(pin, None).await {
+            if let Err(cause) = self.owners.expire(pin).await {
                 error!(target: "cluster", "unpinning expired {}: {cause}", listed.cid);
             }
         }

@@ -10,6 +10,7 @@ use cluster_compat::types::PeerId;
 use net::monitor::Monitor;
 use net::{Network, rpc};
 use state::consensus::Consensus;
+use tokio::sync::Notify;
 use tracker::Tracker;
 
 use super::DaemonSeen;
@@ -32,6 +33,8 @@ pub(super) struct Handles {
     pub(super) placement: Placement,
     pub(super) feed: Feed,
     pub(super) authors: Arc<Authors>,
+    /// Notified when the local daemon should be connected to the members' daemons now, because content must move.
+    pub(super) connect_daemons: Arc<Notify>,
     pub(super) daemon_seen: DaemonSeen,
     pub(super) memory: Memory,
     /// The memory budget for list responses: the peer's general budget if that is limited, and otherwise a separate

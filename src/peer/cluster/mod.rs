@@ -17,6 +17,11 @@
 //! | `ShardedPins` | none | Finds, unpins and recovers the parts of sharded pins. |
 //! | `PinWriter` | none | Validates and writes pins and unpins. |
 //! | `PinEditor` | none | Changes the options of a pin with a conditional write. |
+//! | `Daemons` | none | Runs read-only commands on the IPFS daemon of any member. |
+//! | `PinOwners` | CIDs being written | Pins and unpins while keeping a pin's options and its other owners. |
+//! | `UpperPins` | none | Passes the pins and unpins of upper clusters to one coordinator per CID. |
+//! | `PinFetcher` | none | Fetches content before it is pinned in the cluster. |
+//! | `MfsReplicator` | unreplicated writes | Keeps the MFS root pinned, and restores it. |
 //! | `BlockSender` | none | Streams the blocks of an upload to their destinations. |
 //! | `Uploads` | none | Imports an upload, protects its blocks and pins its roots. |
 //! | `StatusQueries` | none | Collects and merges pin statuses, and recovers pins on request. |
@@ -62,18 +67,22 @@ mod callers;
 mod choices;
 mod conflicts;
 mod connector;
+mod daemons;
 mod diagnostics;
 mod edit;
 mod events;
 mod expiry;
 mod feed;
+mod fetch;
 mod handles;
 mod ingest;
 mod join;
 mod lifecycle;
 mod members;
 mod merge;
+mod mfs;
 mod orphans;
+mod owners;
 mod peers;
 mod pinset_watch;
 mod publisher;
@@ -85,6 +94,7 @@ mod rpc_handler;
 mod sharded;
 mod status;
 mod temp_pins;
+mod upper_pins;
 mod wiring;
 mod writer;
 
@@ -264,6 +274,12 @@ impl Cluster {
 
     fn token_registry(&self) -> Result<&Tokens, Error> {
         self.inner.tokens.get().ok_or_else(|| Error::internal("scoped tokens are not offered by this peer"))
+    }
+
+    /// Keeps the root of the daemon's MFS pinned in the cluster from now on.
+    pub fn replicate_mfs(&self) {
+        let cluster = self.clone();
+        self.inner.mfs.start(async move { cluster.ready().await });
     }
 
     /// Returns the id of this peer.

@@ -39,6 +39,12 @@ impl PinReader {
         self.consensus.pinset().stored(cid).map_err(internal_error)
     }
 
+    /// Reads a pin like [`Self::get_current`], after also committing a write of the CID that waits in a CRDT batch.
+    pub(super) async fn get_fresh(&self, cid: &Cid) -> Result<Option<Pin>> {
+        self.consensus.refresh_pin(cid).await.map_err(internal_error)?;
+        self.get_local(cid)
+    }
+
     /// Reads a pin like [`Self::get_current`], but fails if the pin does not exist.
     pub(super) async fn get_existing(&self, cid: &Cid) -> Result<Pin> {
         Ok(self.get_current(cid).await?.ok_or_else(Error::not_found)?.pin)

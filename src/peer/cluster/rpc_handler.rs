@@ -8,20 +8,23 @@ use bytes::Bytes;
 use cluster_compat::config;
 use cluster_compat::types::{Cid, PeerId, PinInfo, TrackerStatus, Version};
 use futures::stream::BoxStream;
-use futures::{FutureExt as _, StreamExt as _, stream};
+use futures::{FutureExt as _, StreamExt as _, TryFutureExt as _, stream};
 use net::rpc::{Arguments, Call, Failure, Handler, Outcome, Outcomes};
 use state::consensus::Consensus;
 use tracker::Tracker;
 use wire::msgpack::{Reader, Writer};
 
+use super::daemons::Daemons;
 use super::diagnostics::Diagnostics;
 use super::edit::PinEditor;
+use super::fetch::{Origin, PinFetcher};
 use super::orphans::Orphans;
 use super::peers::PeerDirectory;
 use super::received::store_blocks;
 use super::removal::PeerRemoval;
 use super::repos::Repos;
 use super::status::StatusQueries;
+use super::upper_pins::UpperPins;
 use super::{VERSION, refuse_follower};
 use crate::placement::Placement;
 
@@ -40,6 +43,9 @@ pub(super) struct RpcHandler {
     pub(super) placement: Placement,
     pub(super) tasks: Tasks,
     pub(super) editor: Arc<PinEditor>,
+    pub(super) daemons: Arc<Daemons>,
+    pub(super) upper_pins: Arc<UpperPins>,
+    pub(super) fetcher: Arc<PinFetcher>,
     pub(super) statuses: Arc<StatusQueries>,
     pub(super) orphans: Arc<Orphans>,
     pub(super) repos: Arc<Repos>,
@@ -148,6 +154,10 @@ impl Handler for RpcHandler {
                 let edited = self.editor.coordinate_edit(wire::edit::decode_request(&argument)?).await;
                 Ok(wire::edit::encode_response(edited.map_err(method)?.as_ref()))
             }
+            Call::PinForUpper => {
+                let written = self.upper_pins.coordinate(wire::edit::decode_upper(&argument)?).await;
+                Ok(wire::edit::encode_response(written.map_err(method)?.as_ref()))
+            }
             Call::Holds => {
                 let status = self.tracker.status(&cid(&argument)?).await.short.status;
                 Ok(Writer::one(|out| out.bool(status == TrackerStatus::PINNED)))
@@ -165,6 +175,8 @@ impl Handler for RpcHandler {
             | Call::RecoverAllLocal
             | Call::StatusAll
             | Call::BlockStream
+            | Call::Query
+            | Call::FetchAndPin
             | Call::Orphans => Err(Failure::Method(format!("{} is a stream", call.method().name))),
         }
     }
@@ -204,6 +216,22 @@ impl Handler for RpcHandler {
                     }
                 };
                 listed.into_stream().flatten().boxed()
+            }
+            Call::Query => {
+                let command = first_argument(arguments, wire::daemon::decode_bytes);
+                let output = command
+                    .map_ok(|command| this.daemons.serve(String::from_utf8_lossy(&command).into_owned()));
+                output.try_flatten_stream().boxed()
+            }
+            Call::FetchAndPin => {
+                let progress = async move {
+                    let request =
+                        first_argument(arguments, |data| wire::daemon::decode_fetch(data).map(Some)).await?;
+                    let request = request.ok_or_else(|| Failure::Argument("the pin is missing".into()))?;
+                    let progress = this.fetcher.fetch_and_pin(request, Origin::Peer);
+                    Ok(progress.map(|item| item.map(wire::daemon::encode_progress).map_err(method)))
+                };
+                progress.try_flatten_stream().boxed()
             }
             Call::BlockStream => {
                 let stored =

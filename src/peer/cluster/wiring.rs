@@ -17,16 +17,20 @@ use super::backup::Backups;
 use super::blocks::BlockSender;
 use super::conflicts::Conflicts;
 use super::connector::Connector;
+use super::daemons::Daemons;
 use super::diagnostics::Diagnostics;
 use super::edit::PinEditor;
 use super::events::EventDispatcher;
 use super::expiry::Expiry;
 use super::feed::Feed;
+use super::fetch::PinFetcher;
 use super::handles::Handles;
 use super::join::Joiner;
 use super::lifecycle::Lifecycle;
 use super::members::MemberClient;
+use super::mfs::MfsReplicator;
 use super::orphans::Orphans;
+use super::owners::PinOwners;
 use super::peers::PeerDirectory;
 use super::pinset_watch::PinsetWatch;
 use super::publisher::MetricPublisher;
@@ -37,6 +41,7 @@ use super::rpc_handler::RpcHandler;
 use super::sharded::ShardedPins;
 use super::status::StatusQueries;
 use super::temp_pins::TempPinReleaser;
+use super::upper_pins::UpperPins;
 use super::writer::PinWriter;
 use super::{ClusterArgs, LIST_BYTES, MAX_LISTS};
 use crate::placement::{Placement, PlacementArgs};
@@ -56,6 +61,11 @@ pub(super) struct Components {
     pub(super) reader: Arc<PinReader>,
     pub(super) writer: Arc<PinWriter>,
     pub(super) editor: Arc<PinEditor>,
+    pub(super) daemons: Arc<Daemons>,
+    pub(super) owners: Arc<PinOwners>,
+    pub(super) upper_pins: Arc<UpperPins>,
+    pub(super) fetcher: Arc<PinFetcher>,
+    pub(super) mfs: Arc<MfsReplicator>,
     pub(super) uploads: Arc<Uploads>,
     pub(super) statuses: Arc<StatusQueries>,
     pub(super) orphans: Arc<Orphans>,
@@ -84,7 +94,7 @@ impl Components {
             config: args.config.clone(),
             allocate_by: args.allocate_by.clone(),
             peer,
-            db: args.db,
+            db: args.db.clone(),
             consensus: Arc::clone(&args.consensus),
             monitor: args.monitor.clone(),
             rpc: rpc.clone(),
@@ -108,6 +118,7 @@ impl Components {
             placement,
             feed,
             authors: Arc::default(),
+            connect_daemons: Arc::default(),
             daemon_seen: args.daemon_seen,
             list_memory: args.memory.or_limit(MAX_LISTS * LIST_BYTES),
             memory: args.memory,
@@ -121,15 +132,21 @@ impl Components {
         let shards = ShardedPins::new(&handles, &reader);
         let writer = PinWriter::new(&handles, &reader, &allocator, &shards);
         let editor = PinEditor::new(&handles, &members, &reader, &allocator, &shards);
+        let daemons = Daemons::new(&handles, &members);
+        let owners = PinOwners::new(&handles, &reader, &allocator, &writer, &editor, &daemons);
+        let upper_pins = UpperPins::new(&handles, &members, &reader, &writer, &editor, &owners);
+        let fetcher =
+            PinFetcher::new(&handles, &members, &reader, &allocator, &owners, &upper_pins, &daemons);
+        let mfs = MfsReplicator::new(&handles, args.db, &reader, &allocator, &owners);
         let block_sender = BlockSender::new(&handles, &members);
-        let uploads = Uploads::new(&handles, &reader, &allocator, &shards, &writer, &block_sender);
+        let uploads = Uploads::new(&handles, &reader, &allocator, &shards, &writer, &owners, &block_sender);
         let statuses = StatusQueries::new(&handles, &members, &reader, &shards);
         let orphans = Orphans::new(&handles, &members, &reader);
         let auditor = Auditor::new(&handles, &members, &reader, &shards, &statuses, &orphans);
         let repos = Repos::new(&handles, &members);
         let directory = PeerDirectory::new(&handles, &members);
         let removal = PeerRemoval::new(&handles, &members, &auditor);
-        let expiry = Expiry::new(&handles, &reader, &writer);
+        let expiry = Expiry::new(&handles, &reader, &owners);
         let pinset_watch = PinsetWatch::new(&handles, &expiry);
         let diagnostics = Diagnostics::new(&handles, &members, &reader, &allocator, &pinset_watch);
         let connector = Connector::new(&handles, &members, &directory);
@@ -149,6 +166,9 @@ impl Components {
             placement: handles.placement.clone(),
             tasks: handles.tasks.clone(),
             editor: Arc::clone(&editor),
+            daemons: Arc::clone(&daemons),
+            upper_pins: Arc::clone(&upper_pins),
+            fetcher: Arc::clone(&fetcher),
             statuses: Arc::clone(&statuses),
             orphans: Arc::clone(&orphans),
             repos: Arc::clone(&repos),
@@ -180,6 +200,11 @@ impl Components {
             reader,
             writer,
             editor,
+            daemons,
+            owners,
+            upper_pins,
+            fetcher,
+            mfs,
             uploads,
             statuses,
             orphans,

@@ -9,12 +9,13 @@ use cluster_compat::go::time::Time;
 use cluster_compat::types::{Cid, EventKind, Pin, PinMode, PinOptions, PinType, Token};
 use kubo::LocalContent;
 use state::consensus::Consensus;
+use tokio::sync::Notify;
 use tracing::{error, info};
 use tracker::Tracker;
 use wire::pin_pb;
 
 use super::allocate::PinAllocator;
-use super::callers::{Authors, add_only_token, check_unchanged};
+use super::callers::{Authors, add_only_token, check_no_mfs_root, check_unchanged};
 use super::handles::Handles;
 use super::reader::PinReader;
 use super::sharded::ShardedPins;
@@ -28,6 +29,8 @@ pub(super) enum Source {
     Network,
     /// A client has just stored the root block in this peer's IPFS daemon.
     LocalBlock,
+    /// This peer's IPFS daemon has just fetched and pinned all of the content.
+    LocalDag,
     /// The content comes from an upload, which has already protected its blocks from garbage collection.
     Upload,
 }
@@ -41,6 +44,7 @@ pub(super) struct PinWriter {
     tracker: Tracker,
     placement: Placement,
     authors: Arc<Authors>,
+    connect_daemons: Arc<Notify>,
     tasks: Tasks,
     reader: Arc<PinReader>,
     allocator: Arc<PinAllocator>,
@@ -61,6 +65,7 @@ impl PinWriter {
             tracker: handles.tracker.clone(),
             placement: handles.placement.clone(),
             authors: Arc::clone(&handles.authors),
+            connect_daemons: Arc::clone(&handles.connect_daemons),
             tasks: handles.tasks.clone(),
             reader: Arc::clone(reader),
             allocator: Arc::clone(allocator),
@@ -120,7 +125,33 @@ impl PinWriter {
         self.protect_and_write(pin, source, caller).await
     }
 
-    /// Protects the local copy of the content from the IPFS daemon's garbage collector, then writes the pin.
+    /// Protects the local copy of the content from the IPFS daemon's garbage collector. Fails if the daemon has lost
+    /// what it should have according to `source`.
+    pub(super) async fn protect(&self, pin: &Pin, source: Source) -> Result<Option<LocalContent>> {
+        let tracker = &self.tracker;
+        let mut content = match source != Source::Upload && pin.pin_type != PinType::Meta {
+            true => tracker.protect(pin).await,
+            false => None,
+        };
+        if source == Source::LocalBlock && content == Some(LocalContent::Incomplete) {
+            // The rest of the DAG may be on other IPFS nodes, but the root block is only in this daemon, so protect it
+            // with a direct pin.
+            content = Box::pin(tracker.protect(&Pin { max_depth: 0, ..pin.clone() })).await;
+        }
+        if matches!(
+            (source, content),
+            (Source::LocalBlock, None | Some(LocalContent::Absent))
+                | (Source::LocalDag, Some(LocalContent::Absent | LocalContent::Incomplete))
+        ) {
+            return Err(Error::internal(format!(
+                "{} could not be pinned before a garbage collection or a failure of the IPFS daemon; store it again",
+                pin.cid
+            )));
+        }
+        Ok(content)
+    }
+
+    /// Protects the local copy of the content, then writes the pin.
     async fn protect_and_write(
         self: &Arc<Self>,
         pin: Pin,
@@ -129,21 +160,7 @@ impl PinWriter {
     ) -> Result<Pin> {
         let Self { tracker, consensus, placement, authors, .. } = &**self;
         check_size(&pin)?;
-        let mut content = match source != Source::Upload && pin.pin_type != PinType::Meta {
-            true => tracker.protect(&pin).await,
-            false => None,
-        };
-        if source == Source::LocalBlock && content == Some(LocalContent::Incomplete) {
-            // The rest of the DAG may be on other IPFS nodes, but the root block is only in this daemon, so protect it
-            // with a direct pin.
-            content = Box::pin(tracker.protect(&Pin { max_depth: 0, ..pin.clone() })).await;
-        }
-        if source == Source::LocalBlock && matches!(content, None | Some(LocalContent::Absent)) {
-            return Err(Error::internal(format!(
-                "{} could not be pinned before a garbage collection or a failure of the IPFS daemon; store it again",
-                pin.cid
-            )));
-        }
+        let content = self.protect(&pin, source).await?;
         // Another client may have created the pin while peers were chosen and the content was protected.
         if let Some(existing) = self.existing_to_keep(&pin, Source::Upload, caller).await? {
             return Ok(existing);
@@ -162,6 +179,9 @@ impl PinWriter {
             return Err(internal_error(cause));
         }
         placement.finish_handover(&pin);
+        if content.is_some_and(|content| content != LocalContent::Absent) {
+            self.connect_daemons.notify_one();
+        }
         Ok(pin)
     }
 
@@ -174,8 +194,9 @@ impl PinWriter {
         caller: Option<&Token>,
     ) -> Result<Option<Pin>> {
         let Some(token) = add_only_token(caller) else { return Ok(None) };
-        self.consensus.refresh_pin(&wanted.cid).await.map_err(internal_error)?;
-        let Some(existing) = self.reader.get_local(&wanted.cid)? else { return Ok(None) };
+        let Some(existing) = self.reader.get_fresh(&wanted.cid).await? else {
+            return check_no_mfs_root(token, wanted).map(|()| None);
+        };
         if source != Source::Network {
             // The IPFS daemon has just received the content, but the pinset will not change, so notify the tracker
             // directly.
@@ -184,7 +205,7 @@ impl PinWriter {
         check_unchanged(token, &existing, wanted).map(|()| Some(existing))
     }
 
-    /// Copies the pin of `from` to `to`. Only the name and the expiry time are taken from `options`.
+    /// Copies the pin of `from` to `to`. Only the name, the expiry time and the owners are taken from `options`.
     async fn update(
         self: &Arc<Self>,
         from: Cid,
@@ -197,6 +218,12 @@ impl PinWriter {
             return Err(Error::internal("this pin type cannot be updated"));
         }
         pin.cid = to;
+        pin.options.clear_owners();
+        for (key, value) in options.owners() {
+            // An owner other than the users needs the pin until it releases it.
+            pin.options.expire_at = Time::ZERO;
+            pin.options.metadata.get_or_insert_default().insert(key.to_owned(), value.to_owned());
+        }
         pin.options.pin_update = Some(from);
         pin.timestamp = Time::now();
         if !options.name.is_empty() {

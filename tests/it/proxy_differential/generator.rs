@@ -3,6 +3,7 @@
 //! A command that needs a block which that daemon lacks always has `offline` or `timeout`, so none waits for long.
 
 use cluster_compat::testing::chance::Chance;
+use cluster_compat::types::Cid;
 
 use super::exchange::{Command, Output, Part};
 use super::reference::{Presence, Reference};
@@ -285,6 +286,16 @@ impl Generator {
             Some(target) if !self.chance.one_in(8) => target,
             _ => self.any().await,
         };
+        // Kubo would keep the direct pin beside the new recursive one, but the pinset has one pin per CID.
+        if self
+            .reference
+            .pins("direct")
+            .await
+            .iter()
+            .any(|pin| pin.parse::<Cid>().ok() == to.cid.parse().ok())
+        {
+            return Command::new("pin/add").with("arg", to.argument).with("offline", true);
+        }
         let mut update = Command::new("pin/update").with("arg", from.argument).with("arg", to.argument);
         if to.presence != Presence::Complete {
             update.set("timeout", SHORT_TIMEOUT);
@@ -296,13 +307,18 @@ impl Generator {
 
     async fn pin_ls(&mut self) -> Command {
         let mut ls = Command::new("pin/ls");
-        for _ in 0..self.chance.pick(&[0, 0, 0, 1, 1, 2]) {
+        let n_args = self.chance.pick(&[0, 0, 0, 1, 1, 2]);
+        for _ in 0..n_args {
             let target = if self.chance.one_in(3) { self.any().await } else { self.pinned().await };
             ls.has_several_ancestors |= self.reference.count_ancestors(&target.cid).await > 1;
             ls.set("arg", target.argument);
         }
         let types = ["all", "recursive", "recursive", "direct", "direct", "indirect", "indirect", "unknown"];
-        self.chance.maybe(2, &mut ls, "type", &types);
+        match n_args {
+            // If some of several arguments are indirect pins, Kubo reports the results for the wrong arguments.
+            2 => ls.set("type", self.chance.pick(&["recursive", "direct"])),
+            _ => self.chance.maybe(2, &mut ls, "type", &types),
+        }
         self.chance.flag(2, &mut ls, "names");
         self.chance.maybe(8, &mut ls, "name", &["docs", "old", "site", "unused"]);
         self.chance.flag(3, &mut ls, "stream");
@@ -328,7 +344,11 @@ impl Generator {
             let (name, is_directory) =
                 if entries.is_empty() { ("missing".to_owned(), false) } else { self.chance.pick(&entries) };
             let path = format!("{directory}{name}");
-            if !is_directory || self.chance.one_in(3) {
+            // A change in a directory that has a modification time sets it to the current time, so CIDs would differ.
+            if !is_directory
+                || self.chance.one_in(3)
+                || self.reference.stat(&path).await.get("Mtime").is_some()
+            {
                 return (directory, path);
             }
             directory = path + "/";

@@ -1,4 +1,5 @@
-//! All permitted differences between Kubo's responses and the proxy's, each with its reason.
+//! All permitted differences between Kubo's responses and the proxy's, each with its reason. One difference in state is
+//! permitted too: see `Reference::restore_names`.
 
 use serde_json::Value;
 
@@ -20,7 +21,7 @@ pub(super) fn normalize(command: &Command, mut output: Output) -> Output {
         "repo/gc" => drop_lines(body, |line| line.get("Key").is_some() && line.get("Error").is_none()),
         // Progress lines. Their number and position depend on timing and on buffer sizes.
         "add" if has("progress") => {
-            drop_lines(body, |line| line.get("Bytes").is_some() && line.get("Hash").is_none())
+            drop_lines(body, |line| line.get("Name").is_some() && line.get("Hash").is_none())
         }
         "pin/add" if has("progress") => drop_lines(body, |line| line.is_object() && line["Pins"].is_null()),
         // The pin after "indirect through", if several pins contain the block. Kubo names the first that it finds.

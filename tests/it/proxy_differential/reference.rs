@@ -62,6 +62,29 @@ impl Reference {
         pins["Keys"].as_object().into_iter().flatten().map(|(cid, _)| cid.clone()).collect()
     }
 
+    /// Returns the name of each pin, and whether the pin is recursive.
+    pub(super) async fn names(&self) -> HashMap<String, (String, bool)> {
+        let mut names = HashMap::new();
+        for kind in ["recursive", "direct"] {
+            let pins = self.value(Command::new("pin/ls").with("type", kind).with("names", true)).await;
+            for (cid, pin) in pins["Keys"].as_object().into_iter().flatten() {
+                names.insert(cid.clone(), (pin["Name"].as_str().unwrap().to_owned(), kind == "recursive"));
+            }
+        }
+        names
+    }
+
+    /// Gives back the names that pins had `before` a command. Kubo erases a name if the CID is pinned again without
+    /// one, whereas the cluster keeps it on purpose.
+    pub(super) async fn restore_names(&self, before: &HashMap<String, (String, bool)>) {
+        for (cid, (name, is_recursive)) in self.names().await {
+            if let Some((old, _)) = before.get(&cid).filter(|(old, _)| name.is_empty() && !old.is_empty()) {
+                let command = Command::new("pin/add").with("arg", &cid).with("recursive", is_recursive);
+                assert!(self.ask(command.with("name", old)).await.is_some(), "{cid} cannot be renamed");
+            }
+        }
+    }
+
     /// Counts the recursive pins that have the block `cid` below them.
     pub(super) async fn count_ancestors(&mut self, cid: &str) -> usize {
         let cid: Cid = cid.parse().unwrap();

@@ -59,7 +59,13 @@ impl Choices for Chance {
 
 /// Appends a file, or a directory with up to `depth` levels.
 fn push_tree(chance: &mut Chance, parts: &mut Vec<Part>, path: String, depth: usize, has_metadata: bool) {
-    let choices = ["", "?mode=0640", "?mtime=1000000000", "?mode=0755&mtime=1200000000&mtime-nsecs=500"];
+    // Kubo reads a mode without a time as the time zero, which `files/stat` hides and a later write updates.
+    let choices = [
+        "",
+        "?mode=0640&mtime=900000000",
+        "?mtime=1000000000",
+        "?mode=0755&mtime=1200000000&mtime-nsecs=500",
+    ];
     let metadata = if has_metadata { chance.pick(&choices) } else { "" };
     if depth == 0 {
         let (content_type, content) = if path.contains('/') && chance.one_in(12) {

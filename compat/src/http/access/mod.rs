@@ -60,6 +60,11 @@ impl Caller {
         }
     }
 
+    /// Returns false if the request was made with a scoped token that may not change existing pins or MFS.
+    pub(crate) fn may_write(request: &Request) -> bool {
+        !matches!(Self::of(request), Some(Self::Token(session)) if session.token.scope < Scope::Write)
+    }
+
     /// Records a mutating request in the event log if the request was made with a scoped token.
     pub(crate) fn record_write(request: &Request) {
         if let Some(Self::Token(session)) = Self::of(request) {

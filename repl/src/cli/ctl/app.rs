@@ -82,7 +82,7 @@ With --local, only the contacted peer tries again.
                 vec![],
             ),
             group("health", "Cluster monitoring information", health()),
-            group("ipfs", "Manage IPFS daemon", vec![gc()]),
+            group("ipfs", "Manage IPFS daemon", vec![gc(), super::mfs::restore_command()]),
             hidden(command("commands", " ", "List all commands", "", vec![])),
             hidden(command(
                 "why",

@@ -22,6 +22,7 @@ pub(crate) mod format;
 mod graph;
 mod health;
 mod maintenance;
+mod mfs;
 mod moves;
 mod orphans;
 pub mod output;
@@ -72,6 +73,7 @@ pub async fn run_command(client: RestClient, run: &Run, output: &mut Output<'_>)
         ["health", "bandwidth"] => health::bandwidth(&request, output).await,
         ["health", "raft"] => health::raft(&request, output).await,
         ["ipfs", "gc"] => health::gc(&request, output).await,
+        ["ipfs", "restore-mfs"] => mfs::restore(&request, output).await,
         ["audit"] => audit::audit(&request, output).await,
         ["activity"] => activity::activity(&request, output).await,
         ["orphans", "ls"] => orphans::ls(&request, output).await,
@@ -175,7 +177,7 @@ fn commands() -> String {
     fn walk(parent: &str, commands: &[Command], out: &mut String) {
         let is_extension = |name| {
             let session = ["sync", "member", "completion", "man", "why", "shell", "events", "token"];
-            let repair = ["raft", "audit", "edit", "activity", "orphans", "backup"];
+            let repair = ["raft", "audit", "edit", "activity", "orphans", "backup", "restore-mfs"];
             session.contains(&name) || repair.contains(&name) || moves::NAMES.contains(&name)
         };
         for command in commands.iter().filter(|command| !is_extension(command.name)) {

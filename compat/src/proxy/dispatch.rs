@@ -1,0 +1,307 @@
+//! Decides for each request whether the cluster, this peer's daemon or another daemon handles it.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
+use http::header::ORIGIN;
+use http::{HeaderValue, Method, StatusCode};
+use parking_lot::Mutex;
+use tracing::{error, warn};
+
+use super::authorization::AccessRequest;
+use super::put::{self, Put};
+use super::upper::{MERGES_PINS, requester};
+use super::{
+    Shared, add, error as reply, headers, kubo_mode, options, pin, pin_ls_status, reads, repo, update,
+    with_headers,
+};
+use crate::access::{Caller, Refusal, is_cross_origin, rpc_refusal};
+use crate::api::{ClusterApi, MfsWrite, Requester};
+use crate::go::query::Query;
+use crate::http::conn::{PeerAddr, Request, boxed};
+use crate::http::mux::{self, Found, Mux, Route};
+use crate::http::respond::Response;
+use crate::rpc::commands;
+use crate::rpc::encoder::Encoder;
+use crate::rpc::reply::Failure;
+use crate::rpc::signature::Signature;
+
+/// What the proxy does with a command that it does not simply forward.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Target {
+    Command(Command),
+    Add,
+    Put(Put),
+}
+
+/// The commands that act on the pinset or on all repositories.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Command {
+    PinAdd,
+    PinRm,
+    PinLs,
+    PinUpdate,
+    PinVerify,
+    RepoStat,
+    RepoGc,
+}
+
+impl Command {
+    pub(super) const fn signature(self) -> &'static Signature {
+        match self {
+            Self::PinAdd => &commands::PIN_ADD,
+            Self::PinRm => &commands::PIN_RM,
+            Self::PinLs => &commands::PIN_LS,
+            Self::PinUpdate => &commands::PIN_UPDATE,
+            Self::PinVerify => &commands::PIN_VERIFY,
+            Self::RepoStat => &commands::REPO_STAT,
+            Self::RepoGc => &commands::REPO_GC,
+        }
+    }
+}
+
+/// The HTTP methods that are intercepted for each path. Like Kubo, `kubo` mode runs commands only for `POST`.
+const METHODS: [&str; 3] = ["POST", "GET", "PUT"];
+const PATHS: [(&str, Target); 14] = [
+    ("/api/v0/pin/add/{arg}", Target::Command(Command::PinAdd)),
+    ("/api/v0/pin/add", Target::Command(Command::PinAdd)),
+    ("/api/v0/pin/rm/{arg}", Target::Command(Command::PinRm)),
+    ("/api/v0/pin/rm", Target::Command(Command::PinRm)),
+    ("/api/v0/pin/ls/{arg}", Target::Command(Command::PinLs)),
+    ("/api/v0/pin/ls", Target::Command(Command::PinLs)),
+    ("/api/v0/pin/update", Target::Command(Command::PinUpdate)),
+    ("/api/v0/pin/verify", Target::Command(Command::PinVerify)),
+    ("/api/v0/add", Target::Add),
+    ("/api/v0/repo/stat", Target::Command(Command::RepoStat)),
+    ("/api/v0/repo/gc", Target::Command(Command::RepoGc)),
+    ("/api/v0/block/put", Target::Put(Put::Block)),
+    ("/api/v0/dag/put", Target::Put(Put::Dag)),
+    ("/api/v0/dag/import", Target::Put(Put::Import)),
+];
+
+/// The commands under `files/` that do not change MFS.
+const MFS_READS: [&str; 3] = ["ls", "read", "stat"];
+
+/// What the handler of an intercepted command needs besides the request.
+pub(super) struct Context {
+    pub(super) shared: Arc<Shared>,
+    /// The cluster, with the permissions of the client.
+    pub(super) api: Arc<dyn ClusterApi>,
+    pub(super) query: Query,
+    pub(super) requester: Requester,
+    /// The format of CIDs in the responses of the default mode.
+    pub(super) encoder: Encoder,
+    pub(super) is_daemon_up: bool,
+}
+
+/// A request for one of the [`PATHS`].
+struct Matched {
+    target: Target,
+    /// The path of the command, without an argument.
+    path: &'static str,
+    /// The path segment that follows the command, or an empty string.
+    arg: String,
+}
+
+/// The proxy's request handler.
+pub(super) struct Dispatcher {
+    shared: Arc<Shared>,
+    mux: Mux<(Target, &'static str)>,
+    /// The commands and options that have been logged as needing `kubo` mode. The lock is never held across an await.
+    logged: Mutex<HashSet<(&'static str, &'static str)>>,
+}
+
+impl Dispatcher {
+    pub(super) fn new(shared: Arc<Shared>) -> Self {
+        let methods = if shared.is_kubo_mode { &METHODS[..1] } else { &METHODS[..] };
+        let routes = PATHS.into_iter().flat_map(|(pattern, target)| {
+            let target = (target, pattern.trim_end_matches("/{arg}"));
+            methods.iter().map(move |method| Route { method, pattern, target })
+        });
+        Self { mux: Mux::new(routes), shared, logged: Mutex::default() }
+    }
+
+    /// Each kind of request has its own boxed future, so that the common case, forwarding, needs a small allocation.
+    pub(super) fn handle(&self, request: Request, peer: PeerAddr) -> BoxFuture<'static, Response> {
+        if let Some(redirect) = mux::clean_redirect_of(&request) {
+            return boxed(async { redirect });
+        }
+        let (shared, is_post) = (Arc::clone(&self.shared), request.method() == Method::POST);
+        let (matched, read, is_version, writes_mfs) = {
+            let path = mux::decoded_path(request.uri());
+            let text = std::str::from_utf8(&path).ok().filter(|_| is_post).unwrap_or_default();
+            let matched = match self.mux.find(request.method(), &path) {
+                Found::Route(&(target, path), params) => {
+                    Some(Matched { target, path, arg: params.get("arg").to_owned() })
+                }
+                Found::NotFound | Found::MethodNotAllowed => with_extra_segment(text),
+            };
+            let writes_mfs =
+                text.strip_prefix("/api/v0/files/").is_some_and(|command| !MFS_READS.contains(&command));
+            let read = reads::PATHS.into_iter().find(|read| *read == text);
+            if read.is_some() || text.starts_with("/api/v0/files/") {
+                shared.api.on_read();
+            }
+            (matched, read, text == "/api/v0/version", writes_mfs)
+        };
+        match (matched, read) {
+            (Some(matched), _) => self.intercept(matched, request, peer),
+            (None, Some(path)) => boxed(reads::read(shared, path, request, peer)),
+            _ if is_version => boxed(reads::version(shared, request, peer)),
+            _ if writes_mfs && shared.is_kubo_mode => boxed(write_mfs(shared, request, peer)),
+            _ => forward(shared, request, peer),
+        }
+    }
+
+    fn intercept(&self, matched: Matched, request: Request, peer: PeerAddr) -> BoxFuture<'static, Response> {
+        let (shared, is_kubo_mode) = (Arc::clone(&self.shared), self.shared.is_kubo_mode);
+        let query = Query::parse(request.uri().query().unwrap_or_default());
+        match matched.target {
+            Target::Put(put) if !put.may_pin(&query) => forward(shared, request, peer),
+            // A follower cannot pin in the cluster, and its daemon holds its owner's own content.
+            Target::Put(Put::Import) if shared.is_follower => forward(shared, request, peer),
+            // Requests that the Go implementation does not intercept keep the daemon's response headers.
+            Target::Put(put)
+                if is_kubo_mode
+                    || put == Put::Import
+                    || request.uri().path() != matched.path
+                    || !options::is_on_strict(&query, &["pin"]) =>
+            {
+                boxed(put::forwarded(shared, put, query, request, peer))
+            }
+            Target::Command(Command::PinUpdate) if !matched.arg.is_empty() && !query.contains("arg") => {
+                forward(shared, request, peer)
+            }
+            Target::Command(Command::PinVerify) if !is_kubo_mode => forward(shared, request, peer),
+            Target::Command(Command::PinLs) if !is_kubo_mode && pin::lists_indirect_pins(&query) => {
+                forward(shared, request, peer)
+            }
+            Target::Command(command) if !is_kubo_mode => {
+                self.log_kubo_options(command, &query, requester(request.headers()));
+                boxed(run(shared, matched, query, request))
+            }
+            _ => boxed(run(shared, matched, query, request)),
+        }
+    }
+
+    /// Logs, once for each command, the options that have an effect only in `kubo` mode.
+    fn log_kubo_options(&self, command: Command, query: &Query, requester: Requester) {
+        let is_on = |name: &str| options::is_on(query, &[name]);
+        let ignored = [
+            (
+                "offline",
+                (is_on("offline") || is_on("local"))
+                    && matches!(command, Command::PinAdd | Command::PinUpdate),
+            ),
+            ("encoding", !matches!(options::text(query, &["encoding", "enc"]), "" | "json")),
+            ("silent", is_on("silent") && command == Command::RepoGc),
+        ];
+        let path = command.signature().path;
+        for (name, _) in ignored.into_iter().filter(|(_, is_set)| *is_set && requester == Requester::User) {
+            if self.logged.lock().insert((path, name)) {
+                warn!(target: "ipfsproxy", "a client sent {path} with the option {name}, which has an effect only if api.ipfsproxy.mode is \"kubo\"");
+            }
+        }
+    }
+}
+
+/// Matches a command that pins and has one more path segment. Kubo runs such a request, so it must not be forwarded.
+fn with_extra_segment(path: &str) -> Option<Matched> {
+    let (parent, arg) = path.rsplit_once('/')?;
+    let (path, target) = PATHS.into_iter().find(|(pattern, _)| *pattern == parent)?;
+    let pins = matches!(target, Target::Add | Target::Put(_))
+        || target == Target::Command(Command::PinUpdate) && !arg.is_empty();
+    pins.then(|| Matched { target, path, arg: arg.to_owned() })
+}
+
+fn forward(shared: Arc<Shared>, request: Request, peer: PeerAddr) -> BoxFuture<'static, Response> {
+    boxed(async move { shared.forward.send(request, &peer).await })
+}
+
+/// Forwards a command that changes MFS, and tells the cluster, which replicates the new root.
+async fn write_mfs(shared: Arc<Shared>, request: Request, peer: PeerAddr) -> Response {
+    shared.api.on_mfs_write(MfsWrite::Starting).await;
+    let response = shared.forward.send(request, &peer).await;
+    // A command that fails with status 500 may have changed MFS in part. With another error it has not run.
+    if matches!(response.status(), StatusCode::OK | StatusCode::INTERNAL_SERVER_ERROR) {
+        shared.api.on_mfs_write(MfsWrite::Finished).await;
+    }
+    response
+}
+
+/// Runs a command in the cluster if the daemon would allow it.
+async fn run(shared: Arc<Shared>, matched: Matched, query: Query, request: Request) -> Response {
+    // Refuse a cross-site GET without `Origin`, which an image or link on another site can trigger. Kubo would not run a
+    // command for such a request either.
+    if request.method() == Method::GET
+        && !request.headers().contains_key(ORIGIN)
+        && is_cross_origin(request.headers())
+    {
+        return rpc_refusal(&Refusal::Forbidden(
+            "a web page of another origin may not call this command by GET".into(),
+        ));
+    }
+    let mut permit = match shared.verdicts.check(AccessRequest::new(matched.path, &request)).await {
+        Ok(permit) => permit,
+        Err(refusal) => return *refusal,
+    };
+    headers::match_go_for_path_argument(&mut permit.headers, &matched.arg);
+    let asks_for_statuses =
+        matched.target == Target::Command(Command::PinLs) && pin_ls_status::is_requested(&query);
+    if asks_for_statuses {
+        permit.headers.insert(MERGES_PINS, HeaderValue::from_static("true"));
+    }
+    let context = Context {
+        api: Caller::api_for(&request, &shared.api),
+        requester: requester(request.headers()),
+        encoder: Encoder::default(),
+        is_daemon_up: permit.is_daemon_up,
+        shared,
+        query,
+    };
+    let arg = Some(matched.arg.as_str()).filter(|arg| !arg.is_empty());
+    let response = match matched.target {
+        Target::Add => add::add(context, request).await,
+        Target::Put(put) => put::like_go(&context.shared, put, context.query, request).await,
+        Target::Command(command) if context.shared.is_kubo_mode && !asks_for_statuses => {
+            kubo_mode::handle(context, command, arg, request).await
+        }
+        Target::Command(command) => like_go(context, command, arg, request).await.unwrap_or_else(|failure| {
+            reply::with_status(StatusCode::INTERNAL_SERVER_ERROR, &failure.to_string())
+        }),
+    };
+    with_headers(permit.headers, response)
+}
+
+/// Handles a command in the default mode.
+async fn like_go(
+    mut context: Context,
+    command: Command,
+    arg: Option<&str>,
+    request: Request,
+) -> Result<Response, Failure> {
+    let query = &mut context.query;
+    if let Some(arg) = arg {
+        error!(target: "ipfsproxy", path = %request.uri().path(), "an undocumented form of the API was used: the argument belongs into the query");
+        let others: Vec<String> =
+            query.get_all("arg").filter(|_| command == Command::PinUpdate).map(str::to_owned).collect();
+        query.set("arg", arg);
+        others.into_iter().for_each(|other| query.add("arg", other));
+    }
+    let upgrades = options::switch(query, &["upgrade-cidv0-in-output"]).map_err(Failure::new)?;
+    context.encoder = Encoder::new(query.get("cid-base"), upgrades)?;
+    let (context, query) = (&context, &context.query);
+    kubo_mode::within(options::deadline(query)?, async {
+        Ok(match command {
+            Command::PinAdd => pin::add(context, query, request).await,
+            Command::PinRm => pin::rm(context, query, request).await,
+            Command::PinLs => pin::ls(context, query).await,
+            Command::PinUpdate => update::update(context, query).await,
+            Command::RepoStat => repo::stat(&context.shared, query, request).await,
+            Command::RepoGc => repo::gc(&*context.api, query).await,
+            Command::PinVerify => return Err(Failure::new("pin/verify is intercepted only in kubo mode")),
+        })
+    })
+    .await
+}

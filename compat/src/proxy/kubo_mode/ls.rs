@@ -1,0 +1,161 @@
+//! `pin/ls` in `kubo` mode.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures::stream::BoxStream;
+use futures::{StreamExt as _, TryStreamExt as _, future, stream};
+use serde::Serialize;
+
+use super::super::dispatch::Context;
+use super::indirect::{indirect_pins, pinned_through};
+use super::{Format, found, is_recursive, is_visible, pin_name, resolve};
+use crate::api::ClusterApi;
+use crate::go::json;
+use crate::rpc::call::Call;
+use crate::rpc::reply::{Failure, Reply, enclosed};
+use crate::types::{Cid, Pin, PinTypes};
+
+/// Maximum number of pins that are sorted by CID if the client does not ask for a stream. Further ones follow unsorted.
+const MAX_SORTED_PINS: usize = 100_000;
+
+/// One pin, with the fields in the order of Kubo's streamed output.
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct Row {
+    cid: String,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    name: String,
+    #[serde(rename = "Type")]
+    kind: String,
+}
+
+/// A value of the map that Kubo returns if the client does not ask for a stream.
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct Value<'a> {
+    #[serde(rename = "Type")]
+    kind: &'a str,
+    name: &'a str,
+}
+
+type Rows = BoxStream<'static, Result<Row, Failure>>;
+
+/// The options that select pins and their fields.
+#[derive(Clone)]
+struct Listing {
+    api: Arc<dyn ClusterApi>,
+    format: Format,
+    kind: String,
+    name: String,
+    shows_names: bool,
+}
+
+impl Listing {
+    fn wants(&self, kind: &str) -> bool {
+        self.kind == "all" || self.kind == kind
+    }
+
+    /// Returns the row of a pin if it has the requested type.
+    fn row(&self, pin: Pin) -> Option<Row> {
+        let kind = if is_recursive(&pin) { "recursive" } else { "direct" };
+        let name = if self.shows_names { pin.options.name } else { String::new() };
+        self.wants(kind).then(|| Row { cid: self.format.encoder.text(&pin.cid), name, kind: kind.to_owned() })
+    }
+
+    fn indirect_row(&self, cid: &Cid, kind: String) -> Row {
+        Row { cid: self.format.encoder.text(cid), name: String::new(), kind }
+    }
+
+    fn all(self) -> Rows {
+        // Indirect pins have no names, so a name never matches them.
+        let indirect =
+            (self.wants("indirect") && self.name.is_empty()).then(|| indirect_pins(Arc::clone(&self.api)));
+        let listing = self.clone();
+        let indirect =
+            stream::iter(indirect).flatten().map_ok(move |cid| listing.indirect_row(&cid, "indirect".into()));
+        let pins = self.api.allocations(PinTypes::ALL).try_filter_map(move |pin| {
+            let is_wanted = is_visible(&pin) && pin.options.name.contains(&self.name);
+            future::ok(is_wanted.then(|| self.row(pin)).flatten())
+        });
+        pins.chain(indirect).map_err(Failure::from).boxed()
+    }
+
+    /// Looks up the arguments. The first that is not pinned ends the rows with an error.
+    async fn some(self, args: &[String], is_offline: bool) -> Result<Rows, Failure> {
+        let mut cids = Vec::with_capacity(args.len());
+        for arg in args {
+            cids.push(resolve(&*self.api, arg, is_offline).await?);
+        }
+        let mut rows = Vec::with_capacity(args.len());
+        for (arg, cid) in args.iter().zip(cids) {
+            let pin = found(self.api.allocation(cid).await)?;
+            let may_be_indirect = self.wants("indirect") && !pin.as_ref().is_some_and(is_recursive);
+            let mut row = pin.and_then(|pin| self.row(pin));
+            if row.is_none()
+                && may_be_indirect
+                && let Some(root) = pinned_through(&self.api, cid).await?
+            {
+                row = Some(
+                    self.indirect_row(&cid, format!("indirect through {}", self.format.encoder.text(&root))),
+                );
+            }
+            let is_missing = row.is_none();
+            rows.push(row.ok_or_else(|| Failure::new(format!("path '{arg}' is not pinned"))));
+            if is_missing {
+                break;
+            }
+        }
+        Ok(stream::iter(rows).boxed())
+    }
+}
+
+/// Handles `pin/ls`.
+pub(super) async fn ls(context: Context, call: &Call, format: Format) -> Result<Reply, Failure> {
+    let (name, kind) = (pin_name(call)?, call.text("type").to_owned());
+    if !matches!(&*kind, "all" | "recursive" | "direct" | "indirect") {
+        return Err(Failure::new(format!(
+            "invalid type '{kind}', must be one of {{direct, indirect, recursive, all}}"
+        )));
+    }
+    let shows_names = call.flag("names") || !name.is_empty();
+    let listing = Listing { api: context.api, format, kind, name, shows_names };
+    let rows = if call.args.is_empty() {
+        listing.all()
+    } else {
+        listing.some(&call.args, call.is_offline()).await?
+    };
+    let is_quiet = call.flag("quiet");
+    let line = move |row: Row| {
+        format.encode(&row, |Row { cid, name, kind }| match name.as_str() {
+            _ if is_quiet => format!("{cid}\n"),
+            "" => format!("{cid} {kind}\n"),
+            name => format!("{cid} {kind} {name}\n"),
+        })
+    };
+    match (call.flag("stream"), format.is_text) {
+        (true, _) => Ok(Reply::Many(rows.map_ok(line).boxed())),
+        (false, true) => Reply::document(sorted(rows).await?.1.map_ok(line).boxed()).await,
+        (false, false) => match sorted(rows).await? {
+            (0, _) => Ok(Reply::One(Bytes::from_static(b"{}\n"))),
+            (_, rows) => {
+                let members = rows.map_ok(|Row { cid, name, kind }| {
+                    [json::to_vec(&cid), json::to_vec(&Value { kind: &kind, name: &name })].join(&b':')
+                });
+                Reply::document(enclosed("{\"Keys\":{", members, "}}\n")).await
+            }
+        },
+    }
+}
+
+/// Sorts the first [`MAX_SORTED_PINS`] rows by CID and removes their duplicates. Also returns their number.
+async fn sorted(rows: Rows) -> Result<(usize, Rows), Failure> {
+    let (mut rows, mut by_cid) = (rows.fuse(), BTreeMap::new());
+    while by_cid.len() < MAX_SORTED_PINS
+        && let Some(row) = rows.try_next().await?
+    {
+        by_cid.insert(row.cid.clone(), row);
+    }
+    Ok((by_cid.len(), stream::iter(by_cid.into_values().map(Ok)).chain(rows).boxed()))
+}

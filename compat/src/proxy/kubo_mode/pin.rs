@@ -1,0 +1,188 @@
+//! `pin/add`, `pin/rm` and `pin/update` in `kubo` mode.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use parking_lot::Mutex;
+use serde::Serialize;
+use tokio::time::{Instant, timeout};
+
+use super::super::dispatch::Context;
+use super::super::provide::Provide;
+use super::super::update::wait;
+use super::{Format, is_recursive, pin_name, resolve, visible_pin, within};
+use crate::api::{ErrorKind, FetchLimits, FetchProgress, PinRequest, Requester};
+use crate::rpc::NOT_PINNED;
+use crate::rpc::call::Call;
+use crate::rpc::reply::{Failure, Reply};
+use crate::types::{Cid, Pin, PinMode, PinOptions};
+
+/// Interval between the progress lines of `pin/add`, as in Kubo.
+const PROGRESS_EVERY: Duration = Duration::from_millis(500);
+
+/// How long `pin/update` waits for all replicas of the new pin before it removes the old one. One replica exists by then.
+const REPLICATION_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// One line of the output of the commands.
+#[derive(Serialize, Default)]
+#[serde(rename_all = "PascalCase")]
+struct Line {
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pins: Vec<String>,
+    #[serde(skip_serializing_if = "is_zero")]
+    progress: u64,
+    #[serde(skip_serializing_if = "is_zero")]
+    bytes: u64,
+}
+
+fn is_zero(number: &u64) -> bool {
+    *number == 0
+}
+
+/// Encodes the result of a command. `text` formats the CIDs for `encoding=text`.
+fn pins_line(format: Format, cids: &[Cid], text: impl FnOnce(&[String]) -> String) -> Bytes {
+    let pins = cids.iter().map(|cid| format.encoder.text(cid)).collect();
+    format.encode(&Line { pins, ..Line::default() }, |line| text(&line.pins))
+}
+
+fn progress_line(format: Format, progress: FetchProgress) -> Bytes {
+    format.encode(&Line { progress: progress.n_blocks, bytes: progress.n_bytes, ..Line::default() }, |_| {
+        String::new()
+    })
+}
+
+/// The limits of one request, and its progress so far.
+struct Fetch {
+    is_offline: bool,
+    deadline: Option<Instant>,
+    /// The progress summed over all arguments. The lock is never held across an await.
+    progress: Mutex<FetchProgress>,
+}
+
+impl Fetch {
+    fn new(call: &Call) -> Self {
+        Self { is_offline: call.is_offline(), deadline: call.deadline, progress: Mutex::default() }
+    }
+
+    async fn resolve(&self, context: &Context, arg: &str) -> Result<Cid, Failure> {
+        within(self.deadline, resolve(&*context.api, arg, self.is_offline)).await
+    }
+
+    /// Returns once a replica of `pin` is complete and the pin is in the pinset.
+    async fn pin(&self, context: &Context, pin: Pin) -> Result<(), Failure> {
+        let timeout = self.deadline.map(|deadline| deadline.saturating_duration_since(Instant::now()));
+        let limits = FetchLimits { is_offline: self.is_offline, timeout };
+        let before = *self.progress.lock();
+        let mut reports = context.api.fetch_and_pin(PinRequest::new(pin, context.requester), limits);
+        while let Some(report) = reports.try_next().await? {
+            *self.progress.lock() = FetchProgress {
+                n_blocks: before.n_blocks.saturating_add(report.n_blocks),
+                n_bytes: before.n_bytes.saturating_add(report.n_bytes),
+            };
+        }
+        Ok(())
+    }
+}
+
+/// Handles `pin/add`.
+pub(super) async fn add(context: Context, mut call: Call, format: Format) -> Result<Reply, Failure> {
+    let (mode, adverb) = match call.flag("recursive") {
+        true => (PinMode::Recursive, "recursively"),
+        false => (PinMode::Direct, "directly"),
+    };
+    let options = PinOptions { mode, name: pin_name(&call)?, ..PinOptions::default() };
+    let (args, provide) = (call.take_args().await?, Provide::of(&context.query));
+    let fetch = Arc::new(Fetch::new(&call));
+    let state = Arc::clone(&fetch);
+    let pin_all = async move {
+        let mut cids = Vec::with_capacity(args.len());
+        for arg in &args {
+            let cid = fetch.resolve(&context, arg).await?;
+            if mode == PinMode::Direct
+                && context.requester == Requester::User
+                && visible_pin(&*context.api, cid).await?.is_some_and(|pin| is_recursive(&pin))
+            {
+                return Err(Failure::new(format!("pin: {cid} already pinned recursively")));
+            }
+            fetch.pin(&context, Pin::with_options(cid, options.clone())).await?;
+            cids.push(cid);
+        }
+        provide.announce(&context, &cids).await;
+        Ok(pins_line(format, &cids, |pins| {
+            pins.iter().map(|cid| format!("pinned {cid} {adverb}\n")).collect()
+        }))
+    };
+    if !call.flag("progress") {
+        return Ok(Reply::One(pin_all.await?));
+    }
+    let lines = stream::try_unfold(Some(Box::pin(pin_all)), move |running| {
+        let state = Arc::clone(&state);
+        async move {
+            let Some(mut running) = running else { return Ok(None) };
+            let ended = timeout(PROGRESS_EVERY, &mut running).await.ok().transpose()?;
+            let progress = *state.progress.lock();
+            Ok(Some(match ended {
+                None => (progress_line(format, progress), Some(running)),
+                Some(pins) if progress.n_blocks == 0 => (pins, None),
+                Some(pins) => ([progress_line(format, progress), pins].concat().into(), None),
+            }))
+        }
+    });
+    Ok(Reply::Many(lines.boxed()))
+}
+
+/// Handles `pin/rm`.
+pub(super) async fn rm(context: &Context, mut call: Call, format: Format) -> Result<Reply, Failure> {
+    let mut cids = Vec::new();
+    for arg in call.take_args().await? {
+        let cid = resolve(&*context.api, &arg, call.is_offline()).await?;
+        let pin = visible_pin(&*context.api, cid).await?.ok_or_else(|| Failure::new(NOT_PINNED))?;
+        if is_recursive(&pin) && !call.flag("recursive") {
+            return Err(Failure::new(format!("{cid} is pinned recursively")));
+        }
+        release(context, cid).await?;
+        cids.push(cid);
+    }
+    Ok(Reply::One(pins_line(format, &cids, |pins| {
+        pins.iter().map(|cid| format!("unpinned {cid}\n")).collect()
+    })))
+}
+
+async fn release(context: &Context, cid: Cid) -> Result<(), Failure> {
+    context.api.release_pin(cid, context.requester).await.map_err(|cause| match cause.kind {
+        ErrorKind::NotFound => Failure::new(NOT_PINNED),
+        _ => cause.into(),
+    })
+}
+
+/// Handles `pin/update`. The new pin gets the options of the old one.
+pub(super) async fn update(context: &Context, call: &Call, format: Format) -> Result<Reply, Failure> {
+    let [from, to] = &call.args[..] else {
+        return Err(Failure::request(format!("expected 2 argument(s), got {}", call.args.len())));
+    };
+    let (api, fetch) = (&*context.api, Fetch::new(call));
+    let (from, to) = (fetch.resolve(context, from).await?, fetch.resolve(context, to).await?);
+    if !visible_pin(api, from).await?.is_some_and(|pin| is_recursive(&pin)) {
+        return Err(Failure::new("'from' cid was not recursively pinned already"));
+    }
+    if from != to {
+        if visible_pin(api, to).await?.is_some_and(|pin| is_recursive(&pin)) {
+            return Err(Failure::new("'to' cid was already recursively pinned"));
+        }
+        let options = PinOptions { pin_update: Some(from), ..PinOptions::default() };
+        // The daemon may have used `pin/add`, whose errors have another prefix.
+        let reword = |failure: Failure| match failure.to_string().strip_prefix("pin: ") {
+            Some(cause) => Failure::new(format!("get {to}: {cause}")),
+            None => failure,
+        };
+        fetch.pin(context, Pin::with_options(to, options)).await.map_err(reword)?;
+        if call.flag("unpin") {
+            wait(api, to, REPLICATION_TIMEOUT).await;
+            release(context, from).await?;
+        }
+    }
+    Provide::of(&context.query).announce(context, &[to]).await;
+    Ok(Reply::One(pins_line(format, &[from, to], |pins| format!("updated {}\n", pins.join(" to ")))))
+}

@@ -1,0 +1,70 @@
+//! `add --to-files`: links the roots of an upload into the MFS of this peer's daemon. The errors have Kubo's texts.
+
+use std::time::Duration;
+
+use serde_json::Value;
+
+use super::dispatch::Context;
+use super::probe::OwnCalls;
+use crate::api::MfsWrite;
+use crate::go::query::escape;
+use crate::go::quote::quote;
+use crate::types::Cid;
+
+/// Timeout of one MFS command. The daemon may have to fetch directories from other peers.
+const TIMEOUT: Duration = Duration::from_secs(120);
+
+/// Links `roots` at `path`, or under their names if `path` ends with a slash.
+pub(super) async fn link(context: &Context, path: &str, roots: &[(String, Cid)]) -> Result<(), String> {
+    context.api.on_mfs_write(MfsWrite::Starting).await;
+    let linked = link_all(&context.shared.own_calls, if path.is_empty() { "/" } else { path }, roots).await;
+    context.api.on_mfs_write(MfsWrite::Finished).await;
+    linked.map_err(|cause| format!("to-files: {cause}"))
+}
+
+async fn link_all(daemon: &OwnCalls, path: &str, roots: &[(String, Cid)]) -> Result<(), String> {
+    let is_directory = async |path: &str| {
+        let stat = daemon
+            .call(&format!("files/stat?arg={}", escape(path)), TIMEOUT)
+            .await
+            .map_err(|cause| cause.to_string())?;
+        Ok::<_, String>(serde_json::from_slice::<Value>(&stat).is_ok_and(|stat| stat["Type"] == "directory"))
+    };
+    for (n_linked, (name, cid)) in roots.iter().enumerate() {
+        if name.is_empty() {
+            return Err("cannot add unnamed files to MFS".to_owned());
+        }
+        let Some((parent, last)) = path.rsplit_once('/').filter(|_| path.starts_with('/')) else {
+            return Err("paths must start with a leading slash".to_owned());
+        };
+        let (shown, parent) = (quote(path), if parent.is_empty() { "/" } else { parent });
+        if n_linked > 0 && !last.is_empty() {
+            return Err(format!("MFS destination is a file: only one entry can be copied to {shown}"));
+        }
+        let target = match (last, is_directory(parent).await) {
+            ("", Ok(true)) => format!("{path}{name}"),
+            ("", Ok(false)) => return Err(format!("MFS destination {shown} is not a directory")),
+            ("", Err(cause)) => {
+                return Err(format!("MFS destination directory {shown} does not exist: {cause}"));
+            }
+            (_, Ok(_)) => path.to_owned(),
+            (_, Err(cause)) => {
+                return Err(format!(
+                    "MFS destination parent {shown} {} does not exist: {cause}",
+                    quote(parent)
+                ));
+            }
+        };
+        if let Err(cause) =
+            daemon.call(&format!("files/cp?arg=/ipfs/{cid}&arg={}", escape(&target)), TIMEOUT).await
+        {
+            let (cause, prefix) = (cause.to_string(), format!("cp: cannot put node in path {target}: "));
+            return Err(format!(
+                "cannot put node in path {}: {}",
+                quote(&target),
+                cause.strip_prefix(&prefix).unwrap_or(&cause)
+            ));
+        }
+    }
+    Ok(())
+}

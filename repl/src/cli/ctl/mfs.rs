@@ -1,0 +1,30 @@
+//! The command `ipfs restore-mfs`.
+
+use super::output::{Failure, Output};
+use super::request::Request;
+use crate::cli::declare::{command, hidden};
+use crate::cli::table::Command;
+
+/// Declares the command.
+pub(super) fn restore_command() -> Command {
+    hidden(command(
+        "restore-mfs",
+        "<peer>",
+        "copy the replicated MFS of a peer into the contacted peer's daemon",
+        "
+A peer whose IPFS proxy is in kubo mode pins the root of its daemon's MFS in the cluster.
+Use this command on its replacement. Give the name of the old peer, or the id of its daemon.
+
+Nothing is overwritten: the command fails if a top-level entry exists with other content.
+",
+        vec![],
+    ))
+}
+
+/// Runs the command.
+pub(super) async fn restore(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
+    if request.args.len() != 1 {
+        return Err(Failure::new("", "ipfs restore-mfs takes the name of one peer"));
+    }
+    output.show(&request.client.restore_mfs(&request.arg(0)).await?)
+}
