@@ -291,11 +291,14 @@ impl Tracker {
         let rechecking = Arc::clone(&shared);
         args.tasks
             .spawn_until_stopped("tracker handover", async move { rechecking.recheck_retained().await });
-        let (resuming, stop) = (Arc::clone(&shared), args.tasks.token());
-        args.tasks.spawn("tracker resume", async move {
-            // The blocking task is cancelled if the runtime is shutting down.
-            let _ = tokio::task::spawn_blocking(move || resuming.resume(&stop)).await;
-        });
+        // A scan that starts late would queue new pins a second time, so it runs only if there is something to find.
+        if !matches!(shared.outbox.len(), Ok(0)) {
+            let (resuming, stop) = (Arc::clone(&shared), args.tasks.token());
+            args.tasks.spawn("tracker resume", async move {
+                // The blocking task is cancelled if the runtime is shutting down.
+                let _ = tokio::task::spawn_blocking(move || resuming.resume(&stop)).await;
+            });
+        }
         Self { shared }
     }
 
