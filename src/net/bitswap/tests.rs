@@ -437,8 +437,14 @@ async fn want_flood_does_not_block_other_peers() {
         send_message(&raw, &a, flood).await;
     }
     assert_eq!(fetched(&honest, cid, &[a.id()]).await, &b"block"[..]);
-    // The peer that flooded the server still gets a response to a normal request.
-    send_message(&raw, &a, want(&cid, Want::Block)).await;
+    // The peer that flooded the server still gets a response to a normal request. A want is dropped while the peer's
+    // wantlist is full, so it is repeated, as real clients do.
+    let repeat_want = async {
+        loop {
+            send_message(&raw, &a, want(&cid, Want::Block)).await;
+            tokio::time::sleep(Duration::from_millis(200)).await;
+        }
+    };
     let found = async {
         loop {
             let (blocks, _) = answer(&mut answers).await;
@@ -447,5 +453,8 @@ async fn want_flood_does_not_block_other_peers() {
             }
         }
     };
-    within("the block", found).await;
+    tokio::select! {
+        () = within("the block", found) => {}
+        () = repeat_want => {}
+    }
 }
