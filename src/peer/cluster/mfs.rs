@@ -234,7 +234,7 @@ impl MfsReplicator {
         let peername = &self.config.peername;
         if let (None, Some(last)) = (root, older.first())
             && !has_writes
-            && !self.has_writes.load(Ordering::Relaxed)
+            && !self.is_written_soon().await
         {
             self.owner(true).await?;
             warn!(
@@ -273,6 +273,15 @@ impl MfsReplicator {
             self.owners.release(pin.cid, &owner, None).await?;
         }
         Ok(pending)
+    }
+
+    /// Returns whether a client's write is reported now or within a moment. The report follows the daemon's response,
+    /// so the effect of a write can be seen before it.
+    async fn is_written_soon(&self) -> bool {
+        if !self.has_writes.load(Ordering::Relaxed) {
+            sleep(DEBOUNCE).await;
+        }
+        self.has_writes.load(Ordering::Relaxed)
     }
 
     /// Returns the root of the daemon's MFS, or `None` if it is empty.
