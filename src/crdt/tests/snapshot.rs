@@ -97,7 +97,15 @@ async fn untrusted_peer_is_not_a_snapshot_source() {
     let (db, digests) = (selective.peer.db.clone(), Arc::default());
     let snapshot_client =
         SnapshotClient { network: selective.network.clone(), trust, parts, db, digests, walking };
-    assert!(selective.network.connected_peers().contains(&untrusted.network.local_peer()));
+    // The pin can arrive before both connections are open and the protocols of their peers are known.
+    let connected = async {
+        while !selective.network.connected_peers().contains(&untrusted.network.local_peer())
+            || snapshot_client.snapshot_sources().is_empty()
+        {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    tokio::time::timeout(TIMEOUT, connected).await.expect("both peers are connected");
     assert_eq!(snapshot_client.snapshot_sources(), [trusted]);
 }
 

@@ -14,6 +14,8 @@ async fn scrub_finds_damage_and_repair_survives_restart() {
     lab.add(pin(2)).await;
     lab.reaches(1, TrackerStatus::PINNED).await;
     lab.reaches(2, TrackerStatus::PINNED).await;
+    // The damage is stored only if the outbox row of the finished pin is already gone.
+    wait_for("the rows to go", async || lab.n_pending() == 0).await;
     lab.daemon.lock().damaged = Some([cid(1).to_string()].into());
     lab.reaches(1, TrackerStatus::PIN_ERROR).await;
     let error = lab.tracker.status(&cid(1)).await.short.error;
