@@ -1,5 +1,6 @@
 //! Hash functions for blocks and for the entry names of HAMT directories.
 
+use aws_lc_rs::digest::SHA256;
 use blake2::digest::{Update, VariableOutput};
 use blake2::{Blake2bVar, Blake2sVar};
 use cluster_compat::types::Cid;
@@ -68,6 +69,11 @@ impl Function {
         let (code, len) = match self {
             // Data over 64 bytes does not fit in an identity hash. It gets an empty digest, which the importer rejects.
             Self::Identity => return Multihash::wrap(IDENTITY, data).unwrap_or_default(),
+            // aws-lc has vectorised code for CPUs without SHA extensions, which the `sha2` crate lacks.
+            Self::Listed(Code::Sha2_256) => {
+                buffer[..32].copy_from_slice(aws_lc_rs::digest::digest(&SHA256, data).as_ref());
+                (Code::Sha2_256.into(), 32)
+            }
             Self::Listed(code) => return code.digest(data),
             Self::Sha1 => {
                 buffer[..20].copy_from_slice(&<sha1::Sha1 as sha1::Digest>::digest(data));
