@@ -11,6 +11,7 @@ use tokio_util::task::TaskTracker;
 use super::attentive::Attentive;
 pub use super::client_error::Error;
 use super::dial::{self, Endpoint};
+use super::paced::Paced;
 use super::pool::{self, Pool, SendError};
 pub use super::pool::{AnyBody, ClientBody, Link, Outgoing, Reply};
 
@@ -57,7 +58,7 @@ impl Client {
         request: http::Request<ClientBody>,
         tasks: &TaskTracker,
     ) -> Result<http::Response<Reply>, Error> {
-        let stream = Attentive::new(dial::connect(&self.0.endpoint).await?);
+        let stream = Attentive::new(Paced::new(dial::connect(&self.0.endpoint).await?));
         let has_received = stream.has_received();
         let (mut sender, connection) = pool::handshake(stream).await?;
         tasks.spawn(async move {

@@ -36,6 +36,7 @@ mod exchange;
 mod head;
 mod media_type;
 mod options;
+mod paced;
 mod pool;
 mod redact;
 mod refusal;

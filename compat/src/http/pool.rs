@@ -24,6 +24,7 @@ use parking_lot::Mutex;
 
 use super::attentive::Attentive;
 use super::client_error::{Error, error_text};
+use super::paced::Paced;
 use super::stream::Stream;
 
 /// How long an idle connection is kept (Go: `net/http.DefaultTransport`).
@@ -131,7 +132,7 @@ pub struct Link<B: Outgoing = AnyBody> {
 #[derive(Debug)]
 struct Http1<B: Outgoing> {
     sender: SendRequest<B>,
-    connection: Connection<TokioIo<Attentive<Stream>>, B>,
+    connection: Connection<TokioIo<Attentive<Paced>>, B>,
     /// Whether the connection future has completed, after which it must not be polled again.
     has_ended: bool,
     has_received: Arc<AtomicBool>,
@@ -156,8 +157,8 @@ impl<B> From<SendError<B>> for Error {
 
 /// Sets up hyper's HTTP/1.1 client on a new stream.
 pub(super) async fn handshake<B: Outgoing>(
-    stream: Attentive<Stream>,
-) -> Result<(SendRequest<B>, Connection<TokioIo<Attentive<Stream>>, B>), Error> {
+    stream: Attentive<Paced>,
+) -> Result<(SendRequest<B>, Connection<TokioIo<Attentive<Paced>>, B>), Error> {
     let handshake = Builder::new()
         .title_case_headers(true)
         .max_buf_size(MAX_READ_AHEAD)
@@ -176,7 +177,7 @@ impl<B: Outgoing> Link<B> {
 
     pub(super) async fn of_pool(stream: Stream, pool: Weak<Pool<B>>) -> Result<Self, Error> {
         let ends = stream.names();
-        let stream = Attentive::between(stream, ends);
+        let stream = Attentive::between(Paced::new(stream), ends);
         let has_received = stream.has_received();
         let (sender, connection) = handshake(stream).await?;
         let idle_since = Instant::now();

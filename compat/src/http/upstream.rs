@@ -3,6 +3,8 @@
 //! Kubo writes some responses a few bytes at a time. Forwarding each piece as a chunk would cost one write per piece,
 //! and waiting for more data would delay long polls. So after a small piece the task yields up to twice, which lets the
 //! connection deliver only the data that has already arrived.
+//!
+//! Kubo sends file content in pieces of 4 KiB. In a long body, the pieces that have arrived together are coalesced too.
 
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
@@ -11,6 +13,7 @@ use bytes::{Bytes, BytesMut};
 use futures::future::BoxFuture;
 use http_body::{Body, Frame, SizeHint};
 
+use super::paced::BULK_BYTES;
 use super::pool::{BodyError, Reply};
 
 /// Pieces of at least this size are forwarded without copying if nothing is buffered.
@@ -18,6 +21,8 @@ const LARGE: usize = 2048;
 /// Number of buffered body bytes at which they are forwarded without waiting for more. It equals the buffer size of
 /// Go's reverse proxy.
 const MAX_JOINED: usize = 32 << 10;
+/// The same limit for a long body, which is one that has exceeded [`BULK_BYTES`].
+const MAX_JOINED_IN_BULK: usize = 256 << 10;
 /// Maximum number of consecutive times that the task yields to wait for more data.
 const MAX_YIELDS: u8 = 2;
 
@@ -29,13 +34,15 @@ pub(super) struct Upstream {
     joined: BytesMut,
     pause: Option<BoxFuture<'static, ()>>,
     n_yields: u8,
+    /// Number of body bytes received so far.
+    n_received: usize,
     /// The trailers, error or end of stream to return after the buffered data.
     next: Option<Piece>,
 }
 
 impl Upstream {
     pub(super) fn new(body: Reply) -> Self {
-        Self { body, joined: BytesMut::new(), pause: None, n_yields: 0, next: None }
+        Self { body, joined: BytesMut::new(), pause: None, n_yields: 0, n_received: 0, next: None }
     }
 
     /// Creates a body that starts with `first`, a piece that was already read from `body`.
@@ -63,15 +70,25 @@ impl Body for Upstream {
                 ready!(pause.as_mut().poll(cx));
                 this.pause = None;
             }
-            match Pin::new(&mut this.body).poll_frame(cx) {
+            let is_bulk = this.n_received > BULK_BYTES;
+            let (large, max_joined) =
+                if is_bulk { (MAX_JOINED, MAX_JOINED_IN_BULK) } else { (LARGE, MAX_JOINED) };
+            let polled = Pin::new(&mut this.body).poll_frame(cx);
+            if let Poll::Ready(Some(Ok(frame))) = &polled {
+                this.n_received = this.n_received.saturating_add(frame.data_ref().map_or(0, Bytes::len));
+            }
+            match polled {
                 Poll::Ready(Some(Ok(frame))) => match frame.into_data() {
-                    Ok(data) if this.joined.is_empty() && data.len() >= LARGE => {
+                    Ok(data) if this.joined.is_empty() && data.len() >= large => {
                         return Poll::Ready(Some(Ok(Frame::data(data))));
                     }
                     Ok(data) => {
+                        if is_bulk && this.joined.is_empty() {
+                            this.joined.reserve(MAX_JOINED_IN_BULK + MAX_JOINED);
+                        }
                         this.joined.extend_from_slice(&data);
                         this.n_yields = 0;
-                        if this.joined.len() >= MAX_JOINED {
+                        if this.joined.len() >= max_joined {
                             return this.take();
                         }
                     }
@@ -79,7 +96,7 @@ impl Body for Upstream {
                 },
                 Poll::Ready(end) => this.next = Some(end),
                 Poll::Pending if this.joined.is_empty() => return Poll::Pending,
-                Poll::Pending if this.n_yields < MAX_YIELDS => {
+                Poll::Pending if this.n_yields < MAX_YIELDS && !(is_bulk && this.joined.len() >= LARGE) => {
                     this.n_yields += 1;
                     this.pause = Some(Box::pin(tokio::task::yield_now()));
                 }
