@@ -1,7 +1,7 @@
 //! Background reconciliation: finds pins of a large pinset that the daemon has lost.
 //!
-//! A small pinset is compared with one full listing of the daemon's pins. For a large pinset that would occupy a core
-//! for a minute, so this module queries a few pins at a time, in pinset order. The cursor is persisted, so that a peer
+//! One full listing of the daemon's pins is the cheapest comparison, but for millions of pins it would occupy a core
+//! for a minute. This module then queries a few pins at a time, in pinset order. The cursor is persisted, so that a peer
 //! that restarts often still reaches the last pin.
 
 use std::sync::Arc;
@@ -9,6 +9,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use cluster_compat::types::{Cid, Pin, TrackerStatus};
+use futures::StreamExt as _;
 use state::Cursor;
 use store::{Table, kv};
 use tokio::time::Instant;
@@ -17,9 +18,14 @@ use tracing::{info, warn};
 
 use super::{Error, Shared, Tracker, scrub};
 
-/// Largest pinset for which lost pins are found with one full listing of the daemon's pins instead of many small
-/// queries.
+/// Largest pinset whose comparison with the daemon is fast enough for a caller to wait for it.
 pub(super) const MAX_FULL_LISTING_PINS: u64 = 20_000;
+
+/// Largest pinset that is compared with one full listing in the background, instead of many small queries.
+const MAX_BACKGROUND_LISTING_PINS: u64 = if cfg!(test) { MAX_FULL_LISTING_PINS } else { 250_000 };
+
+/// Delay before a background listing, which keeps it out of the way of a peer that is starting.
+const LISTING_DELAY: Duration = Duration::from_secs(1);
 
 /// Number of pins in one batch that is checked against the daemon.
 const N_PER_PAGE: usize = 64;
@@ -41,12 +47,29 @@ pub(super) async fn run(shared: Arc<Shared>, stop: CancellationToken) {
     let rounds = async {
         loop {
             shared.reconcile_requested.notified().await;
-            if let Err(cause) = round(&shared).await {
+            let compared = match shared.pinset.len() {
+                Ok(..=MAX_BACKGROUND_LISTING_PINS) => compare_with_listing(&shared).await,
+                _ => round(&shared).await,
+            };
+            if let Err(cause) = compared {
                 warn!(target: "pintracker", "comparing the daemon's pins with the pinset: {cause}; it goes on later");
             }
         }
     };
     stop.run_until_cancelled(rounds).await;
+}
+
+/// Reconciles the whole pinset with one listing of the daemon's pins.
+pub(super) async fn compare_with_listing(shared: &Arc<Shared>) -> Result<(), Error> {
+    tokio::time::sleep(LISTING_DELAY).await;
+    let tracker = Tracker { shared: Arc::clone(shared) };
+    let (mut lost, mut n_lost) = (tracker.status_all(TrackerStatus::UNEXPECTEDLY_UNPINNED), 0);
+    while let Some(pin) = lost.next().await.transpose()? {
+        tracker.retry(&pin.cid, pin.short.status).await?;
+        n_lost += 1;
+    }
+    info!(target: "pintracker", "compared the pinset with the daemon: {n_lost} pins were lost");
+    Ok(())
 }
 
 /// Reconciles the pinset from the saved cursor to its end.
@@ -93,7 +116,7 @@ async fn save(shared: &Arc<Shared>, cursor: Option<Cursor>) {
 }
 
 impl Tracker {
-    /// Returns whether the pinset is large enough to be checked in small batches. If the daemon is the IPFS proxy of
+    /// Returns whether the pinset is large enough to be checked in the background. If the daemon is the IPFS proxy of
     /// another cluster, a full listing is always used, because it includes a status for each pin.
     pub(super) fn reconciles_incrementally(&self) -> bool {
         !self.shared.ipfs.is_cluster()

@@ -90,6 +90,16 @@ async fn reconciliation_finds_lost_pins_without_full_listing() {
 }
 
 #[tokio::test]
+async fn reconciliation_by_listing_needs_no_query_for_a_pin_that_is_held() {
+    let lab = lab().await;
+    lab.pinset.put_all((0..200).map(pin));
+    lab.daemon.hold((1..200).map(cid), "recursive");
+    reconcile::compare_with_listing(&lab.tracker.shared).await.unwrap();
+    lab.reaches(0, TrackerStatus::PINNED).await;
+    assert!(lab.daemon.kubo.saw("arg=").iter().all(|request| request.contains(&cid(0).to_string())));
+}
+
+#[tokio::test]
 async fn running_pin_is_shown_as_submitted_unless_superseded() {
     let lab = lab().await;
     lab.stall([1, 2]);
