@@ -54,10 +54,15 @@ pub fn header(roots: &[Cid]) -> Vec<u8> {
 
 /// Appends a CAR section: a length prefix, `head` (the block's CID) and `body`.
 pub fn put_section(out: &mut impl BufMut, head: &[u8], body: &[u8]) {
-    let mut buffer = unsigned_varint::encode::u64_buffer();
-    out.put_slice(unsigned_varint::encode::u64((head.len() + body.len()) as u64, &mut buffer));
-    out.put_slice(head);
+    put_section_head(out, head, body.len());
     out.put_slice(body);
+}
+
+/// Appends the start of a CAR section, which a body of `n_body_bytes` must follow.
+pub fn put_section_head(out: &mut impl BufMut, head: &[u8], n_body_bytes: usize) {
+    let mut buffer = unsigned_varint::encode::u64_buffer();
+    out.put_slice(unsigned_varint::encode::u64((head.len() + n_body_bytes) as u64, &mut buffer));
+    out.put_slice(head);
 }
 
 /// Parses a CAR section into a block, and verifies that the block matches its CID and can be decoded.

@@ -1,4 +1,8 @@
-//! Streaming `block/put`: each block is one multipart part, and confirmations are read while the upload continues.
+//! Writes a stream of blocks to the daemon.
+//!
+//! The first blocks go to `block/put`, as in the Go implementation: each block is one multipart part, and confirmations
+//! are read while the upload continues. The rest of a large stream goes to `dag/import` as a CAR file without roots,
+//! which Kubo stores two to three times as fast because it writes in batches.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,43 +18,133 @@ use tracing::{debug, error, warn};
 
 use super::json::{self, Documents, Text};
 use super::request::Limit;
-use super::upload::{Outgoing, Upload, UploadState};
+use super::upload::{Format, Outgoing, Upload, UploadState};
 use super::{Client, Error};
 
+/// The request that stores a CAR file without pinning it. Unlike one that pins, it does not need the daemon's GC lock.
+const IMPORT_PATH: &str = "dag/import?allow-big-block=true&pin-roots=false&stats=true";
+
+/// A stream changes to `dag/import` after this many bytes or blocks. Below that, the extra requests cost more than
+/// they save.
+const MAX_PUT_BYTES: usize = 1 << 20;
+const MAX_PUT_BLOCKS: usize = 64;
+
+/// Size of the largest block that is sent to `dag/import`. Kubo accepts CAR sections of 8 MiB, including the CID.
+const MAX_IMPORTED_BYTES: usize = (8 << 20) - 128;
+
 json::object! {
-    /// One line of a `block/put` response.
-    PutLine {
+    /// The totals at the end of a `dag/import` response.
+    ImportStats {
+        n_blocks: u64 = "BlockCount",
+    }
+}
+
+json::object! {
+    /// One line of a `block/put` or `dag/import` response.
+    UploadLine {
         key: Text<'a> = "Key",
+        stats: Option<ImportStats<'a>> = "Stats",
         message: Text<'a> = "Message",
     }
 }
 
 impl Client {
-    /// Stores blocks in the daemon as they arrive, using the codec and hash function of the first block for all of
-    /// them. Succeeds once the daemon has confirmed every block. There is no overall deadline, but the upload fails if
-    /// the daemon neither reads nor sends anything for `ipfs_request_timeout`.
+    /// Stores blocks in the daemon as they arrive. All of them must use the same hash function. Succeeds once the
+    /// daemon has confirmed every block. There is no overall deadline, but the upload fails if the daemon neither reads
+    /// nor sends anything for `ipfs_request_timeout`.
     pub async fn block_stream(&self, mut blocks: mpsc::Receiver<Vec<Block>>) -> Result<(), Error> {
         let _event = self.event_at_end();
-        let batch = blocks.recv().await.ok_or(Error::NoBlocks)?;
-        let path = put_path(&batch.first().ok_or(Error::NoBlocks)?.cid)?;
-        let upload = Upload::new(blocks, batch);
+        let first = blocks.recv().await.ok_or(Error::NoBlocks)?;
+        let (mut n_blocks, mut n_bytes) = (first.len(), size_of_batch(&first));
+        let (tx, rx) = mpsc::channel(1);
+        let feed = async {
+            let (tx, mut is_probed) = (tx, false);
+            while let Some(batch) = blocks.recv().await {
+                (n_blocks, n_bytes) = (n_blocks + batch.len(), n_bytes + size_of_batch(&batch));
+                let is_large = n_blocks > MAX_PUT_BLOCKS || n_bytes > MAX_PUT_BYTES;
+                if is_large && !std::mem::replace(&mut is_probed, true) && self.can_import().await {
+                    return Ok(Some(batch));
+                }
+                if tx.send(batch).await.is_err() {
+                    break;
+                }
+            }
+            Ok(None)
+        };
+        metrics::BLOCKS_PUT.inc();
+        let result = match tokio::try_join!(self.upload(Format::Parts, first, rx), feed) {
+            Ok(((), Some(next))) => Box::pin(self.import_rest(next, blocks)).await,
+            result => result.map(drop),
+        };
+        result.inspect_err(|_| metrics::BLOCKS_PUT_ERRORS.inc())
+    }
+
+    /// Stores blocks that use the same hash function, with one `block/put` request.
+    pub async fn put_blocks(&self, blocks: Vec<Block>) -> Result<(), Error> {
+        let (tx, rx) = mpsc::channel(1);
+        // The send cannot fail, because the channel is empty and its receiver is alive.
+        let _ = tx.try_send(blocks);
+        drop(tx);
+        self.block_stream(rx).await
+    }
+
+    /// Returns whether the daemon imports an empty CAR file. An old Kubo, or a reverse proxy in front of it, may not.
+    async fn can_import(&self) -> bool {
+        if self.is_cluster() {
+            return false;
+        }
+        let no_blocks = mpsc::channel(1).1;
+        let probed = Box::pin(self.upload(Format::Car, Vec::new(), no_blocks)).await;
+        probed.inspect_err(|cause| debug!(target: "ipfshttp", "all blocks go to block/put: {cause}")).is_ok()
+    }
+
+    /// Stores `first` and the remaining blocks with `dag/import`, except those that are too large for it.
+    async fn import_rest(
+        &self,
+        first: Vec<Block>,
+        mut rest: mpsc::Receiver<Vec<Block>>,
+    ) -> Result<(), Error> {
+        let (tx, rx) = mpsc::channel(1);
+        let feed = async move {
+            let mut next = Some(first);
+            while let Some(batch) = next {
+                if batch.iter().any(|block| block.data.len() > MAX_IMPORTED_BYTES) {
+                    let no_more = mpsc::channel(1).1;
+                    self.upload(Format::Parts, batch, no_more).await?;
+                } else if tx.send(batch).await.is_err() {
+                    break;
+                }
+                next = rest.recv().await;
+            }
+            Ok(())
+        };
+        tokio::try_join!(self.upload(Format::Car, Vec::new(), rx), feed).map(drop)
+    }
+
+    /// Sends `first` and every batch from `rest` in one request.
+    async fn upload(
+        &self,
+        format: Format,
+        first: Vec<Block>,
+        rest: mpsc::Receiver<Vec<Block>>,
+    ) -> Result<(), Error> {
+        let path = match format {
+            Format::Parts => put_path(&first.first().ok_or(Error::NoBlocks)?.cid)?,
+            Format::Car => IMPORT_PATH.to_owned(),
+        };
+        let upload = Upload::new(format, rest, first);
         let (boundary, sent) = (upload.boundary.clone(), Arc::clone(&upload.sent));
         let body = Outgoing::Blocks(Box::new(upload));
         let content_type = HeaderValue::try_from(format!("multipart/form-data; boundary={boundary}"))
             .map_err(|_| Error::Argument(format!("{boundary} is not a boundary")))?;
         let timeout = self.inner.options.ipfs_request_timeout;
-        metrics::BLOCKS_PUT.inc();
-        let result = tokio::select! {
+        tokio::select! {
             biased;
             result = self.put(&path, content_type, body, &sent) => result,
             () = stalled(&sent, timeout) => Err(Error::Reply(format!(
-                "block/put: the daemon took nothing for {} seconds", timeout.as_secs_f64()
+                "{}: the daemon took nothing for {} seconds", format.command(), timeout.as_secs_f64()
             ))),
-        };
-        if result.is_err() {
-            metrics::BLOCKS_PUT_ERRORS.inc();
         }
-        result
     }
 
     async fn put(
@@ -67,10 +161,14 @@ impl Client {
             sent.lock().active_at = Instant::now();
             let mut failure = None;
             let read = documents.feed(&chunk, |lines| {
-                while let Some(line) = lines.next::<PutLine<'_>>()? {
+                while let Some(line) = lines.next::<UploadLine<'_>>()? {
                     if !line.message.0.is_empty() {
                         failure = Some(line.message.0.into_owned());
                         break;
+                    }
+                    if let Some(stats) = line.stats {
+                        sent.lock().confirm_total(stats.n_blocks);
+                        continue;
                     }
                     let key = parse_cid(&line.key.0)?;
                     debug!(target: "ipfshttp", "response block: {key}");
@@ -98,6 +196,10 @@ impl Client {
         }
         sent.lock().check_complete()
     }
+}
+
+fn size_of_batch(batch: &[Block]) -> usize {
+    batch.iter().map(|block| block.data.len()).sum()
 }
 
 /// Resolves when the upload has waited for the daemon for `timeout`. Time spent waiting for the caller's next block
@@ -169,7 +271,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn upload_times_out_only_while_waiting_for_daemon() {
         let timeout = Duration::from_secs(20);
-        let (sent, began) = (Mutex::new(UploadState::new()), Instant::now());
+        let (sent, began) = (Mutex::new(UploadState::new(Format::Parts)), Instant::now());
         sent.lock().is_starved = true;
         let waits_for_blocks = tokio::time::timeout(10 * timeout, stalled(&sent, timeout)).await;
         assert!(waits_for_blocks.is_err(), "waiting for the source must not count as a stall");

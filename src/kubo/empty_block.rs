@@ -8,7 +8,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use cluster_compat::types::{Block, Cid};
 use multihash_codetable::{Code, MultihashDigest as _};
-use tokio::sync::mpsc;
 use tracing::debug;
 
 use super::{Client, Progress};
@@ -29,11 +28,7 @@ impl Client {
     }
 
     async fn put_empty(&self, cid: Cid) {
-        let (tx, rx) = mpsc::channel(1);
-        // The send cannot fail, because the channel is empty and its receiver is alive.
-        let _ = tx.try_send(vec![Block { cid, data: Bytes::new(), is_spare: false }]);
-        drop(tx);
-        if let Err(cause) = self.block_stream(rx).await {
+        if let Err(cause) = self.put_blocks(vec![Block { cid, data: Bytes::new(), is_spare: false }]).await {
             debug!(target: "ipfshttp", "cannot store the empty block: {cause}");
         }
     }

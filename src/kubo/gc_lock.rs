@@ -16,7 +16,7 @@ use cluster_compat::proxy::ROOTS_BOUNDARY;
 use cluster_compat::types::{Block, Cid};
 use http::HeaderValue;
 use ipld::car::{header, put_section};
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::oneshot;
 use tracing::{debug, warn};
 
 use super::json::{self, Documents, Text};
@@ -26,6 +26,9 @@ use super::{Client, Error};
 
 /// Lowest expected speed, in bytes per second, at which a daemon traverses a local DAG. Used to scale timeouts.
 const MIN_WALK_BYTES_PER_SEC: u64 = 4 << 20;
+
+/// The request that takes the GC lock and pins the roots of a CAR file.
+const PIN_PATH: &str = "dag/import?pin-roots=true";
 
 /// How long a request may wait for the daemon's GC lock before stalled pins, which hold the lock, are asked to abort.
 const CONTENDED_AFTER: Duration = Duration::from_secs(1);
@@ -47,13 +50,17 @@ json::object! {
 /// A guard that keeps the daemon from collecting garbage. Dropping the guard releases the lock.
 pub struct GcLock {
     pub(super) client: Client,
-    /// The open `dag/import` request, or `None` if the GC lock could not be acquired.
-    import: Option<Import>,
+    import: Import,
 }
 
-struct Import {
-    roots: oneshot::Sender<Bytes>,
-    state: State,
+/// The `dag/import` request that pins the roots.
+enum Import {
+    /// The request is open and holds the lock. It waits for its body, a multipart form with this boundary.
+    Open { body: oneshot::Sender<Bytes>, boundary: String, state: State },
+    /// The request is sent only when there is something to pin. The daemon has this long to begin pinning.
+    Postponed(Duration),
+    /// The daemon has refused the request or has not granted the lock in time.
+    Failed,
 }
 
 enum State {
@@ -66,13 +73,19 @@ impl Client {
     /// still pin.
     pub async fn lock_gc(&self, timeout: Duration) -> GcLock {
         let import = match self.signal_contention(self.open_import(timeout), || false).await {
-            Ok(import) => Some(import),
+            Ok(import) => import,
             Err(failure) => {
                 debug!(target: "ipfshttp", "blocks are added without a lock: {failure}");
-                None
+                Import::Failed
             }
         };
         GcLock { client: self.clone(), import }
+    }
+
+    /// Returns a guard that holds the GC lock only while it pins, which saves a connection and a round trip. Pinning
+    /// fails if a garbage collection has removed a block by then, or if the lock is not granted within `timeout`.
+    pub fn lock_gc_later(&self, timeout: Duration) -> GcLock {
+        GcLock { client: self.clone(), import: Import::Postponed(timeout) }
     }
 
     /// Resolves when one of this client's requests has waited too long for the GC lock. The usual cause is a pin that
@@ -123,11 +136,7 @@ impl Client {
     /// Stores `blocks` with `block/put` and pins `roots` with `pin/add`, for daemons that lack `dag/import`.
     async fn pin_without_import(&self, roots: &[Cid], blocks: &[Block]) -> Result<(), Error> {
         if !blocks.is_empty() {
-            let (tx, rx) = mpsc::channel(1);
-            // The send cannot fail, because the channel is empty and its receiver is alive.
-            let _ = tx.try_send(blocks.to_vec());
-            drop(tx);
-            self.block_stream(rx).await?;
+            self.put_blocks(blocks.to_vec()).await?;
         }
         for root in roots {
             self.pin_offline(root, -1).await?;
@@ -136,18 +145,24 @@ impl Client {
     }
 
     async fn open_import(&self, timeout: Duration) -> Result<Import, Error> {
-        let (roots, body) = oneshot::channel();
-        let content_type = HeaderValue::try_from(format!("multipart/form-data; boundary={ROOTS_BOUNDARY}"))
-            .map_err(|_| Error::Argument(format!("{ROOTS_BOUNDARY} is not a boundary")))?;
-        let path = "dag/import?pin-roots=true";
+        let (body, later) = oneshot::channel();
+        let (boundary, content_type) = new_boundary()?;
         let limit = Limit::after(timeout);
         let mut deferred =
-            self.inner.daemon.post_deferred(path, content_type, Outgoing::Deferred(body), limit).await?;
+            self.inner.daemon.post_deferred(PIN_PATH, content_type, Outgoing::Deferred(later), limit).await?;
         let state = match limit.enforce(deferred.early_response()).await?? {
             EarlyResponse::Continue => State::Waiting(deferred),
             EarlyResponse::Final(reply) => State::Responding(Box::new(reply.error_for_status().await?)),
         };
-        Ok(Import { roots, state })
+        Ok(Import::Open { body, boundary, state })
+    }
+
+    /// Sends a complete `dag/import` request on a pooled connection.
+    async fn post_import(&self, roots: &[Cid], blocks: &[Block], timeout: Duration) -> Result<Reply, Error> {
+        let (boundary, content_type) = new_boundary()?;
+        let body = Outgoing::Buffer(form(&boundary, roots, blocks));
+        let request = self.inner.daemon.post(PIN_PATH, Some(content_type), body, Limit::after(timeout));
+        self.signal_contention(request, || false).await
     }
 }
 
@@ -160,22 +175,26 @@ impl GcLock {
     /// Stores `blocks`, pins `roots` and releases the GC lock.
     pub(super) async fn finish(self, roots: &[Cid], blocks: &[Block], n_bytes: u64) -> Result<(), Error> {
         let limit = self.client.walk_limit(n_bytes);
-        let Some(import) = self.import else {
-            return self.client.pin_without_import(roots, blocks).await;
-        };
-        // A failed send of the request body means that the daemon has already responded. The response is read below.
-        let _ = import.roots.send(body(roots, blocks));
-        let mut reply = match import.state {
-            State::Responding(reply) => *reply,
-            State::Waiting(deferred) => {
-                match limit.enforce(deferred.reply()).await??.error_for_status().await {
-                    Err(refusal) if is_unsupported(&refusal) => {
-                        debug!(target: "ipfshttp", "blocks were added without a lock: {refusal}");
-                        return self.client.pin_without_import(roots, blocks).await;
+        let reply = match self.import {
+            Import::Failed => return self.client.pin_without_import(roots, blocks).await,
+            Import::Postponed(timeout) => self.client.post_import(roots, blocks, timeout).await,
+            Import::Open { body, boundary, state } => {
+                // A failed send means that the daemon has already responded. The response is read below.
+                let _ = body.send(form(&boundary, roots, blocks));
+                match state {
+                    State::Responding(reply) => Ok(*reply),
+                    State::Waiting(deferred) => {
+                        limit.enforce(deferred.reply()).await??.error_for_status().await
                     }
-                    reply => reply?,
                 }
             }
+        };
+        let mut reply = match reply {
+            Err(refusal) if is_unsupported(&refusal) => {
+                debug!(target: "ipfshttp", "blocks were added without a lock: {refusal}");
+                return self.client.pin_without_import(roots, blocks).await;
+            }
+            reply => reply?,
         };
         reply.limit = limit;
         let mut documents = Documents::default();
@@ -214,10 +233,19 @@ fn is_unsupported(failure: &Error) -> bool {
     matches!(status, 401 | 403..=405 | 501)
 }
 
+/// Returns a multipart boundary and its `Content-Type`. The boundary starts with random digits, because an inlined root
+/// contains bytes that the user chose.
+fn new_boundary() -> Result<(String, HeaderValue), Error> {
+    let boundary = format!("{:032x}-{ROOTS_BOUNDARY}", rand::random::<u128>());
+    let content_type = HeaderValue::try_from(format!("multipart/form-data; boundary={boundary}"))
+        .map_err(|_| Error::Argument(format!("{boundary} is not a boundary")))?;
+    Ok((boundary, content_type))
+}
+
 /// Builds the multipart body of `dag/import`: a single CAR file with the given roots and blocks.
-fn body(roots: &[Cid], blocks: &[Block]) -> Bytes {
+fn form(boundary: &str, roots: &[Cid], blocks: &[Block]) -> Bytes {
     let mut body = format!(
-        "--{ROOTS_BOUNDARY}\r\nContent-Disposition: form-data; name=\"file\"; filename=\"roots\"\r\n\
+        "--{boundary}\r\nContent-Disposition: form-data; name=\"file\"; filename=\"roots\"\r\n\
          Content-Type: application/octet-stream\r\n\r\n"
     )
     .into_bytes();
@@ -225,6 +253,6 @@ fn body(roots: &[Cid], blocks: &[Block]) -> Bytes {
     for block in blocks {
         put_section(&mut body, &block.cid.to_bytes(), &block.data);
     }
-    body.extend_from_slice(format!("\r\n--{ROOTS_BOUNDARY}--\r\n").as_bytes());
+    body.extend_from_slice(format!("\r\n--{boundary}--\r\n").as_bytes());
     body.into()
 }

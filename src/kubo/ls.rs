@@ -1,6 +1,6 @@
 //! The `pin/ls` command, for given CIDs or for all pins of a type.
 
-use std::collections::VecDeque;
+use std::collections::{HashSet, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -17,6 +17,15 @@ use super::{Cause, Client, Error, Inner, IpfsPinStatus};
 
 /// Suffix of the daemon's error message for a CID that is not pinned.
 const NOT_PINNED: &str = "not pinned";
+
+/// Kubo lists about this many pins in the time that it needs to answer a query for one CID.
+const LISTED_PER_QUERY: usize = 16;
+
+/// Maximum number of listed pins that are kept in memory in place of queries, at about 100 bytes each.
+const MAX_BUFFERED_PINS: usize = 65_536;
+
+/// Maximum number of concurrent queries for single CIDs.
+const MAX_CONCURRENT_QUERIES: usize = 16;
 
 json::object! {
     /// One line of a `pin/ls` response: a pin, or a final error.
@@ -114,6 +123,34 @@ impl Client {
         }
     }
 
+    /// Returns those of `cids` for which the daemon reports no recursive pin. `n_pins` estimates how many pins the
+    /// daemon has. If that is small compared with `cids`, one listing replaces the queries for single CIDs.
+    pub async fn unpinned_among(&self, mut cids: Vec<Cid>, n_pins: usize) -> Vec<Cid> {
+        let max_listed = (cids.len() * LISTED_PER_QUERY).min(MAX_BUFFERED_PINS);
+        if cids.len() > MAX_CONCURRENT_QUERIES
+            && n_pins < max_listed
+            && let Some(pinned) = self.all_recursive_pins(max_listed).await
+        {
+            cids.retain(|cid| !pinned.contains(cid));
+            return cids;
+        }
+        let queries = stream::iter(cids).map(|cid| async move {
+            (!self.pin_ls_cid(&cid, -1).await.is_ok_and(|status| status.is_pinned(-1))).then_some(cid)
+        });
+        queries.buffered(MAX_CONCURRENT_QUERIES).filter_map(std::future::ready).collect().await
+    }
+
+    /// Lists the daemon's recursive pins. Returns `None` if that fails or there are more than `max`.
+    async fn all_recursive_pins(&self, max: usize) -> Option<HashSet<Cid>> {
+        let (mut listing, mut pinned) = (self.pin_ls(&["recursive"]), HashSet::new());
+        for _ in 0..=max {
+            let Some(listed) = listing.next().await else { return Some(pinned) };
+            let (cid, status) = listed.ok()?;
+            pinned.extend(status.is_pinned(-1).then_some(cid));
+        }
+        None
+    }
+
     async fn count_lines(&self, path: &str) -> Result<usize, Error> {
         let mut reply = self.inner.list(path, self.request_limit()).await?;
         let (mut documents, mut n_held, mut failure) = (Documents::default(), 0, None);
@@ -148,6 +185,7 @@ impl Client {
             ready: VecDeque::new(),
             is_finished: false,
             n_listed: 0,
+            has_all_types: types != ["recursive"],
         });
         stream::unfold(listing, |mut listing| async move {
             let item = listing.next().await?;
@@ -189,6 +227,8 @@ struct Listing {
     is_finished: bool,
     /// Number of pins listed so far.
     n_listed: i64,
+    /// Whether direct pins are listed too, so that the listing counts all of the daemon's pins.
+    has_all_types: bool,
 }
 
 impl Listing {
@@ -211,7 +251,9 @@ impl Listing {
         let Some(reply) = self.reply.as_mut() else {
             let Some((kind, rest)) = self.types.split_first() else {
                 self.is_finished = true;
-                metrics::IPFS_PINS.set(self.n_listed);
+                if self.has_all_types {
+                    metrics::IPFS_PINS.set(self.n_listed);
+                }
                 return Ok(());
             };
             self.types = rest;

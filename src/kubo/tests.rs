@@ -456,6 +456,7 @@ async fn invalid_addresses_are_skipped() {
     client.swarm_peers().await.unwrap_err();
 }
 
+mod bulk;
 mod faults;
 mod pins;
 mod temp_pins;

@@ -1,4 +1,4 @@
-//! Request bodies: empty, a stream of blocks, or a buffer that is supplied later.
+//! Request bodies: empty, a stream of blocks, or a single buffer.
 
 use std::collections::HashMap;
 use std::convert::Infallible;
@@ -12,6 +12,7 @@ use base::observe::metrics;
 use bytes::{Bytes, BytesMut};
 use cluster_compat::types::{Block, Cid, cid_text};
 use hyper::body::{Body, Frame, SizeHint};
+use ipld::{RAW, car};
 use multihash::Multihash;
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
@@ -34,14 +35,35 @@ pub(super) enum Outgoing {
     #[default]
     Empty,
     Blocks(Box<Upload>),
+    Buffer(Bytes),
     /// A single buffer that is supplied after the request has started.
     Deferred(oneshot::Receiver<Bytes>),
+}
+
+/// How the blocks of an upload are laid out in its multipart body.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Format {
+    /// One part for each block.
+    Parts,
+    /// A single part with a CAR file that has no roots.
+    Car,
+}
+
+impl Format {
+    /// Returns the Kubo command that reads this format.
+    pub(super) fn command(self) -> &'static str {
+        match self {
+            Self::Parts => "block/put",
+            Self::Car => "dag/import",
+        }
+    }
 }
 
 /// A multipart body that streams blocks from a channel. Small blocks are coalesced with their part headers into one
 /// chunk. Only that chunk and the current batch are buffered.
 #[derive(Debug)]
 pub(super) struct Upload {
+    format: Format,
     blocks: mpsc::Receiver<Vec<Block>>,
     /// The blocks of the current batch that have not been encoded yet.
     batch: std::vec::IntoIter<Block>,
@@ -61,7 +83,7 @@ impl Outgoing {
     /// Returns the counter of uploaded bytes, or `None` if this body does not upload blocks.
     pub(super) fn n_sent(&self) -> Option<Arc<AtomicU64>> {
         match self {
-            Self::Empty | Self::Deferred(_) => None,
+            Self::Empty | Self::Buffer(_) | Self::Deferred(_) => None,
             Self::Blocks(upload) => Some(Arc::clone(&upload.n_bytes)),
         }
     }
@@ -69,8 +91,9 @@ impl Outgoing {
 
 impl Upload {
     /// Creates a body that sends `batch` and then every batch from `blocks`.
-    pub(super) fn new(blocks: mpsc::Receiver<Vec<Block>>, batch: Vec<Block>) -> Self {
+    pub(super) fn new(format: Format, blocks: mpsc::Receiver<Vec<Block>>, batch: Vec<Block>) -> Self {
         let mut upload = Self {
+            format,
             blocks,
             batch: Vec::new().into_iter(),
             buffer: BytesMut::new(),
@@ -78,8 +101,12 @@ impl Upload {
             boundary: hex::encode(rand::random::<[u8; BOUNDARY_BYTES]>()),
             n_parts: 0,
             n_bytes: Arc::default(),
-            sent: Arc::new(Mutex::new(UploadState::new())),
+            sent: Arc::new(Mutex::new(UploadState::new(format))),
         };
+        if format == Format::Car {
+            upload.write_part_header("blocks");
+            car::put_section(&mut upload.buffer, &car::header(&[]), &[]);
+        }
         upload.begin(batch);
         upload
     }
@@ -108,7 +135,14 @@ impl Upload {
             && self.buffer.len() < CHUNK_BYTES
             && let Some(block) = self.batch.next()
         {
-            self.write_part_header(&block.cid);
+            match self.format {
+                Format::Parts => self.write_part_header(&cid_text(&block.cid)),
+                // The daemon stores a block under its multihash. The raw codec spares it from decoding the block.
+                Format::Car => {
+                    let cid = Cid::new_v1(RAW, *block.cid.hash());
+                    car::put_section_head(&mut self.buffer, &cid.to_bytes(), block.data.len());
+                }
+            }
             let n_bytes = block.data.len() as u64;
             self.n_bytes.fetch_add(n_bytes, Ordering::Relaxed);
             metrics::BLOCKS_ADDED.inc();
@@ -122,8 +156,7 @@ impl Upload {
     }
 
     /// Writes the boundary and the headers of the next part.
-    fn write_part_header(&mut self, cid: &Cid) {
-        let name = cid_text(cid);
+    fn write_part_header(&mut self, name: &str) {
         let pieces: [&[u8]; 5] = [
             if self.n_parts == 0 { b"--" } else { b"\r\n--" },
             self.boundary.as_bytes(),
@@ -149,6 +182,11 @@ impl Body for Outgoing {
         let upload = match &mut *self {
             Self::Empty => return Poll::Ready(None),
             Self::Blocks(upload) => upload,
+            Self::Buffer(chunk) => {
+                let chunk = std::mem::take(chunk);
+                *self = Self::Empty;
+                return Poll::Ready(Some(Ok(Frame::data(chunk))));
+            }
             Self::Deferred(chunk) => {
                 let chunk = ready!(Pin::new(chunk).poll(cx)).ok();
                 *self = Self::Empty;
@@ -185,7 +223,7 @@ impl Body for Outgoing {
     fn size_hint(&self) -> SizeHint {
         match self {
             Self::Empty => SizeHint::with_exact(0),
-            Self::Blocks(_) | Self::Deferred(_) => SizeHint::default(),
+            Self::Blocks(_) | Self::Buffer(_) | Self::Deferred(_) => SizeHint::default(),
         }
     }
 }
@@ -203,13 +241,18 @@ pub(super) struct UploadState {
     n_unconfirmed: usize,
     /// Number of unconfirmed blocks per multihash, for the blocks whose confirmation by the daemon is optional.
     spare: HashMap<Multihash<64>, usize>,
+    format: Format,
+    /// Number of blocks sent as a CAR file, and the number that the daemon has reported at the end.
+    n_imported: (u64, Option<u64>),
     /// Whether the last block has been sent.
     is_complete: bool,
 }
 
 impl UploadState {
-    pub(super) fn new() -> Self {
+    pub(super) fn new(format: Format) -> Self {
         Self {
+            format,
+            n_imported: (0, None),
             active_at: Instant::now(),
             is_starved: false,
             unconfirmed: HashMap::new(),
@@ -221,6 +264,10 @@ impl UploadState {
 
     /// Registers blocks that are about to be sent.
     fn begin(&mut self, batch: &[Block]) {
+        if self.format == Format::Car {
+            self.n_imported.0 += batch.len() as u64;
+            return;
+        }
         for block in batch {
             let hash = *block.cid.hash();
             if block.is_spare {
@@ -240,11 +287,22 @@ impl UploadState {
         take(&mut self.spare, cid.hash())
     }
 
+    pub(super) fn confirm_total(&mut self, n_blocks: u64) {
+        self.n_imported.1 = Some(n_blocks);
+    }
+
     pub(super) fn check_complete(&self) -> Result<(), Error> {
         if !self.is_complete {
-            return Err(Error::Reply(
-                "block/put: the daemon ended its reply before all blocks were sent".into(),
-            ));
+            let command = self.format.command();
+            return Err(Error::Reply(format!(
+                "{command}: the daemon ended its reply before all blocks were sent"
+            )));
+        }
+        let (n_sent, n_confirmed) = self.n_imported;
+        if self.format == Format::Car && n_confirmed != Some(n_sent) {
+            return Err(Error::Reply(format!(
+                "dag/import: the daemon did not confirm the {n_sent} blocks sent"
+            )));
         }
         if self.n_unconfirmed > 0 {
             let text =

@@ -36,11 +36,13 @@ struct Lookup {
     /// an unpin.
     content: Option<LocalContent>,
     is_direct: bool,
+    /// Whether an unpin of the CID was queued after the query began.
+    is_stale: bool,
     at: Instant,
 }
 
 impl Lookups {
-    fn begin(&mut self, pin: &Pin) {
+    fn begin(&mut self, cid: Cid, is_direct: bool) {
         if self.0.len() >= MAX_LOOKUPS {
             // Cache entries with a result are evicted first, because losing one only costs an extra request to the
             // daemon.
@@ -49,17 +51,17 @@ impl Lookups {
                 self.0.clear();
             }
         }
-        self.0.insert(pin.cid, Lookup { content: None, is_direct: pin.max_depth == 0, at: Instant::now() });
+        self.0.insert(cid, Lookup { content: None, is_direct, is_stale: false, at: Instant::now() });
     }
 
-    /// Caches how much of a CID's content the daemon has, unless the cache entry was removed during the query.
+    /// Caches how much of a CID's content the daemon has, unless the CID was unpinned during the query.
     fn finish(&mut self, cid: &Cid, content: LocalContent) {
-        self.0.entry(*cid).and_modify(|lookup| lookup.content = Some(content));
+        self.0.entry(*cid).and_modify(|lookup| lookup.content = (!lookup.is_stale).then_some(content));
     }
 
     /// Invalidates the cached result for a CID that is about to be unpinned.
     pub(super) fn invalidate(&mut self, cid: &Cid) {
-        self.0.entry(*cid).and_modify(|lookup| lookup.content = None);
+        self.0.entry(*cid).and_modify(|lookup| (lookup.content, lookup.is_stale) = (None, true));
     }
 
     pub(super) fn remove(&mut self, cid: &Cid) {
@@ -83,12 +85,39 @@ impl Tracker {
     pub async fn protect(&self, pin: &Pin) -> Option<LocalContent> {
         let (shared, cid) = (&self.shared, &pin.cid);
         let _ = tokio::time::timeout(UNPIN_TIMEOUT, shared.wait_for_unpin(cid)).await;
-        shared.lock().lookups.begin(pin);
+        shared.lock().lookups.begin(*cid, pin.max_depth == 0);
         let content = shared.ipfs.pin_local(pin).await;
         let content =
             content.inspect_err(|cause| debug!(target: "pintracker", %cid, "not protected yet: {cause}"));
         shared.lock().lookups.finish(cid, *content.as_ref().ok()?);
         content.ok()
+    }
+
+    /// Runs `pinning`, which protects the content of new pins and returns whether it has pinned `roots` recursively in
+    /// the daemon. If so, the pin workers need not ask the daemon about them.
+    pub async fn protect_with<E>(
+        &self,
+        roots: &[Cid],
+        pinning: impl Future<Output = Result<bool, E>>,
+    ) -> Result<(), E> {
+        let shared = &self.shared;
+        let unpins = async {
+            for root in roots {
+                shared.wait_for_unpin(root).await;
+                shared.lock().lookups.begin(*root, false);
+            }
+        };
+        // A root that is not reached in time gets no cache entry, so its worker asks the daemon.
+        let _ = tokio::time::timeout(UNPIN_TIMEOUT, unpins).await;
+        let pinned = pinning.await;
+        let lookups = &mut shared.lock().lookups;
+        for root in roots {
+            match pinned {
+                Ok(true) => lookups.finish(root, LocalContent::Pinned),
+                Ok(false) | Err(_) => lookups.remove(root),
+            }
+        }
+        pinned.map(drop)
     }
 
     /// Processes an unchanged pin again, after its content was added to the local IPFS daemon. If the pin is allocated
@@ -103,7 +132,7 @@ impl Tracker {
         }
     }
 
-    /// Removes the daemon pin that [`Tracker::protect`] made, because the cluster pin was refused.
+    /// Removes the daemon pin that protected new content, because the cluster pin was refused.
     pub async fn unprotect(&self, cid: &Cid) {
         let shared = &self.shared;
         if let Err(cause) = shared.release(cid, |_| matches!(shared.pinset.contains(cid), Ok(false))).await {

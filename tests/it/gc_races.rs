@@ -144,7 +144,7 @@ async fn gc_keeps_the_blocks_of_a_running_upload() {
             let (first, second) = content.split_at(content.len() / 2);
             let mut upload = Upload::begin(&fixture.peer, query, content.len()).await;
             upload.send(first).await;
-            fixture.wait_for_blocks(5).await;
+            fixture.wait_for_blocks(2).await;
             let client = fixture.peer.client("rest");
             let mut collection = JoinSet::new();
             collection.spawn(client.post("http://peer/ipfs/gc").send());
@@ -178,7 +178,7 @@ async fn stalled_upload_does_not_block_gc_or_lose_blocks() {
             let (first, second) = content.split_at(content.len() / 3);
             let mut upload = Upload::begin(&fixture.peer, query, content.len()).await;
             upload.send(first).await;
-            fixture.wait_for_blocks(5).await;
+            fixture.wait_for_blocks(2).await;
             fixture.collect().await;
             fixture.collect().await;
             upload.send(second).await;
@@ -192,7 +192,7 @@ async fn stalled_upload_does_not_block_gc_or_lose_blocks() {
         }
         let mut upload = Upload::begin(&fixture.peer, "", content.len()).await;
         upload.send(&content[..content.len() / 2]).await;
-        fixture.wait_for_blocks(5).await;
+        fixture.wait_for_blocks(2).await;
         fixture.collect().await;
         drop(upload);
         fixture.wait_for_pins(0).await;
@@ -200,12 +200,60 @@ async fn stalled_upload_does_not_block_gc_or_lose_blocks() {
     }
 }
 
+/// Uploads a small file and returns its CID.
+async fn add_small(peer: &Peer, content: &[u8]) -> String {
+    let request = with_file(peer.client("rest").post("http://peer/add"), content);
+    let added: Value = serde_json::from_str(&request.send().await.unwrap().text().await.unwrap()).unwrap();
+    added["cid"].as_str().unwrap().to_owned()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn small_uploads_survive_continuous_garbage_collection() {
+    for mut fixture in peers(|_| {}).await {
+        let uploads = async {
+            for n in 0..40 {
+                let content = format!("small file {n}").into_bytes();
+                let root = add_small(&fixture.peer, &content).await;
+                assert_eq!(fixture.cat(&root).await.unwrap(), content);
+            }
+        };
+        let collections = async {
+            loop {
+                fixture.collect().await;
+            }
+        };
+        tokio::select! {
+            () = uploads => {}
+            () = collections => {}
+        }
+        fixture.wait_for_pins(40).await;
+        assert!(fixture.peer.stop().await.success());
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn small_upload_takes_three_requests_and_is_written_again_if_it_was_collected() {
+    let daemon = FakeKubo::start().await.unwrap();
+    let mut peer = Peer::init(&daemon, |_| {});
+    peer.start().await;
+    let root = add_small(&peer, b"first").await;
+    let is_pinned = async || !peer.rest("GET", "/pins?filter=pinned").await.body.is_empty();
+    eventually("the tracker has processed the pin", is_pinned).await.unwrap();
+    let n_requests = |texts: [&str; 3]| texts.map(|text| daemon.n_requests(text));
+    assert_eq!(n_requests(["block/put", &format!("arg={root}"), "dag/import"]), [1, 1, 1]);
+
+    let collected = "{\"Root\":{\"PinErrorMsg\":\"block was not found locally\"}}\n";
+    daemon.set_rules(vec![Rule::stream("dag/import", &[collected], None).times(1)]);
+    let root = add_small(&peer, b"second").await;
+    assert!(daemon.is_pinned(&root));
+    assert_eq!(n_requests(["block/put", "pin/add", "dag/import"]), [3, 0, 3]);
+    assert!(peer.stop().await.success());
+}
+
 /// Sends more `pin-update` requests than the peer has pin workers. Each request updates a pin to a CID whose content is
 /// unavailable.
 async fn update_to_unavailable_content(peer: &Peer) {
-    let request = with_file(peer.client("rest").post("http://peer/add"), b"old");
-    let added: Value = serde_json::from_str(&request.send().await.unwrap().text().await.unwrap()).unwrap();
-    let old = added["cid"].as_str().unwrap();
+    let old = add_small(peer, b"old").await;
     for n in 0..12 {
         let reply = peer.rest("POST", &format!("/pins/{}?pin-update={old}", cid(n))).await;
         assert_eq!(reply.status, 200, "{}", reply.text());

@@ -12,7 +12,7 @@ pub(super) const FROM_CLUSTER: HeaderName = HeaderName::from_static("x-from-clus
 /// of the pin and does not reset the options of an existing pin.
 pub const MERGES_PINS: HeaderName = HeaderName::from_static("x-cluster-merges-pins");
 
-/// The multipart boundary with which a peer of ipfs-cluster-rs imports and pins the roots of an upload.
+/// The end of the multipart boundary with which a peer of ipfs-cluster-rs imports and pins the roots of an upload.
 pub const ROOTS_BOUNDARY: &str = "ipfs-cluster-roots";
 
 /// Returns who has sent a request. The Go implementation does not identify itself, but unlike ordinary clients it sends

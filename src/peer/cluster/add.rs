@@ -21,6 +21,7 @@ use state::Pinset;
 use state::consensus::Consensus;
 use tokio::sync::{Notify, mpsc, oneshot};
 use tracing::{info, warn};
+use tracker::Tracker;
 use wire::crdt_pb::SNAPSHOT_PROTOCOL;
 
 use super::allocate::PinAllocator;
@@ -34,15 +35,13 @@ use super::sharded::{ShardedPins, larger_factors};
 use super::with_memory;
 use super::writer::{PinWriter, Source, check_size};
 
-/// Maximum number of roots whose pin status is requested from the IPFS daemon concurrently.
-const MAX_CONCURRENT_PIN_CHECKS: usize = 16;
-
 /// Imports uploads and pins their roots.
 pub(super) struct Uploads {
     peer: PeerId,
     consensus: Arc<dyn Consensus>,
     network: Network,
     ipfs: kubo::Client,
+    tracker: Tracker,
     memory: Memory,
     tasks: Tasks,
     reader: Arc<PinReader>,
@@ -69,6 +68,7 @@ impl Uploads {
             consensus: Arc::clone(&handles.consensus),
             network: handles.network.clone(),
             ipfs: handles.ipfs.clone(),
+            tracker: handles.tracker.clone(),
             memory: handles.memory.clone(),
             tasks: handles.tasks.clone(),
             reader: Arc::clone(reader),
@@ -104,12 +104,14 @@ impl Uploads {
 /// This peer's IPFS daemon as a destination for the blocks of an upload.
 struct LocalDestination {
     ipfs: kubo::Client,
+    tracker: Tracker,
     ingest: Ingest,
     /// Whether some blocks were stored by no other destination.
     is_alone: AtomicBool,
-    /// The pinset, if the upload uses a token with the `add` scope. Such a token must not change existing pins, even in
-    /// the IPFS daemon.
-    read_only_pinset: Option<Pinset>,
+    pinset: Pinset,
+    /// Whether the upload uses a token with the `add` scope. Such a token must not change existing pins, even in the
+    /// IPFS daemon.
+    is_add_only: bool,
 }
 
 impl LocalDestination {
@@ -162,21 +164,13 @@ impl adder::Hold for LocalDestination {
     }
 
     async fn keep(&self, roots: &[Cid], may_lack: bool) -> Result<Vec<Cid>, Error> {
-        let ipfs = &self.ipfs;
-        let new = stream::iter(roots.to_vec()).map(|root| async move {
-            let exists = self
-                .read_only_pinset
-                .as_ref()
-                .is_some_and(|pinset| !matches!(pinset.contains(&root), Ok(false)));
-            let is_pinned =
-                exists || ipfs.pin_ls_cid(&root, -1).await.is_ok_and(|status| status.is_pinned(-1));
-            (!is_pinned).then_some(root)
-        });
-        let new: Vec<Cid> =
-            new.buffered(MAX_CONCURRENT_PIN_CHECKS).filter_map(std::future::ready).collect().await;
+        let may_change = |root: &Cid| !self.is_add_only || matches!(self.pinset.contains(root), Ok(false));
+        let n_pins = self.pinset.len().ok().and_then(|n_pins| usize::try_from(n_pins).ok());
+        let candidates = roots.iter().copied().filter(may_change).collect();
+        let new = self.ipfs.unpinned_among(candidates, n_pins.unwrap_or(usize::MAX)).await;
         let protected = match may_lack || new.len() < roots.len() {
             true => self.protect_blocks(roots, &new).await,
-            false => self.ingest.pin_roots(roots).await,
+            false => self.tracker.protect_with(roots, self.ingest.pin_roots(roots)).await,
         };
         protected.or_else(|cause| self.on_protection_failure(&cause))?;
         Ok(new)
@@ -253,9 +247,14 @@ impl Host for UploadHost {
         }
         let ipfs = self.uploads.ipfs.clone();
         let ingest = Ingest::new(ipfs.clone(), self.uploads.tasks.clone());
-        let read_only_pinset =
-            add_only_token(self.caller.as_deref()).map(|_| self.uploads.consensus.pinset());
-        Some(Arc::new(LocalDestination { ipfs, ingest, is_alone: AtomicBool::new(false), read_only_pinset }))
+        Some(Arc::new(LocalDestination {
+            ipfs,
+            tracker: self.uploads.tracker.clone(),
+            ingest,
+            is_alone: AtomicBool::new(false),
+            pinset: self.uploads.consensus.pinset(),
+            is_add_only: add_only_token(self.caller.as_deref()).is_some(),
+        }))
     }
 
     fn let_go(&self, roots: Vec<Cid>) {
@@ -270,12 +269,7 @@ impl Host for UploadHost {
             }
             for root in roots {
                 uploads.ipfs.on_unpinned(&root);
-                if !matches!(uploads.reader.get_local(&root), Ok(None)) {
-                    continue;
-                }
-                if let Err(cause) = uploads.ipfs.unpin(&root).await {
-                    warn!(target: "adder", "{root} of a failed add stays pinned in the daemon: {cause}");
-                }
+                uploads.tracker.unprotect(&root).await;
             }
         });
     }

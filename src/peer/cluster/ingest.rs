@@ -8,6 +8,9 @@
 //! A garbage collection that waits for the GC lock blocks all other pins of the daemon. An upload is therefore cut into
 //! segments of [`SEGMENT_DURATION`]. Each holds the lock while its blocks arrive, and is then sealed with a temporary
 //! pin. An upload that fits into one segment pins its roots directly.
+//!
+//! A small upload is written without the lock, and stays in memory until it is pinned. The daemon pins only a complete
+//! DAG. If that fails, for example because a garbage collection came first, the blocks are written again under the lock.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,6 +22,7 @@ use kubo::{AwaitedPins, Error, GcLock, TempPinGuard};
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep_until, timeout_at};
+use tracing::debug;
 
 /// How long an upload holds the IPFS daemon's GC lock at a time.
 const SEGMENT_DURATION: Duration = Duration::from_secs(3);
@@ -26,6 +30,13 @@ const SEGMENT_DURATION: Duration = Duration::from_secs(3);
 /// How long an upload waits for the daemon's GC lock. After this timeout the next blocks are written without the lock,
 /// and pinning them fails if a garbage collection has removed one or is still running.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Limits of an upload that is written without the GC lock.
+const MAX_SMALL_BYTES: usize = 512 << 10;
+const MAX_SMALL_BLOCKS: usize = 128;
+
+/// How long the daemon may take to begin pinning a small upload before its blocks are written again.
+const SMALL_PIN_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The blocks of one upload in this peer's IPFS daemon. If this value is dropped before the roots are pinned, the
 /// blocks lose their protection from garbage collection.
@@ -37,6 +48,8 @@ pub(super) struct Ingest {
 
 #[derive(Default)]
 struct Segments {
+    /// The blocks of a small upload, which nothing protects in the daemon yet.
+    unlocked: Option<Batch>,
     /// The temporary pins that protect the earlier segments (runs of blocks) of the upload.
     sealed: Vec<TempPinGuard>,
     /// The most recently written segment (run of blocks) of the upload.
@@ -68,11 +81,30 @@ impl Ingest {
 
     /// Writes blocks to the daemon until the channel ends. It may be called again for more blocks.
     pub(super) async fn store(&self, mut blocks: mpsc::Receiver<Batch>) -> Result<(), Error> {
-        let mut next = Some(blocks.recv().await.ok_or(Error::NoBlocks)?);
+        if let Some(sealed) = self.pin_unlocked(|segment| segment.seal(AwaitedPins::default())).await? {
+            self.record(Ok(sealed))?;
+        }
+        let mut first = blocks.recv().await.ok_or(Error::NoBlocks)?;
+        let is_start = {
+            let segments = self.segments.lock();
+            segments.sealed.is_empty() && segments.last.is_none() && segments.failure.is_none()
+        };
+        while is_start && first.len() <= MAX_SMALL_BLOCKS && size_of_batch(&first) <= MAX_SMALL_BYTES {
+            let Some(batch) = blocks.recv().await else {
+                self.ipfs.put_blocks(first.clone()).await?;
+                self.segments.lock().unlocked = Some(first);
+                return Ok(());
+            };
+            first.extend(batch);
+        }
+        self.store_locked(first, blocks).await
+    }
+
+    /// Writes `first` and the remaining blocks in segments.
+    async fn store_locked(&self, first: Batch, mut blocks: mpsc::Receiver<Batch>) -> Result<(), Error> {
+        let mut next = Some(first);
         while let Some(first) = next {
-            let lock = self.ipfs.lock_gc(LOCK_TIMEOUT).await;
-            let deadline = Instant::now() + SEGMENT_DURATION;
-            let mut segment = Segment { lock, blocks: TempPinBuilder::default(), n_bytes: 0, deadline };
+            let mut segment = Segment::new(self.ipfs.lock_gc(LOCK_TIMEOUT).await);
             let (tx, rx) = mpsc::channel(1);
             let mut stored = std::pin::pin!(self.ipfs.block_stream(rx));
             tokio::select! {
@@ -88,11 +120,34 @@ impl Ingest {
         Ok(())
     }
 
-    /// Pins roots that the IPFS daemon has not pinned yet. Fails if a block of their DAGs is missing.
-    pub(super) async fn pin_roots(&self, roots: &[Cid]) -> Result<(), Error> {
+    /// Calls `pin` on the blocks of a small upload. Returns `None` if the upload is not small, or if `pin` failed and
+    /// the blocks are now in an ordinary segment.
+    async fn pin_unlocked<T, F>(&self, pin: impl FnOnce(Segment) -> F) -> Result<Option<T>, Error>
+    where
+        F: Future<Output = Result<T, Error>>,
+    {
+        let Some(blocks) = self.segments.lock().unlocked.take() else { return Ok(None) };
+        let mut segment = Segment::new(self.ipfs.lock_gc_later(SMALL_PIN_TIMEOUT));
+        segment.add(&blocks);
+        match pin(segment).await {
+            Ok(pinned) => return Ok(Some(pinned)),
+            Err(cause) => debug!(target: "adder", "writing the blocks again under the GC lock: {cause}"),
+        }
+        let no_more = mpsc::channel(1).1;
+        let stored = Box::pin(self.store_locked(blocks, no_more)).await;
+        stored.inspect_err(|cause| self.segments.lock().failure = Some(cause.clone())).map(|()| None)
+    }
+
+    /// Pins roots that the IPFS daemon has not pinned yet. Fails if a block of their DAGs is missing. Returns false if
+    /// the daemon was busy, so that only temporary pins protect the blocks.
+    pub(super) async fn pin_roots(&self, roots: &[Cid]) -> Result<bool, Error> {
+        let pin = |segment: Segment| segment.lock.pin_roots(roots, segment.n_bytes);
+        if self.pin_unlocked(pin).await?.is_some() {
+            return Ok(true);
+        }
         let is_short = self.segments.lock().sealed.is_empty();
         if is_short && let Some(segment) = self.claim_last().await? {
-            return segment.lock.pin_roots(roots, segment.n_bytes).await;
+            return pin(segment).await.map(|()| true);
         }
         // Traversing a large DAG takes a long time, so pin with `pin/add`, which reports progress, rather than
         // `dag/import`, which does not.
@@ -103,19 +158,20 @@ impl Ingest {
                 Err(cause @ Error::Daemon { .. }) => return Err(cause),
                 // The daemon is busy. The temporary pins protect the blocks until the tracker has pinned the roots.
                 Err(_) => {
-                    return self
-                        .keep_until(AwaitedPins { cids: roots, is_remote: false })
-                        .await
-                        .map(TempPinGuard::submitted);
+                    self.keep_until(AwaitedPins { cids: roots, is_remote: false }).await?.submitted();
+                    return Ok(false);
                 }
             }
         }
-        Ok(())
+        Ok(true)
     }
 
     /// Keeps all blocks under temporary pins until the IPFS daemon has pinned `pins`. The blocks may link to missing
     /// blocks.
     pub(super) async fn keep_until(&self, pins: AwaitedPins<'_>) -> Result<TempPinGuard, Error> {
+        if let Some(sealed) = self.pin_unlocked(|segment| segment.seal(pins)).await? {
+            return Ok(sealed);
+        }
         let open = self.claim_last().await?;
         let mut earlier = std::mem::take(&mut self.segments.lock().sealed);
         let last = match open {
@@ -172,14 +228,27 @@ impl Ingest {
 }
 
 impl Segment {
+    fn new(lock: GcLock) -> Self {
+        Self {
+            lock,
+            blocks: TempPinBuilder::default(),
+            n_bytes: 0,
+            deadline: Instant::now() + SEGMENT_DURATION,
+        }
+    }
+
+    fn add(&mut self, batch: &Batch) {
+        for block in batch.iter().filter(|block| !block.is_spare) {
+            self.blocks.push(&block.cid);
+            self.n_bytes += block.data.len() as u64;
+        }
+    }
+
     /// Forwards batches of blocks to the IPFS daemon until the input ends or it is time to release the GC lock.
     async fn feed(&mut self, first: Batch, blocks: &mut mpsc::Receiver<Batch>, to: mpsc::Sender<Batch>) {
         let mut next = Some(first);
         while let Some(batch) = next {
-            for block in batch.iter().filter(|block| !block.is_spare) {
-                self.blocks.push(&block.cid);
-                self.n_bytes += block.data.len() as u64;
-            }
+            self.add(&batch);
             if to.send(batch).await.is_err() {
                 // The daemon has failed. The caller gets the reason from the daemon's response and drops this future.
                 return std::future::pending().await;
@@ -195,4 +264,8 @@ impl Segment {
     async fn seal(self, pins: AwaitedPins<'_>) -> Result<TempPinGuard, Error> {
         self.lock.pin_temporarily_for(self.blocks.into_nodes(), pins, self.n_bytes).await
     }
+}
+
+fn size_of_batch(batch: &Batch) -> usize {
+    batch.iter().map(|block| block.data.len()).sum()
 }
