@@ -1,8 +1,11 @@
-//! Benchmarks the importer without an IPFS daemon: `cargo bench --bench add`. Blocks are discarded.
+//! Benchmarks adding content: `cargo bench --bench add`.
 //!
-//! The last lines of the output report the peak memory per entry of a large directory.
+//! The first part measures the importer alone, which discards its blocks, and its peak memory per entry of a large
+//! directory. The second part (`daemons`) uploads to real daemons.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a benchmark should panic on failure")]
+
+mod daemons;
 
 use std::alloc::System;
 use std::sync::Arc;
@@ -33,8 +36,15 @@ const SMALL_BYTES: usize = 4096;
 
 fn main() {
     divan::main();
-    if std::env::args().any(|argument| argument == "--bench") && std::env::args().count() <= 2 {
+    let filters: Vec<String> = std::env::args().skip(1).filter(|argument| argument != "--bench").collect();
+    if std::env::args().all(|argument| argument != "--bench") {
+        return;
+    }
+    if filters.is_empty() {
         print_peak_memory();
+    }
+    if filters.iter().all(|filter| filter == "daemons") {
+        tokio::runtime::Runtime::new().unwrap().block_on(daemons::run());
     }
 }
 
