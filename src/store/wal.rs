@@ -186,6 +186,10 @@ impl Wal {
         let (epoch, at) = self.next.take().ok_or_else(|| io::Error::other("it is sealed"))?;
         let record = encode_record(epoch, changes);
         self.file.write_all_at(&record, at as u64)?;
+        // On macOS, `O_DSYNC` leaves the record in the drive's cache. `sync_data` flushes it with `F_FULLFSYNC`.
+        if cfg!(target_os = "macos") {
+            self.file.sync_data()?;
+        }
         self.next = Some((epoch, at + record.len()));
         Ok(())
     }

@@ -178,7 +178,10 @@ impl Inner {
         debug_assert!(t.record.is_none() && t.overlay.len() == 0, "a checkpoint includes all logged writes");
         let id = t.lmdb.id();
         t.lmdb.commit().map_err(|e| self.commit_error(e))?;
+        let flushed = self.flush_meta_page();
+        // LMDB has the logged writes even if the flush failed, so the overlay must not be applied again.
         self.publish(id, Overlay::default());
+        flushed?;
         if opened.is_some() {
             self.writer_changed.notify_one();
         }
@@ -189,6 +192,19 @@ impl Inner {
         });
         self.reserve();
         Ok(())
+    }
+
+    /// Makes the latest commit durable on macOS. LMDB flushes the data pages with `F_FULLFSYNC`, but writes the meta
+    /// page only with `O_DSYNC`, which leaves it in the drive's cache there. A failure is fatal, like a failed write of
+    /// that page.
+    fn flush_meta_page(&self) -> Result<(), Error> {
+        if !cfg!(target_os = "macos") || self.is_filling() {
+            return Ok(());
+        }
+        self.env.force_sync().map_err(|cause| {
+            crate::fatal::report(&self.dir, &cause);
+            self.error(cause)
+        })
     }
 
     fn open_log(&self, writer: &mut Writer) -> Option<Wal> {

@@ -11,6 +11,7 @@ use tracing::warn;
 use super::Error;
 
 /// Network and cluster file systems, by their `statfs` magic numbers. Linux: `magic.h`, `statfs(2)`.
+#[cfg(target_os = "linux")]
 const NETWORK_FILE_SYSTEMS: [(u32, &str); 12] = [
     (0x6969, "NFS"),
     (0x517b, "SMB"),
@@ -25,15 +26,34 @@ const NETWORK_FILE_SYSTEMS: [(u32, &str); 12] = [
     (0x0116_1970, "GFS2"),
     (0x7461_636f, "OCFS2"),
 ];
+#[cfg(target_os = "linux")]
 const FUSE: u32 = 0x6573_5546;
 
 /// Returns the name of a directory's file system if it is FUSE or a network file system.
+#[cfg(target_os = "linux")]
 fn non_local_file_system(dir: &Path) -> Option<&'static str> {
     let number = rustix::fs::statfs(dir).ok()?.f_type as u32;
     if number == FUSE {
         return Some("FUSE");
     }
     NETWORK_FILE_SYSTEMS.iter().find(|(other, _)| *other == number).map(|(_, name)| *name)
+}
+
+/// Returns the name of a directory's file system if it is FUSE or a network file system. macOS and the BSDs identify
+/// file systems by name, because their type numbers are not fixed.
+#[cfg(not(target_os = "linux"))]
+fn non_local_file_system(dir: &Path) -> Option<&'static str> {
+    let name = rustix::fs::statfs(dir).ok()?.f_fstypename.map(|character| character as u8);
+    // FreeBSD appends the name of the FUSE driver, as in `fusefs.sshfs`.
+    match name.split(|byte| matches!(byte, 0 | b'.')).next()? {
+        b"nfs" => Some("NFS"),
+        b"smbfs" => Some("SMB"),
+        b"afpfs" => Some("AFP"),
+        b"webdav" => Some("WebDAV"),
+        b"p9fs" => Some("9P"),
+        b"fusefs" | b"macfuse" | b"osxfuse" => Some("FUSE"),
+        _ => None,
+    }
 }
 
 /// Logs a warning if the database is on a network file system, where a second machine could open it too.

@@ -4,6 +4,8 @@
 //! that they stop using disk space. It copies nothing, so it also works on a full disk. LMDB is copy-on-write, so even
 //! a delete needs new pages. For that reason the free pages that LMDB will reuse first stay allocated, and some space
 //! is preallocated beyond the end of the file.
+//!
+//! Both need Linux's `fallocate`. On other systems, free pages stay in the file for new rows and nothing is reserved.
 
 use std::collections::BTreeMap;
 use std::ffi::{CString, c_int, c_uint};
@@ -18,6 +20,7 @@ use std::{io, ptr};
 use heed::{RoTxn, WithoutTls};
 use lmdb_master_sys as ffi;
 use parking_lot::Mutex;
+#[cfg(target_os = "linux")]
 use rustix::fs::{FallocateFlags, fallocate};
 use rustix::io::Errno;
 
@@ -145,7 +148,7 @@ impl Inner {
         if !self.is_filling()
             && *reserved < n_bytes + RESERVED_BYTES / 2
             && let Ok(file) = self.file()
-            && fallocate(&file, FallocateFlags::KEEP_SIZE, n_bytes, RESERVED_BYTES).is_ok()
+            && preallocate(&file, n_bytes, RESERVED_BYTES).is_ok()
         {
             *reserved = n_bytes + RESERVED_BYTES;
         }
@@ -173,8 +176,32 @@ pub(super) fn preallocate_lock_file(dir: &Path) {
     let opened = options.write(true).create(true).truncate(false).mode(0o600).open(dir.join(LOCKS_FILE));
     // A full disk or a file system without `fallocate` must not prevent the start.
     if let Ok(file) = opened {
-        let _ = fallocate(&file, FallocateFlags::KEEP_SIZE, 0, LOCKS_BYTES);
+        let _ = preallocate(&file, 0, LOCKS_BYTES);
     }
+}
+
+/// Allocates disk space for a range of a file without changing the file's size.
+#[cfg(target_os = "linux")]
+fn preallocate(file: &File, offset: u64, n_bytes: u64) -> Result<(), Errno> {
+    fallocate(file, FallocateFlags::KEEP_SIZE, offset, n_bytes)
+}
+
+/// Fails as a file system without preallocation does. The portable `fallocate` would change the file's size.
+#[cfg(not(target_os = "linux"))]
+fn preallocate(_file: &File, _offset: u64, _n_bytes: u64) -> Result<(), Errno> {
+    Err(Errno::OPNOTSUPP)
+}
+
+/// Releases the disk space of a range of a file without changing the file's size.
+#[cfg(target_os = "linux")]
+fn punch_hole(file: &File, offset: u64, n_bytes: u64) -> Result<(), Errno> {
+    fallocate(file, FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE, offset, n_bytes)
+}
+
+/// Fails as a file system without holes does.
+#[cfg(not(target_os = "linux"))]
+fn punch_hole(_file: &File, _offset: u64, _n_bytes: u64) -> Result<(), Errno> {
+    Err(Errno::OPNOTSUPP)
 }
 
 /// Punches holes over free pages of the data file.
@@ -209,8 +236,7 @@ impl HolePuncher<'_> {
     fn punch_range(&mut self, pages: Range<u64>) -> io::Result<()> {
         let n_bytes = (pages.end - pages.start) * self.page_bytes;
         if n_bytes > 0 {
-            let how = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
-            fallocate(self.file, how, pages.start * self.page_bytes, n_bytes)?;
+            punch_hole(self.file, pages.start * self.page_bytes, n_bytes)?;
             self.n_bytes += n_bytes;
         }
         Ok(())
@@ -304,6 +330,7 @@ fn check(code: c_int) -> io::Result<()> {
     }
 }
 
+#[cfg(target_os = "linux")]
 #[cfg(test)]
 mod tests {
     use std::ops::ControlFlow;
