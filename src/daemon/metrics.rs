@@ -150,7 +150,7 @@ fn page(sources: &Sources, raft: Option<&RaftHealth>) -> Result<String, store::E
         page.traced(&rpc::method_names());
     }
     add_swarm_metrics(&mut page, &sources.network);
-    add_process_metrics(&mut page);
+    add_process_metrics(&mut page, &process::read());
     Ok(page.into_text())
 }
 
@@ -232,54 +232,60 @@ fn add_swarm_metrics(page: &mut Page, network: &Network) {
     }
 }
 
-fn add_process_metrics(page: &mut Page) {
+/// Adds the `process_*` metrics. A metric whose value the operating system does not provide is left out.
+fn add_process_metrics(page: &mut Page, process: &process::Process) {
     use Kind::{Counter, Gauge};
-    let process = process::read();
+    fn add(page: &mut Page, name: &str, kind: Kind, help: &str, value: Option<impl std::fmt::Display>) {
+        if let Some(value) = value {
+            page.single(name, kind, help, value);
+        }
+    }
     let help = "Total user and system CPU time spent in seconds.";
-    page.single("process_cpu_seconds_total", Counter, help, process.cpu_seconds);
+    add(page, "process_cpu_seconds_total", Counter, help, process.cpu_seconds);
     page.single("process_max_fds", Gauge, "Maximum number of open file descriptors.", process.max_files);
     let help = "Number of bytes received by the process over the network.";
-    page.single("process_network_receive_bytes_total", Counter, help, process.received_bytes);
+    add(page, "process_network_receive_bytes_total", Counter, help, process.received_bytes);
     let help = "Number of bytes sent by the process over the network.";
-    page.single("process_network_transmit_bytes_total", Counter, help, process.sent_bytes);
-    page.single("process_open_fds", Gauge, "Number of open file descriptors.", process.n_open_files);
-    page.single(
-        "process_resident_memory_bytes",
-        Gauge,
-        "Resident memory size in bytes.",
-        process.resident_bytes,
-    );
+    add(page, "process_network_transmit_bytes_total", Counter, help, process.sent_bytes);
+    add(page, "process_open_fds", Gauge, "Number of open file descriptors.", process.n_open_files);
+    let help = "Resident memory size in bytes.";
+    add(page, "process_resident_memory_bytes", Gauge, help, process.resident_bytes);
     let help = "Start time of the process since unix epoch in seconds.";
-    page.single("process_start_time_seconds", Gauge, help, process.start_unix_seconds);
-    page.single(
-        "process_virtual_memory_bytes",
-        Gauge,
-        "Virtual memory size in bytes.",
-        process.virtual_bytes,
-    );
+    add(page, "process_start_time_seconds", Gauge, help, process.start_unix_seconds);
+    add(page, "process_virtual_memory_bytes", Gauge, "Virtual memory size in bytes.", process.virtual_bytes);
     let help = "Maximum amount of virtual memory available in bytes.";
     page.single("process_virtual_memory_max_bytes", Gauge, help, process.max_virtual_bytes);
 }
 
 #[cfg(test)]
 mod tests {
-    use std::time::{SystemTime, UNIX_EPOCH};
-
     use super::*;
 
     #[test]
+    fn process_metrics_without_proc_are_only_the_limits() {
+        let empty = tempfile::tempdir().unwrap();
+        let mut page = Page::default();
+        add_process_metrics(&mut page, &process::read_from(empty.path()));
+        let text = page.into_text();
+        let samples = text.lines().filter(|line| !line.starts_with('#'));
+        let names: Vec<&str> = samples.filter_map(|line| line.split_whitespace().next()).collect();
+        assert_eq!(names, ["process_max_fds", "process_virtual_memory_max_bytes"]);
+    }
+
+    #[cfg(target_os = "linux")]
+    #[test]
     fn process_metrics_have_plausible_values() {
+        use std::time::{SystemTime, UNIX_EPOCH};
+
         let process = process::read();
-        assert!(
-            process.resident_bytes > 1 << 20 && process.virtual_bytes > process.resident_bytes,
-            "{process:?}"
-        );
-        assert!(process.n_open_files > 2 && process.max_files >= process.n_open_files, "{process:?}");
+        let (resident_bytes, n_open_files) = (process.resident_bytes.unwrap(), process.n_open_files.unwrap());
+        assert!(resident_bytes > 1 << 20 && process.virtual_bytes.unwrap() > resident_bytes, "{process:?}");
+        assert!(n_open_files > 2 && process.max_files >= n_open_files, "{process:?}");
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs_f64();
-        let age = now - process.start_unix_seconds;
+        let age = now - process.start_unix_seconds.unwrap();
         assert!((-2.0..3600.0 * 24.0).contains(&age), "{process:?}");
         let mut page = Page::default();
-        add_process_metrics(&mut page);
+        add_process_metrics(&mut page, &process);
         assert_eq!(page.into_text().matches("# TYPE process_").count(), 9);
     }
 }

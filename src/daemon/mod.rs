@@ -102,8 +102,11 @@ pub enum Ended {
 fn allow_open_files() {
     use rustix::process::{Resource, getrlimit, setrlimit};
     let mut limit = getrlimit(Resource::Nofile);
-    if limit.current != limit.maximum {
-        limit.current = limit.maximum;
+    // On macOS the hard limit is usually infinite, but a soft limit above `OPEN_MAX` may be rejected.
+    let system_limit = if cfg!(target_os = "macos") { 10_240 } else { u64::MAX };
+    let highest = limit.maximum.unwrap_or(u64::MAX).min(system_limit);
+    if limit.current.is_some_and(|current| current < highest) {
+        limit.current = Some(highest);
         if let Err(cause) = setrlimit(Resource::Nofile, limit) {
             tracing::warn!(target: "service", "the limit on open files stays as it is: {cause}");
         }

@@ -2,6 +2,7 @@
 
 use std::ffi::OsStr;
 use std::io;
+#[cfg(target_os = "linux")]
 use std::os::linux::net::SocketAddrExt as _;
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
@@ -15,15 +16,22 @@ pub fn ready(status: &str) -> io::Result<()> {
     }
 }
 
-/// Sends a datagram to a Unix socket. A name that begins with `@` is in the abstract namespace.
+/// Sends a datagram to a Unix socket. A name that begins with `@` is in the abstract namespace, which only Linux has.
 fn send(name: &OsStr, message: &[u8]) -> io::Result<()> {
     let address = match name.as_bytes().strip_prefix(b"@") {
+        #[cfg(target_os = "linux")]
         Some(rest) => SocketAddr::from_abstract_name(rest)?,
+        #[cfg(not(target_os = "linux"))]
+        Some(_) => {
+            let message = format!("{} is an abstract socket, which only Linux has", name.display());
+            return Err(io::Error::new(io::ErrorKind::Unsupported, message));
+        }
         None => SocketAddr::from_pathname(name)?,
     };
     UnixDatagram::unbound()?.send_to_addr(message, &address).map(drop)
 }
 
+#[cfg(target_os = "linux")]
 #[cfg(test)]
 mod tests {
     use super::*;

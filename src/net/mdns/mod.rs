@@ -49,7 +49,8 @@ const MIN_RESPONSE_INTERVAL: Duration = Duration::from_millis(500);
 /// Maximum size of an mDNS packet, according to RFC 6762.
 const MAX_PACKET_BYTES: usize = 9000;
 
-/// The file in which Linux lists the IPv6 addresses and indexes of network interfaces.
+/// The file in which Linux lists the IPv6 addresses and indexes of network interfaces. Other systems lack it, so
+/// they use mDNS over IPv4 only.
 const INTERFACES_V6: &str = "/proc/net/if_inet6";
 
 /// The mDNS task, which queries for other peers and responds to their queries.
