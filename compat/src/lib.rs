@@ -47,6 +47,11 @@
 //! | [`file`](mod@file) | atomic replacement of files |
 //! | `testing` | a fake cluster, a fake IPFS daemon and replay of recorded requests (feature `testing`) |
 
+#[cfg(not(unix))]
+compile_error!(
+    "ipfs-cluster-rs needs a Unix system. On Windows, build and run it in WSL 2 or a Linux container."
+);
+
 pub mod access;
 pub mod api;
 pub mod backup;
