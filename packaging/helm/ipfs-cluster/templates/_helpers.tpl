@@ -1,0 +1,66 @@
+{{/* The name of the StatefulSet. It leaves space for the suffixes of pods, Services and Jobs. */}}
+{{- define "cluster.name" -}}
+{{- $name := contains .Chart.Name .Release.Name | ternary .Release.Name (printf "%s-%s" .Release.Name .Chart.Name) -}}
+{{- $name | trunc 52 | trimSuffix "-" -}}
+{{- end -}}
+
+{{- define "cluster.peerDomain" -}}
+{{ include "cluster.name" . }}-peers.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
+{{- end -}}
+
+{{- define "cluster.image" -}}
+{{ required "Set image.repository to the repository that has your image." .Values.image.repository }}:{{ .Values.image.tag }}
+{{- end -}}
+
+{{- define "cluster.selector" -}}
+app.kubernetes.io/name: {{ .Chart.Name }}
+app.kubernetes.io/instance: {{ .Release.Name | quote }}
+{{- end -}}
+
+{{/* The source of an environment variable. Takes the root context and a key of the Secret. */}}
+{{- define "cluster.fromSecret" -}}
+{{- $root := first . -}}
+{secretKeyRef: {name: {{ $root.Values.existingSecret | default (include "cluster.name" $root) | quote }}, key: {{ last . }}}}
+{{- end -}}
+
+{{/* The settings that the pods of the peers and of the Jobs share. */}}
+{{- define "cluster.podSettings" -}}
+automountServiceAccountToken: false
+# The variables of a Service whose name starts with "cluster" would be read as configuration.
+enableServiceLinks: false
+securityContext: {{ toJson .Values.podSecurityContext }}
+imagePullSecrets: {{ toJson .Values.imagePullSecrets }}
+nodeSelector: {{ toJson .Values.nodeSelector }}
+tolerations: {{ toJson .Values.tolerations }}
+{{- end -}}
+
+{{/*
+A new Ed25519 identity: the peer ID, a space and the private key, both encoded as in identity.json.
+Helm has no function that returns a public key, so it is read from a certificate, where it follows a fixed DER header.
+*/}}
+{{- define "cluster.newIdentity" -}}
+{{- $pem := genPrivateKey "ed25519" -}}
+{{- $seed := regexReplaceAll "-----[A-Z ]+-----|\\s" $pem "" | b64dec | substr 16 48 -}}
+{{- $certificate := regexReplaceAll "-----[A-Z ]+-----|\\s" (genSelfSignedCertWithKey "peer" nil nil 1 $pem).Cert "" | b64dec -}}
+{{- $public := index (splitList "\x30\x05\x06\x03\x2b\x65\x70\x03\x21\x00" $certificate) 1 | substr 0 32 -}}
+{{- include "cluster.base58" (print "\x24\x08\x01\x12\x20" $public) | print "1" }} {{ print "\x08\x01\x12\x40" $seed $public | b64enc -}}
+{{- end -}}
+
+{{/* Encodes 37 bytes as 51 digits of base 58. The caller adds the "1" that stands for a peer ID's leading zero byte. */}}
+{{- define "cluster.base58" -}}
+{{- $bytes := list -}}
+{{- range until (len .) }}{{ $bytes = append $bytes (index $ .) }}{{ end -}}
+{{- $text := "" -}}
+{{- range until 51 -}}
+  {{- $quotient := list -}}
+  {{- $rest := 0 -}}
+  {{- range $bytes -}}
+    {{- $value := add (mul $rest 256) . -}}
+    {{- $quotient = append $quotient (div $value 58) -}}
+    {{- $rest = mod $value 58 -}}
+  {{- end -}}
+  {{- $bytes = $quotient -}}
+  {{- $text = printf "%c%s" (index "123456789ABCDEFGHJKLMNPQRSTUVWXYZabcdefghijkmnopqrstuvwxyz" $rest) $text -}}
+{{- end -}}
+{{- $text -}}
+{{- end -}}

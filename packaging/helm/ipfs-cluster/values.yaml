@@ -1,0 +1,79 @@
+# docs/kubernetes.md explains how to install, scale and repair the cluster.
+
+image:
+  # Required: the repository to which you pushed the image of packaging/Dockerfile.
+  repository: ""
+  tag: latest
+imagePullSecrets: []
+
+# The number of peers. Change it with `helm upgrade`, never with `kubectl scale`.
+replicas: 3
+# crdt or raft. It cannot be changed after the installation.
+consensus: crdt
+# The default replication factors of a pin. With -1 for both, every peer stores every pin.
+replication:
+  min: 2
+  max: 3
+
+ipfs:
+  # embedded or kubo. It cannot be changed after the installation.
+  node: embedded
+  # If true, the IPFS nodes connect only to each other. Otherwise they join the public IPFS network.
+  private: false
+  # The most bytes of blocks on each node. Keep it below the size of the volume.
+  storageMaxBytes: 40000000000
+
+kubo:
+  image:
+    repository: ipfs/kubo
+    tag: v0.42.0
+  resources: {}
+
+# The volume of each pod. It must not be a network file system.
+storage:
+  size: 50Gi
+  # If empty, the default storage class is used.
+  className: ""
+
+# The name of a Secret with the keys cluster-secret, api-credentials and identities. If empty, the chart generates one.
+existingSecret: ""
+
+api:
+  serviceType: ClusterIP
+  # Host names that requests may use besides those of the Services, such as the name of an Ingress.
+  allowedHosts: []
+
+scaleDown:
+  # The number of peers before this upgrade. With 0, the chart reads it from the running StatefulSet.
+  from: 0
+  # The upgrade fails if the drain takes longer than this.
+  timeoutSeconds: 3600
+
+podDisruptionBudget:
+  enabled: true
+serviceMonitor:
+  enabled: false
+  labels: {}
+
+# More environment variables for the peers, as names and values. See docs/configuration.md.
+env: {}
+clusterDomain: cluster.local
+resources: {}
+nodeSelector: {}
+tolerations: []
+# If empty, the pods prefer to run on different machines.
+affinity: {}
+# The user and group of the image.
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 1000
+  runAsGroup: 100
+  fsGroup: 100
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile:
+    type: RuntimeDefault
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities:
+    drop: [ALL]
