@@ -11,7 +11,7 @@ use store::pages::Scope;
 use store::{Db, backups, pages};
 
 /// Returns the directory of a peer's database.
-pub(super) fn path(config: &Config) -> PathBuf {
+pub(crate) fn path(config: &Config) -> PathBuf {
     match config.consensus() {
         Some(Consensus::Raft) => config.raft.data_path(&config.folder),
         _ => config.datastore.lmdb.path(&config.folder),

@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 
 use cluster_compat::config::{go_error, make_folder};
 use rustix::fs::{FlockOperation, fcntl_lock};
+use rustix::process::{Flock, FlockType, fcntl_getlk};
 
 /// Name of the lock file.
 const NAME: &str = "cluster.lock";
@@ -58,6 +59,19 @@ impl Lock {
     /// Fails if another process holds the lock of `folder`.
     pub fn check(folder: &Path) -> Result<(), String> {
         if folder.join(NAME).exists() { Self::take(folder)?.release() } else { Ok(()) }
+    }
+
+    /// Returns whether another process holds the lock of `folder`, without taking it. This process must not hold the
+    /// lock, because closing the file would release it.
+    pub(crate) fn is_held(folder: &Path) -> Result<bool, String> {
+        let path = folder.join(NAME);
+        let holder = File::open(&path)
+            .and_then(|file| fcntl_getlk(&file, &Flock::from(FlockType::WriteLock)).map_err(io::Error::from));
+        match holder {
+            Ok(holder) => Ok(holder.is_some()),
+            Err(reason) if reason.kind() == io::ErrorKind::NotFound => Ok(false),
+            Err(reason) => Err(go_error("open", &path, &reason)),
+        }
     }
 
     /// Deletes the lock file and releases the lock.

@@ -5,8 +5,10 @@ use std::path::Path;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use cluster_compat::config::{Embedded, write_private};
 use cluster_compat::text;
 use libp2p::pnet::PreSharedKey;
+use multihash_codetable::{Code, MultihashDigest as _};
 use tracing::info;
 
 use super::Error;
@@ -16,8 +18,36 @@ const HEADER: &str = "/key/swarm/psk/1.0.0/";
 /// Maximum size of a `swarm.key` file.
 const MAX_BYTES: usize = 4096;
 
-/// Loads `swarm.key` from the first directory that has it. `None` means that the node joins the public network.
+/// Returns the key that a node with this configuration would use. Performs blocking I/O.
+pub fn find(config: &Embedded, config_dir: &Path) -> Result<Option<[u8; 32]>, Error> {
+    read(&[&config.path(config_dir), config_dir])
+}
+
+/// Derives a key from a cluster secret. The key does not reveal the secret, so it can be given to other IPFS nodes.
+pub fn derive(secret: &[u8; 32]) -> [u8; 32] {
+    let hash = Code::Sha2_256.digest(&[b"ipfs-cluster swarm key\n".as_slice(), secret.as_slice()].concat());
+    let mut key = [0; 32];
+    key.copy_from_slice(hash.digest());
+    key
+}
+
+/// Writes `swarm.key` into a directory, readable only by its owner. Performs blocking I/O.
+pub fn save(dir: &Path, key: &[u8; 32]) -> Result<(), String> {
+    write_private(&dir.join(FILE), &format!("{HEADER}\n/base16/\n{}\n", hex::encode(key)))
+}
+
+/// Like [`read`], and logs the key's fingerprint.
 pub(super) fn load(dirs: &[&Path]) -> Result<Option<[u8; 32]>, Error> {
+    let key = read(dirs)?;
+    if let Some(key) = key {
+        info!(target: "node", "Swarm is limited to private network of peers with the swarm key");
+        info!(target: "node", "Swarm key fingerprint: {}", PreSharedKey::new(key).fingerprint());
+    }
+    Ok(key)
+}
+
+/// Reads `swarm.key` from the first directory that has it. `None` means that the node joins the public network.
+fn read(dirs: &[&Path]) -> Result<Option<[u8; 32]>, Error> {
     for path in dirs.iter().map(|dir| dir.join(FILE)) {
         let failed = |cause: &str| {
             Error::Start(format!("failed to configure private network: {}: {cause}", path.display()))
@@ -27,10 +57,7 @@ pub(super) fn load(dirs: &[&Path]) -> Result<Option<[u8; 32]>, Error> {
             Err(cause) if cause.kind() == std::io::ErrorKind::NotFound => continue,
             Err(cause) => return Err(failed(&cause.to_string())),
         };
-        let key = parse(&bytes).map_err(|cause| failed(&cause))?;
-        info!(target: "node", "Swarm is limited to private network of peers with the swarm key");
-        info!(target: "node", "Swarm key fingerprint: {}", PreSharedKey::new(key).fingerprint());
-        return Ok(Some(key));
+        return parse(&bytes).map(Some).map_err(|cause| failed(&cause));
     }
     Ok(None)
 }
@@ -89,6 +116,15 @@ mod tests {
             let refused = refused.unwrap_err();
             assert!(refused.contains(expected), "{refused}");
         }
+    }
+
+    /// Peers of different versions must derive the same key.
+    #[test]
+    fn derived_key_is_stable_and_can_be_saved() {
+        let (dir, key) = (tempfile::tempdir().unwrap(), derive(&[7; 32]));
+        assert_eq!(hex::encode(key), "6de44cb48fa3cb28a22fc262fbda5c5b6e7f10bb5cf0766fc0742f4b5dba5fcf");
+        save(dir.path(), &key).unwrap();
+        assert_eq!(find(&Embedded::default(), dir.path()).unwrap(), Some(key));
     }
 
     #[test]

@@ -12,6 +12,11 @@ IPFS_CLUSTER_PATH name another folder.
 
 EXAMPLES:
 
+Start a cluster, then print the command that joins another machine to it:
+
+$ ipfs-cluster-service up
+$ ipfs-cluster-service invite
+
 Make a configuration, then run the peer:
 
 $ ipfs-cluster-service init
@@ -28,6 +33,39 @@ $ ipfs-cluster-service daemon --bootstrap /ip4/192.168.1.2/tcp/9096/p2p/<peer id
 Log levels are set for all components or for single ones:
 
 $ ipfs-cluster-service --loglevel info,cluster:debug,pintracker:debug daemon
+";
+
+pub(super) const UP: &str = "
+The first run writes a configuration with an embedded IPFS node, repair on, the
+IPFS proxy in kubo mode, and APIs that accept only this machine's host name,
+localhost and IP addresses. CLUSTER_* environment variables override these
+settings. Later runs keep the configuration, and fail if a flag or the token
+contradicts it. The same command line therefore starts the peer again.
+
+The embedded node joins the public IPFS network unless the first peer of the
+cluster was created with --private.
+
+Without a token, the peer starts a new cluster. The token can also be given in
+IPFS_CLUSTER_JOIN, or in the file that IPFS_CLUSTER_JOIN_FILE names. That keeps
+it out of the process list.
+";
+
+pub(super) const INVITE: &str = "
+Prints one line, to be run on the new machine. The token in it has this peer's
+addresses and the cluster's settings. It contains the cluster secret and does
+not expire, so treat it like a password. One token serves any number of peers.
+
+The addresses are cluster.announce_multiaddress or, if that is empty, those of
+this machine's network interfaces. Behind a NAT or in a container, name the
+public address with --address, which can be repeated.
+";
+
+pub(super) const DOCTOR: &str = "
+Checks the configuration, the ports, the disks, the IPFS daemon, the clock and
+the connection to each known member. It tells a wrong cluster secret from a
+closed or blocked port. Each problem is printed with its fix, and the exit code
+is 1 if a check fails. The peer may be running or stopped. Run doctor as the
+peer's user and with its CLUSTER_* environment variables.
 ";
 
 pub(super) const INIT: &str = "

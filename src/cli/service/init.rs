@@ -121,7 +121,7 @@ pub(super) fn write_defaults(context: &Context, embedded: bool) -> Result<(), Fa
 
 /// Adds the embedded IPFS node's section to a new configuration. The `ipfshttp` section is omitted, because its daemon
 /// address would be ignored and its other settings have defaults.
-fn embed(config: &mut Config) {
+pub(super) fn embed(config: &mut Config) {
     config.embedded.present = true;
     config.ipfshttp.present = false;
 }
@@ -158,7 +158,7 @@ fn write(
 }
 
 /// Writes the configuration, an identity if there is none, and the peerstore file unless the configuration is remote.
-fn save(context: &Context, config: &Config, addrs: &[Multiaddr]) -> Result<(), Failure> {
+pub(super) fn save(context: &Context, config: &Config, addrs: &[Multiaddr]) -> Result<(), Failure> {
     config.save(&context.service_json()).map_err(failed("saving default configuration"))?;
     print_error(&format!("configuration written to {}.\n", context.service_json().display()));
     if !context.identity_json().exists() {

@@ -5,13 +5,17 @@
 //! 1.
 
 mod demo;
+mod doctor;
 mod help;
 mod init;
+mod invitation;
+mod invite;
 mod node;
 mod prompt;
 mod run;
 mod shell;
 mod state;
+mod up;
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -144,6 +148,9 @@ fn start(run: &Run, env: &dyn Fn(&str) -> Option<String>) -> Result<(), Failure>
 
 async fn dispatch(context: &Context, run: &Run) -> Result<(), Failure> {
     match run.path[..] {
+        ["up"] => up::run(context, run).await,
+        ["invite"] => invite::run(context, run).await,
+        ["doctor"] => doctor::run(context, run).await,
         ["init"] => init::run(context, run),
         ["daemon"] => run::run(context, run).await,
         ["node"] => node::run(context).await,
@@ -185,6 +192,53 @@ fn app(folder: &Path) -> App {
                 .env("IPFS_CLUSTER_LOG_LEVEL"),
         ],
         commands: vec![
+            Command {
+                name: "up",
+                usage: "Runs a peer with the recommended settings, and creates it if necessary",
+                description: help::UP,
+                flags: vec![
+                    Flag::string("join", "join the cluster of the peer whose \"invite\" printed `TOKEN`", ""),
+                    Flag::string("join-file", "read the token from `FILE`", ""),
+                    Flag::bool("private", "keep the embedded IPFS node out of the public IPFS network"),
+                    Flag::string(
+                        "kubo",
+                        "use the IPFS daemon at `MULTIADDR` instead of an embedded node",
+                        "",
+                    ),
+                    Flag::string(
+                        "consensus",
+                        "consensus of a new cluster: 'crdt' (the default) or 'raft'",
+                        "",
+                    ),
+                    Flag::int(
+                        "replication-min",
+                        "minimum number of replicas of a pin; -1 means all peers",
+                        -1,
+                    ),
+                    Flag::int(
+                        "replication-max",
+                        "maximum number of replicas of a pin; -1 means all peers",
+                        -1,
+                    ),
+                ],
+                ..Command::default()
+            },
+            Command {
+                name: "invite",
+                usage: "Prints the command with which another machine joins this cluster",
+                description: help::INVITE,
+                flags: vec![Flag::list(
+                    "address",
+                    "`HOST`, HOST:PORT or multiaddress at which others reach this peer",
+                )],
+                ..Command::default()
+            },
+            Command {
+                name: "doctor",
+                usage: "Checks this peer and its connections, and suggests fixes",
+                description: help::DOCTOR,
+                ..Command::default()
+            },
             Command {
                 name: "init",
                 usage: "Creates a configuration and generates an identity",

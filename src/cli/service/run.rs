@@ -51,7 +51,7 @@ fn bootstrap(list: &str) -> Result<Vec<Multiaddr>, Failure> {
 }
 
 /// Checks that the configuration selects a consensus and, for CRDT, a datastore. Go: `cmdutils/state.go`, `daemon.go`.
-fn check_sections(config: &Config) -> Result<(), Failure> {
+pub(super) fn check_sections(config: &Config) -> Result<(), Failure> {
     match config.consensus() {
         None => Err(Failure::new("creating state manager", "could not determine the consensus component")),
         Some(Consensus::Crdt) => config.datastore.chosen().map(drop).map_err(failed("creating datastore")),

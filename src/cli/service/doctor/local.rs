@@ -1,0 +1,219 @@
+//! The checks of this machine: configuration, ports, disks, IPFS daemon and clock.
+
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::Path;
+use std::time::{Duration, SystemTime};
+
+use cluster_compat::config::{Config, IpfsHttp};
+use cluster_compat::go::size;
+use cluster_compat::http::listen::is_local;
+use cluster_compat::types::{IpfsRepoStat, PeerId};
+use rustix::fs::Access;
+
+use super::probe::probe;
+use super::{Finding, dialable};
+use crate::cli::service::invite::fixed_listeners;
+use crate::daemon::{check_ports, database_path};
+
+/// Free space below which a disk counts as full.
+const MIN_FREE_BYTES: u64 = 100_000_000;
+
+/// Free space below which a disk counts as nearly full.
+const LOW_FREE_BYTES: u64 = 1_000_000_000;
+
+/// Timeout for the IPFS daemon's responses.
+const DAEMON_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// 1 January 2025 in Unix time. An earlier time means that the clock was never set.
+const EARLIEST_TIME: Duration = Duration::from_secs(1_735_689_600);
+
+/// How far in the future a file's modification time may be.
+const MAX_FILE_SKEW: Duration = Duration::from_mins(5);
+
+/// Looks for risky settings in the configuration, which was loaded from `path`.
+pub(super) fn configuration(config: &Config, path: &Path) -> Vec<Finding> {
+    let (cluster, rest, file) = (&config.cluster, &config.restapi, path.display());
+    let mut findings = vec![Finding::ok("configuration", format!("{file} is valid"))];
+    let mut warn = |text: &str, fix: &str| findings.push(Finding::warning("configuration", text, fix));
+    if cluster.secret.is_none() {
+        warn(
+            "the cluster has no secret, so anyone who can reach it can join",
+            "Set cluster.secret to the same 64 hexadecimal digits on every peer.",
+        );
+    } else if std::fs::metadata(path).is_ok_and(|file| file.permissions().mode() & 0o004 != 0) {
+        warn("every user may read the file with the cluster secret", &format!("chmod 600 {file}"));
+    }
+    if cluster.disable_repinning && cluster.replication_factor_min > 0 {
+        warn(
+            "repair is off, so the replicas of a lost peer are not replaced",
+            "Set cluster.disable_repinning to false on every peer.",
+        );
+    }
+    let is_exposed = rest.present && !rest.http_listen_multiaddress.iter().all(is_local);
+    if is_exposed && rest.basic_auth_credentials.is_none() && !rest.require_token {
+        warn(
+            "other machines can use the REST API without credentials",
+            "Set api.restapi.basic_auth_credentials or require_token, or listen on 127.0.0.1.",
+        );
+    }
+    findings
+}
+
+/// Checks that a stopped peer's ports are free, or that a running peer accepts connections from other peers.
+pub(super) async fn ports(config: &Config, peer: PeerId, is_running: bool) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    if is_running {
+        for addr in fixed_listeners(&config.cluster) {
+            findings.push(match probe(peer, &dialable(addr), config.cluster.secret).await {
+                Ok(()) => Finding::ok("ports", format!("the peer accepts connections on {addr}")),
+                Err(obstacle) => Finding::failure(
+                    "ports",
+                    format!("{addr}: {obstacle}"),
+                    "Restart the peer if its configuration has changed. Give doctor the same CLUSTER_* \
+                     environment variables as the peer.",
+                ),
+            });
+        }
+    } else {
+        findings.push(match check_ports(config) {
+            Ok(()) => Finding::ok("ports", "the peer's ports are free"),
+            Err(conflict) => {
+                // The error names the port in its first line, and then suggests free ones.
+                let conflict = conflict.to_string();
+                let (text, fix) = conflict.split_once('\n').unwrap_or((&conflict, "Choose a free port."));
+                Finding::failure("ports", text, fix)
+            }
+        });
+    }
+    if fixed_listeners(&config.cluster).all(is_local) {
+        findings.push(Finding::warning(
+            "ports",
+            "the peer has no fixed port that other machines can reach",
+            "Set cluster.listen_multiaddress to /ip4/0.0.0.0/tcp/9096.",
+        ));
+    }
+    findings
+}
+
+/// Checks the directories of the database and of the embedded node.
+pub(super) fn disks(config: &Config) -> Vec<Finding> {
+    let node = config.embedded.present.then(|| config.embedded.path(&config.folder));
+    std::iter::once(database_path(config)).chain(node).map(|directory| disk(&directory)).collect()
+}
+
+fn disk(directory: &Path) -> Finding {
+    // A directory that the peer has not created yet will be on the file system of its closest existing ancestor.
+    let existing = directory.ancestors().find(|path| path.exists()).unwrap_or(Path::new("."));
+    let stat = rustix::fs::access(existing, Access::WRITE_OK).and_then(|()| rustix::fs::statvfs(existing));
+    match stat {
+        Ok(stat) => free_space(directory, stat.f_bavail.saturating_mul(stat.f_frsize)),
+        Err(cause) => Finding::failure(
+            "disk",
+            format!("cannot write to {}: {cause}", existing.display()),
+            "Make the directory writable for the peer's user, and run doctor as that user.",
+        ),
+    }
+}
+
+fn free_space(directory: &Path, n_bytes: u64) -> Finding {
+    let text = format!("{} free for {}", size::bytes(n_bytes), directory.display());
+    let fix = "Free some space, for example with `ipfs-cluster-ctl ipfs gc`, or enlarge the disk.";
+    match n_bytes {
+        0..MIN_FREE_BYTES => Finding::failure("disk", text, fix),
+        MIN_FREE_BYTES..LOW_FREE_BYTES => Finding::warning("disk", text, fix),
+        _ => Finding::ok("disk", text),
+    }
+}
+
+/// Checks that the IPFS daemon responds and is below its storage limit.
+pub(super) async fn daemon(config: &Config, is_running: bool) -> Vec<Finding> {
+    if config.embedded.present && !is_running {
+        return vec![match node::swarm_key::find(&config.embedded, &config.folder) {
+            Ok(_) => Finding::ok("daemon", "the embedded IPFS node starts with the peer"),
+            Err(cause) => Finding::failure("daemon", cause.to_string(), "Copy swarm.key from a member."),
+        }];
+    }
+    // `daemon --embedded` runs the node without a section in the configuration, so a running peer may always have one.
+    if let Some(socket) = node::socket_address(&config.folder).filter(|_| is_running) {
+        let mut settings = config.ipfshttp.value.clone();
+        settings.node_multiaddress = socket;
+        match repository(&settings).await {
+            Ok(stat) => return storage("the embedded IPFS node", "embedded.storage_max_bytes", &stat),
+            Err(cause) if config.embedded.present => {
+                let text = format!("the embedded IPFS node does not respond: {cause}");
+                return vec![Finding::failure("daemon", text, "Read the peer's log, and restart the peer.")];
+            }
+            Err(_) => {}
+        }
+    }
+    let name = format!("the IPFS daemon at {}", config.ipfshttp.node_multiaddress);
+    match repository(&config.ipfshttp).await {
+        Ok(stat) => storage(&name, "Kubo's Datastore.StorageMax", &stat),
+        Err(cause) => vec![Finding::failure(
+            "daemon",
+            format!("{name} does not respond: {cause}"),
+            "Start Kubo, or correct node_multiaddress and api_auth in ipfs_connector.ipfshttp. A peer that you \
+             start with `daemon --embedded` needs no Kubo.",
+        )],
+    }
+}
+
+async fn repository(settings: &IpfsHttp) -> Result<IpfsRepoStat, String> {
+    let client = kubo::Client::new(settings).map_err(|cause| cause.to_string())?;
+    match tokio::time::timeout(DAEMON_TIMEOUT, client.repo_stat()).await {
+        Ok(stat) => stat.map_err(|cause| cause.to_string()),
+        Err(_) => Err(format!("timeout after {} s", DAEMON_TIMEOUT.as_secs())),
+    }
+}
+
+/// Reports that a daemon responds, and how full it is. `setting` is the name of its storage limit.
+fn storage(daemon: &str, setting: &str, stat: &IpfsRepoStat) -> Vec<Finding> {
+    let (used, limit) = (stat.repo_size, stat.storage_max);
+    let text = format!("{daemon} stores {} of at most {}", size::bytes(used), size::bytes(limit));
+    let fix = format!("Raise {setting}, or unpin content and run `ipfs-cluster-ctl ipfs gc`.");
+    let usage = if used >= limit {
+        Finding::failure("disk", text, fix)
+    } else if used >= limit / 10 * 9 {
+        Finding::warning("disk", text, fix)
+    } else {
+        Finding::ok("disk", text)
+    };
+    vec![Finding::ok("daemon", format!("{daemon} responds")), usage]
+}
+
+/// Checks that the clock is set, and is not behind the time at which the configuration at `path` was written.
+pub(super) fn clock(path: &Path) -> Finding {
+    let (now, fix) = (SystemTime::now(), "Set the clock, for example with `timedatectl set-ntp true`.");
+    let modified = std::fs::metadata(path).and_then(|file| file.modified());
+    if now < SystemTime::UNIX_EPOCH + EARLIEST_TIME {
+        Finding::failure("clock", "the clock shows a year before 2025", fix)
+    } else if modified.is_ok_and(|modified| modified > now + MAX_FILE_SKEW) {
+        Finding::warning("clock", format!("{} was modified in the future", path.display()), fix)
+    } else {
+        Finding::ok("clock", "the clock is set")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::Level;
+    use super::*;
+
+    #[test]
+    fn little_space_is_a_warning_and_none_a_failure() {
+        let expected = [Level::Ok, Level::Warning, Level::Failure];
+        let free = [LOW_FREE_BYTES, MIN_FREE_BYTES, 0];
+        assert_eq!(free.map(|n_bytes| free_space(Path::new("/x"), n_bytes).level), expected);
+        let level =
+            |repo_size: u64| storage("a", "b", &IpfsRepoStat { repo_size, storage_max: 100 })[1].level;
+        assert_eq!([89, 90, 100].map(level), expected);
+    }
+
+    #[test]
+    fn configuration_from_the_future_casts_doubt_on_the_clock() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        assert_eq!(clock(file.path()).level, Level::Ok);
+        file.as_file().set_modified(SystemTime::now() + 10 * MAX_FILE_SKEW).unwrap();
+        assert_eq!(clock(file.path()).level, Level::Warning);
+    }
+}

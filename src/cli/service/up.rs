@@ -1,0 +1,299 @@
+//! The `up` command: writes the recommended configuration if there is none, and runs the peer.
+//!
+//! `up` never changes an existing configuration. It refuses to start if its flags or its token contradict the
+//! configuration, and checks a new configuration in the same way before it saves it.
+
+use std::io::Read as _;
+
+use cluster_compat::config::{Config, Consensus, Embedded, Engine, Env};
+use cluster_compat::text;
+use cluster_compat::types::{Multiaddr, PeerId, parse_multiaddr};
+use node::swarm_key;
+
+use super::invitation::{self, Invitation, consensus_name, parse_consensus};
+use super::invite::is_host_name;
+use super::run::check_sections;
+use super::{Context, NAME, init, release_lock};
+use crate::cli::exit::{Failure, failed, print};
+use crate::cli::table::{Run, Values};
+use crate::daemon::{self, RunArgs};
+
+const OPERATION: &str = "setting up the peer";
+
+/// What the command line asks for. `None` means that it leaves the choice to the configuration or the defaults.
+struct Request {
+    invitation: Option<Invitation>,
+    consensus: Option<Consensus>,
+    kubo: Option<Multiaddr>,
+    is_private: Option<bool>,
+    replication: Option<(i64, i64)>,
+}
+
+pub(super) async fn run(context: &Context, run: &Run) -> Result<(), Failure> {
+    let request = Request::parse(run, &context.env).map_err(failed(OPERATION))?;
+    let lock = context.lock()?;
+    let result = start(context, &request).await;
+    release_lock(lock, result)
+}
+
+async fn start(context: &Context, request: &Request) -> Result<(), Failure> {
+    if !context.service_json().exists() {
+        create(context, request)?;
+    }
+    let (config, identity) = context.load_to_run().await?;
+    check_sections(&config)?;
+    let key = swarm_key::find(&config.embedded, &config.folder).map_err(failed(OPERATION))?;
+    let advice = format!(
+        "Change the command, the CLUSTER_* environment variables or {}. For a new peer, choose another \
+         directory with --config.",
+        context.service_json().display()
+    );
+    request.check(&config, key, &advice)?;
+    print(&summary(&config, identity.id, key.is_some(), request.invitation.as_ref()));
+    let args = RunArgs {
+        config,
+        identity,
+        folder: context.folder.clone(),
+        bootstrap: request.bootstrap(),
+        leave: false,
+        // The token's trusted peers are in the configuration, where the user can change them.
+        no_trust: true,
+        start_empty: false,
+        embedded: false,
+        follows: false,
+    };
+    daemon::run(args).await.map(drop).map_err(|cause| Failure { line: cause.to_string(), code: 1 })
+}
+
+/// Writes the configuration, the identity, the peerstore file and, for a private IPFS network, the swarm key.
+fn create(context: &Context, request: &Request) -> Result<(), Failure> {
+    let invitation = request.invitation.as_ref();
+    let consensus = invitation.map(|invitation| invitation.consensus).or(request.consensus);
+    let mut config = Config::defaults(consensus.unwrap_or(Consensus::Crdt), Engine::Pebble, &context.folder);
+    recommend(&mut config);
+    match &request.kubo {
+        Some(addr) => {
+            config.ipfshttp.node_multiaddress = addr.clone();
+            config.ipfsproxy.node_multiaddress = addr.clone();
+        }
+        None => init::embed(&mut config),
+    }
+    if let Some(invitation) = invitation {
+        invitation.apply_to(&mut config);
+    }
+    if let Some(factors) = request.replication {
+        (config.cluster.replication_factor_min, config.cluster.replication_factor_max) = factors;
+    }
+    config.validate().map_err(failed(OPERATION))?;
+    let operation = "applying environment variables to configuration";
+    config.apply_env(&context.env, true).map_err(failed(operation))?;
+
+    let existing_key = swarm_key::find(&config.embedded, &config.folder).map_err(failed(OPERATION))?;
+    let mut key = existing_key.or(invitation.and_then(|invitation| invitation.swarm_key));
+    if key.is_none() && request.is_private == Some(true) {
+        let no_secret = || Failure::new(OPERATION, "--private needs a cluster secret, but it is empty");
+        key = Some(swarm_key::derive(&config.cluster.secret.ok_or_else(no_secret)?));
+    }
+    if key.is_some() && config.embedded.bootstrap == Embedded::default().bootstrap {
+        config.embedded.bootstrap.clear();
+    }
+    request.check(&config, key, "Change the command or the CLUSTER_* environment variables.")?;
+    // The key is written first, so that a crash cannot leave a configuration that joins the public network.
+    if let (Some(key), None) = (key, existing_key) {
+        swarm_key::save(&config.folder, &key).map_err(failed("saving the swarm key"))?;
+    }
+    init::save(context, &config, &request.bootstrap())
+}
+
+/// Applies the settings in which `up` differs from `init` to a default configuration.
+fn recommend(config: &mut Config) {
+    config.cluster.disable_repinning = false;
+    "kubo".clone_into(&mut config.ipfsproxy.mode);
+    // The default peer name is the machine's host name. IP addresses are always allowed.
+    let mut hosts = vec!["localhost".to_owned(), config.cluster.peername.clone()];
+    hosts.retain(|host| is_host_name(host));
+    hosts.dedup();
+    config.restapi.allowed_hosts.clone_from(&hosts);
+    config.pinsvcapi.allowed_hosts.clone_from(&hosts);
+    config.ipfsproxy.allowed_hosts = hosts;
+}
+
+impl Request {
+    fn parse(run: &Run, env: &Env) -> Result<Self, String> {
+        let flags = &run.flags;
+        if !run.args.is_empty() {
+            // The argument is not quoted, because it may be a token.
+            return Err("up takes no arguments; put --join before a token".to_owned());
+        }
+        let given = |name: &str| flags.is_set(name).then(|| flags.string(name));
+        let consensus = given("consensus").map(|name| {
+            parse_consensus(name).ok_or_else(|| format!("--consensus {name:?} is neither crdt nor raft"))
+        });
+        let kubo =
+            given("kubo").map(|addr| parse_multiaddr(addr).map_err(|cause| format!("--kubo: {cause}")));
+        let replication = match (flags.is_set("replication-min"), flags.is_set("replication-max")) {
+            (true, true) => Some((flags.int("replication-min"), flags.int("replication-max"))),
+            (false, false) => None,
+            _ => return Err("give --replication-min and --replication-max together".to_owned()),
+        };
+        Ok(Self {
+            invitation: read_token(flags, env)?.as_deref().map(Invitation::parse).transpose()?,
+            consensus: consensus.transpose()?,
+            kubo: kubo.transpose()?,
+            is_private: flags.is_set("private").then(|| flags.bool("private")),
+            replication,
+        })
+    }
+
+    fn bootstrap(&self) -> Vec<Multiaddr> {
+        self.invitation.as_ref().map(Invitation::bootstrap).unwrap_or_default()
+    }
+
+    /// Fails with a list of all contradictions between this request and a configuration with its swarm key.
+    fn check(&self, config: &Config, key: Option<[u8; 32]>, advice: &str) -> Result<(), Failure> {
+        let mut conflicts = self.flag_conflicts(config, key.is_some());
+        if let Some(invitation) = &self.invitation {
+            conflicts.extend(token_conflicts(invitation, config, key));
+        }
+        if conflicts.is_empty() {
+            return Ok(());
+        }
+        let list = conflicts.join("\n  - ");
+        Err(Failure::new(OPERATION, format!("the settings contradict each other:\n  - {list}\n{advice}")))
+    }
+
+    fn flag_conflicts(&self, config: &Config, has_key: bool) -> Vec<String> {
+        let mut conflicts = Vec::new();
+        if let Some(wanted) = self.consensus.filter(|wanted| config.consensus() != Some(*wanted)) {
+            let (wanted, actual) = (consensus_name(wanted), mode(config));
+            conflicts.push(format!("--consensus is {wanted}, but the peer is in {actual} mode"));
+        }
+        let daemon = &config.ipfshttp.node_multiaddress;
+        match &self.kubo {
+            Some(addr) if config.embedded.present => {
+                conflicts.push(format!("--kubo is {addr}, but the peer has an embedded IPFS node"));
+            }
+            Some(addr) if addr != daemon => {
+                conflicts.push(format!("--kubo is {addr}, but the peer uses the daemon at {daemon}"));
+            }
+            _ => {}
+        }
+        let privacy = match (self.is_private, has_key) {
+            (Some(true), _) if !config.embedded.present => Some(
+                "--private needs the embedded node; a Kubo daemon is private only with its own swarm.key",
+            ),
+            (Some(true), false) => {
+                Some("--private is given, but the IPFS node is public: it has no swarm.key")
+            }
+            (Some(false), true) => Some("--private is false, but the IPFS node has a swarm.key"),
+            _ => None,
+        };
+        conflicts.extend(privacy.map(str::to_owned));
+        if let Some((min, max)) = self.replication.filter(|wanted| *wanted != factors(config)) {
+            let (own_min, own_max) = factors(config);
+            conflicts.push(format!(
+                "--replication-min and --replication-max are {min} and {max}, but the peer has {own_min} and \
+                 {own_max}"
+            ));
+        }
+        conflicts
+    }
+}
+
+/// Lists the differences that would keep the peer, or its IPFS node, out of the token's cluster.
+fn token_conflicts(invitation: &Invitation, config: &Config, key: Option<[u8; 32]>) -> Vec<String> {
+    let mut conflicts = Vec::new();
+    if invitation.secret != config.cluster.secret {
+        conflicts.push("the token has another cluster secret than the peer".to_owned());
+    }
+    if config.consensus() != Some(invitation.consensus) {
+        let (wanted, actual) = (consensus_name(invitation.consensus), mode(config));
+        conflicts.push(format!("the token is for {wanted} mode, but the peer is in {actual} mode"));
+    } else if invitation.consensus == Consensus::Crdt && invitation.cluster_name != config.crdt.cluster_name {
+        let (wanted, actual) = (&invitation.cluster_name, &config.crdt.cluster_name);
+        conflicts.push(format!("the token's cluster_name is {wanted:?}, but the peer's is {actual:?}"));
+    }
+    let privacy = match (invitation.swarm_key, key) {
+        (Some(_), _) if !config.embedded.present => {
+            Some("the token is for a private IPFS network, which needs the embedded node instead of Kubo")
+        }
+        (Some(_), None) => Some("the token is for a private IPFS network, but the peer has no swarm.key"),
+        (None, Some(_)) => Some("the token is for the public IPFS network, but the peer's node is private"),
+        (Some(wanted), Some(actual)) if wanted != actual => {
+            Some("the token has another swarm key than the peer's swarm.key")
+        }
+        _ => None,
+    };
+    conflicts.extend(privacy.map(str::to_owned));
+    conflicts
+}
+
+/// Returns the token from the flags or, if they name none, from the environment. An empty environment variable counts
+/// as unset, but an empty flag or file does not: the peer would start a cluster of its own by mistake.
+fn read_token(flags: &Values, env: &Env) -> Result<Option<String>, String> {
+    let flag = |name: &str| flags.is_set(name).then(|| flags.string(name));
+    let variable = |name: &str| env.get(name).filter(|value| !value.is_empty());
+    let sources = match (flag("join"), flag("join-file")) {
+        (None, None) => (variable("IPFS_CLUSTER_JOIN"), variable("IPFS_CLUSTER_JOIN_FILE")),
+        given => given,
+    };
+    match sources {
+        (Some(_), Some(_)) => Err("both a token and a token file are given; use one of them".to_owned()),
+        (token, None) => Ok(token.map(str::to_owned)),
+        (None, Some(path)) => {
+            // The limit leaves space for the rest of the line that `invite` prints.
+            let (mut bytes, limit) = (Vec::new(), 2 * invitation::MAX_BYTES as u64);
+            match std::fs::File::open(path).and_then(|file| file.take(limit).read_to_end(&mut bytes)) {
+                Ok(_) => Ok(Some(String::from_utf8_lossy(&text::to_utf8(bytes)).into_owned())),
+                Err(_) if path.contains(invitation::PREFIX) => {
+                    Err("a token was given in place of a file name; use --join or IPFS_CLUSTER_JOIN".into())
+                }
+                Err(cause) => Err(format!("cannot read the token file {path:?}: {cause}")),
+            }
+        }
+    }
+}
+
+fn mode(config: &Config) -> &'static str {
+    config.consensus().map_or("no", consensus_name)
+}
+
+fn factors(config: &Config) -> (i64, i64) {
+    (config.cluster.replication_factor_min, config.cluster.replication_factor_max)
+}
+
+/// Describes the peer that is about to start.
+fn summary(config: &Config, peer: PeerId, has_key: bool, invitation: Option<&Invitation>) -> String {
+    let mut lines = vec![format!("Starting peer {peer} in {} mode.", mode(config))];
+    lines.push(match (config.embedded.present, has_key) {
+        (true, true) => "The IPFS node is private: it does not join the public IPFS network.".to_owned(),
+        (true, false) => {
+            "The IPFS node joins the public IPFS network: anyone can fetch what you add.".to_owned()
+        }
+        (false, _) => format!(
+            "The peer uses the IPFS daemon at {}, whose own settings decide whether it joins the public IPFS \
+             network.",
+            config.ipfshttp.node_multiaddress
+        ),
+    });
+    lines.push(match factors(config) {
+        (-1, _) => "Every peer stores every pin.".to_owned(),
+        (min, max) => format!("Each pin is stored on at least {min} and at most {max} peers."),
+    });
+    let is_restricted = config.consensus() == Some(Consensus::Crdt) && !config.crdt.trust_all;
+    if let Some(invitation) = invitation {
+        // These settings may change after the join, so a difference must not prevent a restart.
+        if invitation.replication != factors(config) {
+            lines
+                .push("Warning: the token has other replication factors. The peer keeps its own.".to_owned());
+        }
+        if invitation.trusted_peers.as_ref() != is_restricted.then_some(&config.crdt.trusted_peers) {
+            lines.push("Warning: the token has other trusted_peers. The peer keeps its own.".to_owned());
+        }
+    }
+    if is_restricted {
+        lines.push("Other members accept this peer's pins only if their trusted_peers list it.".to_owned());
+    }
+    lines.push(format!("To add a machine, run `{NAME} invite`. If something fails, run `{NAME} doctor`.\n"));
+    lines.join("\n")
+}

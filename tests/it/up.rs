@@ -1,0 +1,293 @@
+//! Tests `up`, `invite` and `doctor`. Every IPFS node is private, so nothing dials the public network.
+
+use std::net::TcpListener;
+use std::process::{Child, Command, Output};
+use std::time::Duration;
+
+use cluster_compat::testing::kubo::FakeKubo;
+use cluster_compat::types::PeerId;
+use serde_json::{Value, json};
+use test_support::{SECRET, eventually_within, free_port, service, with_file};
+
+const LIMIT: Duration = Duration::from_secs(120);
+
+/// A configuration directory with its own loopback ports. Dropping it kills its peer.
+struct Machine {
+    dir: tempfile::TempDir,
+    swarm_port: u16,
+    rest_port: u16,
+    gateway_port: u16,
+    child: Option<Child>,
+}
+
+fn on_loopback(port: u16) -> String {
+    format!("/ip4/127.0.0.1/tcp/{port}")
+}
+
+fn client() -> reqwest::Client {
+    let builder = reqwest::Client::builder().tls_certs_only([]).no_proxy();
+    builder.timeout(Duration::from_secs(20)).build().unwrap()
+}
+
+/// Returns the standard output and standard error of a command that must have exited with `code`.
+fn printed(output: &Output, code: i32) -> String {
+    let text = [&output.stdout, &output.stderr].map(|bytes| String::from_utf8_lossy(bytes).into_owned());
+    assert_eq!(output.status.code(), Some(code), "{text:?}");
+    text.concat()
+}
+
+impl Machine {
+    fn new() -> Self {
+        let (swarm_port, rest_port, gateway_port) = (free_port(), free_port(), free_port());
+        Self { dir: tempfile::tempdir().unwrap(), swarm_port, rest_port, gateway_port, child: None }
+    }
+
+    fn command(&self, args: &[&str]) -> Command {
+        let mut command = service(self.dir.path(), args);
+        command.envs([
+            ("CLUSTER_LISTENMULTIADDRESS", on_loopback(self.swarm_port)),
+            ("CLUSTER_RESTAPI_HTTPLISTENMULTIADDRESS", on_loopback(self.rest_port)),
+            ("CLUSTER_EMBEDDED_GATEWAYLISTENMULTIADDRESS", on_loopback(self.gateway_port)),
+            ("CLUSTER_IPFSPROXY_LISTENMULTIADDRESS", on_loopback(0)),
+            ("CLUSTER_PINSVCAPI_HTTPLISTENMULTIADDRESS", on_loopback(0)),
+            ("CLUSTER_EMBEDDED_SWARMLISTENMULTIADDRESS", on_loopback(0)),
+        ]);
+        command.envs([
+            ("CLUSTER_EMBEDDED_MDNS", "false"),
+            ("CLUSTER_MDNSINTERVAL", "0s"),
+            ("CLUSTER_MONITORPINGINTERVAL", "4s"),
+            ("CLUSTER_PUBSUB_HEARTBEATINTERVAL", "500ms"),
+            ("CLUSTER_IPFSHTTP_CONNECTSWARMSDELAY", "1s"),
+        ]);
+        command
+    }
+
+    fn run(&self, args: &[&str], code: i32) -> String {
+        printed(&self.command(args).output().unwrap(), code)
+    }
+
+    /// Runs `up`, and waits until the peer is ready. A peer that is already running is killed first.
+    async fn up(&mut self, args: &[&str], env: &[(&str, &str)]) {
+        self.kill();
+        let log = std::fs::File::create(self.dir.path().join("log")).unwrap();
+        let mut command = self.command(&["up"]);
+        command.args(args).envs(env.iter().copied()).stdout(log.try_clone().unwrap()).stderr(log);
+        self.child = Some(command.spawn().unwrap());
+        self.wait_until("the peer is ready", async || self.read("log").contains("REST API: http")).await;
+    }
+
+    async fn wait_until(&self, what: &str, holds: impl AsyncFnMut() -> bool) {
+        if let Err(missing) = eventually_within(LIMIT, what, holds).await {
+            panic!("{missing}\n{}", self.read("log"));
+        }
+    }
+
+    fn kill(&mut self) {
+        if let Some(mut child) = self.child.take() {
+            let _ = child.kill();
+            let _ = child.wait();
+        }
+    }
+
+    fn read(&self, name: &str) -> String {
+        std::fs::read_to_string(self.dir.path().join(name)).unwrap_or_default()
+    }
+
+    fn json(&self, name: &str) -> Value {
+        serde_json::from_str(&self.read(name)).unwrap()
+    }
+
+    fn id(&self) -> String {
+        self.json("identity.json")["id"].as_str().unwrap().to_owned()
+    }
+
+    /// Runs `invite`, checks that it prints only the command line, and returns the token.
+    fn invite(&self) -> String {
+        let output = self.command(&["invite"]).output().unwrap();
+        assert!(printed(&output, 0).contains("contains the cluster secret"));
+        let line = String::from_utf8(output.stdout).unwrap();
+        let token = line.strip_prefix("ipfs-cluster-service up --join ").unwrap().strip_suffix('\n').unwrap();
+        assert!(!token.contains(char::is_whitespace), "{line}");
+        token.to_owned()
+    }
+
+    /// Adds a file and returns its CID. Repeats the request while the cluster cannot write.
+    async fn add(&self, content: &str) -> String {
+        let (client, url) = (client(), format!("http://127.0.0.1:{}", self.rest_port));
+        let add = async || {
+            let request = with_file(client.post(format!("{url}/add")), content.as_bytes());
+            let body = request.send().await.ok()?.text().await.ok()?;
+            let added: Value = serde_json::from_str(body.lines().next_back()?).ok()?;
+            let cid = added["cid"].as_str()?.to_owned();
+            let pin = client.get(format!("{url}/allocations/{cid}")).send().await.ok()?;
+            pin.status().is_success().then_some(cid)
+        };
+        let mut cid = None;
+        self.wait_until("the file is added", async || {
+            cid = add().await;
+            cid.is_some()
+        })
+        .await;
+        cid.unwrap()
+    }
+
+    /// Waits until the pinset has `cid`, and the gateway serves it as `content`.
+    async fn wait_for_file(&self, cid: &str, content: &str) {
+        let client = client();
+        let get = async |port: u16, path: &str| {
+            let response = client.get(format!("http://127.0.0.1:{port}/{path}/{cid}")).send().await.ok()?;
+            response.error_for_status().ok()?.text().await.ok()
+        };
+        self.wait_until("the pin arrives", async || get(self.rest_port, "allocations").await.is_some()).await;
+        let opens = async || get(self.gateway_port, "ipfs").await.as_deref() == Some(content);
+        self.wait_until("the file opens", opens).await;
+    }
+}
+
+impl Drop for Machine {
+    fn drop(&mut self) {
+        self.kill();
+    }
+}
+
+/// Forms a cluster of three with one token, and restarts a member after the inviting peer is gone.
+async fn form_and_restart(consensus: &str) {
+    let [mut first, mut second, mut third] = [(); 3].map(|()| Machine::new());
+    first.up(&["--private", "--consensus", consensus], &[]).await;
+    let early = first.add("added to a single peer").await;
+    let token = first.invite();
+    second.up(&["--join", &token], &[]).await;
+    let file = third.dir.path().join("token");
+    std::fs::write(&file, format!("ipfs-cluster-service up --join {token}\n")).unwrap();
+    third.up(&[], &[("IPFS_CLUSTER_JOIN_FILE", file.to_str().unwrap()), ("IPFS_CLUSTER_JOIN", "")]).await;
+    third.wait_for_file(&early, "added to a single peer").await;
+    second.wait_for_file(&third.add("from the third").await, "from the third").await;
+
+    let secret = first.json("service.json")["cluster"]["secret"].as_str().unwrap().to_owned();
+    for machine in [&first, &second, &third] {
+        let (config, log, key) =
+            (machine.json("service.json"), machine.read("log"), machine.read("swarm.key"));
+        assert!(config["consensus"][consensus].is_object(), "{config}");
+        assert_eq!(config["cluster"]["disable_repinning"], false);
+        assert_eq!(config["api"]["ipfsproxy"]["mode"], "kubo");
+        assert_eq!(config["api"]["restapi"]["allowed_hosts"][0], "localhost");
+        assert_eq!(config["ipfs_connector"]["embedded"]["bootstrap"], json!([]));
+        assert!(key.starts_with("/key/swarm/") && key == first.read("swarm.key") && !key.contains(&secret));
+        assert!(log.contains("does not join the public IPFS network"), "{log}");
+        assert!(!log.contains(&secret) && !log.contains(&token), "{log}");
+    }
+
+    first.kill();
+    second.wait_for_file(&third.add("without the first").await, "without the first").await;
+    second.up(&["--join", &token], &[]).await;
+    third.wait_for_file(&second.add("after a restart").await, "after a restart").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn one_token_forms_a_crdt_cluster_that_outlives_the_inviter() {
+    form_and_restart("crdt").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn one_token_forms_a_raft_cluster_that_outlives_the_inviter() {
+    form_and_restart("raft").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn token_carries_name_trust_and_replication() {
+    let (mut first, mut second) = (Machine::new(), Machine::new());
+    let trusted = PeerId::random().to_string();
+    let env = [("CLUSTER_CRDT_CLUSTERNAME", "photos"), ("CLUSTER_CRDT_TRUSTEDPEERS", trusted.as_str())];
+    first.up(&["--private", "--replication-min", "1", "--replication-max", "2"], &env).await;
+    second.up(&[], &[("IPFS_CLUSTER_JOIN", first.invite().as_str())]).await;
+    let config = second.json("service.json");
+    assert_eq!(config["consensus"]["crdt"]["cluster_name"], "photos");
+    assert_eq!(config["consensus"]["crdt"]["trusted_peers"], json!([trusted, first.id()]));
+    assert_eq!(config["cluster"]["replication_factor_min"], 1);
+    assert_eq!(config["cluster"]["replication_factor_max"], 2);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn up_uses_the_daemon_that_kubo_names() {
+    let (daemon, mut machine) = (FakeKubo::start().await.unwrap(), Machine::new());
+    let addr = daemon.multiaddr().to_string();
+    machine.up(&["--kubo", &addr], &[]).await;
+    let config = machine.json("service.json");
+    assert!(config["ipfs_connector"]["embedded"].is_null(), "{config}");
+    assert_eq!(config["ipfs_connector"]["ipfshttp"]["node_multiaddress"], addr.as_str());
+    assert_eq!(config["api"]["ipfsproxy"]["node_multiaddress"], addr.as_str());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn contradictions_are_refused_without_writing_or_quoting_the_token() {
+    let (mut private, public, new) = (Machine::new(), Machine::new(), Machine::new());
+    private.up(&["--private"], &[]).await;
+    private.kill();
+    public.run(&["init", "--embedded"], 0);
+    let (token, public_token, kubo) = (private.invite(), public.invite(), on_loopback(1));
+    let before = private.read("service.json");
+    // If a command is accepted by mistake, the occupied ports make it fail instead of running forever.
+    let _occupied =
+        [&private, &public, &new].map(|machine| TcpListener::bind(("127.0.0.1", machine.rest_port)).unwrap());
+    let refused = |machine: &Machine, args: &[&str], expected: &str| {
+        let text = printed(&machine.command(&["up"]).args(args).output().unwrap(), 1);
+        assert!(text.contains(expected), "{expected}: {text}");
+        assert!(!text.contains(&token[..100]) && !text.contains(&public_token[..100]), "{text}");
+    };
+    refused(&private, &["--consensus", "raft"], "the peer is in crdt mode");
+    refused(&private, &["--kubo", &kubo], "has an embedded IPFS node");
+    refused(&private, &["--replication-min", "1", "--replication-max", "2"], "the peer has -1 and -1");
+    refused(&private, &["--join", &public_token], "another cluster secret");
+    refused(&public, &["--private"], "the IPFS node is public");
+    refused(&new, &["--private", "--kubo", &kubo], "--private needs the embedded node");
+    refused(&new, &["--join", &token, "--kubo", &kubo], "needs the embedded node");
+    refused(&new, &["--join", &token, "--consensus", "raft"], "--consensus is raft");
+    refused(&new, &["--join", &public_token, "--private"], "is for the public IPFS network");
+    refused(&new, &["--join", &token[..token.len() - 9]], "incomplete or damaged");
+    refused(&new, &["--join", ""], "the token is empty");
+    refused(&new, &["--join-file", &token], "in place of a file name");
+    refused(&new, &[&token], "put --join before a token");
+    let output = new.command(&["up", "--join", &token]).env("CLUSTER_SECRET", SECRET).output().unwrap();
+    assert!(printed(&output, 1).contains("another cluster secret"));
+    assert_eq!(private.read("service.json"), before);
+    assert_eq!(std::fs::read_dir(new.dir.path()).unwrap().count(), 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn doctor_tells_a_wrong_secret_from_a_closed_port_and_a_wrong_id() {
+    let mut running = Machine::new();
+    running.up(&["--private"], &[("CLUSTER_SECRET", SECRET)]).await;
+    let report = running.run(&["doctor"], 0);
+    for expected in [" is running", "accepts connections on", "the embedded IPFS node responds"] {
+        assert!(report.contains(expected), "{report}");
+    }
+    let (id, other_id, other_secret) = (running.id(), PeerId::random().to_string(), "ab".repeat(32));
+    for (secret, port, id, code, expected) in [
+        (SECRET, running.swarm_port, &id, 0, " is reachable at "),
+        (other_secret.as_str(), running.swarm_port, &id, 1, "the port is open, but the peer has another"),
+        (SECRET, free_port(), &id, 1, "the port is closed"),
+        (SECRET, running.swarm_port, &other_id, 1, "has another peer ID"),
+    ] {
+        let (stopped, addr) = (Machine::new(), format!("{}/p2p/{id}", on_loopback(port)));
+        let mut init = stopped.command(&["init", "--embedded", "--peers", &addr]);
+        printed(&init.env("CLUSTER_SECRET", secret).output().unwrap(), 0);
+        let report = stopped.run(&["doctor"], code);
+        assert!(report.contains(" is stopped") && report.contains(expected), "{report}");
+        assert!(!report.contains(secret), "{report}");
+    }
+}
+
+#[test]
+fn doctor_finds_a_missing_configuration_an_occupied_port_and_a_missing_daemon() {
+    let machine = Machine::new();
+    assert!(machine.run(&["doctor"], 1).contains("Fix: Run `ipfs-cluster-service up`"));
+    let mut init = machine.command(&["init"]);
+    printed(&init.env("CLUSTER_IPFSHTTP_NODEMULTIADDRESS", on_loopback(free_port())).output().unwrap(), 0);
+    let _occupied = TcpListener::bind(("127.0.0.1", machine.rest_port)).unwrap();
+    let report = machine.run(&["doctor"], 1);
+    for expected in
+        ["FAIL  ports: ", "CLUSTER_RESTAPI_HTTPLISTENMULTIADDRESS=", "FAIL  daemon: ", "Start Kubo"]
+    {
+        assert!(report.contains(expected), "{report}");
+    }
+}
