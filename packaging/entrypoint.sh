@@ -3,9 +3,11 @@
 # makes a configuration where there is none, and then is ipfs-cluster-service with the arguments it got.
 set -e
 
-if [ -n "$DOCKER_DEBUG" ]; then
-    set -x
-fi
+case "$*" in
+    # A trace would print the join token.
+    *join1_*) ;;
+    *) if [ -n "$DOCKER_DEBUG" ]; then set -x; fi ;;
+esac
 
 # several words in one argument are several arguments, as users of the original image are used to
 if [ "$#" -eq 1 ]; then
@@ -22,6 +24,30 @@ if [ "$(id -u)" -eq 0 ]; then
     fi
     exec su-exec ipfs "$0" "$@"
 fi
+
+# With a join token in the environment, "up" takes the place of "daemon".
+if [ -n "${IPFS_CLUSTER_JOIN:+set}${IPFS_CLUSTER_JOIN_FILE:+set}" ]; then
+    for argument in "$@"; do
+        shift
+        if [ "$argument" = daemon ]; then
+            set -- "$@" up ${CLUSTER_IPFSHTTP_NODEMULTIADDRESS:+--kubo "$CLUSTER_IPFSHTTP_NODEMULTIADDRESS"}
+        else
+            set -- "$@" "$argument"
+        fi
+    done
+fi
+
+# "up" writes its own configuration, and "invite" and "doctor" must not create one.
+case " $* " in
+    *" up "*"-consensus"* | *" invite "* | *" doctor "*) exec ipfs-cluster-service "$@" ;;
+    *" up "*)
+        # The image sets the variable to crdt, which must not contradict the token of a Raft cluster.
+        if [ "${IPFS_CLUSTER_CONSENSUS:-crdt}" != crdt ]; then
+            set -- "$@" --consensus "$IPFS_CLUSTER_CONSENSUS"
+        fi
+        exec ipfs-cluster-service "$@"
+        ;;
+esac
 
 ipfs-cluster-service --version
 if [ -e "$IPFS_CLUSTER_PATH/service.json" ]; then

@@ -257,6 +257,42 @@ fn systemd_unit_initialises_an_embedded_node_if_kubo_is_absent() {
 }
 
 #[test]
+fn entrypoint_leaves_the_configuration_to_up_and_never_traces_a_token() {
+    let image = Image::new(1000);
+    let check = |args: &[&str], env: &[(&str, &str)], expected: &str| {
+        let (output, calls) = image.run(args, &[env, &[("DOCKER_DEBUG", "1")]].concat());
+        assert_eq!(calls, [format!("ipfs-cluster-service {expected}")]);
+        assert!(!text(&output.stderr).contains("join1_"), "{}", text(&output.stderr));
+    };
+    check(&["daemon"], &[("IPFS_CLUSTER_JOIN", "join1_x")], "[up]");
+    check(&["up --join join1_x"], &[], "[up] [--join] [join1_x]");
+    let with_kubo = [("IPFS_CLUSTER_JOIN_FILE", "/token"), ("CLUSTER_IPFSHTTP_NODEMULTIADDRESS", "/dns/k")];
+    check(&["--debug", "daemon"], &with_kubo, "[--debug] [up] [--kubo] [/dns/k]");
+    check(&["up"], &[("IPFS_CLUSTER_CONSENSUS", "raft")], "[up] [--consensus] [raft]");
+    check(&["doctor"], &[], "[doctor]");
+}
+
+#[test]
+fn systemd_unit_joins_if_it_has_a_token() {
+    let image = Image::new(1000);
+    let run = |key: &str, env: &[(&str, &str)]| {
+        let command = unit_value(key).replace("/usr/bin/", &format!("{}/", image.bin().display()));
+        let (shell, line) = command.split_once(" -c ").unwrap();
+        let mut start = Command::new(shell);
+        start.args(["-c", line.trim_matches('\'')]).env_clear().envs(env.iter().copied());
+        assert!(start.env("IPFS_CLUSTER_PATH", image.data()).status().unwrap().success());
+        image.calls()
+    };
+    assert_eq!(run("ExecStart", &[]), ["ipfs-cluster-service [daemon] [--init]"]);
+    for token in [("IPFS_CLUSTER_JOIN", "join1_x"), ("IPFS_CLUSTER_JOIN_FILE", "/token")] {
+        assert!(run("ExecStartPre", &[token]).is_empty());
+        assert_eq!(run("ExecStart", &[token]), ["ipfs-cluster-service [up]"]);
+        let kubo = ("CLUSTER_IPFSHTTP_NODEMULTIADDRESS", "/dns/k");
+        assert_eq!(run("ExecStart", &[token, kubo]), ["ipfs-cluster-service [up] [--kubo] [/dns/k]"]);
+    }
+}
+
+#[test]
 fn first_compose_service_needs_no_kubo() {
     let file = std::fs::read_to_string(repo_root().join("packaging/compose.yaml")).unwrap();
     let (_, services) = file.split_once("\nservices:\n").unwrap();
