@@ -5,6 +5,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a failure in a helper should fail the test")]
 
 pub mod bench;
+pub mod hosts;
 pub mod kubo;
 mod members;
 mod peer;

@@ -1,7 +1,7 @@
 //! Runs a cluster peer as a child process. The peer's APIs listen on Unix sockets, so tests need no free TCP port.
 
 use std::collections::BTreeMap;
-use std::ffi::{OsStr, OsString};
+use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Output, Stdio};
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
@@ -14,6 +14,8 @@ use cluster_compat::types::Cid;
 use multihash_codetable::{Code, MultihashDigest as _};
 use serde_json::Value;
 use tempfile::TempDir;
+
+use crate::hosts::Host;
 
 /// Environment variables that restrict a peer with an embedded IPFS node to loopback ports chosen by the system.
 pub const ON_LOOPBACK: [(&str, &str); 7] = [
@@ -41,15 +43,14 @@ pub fn program() -> OsString {
     std::env::var_os("IPFS_CLUSTER_SERVICE").unwrap_or_else(|| built_service().into())
 }
 
-fn in_config_dir(program: impl AsRef<OsStr>, dir: &Path, args: &[&str]) -> Command {
-    let mut command = Command::new(program);
+fn in_config_dir(mut command: Command, dir: &Path, args: &[&str]) -> Command {
     command.arg("--config").arg(dir).args(args).stdin(Stdio::null());
     command
 }
 
 /// Builds a command that runs this workspace's `ipfs-cluster-service` with `args` on a configuration directory.
 pub fn service(dir: &Path, args: &[&str]) -> Command {
-    in_config_dir(built_service(), dir, args)
+    in_config_dir(Command::new(built_service()), dir, args)
 }
 
 /// Spawns a command and discards its output.
@@ -101,6 +102,8 @@ pub struct Peer {
     loglevel: Option<&'static str>,
     dir: TempDir,
     child: Option<Child>,
+    /// The simulated machine on which the peer runs, if any.
+    host: Option<Host>,
 }
 
 /// Runs `n_clients` concurrent loops that each call `request` and then sleep for `pause`, until the flag is set.
@@ -153,8 +156,44 @@ impl Peer {
         peer
     }
 
+    fn new(program: OsString) -> Self {
+        Self { program, loglevel: None, dir: tempfile::tempdir().unwrap(), child: None, host: None }
+    }
+
+    /// Creates a peer on a simulated machine, with an empty configuration directory.
+    pub fn unconfigured_on(host: &Host) -> Self {
+        let mut peer = Self::new(program());
+        peer.set_host(host);
+        peer
+    }
+
+    /// Initialises a member with an embedded node on a simulated machine. Both swarms keep their default listen
+    /// addresses, and neither uses mDNS or public bootstrap nodes.
+    pub fn init_on(host: &Host, consensus: &str) -> Self {
+        let mut peer = Self::init_with(program(), &["--embedded", "--consensus", consensus]);
+        peer.set_host(host);
+        peer.reconfigure(|config| {
+            peer.use_unix_sockets(config);
+            set_member(config, SECRET);
+            tolerate_stalls(config);
+            config["cluster"]["mdns_interval"] = "0s".into();
+            config["ipfs_connector"]["embedded"]["bootstrap"] = Value::Array(Vec::new());
+            config["ipfs_connector"]["embedded"]["mdns"] = false.into();
+            if consensus == "raft" {
+                // A peer exits if it finds no leader in time, and tests keep the leader out of reach for a while.
+                config["consensus"]["raft"]["wait_for_leader_timeout"] = "2m".into();
+            }
+        });
+        peer
+    }
+
+    /// Makes the peer run on `host` from its next start. It cannot reach TCP ports of the test process from there.
+    pub fn set_host(&mut self, host: &Host) {
+        self.host = Some(host.clone());
+    }
+
     fn init_with(program: OsString, args: &[&str]) -> Self {
-        let peer = Self { program, loglevel: None, dir: tempfile::tempdir().unwrap(), child: None };
+        let peer = Self::new(program);
         let output = peer.service(&[&["init"], args].concat());
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         peer
@@ -197,14 +236,18 @@ impl Peer {
         config["cluster"]["listen_multiaddress"] = "/ip4/127.0.0.1/tcp/0".into();
         config["cluster"]["mdns_interval"] = "0s".into();
         config["cluster"]["monitor_ping_interval"] = "1s".into();
-        config["api"]["restapi"]["http_listen_multiaddress"] = self.socket("rest").into();
-        config["api"]["ipfsproxy"]["listen_multiaddress"] = self.socket("proxy").into();
+        self.use_unix_sockets(&mut config);
         config["api"]["ipfsproxy"]["node_multiaddress"] = daemon.multiaddr().into();
         config["ipfs_connector"]["ipfshttp"]["node_multiaddress"] = daemon.multiaddr().into();
-        // The Pinning Service API is disabled because it would listen on a fixed port.
-        config["api"].as_object_mut().unwrap().remove("pinsvcapi");
         change(&mut config);
         std::fs::write(&path, config.to_string()).unwrap();
+    }
+
+    fn use_unix_sockets(&self, config: &mut Value) {
+        config["api"]["restapi"]["http_listen_multiaddress"] = self.socket("rest").into();
+        config["api"]["ipfsproxy"]["listen_multiaddress"] = self.socket("proxy").into();
+        // The Pinning Service API is disabled because it would listen on a fixed port.
+        config["api"].as_object_mut().unwrap().remove("pinsvcapi");
     }
 
     /// Like [`Peer::init`], but for a member of a multi-peer cluster.
@@ -277,9 +320,18 @@ impl Peer {
         format!("/unix{}", self.path(name).display())
     }
 
+    /// Builds a command that runs the service with `args` on the peer's directory and host.
+    pub fn command(&self, args: &[&str]) -> Command {
+        let command = match &self.host {
+            Some(host) => host.command(&self.program),
+            None => Command::new(&self.program),
+        };
+        in_config_dir(command, self.dir.path(), args)
+    }
+
     /// Runs a subcommand of the service and waits for it to exit.
     pub fn service(&self, args: &[&str]) -> Output {
-        in_config_dir(&self.program, self.dir.path(), args).output().unwrap()
+        self.command(args).output().unwrap()
     }
 
     /// Starts the peer and waits until its REST API responds.
@@ -308,9 +360,13 @@ impl Peer {
             // Remove the socket files that a killed peer may have left behind.
             let _ = std::fs::remove_file(self.path(name));
         }
+        self.spawn_command(self.command(&[&["daemon"], args].concat()));
+    }
+
+    /// Spawns a command from [`Peer::command`] as the peer's process.
+    pub fn spawn_command(&mut self, mut command: Command) {
         let log = std::fs::File::options().create(true).append(true).open(self.path("log")).unwrap();
-        let child = in_config_dir(&self.program, self.dir.path(), &["daemon"])
-            .args(args)
+        let child = command
             .envs(self.loglevel.map(|levels| ("IPFS_CLUSTER_LOG_LEVEL", levels)))
             .stdout(Stdio::null())
             .stderr(log)
