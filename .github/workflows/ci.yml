@@ -27,6 +27,18 @@ jobs:
           rustup toolchain install 1.95.0 --profile minimal --component clippy,rustfmt
           rustup default 1.95.0
       - run: .ci/run
+      # Network namespaces need root, so .ci/run has skipped these tests. The profile settings reuse its build.
+      - name: Run the multi-host tests as root
+        shell: bash
+        env:
+          CARGO_INCREMENTAL: "0"
+          CARGO_PROFILE_DEV_DEBUG: "false"
+          CARGO_TARGET_X86_64_UNKNOWN_LINUX_GNU_RUNNER: sudo -E
+        run: |
+          sudo apt-get update -qq
+          sudo apt-get install -qq -y --no-install-recommends iproute2 nftables
+          cargo test --workspace --locked --test it -- --nocapture multi_host helm:: 2>&1 | tee target/multi_host.log
+          if grep 'skipped: network namespaces' target/multi_host.log; then exit 1; fi
 
   dependencies:
     runs-on: ubuntu-24.04

@@ -8,7 +8,7 @@ use base64::prelude::BASE64_STANDARD;
 use cluster_compat::testing::kubo::FakeKubo;
 use ipfs_cluster::daemon::demo::Demo;
 use libp2p::identity::Keypair;
-use test_support::{Peer, free_port};
+use test_support::{Peer, SECRET, free_port};
 
 /// Runs `ipfs-cluster-ctl` with the test certificate as its trust root.
 fn ctl(args: &[&str]) -> Output {
@@ -64,6 +64,25 @@ async fn api_is_reachable_over_libp2p_only_under_its_peer_id() {
         log.lines()
             .any(|line| line.starts_with("12D3KooW") && line.contains("\"GET /version HTTP/1.1\" 200 20"))
     );
+    assert!(peer.stop().await.success());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn api_over_libp2p_on_the_swarm_port_is_served_by_the_cluster_host() {
+    let daemon = FakeKubo::start().await.unwrap();
+    let key = Keypair::generate_ed25519();
+    let listen = format!("/ip4/127.0.0.1/tcp/{}", free_port());
+    let mut peer = Peer::init_member(&daemon, SECRET, |config| {
+        config["cluster"]["listen_multiaddress"] = listen.clone().into();
+        let rest = &mut config["api"]["restapi"];
+        rest["libp2p_listen_multiaddress"] = listen.clone().into();
+        rest["id"] = key.public().to_peer_id().to_base58().into();
+        rest["private_key"] = BASE64_STANDARD.encode(key.to_protobuf_encoding().unwrap()).into();
+    });
+    peer.start().await;
+    let version = ctl(&["-l", &peer.addr(), "--secret", SECRET, "version"]);
+    assert_eq!(text(&version), (Some(0), "1.1.6\n".into()), "{}", peer.log());
+    assert!(!ctl(&["-l", &peer.addr(), "version"]).status.success(), "the API needs the cluster secret");
     assert!(peer.stop().await.success());
 }
 
