@@ -2,11 +2,12 @@
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
-use std::path::PathBuf;
+use std::os::unix::fs::FileTypeExt as _;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use multiaddr::{Multiaddr, Protocol};
-use tokio::net::{TcpListener, UnixListener};
+use tokio::net::{TcpListener, UnixListener, UnixStream};
 
 use super::Error;
 pub use super::dial::{Endpoint, endpoint};
@@ -33,12 +34,13 @@ enum Socket {
 }
 
 impl Listener {
-    /// Binds a socket to `address`. An existing Unix socket file is an error. The file that this call creates is
-    /// removed when the listener is dropped.
+    /// Binds a socket to `address`. A Unix socket on which nothing listens is replaced, and any other existing file
+    /// is an error. The file that this call creates is removed when the listener is dropped.
     pub async fn bind(address: &Multiaddr) -> Result<Self, Error> {
         let failed = |source| Error::Bind { address: address.clone(), source };
         let (socket, address) = match endpoint(address)? {
             Endpoint::Unix(path) => {
+                remove_stale_socket(&path).await.map_err(failed)?;
                 let listener = UnixListener::bind(&path).map_err(failed)?;
                 (Socket::Unix(listener, path), address.clone())
             }
@@ -107,6 +109,17 @@ impl Drop for Listener {
     }
 }
 
+/// Removes `path` if it is a socket on which nothing listens, as a killed process leaves it behind.
+async fn remove_stale_socket(path: &Path) -> io::Result<()> {
+    // The file type must be checked, because a connection to a regular file is refused too.
+    let is_socket = path.symlink_metadata().is_ok_and(|file| file.file_type().is_socket());
+    let is_refused = |cause: io::Error| cause.kind() == io::ErrorKind::ConnectionRefused;
+    if is_socket && UnixStream::connect(path).await.is_err_and(is_refused) {
+        std::fs::remove_file(path)?;
+    }
+    Ok(())
+}
+
 fn tcp_multiaddr(address: SocketAddr) -> Multiaddr {
     let host = match address.ip() {
         IpAddr::V4(ip) => Protocol::Ip4(ip),
@@ -136,9 +149,29 @@ mod tests {
         let address = Multiaddr::from(Protocol::Unix(path.to_str().unwrap().into()));
         let listener = Listener::bind(&address).await.unwrap();
         assert!(path.exists());
-        assert!(Listener::bind(&address).await.is_err(), "a stale file is not removed");
         drop(listener);
         assert!(!path.exists());
+    }
+
+    #[tokio::test]
+    async fn only_stale_sockets_are_removed() {
+        let dir = tempfile::tempdir().unwrap();
+        let [socket, file, link] = ["socket", "file", "link"].map(|name| dir.path().join(name));
+        let address = |path: &Path| Multiaddr::from(Protocol::Unix(path.to_str().unwrap().into()));
+        let stale = socket2::Socket::new(socket2::Domain::UNIX, socket2::Type::STREAM, None).unwrap();
+        stale.bind(&socket2::SockAddr::unix(&socket).unwrap()).unwrap();
+        drop(stale);
+        std::fs::write(&file, "data").unwrap();
+        std::os::unix::fs::symlink(&socket, &link).unwrap();
+
+        assert!(Listener::bind(&address(&file)).await.is_err());
+        assert_eq!(std::fs::read_to_string(&file).unwrap(), "data");
+        assert!(Listener::bind(&address(&link)).await.is_err());
+        assert!(link.is_symlink());
+
+        let _live = Listener::bind(&address(&socket)).await.unwrap();
+        assert!(Listener::bind(&address(&socket)).await.is_err());
+        UnixStream::connect(&socket).await.unwrap();
     }
 
     #[test]

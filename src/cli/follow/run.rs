@@ -1,10 +1,9 @@
 //! The follower's `run` command: runs the peer until a signal stops it.
 
-use std::os::unix::net::UnixStream;
 use std::time::Duration;
 
 use base::observe::log::Program;
-use cluster_compat::config::{Config, HttpApi, IpfsHttp, Metrics, Section, Tracing, go_error};
+use cluster_compat::config::{Config, HttpApi, IpfsHttp, Metrics, Section, Tracing};
 use cluster_compat::text::one_line;
 
 use super::init::init_if_missing;
@@ -51,7 +50,6 @@ pub(super) async fn run(
     };
     let args = RunArgs { start_empty: flags.bool("start-empty"), ..args };
     let lock = lock(&args.config)?;
-    remove_stale_socket(follower)?;
     let ended = daemon::run_until(args, signals).await;
     if let Err(cause) = lock.release() {
         print_error(&format!("{cause}\nerror releasing execution lock\n"));
@@ -146,19 +144,6 @@ fn lock(config: &Config) -> Result<Lock, Failure> {
     lock.map_err(|cause| failure(cause, "creating datastore"))
 }
 
-/// Removes the API socket left behind by a peer that was killed. The caller holds the lock, so no other peer is
-/// running.
-fn remove_stale_socket(follower: &Follower) -> Result<(), Failure> {
-    let path = follower.socket();
-    let is_stale =
-        UnixStream::connect(&path).is_err_and(|cause| cause.kind() == std::io::ErrorKind::ConnectionRefused);
-    if !is_stale {
-        return Ok(());
-    }
-    std::fs::remove_file(&path)
-        .map_err(|cause| failure(go_error("remove", &path, &cause), "creating REST API component"))
-}
-
 #[cfg(test)]
 mod tests {
     use cluster_compat::config::{Consensus, Engine, Env};
@@ -194,18 +179,5 @@ mod tests {
         apply_follower_settings(&follower(folder.path(), &[(super::super::API_VARIABLE, addr)]), &mut config)
             .unwrap();
         assert_eq!(config.restapi.http_listen_multiaddress, [addr.parse().unwrap()]);
-    }
-
-    #[test]
-    fn only_stale_sockets_are_removed() {
-        let folder = tempfile::tempdir().unwrap();
-        let one = follower(folder.path(), &[]);
-        remove_stale_socket(&one).unwrap();
-        let listener = std::os::unix::net::UnixListener::bind(one.socket()).unwrap();
-        remove_stale_socket(&one).unwrap();
-        assert!(one.socket().exists());
-        drop(listener);
-        remove_stale_socket(&one).unwrap();
-        assert!(!one.socket().exists());
     }
 }
