@@ -8,9 +8,14 @@ use super::{Error, RunArgs};
 
 /// Starts the embedded node if it is enabled, and points the IPFS connector and the proxy at its socket.
 pub(super) async fn start(args: &mut RunArgs) -> Result<Option<Node>, Error> {
-    let RunArgs { config, folder, embedded, .. } = args;
+    let RunArgs { config, folder, embedded, follows, .. } = args;
     if !config.embedded.present && !*embedded {
         return Ok(None);
+    }
+    if *follows {
+        // The node moves its swarm and its gateway by itself.
+        let addrs = &mut config.embedded.value.api_listen_multiaddress;
+        super::ports::take_free("the RPC API of the embedded IPFS node", addrs);
     }
     let node_args = NodeArgs {
         config: config.embedded.value.clone(),

@@ -1,4 +1,6 @@
 //! Detects port conflicts before startup. All conflicts are reported in one error, which suggests free ports.
+//!
+//! A follower takes free ports instead, because its ports come from a template that its user cannot edit.
 
 use std::io::ErrorKind::AddrInUse;
 
@@ -7,6 +9,7 @@ use cluster_compat::http::Error as HttpError;
 use cluster_compat::types::Multiaddr;
 use libp2p::multiaddr::Protocol;
 use net::ports::{check_free, moved};
+use tracing::info;
 
 use super::Error;
 
@@ -23,9 +26,29 @@ struct ListenSetting<'a> {
     addrs: &'a [Multiaddr],
 }
 
+/// Replaces the ports in `addrs` that are in use by free ones, and logs each change. Call this right before binding, so
+/// that followers which start at the same time see each other's ports.
+pub(super) fn take_free(what: &str, addrs: &mut Vec<Multiaddr>) {
+    let Some(free) = moved(addrs) else { return };
+    for (old, new) in addrs.iter().zip(&free).filter(|(old, new)| old != new) {
+        info!(target: "service", "another program listens on {old}: {what} takes {new}");
+    }
+    *addrs = free;
+}
+
 /// Fails if another program is listening on one of the peer's ports.
-pub(super) fn check(config: &Config) -> Result<(), Error> {
-    let listen_settings = listen_settings(config);
+pub(crate) fn check(config: &Config) -> Result<(), Error> {
+    check_settings(config, listen_settings(config))
+}
+
+/// Like [`check`], but leaves out the swarm's ports, which a follower replaces with [`take_free`].
+pub(super) fn check_follower(config: &Config) -> Result<(), Error> {
+    let mut settings = listen_settings(config);
+    settings.retain(|setting| setting.key != SWARM);
+    check_settings(config, settings)
+}
+
+fn check_settings(config: &Config, listen_settings: Vec<ListenSetting<'_>>) -> Result<(), Error> {
     // Only TCP addresses are checked, because the libp2p host has no other transport.
     let is_in_use = |addr: &&Multiaddr| is_tcp(addr) && check_free(addr).is_err();
     let first =

@@ -153,6 +153,39 @@ async fn follower_starts_from_cached_template_while_the_server_is_offline() {
     assert_eq!(id["peername"], "from the template");
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn follower_takes_free_ports_if_those_of_its_template_are_in_use() {
+    let daemon = FakeKubo::start().await.unwrap();
+    let owner = start_peer(None, &daemon, None, json!([])).await;
+    pin(&owner, &cid(1).to_string(), "first").await;
+    let others = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
+    let [swarm, rpc] =
+        others.each_ref().map(|other| format!("/ip4/127.0.0.1/tcp/{}", other.local_addr().unwrap().port()));
+    let mut config: Value = serde_json::from_str(&template(&owner).await).unwrap();
+    config["cluster"]["listen_multiaddress"] = json!([swarm]);
+    config["ipfs_connector"]["embedded"] = json!({
+        "api_listen_multiaddress": [rpc],
+        "swarm_listen_multiaddress": ["/ip4/127.0.0.1/tcp/0"],
+        "gateway_listen_multiaddress": ["/ip4/127.0.0.1/tcp/0"],
+        "bootstrap": [],
+        "mdns": false,
+    });
+    let url = serve(&config.to_string());
+    let mut follower = Follower::new(daemon.multiaddr().to_owned());
+    let log = std::fs::File::create(follower.dir.path().join("log")).unwrap();
+    let mut command = follower.command(&["run", "--init", &url]);
+    command.env_remove("CLUSTER_LISTENMULTIADDRESS").stdout(Stdio::null()).stderr(log);
+    follower.child = Some(command.spawn().unwrap());
+
+    let has_pin = eventually("the follower has the pin", async || {
+        follower.try_rest("GET", "/allocations").await.is_some_and(|reply| reply.text().contains("first"))
+    });
+    has_pin.await.unwrap_or_else(|missing| panic!("{missing}\n{}", follower.log()));
+    for line in [format!("{swarm}: the follower takes"), format!("{rpc}: the RPC API")] {
+        assert!(follower.log().contains(&line), "{}", follower.log());
+    }
+}
+
 fn id_of(peer: &Peer) -> String {
     let text = std::fs::read(peer.path("identity.json")).unwrap();
     let identity: Value = serde_json::from_slice(&text).unwrap();
