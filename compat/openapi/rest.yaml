@@ -12,7 +12,8 @@ info:
     cannot be read are refused on every route with a CID or a path. A trailing slash is answered by a redirect.
 servers:
   - url: http://127.0.0.1:9094
-# with credentials configured, every route but /health asks for them; without, none does
+  - { url: ".", description: "The address that serves this document, including the path prefix of a reverse proxy" }
+# with credentials configured, every route but /health and /health/ready asks for them; without, none does
 security:
   - {}
   - basic: []
@@ -461,6 +462,15 @@ paths:
       security: [{}]
       responses:
         "204": { $ref: "#/components/responses/Nothing" }
+  /health/ready:
+    get:
+      operationId: ready
+      tags: [health]
+      summary: Whether the peer has caught up, can write and reaches its IPFS daemon; asks for no credentials
+      security: [{}]
+      responses:
+        "204": { $ref: "#/components/responses/Nothing" }
+        "503": { description: The peer is not ready, content: { application/json: { schema: { $ref: "#/components/schemas/Error" } } } }
   /health/graph:
     get:
       operationId: graph

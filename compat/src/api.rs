@@ -259,6 +259,10 @@ pub trait ClusterApi: Send + Sync + 'static {
     async fn metrics(&self, name: &str) -> Result<Vec<Metric>>;
     /// Returns the names of all metrics that this peer has received.
     async fn metric_names(&self) -> Result<Vec<String>>;
+    /// Succeeds if the peer is ready for requests. The error gives the reason, which callers without credentials see.
+    async fn check_ready(&self) -> Result<()> {
+        Err(Error::internal("this peer does not report its readiness"))
+    }
     /// Returns the state of the Raft log, or [`Error::not_raft`] if the cluster does not use Raft.
     async fn raft_health(&self) -> Result<RaftHealth> {
         Err(Error::not_raft())

@@ -38,6 +38,7 @@ pub mod core;
 mod events;
 mod fetch;
 mod inbox;
+mod lag;
 mod node_stream;
 pub mod offline;
 pub mod protocol;
@@ -141,6 +142,8 @@ pub struct Crdt {
     subscribers: watch::Receiver<usize>,
     /// The time since which ancestors of announced heads have been missing, or `None` if none are missing.
     walking: watch::Receiver<Option<Instant>>,
+    /// The time since which missing DAG nodes or a snapshot have been downloading, or `None` if nothing is.
+    fetching: lag::Since,
     stopped: watch::Receiver<bool>,
 }
 
@@ -188,7 +191,7 @@ impl Crdt {
             indexer: index::Indexer::start(&tasks, &db, |row| Ok(core::Row::parse(row)?.value)),
         })?;
         let (heads, n_created, due) = (worker.heads(), worker.n_created(), worker.due());
-        let walking = worker.walking();
+        let (walking, fetching) = (worker.walking(), worker.fetching());
         if !worker.state().can_merge_snapshot() {
             info!(target: "crdt", "the pinset of another peer was not taken whole when this one stopped: it is begun anew");
         }
@@ -281,6 +284,7 @@ impl Crdt {
             digests: digests_handle,
             subscribers,
             walking,
+            fetching,
             stopped,
         }))
     }
@@ -379,6 +383,16 @@ impl Consensus for Crdt {
         tokio::time::timeout(CATCH_UP_TIMEOUT, walking.wait_for(Option::is_none))
             .await
             .is_ok_and(|idle| idle.is_ok())
+    }
+
+    async fn wait_for_initial_sync(&self) {
+        if self.network.as_ref().is_some_and(|network| !network.connected_peers().is_empty()) {
+            lag::wait_for_initial_sync(self.walking.clone(), self.fetching.clone()).await;
+        }
+    }
+
+    async fn is_keeping_up(&self) -> bool {
+        lag::is_keeping_up(&self.fetching)
     }
 
     async fn settle(&self, cid: &Cid) -> Result<(), Error> {

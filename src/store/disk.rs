@@ -2,6 +2,7 @@
 //!
 //! [`view`] implements reads; [`transaction`] and [`commit`] implement writes.
 
+mod capacity;
 mod commit;
 mod filesystem;
 mod index_watermark;

@@ -194,6 +194,11 @@ impl RestClient {
         self.document(Method::GET, "/health/bandwidth").await
     }
 
+    /// Succeeds if the peer is ready for requests (`GET /health/ready`). Otherwise the error has the code 503.
+    pub async fn check_ready(&self) -> Result<()> {
+        self.optional::<serde::de::IgnoredAny>(Method::GET, "/health/ready", Payload::None).await.map(drop)
+    }
+
     /// Returns the state of the Raft log (`GET /health/raft`).
     pub async fn raft_health(&self) -> Result<RaftHealth> {
         self.document(Method::GET, "/health/raft").await

@@ -124,6 +124,10 @@ impl ClusterApi for RestClient {
         Ok(RestClient::metric_names(self).await?.unwrap_or_default())
     }
 
+    async fn check_ready(&self) -> Result<()> {
+        Ok(RestClient::check_ready(self).await?)
+    }
+
     async fn raft_health(&self) -> Result<RaftHealth> {
         Ok(RestClient::raft_health(self).await?)
     }

@@ -53,6 +53,11 @@ struct Document<'a> {
 /// Logs an error and returns its JSON body, terminated by a line feed.
 pub(super) fn document(status: StatusCode, message: &str) -> Bytes {
     error!(target: "restapi", "sending error response: {}: {message}", status.as_u16());
+    unlogged_document(status, message)
+}
+
+/// Returns the JSON body of an error, terminated by a line feed.
+pub(super) fn unlogged_document(status: StatusCode, message: &str) -> Bytes {
     let mut document = json::to_vec(&Document { code: status.as_u16(), message });
     document.push(b'\n');
     document.into()

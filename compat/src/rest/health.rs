@@ -2,7 +2,7 @@
 
 use http::StatusCode;
 
-use super::error::{Failure, document};
+use super::error::{Failure, document, unlogged_document};
 use super::{Answer, Call};
 use crate::go::quote::quote;
 use crate::http::respond;
@@ -10,6 +10,16 @@ use crate::http::respond;
 /// Handles `GET /health`, a liveness check that always responds with 204.
 pub(super) async fn alive(_: Call) -> Answer {
     Ok(respond::empty_json(StatusCode::NO_CONTENT))
+}
+
+/// Handles `GET /health/ready`, a readiness check that responds with 204 or 503. A 503 is not logged as an error,
+/// because probes repeat every few seconds.
+pub(super) async fn ready(call: Call) -> Answer {
+    let Err(reason) = call.api.check_ready().await else {
+        return Ok(respond::empty_json(StatusCode::NO_CONTENT));
+    };
+    let status = StatusCode::SERVICE_UNAVAILABLE;
+    Ok(respond::document(status, unlogged_document(status, &reason.message)))
 }
 
 /// Handles `GET /health/graph`: returns the connections among cluster peers and among their IPFS daemons.

@@ -116,10 +116,11 @@ enum Endpoint {
     RevokeToken,
     Backup,
     RestoreMfs,
+    Ready,
 }
 
 /// All routes. Their order determines whether an unmatched request gets 404 or 405.
-const ROUTES: [(&str, &str, Endpoint); 55] = [
+const ROUTES: [(&str, &str, Endpoint); 56] = [
     ("GET", "/id", Endpoint::Id),
     ("GET", "/version", Endpoint::Version),
     ("GET", "/peers", Endpoint::Peers),
@@ -176,6 +177,7 @@ const ROUTES: [(&str, &str, Endpoint); 55] = [
     ("DELETE", "/tokens/{token}", Endpoint::RevokeToken),
     ("GET", "/backup", Endpoint::Backup),
     ("POST", "/ipfs/mfs/restore", Endpoint::RestoreMfs),
+    ("GET", "/health/ready", Endpoint::Ready),
 ];
 
 impl Endpoint {
@@ -184,7 +186,7 @@ impl Endpoint {
     const fn permission(self) -> Permission {
         use Endpoint::*;
         Permission::Needs(match self {
-            Health => return Permission::Public,
+            Health | Ready => return Permission::Public,
             Id | Version | Peers | Allocations | Allocation | StatusAll | Status | Graph | Alerts
             | Bandwidth | Metrics | MetricNames | OpenApi | Raft | Why | Summary | Fetching
             | MissingPeers | Audit | Activity | Orphans | Drained | Events | About | Moves | Maintenance
@@ -226,6 +228,7 @@ impl Endpoint {
                 async move { auth::token(&call.request).ok_or_else(Failure::no_credentials) }.boxed()
             }
             Self::Health => health::alive(call).boxed(),
+            Self::Ready => health::ready(call).boxed(),
             Self::Raft => health::raft(call).boxed(),
             Self::Why => status::why(call).boxed(),
             Self::Fetching => status::fetching(call).boxed(),

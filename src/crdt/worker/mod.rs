@@ -24,6 +24,7 @@ use super::core::{self, Event, State};
 use super::events::{reallocated, to_event};
 use super::fetch::Arrival;
 use super::inbox::Inbox;
+use super::lag;
 use super::replication::{RemoteInput, Replication, STORE_RETRY_DELAY};
 use super::snapshot::digests::Digests;
 use super::snapshot::install::{InstallProgress, InstallRequest};
@@ -80,6 +81,8 @@ pub(super) struct Worker {
     merged_at: Option<std::time::Instant>,
     /// The time since which ancestors of announced heads have been missing, or `None` if none are missing.
     walking: watch::Sender<Option<Instant>>,
+    /// The time since which missing DAG nodes or a snapshot have been downloading, or `None` if nothing is.
+    fetching: watch::Sender<Option<Instant>>,
     repair: Arc<Notify>,
     replication: Replication,
     unfetched: Arc<UnfetchedHeads>,
@@ -133,6 +136,7 @@ impl Worker {
             install_progress: None,
             merged_at: None,
             walking: watch::Sender::new(None),
+            fetching: watch::Sender::new(None),
             repair,
             replication,
             unfetched,
@@ -162,6 +166,10 @@ impl Worker {
 
     pub(super) fn walking(&self) -> watch::Receiver<Option<Instant>> {
         self.walking.subscribe()
+    }
+
+    pub(super) fn fetching(&self) -> watch::Receiver<Option<Instant>> {
+        self.fetching.subscribe()
     }
 
     pub(super) fn due(&self) -> watch::Receiver<Option<Instant>> {
@@ -440,14 +448,12 @@ impl Worker {
         if done.stored.len() > done.made.len() {
             self.merged_at = Some(std::time::Instant::now());
         }
-        let is_walking = self.state.n_unfinished() > 0;
-        self.walking.send_if_modified(|since| {
-            let has_changed = since.is_some() != is_walking;
-            if has_changed {
-                *since = is_walking.then(Instant::now);
-            }
-            has_changed
-        });
+        let n_unfinished = self.state.n_unfinished();
+        lag::record(&self.walking, n_unfinished > 0);
+        lag::record(
+            &self.fetching,
+            n_unfinished > self.state.n_stalled() || self.state.is_merging_snapshot(),
+        );
         metrics::CRDT_NODES_MADE.add(done.made.len() as u64);
         metrics::CRDT_NODES_MERGED.add(done.stored.len().saturating_sub(done.made.len()) as u64);
         metrics::CRDT_BATCH_ITEMS.set(of(self.state.n_pending()));

@@ -211,6 +211,10 @@ impl ClusterApi for Cluster {
         Ok(self.inner.monitor.names())
     }
 
+    async fn check_ready(&self) -> Result<()> {
+        self.inner.readiness.probe().await.map_err(Error::internal)
+    }
+
     async fn raft_health(&self) -> Result<RaftHealth> {
         let mut health = self.inner.consensus.health(true).await.ok_or_else(Error::not_raft)?;
         for member in &mut health.members {

@@ -98,6 +98,14 @@ pub trait Consensus: Send + Sync + 'static {
     async fn is_caught_up(&self) -> bool {
         self.read_barrier().await.is_ok()
     }
+    /// Waits until a peer that has just started or joined has received the changes that it missed. The default returns
+    /// at once, for a consensus whose [`Consensus::ready`] already waits for them.
+    async fn wait_for_initial_sync(&self) {}
+    /// Whether this peer keeps up with the changes of the others, and can commit writes. Unlike
+    /// [`Consensus::is_caught_up`], this may tolerate the short delays of ordinary traffic.
+    async fn is_keeping_up(&self) -> bool {
+        self.is_caught_up().await
+    }
     /// Resolves a conflict between a pin replacement and a concurrent write; see [`PinsetEvent::Unsettled`].
     async fn settle(&self, cid: &Cid) -> Result<(), Error> {
         let _ = cid;

@@ -28,7 +28,7 @@ use super::{Db, Error, Inner, Table};
 use crate::KvWrite as _;
 
 /// Bytes of free space that stay allocated, so that deletes succeed on a full disk.
-const RESERVED_BYTES: u64 = 8 << 20;
+pub(super) const RESERVED_BYTES: u64 = 8 << 20;
 /// An upper bound on the size of LMDB's lock file with [`super::MAX_READERS`] reader slots.
 const LOCKS_BYTES: u64 = 256 << 10;
 /// The name of LMDB's lock file.

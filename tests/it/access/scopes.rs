@@ -30,7 +30,8 @@ fn all_routes() -> Vec<(&'static str, String, Permission)> {
 #[test]
 fn only_health_checks_are_public_and_read_scope_cannot_write() {
     for (socket, line, permission) in all_routes() {
-        assert_eq!(permission == Permission::Public, line == "GET /health", "{socket} {line}");
+        let is_probe = line == "GET /health" || line == "GET /health/ready";
+        assert_eq!(permission == Permission::Public, is_probe, "{socket} {line}");
         let is_write = socket != "proxy" && !line.starts_with("GET ");
         assert!(!is_write || permission != Permission::Needs(Scope::Read), "{socket} {line}");
         let removes = ["DELETE ", "PATCH ", "/rm", "/gc", "/update"].iter().any(|word| line.contains(word));

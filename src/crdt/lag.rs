@@ -1,0 +1,72 @@
+//! Tells the readiness probe whether this replica lags behind the others.
+//!
+//! DAG nodes that no peer serves do not count as lag. Every member may lack the same nodes, and all members would then
+//! be unready together.
+
+use std::time::Duration;
+
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, timeout};
+
+/// Time for connected peers to announce their heads to a new subscriber, and to repeat that once.
+const HEADS_DELAY: Duration = Duration::from_secs(3);
+
+/// How long the initial sync waits for DAG nodes that no peer serves. A snapshot may replace them meanwhile.
+const STALL_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// A running replica lags if it has been fetching for this long without a break.
+const MAX_FETCH_TIME: Duration = Duration::from_secs(10);
+
+/// The time since which a condition has held, or `None` if it does not hold.
+pub(super) type Since = watch::Receiver<Option<Instant>>;
+
+/// Records whether a condition holds, and keeps the time at which it began to hold.
+pub(super) fn record(since: &watch::Sender<Option<Instant>>, holds: bool) {
+    since.send_if_modified(|since| {
+        let has_changed = since.is_some() != holds;
+        if has_changed {
+            *since = holds.then(Instant::now);
+        }
+        has_changed
+    });
+}
+
+/// Waits for the heads of the connected peers, and then until their history or a snapshot has been merged.
+pub(super) async fn wait_for_initial_sync(mut walking: Since, mut fetching: Since) {
+    sleep(HEADS_DELAY).await;
+    // The waits fail only if the worker thread has stopped.
+    let _ = timeout(STALL_TIMEOUT, walking.wait_for(Option::is_none)).await;
+    let _ = fetching.wait_for(Option::is_none).await;
+}
+
+/// Returns whether the replica is idle, or has been fetching only briefly.
+pub(super) fn is_keeping_up(fetching: &Since) -> bool {
+    fetching.borrow().is_none_or(|since| since.elapsed() < MAX_FETCH_TIME)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_long_fetch_counts_as_lag() {
+        let (since, fetching) = watch::channel(None);
+        record(&since, true);
+        assert!(is_keeping_up(&fetching));
+        sleep(MAX_FETCH_TIME).await;
+        record(&since, true);
+        assert!(!is_keeping_up(&fetching));
+        record(&since, false);
+        assert!(is_keeping_up(&fetching));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn initial_sync_waits_for_a_fetch_but_not_for_lost_nodes() {
+        let (_missing, walking) = watch::channel(Some(Instant::now()));
+        let (since, fetching) = watch::channel(Some(Instant::now()));
+        let mut sync = std::pin::pin!(wait_for_initial_sync(walking, fetching));
+        assert!(timeout(STALL_TIMEOUT * 10, &mut sync).await.is_err());
+        record(&since, false);
+        assert!(timeout(HEADS_DELAY, sync).await.is_ok());
+    }
+}
