@@ -8,6 +8,7 @@ info:
     Remote pins, one for each CID: a request is named by its CID. A trailing slash is answered by a redirect.
 servers:
   - url: http://127.0.0.1:9097
+  - { url: ".", description: "The address that serves this document, including the path prefix of a reverse proxy" }
 # with credentials configured, every route but /health asks for them; without, none does
 security:
   - {}

@@ -135,7 +135,7 @@ async fn only_browsers_are_redirected_to_the_web_ui() {
     let html = [("Accept", "text/html,application/xhtml+xml;q=0.9,*/*;q=0.8")];
     let sent = send(&server, "/", &html).await;
     assert_eq!(
-        (sent.status, sent.headers.iter().any(|(name, value)| name == "Location" && value == "/ui/")),
+        (sent.status, sent.headers.iter().any(|(name, value)| name == "Location" && value == "ui/")),
         (307, true)
     );
     assert_eq!((send(&server, "/", &[]).await.status, send(&server, "/id", &html).await.status), (404, 200));

@@ -3,7 +3,11 @@
 
 /** @typedef {import('./types.js').ClusterEvent} ClusterEvent */
 
-const KEPT = 'ipfs-cluster authorization';
+/** The URL of the REST API, with the path prefix of a reverse proxy and a final slash. */
+const ROOT = new URL('..', location.origin + location.pathname).href;
+
+/** The storage key of the token. It includes the URL, because one origin may serve several clusters. */
+const KEPT = `ipfs-cluster authorization ${ROOT}`;
 
 /** An error response from the peer. */
 export class Refused extends Error {
@@ -69,9 +73,9 @@ export function authorization() {
   return kept ? { Authorization: kept } : {};
 }
 
-/** @param {string} path */
+/** Returns the URL of a route. @param {string} path The route's path, which starts with a slash. */
 export function address(path) {
-  return new URL(path, location.origin).href;
+  return ROOT + path.slice(1);
 }
 
 /** @param {Response} response */
@@ -85,15 +89,34 @@ async function refusal(response) {
   }
 }
 
+/** @type {RequestCredentials | undefined} */
+let credentials;
+
 /**
- * Sends a request with `credentials: 'omit'`, so the browser never stores a password that other sites could use.
+ * Decides whether requests carry the browser's own passwords and cookies. Normally they do not, so the browser never
+ * asks for the peer's password and stores it where other sites could use it. But the peer serves the UI's files to
+ * everyone. If one is refused, a reverse proxy requires the credentials with which the browser has loaded this page.
+ * @returns {Promise<RequestCredentials>}
+ */
+async function credentialsMode() {
+  if (credentials) return credentials;
+  const options = /** @type {const} */ ({ credentials: 'omit', cache: 'no-store', redirect: 'manual' });
+  const { ok, status, type } = await fetch(address('/ui/icon.svg'), options).catch(broken);
+  if (ok) credentials = 'omit';
+  if (status === 401 || status === 403 || type === 'opaqueredirect') credentials = 'same-origin';
+  return credentials ?? 'omit';
+}
+
+/**
+ * Sends a request to the REST API.
  * @param {string} method
  * @param {string} path
  * @param {Record<string, string>} headers
  * @param {AbortSignal} [signal]
  */
-function send(method, path, headers, signal) {
-  return fetch(address(path), { method, headers, signal, credentials: 'omit', cache: 'no-store' }).catch(broken);
+async function send(method, path, headers, signal) {
+  const mode = await credentialsMode();
+  return fetch(address(path), { method, headers, signal, credentials: mode, cache: 'no-store' }).catch(broken);
 }
 
 /** Exchanges the user's password for a token, so that the password need not be stored. */

@@ -5,7 +5,7 @@ use std::io::IsTerminal as _;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use cluster_compat::client::{Dialer, RestClient};
+use cluster_compat::client::{Dialer, RestClient, without_credentials};
 use cluster_compat::go::time::Time;
 use futures::FutureExt as _;
 use tokio::runtime::{Handle, Runtime};
@@ -101,7 +101,7 @@ pub fn shell(globals: &Values, flags: &Values, args: Vec<OsString>, env: Env<'_>
     let args: Vec<String> = args.iter().map(|text| text.to_string_lossy().into_owned()).collect();
     let mut session = Session::new(SessionArgs {
         client,
-        address: globals.string("host").to_owned(),
+        address: globals.string("host").split(',').map(without_credentials).collect::<Vec<_>>().join(","),
         connector: connector(globals, dialer),
         screen: Screen::stdout(env),
         asks: (mode != Way::Interactive || flags.bool("yes")).then(|| flags.bool("yes")),

@@ -21,6 +21,7 @@ mod request;
 mod tests;
 mod transport;
 mod upload;
+mod url;
 mod wait;
 
 use std::time::Duration;
@@ -35,6 +36,7 @@ pub use self::methods::status_filter;
 pub use self::path::parse_path;
 pub use self::transport::Dialer;
 use self::transport::{Endpoint, Transports};
+pub use self::url::{ApiUrl, without_credentials};
 pub use self::wait::{Wait, WaitError};
 use crate::api::{self, ErrorKind};
 use crate::http::tls;
@@ -86,6 +88,16 @@ pub struct Options {
     pub timeout: Option<Duration>,
 }
 
+/// The address of a REST API, for [`RestClient::with_hosts`].
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub enum Host {
+    /// A multiaddress, which is treated like those in [`Options::hosts`].
+    Multiaddr(Multiaddr),
+    /// A URL and its TLS settings, which replace [`Options::tls`]. Credentials in the URL replace those of the client.
+    Url(Box<ApiUrl>, Option<tls::Client>),
+}
+
 /// A client for the REST API of a Rust or Go cluster peer.
 ///
 /// It has one method per route, and also implements [`ClusterApi`](crate::api::ClusterApi). The [crate
@@ -102,19 +114,24 @@ pub struct RestClient {
 impl RestClient {
     /// Creates a client. Resolves DNS names, but sends no request.
     pub async fn new(options: Options) -> std::result::Result<Self, String> {
+        Self::with_hosts(options, Vec::new()).await
+    }
+
+    /// Like [`RestClient::new`], with further `hosts` that are tried after those of `options`.
+    pub async fn with_hosts(options: Options, hosts: Vec<Host>) -> std::result::Result<Self, String> {
         let transports = Transports { tls: options.tls, dialer: options.dialer };
+        let mut all: Vec<Host> = options.hosts.into_iter().map(Host::Multiaddr).collect();
+        all.extend(hosts);
         let mut endpoints = Vec::new();
-        for host in &options.hosts {
-            endpoints.extend(Endpoint::resolve(host, &transports).await?);
+        for host in all {
+            match host {
+                Host::Multiaddr(address) => endpoints.extend(Endpoint::resolve(&address, &transports).await?),
+                Host::Url(url, tls) => endpoints.push(Endpoint::of_url(&url, tls)?),
+            }
         }
         let authorization = match options.username.as_str() {
             "" => None,
-            name => {
-                let text = BASE64_STANDARD.encode(format!("{name}:{}", options.password));
-                let value = HeaderValue::from_maybe_shared(Bytes::from(format!("Basic {text}")))
-                    .map_err(|_| "the credentials cannot be sent in a header".to_owned())?;
-                Some(value)
-            }
+            name => Some(basic_authorization(name, &options.password)?),
         };
         Ok(Self { endpoints, authorization, timeout: options.timeout, rehearsal: None })
     }
@@ -134,4 +151,13 @@ impl RestClient {
         self.timeout = timeout;
         self
     }
+}
+
+/// Returns the value of the `Authorization` header for basic authentication.
+fn basic_authorization(name: &str, password: &str) -> std::result::Result<HeaderValue, String> {
+    let text = BASE64_STANDARD.encode(format!("{name}:{password}"));
+    let mut value = HeaderValue::from_maybe_shared(Bytes::from(format!("Basic {text}")))
+        .map_err(|_| "the credentials cannot be sent in a header".to_owned())?;
+    value.set_sensitive(true);
+    Ok(value)
 }

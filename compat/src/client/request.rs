@@ -216,10 +216,10 @@ impl RestClient {
     ) -> std::result::Result<Request<Body>, http::Error> {
         let mut request = Request::builder()
             .method(method)
-            .uri(target)
+            .uri(endpoint.request_target(target))
             .header(HOST, endpoint.authority())
             .header(USER_AGENT, AGENT);
-        if let Some(value) = &self.authorization {
+        if let Some(value) = endpoint.authorization.as_ref().or(self.authorization.as_ref()) {
             request = request.header(AUTHORIZATION, value);
         }
         match payload {

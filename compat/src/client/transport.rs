@@ -5,8 +5,10 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
+use http::HeaderValue;
 use multiaddr::{Multiaddr, Protocol};
 
+use super::{ApiUrl, basic_authorization};
 use crate::http::dial::{self, endpoint};
 use crate::http::listen::{Duplex, Given, Stream};
 use crate::http::tls;
@@ -49,6 +51,10 @@ pub(super) struct Endpoint {
     scheme: &'static str,
     /// Host and port as written in a URL.
     authority: String,
+    /// The path that precedes every route, or an empty string.
+    prefix: String,
+    /// The `Authorization` header for the credentials in the endpoint's URL, if it has any.
+    pub(super) authorization: Option<HeaderValue>,
     target: Target,
 }
 
@@ -61,14 +67,41 @@ enum Target {
 }
 
 impl Endpoint {
+    fn new(scheme: &'static str, authority: String, target: Target) -> Self {
+        Self { scheme, authority, prefix: String::new(), authorization: None, target }
+    }
+
+    /// Returns the endpoint of a URL. Its name is resolved for each connection, and is sent in the `Host` header because
+    /// a reverse proxy chooses the site by it.
+    pub(super) fn of_url(url: &ApiUrl, tls: Option<tls::Client>) -> Result<Self, String> {
+        let (scheme, default_port) = if tls.is_some() { ("https", 443) } else { ("http", 80) };
+        let mut socket = dial::Endpoint::of_authority(&url.authority);
+        if let dial::Endpoint::Ip(_, port) | dial::Endpoint::Name(_, port, _) = &mut socket {
+            *port = url.authority.port_u16().unwrap_or(default_port);
+        }
+        let target = Target::Socket(match tls {
+            Some(tls) => socket.over(tls),
+            None => socket,
+        });
+        let authorization = url
+            .credentials
+            .as_ref()
+            .map(|(name, password)| basic_authorization(name, password))
+            .transpose()?;
+        Ok(Self {
+            scheme,
+            authority: url.authority.to_string(),
+            prefix: url.prefix.clone(),
+            authorization,
+            target,
+        })
+    }
+
     /// Resolves a multiaddress to endpoints.
     pub(super) async fn resolve(address: &Multiaddr, transports: &Transports) -> Result<Vec<Self>, String> {
         if let (Some(peer), Some(dialer)) = (multiaddr_peer(address), &transports.dialer) {
-            return Ok(vec![Self {
-                scheme: "libp2p",
-                authority: peer.to_base58(),
-                target: Target::Given(address.clone(), dialer.clone()),
-            }]);
+            let target = Target::Given(address.clone(), dialer.clone());
+            return Ok(vec![Self::new("libp2p", peer.to_base58(), target)]);
         }
         let (scheme, port) = if transports.tls.is_some() { ("https", 443) } else { ("http", 80) };
         let has_port = address.iter().nth(1).is_some();
@@ -96,16 +129,12 @@ impl Endpoint {
                 (scheme, authority, Target::Socket(socket))
             }
         };
-        Ok(vec![Self { scheme, authority, target }])
+        Ok(vec![Self::new(scheme, authority, target)])
     }
 
     /// Returns the endpoint of an in-process peer that is reached through `dialer`.
     pub(super) fn in_process(dialer: Dialer) -> Self {
-        Self {
-            scheme: "cluster",
-            authority: "self".into(),
-            target: Target::Given(Multiaddr::empty(), dialer),
-        }
+        Self::new("cluster", "self".into(), Target::Given(Multiaddr::empty(), dialer))
     }
 
     /// Returns the value of the `Host` header.
@@ -113,9 +142,14 @@ impl Endpoint {
         &self.authority
     }
 
+    /// Returns the request target for a route's path and query.
+    pub(super) fn request_target(&self, target: &str) -> String {
+        format!("{}{target}", self.prefix)
+    }
+
     /// Returns the full URL of a path and query, for use in messages.
     pub(super) fn url(&self, target: &str) -> String {
-        format!("{}://{}{target}", self.scheme, self.authority)
+        format!("{}://{}{}{target}", self.scheme, self.authority, self.prefix)
     }
 
     /// Opens a connection. Error messages match Go's.

@@ -87,7 +87,8 @@ fn wants_html(headers: &HeaderMap) -> bool {
 
 fn redirect() -> Response {
     let mut response = respond::empty(StatusCode::TEMPORARY_REDIRECT);
-    response.headers_mut().insert(LOCATION, HeaderValue::from_static(UI_PREFIX));
+    // The location is relative, so that it stays below the path prefix of a reverse proxy.
+    response.headers_mut().insert(LOCATION, HeaderValue::from_static("ui/"));
     response.headers_mut().insert(VARY, HeaderValue::from_static("Accept"));
     response
 }

@@ -14,7 +14,7 @@ pub type Connector = Arc<dyn Fn(Address) -> BoxFuture<'static, Result<RestClient
 /// The address of a peer's REST API, parsed from the argument of `connect`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Address {
-    /// The address as a multiaddress.
+    /// The address as a multiaddress, or as a URL without credentials if it has a path prefix.
     pub multiaddress: String,
     /// Whether to use HTTPS. `None` leaves the choice to the program's flags.
     pub https: Option<bool>,

@@ -23,7 +23,8 @@ for people or, with --encoding json, for programs.
 
 The peer is expected at /ip4/127.0.0.1/tcp/9094. Use --host for another one, or
 for several, comma-separated: the first that answers is used. A name that stands
-for several addresses counts as several hosts.
+for several addresses counts as several hosts. A host is a multiaddress,
+host:port, or a URL such as https://example.org/cluster.
 
 \"ipfs-cluster-ctl help <command>\" tells more about a command.
 ";
@@ -191,7 +192,11 @@ fn local() -> Flag {
 
 fn globals() -> Vec<Flag> {
     vec![
-        Flag::string("host, l", "API endpoint multiaddresses (comma-separated)", DEFAULT_HOST),
+        Flag::string(
+            "host, l",
+            "API endpoints: multiaddresses, host:port or URLs (comma-separated)",
+            DEFAULT_HOST,
+        ),
         Flag::string(
             "secret",
             "cluster secret (32 byte pnet-key) as needed. Only when using the LibP2P endpoint",

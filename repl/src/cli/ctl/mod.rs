@@ -40,7 +40,7 @@ pub(crate) mod why;
 
 use std::time::Duration;
 
-use cluster_compat::client::{Dialer, Options, RestClient};
+use cluster_compat::client::{ApiUrl, Dialer, Host, Options, RestClient};
 use cluster_compat::http::tls;
 use cluster_compat::types::{Multiaddr, multiaddr_peer, parse_multiaddr};
 
@@ -116,31 +116,49 @@ pub async fn connect(globals: &Values, dialer: DialerOf<'_>) -> Result<RestClien
     if !matches!(globals.string("encoding"), "text" | "json") {
         return Err(Failure::new("", "unsupported encoding"));
     }
+    let tls_for = |https: bool| {
+        let tls = match (https, globals.bool("no-check-certificate")) {
+            (false, _) => None,
+            (true, false) => Some(tls::Client::checking()),
+            (true, true) => Some(tls::Client::unchecking()),
+        };
+        tls.transpose().map_err(|error| Failure::new("creating API client", error))
+    };
     let mut hosts = Vec::new();
     for text in globals.string("host").split(',') {
-        hosts.push(parse_multiaddr(text).map_err(|error| Failure::new("parsing host multiaddress", error))?);
+        // Text that is neither a URL nor host:port gets the error of the Go implementation.
+        if text.trim_start().starts_with('/') || !text.contains(':') {
+            let address =
+                parse_multiaddr(text).map_err(|error| Failure::new("parsing host multiaddress", error))?;
+            hosts.push(Host::Multiaddr(address));
+        } else {
+            let url = ApiUrl::parse(text).map_err(|error| Failure::new("parsing host", error))?;
+            let by_flags = https || (url.has_credentials() && !globals.bool("force-http"));
+            let tls = tls_for(url.is_https().unwrap_or(by_flags))?;
+            hosts.push(Host::Url(Box::new(url), tls));
+        }
     }
+    let mut has_multiaddr = false;
     for host in &hosts {
-        if let Some(cause) = libp2p_endpoint_error(host, secret.len()) {
+        let Host::Multiaddr(address) = host else { continue };
+        has_multiaddr = true;
+        if let Some(cause) = libp2p_endpoint_error(address, secret.len()) {
             return Err(Failure::new("creating API client", cause));
         }
     }
-    let tls = match (https, globals.bool("no-check-certificate")) {
-        (false, _) => None,
-        (true, false) => Some(tls::Client::checking()),
-        (true, true) => Some(tls::Client::unchecking()),
-    };
-    let tls = tls.transpose().map_err(|error| Failure::new("creating API client", error))?;
+    let tls = tls_for(https && has_multiaddr)?;
     let timeout = u64::try_from(globals.int("timeout")).unwrap_or(0);
     let options = Options {
-        hosts,
+        hosts: Vec::new(),
         username: username.into(),
         password: password.into(),
         tls,
         dialer: Some(dialer(<[u8; 32]>::try_from(&secret[..]).ok())),
         timeout: (timeout > 0).then(|| Duration::from_secs(timeout)),
     };
-    let client = RestClient::new(options).await.map_err(|error| Failure::new("creating configs", error))?;
+    let client = RestClient::with_hosts(options, hosts)
+        .await
+        .map_err(|error| Failure::new("creating configs", error))?;
     match token {
         "" => Ok(client),
         token => client.with_token(token).map_err(|error| Failure::new("reading the token", error)),

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use cluster_compat::client::without_credentials;
 use cluster_compat::types::parse_multiaddr;
 use percent_encoding::percent_decode_str;
 
@@ -92,7 +93,7 @@ fn to_host_name(peername: &str) -> String {
 
 /// Parses a multiaddress or a URL.
 pub(crate) fn address(text: &str) -> Result<Address, String> {
-    let shown = || excerpt(&without_password(text), 200);
+    let shown = || excerpt(&without_credentials(text), 200);
     if text.starts_with('/') {
         let multiaddress =
             parse_multiaddr(text).map_err(|error| format!("{} is no address: {error}", shown()))?.to_string();
@@ -106,7 +107,13 @@ pub(crate) fn address(text: &str) -> Result<Address, String> {
         "https" => true,
         other => return Err(format!("{} has the scheme {other}; there are http and https", shown())),
     };
-    let port = url.port().unwrap_or(if text.contains("://") && https { 443 } else { DEFAULT_PORT });
+    // The parser does not report a port that is the scheme's default, even if it was written.
+    let is_port_80 = text.trim_end_matches('/').ends_with(":80");
+    let port = url.port().unwrap_or(match (https, is_port_80) {
+        (true, _) => 443,
+        (false, true) => 80,
+        (false, false) => DEFAULT_PORT,
+    });
     let host = url.host_str().ok_or_else(|| format!("{} names no host", shown()))?;
     let bare = host.trim_start_matches('[').trim_end_matches(']');
     let kind = match bare.parse::<std::net::IpAddr>() {
@@ -117,16 +124,12 @@ pub(crate) fn address(text: &str) -> Result<Address, String> {
     let decoded = |text: &str| percent_decode_str(text).decode_utf8_lossy().into_owned();
     let credentials = (!url.username().is_empty())
         .then(|| format!("{}:{}", decoded(url.username()), decoded(url.password().unwrap_or_default())));
-    Ok(Address { multiaddress: format!("/{kind}/{bare}/tcp/{port}"), https: Some(https), credentials })
-}
-
-/// Removes the credentials from a URL so that it can be displayed.
-fn without_password(text: &str) -> String {
-    let Some((before, host)) = text.rsplit_once('@') else { return text.to_owned() };
-    match before.split_once("://") {
-        Some((scheme, _)) if !scheme.contains(':') => format!("{scheme}://{host}"),
-        _ => host.to_owned(),
-    }
+    let multiaddress = match url.path().trim_end_matches('/') {
+        "" => format!("/{kind}/{bare}/tcp/{port}"),
+        // A path prefix belongs to a reverse proxy, which listens on the scheme's default port.
+        prefix => format!("{}{prefix}", url.origin().ascii_serialization()),
+    };
+    Ok(Address { multiaddress, https: Some(https), credentials })
 }
 
 #[cfg(test)]
@@ -147,6 +150,8 @@ mod tests {
             ("https://peer.example.org", "/dns/peer.example.org/tcp/443", Some(true)),
             ("peer.example.org", "/dns/peer.example.org/tcp/9094", Some(false)),
             ("http://[::1]:9094/", "/ip6/::1/tcp/9094", Some(false)),
+            ("http://proxy:80", "/dns/proxy/tcp/80", Some(false)),
+            ("https://me:pw@proxy/cluster/", "https://proxy/cluster", Some(true)),
         ] {
             let found = address(text).unwrap();
             assert_eq!((found.multiaddress.as_str(), found.https), (multiaddress, https), "{text}");
