@@ -57,7 +57,7 @@ pub struct GcLock {
 enum Import {
     /// The request is open and holds the lock. It waits for its body, a multipart form with this boundary.
     Open { body: oneshot::Sender<Bytes>, boundary: String, state: State },
-    /// The request is sent only when there is something to pin. The daemon has this long to begin pinning.
+    /// The request is sent only when there is something to pin. The daemon has this long for each root.
     Postponed(Duration),
     /// The daemon has refused the request or has not granted the lock in time.
     Failed,
@@ -83,7 +83,7 @@ impl Client {
     }
 
     /// Returns a guard that holds the GC lock only while it pins, which saves a connection and a round trip. Pinning
-    /// fails if a garbage collection has removed a block by then, or if the lock is not granted within `timeout`.
+    /// fails if a garbage collection has removed a block by then, or if a root takes longer than `timeout`.
     pub fn lock_gc_later(&self, timeout: Duration) -> GcLock {
         GcLock { client: self.clone(), import: Import::Postponed(timeout) }
     }
@@ -175,6 +175,8 @@ impl GcLock {
     /// Stores `blocks`, pins `roots` and releases the GC lock.
     pub(super) async fn finish(self, roots: &[Cid], blocks: &[Block], n_bytes: u64) -> Result<(), Error> {
         let limit = self.client.walk_limit(n_bytes);
+        // Kubo searches the network for a block that was collected, so without the lock each root gets a short timeout.
+        let root_timeout = if let Import::Postponed(timeout) = self.import { Some(timeout) } else { None };
         let reply = match self.import {
             Import::Failed => return self.client.pin_without_import(roots, blocks).await,
             Import::Postponed(timeout) => self.client.post_import(roots, blocks, timeout).await,
@@ -196,7 +198,7 @@ impl GcLock {
             }
             reply => reply?,
         };
-        reply.limit = limit;
+        reply.limit = root_timeout.map_or(limit, Limit::after);
         let mut documents = Documents::default();
         let (mut n_pinned, mut failure) = (0, None);
         while let Some(chunk) = reply.chunk().await? {
@@ -212,6 +214,7 @@ impl GcLock {
                 Ok(())
             });
             read.map_err(Error::Reply)?;
+            reply.limit = root_timeout.map_or(limit, Limit::after);
         }
         documents.finish().map_err(Error::Reply)?;
         if let Some(message) = failure {

@@ -23,6 +23,12 @@ const SKIP_AFTER_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long lookups are skipped after the daemon has reported that it has no `block/stat` command.
 const SKIP_IF_UNSUPPORTED: Duration = Duration::from_secs(600);
 
+/// How long a pin of local content may run before the daemon is asked whether it has the whole DAG.
+const CHECK_DAG_AFTER: Duration = Duration::from_secs(1);
+
+/// The start of Kubo's error message for a missing block in offline mode.
+const NOT_LOCAL: &str = "block was not found locally";
+
 /// The error message if the daemon does not begin to pin local blocks in time.
 const BUSY: &str = "the IPFS daemon cannot pin while it collects garbage or waits to; try again later";
 
@@ -109,13 +115,29 @@ impl Client {
         let progress = Progress::default();
         let has_lock = || progress.has_begun.load(Ordering::Relaxed);
         metrics::PIN_ADD.inc();
-        match self.signal_contention(self.follow_pin(&path, LOCAL_TIMEOUT, &progress), has_lock).await {
+        let pinned = tokio::select! {
+            pinned = self.signal_contention(self.follow_pin(&path, LOCAL_TIMEOUT, &progress), has_lock) => pinned,
+            missing = self.missing_block(cid), if depth != 0 => Err(missing),
+        };
+        match pinned {
             Err(cause) if cause.is_stall() && !has_lock() => return Err(Error::Reply(BUSY.to_owned())),
             pinned => pinned?,
         }
         metrics::IPFS_PINS.add(1);
         self.count_event();
         Ok(())
+    }
+
+    /// Resolves only if the daemon lacks a block of the DAG. Kubo's `pin/add` ignores `offline` below the root, and would
+    /// download such a block or wait for it.
+    async fn missing_block(&self, root: &Cid) -> Error {
+        tokio::time::sleep(CHECK_DAG_AFTER).await;
+        match Box::pin(self.read_dag(root, "&offline=true")).await {
+            Err(cause) if matches!(&cause, Error::Daemon { message, .. } if message.contains(NOT_LOCAL)) => {
+                cause
+            }
+            _ => std::future::pending().await,
+        }
     }
 
     /// Returns whether the daemon has a recursive or direct pin of the CID.

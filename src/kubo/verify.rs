@@ -101,7 +101,7 @@ impl Client {
     /// fetch nothing. There is no deadline as long as the repair makes progress.
     pub async fn repair(&self, pin: &Pin, progress: &Progress) -> Result<(), Error> {
         if pin.max_depth != 0 {
-            self.fetch_dag(pin).await?;
+            self.read_dag(&pin.cid, "").await?;
         } else {
             self.fetch_root(&pin.cid).await?;
         }
@@ -116,8 +116,9 @@ impl Client {
         self.pin_add(pin, progress).await
     }
 
-    async fn fetch_dag(&self, pin: &Pin) -> Result<(), Error> {
-        let path = format!("refs?arg={}&recursive=true&unique=true", pin.cid);
+    /// Makes the daemon read every block of a DAG. `options` is appended to the query.
+    pub(super) async fn read_dag(&self, root: &Cid, options: &str) -> Result<(), Error> {
+        let path = format!("refs?arg={root}&recursive=true&unique=true{options}");
         let stall = StallTimer { period: self.pin_timeout(), start: Instant::now() };
         let mut reply =
             self.inner.daemon.post(&path, None, Outgoing::Empty, stall.limit(stall.start)).await?;

@@ -398,7 +398,9 @@ async fn add_is_not_blocked_by_a_stuck_pin_and_a_waiting_gc() {
         let node = json!({ "child": { "/": cid(7).to_string() } }).to_string().into_bytes();
         let stuck =
             fixture.daemon.send("dag/put", &[], vec![node]).await[0]["Cid"]["/"].as_str().unwrap().to_owned();
-        assert_eq!(fixture.peer.rest("POST", &format!("/pins/{stuck}")).await.status, 200);
+        let pinned =
+            tokio::time::timeout(TIMEOUT, fixture.peer.rest("POST", &format!("/pins/{stuck}"))).await;
+        assert_eq!(pinned.expect("the response does not wait for the missing block").status, 200);
         let is_fetching = async || {
             fixture
                 .peer

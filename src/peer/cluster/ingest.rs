@@ -35,7 +35,7 @@ const LOCK_TIMEOUT: Duration = Duration::from_secs(10);
 const MAX_SMALL_BYTES: usize = 512 << 10;
 const MAX_SMALL_BLOCKS: usize = 128;
 
-/// How long the daemon may take to begin pinning a small upload before its blocks are written again.
+/// How long the daemon may take to pin a root of a small upload before its blocks are written again.
 const SMALL_PIN_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The blocks of one upload in this peer's IPFS daemon. If this value is dropped before the roots are pinned, the
