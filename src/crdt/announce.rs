@@ -105,8 +105,8 @@ impl Announcer {
                 Some(message) = self.gossip.recv() => self.on_gossip(&message, &mut schedule),
                 Ok(()) = self.subscribers.changed() => {
                     let n_before = std::mem::replace(&mut n_subscribers, *self.subscribers.borrow_and_update());
-                    // A new subscriber has missed all earlier announcements.
-                    if n_subscribers > n_before {
+                    // A new or returning subscriber has missed earlier announcements.
+                    if n_subscribers >= n_before.max(1) {
                         hold_until = Instant::now() + self.max_hold;
                         schedule.announce_soon(Instant::now());
                         self.repair.notify_one();

@@ -1,5 +1,6 @@
 //! Selects the addresses to listen on, to announce and to store. Go: `clusterhost.go`, `makeAddrsFactory`.
 
+use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use cluster_compat::types::{Multiaddr, PeerId};
@@ -44,7 +45,7 @@ pub(super) fn is_quic(addr: &Multiaddr) -> bool {
 ///
 /// The result is `announce` or, if `announce` is empty, the listen addresses. `no_announce` holds addresses and masks
 /// (such as `/ip4/10.0.0.0/ipcidr/8`) to exclude.
-pub(super) fn announced<'a>(
+pub fn announced<'a>(
     listening: impl Iterator<Item = &'a Multiaddr>,
     announce: &[Multiaddr],
     no_announce: &[Multiaddr],
@@ -58,6 +59,25 @@ pub(super) fn announced<'a>(
     addrs.sort_by(|a, b| a.as_ref().cmp(b.as_ref()));
     addrs.dedup();
     addrs
+}
+
+/// Returns the addresses to announce because another peer sees this one at `observed`. There are none unless a NAT is in
+/// between. If this peer has dialled, the observed port is only a source port, so the listening ports replace it.
+pub(super) fn from_observation(
+    observed: &Multiaddr,
+    is_dialled: bool,
+    listening: &BTreeSet<Multiaddr>,
+) -> Vec<Multiaddr> {
+    let observed = split_peer(observed).map_or_else(|| observed.clone(), |(_, addr)| addr);
+    let is_foreign =
+        |seen: &IpAddr| !seen.is_loopback() && listening.iter().all(|own| ip(own) != Some(*seen));
+    let Some(seen) = ip(&observed).filter(is_foreign) else { return Vec::new() };
+    let same_family = |own: &&Multiaddr| ip(own).is_some_and(|own| own.is_ipv4() == seen.is_ipv4());
+    let exposed = listening.iter().filter(same_family).filter(|own| !is_loopback(own));
+    match is_dialled {
+        true => exposed.filter_map(|own| own.replace(0, |_| Some(seen.into()))).collect(),
+        false => vec![observed],
+    }
 }
 
 /// Splits an address that ends in `/p2p/<id>` into the peer id and the transport address.
@@ -101,12 +121,17 @@ pub(super) fn is_relayed(addr: &Multiaddr) -> bool {
 /// connected from the internet.
 pub(super) fn is_plausible(claimed: &Multiaddr, seen: &Multiaddr) -> bool {
     let Some(claimed_ip) = ip(claimed) else { return is_dns(claimed) };
-    // A remote address without an IP address, as on a relayed connection, is treated as public.
-    match ip(seen).map_or(Reach::World, reach) {
+    match reach_of_connection(seen) {
         Reach::Host => true,
         Reach::Site => reach(claimed_ip) != Reach::Host,
         Reach::World => reach(claimed_ip) == Reach::World,
     }
+}
+
+/// Classifies the remote address of a connection. A DNS name may stand for a private address, so it counts as one.
+pub(super) fn reach_of_connection(seen: &Multiaddr) -> Reach {
+    // An inbound relayed connection has neither an IP address nor a name.
+    ip(seen).map_or(if is_dns(seen) && !is_relayed(seen) { Reach::Site } else { Reach::World }, reach)
 }
 
 /// The scope in which an IP address is reachable.
@@ -219,6 +244,17 @@ mod tests {
             announced(listening.iter(), &[], &addrs(&["/ip4/0.0.0.0/ipcidr/0", "/ip6/::/ipcidr/0"]))
                 .is_empty()
         );
+    }
+
+    #[test]
+    fn observed_address_is_announced_only_behind_a_nat() {
+        let listening = addrs(&["/ip4/127.0.0.1/tcp/9096", "/ip4/172.17.0.2/tcp/9096"]).into_iter().collect();
+        let announced = |text: &str, is_dialled| from_observation(&addrs(&[text])[0], is_dialled, &listening);
+        assert_eq!(announced("/ip4/192.168.0.5/tcp/40000", true), addrs(&["/ip4/192.168.0.5/tcp/9096"]));
+        assert_eq!(announced("/ip4/192.168.0.5/tcp/19096", false), addrs(&["/ip4/192.168.0.5/tcp/19096"]));
+        for text in ["/ip4/172.17.0.2/tcp/40000", "/ip4/127.0.0.2/tcp/9096", "/dns4/balancer/tcp/9096"] {
+            assert_eq!((announced(text, true), announced(text, false)), (vec![], vec![]), "{text}");
+        }
     }
 
     #[test]

@@ -91,13 +91,9 @@ pub(super) fn routable(
     seen: &Multiaddr,
     ours: &[Multiaddr],
 ) -> Vec<Multiaddr> {
-    let Some(seen_ip) = addrs::ip(seen).filter(|_| !addrs::is_relayed(seen)) else { return Vec::new() };
-    let may_enter = match scope {
-        Scope::Wan => true,
-        Scope::Lan => {
-            addrs::reach(seen_ip) != Reach::World || ours.iter().any(|addr| addrs::ip(addr) == Some(seen_ip))
-        }
-    };
+    let shares_ip = |own: &Multiaddr| addrs::ip(own).is_some_and(|own| addrs::ip(seen) == Some(own));
+    let is_near = addrs::reach_of_connection(seen) != Reach::World || ours.iter().any(shares_ip);
+    let may_enter = !addrs::is_relayed(seen) && (scope == Scope::Wan || is_near);
     if !may_enter {
         return Vec::new();
     }
@@ -172,6 +168,7 @@ mod tests {
         assert_eq!(enters(Scope::Wan, "/ip4/203.0.113.9/tcp/5", &[]), claimed[2..3]);
         assert_eq!(enters(Scope::Lan, "/ip4/10.0.0.7/tcp/5", &[]), claimed[1..3]);
         assert_eq!(enters(Scope::Lan, "/ip4/127.0.0.1/tcp/5", &[]), claimed[1..3]);
+        assert_eq!(enters(Scope::Lan, "/dns4/cluster-0/tcp/5", &[]), claimed[1..3]);
         assert_eq!(enters(Scope::Lan, "/ip4/203.0.113.9/tcp/5", &[]), []);
         // A peer with our own public IP address is behind the same NAT gateway, so it enters the LAN table.
         assert_eq!(

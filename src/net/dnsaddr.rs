@@ -13,12 +13,12 @@ use std::time::Duration;
 use cluster_compat::types::{Multiaddr, PeerId};
 use libp2p::core::transport::{DialOpts, ListenerId, PortUse, TransportError, TransportEvent};
 use libp2p::core::{Endpoint, Transport};
-use libp2p::dns;
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 use tracing::{error, info};
 
+use super::dialer::with_resolver;
 use super::{Cmd, Error, Network, addrs};
 
 /// Timeout for resolving one address. Go: `pstoremgr`, `DNSTimeout`.
@@ -82,9 +82,7 @@ impl Network {
 pub async fn resolve(name: &Multiaddr) -> Vec<Multiaddr> {
     let recorder = RecordingTransport::default();
     let options = DialOpts { role: Endpoint::Dialer, port_use: PortUse::New };
-    if let Ok(mut resolver) = dns::tokio::Transport::system(recorder.clone())
-        && let Ok(dial) = resolver.dial(name.clone(), options)
-    {
+    if let Ok(dial) = with_resolver(recorder.clone()).dial(name.clone(), options) {
         // The dial always fails or times out, because the stub transport only records addresses.
         let _ = tokio::time::timeout(TIMEOUT, dial).await;
     }

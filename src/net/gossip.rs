@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use libp2p::gossipsub::{self, ConfigBuilder, MessageAuthenticity, MessageId, ValidationMode};
+use libp2p::gossipsub::{self, ConfigBuilder, MessageAuthenticity, MessageId, TopicHash, ValidationMode};
 use libp2p::identity::Keypair;
 
-use super::Error;
 use super::plan::GossipSettings;
+use super::{Error, monitor};
 
 /// Maximum size of a gossip message that Go peers accept.
 pub(super) const MAX_MESSAGE_BYTES: usize = 1 << 20;
@@ -32,6 +32,9 @@ const MAX_QUEUED_PER_PEER: usize = 1024;
 
 /// How long message ids are kept for deduplication, regardless of the configuration. Go: `clusterhost.go:279`.
 const SEEN_TTL: Duration = Duration::from_secs(30 * 60);
+
+/// Minimum number of neighbours that a peer seeks in the mesh of the metrics topic.
+const MIN_MESH: usize = 3;
 
 /// Creates the gossipsub behaviour, which signs messages with `keypair`.
 pub(super) fn behaviour(keypair: &Keypair, settings: &GossipSettings) -> Result<gossipsub::Behaviour, Error> {
@@ -73,6 +76,15 @@ pub(super) fn behaviour(keypair: &Keypair, settings: &GossipSettings) -> Result<
         .max_transmit_size(MAX_RECEIVE_BYTES)
         .duplicate_cache_time(SEEN_TTL)
         .connection_handler_queue_len(MAX_QUEUED_PER_PEER);
+    // Every peer sends several metrics per ping interval, and receives and verifies one copy per mesh neighbour. So this
+    // topic seeks a mesh that is a sixth as dense. It still accepts as many neighbours as a Go peer does, and a message
+    // that the mesh misses is announced at the next heartbeat.
+    let metrics = || TopicHash::from_raw(monitor::TOPIC);
+    builder
+        .mesh_n_for_topic(degree.max(MIN_MESH), metrics())
+        .mesh_n_low_for_topic((degree * 3 / 4).max(MIN_MESH), metrics())
+        .mesh_n_high_for_topic(degree * 12, metrics())
+        .mesh_outbound_min_for_topic(1, metrics());
     if settings.exchanges_peers {
         builder.do_px();
     }

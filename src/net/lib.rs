@@ -30,6 +30,7 @@ mod bootstrap;
 mod contacts;
 mod content;
 mod dht;
+mod dialer;
 mod dnsaddr;
 mod gossip;
 pub mod host;
@@ -52,6 +53,7 @@ mod worker;
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::io;
+use std::net::IpAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
@@ -65,6 +67,7 @@ use parking_lot::{Mutex, MutexGuard, RwLock};
 use tokio::sync::{mpsc, oneshot, watch};
 use tracing::{error, warn};
 
+pub use self::addrs::announced;
 pub use self::admission::{Admission, Permit, Quota, Trust};
 use self::bandwidth::Traffic;
 use self::bitswap::Bitswap;
@@ -119,7 +122,7 @@ pub enum Error {
         /// The configured listen addresses, separated by commas.
         addrs: String,
     },
-    /// The system's resolver configuration cannot be read.
+    /// The system's resolver configuration cannot be read. This no longer keeps a swarm from starting.
     #[error("cannot set up name resolution: {source}")]
     Dns {
         /// The underlying I/O error.
@@ -379,7 +382,14 @@ impl Network {
 
     /// Starts the embedded node's swarm, which exchanges blocks with other IPFS peers.
     pub async fn start_open(args: OpenArgs) -> Result<Self, Error> {
-        Self::run(Plan::of_node(args)).await
+        Self::start_open_announcing(args, Vec::new()).await
+    }
+
+    /// Like [`Network::start_open`]. If `announce` is not empty, it replaces the addresses that the swarm detects.
+    pub async fn start_open_announcing(args: OpenArgs, announce: Vec<Multiaddr>) -> Result<Self, Error> {
+        let mut plan = Plan::of_node(args);
+        plan.settings.announce = announce;
+        Self::run(plan).await
     }
 
     async fn run(mut plan: Plan) -> Result<Self, Error> {
@@ -442,6 +452,18 @@ impl Network {
     /// Stores an address that ends in `/p2p/<id>` without expiry, unless it is our own. Returns the peer id.
     pub fn add_addr(&self, addr: &Multiaddr) -> Result<PeerId, Error> {
         self.store_addr(addr, None, None)
+    }
+
+    /// Like [`Network::add_addr`], for an address that may become outdated. It expires unless it is learned again.
+    pub fn learn_addr(&self, addr: &Multiaddr) -> Result<PeerId, Error> {
+        self.store_addr(addr, Some(peerstore::RECENT_TTL), None)
+    }
+
+    /// Returns the IP addresses at which a peer is known, except those of relays and of this machine's loopback.
+    pub fn ips_of(&self, peer: &PeerId) -> BTreeSet<IpAddr> {
+        let known = self.shared.peerstore().addrs(peer, Instant::now());
+        let direct = known.iter().filter(|addr| !addrs::is_relayed(addr) && !addrs::is_loopback(addr));
+        direct.filter_map(addrs::ip).collect()
     }
 
     /// Removes all addresses of a peer from the peerstore. Existing connections stay open.
@@ -519,7 +541,8 @@ impl Network {
         }
     }
 
-    /// Watches the number of other peers that subscribe to a topic. Returns `None` if this peer does not subscribe.
+    /// Watches the number of other peers that subscribe to a topic. A change that does not lower the number means that a
+    /// subscriber has missed earlier messages. Returns `None` if this peer does not subscribe.
     pub fn subscribers(&self, topic: &str) -> Option<watch::Receiver<usize>> {
         let topics = self.shared.topics.read();
         topics.get(topic).map(|known| known.subscribers.subscribe())

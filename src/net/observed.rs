@@ -29,6 +29,11 @@ impl Identify {
         Self { inner: identify::Behaviour::new(config), observed: HashSet::new() }
     }
 
+    /// Sends this peer's current addresses to `peers`.
+    pub(super) fn push(&mut self, peers: Vec<PeerId>) {
+        self.inner.push(peers);
+    }
+
     fn lets_through(&mut self, addr: &Multiaddr) -> bool {
         self.observed.contains(addr)
             || self.observed.len() < MAX_OBSERVED && self.observed.insert(addr.clone())

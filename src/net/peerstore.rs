@@ -116,9 +116,11 @@ impl Peerstore {
     /// Removes expired addresses, and disconnected peers that have no address left.
     pub(super) fn expire(&mut self, now: Instant) {
         self.peers.retain(|_, known| {
-            if !known.is_connected {
-                known.addrs.retain(|(_, until)| until.is_none_or(|until| until > now));
-            }
+            // A connected peer regularly repeats its current addresses, but not the names under which it was found.
+            let is_connected = known.is_connected;
+            known.addrs.retain(|(addr, until)| {
+                until.is_none_or(|until| until > now) || is_connected && is_dns(addr)
+            });
             known.is_connected || !known.addrs.is_empty()
         });
     }

@@ -18,25 +18,35 @@ use futures::future::{BoxFuture, Either};
 use futures::{AsyncRead, AsyncWrite, FutureExt as _};
 use libp2p::core::muxing::StreamMuxerBox;
 use libp2p::core::transport::Boxed;
+use libp2p::core::transport::map::Map;
 use libp2p::core::transport::timeout::TransportTimeout;
 use libp2p::core::upgrade::{InboundConnectionUpgrade, OutboundConnectionUpgrade};
 use libp2p::core::{ConnectedPoint, Endpoint};
 use libp2p::identity::Keypair;
 use libp2p::pnet::{PnetConfig, PnetError, PreSharedKey};
-use libp2p::{PeerId, Transport, dns, noise, quic, relay, tcp, tls, websocket, yamux};
+use libp2p::tcp::tokio::TcpStream;
+use libp2p::{PeerId, Transport, noise, quic, relay, tcp, tls, websocket, yamux};
 use multistream_select::{Negotiated, NegotiationError, Version, dialer_select_proto, listener_select_proto};
+use socket2::{SockRef, TcpKeepalive};
 
 use super::Error;
 use super::bandwidth::{Counted, Traffic};
+use super::dialer::Dialer;
 use super::secret_mismatch::SecretMismatchLog;
 
 /// Handshake timeout of an inbound connection, as in Go. The handshake with a peer that has a different cluster secret
 /// hangs until this timeout.
 const ACCEPT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Maximum number of streams on one yamux connection. At 256 KiB each, this many fill the connection's receive window
-/// of 1 GiB. yamux closes the connection if the peer opens more.
-const MAX_STREAMS: usize = 4096;
+/// How long a TCP connection may be idle before it is probed, and how long sent data may stay unacknowledged.
+const DEAD_AFTER: Duration = Duration::from_secs(30);
+const KEEPALIVE_PROBE_EVERY: Duration = Duration::from_secs(3);
+
+/// Maximum number of streams on one yamux connection. yamux closes the connection if the peer opens more.
+///
+/// Each possible stream reserves 256 KiB of the connection's receive window of 1 GiB. Busy streams grow their windows
+/// from the remaining 256 MiB. Without that, a stream could carry only 256 KiB per round trip.
+const MAX_STREAMS: usize = 3072;
 
 /// Maximum number of concurrent streams on one QUIC connection. The remote peer waits if it reaches the limit.
 const MAX_QUIC_STREAMS: u32 = 1024;
@@ -90,21 +100,17 @@ pub(super) fn build(args: Args<'_>) -> Result<Connected, Error> {
     };
     // The DNS transport must come last, because it claims every address that contains a host name.
     let relayed = relayed.map(|socket, _| erased(socket));
-    let sockets = relayed.or_transport(web_sockets()?).map(|socket, _| either(socket));
+    let sockets = relayed.or_transport(web_sockets()).map(|socket, _| either(socket));
     if !has_quic {
-        let sockets = sockets.or_transport(with_dns(plain()?)?).map(|socket, _| either(socket));
+        let sockets = sockets.or_transport(Dialer::new(plain())).map(|socket, _| either(socket));
         return Ok(handshake.over(sockets.boxed()));
     }
     // DNS wraps both QUIC and TCP, because a name may resolve to either.
     let traffic = Arc::clone(&handshake.traffic);
     let on_udp = quic::tokio::Transport::new(quic_config(keypair, dial_timeout))
         .map(move |(peer, muxer), _| (peer, StreamMuxerBox::new(Counted::new(muxer, Arc::clone(&traffic)))));
-    let any =
-        with_dns(on_udp.or_transport(handshake.clone().over(plain()?)).map(
-            |connected, _| match connected {
-                Either::Left(connected) | Either::Right(connected) => connected,
-            },
-        ))?;
+    let any = on_udp.or_transport(handshake.clone().over(plain()));
+    let any = Dialer::new(any.map(|connected, _| connected.into_inner()));
     let all = handshake.over(sockets.boxed()).or_transport(any);
     Ok(all
         .map(|connected, _| match connected {
@@ -137,30 +143,30 @@ fn either(socket: Either<Socket, Socket>) -> Socket {
     }
 }
 
-/// Wraps a transport with DNS resolution.
-fn with_dns<T: Transport + Send + Unpin + 'static>(inner: T) -> Result<dns::tokio::Transport<T>, Error>
-where
-    T::Error: Send,
-    T::Dial: Send,
-{
-    dns::tokio::Transport::system(inner).map_err(|source| Error::Dns { source })
-}
-
-fn sockets() -> tcp::tokio::Transport {
-    tcp::tokio::Transport::new(tcp::Config::default().nodelay(true))
+/// Builds the TCP transport, whose sockets notice a peer that has vanished.
+fn sockets() -> Map<tcp::tokio::Transport, fn(TcpStream, ConnectedPoint) -> TcpStream> {
+    tcp::tokio::Transport::new(tcp::Config::default().nodelay(true)).map(|stream: TcpStream, _| {
+        // Errors are ignored, because libp2p's pings also find a dead connection, only later.
+        let socket = SockRef::from(&stream.0);
+        let probes = TcpKeepalive::new().with_time(DEAD_AFTER).with_interval(KEEPALIVE_PROBE_EVERY);
+        let _ = socket.set_tcp_keepalive(&probes);
+        #[cfg(target_os = "linux")]
+        let _ = socket.set_tcp_user_timeout(Some(DEAD_AFTER));
+        stream
+    })
 }
 
 /// Builds the WebSocket transport. DNS is resolved beneath it, because the HTTP upgrade and TLS need the host name.
-fn web_sockets() -> Result<Boxed<Socket>, Error> {
-    let mut over = websocket::Config::new(with_dns(sockets())?);
+fn web_sockets() -> Boxed<Socket> {
+    let mut over = websocket::Config::new(Dialer::new(sockets()));
     over.set_max_data_size(MAX_WS_MESSAGE_BYTES);
-    Ok(over.map(|socket, _| erased(socket)).boxed())
+    over.map(|socket, _| erased(socket)).boxed()
 }
 
 /// Builds a TCP transport that also dials WebSockets, because a `/dnsaddr` name may resolve to either.
-fn plain() -> Result<Boxed<Socket>, Error> {
+fn plain() -> Boxed<Socket> {
     let tcp = sockets().map(|socket, _| erased(socket));
-    Ok(web_sockets()?.or_transport(tcp).map(|socket, _| either(socket)).boxed())
+    web_sockets().or_transport(tcp).map(|socket, _| either(socket)).boxed()
 }
 
 /// The upgrade from a socket to an authenticated, multiplexed connection. It is cloned for each connection.

@@ -3,6 +3,7 @@
 mod content;
 mod dial;
 mod listen;
+mod liveness;
 mod reachability;
 mod routing;
 #[cfg(test)]
@@ -26,6 +27,7 @@ use tracing::{debug, warn};
 use self::content::Content;
 use self::dial::Dial;
 pub(super) use self::dial::reason;
+use self::liveness::Probes;
 use self::reachability::Reachability;
 use self::routing::Searches;
 use self::topics::{RateLimit, Subscription};
@@ -61,8 +63,10 @@ pub(super) struct Worker {
     subscriptions: HashMap<TopicHash, Subscription>,
     untrusted_gossip: RateLimit,
     connections: Connections,
-    /// The remote address of each connection.
-    seen: HashMap<ConnectionId, Multiaddr>,
+    seen: HashMap<ConnectionId, Remote>,
+    probes: Probes,
+    /// The addresses at which trusted peers see this peer, with the time of the last report.
+    observed: HashMap<Multiaddr, Instant>,
     /// Connections that have not completed identify yet, and whether each is outbound.
     unidentified: HashMap<ConnectionId, bool>,
     rounds: Vec<Round>,
@@ -75,6 +79,15 @@ pub(super) struct Worker {
     n_ticks: u64,
     /// Banned peers and the end of each ban. New connections of a banned peer are closed immediately.
     banned: HashMap<PeerId, Instant>,
+}
+
+/// The other end of a connection.
+#[derive(Clone)]
+struct Remote {
+    peer: PeerId,
+    addr: Multiaddr,
+    /// Whether this peer has opened the connection.
+    is_dialled: bool,
 }
 
 impl Worker {
@@ -111,6 +124,8 @@ impl Worker {
             untrusted_gossip: RateLimit::new(Instant::now()),
             connections: Connections::default(),
             seen: HashMap::new(),
+            probes: Probes::new(),
+            observed: HashMap::new(),
             unidentified: HashMap::new(),
             rounds: Vec::new(),
             dials: HashMap::new(),
@@ -134,6 +149,7 @@ impl Worker {
                 () = stop.cancelled() => break,
                 Some(cmd) = self.commands.recv() => self.on_cmd(cmd),
                 event = self.swarm.select_next_some() => self.on_swarm_event(event),
+                Some(dead) = self.probes.next() => dead.into_iter().for_each(|id| self.on_dead(id)),
                 _ = maintenance.tick() => self.on_maintenance_tick(),
             }
         }
@@ -186,12 +202,9 @@ impl Worker {
             }
             SwarmEvent::Behaviour(BehaviourEvent::Ping(ping::Event {
                 connection,
-                peer,
                 result: Err(ping::Failure::Timeout),
-            })) => {
-                debug!(target: "swarm2", %peer, "no answer to a ping: closing the connection");
-                self.swarm.close_connection(connection);
-            }
+                ..
+            })) => self.on_dead(connection),
             SwarmEvent::ConnectionEstablished { peer_id, connection_id, endpoint, .. } => {
                 self.on_connected(peer_id, connection_id, &endpoint);
             }
@@ -200,6 +213,9 @@ impl Worker {
                 self.unidentified.remove(&connection_id);
                 debug!(target: "swarm2", peer = %peer_id, ?cause, "connection closed");
                 self.on_closed(peer_id, connection_id, num_established == 0);
+                if num_established > 0 {
+                    self.resubscribe(peer_id, connection_id, &endpoint);
+                }
             }
             SwarmEvent::OutgoingConnectionError { peer_id, error, .. } => {
                 self.on_dial_failed(peer_id, &error)
@@ -231,7 +247,8 @@ impl Worker {
         let addr = endpoint.get_remote_address();
         debug!(target: "swarm2", %peer, %addr, "connected");
         self.connections.opened(connection, peer, now);
-        self.seen.insert(connection, addr.clone());
+        self.probe_older_connections(peer, addr);
+        self.seen.insert(connection, Remote { peer, addr: addr.clone(), is_dialled: endpoint.is_dialer() });
         self.shared.traffic.counts.connected(endpoint.is_dialer(), 1);
         self.unidentified.insert(connection, endpoint.is_dialer());
         if self.has_contacts {
@@ -252,6 +269,11 @@ impl Worker {
         if self.banned.get(&peer).is_some_and(|until| now < *until) {
             self.swarm.close_connection(connection);
         }
+    }
+
+    fn on_dead(&mut self, connection: ConnectionId) {
+        debug!(target: "swarm2", %connection, "no response: closing the connection");
+        self.swarm.close_connection(connection);
     }
 
     fn on_ban(&mut self, peer: PeerId) {
@@ -287,8 +309,12 @@ impl Worker {
         if let Some(is_dialer) = self.unidentified.remove(&connection) {
             self.shared.traffic.counts.key(is_dialer, info.public_key.key_type());
         }
-        let Some(seen) = self.seen.get(&connection).cloned() else { return };
+        let Some(Remote { addr: seen, is_dialled, .. }) = self.seen.get(&connection).cloned() else { return };
         let now = Instant::now();
+        // On the public network, only AutoNAT may confirm an address.
+        if !self.has_contacts && !addrs::is_relayed(&seen) && self.shared.streams.has_trusted_quota(&peer) {
+            self.on_observed(&info.observed_addr, is_dialled, now);
+        }
         self.shared.contacts.identified(peer, &info);
         let claimed: Vec<Multiaddr> =
             info.listen_addrs.iter().filter_map(|addr| addrs::claimed_by(&peer, addr)).collect();
@@ -297,7 +323,8 @@ impl Worker {
             claimed.into_iter().filter(|addr| addrs::is_plausible(addr, &seen)).collect();
         self.track_relay(peer, &info.protocols, &plausible);
         let mut store = self.shared.peerstore();
-        for addr in plausible {
+        let dialled = is_dialled.then(|| addrs::claimed_by(&peer, &seen)).flatten();
+        for addr in plausible.into_iter().chain(dialled) {
             store.add(peer, addr, Some(RECENT_TTL), now);
         }
         store.set_connected(&peer, self.swarm.is_connected(&peer), now);

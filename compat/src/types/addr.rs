@@ -83,11 +83,12 @@ fn parse_any_length(text: &str) -> Result<Multiaddr, String> {
     Ok(addr)
 }
 
-/// Returns the peer ID of the first `/p2p/` component.
+/// Returns the ID of the peer that an address leads to. In a relayed address, that is the ID after `/p2p-circuit`.
 pub fn multiaddr_peer(addr: &Multiaddr) -> Option<PeerId> {
-    addr.iter().find_map(|protocol| match protocol {
-        Protocol::P2p(peer) => Some(peer),
-        _ => None,
+    addr.iter().fold(None, |found, protocol| match protocol {
+        Protocol::P2p(peer) => found.or(Some(peer)),
+        Protocol::P2pCircuit => None,
+        _ => found,
     })
 }
 

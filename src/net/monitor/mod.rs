@@ -35,6 +35,7 @@ use tracing::{debug, error, info, warn};
 use self::checker::Checker;
 use self::clock::{Clock, Verdict};
 use self::peers::Peers;
+pub(crate) use self::publish::TOPIC;
 use self::window::{Window, is_discarded};
 
 /// Name of the heartbeat metric. A peer with a valid ping counts as a member. Go: `monitor/metrics`, `cluster.go`.

@@ -5,13 +5,14 @@ use std::sync::Arc;
 use base::task::Tasks;
 use cluster_compat::go::time::Time;
 use cluster_compat::types::{Metric, PeerId};
+use tokio::sync::watch;
 use tracing::{debug, error, warn};
 
 use super::window::is_discarded;
 use super::{Error, Monitor, Shared};
 
 /// The gossip topic of all metrics. Go: `monitor/pubsubmon/pubsubmon.go`, `PubsubTopic`.
-const TOPIC: &str = "monitor.metrics";
+pub(crate) const TOPIC: &str = "monitor.metrics";
 
 impl Monitor {
     /// Stores a local metric and publishes it to the other peers. An invalid or expired metric is discarded.
@@ -28,9 +29,12 @@ impl Monitor {
             network.publish(TOPIC, data);
         }
     }
-}
 
-impl Monitor {
+    /// Watches the number of peers that receive this peer's metrics. See [`crate::Network::subscribers`].
+    pub fn subscribers(&self) -> Option<watch::Receiver<usize>> {
+        self.shared.network.as_ref()?.subscribers(TOPIC)
+    }
+
     /// Withdraws a local metric by publishing an invalid sample that never expires, so that peers raise no alert.
     pub fn withdraw(&self, name: &str, peer: PeerId) {
         let metric = Metric { name: name.into(), peer: Some(peer), expire: i64::MAX, ..Metric::default() };

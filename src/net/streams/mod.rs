@@ -29,7 +29,7 @@ use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
 use cluster_compat::types::PeerId;
-use futures::{AsyncRead, AsyncWrite};
+use futures::{AsyncRead, AsyncReadExt as _, AsyncWrite};
 use libp2p::swarm::{ConnectionId, StreamProtocol};
 use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, broadcast, mpsc, oneshot};
@@ -56,6 +56,10 @@ const MAX_OUTBOUND_PER_PEER: usize = 192;
 
 /// Timeout for the protocol negotiation of a stream, in addition to the dial timeout.
 const NEGOTIATION_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The protocol with which a connection is probed, and the most that is read of the response. Every peer serves it.
+const IDENTIFY: &str = "/ipfs/id/1.0.0";
+const MAX_PROBE_BYTES: u64 = 8 << 10;
 
 /// Capacity of the peer event channel. A restart of a large cluster produces a few events per peer.
 const MAX_EVENTS: usize = 1024;
@@ -199,13 +203,31 @@ impl Streams {
         self.state.write()
     }
 
-    /// Returns a connection to a peer, preferring a direct one, and the peer's outbound stream quota.
+    /// Returns a connection to a peer and the peer's outbound stream quota. The newest direct connection is preferred,
+    /// because an older one may lead to an address that the peer has left.
     pub(super) fn link(&self, peer: &PeerId) -> Option<(Link, Arc<Semaphore>)> {
         let state = self.read();
         let peer = state.peers.get(peer)?;
-        let open_links = || peer.links.iter().filter(|link| !link.requests.is_closed());
+        let open_links = || peer.links.iter().rev().filter(|link| !link.requests.is_closed());
         let link = open_links().find(|link| !link.is_relayed).or_else(|| open_links().next())?;
         Some((link.clone(), Arc::clone(&peer.outbound)))
+    }
+
+    /// Resolves when the peer has sent anything in response to a new stream on `connection`, or the connection is closed.
+    pub(super) async fn probe(&self, peer: &PeerId, connection: ConnectionId) {
+        let link = self
+            .read()
+            .peers
+            .get(peer)
+            .and_then(|known| known.links.iter().find(|link| link.connection == connection).cloned());
+        let Some(link) = link else { return };
+        // The probe has a quota of its own, so that busy streams do not make a connection look dead.
+        if let Some(Ok((mut stream, _))) =
+            self.request((link, Arc::new(Semaphore::new(1))), &[IDENTIFY]).await
+        {
+            // A reset is a response too.
+            let _ = futures::io::copy((&mut stream).take(MAX_PROBE_BYTES), &mut futures::io::sink()).await;
+        }
     }
 
     /// Returns the record of a peer's active transfers. For a disconnected peer, returns an empty throwaway record.

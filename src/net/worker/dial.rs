@@ -18,6 +18,9 @@ use crate::{Error, addrs};
 /// Newly discovered peers are not dialled while this many dials are in progress.
 const MAX_DISCOVERED_DIALS: usize = 64;
 
+/// Maximum number of times that a connection attempt restarts because another peer has answered.
+const MAX_TAKEN_ADDRS: usize = 8;
+
 /// A connection attempt, which tries direct addresses, then relays, then a DHT lookup.
 #[derive(Debug, Default)]
 pub(super) struct Dial {
@@ -26,6 +29,8 @@ pub(super) struct Dial {
     n_known: usize,
     /// The error of the last dial before the DHT lookup.
     reason: String,
+    /// Addresses at which another peer has answered.
+    taken: Vec<Multiaddr>,
     waiting: Vec<oneshot::Sender<Result<(), Error>>>,
 }
 
@@ -103,7 +108,10 @@ impl Worker {
     /// Runs the next step of a connection attempt. `reason` is the error of the previous step.
     pub(super) fn advance_dial(&mut self, peer: PeerId, mut reason: String) {
         while let Some(dial) = self.dials.get_mut(&peer) {
-            let known = self.shared.peerstore().addrs(&peer, Instant::now());
+            let mut known = self.shared.peerstore().addrs(&peer, Instant::now());
+            known.retain(|addr| !dial.taken.contains(addr));
+            // Only a few addresses are dialled at a time, and the newest are the most likely to work.
+            known.reverse();
             let (relayed, direct): (Vec<_>, Vec<_>) = known.iter().cloned().partition(addrs::is_relayed);
             let attempt = match dial.next {
                 Step::Direct => {
@@ -135,11 +143,13 @@ impl Worker {
     }
 
     fn dial_at(&mut self, peer: PeerId, addrs: Vec<Multiaddr>) -> Result<(), String> {
-        let options = DialOpts::peer_id(peer)
-            .condition(PeerCondition::DisconnectedAndNotDialing)
-            .addresses(addrs)
-            .extend_addresses_through_behaviour()
-            .build();
+        let options =
+            DialOpts::peer_id(peer).condition(PeerCondition::DisconnectedAndNotDialing).addresses(addrs);
+        // The caches of identify and the DHTs would bring back an address that another peer has taken.
+        let options = match self.dials.get(&peer).is_none_or(|dial| dial.taken.is_empty()) {
+            true => options.extend_addresses_through_behaviour().build(),
+            false => options.build(),
+        };
         match self.swarm.dial(options) {
             Ok(()) | Err(DialError::DialPeerConditionFalse(_)) => Ok(()),
             Err(e) => Err(reason(&e)),
@@ -234,8 +244,25 @@ impl Worker {
         if is_connected {
             self.end_dial(&peer, Ok(()));
         } else if !self.is_searched(&peer) {
+            if let DialError::WrongPeerId { address, .. } = error {
+                self.skip_taken_address(&peer, without_peer_id(address));
+            }
             // A DHT lookup makes its own dials. Their failures must not move the connection attempt to its next step.
             self.advance_dial(peer, reason(error));
+        }
+    }
+
+    /// Restarts a connection attempt without an address at which another peer has answered. libp2p gives up all other
+    /// addresses after the first handshake, even if that was with the wrong peer.
+    fn skip_taken_address(&mut self, peer: &PeerId, addr: Multiaddr) {
+        let known = self.shared.peerstore().addrs(peer, Instant::now());
+        if let Some(dial) = self.dials.get_mut(peer)
+            && !dial.taken.contains(&addr)
+            && dial.taken.len() < MAX_TAKEN_ADDRS
+            && known.iter().any(|other| *other != addr && !dial.taken.contains(other))
+        {
+            dial.taken.push(addr);
+            dial.next = Step::Direct;
         }
     }
 

@@ -1,19 +1,24 @@
 //! Binds the listen addresses and maintains the announced addresses.
 
 use std::collections::HashSet;
-use std::time::Duration;
+use std::net::Ipv6Addr;
+use std::time::{Duration, Instant};
 
 use cluster_compat::types::Multiaddr;
 use futures::{FutureExt as _, StreamExt as _};
 use libp2p::swarm::SwarmEvent;
-use tracing::{debug, error, warn};
+use tracing::{debug, error, info, warn};
 
 use super::Worker;
+use crate::peerstore::RECENT_TTL;
 use crate::ports::check_free;
 use crate::{Error, addrs};
 
 /// Timeout for all listeners to report their first address.
 const LISTEN_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Maximum number of announced addresses that other peers have observed.
+const MAX_OBSERVED: usize = 8;
 
 impl Worker {
     /// Binds all listen addresses and waits until each listener has reported an address.
@@ -46,6 +51,9 @@ impl Worker {
                     waiting.insert(id);
                 }
                 // A failure on one address is not fatal, so that a machine without IPv6 can still listen on IPv4.
+                Err(e) if self.has_contacts && addrs::ip(addr) == Some(Ipv6Addr::UNSPECIFIED.into()) => {
+                    info!(target: "node", "not listening on {addr}, because IPv6 is unavailable: {e}");
+                }
                 Err(e) => error!(target: "cluster", "cannot listen on {addr}: {e}"),
             }
         }
@@ -82,9 +90,24 @@ impl Worker {
         Ok(())
     }
 
+    /// Announces the address at which another peer sees this one, such as a container's published port.
+    pub(super) fn on_observed(&mut self, observed: &Multiaddr, is_dialled: bool, now: Instant) {
+        for addr in addrs::from_observation(observed, is_dialled, &self.listening) {
+            self.observed.insert(addr, now);
+        }
+        while self.observed.len() > MAX_OBSERVED
+            && let Some(oldest) =
+                self.observed.iter().min_by_key(|(_, at)| **at).map(|(addr, _)| addr.clone())
+        {
+            self.observed.remove(&oldest);
+        }
+        self.observed.retain(|_, at| now.duration_since(*at) < RECENT_TTL);
+        self.announce();
+    }
+
     /// Recomputes the addresses that are announced to other peers and shown by `id`.
     pub(super) fn announce(&mut self) {
-        let detected = self.listening.iter().chain(&self.reach.confirmed);
+        let detected = self.listening.iter().chain(&self.reach.confirmed).chain(self.observed.keys());
         let announced = addrs::announced(detected, &self.config.announce, &self.config.no_announce);
         let expired: Vec<Multiaddr> =
             self.swarm.external_addresses().filter(|addr| !announced.contains(addr)).cloned().collect();
@@ -97,6 +120,12 @@ impl Worker {
             }
         }
         self.shared.listening.write().clone_from(&self.listening);
-        *self.shared.announced.write() = announced;
+        let is_changed = *self.shared.announced.read() != announced;
+        if is_changed {
+            *self.shared.announced.write() = announced;
+            // libp2p tells connected peers only about changes of the listen addresses.
+            let peers: Vec<_> = self.swarm.connected_peers().copied().collect();
+            self.swarm.behaviour_mut().identify.push(peers);
+        }
     }
 }

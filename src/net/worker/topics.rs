@@ -147,6 +147,13 @@ impl Subscription {
         }
     }
 
+    /// Tells the local publishers that a subscriber may have missed their messages.
+    pub(super) fn on_missed(&self, peer: &PeerId) {
+        if self.peers.contains(peer) {
+            self.topic.subscribers.send_replace(self.peers.len());
+        }
+    }
+
     pub(super) fn left(&mut self, peer: &PeerId) {
         if self.peers.remove(peer) {
             self.topic.subscribers.send_replace(self.peers.len());

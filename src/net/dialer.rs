@@ -1,0 +1,148 @@
+//! The layer between the swarm and its sockets. It resolves DNS names and keeps a peer from connecting to itself.
+
+use std::collections::HashSet;
+use std::net::{Ipv4Addr, UdpSocket};
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+use std::time::{Duration, Instant};
+
+use cluster_compat::types::Multiaddr;
+use hickory_resolver::config::{NameServerConfig, ResolverConfig, ResolverOpts};
+use hickory_resolver::system_conf::read_system_conf;
+use libp2p::core::Transport;
+use libp2p::core::transport::{DialOpts, ListenerId, PortUse, TransportError, TransportEvent};
+use libp2p::dns;
+use libp2p::multiaddr::Protocol;
+use parking_lot::Mutex;
+use tracing::debug;
+
+use super::addrs;
+
+/// How long a resolver and its cache are used. Containers get new addresses and new name servers at any time.
+const RESOLVER_LIFETIME: Duration = Duration::from_secs(2);
+
+/// Wraps a transport with a resolver that has the system's current configuration. If that names no server, the resolver
+/// uses the hosts file and a server on this machine, as the C library and Go do.
+pub(super) fn with_resolver<T>(inner: T) -> dns::tokio::Transport<T> {
+    let (config, options) = read_system_conf().unwrap_or_else(|cause| {
+        debug!(target: "swarm2", "no name server is configured: {cause}");
+        let local = NameServerConfig::udp_and_tcp(Ipv4Addr::LOCALHOST.into());
+        (ResolverConfig::from_parts(None, Vec::new(), vec![local]), ResolverOpts::default())
+    });
+    dns::tokio::Transport::custom(inner, config, options)
+}
+
+/// A transport that resolves DNS names, and replaces its resolver when that is too old.
+pub(super) struct Dialer<T> {
+    sockets: Sockets<T>,
+    resolving: dns::tokio::Transport<Sockets<T>>,
+    created_at: Instant,
+}
+
+impl<T> Dialer<T> {
+    pub(super) fn new(inner: T) -> Self {
+        let sockets = Sockets(Arc::new(Mutex::new(SocketState { inner, listening: HashSet::new() })));
+        Self { resolving: with_resolver(sockets.clone()), sockets, created_at: Instant::now() }
+    }
+}
+
+impl<T> Transport for Dialer<T>
+where
+    T: Transport<Error: Send, Dial: Send> + Send + Unpin + 'static,
+{
+    type Output = T::Output;
+    type Error = dns::Error<T::Error>;
+    type ListenerUpgrade = <dns::tokio::Transport<Sockets<T>> as Transport>::ListenerUpgrade;
+    type Dial = <dns::tokio::Transport<Sockets<T>> as Transport>::Dial;
+
+    fn listen_on(&mut self, id: ListenerId, addr: Multiaddr) -> Result<(), TransportError<Self::Error>> {
+        self.resolving.listen_on(id, addr)
+    }
+
+    fn remove_listener(&mut self, id: ListenerId) -> bool {
+        self.resolving.remove_listener(id)
+    }
+
+    fn dial(
+        &mut self,
+        addr: Multiaddr,
+        options: DialOpts,
+    ) -> Result<Self::Dial, TransportError<Self::Error>> {
+        if addrs::is_dns(&addr) && self.created_at.elapsed() > RESOLVER_LIFETIME {
+            (self.resolving, self.created_at) = (with_resolver(self.sockets.clone()), Instant::now());
+        }
+        self.resolving.dial(addr, options)
+    }
+
+    fn poll(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<TransportEvent<Self::ListenerUpgrade, Self::Error>> {
+        Pin::new(&mut self.resolving).poll(cx)
+    }
+}
+
+/// The transport below the resolvers, which outlives each of them. The lock is held for one call at a time.
+pub(super) struct Sockets<T>(Arc<Mutex<SocketState<T>>>);
+
+struct SocketState<T> {
+    inner: T,
+    listening: HashSet<Multiaddr>,
+}
+
+impl<T> Clone for Sockets<T> {
+    fn clone(&self) -> Self {
+        Self(Arc::clone(&self.0))
+    }
+}
+
+impl<T: Transport + Unpin> Transport for Sockets<T> {
+    type Output = T::Output;
+    type Error = T::Error;
+    type ListenerUpgrade = T::ListenerUpgrade;
+    type Dial = T::Dial;
+
+    fn listen_on(&mut self, id: ListenerId, addr: Multiaddr) -> Result<(), TransportError<T::Error>> {
+        self.0.lock().inner.listen_on(id, addr)
+    }
+
+    fn remove_listener(&mut self, id: ListenerId) -> bool {
+        self.0.lock().inner.remove_listener(id)
+    }
+
+    fn dial(&mut self, addr: Multiaddr, mut options: DialOpts) -> Result<T::Dial, TransportError<T::Error>> {
+        let mut state = self.0.lock();
+        let bare = addrs::split_peer(&addr).map_or_else(|| addr.clone(), |(_, bare)| bare);
+        // Containers on different machines often have the same private address.
+        if state.listening.contains(&bare) {
+            return Err(TransportError::MultiaddrNotSupported(addr));
+        }
+        // libp2p dials from its listening port. If the target is that port at another address of this machine, the
+        // socket would connect to itself.
+        let is_own_port =
+            tcp_port(&addr).is_some_and(|port| state.listening.iter().any(|own| tcp_port(own) == Some(port)));
+        if is_own_port && addrs::ip(&addr).is_some_and(|ip| UdpSocket::bind((ip, 0)).is_ok()) {
+            options.port_use = PortUse::New;
+        }
+        state.inner.dial(addr, options)
+    }
+
+    fn poll(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<TransportEvent<T::ListenerUpgrade, T::Error>> {
+        let mut state = self.0.lock();
+        let event = ready!(Pin::new(&mut state.inner).poll(cx));
+        match &event {
+            TransportEvent::NewAddress { listen_addr, .. } => _ = state.listening.insert(listen_addr.clone()),
+            TransportEvent::AddressExpired { listen_addr, .. } => _ = state.listening.remove(listen_addr),
+            _ => {}
+        }
+        Poll::Ready(event)
+    }
+}
+
+fn tcp_port(addr: &Multiaddr) -> Option<u16> {
+    addr.iter().find_map(|part| if let Protocol::Tcp(port) = part { Some(port) } else { None })
+}
