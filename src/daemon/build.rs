@@ -73,13 +73,19 @@ pub(super) struct RunningPeer {
 
 /// Builds and starts a peer. Port conflicts are checked first, before anything listens or writes to disk.
 pub(super) async fn build(mut args: RunArgs) -> Result<RunningPeer, Error> {
-    ports::check(&args.config)?;
+    match args.follows {
+        true => ports::check_follower(&args.config)?,
+        false => ports::check(&args.config)?,
+    }
     let metrics_addr =
         args.config.metrics.enable_stats.then(|| vec![args.config.metrics.prometheus_endpoint.clone()]);
     let metrics_listeners = bind(metrics_addr.as_ref(), "setting up Metrics").await?;
     let trace_tasks = Tasks::new();
     let layer = start_tracing(&args.config, &trace_tasks).map_err(Error::step("setting up Tracing"))?;
     let node = super::embedded::start(&mut args).await?;
+    if args.follows {
+        ports::take_free("the follower", &mut args.config.cluster.listen_multiaddress);
+    }
     let RunArgs { config, identity, folder, .. } = &args;
 
     let network_tasks = Tasks::new();
@@ -105,14 +111,8 @@ pub(super) async fn build(mut args: RunArgs) -> Result<RunningPeer, Error> {
         .map_err(Error::step("setting up API tokens"))?;
     let rest_addrs = config.restapi.present.then_some(&config.restapi.http_listen_multiaddress);
     let rest_listeners = bind(rest_addrs, "creating REST API component").await?;
-    let rest_tunnel = tunnel(&config.restapi, "creating REST API component", &network_tasks).await?;
-    // The REST API is served on the cluster's libp2p host only in Raft mode, where everyone who has the cluster secret
-    // may write anyway. The secret of a CRDT cluster may be public.
-    let is_shared = config.restapi.present && rest_tunnel.is_none() && config.consensus() == Some(Kind::Raft);
-    let rest_tunnel = match is_shared {
-        true => Some(Tunnel::on(&network).map_err(Error::step("creating REST API component"))?),
-        false => rest_tunnel,
-    };
+    let rest_tunnels = Tunnel::for_rest(config, &network, &network_tasks).await;
+    let rest_tunnels = rest_tunnels.map_err(Error::step("creating REST API component"))?;
     let pinsvc_addrs = config.pinsvcapi.present.then_some(&config.pinsvcapi.http_listen_multiaddress);
     let pinsvc_listeners = bind(pinsvc_addrs, "creating Pinning Service API component").await?;
     let pinsvc_tunnel =
@@ -220,7 +220,7 @@ pub(super) async fn build(mut args: RunArgs) -> Result<RunningPeer, Error> {
     if config.restapi.present {
         let rest = Rest::new(&config.restapi, folder, Arc::clone(&api));
         let rest = rest.map_err(Error::step("creating REST API component"))?.layered(layer);
-        if let Some(tunnel) = rest_tunnel {
+        for tunnel in rest_tunnels {
             apis.spawn("rest api over libp2p", tunnel.serve(rest.server().clone(), apis.token()));
         }
         apis.spawn("rest api", rest.serve(rest_listeners, apis.token()));
@@ -431,5 +431,6 @@ async fn tunnel(
     step: &'static str,
     tasks: &Tasks,
 ) -> Result<Option<Tunnel>, Error> {
-    if section.present { Tunnel::open(section, tasks).await.map_err(Error::step(step)) } else { Ok(None) }
+    let listen = if section.present { section.libp2p_listen_multiaddress.clone() } else { Vec::new() };
+    Tunnel::open(section, listen, tasks).await.map_err(Error::step(step))
 }

@@ -39,6 +39,9 @@ use node::{Node, NodeArgs};
 use peer::cluster::End;
 use tracing::error;
 
+pub(crate) use self::data::path as database_path;
+pub(crate) use self::ports::check as check_ports;
+
 /// The reason why a peer failed to start or stopped with an error.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {

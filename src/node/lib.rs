@@ -48,7 +48,7 @@ mod repo;
 mod rpc;
 mod source;
 mod swarm;
-mod swarm_key;
+pub mod swarm_key;
 mod tar;
 #[cfg(test)]
 mod testing;
@@ -259,6 +259,7 @@ impl Node {
             keypair: keypair.clone(),
             secret,
             listen: config.swarm_listen_multiaddress.clone(),
+            announce: config.announce_multiaddress.clone(),
             bootstrap: config.bootstrap.clone(),
             mdns: config.mdns,
             blocks: Arc::new(repo.clone()),
@@ -402,16 +403,10 @@ pub fn socket_address(dir: &Path) -> Option<Multiaddr> {
     path.to_str().map(|text| Multiaddr::from(Protocol::Unix(text.trim_start_matches('/').into())))
 }
 
-/// Binds the RPC socket. An existing socket file is stale, because only one process uses a configuration directory.
+/// Binds the RPC socket and restricts it to this user.
 async fn bind_socket(dir: &Path) -> Result<(Multiaddr, Listener), Error> {
     let path = dir.join(SOCKET);
     let addr = socket_address(dir).ok_or_else(|| Error::Start(format!("{} is not UTF-8", path.display())))?;
-    match std::fs::remove_file(&path) {
-        Err(cause) if cause.kind() != std::io::ErrorKind::NotFound => {
-            return Err(Error::Start(format!("removing {}: {cause}", path.display())));
-        }
-        _ => {}
-    }
     let listener = Listener::bind(&addr).await.map_err(|cause| Error::Start(cause.to_string()))?;
     std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o600))
         .map_err(|cause| Error::Start(format!("{}: {cause}", path.display())))?;

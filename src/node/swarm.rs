@@ -46,6 +46,8 @@ pub(super) struct SwarmArgs {
     pub(super) secret: Option<[u8; 32]>,
     /// Addresses on which the swarm listens.
     pub(super) listen: Vec<Multiaddr>,
+    /// Addresses to announce instead of the detected ones.
+    pub(super) announce: Vec<Multiaddr>,
     /// Addresses of the bootstrap peers.
     pub(super) bootstrap: Vec<Multiaddr>,
     /// Whether to discover peers on the local network through mDNS.
@@ -68,8 +70,8 @@ pub(super) struct Swarm {
 impl Swarm {
     /// Starts listening. Bootstrapping and announcements continue in the background.
     pub(super) async fn start(args: SwarmArgs) -> Result<Self, net::Error> {
-        let SwarmArgs { keypair, secret, listen, bootstrap, mdns, blocks, announced, tasks } = args;
-        let network = Network::start_open(OpenArgs {
+        let SwarmArgs { keypair, secret, listen, announce, bootstrap, mdns, blocks, announced, tasks } = args;
+        let args = OpenArgs {
             keypair,
             secret,
             judge: ipns::is_better,
@@ -79,8 +81,8 @@ impl Swarm {
             blocks,
             digest: ipld::hash::digest,
             tasks: tasks.clone(),
-        });
-        let network = network.await?;
+        };
+        let network = Network::start_open_announcing(args, announce).await?;
         let announcer = Announcer::start(network.clone(), announced, &tasks);
         Ok(Self { network, announcer })
     }

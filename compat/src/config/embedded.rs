@@ -22,7 +22,12 @@ const BOOTSTRAP: [&str; 6] = [
 ];
 
 /// Default listen addresses for connections from other IPFS nodes.
-const SWARM: [&str; 2] = ["/ip4/0.0.0.0/tcp/4001", "/ip4/0.0.0.0/udp/4001/quic-v1"];
+const SWARM: [&str; 4] = [
+    "/ip4/0.0.0.0/tcp/4001",
+    "/ip4/0.0.0.0/udp/4001/quic-v1",
+    "/ip6/::/tcp/4001",
+    "/ip6/::/udp/4001/quic-v1",
+];
 
 /// Default address of the HTTP gateway. It avoids port 8080, because Kubo does not start if that port is in use.
 const GATEWAY: &str = "/ip4/127.0.0.1/tcp/9098";
@@ -34,9 +39,12 @@ section! {
         pub folder: PathBuf = PathBuf::from("ipfs") => "Folder" NonEmpty;
         /// Maximum total size of stored blocks, in bytes. Default 10 GB.
         pub storage_max_bytes: u64 = 10_000_000_000 => "StorageMaxBytes" NonEmpty;
-        /// Listen addresses for connections from other IPFS nodes. Default port 4001, over TCP and QUIC.
+        /// Listen addresses for connections from other IPFS nodes. Default port 4001, over TCP and QUIC, on IPv4 and IPv6.
         pub swarm_listen_multiaddress: Vec<Multiaddr> = SWARM.map(default_addr).to_vec()
             => "SwarmListenMultiaddress" Addrs("error parsing embedded.swarm_listen_multiaddress");
+        /// Addresses that other IPFS nodes are told to dial, instead of the detected ones. Default empty.
+        pub announce_multiaddress: Vec<Multiaddr> = Vec::new()
+            => "AnnounceMultiaddress" AddrList("error parsing embedded.announce_multiaddress") unless_default;
         /// IPFS nodes to connect to at startup. May be empty. Default: Kubo's bootstrap nodes.
         pub bootstrap: Vec<Multiaddr> = BOOTSTRAP.map(default_addr).to_vec()
             => "Bootstrap" AddrList("error parsing embedded.bootstrap");
@@ -163,7 +171,7 @@ mod tests {
         let own = parse(r#"{"bootstrap": [], "mdns": false, "folder": "here"}"#, &[]).unwrap();
         assert!(own.bootstrap.is_empty() && !own.mdns);
         assert_eq!(own.path(Path::new("/x")), Path::new("/x/here"));
-        assert_eq!(own.swarm_listen_multiaddress.len(), 2);
+        assert_eq!(own.swarm_listen_multiaddress.len(), 4);
     }
 
     #[test]

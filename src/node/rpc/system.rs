@@ -141,7 +141,7 @@ fn configuration(core: &Core) -> Value {
         "API": {"HTTPHeaders": {}},
         "Addresses": {
             "API": one(&config.api_listen_multiaddress),
-            "Announce": [],
+            "Announce": texts(&config.announce_multiaddress),
             "AppendAnnounce": [],
             "Gateway": one(&config.gateway_listen_multiaddress),
             "NoAnnounce": [],

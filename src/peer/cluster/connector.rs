@@ -1,32 +1,33 @@
-//! Keeps this peer connected to the other members, and its IPFS daemon to their daemons.
+//! Keeps this peer connected to the other members.
+//!
+//! A reconciliation loop compares the members with the open connections. It dials each missing member with backoff, at
+//! the known addresses and at those that other members know, and logs the members that stay unreachable.
 
+use std::cmp::Reverse;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use base::task::Tasks;
 use cluster_compat::config;
-use cluster_compat::types::{Id, Multiaddr, PeerId, multiaddr_peer};
+use cluster_compat::go::time::Time;
+use cluster_compat::types::{Multiaddr, PeerId, multiaddr_peer};
+use futures::future::{AbortHandle, abortable};
 use futures::stream::FuturesUnordered;
 use futures::{StreamExt as _, stream};
 use net::Network;
-use net::monitor::Monitor;
-use net::rpc::{Call, NOTHING};
+use net::monitor::{Monitor, PING};
+use rand::seq::IndexedRandom as _;
 use state::consensus::Consensus;
 use tokio::sync::Notify;
-use tracing::{debug, info, warn};
+use tokio::time::{Instant, MissedTickBehavior};
+use tracing::{info, warn};
 
 use super::handles::Handles;
-use super::members::{MAX_CONCURRENT_REQUESTS, MemberClient, REQUEST_TIMEOUT};
-use super::peers::PeerDirectory;
+use super::members::{MAX_CONCURRENT_REQUESTS, MemberClient};
 
 /// How long a newly connected peer counts as a member before its first ping arrives. Go: `cluster.go`, `pstoreman`.
 pub(super) const NEW_PEER_LIFETIME: Duration = Duration::from_secs(30);
-
-/// Maximum number of addresses of an untrusted member's IPFS daemon that the local daemon is asked to dial.
-const MAX_UNTRUSTED_ADDRESSES: usize = 32;
-
-/// Maximum number of trusted members that are asked for the addresses of other members.
-const MAX_ADDRESS_SOURCES: usize = 3;
 
 /// Maximum number of addresses to dial when a member returns its list of peers. The remaining peers are found through
 /// the DHT.
@@ -35,45 +36,52 @@ const MAX_DIALED_ADDRESSES: usize = 128;
 /// Timeout for connecting to the members that one peer knows.
 const CONNECT_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(5);
 
-/// Minimum interval between two checks that the local daemon is connected to the members' daemons.
-const DAEMON_CHECK_PAUSE: Duration = Duration::from_secs(5);
+/// Interval at which the members are compared with the open connections.
+const RECONCILE_EVERY: Duration = Duration::from_secs(1);
 
-/// Maximum number of members whose daemons are dialled at the same time.
-const MAX_CONCURRENT_DAEMON_DIALS: usize = 8;
+/// How long a dial waits for another member to report the current addresses.
+const LEARN_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Opens connections to other members, and between the members' IPFS daemons.
+/// The backoff between attempts to reach a member doubles from the first value to the second.
+const MIN_BACKOFF: Duration = Duration::from_secs(1);
+const MAX_BACKOFF: Duration = Duration::from_secs(10);
+
+/// A member that has been unreachable for the first duration is dialled with the second as its backoff.
+const LONG_OFFLINE_AFTER: Duration = Duration::from_mins(10);
+const LONG_OFFLINE_BACKOFF: Duration = Duration::from_mins(1);
+
+/// How long a member must be unreachable before that is logged.
+const WARN_AFTER: Duration = Duration::from_secs(20);
+
+/// In CRDT mode, how long after its last ping a peer is still dialled, in nanoseconds (one week).
+const MAX_SILENCE_NANOS: i64 = 7 * 24 * 3600 * 1_000_000_000;
+
+/// Maximum number of members that are being dialled. Those that were heard last come first.
+const MAX_MISSING_MEMBERS: usize = 64;
+
+/// Opens connections to other members.
 pub(super) struct Connector {
     peer: PeerId,
     config: Arc<config::Cluster>,
-    connect_swarms_delay: Duration,
     consensus: Arc<dyn Consensus>,
     network: Network,
-    ipfs: kubo::Client,
     monitor: Monitor,
     tasks: Tasks,
     connect_daemons: Arc<Notify>,
     members: Arc<MemberClient>,
-    directory: Arc<PeerDirectory>,
 }
 
 impl Connector {
-    pub(super) fn new(
-        handles: &Handles,
-        members: &Arc<MemberClient>,
-        directory: &Arc<PeerDirectory>,
-    ) -> Arc<Self> {
+    pub(super) fn new(handles: &Handles, members: &Arc<MemberClient>) -> Arc<Self> {
         Arc::new(Self {
             peer: handles.peer,
             config: Arc::clone(&handles.config),
-            connect_swarms_delay: handles.connect_swarms_delay,
             consensus: Arc::clone(&handles.consensus),
             network: handles.network.clone(),
-            ipfs: handles.ipfs.clone(),
             monitor: handles.monitor.clone(),
             tasks: handles.tasks.clone(),
             connect_daemons: Arc::clone(&handles.connect_daemons),
             members: Arc::clone(members),
-            directory: Arc::clone(directory),
         })
     }
 
@@ -97,127 +105,116 @@ impl Connector {
     /// Connects to all members that `peer` knows. Otherwise two peers that joined through the same member could not
     /// reach each other until the DHT finds them, and the Raft leader could not reach the peer that it is adding.
     pub(super) async fn connect_to_members_of(&self, peer: PeerId) {
-        self.connect_via(peer, |_| true).await;
-    }
-
-    /// Connects to members whose addresses are unknown, by asking connected members for them. Two peers that joined at
-    /// the same time do not know each other's addresses.
-    pub(super) async fn connect_to_missing(&self) {
-        let connected = self.network.connected_peers();
-        let members = self.consensus.peers().await.unwrap_or_default();
-        let (known, missing): (Vec<PeerId>, Vec<PeerId>) = members
-            .into_iter()
-            .filter(|member| *member != self.peer)
-            .partition(|member| connected.contains(member));
-        let is_unknown = |member: &PeerId| self.network.addrs_of(&[*member]).is_empty();
-        let missing: Vec<PeerId> = missing.into_iter().filter(is_unknown).collect();
-        if missing.is_empty() {
-            return;
-        }
-        for member in
-            known.into_iter().filter(|member| self.consensus.is_trusted(member)).take(MAX_ADDRESS_SOURCES)
-        {
-            self.connect_via(member, |addr| multiaddr_peer(addr).is_some_and(|peer| missing.contains(&peer)))
+        let connected = async {
+            let others = self.learn_addresses(peer, |_| true).await;
+            stream::iter(others)
+                .for_each_concurrent(MAX_CONCURRENT_REQUESTS, async |member| {
+                    self.members.id_of(member).await;
+                })
                 .await;
-        }
-    }
-
-    /// Asks `peer` for the addresses of its members and connects to those that pass the `wanted` filter.
-    async fn connect_via(&self, peer: PeerId, wanted: impl Fn(&Multiaddr) -> bool) {
-        let dialed = async {
-            let members = self.request_id(peer).await?;
-            let known = members.cluster_peers_addresses.unwrap_or_default();
-            let dialed = stream::iter(known.into_iter().filter(wanted)).take(MAX_DIALED_ADDRESSES).map(
-                |addr| async move {
-                    let member = self.network.import_addr(&addr).await.ok()?;
-                    self.members.request(member, Call::Id, NOTHING, Some(REQUEST_TIMEOUT)).await.ok()
-                },
-            );
-            Some(dialed.buffer_unordered(MAX_CONCURRENT_REQUESTS).count().await)
         };
-        // A timeout is not an error, because the remaining members can still connect to this peer themselves.
-        let _ = tokio::time::timeout(CONNECT_TIMEOUT, dialed).await;
+        // A timeout is not an error, because the reconciliation loop connects to the remaining members.
+        let _ = tokio::time::timeout(CONNECT_TIMEOUT, connected).await;
     }
 
-    /// Requests a peer's description of itself, which includes the members that it knows.
-    async fn request_id(&self, peer: PeerId) -> Option<Id> {
-        let reply = self.members.request(peer, Call::Id, NOTHING, Some(REQUEST_TIMEOUT)).await.ok()?;
-        wire::id::decode(&reply).ok()
-    }
-
-    /// Connects the local IPFS daemon to the members' daemons after `connect_swarms_delay`, and whenever content must
-    /// move between them. A zero delay disables both.
-    pub(super) fn spawn_connect_swarms(self: &Arc<Self>) {
-        let (this, delay) = (Arc::clone(self), self.connect_swarms_delay);
-        if delay.is_zero() {
-            return;
-        }
-        self.connect_swarms_after(delay);
-        self.tasks.spawn_until_stopped("connect daemons on demand", async move {
-            loop {
-                this.connect_daemons.notified().await;
-                if this.connect_missing_daemons().await {
-                    tokio::time::sleep(DAEMON_CHECK_PAUSE).await;
-                }
-            }
-        });
-    }
-
-    /// Connects the local IPFS daemon to the daemons of the trusted members that it is not connected to. Returns false
-    /// if there are no such members.
-    async fn connect_missing_daemons(&self) -> bool {
-        let mut members = self.consensus.peers().await.unwrap_or_default();
-        members.retain(|peer| *peer != self.peer && self.consensus.is_trusted(peer));
-        if members.is_empty() {
-            return false;
-        }
-        let Ok(connected) = self.ipfs.swarm_peers().await else { return true };
-        members.retain(|peer| {
-            self.members.last_ping(peer).ipfs_id.is_none_or(|daemon| !connected.contains(&daemon))
-        });
-        let connect = async |peer: PeerId| {
-            let addresses = self.request_id(peer).await.and_then(|id| id.ipfs.addresses).unwrap_or_default();
-            // All addresses are dialled at once, because some of them may never respond.
-            let mut dials: FuturesUnordered<_> =
-                addresses.iter().map(|addr| self.ipfs.swarm_connect(addr)).collect();
-            while let Some(Err(cause)) = dials.next().await {
-                debug!(target: "ipfshttp", "connecting to the daemon of {peer}: {cause}");
-            }
-        };
-        stream::iter(members).for_each_concurrent(MAX_CONCURRENT_DAEMON_DIALS, connect).await;
-        true
-    }
-
-    pub(super) fn connect_swarms_after(self: &Arc<Self>, delay: Duration) {
+    /// Starts the reconciliation loop.
+    pub(super) fn spawn_reconciliation(self: &Arc<Self>) {
         let this = Arc::clone(self);
-        self.tasks.spawn_until_stopped("connect swarms", async move {
-            tokio::time::sleep(delay).await;
-            this.connect_swarms().await;
-        });
+        self.tasks.spawn_until_stopped("member connections", async move { this.reconcile().await });
     }
 
-    /// Connects the local IPFS daemon to the members' daemons. Trusted members go first, because an untrusted member
-    /// may list addresses that never respond.
-    async fn connect_swarms(&self) {
-        let connect = |addr: Multiaddr| async move {
-            if let Err(cause) = self.ipfs.swarm_connect(&addr).await {
-                debug!(target: "ipfshttp", "connecting the daemon to {addr}: {cause}");
+    async fn reconcile(&self) {
+        let mut ticks = tokio::time::interval(RECONCILE_EVERY);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut attempts = FuturesUnordered::new();
+        let mut dialling: HashMap<PeerId, (AbortHandle, Instant)> = HashMap::new();
+        let mut reached: HashSet<PeerId> = HashSet::new();
+        loop {
+            tokio::select! {
+                _ = ticks.tick() => {}
+                Some(_) = attempts.next() => continue,
             }
-        };
-        let (mut members, mut untrusted) = (self.directory.peers(), Vec::new());
-        while let Some(member) = members.next().await {
-            let Some(member) = member.ok().filter(|id| id.error.is_empty()) else { continue };
-            let addresses = member.ipfs.addresses.unwrap_or_default();
-            if member.id.is_some_and(|peer| self.consensus.is_trusted(&peer)) {
-                for addr in addresses {
-                    connect(addr).await;
+            let connected: HashSet<PeerId> = self.network.connected_peers().into_iter().collect();
+            let members = self.consensus.peers().await.unwrap_or_default();
+            let before = std::mem::replace(
+                &mut reached,
+                members.iter().copied().filter(|peer| connected.contains(peer)).collect(),
+            );
+            if !reached.is_subset(&before) {
+                self.connect_daemons.notify_one();
+            }
+            let missing = self.missing(members, &connected);
+            for (peer, (attempt, since)) in dialling.extract_if(|peer, _| !missing.contains(peer)) {
+                attempt.abort();
+                if connected.contains(&peer) && since.elapsed() >= WARN_AFTER {
+                    info!(target: "cluster", "member {peer} is reachable again");
                 }
-            } else {
-                untrusted.extend(addresses.into_iter().take(MAX_UNTRUSTED_ADDRESSES));
+            }
+            for peer in missing {
+                dialling.entry(peer).or_insert_with(|| {
+                    let (attempt, handle) = abortable(self.keep_dialling(peer));
+                    attempts.push(attempt);
+                    (handle, Instant::now())
+                });
             }
         }
-        for addr in untrusted {
-            connect(addr).await;
+    }
+
+    /// Returns the trusted members that this peer should connect to.
+    fn missing(&self, mut members: Vec<PeerId>, connected: &HashSet<PeerId>) -> Vec<PeerId> {
+        if !self.consensus.can_remove() {
+            // Without a quorum to keep, a large cluster need not be fully connected.
+            if connected.len() >= self.low_water().max(1) {
+                return Vec::new();
+            }
+            // A CRDT cluster has no list of members, and a peer that is cut off stops counting as one.
+            let mut heard = self.monitor.last_received(PING);
+            let oldest = Time::now().unix_nanos() - MAX_SILENCE_NANOS;
+            heard.retain(|(peer, at)| *at > oldest && !connected.contains(peer));
+            heard.sort_unstable_by_key(|(_, at)| Reverse(*at));
+            members = heard.into_iter().map(|(peer, _)| peer).collect();
         }
+        members.retain(|peer| {
+            *peer != self.peer && !connected.contains(peer) && self.consensus.is_trusted(peer)
+        });
+        members.truncate(MAX_MISSING_MEMBERS);
+        members
+    }
+
+    /// Dials a member again and again, until the future is dropped.
+    async fn keep_dialling(&self, peer: PeerId) {
+        let (began, last_known) = (Instant::now(), self.network.addrs_of(&[peer]));
+        let (mut backoff, mut has_warned) = (MIN_BACKOFF, false);
+        loop {
+            // The addresses must outlast a long partition. Each has a peer ID, so storing it cannot fail.
+            last_known.iter().for_each(|addr| _ = self.network.learn_addr(addr));
+            let mut sources = self.network.connected_peers();
+            sources.retain(|source| self.consensus.is_trusted(source));
+            let source = sources.choose(&mut rand::rng()).copied();
+            if let Some(source) = source {
+                // The dial goes ahead even if the other member is slow.
+                let learned = self.learn_addresses(source, |member| *member == peer);
+                let _ = tokio::time::timeout(LEARN_TIMEOUT, learned).await;
+            }
+            if let Err(cause) = self.network.dial(peer).await
+                && began.elapsed() >= WARN_AFTER
+                && !std::mem::replace(&mut has_warned, true)
+            {
+                let cause = cause.to_string().replace('\n', "");
+                warn!(target: "cluster", "cannot reach member {peer}, and will keep trying: {cause}");
+            }
+            let is_long_offline = began.elapsed() >= LONG_OFFLINE_AFTER;
+            tokio::time::sleep(if is_long_offline { LONG_OFFLINE_BACKOFF } else { backoff }).await;
+            backoff = MAX_BACKOFF.min(backoff * 2);
+        }
+    }
+
+    /// Asks `source` for the addresses of its members, stores those of the `wanted` ones, and returns these members.
+    async fn learn_addresses(&self, source: PeerId, wanted: impl Fn(&PeerId) -> bool) -> HashSet<PeerId> {
+        let known = self.members.id_of(source).await.and_then(|id| id.cluster_peers_addresses);
+        let is_wanted =
+            |addr: &Multiaddr| multiaddr_peer(addr).is_some_and(|peer| peer != self.peer && wanted(&peer));
+        let known = known.into_iter().flatten().filter(is_wanted).take(MAX_DIALED_ADDRESSES);
+        known.filter_map(|addr| self.network.learn_addr(&addr).ok()).collect()
     }
 }

@@ -1,30 +1,32 @@
 //! Joining a cluster through one of its members. Go: `cluster.go`, `Join`.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use base::task::Tasks;
 use cluster_compat::api::Result;
 use cluster_compat::config;
-use cluster_compat::types::{Multiaddr, PeerId};
+use cluster_compat::types::{Multiaddr, PeerId, multiaddr_peer};
 use net::Network;
-use net::monitor::Monitor;
+use net::monitor::{Monitor, PING};
 use net::rpc::Call;
 use state::consensus::Consensus;
 use tracing::{error, info};
 use wire::msgpack::Writer;
 
 use super::connector::{Connector, NEW_PEER_LIFETIME};
+use super::daemon_connector::DaemonConnector;
 use super::handles::Handles;
 use super::internal_error;
 use super::members::MemberClient;
 use super::pinset_watch::PinsetWatch;
 use super::publisher::MetricPublisher;
 
-/// Delay after a join before this peer looks for members that joined at the same time.
-const CONCURRENT_JOIN_DELAY: std::time::Duration = std::time::Duration::from_secs(3);
-
-/// Delay between join attempts of a peer that is not yet a member of any cluster.
+/// Delay between join attempts.
 const RETRY_DELAY: std::time::Duration = std::time::Duration::from_secs(1);
+
+/// Maximum number of different join failures that are logged.
+const MAX_LOGGED: usize = 32;
 
 /// Timeout of the join request. The contacted member requests this peer's identity before it responds, and that request
 /// may have to wait for an IPFS daemon.
@@ -42,6 +44,9 @@ pub(super) struct Joiner {
     publisher: Arc<MetricPublisher>,
     pinset_watch: Arc<PinsetWatch>,
     connector: Arc<Connector>,
+    daemon_connector: Arc<DaemonConnector>,
+    /// Whether the bootstrap addresses are still being tried.
+    is_trying: AtomicBool,
 }
 
 impl Joiner {
@@ -51,6 +56,7 @@ impl Joiner {
         publisher: &Arc<MetricPublisher>,
         pinset_watch: &Arc<PinsetWatch>,
         connector: &Arc<Connector>,
+        daemon_connector: &Arc<DaemonConnector>,
     ) -> Arc<Self> {
         Arc::new(Self {
             peer: handles.peer,
@@ -63,35 +69,57 @@ impl Joiner {
             publisher: Arc::clone(publisher),
             pinset_watch: Arc::clone(pinset_watch),
             connector: Arc::clone(connector),
+            daemon_connector: Arc::clone(daemon_connector),
+            is_trying: AtomicBool::new(false),
         })
     }
 
-    /// Starts the task that joins through each address in turn. It retries after failures until this peer is a member.
-    pub(super) fn join_in_background(self: &Arc<Self>, addrs: Vec<Multiaddr>) {
+    /// Starts the task that joins through each address in turn. It retries until this peer has joined a cluster.
+    pub(super) fn join_in_background(self: &Arc<Self>, mut addrs: Vec<Multiaddr>) {
+        addrs.iter().for_each(|addr| info!(target: "service", "Bootstrapping to {addr}"));
+        addrs.retain(|addr| multiaddr_peer(addr) != Some(self.peer));
         if addrs.is_empty() {
             return;
         }
         let this = Arc::clone(self);
+        self.is_trying.store(true, Ordering::Relaxed);
         self.tasks.spawn_until_stopped("join", async move {
-            addrs.iter().for_each(|addr| info!(target: "service", "Bootstrapping to {addr}"));
             let mut logged = Vec::new();
-            loop {
-                for addr in &addrs {
-                    if let Err(cause) = this.join(addr).await {
-                        let failure = format!("bootstrap to {addr} failed: {cause}");
-                        if !logged.contains(&failure) {
-                            error!(target: "service", "{failure}");
-                            logged.push(failure);
-                        }
-                    }
-                }
-                let members = this.consensus.peers().await.unwrap_or_default();
-                if logged.is_empty() || members.contains(&this.peer) {
-                    return;
-                }
+            while !this.join_once(&addrs, &mut logged).await {
                 tokio::time::sleep(RETRY_DELAY).await;
             }
+            this.is_trying.store(false, Ordering::Relaxed);
         });
+    }
+
+    /// Whether this peer is still trying its bootstrap addresses, and has not heard from another member.
+    pub(super) fn is_joining(&self) -> bool {
+        self.is_trying.load(Ordering::Relaxed) && self.is_alone()
+    }
+
+    fn is_alone(&self) -> bool {
+        self.monitor.latest_valid(PING).iter().all(|ping| ping.peer == Some(self.peer))
+    }
+
+    /// Tries every address, and returns whether this peer is now a member. Failures in `logged` are not logged again.
+    async fn join_once(self: &Arc<Self>, addrs: &[Multiaddr], logged: &mut Vec<String>) -> bool {
+        let mut has_joined = false;
+        for addr in addrs {
+            match self.join(addr).await.map_err(|cause| format!("bootstrap to {addr} failed: {cause}")) {
+                Ok(()) => has_joined = true,
+                Err(failure) if logged.len() < MAX_LOGGED && !logged.contains(&failure) => {
+                    error!(target: "service", "{failure}");
+                    logged.push(failure);
+                }
+                Err(_) => {}
+            }
+        }
+        // A CRDT peer always counts itself as a member, so it needs another peer's ping as evidence.
+        let is_member = match self.consensus.can_remove() {
+            true => self.consensus.peers().await.is_ok_and(|members| members.contains(&self.peer)),
+            false => !self.is_alone(),
+        };
+        has_joined || is_member
     }
 
     async fn join(self: &Arc<Self>, addr: &Multiaddr) -> Result<()> {
@@ -105,22 +133,16 @@ impl Joiner {
         self.members.request(peer, Call::PeerAdd, &own, Some(JOIN_TIMEOUT)).await.map_err(internal_error)?;
         self.monitor.assume_alive(peer, NEW_PEER_LIFETIME);
         if self.consensus.can_remove() {
-            // A member that joined just before this peer may be needed for the quorum at any moment, so connect to it
-            // now.
-            self.connector.connect_to_missing().await;
+            // A member that joined just before this peer may be needed for the quorum at any moment.
+            self.connector.connect_to_members_of(peer).await;
         }
         self.publisher.publish_informers().await;
         self.publisher.ping().await;
-        self.connector.connect_swarms_after(self.config.monitor_ping_interval.to_std());
+        self.daemon_connector.connect_swarms_after(self.config.monitor_ping_interval.to_std());
         info!(target: "cluster", "{}: joined {peer}'s cluster", self.peer);
         let this = Arc::clone(self);
         self.tasks.spawn_until_stopped("recover after join", async move {
             this.pinset_watch.recover_lost_now().await
-        });
-        let this = Arc::clone(self);
-        self.tasks.spawn_until_stopped("meet after join", async move {
-            tokio::time::sleep(CONCURRENT_JOIN_DELAY).await;
-            this.connector.connect_to_missing().await;
         });
         Ok(())
     }

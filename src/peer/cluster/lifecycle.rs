@@ -13,6 +13,7 @@ use tokio::sync::watch;
 use tracing::{error, info};
 
 use super::connector::Connector;
+use super::daemon_connector::DaemonConnector;
 use super::handles::Handles;
 use super::peers::PeerDirectory;
 use super::pinset_watch::PinsetWatch;
@@ -55,6 +56,7 @@ pub(super) struct Lifecycle {
     directory: Arc<PeerDirectory>,
     pinset_watch: Arc<PinsetWatch>,
     connector: Arc<Connector>,
+    daemon_connector: Arc<DaemonConnector>,
     temp_pins: Arc<TempPinReleaser>,
     stage: watch::Sender<Stage>,
     end: watch::Sender<Option<End>>,
@@ -67,6 +69,7 @@ impl Lifecycle {
         directory: &Arc<PeerDirectory>,
         pinset_watch: &Arc<PinsetWatch>,
         connector: &Arc<Connector>,
+        daemon_connector: &Arc<DaemonConnector>,
         temp_pins: &Arc<TempPinReleaser>,
     ) -> Arc<Self> {
         Arc::new(Self {
@@ -80,6 +83,7 @@ impl Lifecycle {
             directory: Arc::clone(directory),
             pinset_watch: Arc::clone(pinset_watch),
             connector: Arc::clone(connector),
+            daemon_connector: Arc::clone(daemon_connector),
             temp_pins: Arc::clone(temp_pins),
             stage: watch::Sender::new(Stage::Joining),
             end: watch::Sender::new(None),
@@ -103,6 +107,7 @@ impl Lifecycle {
     }
 
     async fn become_ready(self: &Arc<Self>) {
+        self.connector.spawn_reconciliation();
         self.connector.connect_to_known_peers(BOOTSTRAP_PEERS).await;
         let mut listening = format!("IPFS Cluster v{VERSION} listening on:\n");
         for addr in self.directory.own_addrs() {
@@ -182,14 +187,9 @@ impl Lifecycle {
         self.pinset_watch.spawn_pinset_watch();
         self.placement.start();
         self.temp_pins.spawn_releases();
-        self.connector.spawn_connect_swarms();
+        self.daemon_connector.spawn_connect_swarms();
         let this = Arc::clone(self);
-        self.tasks.every("missing members", ping_every, false, move || {
-            let this = Arc::clone(&this);
-            async move { this.connector.connect_to_missing().await }
-        });
-        let this = Arc::clone(self);
-        self.tasks.every("reconnects", RECONNECT_EVERY, false, move || {
+        self.tasks.every("reconnects", RECONNECT_EVERY, true, move || {
             let this = Arc::clone(&this);
             async move { this.connector.connect_to_known_peers(this.connector.low_water()).await }
         });

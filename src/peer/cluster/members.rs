@@ -97,6 +97,12 @@ pub(super) struct MemberClient {
 }
 
 impl MemberClient {
+    /// Requests a peer's description of itself, which includes its daemon and the members that it knows.
+    pub(super) async fn id_of(&self, peer: PeerId) -> Option<cluster_compat::types::Id> {
+        let reply = self.request(peer, Call::Id, rpc::NOTHING, Some(REQUEST_TIMEOUT)).await.ok()?;
+        wire::id::decode(&reply).ok()
+    }
+
     pub(super) fn new(handles: &Handles) -> Arc<Self> {
         Arc::new(Self {
             peer: handles.peer,

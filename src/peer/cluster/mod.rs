@@ -33,10 +33,12 @@
 //! | `Expiry` | none | Unpins expired pins if a quorum of members is online. |
 //! | `PinsetWatch` | time of the next recover | Runs recover and expiry periodically. |
 //! | `Diagnostics` | none | Reports on one CID, on the members' activity and on this peer. |
-//! | `Connector` | none | Connects to other members, and connects their IPFS daemons. |
+//! | `Connector` | none | Keeps this peer connected to the other members. |
+//! | `DaemonConnector` | none | Keeps the members' IPFS daemons connected. |
 //! | `Joiner` | none | Joins a cluster through bootstrap addresses. |
 //! | `TempPinReleaser` | none | Releases temporary pins that are no longer needed. |
 //! | `Lifecycle` | startup stage, stop reason | Waits until the peer is ready, then starts the periodic jobs. |
+//! | `Readiness` | latest check | Answers the readiness probe. |
 //! | `Alerts` | recent alerts | Records alerts about expired metrics. |
 //! | `EventDispatcher` | none | Passes pinset changes to the tracker, placement and the event log. |
 //! | `Backups` | concurrency limit | Streams a consistent copy of the pinset. |
@@ -67,6 +69,7 @@ mod callers;
 mod choices;
 mod conflicts;
 mod connector;
+mod daemon_connector;
 mod daemons;
 mod diagnostics;
 mod edit;
@@ -87,6 +90,7 @@ mod peers;
 mod pinset_watch;
 mod publisher;
 mod reader;
+mod readiness;
 mod received;
 mod removal;
 mod repos;

@@ -27,6 +27,12 @@ const INFORMER_PAUSE: Duration = Duration::from_secs(15);
 /// Minimum publishing interval of an informer, so that a TTL of zero does not cause a busy loop.
 const MIN_INFORMER_PAUSE: Duration = Duration::from_millis(50);
 
+/// Delay between a new subscriber and the early publication of metrics, in which the subscriber joins the gossip mesh.
+const GREETING_DELAY: Duration = Duration::from_millis(500);
+
+/// Pause after an early publication, per subscriber. It keeps the total traffic low while a large cluster starts.
+const GREETING_PAUSE_PER_PEER: Duration = Duration::from_millis(500);
+
 /// Publishes the metrics of this peer.
 pub(super) struct MetricPublisher {
     peer: PeerId,
@@ -98,6 +104,25 @@ impl MetricPublisher {
             self.spawn_informer(Arc::clone(informer));
         }
         self.spawn_informer_trigger();
+        self.spawn_greetings();
+    }
+
+    /// Starts the task that publishes all metrics early for a peer that has just connected or returned, so that the two
+    /// need not wait a ping interval to count each other as members.
+    fn spawn_greetings(self: &Arc<Self>) {
+        let Some(mut subscribers) = self.monitor.subscribers() else { return };
+        let (this, mut n_before) = (Arc::clone(self), *subscribers.borrow_and_update());
+        self.tasks.spawn_until_stopped("metrics for new subscribers", async move {
+            while subscribers.changed().await.is_ok() {
+                tokio::time::sleep(GREETING_DELAY).await;
+                let n_subscribers = *subscribers.borrow_and_update();
+                if n_subscribers >= std::mem::replace(&mut n_before, n_subscribers).max(1) {
+                    this.publish_informers().await;
+                    this.ping().await;
+                    tokio::time::sleep(GREETING_PAUSE_PER_PEER * n_subscribers.min(100) as u32).await;
+                }
+            }
+        });
     }
 
     fn spawn_informer(self: &Arc<Self>, informer: Arc<Informer>) {

@@ -17,6 +17,7 @@ use super::backup::Backups;
 use super::blocks::BlockSender;
 use super::conflicts::Conflicts;
 use super::connector::Connector;
+use super::daemon_connector::DaemonConnector;
 use super::daemons::Daemons;
 use super::diagnostics::Diagnostics;
 use super::edit::PinEditor;
@@ -35,6 +36,7 @@ use super::peers::PeerDirectory;
 use super::pinset_watch::PinsetWatch;
 use super::publisher::MetricPublisher;
 use super::reader::PinReader;
+use super::readiness::Readiness;
 use super::removal::PeerRemoval;
 use super::repos::Repos;
 use super::rpc_handler::RpcHandler;
@@ -76,6 +78,7 @@ pub(super) struct Components {
     pub(super) diagnostics: Arc<Diagnostics>,
     pub(super) joiner: Arc<Joiner>,
     pub(super) lifecycle: Arc<Lifecycle>,
+    pub(super) readiness: Arc<Readiness>,
     pub(super) alerts: Arc<Alerts>,
     pub(super) backups: Arc<Backups>,
     /// The gateway addresses of the embedded IPFS node. Set once during startup.
@@ -137,7 +140,7 @@ impl Components {
         let upper_pins = UpperPins::new(&handles, &members, &reader, &writer, &editor, &owners);
         let fetcher =
             PinFetcher::new(&handles, &members, &reader, &allocator, &owners, &upper_pins, &daemons);
-        let mfs = MfsReplicator::new(&handles, args.db, &reader, &allocator, &owners);
+        let mfs = MfsReplicator::new(&handles, args.db.clone(), &reader, &allocator, &owners);
         let block_sender = BlockSender::new(&handles, &members);
         let uploads = Uploads::new(&handles, &reader, &allocator, &shards, &writer, &owners, &block_sender);
         let statuses = StatusQueries::new(&handles, &members, &reader, &shards);
@@ -149,11 +152,21 @@ impl Components {
         let expiry = Expiry::new(&handles, &reader, &owners);
         let pinset_watch = PinsetWatch::new(&handles, &expiry);
         let diagnostics = Diagnostics::new(&handles, &members, &reader, &allocator, &pinset_watch);
-        let connector = Connector::new(&handles, &members, &directory);
-        let joiner = Joiner::new(&handles, &members, &publisher, &pinset_watch, &connector);
+        let connector = Connector::new(&handles, &members);
+        let daemon_connector = DaemonConnector::new(&handles, &members, &directory);
+        let joiner =
+            Joiner::new(&handles, &members, &publisher, &pinset_watch, &connector, &daemon_connector);
         let temp_pins = TempPinReleaser::new(&handles, &reader);
-        let lifecycle =
-            Lifecycle::new(&handles, &publisher, &directory, &pinset_watch, &connector, &temp_pins);
+        let lifecycle = Lifecycle::new(
+            &handles,
+            &publisher,
+            &directory,
+            &pinset_watch,
+            &connector,
+            &daemon_connector,
+            &temp_pins,
+        );
+        let readiness = Readiness::new(&handles, args.db, &joiner, &lifecycle);
         let alerts = Alerts::new(&handles, &members);
         let dispatcher = EventDispatcher::new(&handles, conflicts.clone());
         let backups = Backups::new(&handles, scratch);
@@ -184,6 +197,7 @@ impl Components {
             conflicts.start(&handles.tasks);
         }
         lifecycle.spawn_ready();
+        readiness.spawn_initial_sync();
         let server = rpc::Server::new(Arc::new(rpc_handler));
         handles.tasks.spawn("calls of peers", server.run(args.calls, handles.tasks.token()));
 
@@ -215,6 +229,7 @@ impl Components {
             diagnostics,
             joiner,
             lifecycle,
+            readiness,
             alerts,
             backups,
             gateways: OnceLock::new(),
