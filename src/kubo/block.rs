@@ -81,11 +81,9 @@ impl Client {
 
     /// Stores blocks that use the same hash function, with one `block/put` request.
     pub async fn put_blocks(&self, blocks: Vec<Block>) -> Result<(), Error> {
-        let (tx, rx) = mpsc::channel(1);
-        // The send cannot fail, because the channel is empty and its receiver is alive.
-        let _ = tx.try_send(blocks);
-        drop(tx);
-        self.block_stream(rx).await
+        let (_event, no_more) = (self.event_at_end(), mpsc::channel(1).1);
+        metrics::BLOCKS_PUT.inc();
+        self.upload(Format::Parts, blocks, no_more).await.inspect_err(|_| metrics::BLOCKS_PUT_ERRORS.inc())
     }
 
     /// Returns whether the daemon imports an empty CAR file. An old Kubo, or a reverse proxy in front of it, may not.

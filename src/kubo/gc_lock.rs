@@ -15,6 +15,7 @@ use bytes::Bytes;
 use cluster_compat::proxy::ROOTS_BOUNDARY;
 use cluster_compat::types::{Block, Cid};
 use http::HeaderValue;
+use ipld::RAW;
 use ipld::car::{header, put_section};
 use tokio::sync::oneshot;
 use tracing::{debug, warn};
@@ -57,8 +58,9 @@ pub struct GcLock {
 enum Import {
     /// The request is open and holds the lock. It waits for its body, a multipart form with this boundary.
     Open { body: oneshot::Sender<Bytes>, boundary: String, state: State },
-    /// The request is sent only when there is something to pin. The daemon has this long for each root.
-    Postponed(Duration),
+    /// The request is sent only when there is something to pin. It also stores `blocks`, and the daemon has
+    /// `timeout` for each root.
+    Postponed { blocks: Vec<Block>, timeout: Duration },
     /// The daemon has refused the request or has not granted the lock in time.
     Failed,
 }
@@ -82,10 +84,11 @@ impl Client {
         GcLock { client: self.clone(), import }
     }
 
-    /// Returns a guard that holds the GC lock only while it pins, which saves a connection and a round trip. Pinning
-    /// fails if a garbage collection has removed a block by then, or if a root takes longer than `timeout`.
-    pub fn lock_gc_later(&self, timeout: Duration) -> GcLock {
-        GcLock { client: self.clone(), import: Import::Postponed(timeout) }
+    /// Returns a guard that holds the GC lock only while it stores `blocks` and pins, which saves a connection and a
+    /// round trip. Pinning fails if a garbage collection has removed another block by then, or if a root takes longer
+    /// than `timeout`.
+    pub fn lock_gc_later(&self, blocks: Vec<Block>, timeout: Duration) -> GcLock {
+        GcLock { client: self.clone(), import: Import::Postponed { blocks, timeout } }
     }
 
     /// Resolves when one of this client's requests has waited too long for the GC lock. The usual cause is a pin that
@@ -157,6 +160,25 @@ impl Client {
         Ok(Import::Open { body, boundary, state })
     }
 
+    /// Like [`Client::post_import`], but also stores the `content` of an upload. There is no fallback for that.
+    async fn import_content(
+        &self,
+        roots: &[Cid],
+        mut content: Vec<Block>,
+        nodes: &[Block],
+        timeout: Duration,
+    ) -> Result<Reply, Error> {
+        let _event = self.event_at_end();
+        for block in &mut content {
+            // The daemon stores a block under its multihash. The raw codec spares it from decoding the block.
+            block.cid = Cid::new_v1(RAW, *block.cid.hash());
+            metrics::BLOCKS_ADDED.inc();
+            metrics::BLOCKS_ADDED_SIZE.add(block.data.len() as u64);
+        }
+        content.extend_from_slice(nodes);
+        self.post_import(roots, &content, timeout).await.inspect_err(|_| self.inner.burst.end())
+    }
+
     /// Sends a complete `dag/import` request on a pooled connection.
     async fn post_import(&self, roots: &[Cid], blocks: &[Block], timeout: Duration) -> Result<Reply, Error> {
         let (boundary, content_type) = new_boundary()?;
@@ -176,10 +198,14 @@ impl GcLock {
     pub(super) async fn finish(self, roots: &[Cid], blocks: &[Block], n_bytes: u64) -> Result<(), Error> {
         let limit = self.client.walk_limit(n_bytes);
         // Kubo searches the network for a block that was collected, so without the lock each root gets a short timeout.
-        let root_timeout = if let Import::Postponed(timeout) = self.import { Some(timeout) } else { None };
+        let root_timeout =
+            if let Import::Postponed { timeout, .. } = self.import { Some(timeout) } else { None };
         let reply = match self.import {
             Import::Failed => return self.client.pin_without_import(roots, blocks).await,
-            Import::Postponed(timeout) => self.client.post_import(roots, blocks, timeout).await,
+            Import::Postponed { blocks: content, timeout } if !content.is_empty() => {
+                Ok(self.client.import_content(roots, content, blocks, timeout).await?)
+            }
+            Import::Postponed { timeout, .. } => self.client.post_import(roots, blocks, timeout).await,
             Import::Open { body, boundary, state } => {
                 // A failed send means that the daemon has already responded. The response is read below.
                 let _ = body.send(form(&boundary, roots, blocks));
@@ -236,7 +262,7 @@ fn is_unsupported(failure: &Error) -> bool {
     matches!(status, 401 | 403..=405 | 501)
 }
 
-/// Returns a multipart boundary and its `Content-Type`. The boundary starts with random digits, because an inlined root
+/// Returns a multipart boundary and its `Content-Type`. The boundary starts with random digits, because the body
 /// contains bytes that the user chose.
 fn new_boundary() -> Result<(String, HeaderValue), Error> {
     let boundary = format!("{:032x}-{ROOTS_BOUNDARY}", rand::random::<u128>());

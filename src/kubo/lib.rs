@@ -20,6 +20,7 @@
 //! The modules `gc_lock` and `temp_pin` protect newly added blocks from garbage collection.
 
 mod block;
+mod burst;
 mod command;
 mod config;
 mod empty_block;
@@ -255,6 +256,7 @@ struct Inner {
     /// Number of daemon events (such as the start or end of a pin) since fresh metrics were last requested.
     events: AtomicU64,
     temp_pins: TempPins,
+    burst: burst::Burst,
     lookup_breaker: LookupBreaker,
     /// Notified while a request waits for the daemon's GC lock.
     lock_contention: Notify,
@@ -298,6 +300,7 @@ impl Client {
             daemon,
             events,
             temp_pins,
+            burst: burst::Burst::default(),
             lookup_breaker: LookupBreaker::default(),
             lock_contention: Notify::new(),
             trigger: Arc::new(Notify::new()),

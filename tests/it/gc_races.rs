@@ -211,7 +211,7 @@ async fn add_small(peer: &Peer, content: &[u8]) -> String {
 async fn small_uploads_survive_continuous_garbage_collection() {
     for mut fixture in peers(|_| {}).await {
         let uploads = async {
-            for n in 0..40 {
+            for n in 0..60 {
                 let content = format!("small file {n}").into_bytes();
                 let root = add_small(&fixture.peer, &content).await;
                 assert_eq!(fixture.cat(&root).await.unwrap(), content);
@@ -226,7 +226,7 @@ async fn small_uploads_survive_continuous_garbage_collection() {
             () = uploads => {}
             () = collections => {}
         }
-        fixture.wait_for_pins(40).await;
+        fixture.wait_for_pins(60).await;
         assert!(fixture.peer.stop().await.success());
     }
 }

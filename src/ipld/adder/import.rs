@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 use std::pin::pin;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use cluster_compat::api::{self, Entry, EntryKind, Upload};
 use cluster_compat::types::{
@@ -34,7 +34,10 @@ const MIN_OFFLOADED_BYTES: usize = 128 * 1024;
 const MAX_HASHING: usize = 16;
 
 fn max_hashing() -> usize {
-    std::thread::available_parallelism().map_or(2, usize::from).clamp(2, MAX_HASHING)
+    // Counting the cores reads several cgroup files, which takes longer than importing a small file.
+    static N_CORES: LazyLock<usize> =
+        LazyLock::new(|| std::thread::available_parallelism().map_or(2, usize::from));
+    (*N_CORES).clamp(2, MAX_HASHING)
 }
 
 /// The mode that Kubo reports for every symbolic link: Go's symlink bit and all permissions.

@@ -1,5 +1,7 @@
 //! Tests of the requests that handle many blocks or CIDs at once.
 
+use std::time::Duration;
+
 use cluster_compat::testing::kubo::Rule;
 use cluster_compat::types::{Block, Cid};
 use tokio::sync::mpsc;
@@ -72,4 +74,31 @@ async fn many_cids_are_checked_with_one_listing_unless_the_daemon_has_many_more_
     (100..500).for_each(|n| kubo.set_pinned(&block(n, 0).cid.to_string(), "recursive"));
     assert_eq!(client.unpinned_among(cids.clone(), 0).await, cids[1..]);
     assert_eq!(kubo.n_requests("arg="), cids.len());
+}
+
+#[tokio::test]
+async fn burst_of_uploads_is_stored_by_the_requests_that_pin_it_until_one_fails() {
+    let (kubo, client) = fake().await;
+    let enters_burst = || {
+        // The clock stands still, so that a slow machine does not interrupt the burst.
+        tokio::time::pause();
+        let position = (0..100).position(|_| client.continues_burst());
+        tokio::time::resume();
+        position
+    };
+    assert_eq!(enters_burst(), Some(32));
+    let content = block(0, 1000);
+    let pin = async || {
+        client
+            .lock_gc_later(vec![content.clone()], Duration::from_secs(20))
+            .pin_roots(&[content.cid], 1000)
+            .await
+    };
+    pin().await.unwrap();
+    let requests = kubo.requests();
+    assert!(requests.len() == 1 && requests[0].body.windows(1000).any(|bytes| content.data == bytes));
+
+    kubo.set_rules(vec![Rule::reply("dag/import", "404 Not Found", "")]);
+    assert!(pin().await.is_err(), "nothing may be pinned without its blocks");
+    assert_eq!(enters_burst(), Some(32));
 }

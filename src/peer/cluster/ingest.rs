@@ -48,8 +48,7 @@ pub(super) struct Ingest {
 
 #[derive(Default)]
 struct Segments {
-    /// The blocks of a small upload, which nothing protects in the daemon yet.
-    unlocked: Option<Batch>,
+    small: Option<SmallUpload>,
     /// The temporary pins that protect the earlier segments (runs of blocks) of the upload.
     sealed: Vec<TempPinGuard>,
     /// The most recently written segment (run of blocks) of the upload.
@@ -57,6 +56,13 @@ struct Segments {
     /// The error from creating the temporary pin for some of the upload's blocks. Once it is set, the upload is
     /// incomplete.
     failure: Option<Error>,
+}
+
+/// The blocks of a small upload, which nothing protects in the daemon yet.
+struct SmallUpload {
+    blocks: Batch,
+    /// Whether the daemon has the blocks. Otherwise the request that pins them also stores them.
+    is_stored: bool,
 }
 
 /// A run of an upload's blocks that is protected by the daemon's GC lock.
@@ -81,7 +87,7 @@ impl Ingest {
 
     /// Writes blocks to the daemon until the channel ends. It may be called again for more blocks.
     pub(super) async fn store(&self, mut blocks: mpsc::Receiver<Batch>) -> Result<(), Error> {
-        if let Some(sealed) = self.pin_unlocked(|segment| segment.seal(AwaitedPins::default())).await? {
+        if let Some(sealed) = self.pin_small(|segment| segment.seal(AwaitedPins::default())).await? {
             self.record(Ok(sealed))?;
         }
         let mut first = blocks.recv().await.ok_or(Error::NoBlocks)?;
@@ -91,8 +97,11 @@ impl Ingest {
         };
         while is_start && first.len() <= MAX_SMALL_BLOCKS && size_of_batch(&first) <= MAX_SMALL_BYTES {
             let Some(batch) = blocks.recv().await else {
-                self.ipfs.put_blocks(first.clone()).await?;
-                self.segments.lock().unlocked = Some(first);
+                let is_stored = !self.ipfs.continues_burst();
+                if is_stored {
+                    self.ipfs.put_blocks(first.clone()).await?;
+                }
+                self.segments.lock().small = Some(SmallUpload { blocks: first, is_stored });
                 return Ok(());
             };
             first.extend(batch);
@@ -122,12 +131,15 @@ impl Ingest {
 
     /// Calls `pin` on the blocks of a small upload. Returns `None` if the upload is not small, or if `pin` failed and
     /// the blocks are now in an ordinary segment.
-    async fn pin_unlocked<T, F>(&self, pin: impl FnOnce(Segment) -> F) -> Result<Option<T>, Error>
+    async fn pin_small<T, F>(&self, pin: impl FnOnce(Segment) -> F) -> Result<Option<T>, Error>
     where
         F: Future<Output = Result<T, Error>>,
     {
-        let Some(blocks) = self.segments.lock().unlocked.take() else { return Ok(None) };
-        let mut segment = Segment::new(self.ipfs.lock_gc_later(SMALL_PIN_TIMEOUT));
+        let Some(SmallUpload { blocks, is_stored }) = self.segments.lock().small.take() else {
+            return Ok(None);
+        };
+        let unstored = blocks.iter().filter(|block| !is_stored && !block.is_spare).cloned().collect();
+        let mut segment = Segment::new(self.ipfs.lock_gc_later(unstored, SMALL_PIN_TIMEOUT));
         segment.add(&blocks);
         match pin(segment).await {
             Ok(pinned) => return Ok(Some(pinned)),
@@ -142,7 +154,7 @@ impl Ingest {
     /// the daemon was busy, so that only temporary pins protect the blocks.
     pub(super) async fn pin_roots(&self, roots: &[Cid]) -> Result<bool, Error> {
         let pin = |segment: Segment| segment.lock.pin_roots(roots, segment.n_bytes);
-        if self.pin_unlocked(pin).await?.is_some() {
+        if self.pin_small(pin).await?.is_some() {
             return Ok(true);
         }
         let is_short = self.segments.lock().sealed.is_empty();
@@ -169,7 +181,7 @@ impl Ingest {
     /// Keeps all blocks under temporary pins until the IPFS daemon has pinned `pins`. The blocks may link to missing
     /// blocks.
     pub(super) async fn keep_until(&self, pins: AwaitedPins<'_>) -> Result<TempPinGuard, Error> {
-        if let Some(sealed) = self.pin_unlocked(|segment| segment.seal(pins)).await? {
+        if let Some(sealed) = self.pin_small(|segment| segment.seal(pins)).await? {
             return Ok(sealed);
         }
         let open = self.claim_last().await?;
