@@ -34,6 +34,9 @@ pub(super) enum Verdict {
 pub(super) struct Clock {
     pings: VecDeque<(i64, i64)>,
     logged_at: Option<i64>,
+    /// A lower bound for the estimated lifetime of a ping, in nanoseconds. A peer sends extra pings while others join,
+    /// which would make its interval look short and its clock look ahead.
+    pub(super) min_lifetime: i64,
 }
 
 impl Clock {
@@ -69,7 +72,7 @@ impl Clock {
         if shortest.saturating_mul(MAX_STRETCH) < longest {
             return None;
         }
-        let lifetime = longest.saturating_mul(2);
+        let lifetime = longest.saturating_mul(2).max(self.min_lifetime);
         let offsets =
             self.pings.iter().map(|(now, expire)| expire.saturating_sub(*now).saturating_sub(lifetime));
         // One lost ping doubles the estimated lifetime of a ping, so an offset of up to one lifetime is not skew.
@@ -134,6 +137,9 @@ mod tests {
         let joining =
             [(0, 0), (0, 0), (1, 1), (1, 1)].into_iter().chain((16..100).step_by(15).map(|now| (now, now)));
         assert_eq!(verdicts(&mut Clock::default(), joining), []);
+        // A peer sends a ping for each of several peers that join one after another.
+        let mut clock = Clock { min_lifetime: 30 * SECOND, ..Clock::default() };
+        assert_eq!(verdicts(&mut clock, (0..20).step_by(2).map(|now| (now, now))), []);
         // Three of every four pings are lost.
         assert_eq!(verdicts(&mut Clock::default(), every_15(HOUR, 0).filter(|(now, _)| now % 60 == 0)), []);
         // Pings are delayed for an hour and then arrive in a burst.

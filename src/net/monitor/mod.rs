@@ -206,7 +206,11 @@ impl Shared {
         if name != PING || !is_received || peer == self.peer {
             return;
         }
-        let verdict = state.clocks.entry(peer).or_default().on_ping(now.unix_nanos(), expire);
+        let own_ping = state.peers.latest_of(PING, &self.peer).map(Window::latest);
+        let own_lifetime = own_ping.map_or(0, |ping| ping.expire.saturating_sub(ping.received_at));
+        let clock = state.clocks.entry(peer).or_default();
+        clock.min_lifetime = own_lifetime;
+        let verdict = clock.on_ping(now.unix_nanos(), expire);
         drop(state);
         if let Some(verdict) = verdict {
             log_clock(&peer, verdict);
@@ -243,7 +247,7 @@ fn log_clock(peer: &PeerId, verdict: Verdict) {
         ),
         Verdict::Skewed(by) => warn!(
             target: "monitor",
-            "the clock of {peer} is about {by} ahead of ours: were it gone, it would be a member for so much longer"
+            "the clock of {peer} is about {by} ahead of ours, so a failure of that peer would be noticed this much later"
         ),
         Verdict::InSync => info!(target: "monitor", "the clock of {peer} agrees with ours again"),
     }
