@@ -187,7 +187,9 @@ impl Connector {
         let (mut backoff, mut has_warned) = (MIN_BACKOFF, false);
         loop {
             // The addresses must outlast a long partition. Each has a peer ID, so storing it cannot fail.
-            last_known.iter().for_each(|addr| _ = self.network.learn_addr(addr));
+            if !self.was_removed(peer).await {
+                last_known.iter().for_each(|addr| _ = self.network.learn_addr(addr));
+            }
             let mut sources = self.network.connected_peers();
             sources.retain(|source| self.consensus.is_trusted(source));
             let source = sources.choose(&mut rand::rng()).copied();
@@ -206,6 +208,15 @@ impl Connector {
             let is_long_offline = began.elapsed() >= LONG_OFFLINE_AFTER;
             tokio::time::sleep(if is_long_offline { LONG_OFFLINE_BACKOFF } else { backoff }).await;
             backoff = MAX_BACKOFF.min(backoff * 2);
+        }
+    }
+
+    /// Returns whether a peer that is being dialled has been removed. The loop notices that only at its next tick.
+    async fn was_removed(&self, peer: PeerId) -> bool {
+        if self.consensus.can_remove() {
+            self.consensus.peers().await.is_ok_and(|members| !members.contains(&peer))
+        } else {
+            self.monitor.last_received(PING).iter().all(|(heard, _)| *heard != peer)
         }
     }
 

@@ -1,5 +1,6 @@
 //! Keeps this peer's IPFS daemon connected to the daemons of the other members.
 
+use std::collections::HashMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,9 +11,10 @@ use futures::stream::FuturesUnordered;
 use futures::{StreamExt as _, stream};
 use libp2p::multiaddr::Protocol;
 use net::Network;
+use parking_lot::Mutex;
 use state::consensus::Consensus;
 use tokio::sync::Notify;
-use tracing::debug;
+use tracing::{debug, warn};
 
 use super::handles::Handles;
 use super::members::MemberClient;
@@ -33,6 +35,9 @@ const DAEMON_CHECK_EVERY: Duration = Duration::from_secs(30);
 /// Maximum number of guessed addresses of one daemon.
 const MAX_GUESSED_ADDRESSES: usize = 16;
 
+/// Number of consecutive failures to connect to a member's daemon after which a warning is logged.
+const WARN_AFTER_FAILURES: u32 = 3;
+
 /// Opens connections between the members' IPFS daemons.
 pub(super) struct DaemonConnector {
     peer: PeerId,
@@ -44,6 +49,8 @@ pub(super) struct DaemonConnector {
     connect_daemons: Arc<Notify>,
     members: Arc<MemberClient>,
     directory: Arc<PeerDirectory>,
+    /// The number of consecutive failures for each member whose daemon is not connected.
+    failures: Mutex<HashMap<PeerId, u32>>,
 }
 
 impl DaemonConnector {
@@ -62,6 +69,7 @@ impl DaemonConnector {
             connect_daemons: Arc::clone(&handles.connect_daemons),
             members: Arc::clone(members),
             directory: Arc::clone(directory),
+            failures: Mutex::default(),
         })
     }
 
@@ -96,6 +104,7 @@ impl DaemonConnector {
         members.retain(|peer| {
             self.members.last_ping(peer).ipfs_id.is_none_or(|daemon| !connected.contains(&daemon))
         });
+        self.failures.lock().retain(|peer, _| members.contains(peer));
         let connect = async |peer: PeerId| {
             let mut addresses =
                 self.members.id_of(peer).await.and_then(|id| id.ipfs.addresses).unwrap_or_default();
@@ -103,12 +112,36 @@ impl DaemonConnector {
             // All addresses are dialled at once, because some of them may never respond.
             let mut dials: FuturesUnordered<_> =
                 addresses.iter().map(|addr| self.ipfs.swarm_connect(addr)).collect();
-            while let Some(Err(cause)) = dials.next().await {
+            while let Some(outcome) = dials.next().await {
+                let Err(cause) = outcome else {
+                    self.failures.lock().remove(&peer);
+                    return;
+                };
                 debug!(target: "ipfshttp", "connecting to the daemon of {peer}: {cause}");
+            }
+            // There are no addresses if the member or its daemon is offline, which is logged elsewhere.
+            if !addresses.is_empty() {
+                self.record_failure(peer);
             }
         };
         stream::iter(members).for_each_concurrent(MAX_CONCURRENT_DAEMON_DIALS, connect).await;
         true
+    }
+
+    /// Counts a failure to connect to a member's daemon. The first ones are retried soon, and then logged once.
+    fn record_failure(&self, peer: PeerId) {
+        let n_failures =
+            *self.failures.lock().entry(peer).and_modify(|n| *n = n.saturating_add(1)).or_insert(1);
+        match n_failures {
+            0..WARN_AFTER_FAILURES => self.connect_daemons.notify_one(),
+            WARN_AFTER_FAILURES => warn!(
+                target: "ipfshttp",
+                "the IPFS daemon cannot connect to that of member {peer}. Either the IPFS port (4001 by default) is \
+                 blocked, or one node is private and the other is public or has another swarm.key. A public node \
+                 serves the cluster's content to anyone"
+            ),
+            _ => {}
+        }
     }
 
     pub(super) fn connect_swarms_after(self: &Arc<Self>, delay: Duration) {

@@ -95,6 +95,7 @@ impl PeerRemoval {
     async fn forget_member(&self, peer: &PeerId) {
         info!(target: "cluster", "{peer} is no member any more");
         self.monitor.forget_peer(peer);
+        self.network.forget(peer);
         self.placement.peers().forget(*peer).await;
     }
 
