@@ -24,6 +24,10 @@ impl ApiUrl {
     pub fn parse(text: &str) -> Result<Self, String> {
         let failed = |cause: &str| {
             let shown = quote(&without_credentials(text));
+            let rest = text.split_once("://").map_or(text, |(_, rest)| rest);
+            if rest.rsplit_once('@').is_some_and(|(user_info, _)| user_info.contains('/')) {
+                return format!("{shown} is invalid; percent-encode the password, for example / as %2F");
+            }
             format!("{shown} {cause}; write host:port or http[s]://host[:port][/prefix]")
         };
         let (https, rest) = match text.split_once("://") {
@@ -103,6 +107,7 @@ mod tests {
         for (text, expected) in [
             ("ftp://me:secret@x", "\"ftp://x\" has an unknown scheme"),
             ("me:secret@x", "\"x\" has no valid port"),
+            ("http://me:hun/ter2@x:1/a", "\"http://x:1/a\" is invalid; percent-encode the password"),
             ("http://x:99999", "\"http://x:99999\" has no valid"),
             ("http://", "\"http://\" has no valid host"),
             (":9094", "\":9094\" has no valid host"),

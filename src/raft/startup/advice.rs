@@ -20,7 +20,11 @@ impl Advisor {
     pub(super) fn explain(&self, obstacle: &Obstacle) -> String {
         let service = format!("ipfs-cluster-service --config {}", quote(&self.config_directory));
         let bootstrap = |via: &PeerId| {
-            let addr = self.network.addrs_of(&[*via]).first().map(ToString::to_string);
+            // An outdated address of the other peer may now belong to this one.
+            let (own, known) = (self.network.listen_addrs(), self.network.addrs_of(&[*via]));
+            let addr =
+                known.iter().find(|addr| !own.iter().any(|own| addr.iter().take(2).eq(own.iter().take(2))));
+            let addr = addr.map(ToString::to_string);
             format!("`{service} daemon --bootstrap {}`", addr.unwrap_or_else(|| format!("/p2p/{via}")))
         };
         let (peerstore, member_file) = (quote(&self.peerstore_file), quote(&self.member_file));
@@ -45,7 +49,8 @@ impl Advisor {
                 bootstrap(other)
             ),
             Obstacle::Removed { via } => format!(
-                "this peer was removed from its cluster while it was away. To join again, run {}",
+                "this peer was removed from its cluster while it was away. To join again, run {}, or \
+                 `{service} up --join TOKEN` with a token from `ipfs-cluster-service invite` on a member",
                 bootstrap(via)
             ),
             Obstacle::OtherCluster { via } => format!(

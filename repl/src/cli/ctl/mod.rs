@@ -125,14 +125,21 @@ pub async fn connect(globals: &Values, dialer: DialerOf<'_>) -> Result<RestClien
         tls.transpose().map_err(|error| Failure::new("creating API client", error))
     };
     let mut hosts = Vec::new();
-    for text in globals.string("host").split(',') {
+    let list = globals.string("host");
+    // A comma in a password splits the URL, and an error about one of the pieces would quote the password.
+    let may_split_password = list.split_once(',').is_some_and(|(_, rest)| rest.contains('@'));
+    let invalid = |failure: Failure| {
+        let cause = "one of the hosts is invalid; percent-encode the password, for example a comma as %2C";
+        if may_split_password { Failure::new("parsing host", cause) } else { failure }
+    };
+    for text in list.split(',') {
         // Text that is neither a URL nor host:port gets the error of the Go implementation.
         if text.trim_start().starts_with('/') || !text.contains(':') {
-            let address =
-                parse_multiaddr(text).map_err(|error| Failure::new("parsing host multiaddress", error))?;
+            let address = parse_multiaddr(text)
+                .map_err(|error| invalid(Failure::new("parsing host multiaddress", error)))?;
             hosts.push(Host::Multiaddr(address));
         } else {
-            let url = ApiUrl::parse(text).map_err(|error| Failure::new("parsing host", error))?;
+            let url = ApiUrl::parse(text).map_err(|error| invalid(Failure::new("parsing host", error)))?;
             let by_flags = https || (url.has_credentials() && !globals.bool("force-http"));
             let tls = tls_for(url.is_https().unwrap_or(by_flags))?;
             hosts.push(Host::Url(Box::new(url), tls));
