@@ -30,7 +30,7 @@ if [ -n "${IPFS_CLUSTER_JOIN:+set}${IPFS_CLUSTER_JOIN_FILE:+set}" ]; then
     for argument in "$@"; do
         shift
         if [ "$argument" = daemon ]; then
-            set -- "$@" up ${CLUSTER_IPFSHTTP_NODEMULTIADDRESS:+--kubo "$CLUSTER_IPFSHTTP_NODEMULTIADDRESS"}
+            set -- "$@" up
         else
             set -- "$@" "$argument"
         fi

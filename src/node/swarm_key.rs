@@ -14,6 +14,8 @@ use tracing::info;
 use super::Error;
 
 const FILE: &str = "swarm.key";
+/// A file whose presence makes a missing key an error.
+const MARKER: &str = "swarm.key.required";
 const HEADER: &str = "/key/swarm/psk/1.0.0/";
 /// Maximum size of a `swarm.key` file.
 const MAX_BYTES: usize = 4096;
@@ -34,6 +36,14 @@ pub fn derive(secret: &[u8; 32]) -> [u8; 32] {
 /// Writes `swarm.key` into a directory, readable only by its owner. Performs blocking I/O.
 pub fn save(dir: &Path, key: &[u8; 32]) -> Result<(), String> {
     write_private(&dir.join(FILE), &format!("{HEADER}\n/base16/\n{}\n", hex::encode(key)))
+}
+
+/// Marks a directory, so that its node refuses to start without a key. Performs blocking I/O.
+pub fn require(dir: &Path) -> Result<(), String> {
+    write_private(
+        &dir.join(MARKER),
+        "While this file exists, the IPFS node does not start without a swarm.key.\n",
+    )
 }
 
 /// Like [`read`], and logs the key's fingerprint.
@@ -59,7 +69,14 @@ fn read(dirs: &[&Path]) -> Result<Option<[u8; 32]>, Error> {
         };
         return parse(&bytes).map(Some).map_err(|cause| failed(&cause));
     }
-    Ok(None)
+    match dirs.iter().map(|dir| dir.join(MARKER)).find(|marker| marker.exists()) {
+        Some(marker) => Err(Error::Start(format!(
+            "the IPFS node is private, but its {FILE} is missing. Copy it from a member, or delete {} to publish \
+             the node's content on the public IPFS network",
+            marker.display()
+        ))),
+        None => Ok(None),
+    }
 }
 
 /// Splits off the first line, and returns it without its terminator, together with the remaining bytes.
@@ -125,6 +142,16 @@ mod tests {
         assert_eq!(hex::encode(key), "6de44cb48fa3cb28a22fc262fbda5c5b6e7f10bb5cf0766fc0742f4b5dba5fcf");
         save(dir.path(), &key).unwrap();
         assert_eq!(find(&Embedded::default(), dir.path()).unwrap(), Some(key));
+    }
+
+    #[test]
+    fn missing_key_is_an_error_only_if_it_is_required() {
+        let dir = tempfile::tempdir().unwrap();
+        assert_eq!(load(&[dir.path()]).unwrap(), None);
+        require(dir.path()).unwrap();
+        assert!(load(&[dir.path()]).unwrap_err().to_string().contains("swarm.key is missing"));
+        save(dir.path(), &[7; 32]).unwrap();
+        assert_eq!(load(&[dir.path()]).unwrap(), Some([7; 32]));
     }
 
     #[test]

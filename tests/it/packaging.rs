@@ -266,8 +266,7 @@ fn entrypoint_leaves_the_configuration_to_up_and_never_traces_a_token() {
     };
     check(&["daemon"], &[("IPFS_CLUSTER_JOIN", "join1_x")], "[up]");
     check(&["up --join join1_x"], &[], "[up] [--join] [join1_x]");
-    let with_kubo = [("IPFS_CLUSTER_JOIN_FILE", "/token"), ("CLUSTER_IPFSHTTP_NODEMULTIADDRESS", "/dns/k")];
-    check(&["--debug", "daemon"], &with_kubo, "[--debug] [up] [--kubo] [/dns/k]");
+    check(&["--debug", "daemon"], &[("IPFS_CLUSTER_JOIN_FILE", "/token")], "[--debug] [up]");
     check(&["up"], &[("IPFS_CLUSTER_CONSENSUS", "raft")], "[up] [--consensus] [raft]");
     check(&["doctor"], &[], "[doctor]");
 }
@@ -287,8 +286,6 @@ fn systemd_unit_joins_if_it_has_a_token() {
     for token in [("IPFS_CLUSTER_JOIN", "join1_x"), ("IPFS_CLUSTER_JOIN_FILE", "/token")] {
         assert!(run("ExecStartPre", &[token]).is_empty());
         assert_eq!(run("ExecStart", &[token]), ["ipfs-cluster-service [up]"]);
-        let kubo = ("CLUSTER_IPFSHTTP_NODEMULTIADDRESS", "/dns/k");
-        assert_eq!(run("ExecStart", &[token, kubo]), ["ipfs-cluster-service [up] [--kubo] [/dns/k]"]);
     }
 }
 

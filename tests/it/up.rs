@@ -82,6 +82,18 @@ impl Machine {
         }
     }
 
+    /// Repeats `doctor` until it exits with `code` and prints `expected`. Returns all that it printed.
+    async fn wait_for_doctor(&self, code: i32, expected: &str) -> String {
+        let mut report = String::new();
+        self.wait_until(&format!("doctor reports {expected:?}"), async || {
+            let output = self.command(&["doctor"]).output().unwrap();
+            report = printed(&output, output.status.code().unwrap());
+            output.status.code() == Some(code) && report.contains(expected)
+        })
+        .await;
+        report
+    }
+
     fn kill(&mut self) {
         if let Some(mut child) = self.child.take() {
             let _ = child.kill();
@@ -216,6 +228,29 @@ async fn up_uses_the_daemon_that_kubo_names() {
     assert!(config["ipfs_connector"]["embedded"].is_null(), "{config}");
     assert_eq!(config["ipfs_connector"]["ipfshttp"]["node_multiaddress"], addr.as_str());
     assert_eq!(config["api"]["ipfsproxy"]["node_multiaddress"], addr.as_str());
+    let report = machine.command(&["doctor"]).output().unwrap();
+    assert!(!String::from_utf8_lossy(&report.stderr).contains("node-socket"), "{report:?}");
+
+    let mut by_variable = Machine::new();
+    by_variable.up(&[], &[("CLUSTER_IPFSHTTP_NODEMULTIADDRESS", addr.as_str())]).await;
+    assert_eq!(by_variable.json("service.json")["ipfs_connector"], config["ipfs_connector"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn member_with_another_swarm_key_is_reported_and_so_is_a_lost_key() {
+    let (mut first, mut second) = (Machine::new(), Machine::new());
+    first.up(&["--private"], &[]).await;
+    second.up(&["--join", &first.invite()], &[]).await;
+    first.wait_for_doctor(0, "the IPFS node is connected to that of").await;
+    second.kill();
+
+    let key = second.dir.path().join("swarm.key");
+    std::fs::remove_file(&key).unwrap();
+    assert!(second.run(&["doctor"], 1).contains("swarm.key is missing"));
+    std::fs::write(&key, format!("/key/swarm/psk/1.0.0/\n/base16/\n{}\n", "ab".repeat(32))).unwrap();
+    second.up(&[], &[]).await;
+    second.wait_for_doctor(1, "the IPFS node cannot connect to that of").await;
+    second.wait_until("the peer warns", async || second.read("log").contains("has another swarm.key")).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -238,6 +273,7 @@ async fn contradictions_are_refused_without_writing_or_quoting_the_token() {
     refused(&private, &["--kubo", &kubo], "has an embedded IPFS node");
     refused(&private, &["--replication-min", "1", "--replication-max", "2"], "the peer has -1 and -1");
     refused(&private, &["--join", &public_token], "another cluster secret");
+    refused(&private, &["--join", &public_token], "remove or replace the old token");
     refused(&public, &["--private"], "the IPFS node is public");
     refused(&new, &["--private", "--kubo", &kubo], "--private needs the embedded node");
     refused(&new, &["--join", &token, "--kubo", &kubo], "needs the embedded node");
@@ -257,8 +293,10 @@ async fn contradictions_are_refused_without_writing_or_quoting_the_token() {
 async fn doctor_tells_a_wrong_secret_from_a_closed_port_and_a_wrong_id() {
     let mut running = Machine::new();
     running.up(&["--private"], &[("CLUSTER_SECRET", SECRET)]).await;
-    let report = running.run(&["doctor"], 0);
-    for expected in [" is running", "accepts connections on", "the embedded IPFS node responds"] {
+    let report = running.wait_for_doctor(0, "it is ready for requests").await;
+    for expected in
+        [" is running", "accepts connections on", "the embedded IPFS node responds", "node is private"]
+    {
         assert!(report.contains(expected), "{report}");
     }
     let (id, other_id, other_secret) = (running.id(), PeerId::random().to_string(), "ab".repeat(32));

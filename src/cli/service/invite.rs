@@ -134,8 +134,23 @@ pub(super) fn with_ip(addr: &Multiaddr, ip: IpAddr) -> Multiaddr {
     addr.iter().skip(1).fold(Multiaddr::from(ip), Multiaddr::with)
 }
 
-/// Parses a value of `--address`: a multiaddress, or a host with an optional port. The default is the listen port.
+/// Parses a value of `--address`, and refuses one that no peer can dial.
 fn parse_address(text: &str, cluster: &config::Cluster) -> Result<Multiaddr, String> {
+    let addr = to_multiaddr(text, cluster)?;
+    if wildcard(&addr).is_some() {
+        return Err(format!(
+            "--address {text:?} names no machine; give an address that the others can reach"
+        ));
+    }
+    // The DNS records behind a `/dnsaddr` contain the port.
+    if !addr.iter().any(|part| matches!(part, Protocol::Tcp(1..) | Protocol::Dnsaddr(_))) {
+        return Err(format!("--address {text:?} has no TCP port; write it like /ip4/192.0.2.1/tcp/9096"));
+    }
+    Ok(addr)
+}
+
+/// Parses a multiaddress, or a host with an optional port. The default is the listen port.
+fn to_multiaddr(text: &str, cluster: &config::Cluster) -> Result<Multiaddr, String> {
     if text.starts_with('/') {
         return parse_multiaddr(text);
     }
@@ -209,7 +224,16 @@ mod tests {
         ] {
             assert_eq!(parse_address(text, &cluster).unwrap().to_string(), expected);
         }
-        for text in ["", "a.example:0", "a.example:x", "http://a.example", "a b", "/nope"] {
+        for text in [
+            "",
+            "a.example:0",
+            "a.example:x",
+            "http://a.example",
+            "a b",
+            "/nope",
+            "0.0.0.0",
+            "/ip4/192.0.2.1",
+        ] {
             assert!(parse_address(text, &cluster).is_err(), "{text}");
         }
     }

@@ -8,6 +8,7 @@ use std::io::Read as _;
 use cluster_compat::config::{Config, Consensus, Embedded, Engine, Env};
 use cluster_compat::text;
 use cluster_compat::types::{Multiaddr, PeerId, parse_multiaddr};
+use libp2p::multiaddr::Protocol;
 use node::swarm_key;
 
 use super::invitation::{self, Invitation, consensus_name, parse_consensus};
@@ -20,11 +21,16 @@ use crate::daemon::{self, RunArgs};
 
 const OPERATION: &str = "setting up the peer";
 
+/// The environment variable that stands in for `--kubo`.
+const KUBO_VARIABLE: &str = "CLUSTER_IPFSHTTP_NODEMULTIADDRESS";
+
 /// What the command line asks for. `None` means that it leaves the choice to the configuration or the defaults.
 struct Request {
     invitation: Option<Invitation>,
     consensus: Option<Consensus>,
     kubo: Option<Multiaddr>,
+    /// The flag or the variable that gave `kubo`.
+    kubo_source: &'static str,
     is_private: Option<bool>,
     replication: Option<(i64, i64)>,
 }
@@ -43,11 +49,17 @@ async fn start(context: &Context, request: &Request) -> Result<(), Failure> {
     let (config, identity) = context.load_to_run().await?;
     check_sections(&config)?;
     let key = swarm_key::find(&config.embedded, &config.folder).map_err(failed(OPERATION))?;
-    let advice = format!(
+    let mut advice = format!(
         "Change the command, the CLUSTER_* environment variables or {}. For a new peer, choose another \
          directory with --config.",
         context.service_json().display()
     );
+    if request.invitation.is_some() {
+        advice.push_str(
+            "\nIf the secret or the swarm key was changed on purpose, remove or replace the old token in --join, \
+             --join-file, IPFS_CLUSTER_JOIN or IPFS_CLUSTER_JOIN_FILE. A peer that has joined needs no token.",
+        );
+    }
     request.check(&config, key, &advice)?;
     print(&summary(&config, identity.id, key.is_some(), request.invitation.as_ref()));
     let args = RunArgs {
@@ -97,10 +109,18 @@ fn create(context: &Context, request: &Request) -> Result<(), Failure> {
     if key.is_some() && config.embedded.bootstrap == Embedded::default().bootstrap {
         config.embedded.bootstrap.clear();
     }
+    let listeners = &mut config.embedded.swarm_listen_multiaddress;
+    if key.is_some() && *listeners == Embedded::default().swarm_listen_multiaddress {
+        // Private networks have no QUIC.
+        listeners.retain(|addr| addr.iter().all(|part| part != Protocol::QuicV1));
+    }
     request.check(&config, key, "Change the command or the CLUSTER_* environment variables.")?;
     // The key is written first, so that a crash cannot leave a configuration that joins the public network.
     if let (Some(key), None) = (key, existing_key) {
         swarm_key::save(&config.folder, &key).map_err(failed("saving the swarm key"))?;
+    }
+    if key.is_some() {
+        swarm_key::require(&config.folder).map_err(failed("marking the IPFS node as private"))?;
     }
     init::save(context, &config, &request.bootstrap())
 }
@@ -129,8 +149,11 @@ impl Request {
         let consensus = given("consensus").map(|name| {
             parse_consensus(name).ok_or_else(|| format!("--consensus {name:?} is neither crdt nor raft"))
         });
-        let kubo =
-            given("kubo").map(|addr| parse_multiaddr(addr).map_err(|cause| format!("--kubo: {cause}")));
+        let (kubo_source, kubo) = match given("kubo") {
+            Some(addr) => ("--kubo", Some(addr)),
+            None => (KUBO_VARIABLE, env.get(KUBO_VARIABLE).filter(|addr| !addr.is_empty())),
+        };
+        let kubo = kubo.map(|addr| parse_multiaddr(addr).map_err(|cause| format!("{kubo_source}: {cause}")));
         let replication = match (flags.is_set("replication-min"), flags.is_set("replication-max")) {
             (true, true) => Some((flags.int("replication-min"), flags.int("replication-max"))),
             (false, false) => None,
@@ -140,6 +163,7 @@ impl Request {
             invitation: read_token(flags, env)?.as_deref().map(Invitation::parse).transpose()?,
             consensus: consensus.transpose()?,
             kubo: kubo.transpose()?,
+            kubo_source,
             is_private: flags.is_set("private").then(|| flags.bool("private")),
             replication,
         })
@@ -168,13 +192,13 @@ impl Request {
             let (wanted, actual) = (consensus_name(wanted), mode(config));
             conflicts.push(format!("--consensus is {wanted}, but the peer is in {actual} mode"));
         }
-        let daemon = &config.ipfshttp.node_multiaddress;
+        let (source, daemon) = (self.kubo_source, &config.ipfshttp.node_multiaddress);
         match &self.kubo {
             Some(addr) if config.embedded.present => {
-                conflicts.push(format!("--kubo is {addr}, but the peer has an embedded IPFS node"));
+                conflicts.push(format!("{source} is {addr}, but the peer has an embedded IPFS node"));
             }
             Some(addr) if addr != daemon => {
-                conflicts.push(format!("--kubo is {addr}, but the peer uses the daemon at {daemon}"));
+                conflicts.push(format!("{source} is {addr}, but the peer uses the daemon at {daemon}"));
             }
             _ => {}
         }

@@ -1,13 +1,16 @@
 //! The checks of this machine: configuration, ports, disks, IPFS daemon and clock.
 
+use std::io::ErrorKind;
 use std::os::unix::fs::PermissionsExt as _;
+use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
 use cluster_compat::config::{Config, IpfsHttp};
 use cluster_compat::go::size;
 use cluster_compat::http::listen::is_local;
-use cluster_compat::types::{IpfsRepoStat, PeerId};
+use cluster_compat::types::{IpfsRepoStat, Multiaddr, PeerId};
+use libp2p::multiaddr::Protocol;
 use rustix::fs::Access;
 
 use super::probe::probe;
@@ -125,26 +128,56 @@ fn free_space(directory: &Path, n_bytes: u64) -> Finding {
     }
 }
 
+/// Returns the RPC socket of a running peer's embedded node, or `None` if the peer uses another daemon.
+fn node_socket(config: &Config) -> Option<Multiaddr> {
+    let socket = node::socket_address(&config.folder)?;
+    let path = socket.iter().find_map(|part| match part {
+        Protocol::Unix(path) => Some(Path::new("/").join(&*path)),
+        _ => None,
+    })?;
+    // `daemon --embedded` runs the node without a section in the configuration. An earlier run may have left a socket.
+    let is_stale =
+        || UnixStream::connect(&path).is_err_and(|cause| cause.kind() == ErrorKind::ConnectionRefused);
+    (config.embedded.present || (path.exists() && !is_stale())).then_some(socket)
+}
+
+/// Returns the settings with which a running peer's IPFS daemon is reached.
+pub(super) fn daemon_settings(config: &Config) -> IpfsHttp {
+    let mut settings = config.ipfshttp.value.clone();
+    if let Some(socket) = node_socket(config) {
+        settings.node_multiaddress = socket;
+    }
+    settings
+}
+
+/// Reports whether the IPFS node is private or public.
+pub(super) fn privacy(config: &Config, is_running: bool) -> Finding {
+    let is_embedded = config.embedded.present || (is_running && node_socket(config).is_some());
+    if !is_embedded {
+        return Finding::ok("network", "the IPFS daemon is public unless its own repository has a swarm.key");
+    }
+    let text = match node::swarm_key::find(&config.embedded, &config.folder) {
+        Ok(Some(_)) => "the IPFS node is private, because it has a swarm.key",
+        Ok(None) => "the IPFS node is public, because it has no swarm.key: anyone can fetch its content",
+        Err(cause) => return Finding::failure("network", cause.to_string(), "Copy swarm.key from a member."),
+    };
+    let note = if is_running { " (a change of that file takes effect at the next start)" } else { "" };
+    Finding::ok("network", format!("{text}{note}"))
+}
+
 /// Checks that the IPFS daemon responds and is below its storage limit.
 pub(super) async fn daemon(config: &Config, is_running: bool) -> Vec<Finding> {
     if config.embedded.present && !is_running {
-        return vec![match node::swarm_key::find(&config.embedded, &config.folder) {
-            Ok(_) => Finding::ok("daemon", "the embedded IPFS node starts with the peer"),
-            Err(cause) => Finding::failure("daemon", cause.to_string(), "Copy swarm.key from a member."),
-        }];
+        return vec![Finding::ok("daemon", "the embedded IPFS node starts with the peer")];
     }
-    // `daemon --embedded` runs the node without a section in the configuration, so a running peer may always have one.
-    if let Some(socket) = node::socket_address(&config.folder).filter(|_| is_running) {
-        let mut settings = config.ipfshttp.value.clone();
-        settings.node_multiaddress = socket;
-        match repository(&settings).await {
-            Ok(stat) => return storage("the embedded IPFS node", "embedded.storage_max_bytes", &stat),
-            Err(cause) if config.embedded.present => {
+    if is_running && node_socket(config).is_some() {
+        return match repository(&daemon_settings(config)).await {
+            Ok(stat) => storage("the embedded IPFS node", "embedded.storage_max_bytes", &stat),
+            Err(cause) => {
                 let text = format!("the embedded IPFS node does not respond: {cause}");
-                return vec![Finding::failure("daemon", text, "Read the peer's log, and restart the peer.")];
+                vec![Finding::failure("daemon", text, "Read the peer's log, and restart the peer.")]
             }
-            Err(_) => {}
-        }
+        };
     }
     let name = format!("the IPFS daemon at {}", config.ipfshttp.node_multiaddress);
     match repository(&config.ipfshttp).await {

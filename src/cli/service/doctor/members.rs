@@ -4,20 +4,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use cluster_compat::client::{Options, RestClient};
-use cluster_compat::config::{Config, peerstore};
+use cluster_compat::config::{Config, Consensus, peerstore};
 use cluster_compat::types::{Id, Metric, Multiaddr, PeerId};
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use libp2p::multiaddr::Protocol;
 
-use super::probe::probe;
-use super::{Finding, Report, dialable};
+use super::probe::{Obstacle, probe};
+use super::{Finding, Report, daemons, dialable};
 
 /// Number of members that are probed at the same time.
-const MAX_CONCURRENT_MEMBERS: usize = 16;
+pub(super) const MAX_CONCURRENT_MEMBERS: usize = 16;
 
 /// Maximum number of addresses that are probed for one member.
-const MAX_ADDRS: usize = 16;
+pub(super) const MAX_ADDRS: usize = 16;
 
 /// Timeout for a request to this peer's REST API.
 const API_TIMEOUT: Duration = Duration::from_secs(15);
@@ -31,6 +31,8 @@ const CLOCK_FIX: &str =
 /// What the running peer knows about its cluster.
 struct View {
     id: Id,
+    /// The members, including those that are offline.
+    members: BTreeSet<PeerId>,
     /// The latest ping of each member, unless it has expired.
     pings: Vec<Metric>,
 }
@@ -46,16 +48,24 @@ pub(super) async fn check(config: &Config, own_id: PeerId, is_running: bool, rep
             report.add([Finding::failure("members", text, "Make the file readable for the peer's user.")]);
         }
     }
-    let view = if is_running { ask_peer(config).await.map(Some) } else { Ok(None) };
-    let view = view.unwrap_or_else(|cause| {
-        let text = format!("the members' clocks are not checked, because the REST API is unusable: {cause}");
-        let fix = "Check the clocks by hand. A peer also logs a member whose clock differs from its own.";
-        report.add([Finding::warning("clock", text, fix)]);
-        None
-    });
+    let (mut client, mut view) = (None, None);
+    if is_running {
+        match ask_peer(config, report).await {
+            Ok(answer) => (client, view) = (Some(answer.0), Some(answer.1)),
+            Err(cause) => {
+                let text = format!(
+                    "the list of members, their clocks and their IPFS nodes are not checked, because the REST API \
+                     is unusable: {cause}"
+                );
+                let fix =
+                    "Read the peer's log, which reports problems with members, and request /health/ready.";
+                report.add([Finding::warning("members", text, fix)]);
+            }
+        }
+    }
     let mut members: BTreeMap<PeerId, BTreeSet<Multiaddr>> = BTreeMap::new();
-    if let Some(View { id, pings }) = &view {
-        members.extend(id.cluster_peers.iter().flatten().map(|peer| (*peer, BTreeSet::new())));
+    if let Some(View { id, members: listed, pings }) = &view {
+        members.extend(listed.iter().map(|peer| (*peer, BTreeSet::new())));
         addrs.extend(id.cluster_peers_addresses.iter().flatten().cloned());
         report.add([clocks(pings, config.cluster.monitor_ping_interval.0)]);
     }
@@ -83,16 +93,21 @@ pub(super) async fn check(config: &Config, own_id: PeerId, is_running: bool, rep
     }
     let checks = members.iter().map(|(peer, addrs)| {
         let is_heard = view.as_ref().map(|view| view.pings.iter().any(|ping| ping.peer == Some(*peer)));
-        member(*peer, addrs, config.cluster.secret, is_heard)
+        // A stopped peer has no list of members, so every peer that it will dial counts as one.
+        let is_member = !is_running || view.as_ref().is_some_and(|view| view.members.contains(peer));
+        member(config, own_id, *peer, addrs, is_heard, is_member)
     });
     let mut findings = futures::stream::iter(checks).buffered(MAX_CONCURRENT_MEMBERS);
     while let Some(finding) = findings.next().await {
         report.add([finding]);
     }
+    if let Some(client) = &client {
+        report.add(daemons::check(config, own_id, client).await);
+    }
 }
 
-/// Asks the running peer through its REST API, with credentials from the configuration.
-async fn ask_peer(config: &Config) -> Result<View, String> {
+/// Asks the running peer through its REST API, with credentials from the configuration. Reports its readiness.
+async fn ask_peer(config: &Config, report: &mut Report) -> Result<(RestClient, View), String> {
     let rest = &config.restapi;
     if !rest.present || rest.tls_paths(&config.folder).is_some() {
         return Err("it is off or needs TLS".to_owned());
@@ -103,23 +118,58 @@ async fn ask_peer(config: &Config) -> Result<View, String> {
     let hosts = rest.http_listen_multiaddress.iter().map(dialable).collect();
     let options = Options { hosts, username, password, timeout: Some(API_TIMEOUT), ..Options::default() };
     let client = RestClient::new(options).await?;
+    match client.check_ready().await {
+        Ok(()) => report.add([Finding::ok("peer", "it is ready for requests")]),
+        Err(cause) if cause.code == 503 => report.add([Finding::failure(
+            "peer",
+            format!("it is not ready for requests: {cause}"),
+            "If the peer has just started, try again in a minute. Otherwise see the other findings and its log.",
+        )]),
+        Err(cause) => return Err(cause.message),
+    }
     let (id, pings) = tokio::join!(client.id(), client.metrics("ping"));
     let pings = pings.map_err(|cause| cause.message)?.unwrap_or_default();
-    Ok(View { id: id.map_err(|cause| cause.message)?, pings })
+    let id = id.map_err(|cause| cause.message)?;
+    let mut members: BTreeSet<PeerId> = id.cluster_peers.iter().flatten().copied().collect();
+    if config.consensus() == Some(Consensus::Crdt) {
+        // In CRDT mode, `cluster_peers` lists only the members that are online.
+        let missing = client.missing_peers().await.map_err(|cause| cause.message)?;
+        members.extend(missing.iter().map(|peer| peer.id));
+    }
+    Ok((client, View { id, members, pings }))
 }
 
-/// Probes all addresses of a member at once. `is_heard` says whether its pings arrive, if that is known.
+/// Probes `peer` at `addr`. Returns `None` if the address leads to this peer, as another machine's loopback address does.
+async fn probe_other(
+    config: &Config,
+    own_id: PeerId,
+    peer: PeerId,
+    addr: &Multiaddr,
+) -> Option<Result<(), Obstacle>> {
+    if config.cluster.listen_multiaddress.iter().any(|listener| dialable(listener) == *addr) {
+        return None;
+    }
+    let outcome = probe(peer, addr, config.cluster.secret).await;
+    let is_own = matches!(outcome, Err(Obstacle::WrongPeer))
+        && probe(own_id, addr, config.cluster.secret).await.is_ok();
+    (!is_own).then_some(outcome)
+}
+
+/// Probes all addresses of a peer at once. `is_heard` says whether it has a current ping, if that is known.
 async fn member(
+    config: &Config,
+    own_id: PeerId,
     peer: PeerId,
     addrs: &BTreeSet<Multiaddr>,
-    secret: Option<[u8; 32]>,
     is_heard: Option<bool>,
+    is_member: bool,
 ) -> Finding {
     let probes = addrs.iter().take(MAX_ADDRS);
     let mut probes: FuturesUnordered<_> =
-        probes.map(|addr| async move { (addr, probe(peer, addr, secret).await) }).collect();
+        probes.map(|addr| async move { (addr, probe_other(config, own_id, peer, addr).await) }).collect();
     let (mut lines, mut fixes) = (BTreeSet::new(), BTreeSet::new());
     while let Some((addr, outcome)) = probes.next().await {
+        let Some(outcome) = outcome else { continue };
         match outcome {
             Ok(()) if is_heard == Some(false) => {
                 let text =
@@ -137,14 +187,21 @@ async fn member(
             }
         }
     }
-    if addrs.is_empty() {
+    if lines.is_empty() {
         lines.insert("no address of it is known".to_owned());
         fixes.insert("Start that peer, or add its address to cluster.peer_addresses.");
     }
     let (details, fix) = (Vec::from_iter(lines).join("\n"), Vec::from_iter(fixes).join(" "));
-    if is_heard == Some(true) {
+    if !is_member {
+        let text = format!("{peer} is unreachable, and is known only from saved addresses\n{details}");
+        Finding::warning("member", text, format!("If that peer was removed, nothing is needed. {fix}"))
+    } else if is_heard == Some(true) {
         // A member behind a NAT works through the connections that it opens itself.
-        Finding::warning("member", format!("{peer} sends pings, but is unreachable\n{details}"), fix)
+        let text = format!(
+            "{peer} is unreachable, but its last ping has not expired: it has just gone offline, or it accepts no \
+             connections\n{details}"
+        );
+        Finding::warning("member", text, fix)
     } else {
         Finding::failure("member", format!("{peer} is unreachable\n{details}"), fix)
     }

@@ -1,7 +1,9 @@
 //! The `doctor` command: checks a running or stopped peer, and prints a fix for each problem.
 //!
-//! `local` checks this machine, `members` the other peers, and `probe` one address. No check takes the directory's lock.
+//! `local` checks this machine, `members` the other peers, `daemons` their IPFS daemons, and `probe` one address. No
+//! check takes the directory's lock.
 
+mod daemons;
 mod local;
 mod members;
 mod probe;
@@ -120,7 +122,7 @@ async fn examine(context: &Context, report: &mut Report) {
     report.add(local::ports(&config, identity.id, is_running).await);
     report.add(local::disks(&config));
     report.add(local::daemon(&config, is_running).await);
-    report.add([local::clock(&path)]);
+    report.add([local::privacy(&config, is_running), local::clock(&path)]);
     members::check(&config, identity.id, is_running, report).await;
 }
 
