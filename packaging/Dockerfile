@@ -7,6 +7,8 @@ FROM rust:${RUST_VERSION}-alpine${ALPINE_VERSION} AS build
 RUN apk add --no-cache build-base cmake linux-headers perl
 WORKDIR /src
 COPY . .
+# the commit that the peer reports, because .git is not copied
+ARG IPFS_CLUSTER_COMMIT
 # on Alpine the target is musl, and programs are static
 RUN cargo build --release --locked --bin ipfs-cluster-service \
     && mkdir /out \

@@ -85,7 +85,7 @@ paths:
   /token:
     post:
       operationId: token
-      summary: A token of the user who asks
+      summary: A token for the authenticated user
       responses:
         "200": { description: The token, content: { application/json: { schema: { $ref: "#/components/schemas/Token" } } } }
         # also where no credentials are configured

@@ -507,7 +507,7 @@ paths:
     get:
       operationId: audit
       tags: [health]
-      summary: Pins that lack copies or have too many
+      summary: List pins that have too few or too many replicas
       parameters:
         - name: all
           in: query
@@ -832,8 +832,8 @@ paths:
       tags: [pins]
       summary: Lets a copy of a pin change its peer
       parameters:
-        - { name: to, in: query, required: true, description: Name or id of the peer that gets the copy, schema: { type: string } }
-        - { name: from, in: query, description: "Name or id of the peer that releases its copy; needed where several have one", schema: { type: string } }
+        - { name: to, in: query, required: true, description: Name or id of the peer that receives the replica, schema: { type: string } }
+        - { name: from, in: query, description: "Name or id of the peer that releases its replica; required if there are several", schema: { type: string } }
       responses:
         "200": { description: The move, content: { application/json: { schema: { $ref: "#/components/schemas/PinMove" } } } }
         "400": { $ref: "#/components/responses/Refused" }
@@ -847,11 +847,12 @@ paths:
       tags: [health]
       summary: What happens in the cluster, as it happens
       description: >-
-        An answer without end. With `Accept: text/event-stream` the same documents come as server-sent events; `EventSource`
-        goes on after a break by its header `Last-Event-ID`. The first document is `alive` or `missed`, and so is one after
-        15 s without another: their id is where to go on. States are those of the contacted peer.
+        The response stays open. With `Accept: text/event-stream` the same documents are sent as server-sent events.
+        `EventSource` resumes with the header `Last-Event-ID`, which takes precedence over `after`. The first document is
+        `alive` or `missed`, and `alive` is repeated after 15 s without events. Resume from their id. Pin states are those
+        of the contacted peer.
       parameters:
-        - { name: after, in: query, description: Id of the event to go on after; from now on without, schema: { type: string }, example: "1" }
+        - { name: after, in: query, description: Id of the event to resume after; by default only new events are sent, schema: { type: string }, example: "1" }
         - { name: type, in: query, description: "Types of events, separated by commas; `alive`, `started` and `missed` always come", schema: { type: string }, example: "pinned,unpinned" }
         - { name: cid, in: query, description: "CIDs, separated by commas", schema: { type: string }, example: bafkqabdsnuqgc }
         - { name: peer, in: query, description: "Peers, separated by commas: events about them, and about pins that are or were for them", schema: { type: string }, example: 12D3KooWFyjPo1BnEk1AFvPoiD2CF1ruwnmAsjr7itumrmhFJgSt }
@@ -926,7 +927,7 @@ paths:
     post:
       operationId: token
       tags: [peers]
-      summary: A token of the user who asks
+      summary: A token for the authenticated user
       responses:
         "200": { description: The token, content: { application/json: { schema: { $ref: "#/components/schemas/Token" } } } }
         # also where no credentials are configured
@@ -1427,6 +1428,7 @@ components:
       required: [peername, read_only, gateways]
       properties:
         peername: { type: string }
+        build: { type: string, description: The version and commit of ipfs-cluster-rs; absent in older releases }
         read_only: { type: boolean }
         gateways: { type: array, items: { $ref: "#/components/schemas/Multiaddr" } }
     Summary:

@@ -70,3 +70,6 @@ pub mod rpc;
 pub mod testing;
 pub mod text;
 pub mod types;
+mod version;
+
+pub use self::version::{build, set_build_commit};

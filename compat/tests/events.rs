@@ -87,14 +87,19 @@ async fn subscriber_resumes_after_an_id_and_detects_discarded_events() {
     assert!(text.contains("\"id\":6") && !text.contains("\"name\":\"a\""), "{text}");
     let (text, _open) = read(&server, "/events", "Last-Event-ID: 6\r\n", "\"id\":7").await;
     assert!(!text.contains("\"name\":\"b\""), "{text}");
+    // `EventSource` reconnects to its original URL and adds the header.
+    let (text, _open) = read(&server, "/events?after=5", "Last-Event-ID: 6\r\n", "\"id\":7").await;
+    assert!(!text.contains("\"name\":\"b\""), "{text}");
 
     log.forget();
     let gone = send(&server, "/events?after=5", &[]).await;
     assert_eq!(gone.status, 410);
-    assert!(gone.body.text().contains("events after 5 are not kept any more"), "{}", gone.body.text());
+    assert!(gone.body.text().contains("events after 5 are no longer stored"), "{}", gone.body.text());
     let sse = "Accept: text/event-stream\r\nLast-Event-ID: 5\r\n";
-    let (text, _open) = read(&server, "/events", sse, "event: missed").await;
-    assert!(text.starts_with("HTTP/1.1 200") && text.contains("id: 7\n"), "{text}");
+    for target in ["/events", "/events?after=4"] {
+        let (text, _open) = read(&server, target, sse, "event: missed").await;
+        assert!(text.starts_with("HTTP/1.1 200") && text.contains("id: 7\n"), "{text}");
+    }
 
     // A client that resumes the stream through `ClusterApi::events` is also told that the events it missed are no
     // longer stored.

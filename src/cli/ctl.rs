@@ -21,6 +21,7 @@ use crate::cli::{complete, exit, offers};
 
 /// Runs `ipfs-cluster-ctl` with the arguments of the process.
 pub fn main() -> ExitCode {
+    super::set_build_commit();
     let env = |name: &str| std::env::var(name).ok();
     let run = match app().parse(std::env::args_os().skip(1).collect(), &env) {
         Parsed::Done(done) => return exit::done(&done),

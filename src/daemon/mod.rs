@@ -57,7 +57,7 @@ pub enum Error {
     #[error("error running cluster: the consensus was not ready in time")]
     NotReady,
     /// One of the peer's tasks panicked.
-    #[error("error running cluster: {0} panicked; see the log for the place. Please report this")]
+    #[error("error running cluster: {0} panicked; the log has the location. Please report this")]
     Panicked(String),
 }
 
@@ -111,7 +111,7 @@ fn allow_open_files() {
     if limit.current.is_some_and(|current| current < highest) {
         limit.current = Some(highest);
         if let Err(cause) = setrlimit(Resource::Nofile, limit) {
-            tracing::warn!(target: "service", "the limit on open files stays as it is: {cause}");
+            tracing::warn!(target: "service", "cannot raise the limit on open files: {cause}");
         }
     }
     let n_files = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
@@ -175,6 +175,7 @@ pub async fn run_beside<F: Future<Output = ()>>(
     mut signals: signals::Signals,
     foreground: impl FnOnce(Arc<dyn ClusterApi>) -> F,
 ) -> Result<Ended, Error> {
+    tracing::info!(target: "service", "Starting {}", cluster_compat::build());
     allow_open_files();
     let mut running = tokio::select! {
         biased;

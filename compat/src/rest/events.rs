@@ -12,13 +12,14 @@ use futures::stream::{self, BoxStream, StreamExt};
 use http::header::{ACCEPT, CACHE_CONTROL, CONTENT_TYPE, HeaderMap, HeaderName};
 use http::{HeaderValue, StatusCode};
 use http_body::Frame;
+use serde::Serialize;
 use tokio::time::{Instant, timeout_at};
 
 use super::error::Failure;
 use super::{Answer, Call};
 use crate::go::quote::quote;
 use crate::http::respond::{self, Body, Subscription};
-use crate::types::{Event, EventBatch, EventFilter, EventForm, EventKind};
+use crate::types::{About, Event, EventBatch, EventFilter, EventForm, EventKind};
 
 /// Idle time after which a heartbeat is sent.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(15);
@@ -32,9 +33,19 @@ const LAST_EVENT_ID: &str = "last-event-id";
 /// Header that disables response buffering in nginx.
 const UNBUFFERED: HeaderName = HeaderName::from_static("x-accel-buffering");
 
+/// The response to `GET /about`.
+#[derive(Serialize)]
+struct AboutResponse {
+    #[serde(flatten)]
+    peer: About,
+    /// The version and commit of the program that serves the request.
+    build: &'static str,
+}
+
 /// Handles `GET /about`: returns facts about this peer from which a user interface decides which actions to offer.
 pub(super) async fn about(call: Call) -> Answer {
-    Ok(respond::json(StatusCode::OK, &call.api.about().await?))
+    let about = AboutResponse { peer: call.api.about().await?, build: crate::build() };
+    Ok(respond::json(StatusCode::OK, &about))
 }
 
 /// Handles `GET /events`: streams the cluster events that match the request's filter.
@@ -48,12 +59,13 @@ pub(super) async fn events(call: Call) -> Answer {
     let resumed = id("header Last-Event-ID", resumed)?;
     let form = if wants_sse(headers) { EventForm::Sse } else { EventForm::Lines };
 
-    let feed = call.api.events(requested.or(resumed)).await?;
-    // If the requested events are no longer available, only a request with `after` fails. A client that sent
-    // `Last-Event-ID` gets a `missed` event instead, because `EventSource` stops reconnecting after an HTTP error.
-    if let Some(requested) = requested.filter(|_| feed.is_gone) {
+    // `EventSource` reconnects to its original URL, so the header is newer than the parameter and takes precedence.
+    let feed = call.api.events(resumed.or(requested)).await?;
+    // If the requested events are no longer available, a client that sent `Last-Event-ID` gets a `missed` event instead
+    // of an error, because `EventSource` stops reconnecting after an HTTP error.
+    if let Some(requested) = requested.filter(|_| feed.is_gone && resumed.is_none()) {
         return Err(Failure::gone(format!(
-            "events after {requested} are not kept any more: read the state anew and go on after {}",
+            "the events after {requested} are no longer stored; read the current state and resume after {}",
             feed.after
         )));
     }
@@ -85,7 +97,7 @@ fn id(what: &str, text: &str) -> Result<Option<u64>, Failure> {
     if text.is_empty() {
         return Ok(None);
     }
-    let refused = |_| Failure::bad_request(format!("{what} is no id of an event: {}", quote(text)));
+    let refused = |_| Failure::bad_request(format!("{what} is not an event ID: {}", quote(text)));
     text.parse().map(Some).map_err(refused)
 }
 
