@@ -143,6 +143,35 @@ async fn tls_and_credentials_apply_to_every_listener() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn log_shows_the_build_and_omits_successful_polls() {
+    let daemon = FakeKubo::start().await.unwrap();
+    let mut peer = Peer::init(&daemon, |_| {});
+    peer.start().await;
+    let client = peer.client("rest");
+    let url = |path: &str| format!("http://peer{path}");
+    let pin = format!("/pins/{}", test_support::cid(1));
+    for request in [client.get(url("/version")), client.get(url("/nothing")), client.post(url(&pin))] {
+        request.header("X-Cluster-Console", "1").send().await.unwrap().bytes().await.unwrap();
+    }
+    client.get(url("/health")).send().await.unwrap();
+    let about = client.get(url("/about")).send().await.unwrap().bytes().await.unwrap();
+    let about: serde_json::Value = serde_json::from_slice(&about).unwrap();
+    assert!(peer.stop().await.success());
+
+    let build = about["build"].as_str().unwrap();
+    assert!(build.starts_with("ipfs-cluster-rs/") && peer.log().contains(build), "{build}");
+    for (request, is_logged) in [
+        ("GET /version", false),
+        ("GET /health", false),
+        ("GET /nothing", true),
+        ("POST /pins/", true),
+        ("GET /about", true),
+    ] {
+        assert_eq!(peer.log().contains(request), is_logged, "{request}: {}", peer.log());
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn tls_client_fails_fast_on_a_plain_http_port() {
     let dir = tempfile::tempdir().unwrap();
     let demo = Demo::start(dir.path().join("demo"), 1).await.unwrap();
@@ -157,7 +186,9 @@ async fn tls_client_fails_fast_on_a_plain_http_port() {
         );
         for flags in [&["--https"][..], &["--basic-auth", "user:secret"], &["--token", "a.b.c"]] {
             let endpoint = ["-l", &format!("/ip4/127.0.0.1/tcp/{port}")];
-            assert_eq!(text(&ctl(&[&endpoint, flags, &["id"]].concat())), (Some(1), expected.clone()));
+            let output = ctl(&[&endpoint, flags, &["id"]].concat());
+            assert_eq!(text(&output), (Some(1), expected.clone()));
+            assert!(String::from_utf8_lossy(&output.stderr).contains("--force-http"));
         }
     }
     demo.stop().await;

@@ -58,6 +58,6 @@ impl RestClient {
             })
         });
         let endpoints = vec![Endpoint::in_process(dialer)];
-        Ok(Self { endpoints, authorization: None, timeout: None, rehearsal: None })
+        Ok(Self { endpoints, authorization: None, timeout: None, rehearsal: None, is_console: false })
     }
 }

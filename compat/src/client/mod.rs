@@ -109,6 +109,8 @@ pub struct RestClient {
     timeout: Option<Duration>,
     /// If set, write requests are recorded here instead of being sent.
     rehearsal: Option<Rehearsal>,
+    /// Whether requests identify the client as a console; see [`RestClient::for_console`].
+    is_console: bool,
 }
 
 impl RestClient {
@@ -133,7 +135,7 @@ impl RestClient {
             "" => None,
             name => Some(basic_authorization(name, &options.password)?),
         };
-        Ok(Self { endpoints, authorization, timeout: options.timeout, rehearsal: None })
+        Ok(Self { endpoints, authorization, timeout: options.timeout, rehearsal: None, is_console: false })
     }
 
     /// Makes the client authenticate with a bearer token instead of a user name and password.
@@ -143,6 +145,14 @@ impl RestClient {
         value.set_sensitive(true);
         self.authorization = Some(value);
         Ok(self)
+    }
+
+    /// Identifies the client as a console that polls the peer. A Rust peer logs its successful reads at the level
+    /// `debug` instead of `info`.
+    #[must_use]
+    pub fn for_console(mut self) -> Self {
+        self.is_console = true;
+        self
     }
 
     /// Replaces the time limit for each request. `None` removes the limit.

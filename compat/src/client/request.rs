@@ -18,6 +18,7 @@ use super::upload::{UploadError, boundary, frames};
 use super::{Error, Items, RestClient, Result};
 use crate::api::{self, PREFERS_REASONS, Upload};
 use crate::http::client::{Link, Reply};
+use crate::http::log::CONSOLE_HEADER;
 use crate::http::respond::X_NEXT_CURSOR;
 use crate::types::Page;
 
@@ -98,7 +99,7 @@ impl RestClient {
     pub(super) async fn document<T: DeserializeOwned>(&self, method: Method, target: &str) -> Result<T> {
         match self.optional(method, target, Payload::None).await? {
             Some(value) => Ok(value),
-            None => Err(Error { code: 204, message: "the answer holds no document".into() }),
+            None => Err(Error { code: 204, message: "the response has no JSON document".into() }),
         }
     }
 
@@ -158,7 +159,7 @@ impl RestClient {
         let deadline =
             self.timeout.filter(|limit| *limit > Duration::ZERO).map(|limit| Instant::now() + limit);
         let mut payload = Some(payload);
-        let mut last = Error { code: 0, message: "no endpoint to ask".into() };
+        let mut last = Error { code: 0, message: "no API endpoint is configured".into() };
         for endpoint in &self.endpoints {
             let failure = UploadError::default();
             let context = ErrorContext {
@@ -219,6 +220,9 @@ impl RestClient {
             .uri(endpoint.request_target(target))
             .header(HOST, endpoint.authority())
             .header(USER_AGENT, AGENT);
+        if self.is_console {
+            request = request.header(CONSOLE_HEADER, "1");
+        }
         if let Some(value) = endpoint.authorization.as_ref().or(self.authorization.as_ref()) {
             request = request.header(AUTHORIZATION, value);
         }
@@ -272,7 +276,7 @@ fn check_status(status: StatusCode, body: &[u8]) -> Result<()> {
 fn decode<T: DeserializeOwned>(document: &[u8], status: StatusCode) -> Result<T> {
     serde_json::from_slice(document).map_err(|error| Error {
         code: status.as_u16(),
-        message: format!("the answer cannot be read: {error}"),
+        message: format!("the response cannot be decoded: {error}"),
     })
 }
 
@@ -310,7 +314,7 @@ impl OpenResponse {
 fn too_long(status: StatusCode) -> Error {
     Error {
         code: status.as_u16(),
-        message: format!("a document of the answer has more than {MAX_DOCUMENT_BYTES} bytes"),
+        message: format!("a document in the response has more than {MAX_DOCUMENT_BYTES} bytes"),
     }
 }
 

@@ -2,6 +2,9 @@
 //!
 //! A request's line is written when the last byte of its response has been passed to the connection. An aborted
 //! response is not logged.
+//!
+//! In the process's log, successful polls of the REST API have the level `debug`, so that they do not drown other
+//! lines. An access log file gets every line, so a client cannot keep its requests out of it.
 
 use std::borrow::Cow;
 use std::cell::RefCell;
@@ -13,11 +16,18 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use http::Method;
 use parking_lot::Mutex;
-use tracing::info;
+use tracing::{debug, info};
 
 use super::conn::{Handler, PeerAddr, RawTarget, Request};
 use super::redact::redact;
+
+/// The request header with which the web UI and the shell identify themselves.
+pub(crate) const CONSOLE_HEADER: &str = "x-cluster-console";
+
+/// The routes that monitoring systems poll.
+const PROBES: [&str; 3] = ["/health", "/health/ready", "/health/summary"];
 
 /// An access log that writes to a file or to a facility of the process's log.
 #[derive(Debug, Clone)]
@@ -67,6 +77,7 @@ impl AccessLog {
         Arc::new(move |request, peer| {
             let log = self.clone();
             let (mut line, user_field) = start_of_line(&peer, &request);
+            let is_poll = is_poll(&request);
             let pending = handler(request, peer);
             Box::pin(async move {
                 let response = pending.await;
@@ -78,7 +89,7 @@ impl AccessLog {
                 response.map(|body| {
                     body.on_finish(move |bytes| {
                         let _ = writeln!(line, " {status} {bytes}");
-                        log.0.write(&line);
+                        log.0.write(&line, is_poll && status < 400);
                     })
                 })
             })
@@ -87,7 +98,7 @@ impl AccessLog {
 }
 
 impl Sink {
-    fn write(&self, line: &str) {
+    fn write(&self, line: &str, is_routine: bool) {
         match self {
             Self::File(file) => {
                 let mut file = file.lock();
@@ -97,11 +108,20 @@ impl Sink {
             }
             // The access log line is already escaped, so it is logged verbatim. It keeps its line feed, as in the Go
             // implementation.
+            Self::Facility(Facility::RestApi) if is_routine => {
+                debug!(target: "restapilog", multiline = true, "{line}");
+            }
             Self::Facility(Facility::RestApi) => info!(target: "restapilog", multiline = true, "{line}"),
             Self::Facility(Facility::PinSvc) => info!(target: "pinsvcapilog", multiline = true, "{line}"),
             Self::Facility(Facility::Proxy) => info!(target: "ipfsproxylog", multiline = true, "{line}"),
         }
     }
+}
+
+/// Returns whether a request is a health probe, or a read by the web UI or the shell.
+fn is_poll(request: &Request) -> bool {
+    let is_read = request.method() == Method::GET || request.method() == Method::HEAD;
+    is_read && (request.headers().contains_key(CONSOLE_HEADER) || PROBES.contains(&request.uri().path()))
 }
 
 /// Formats the access log fields that are known before the response. Also returns the byte range of the user field.
@@ -219,6 +239,12 @@ mod tests {
         assert_eq!((start, end), ("127.0.0.1 - - ", "\"GET /version?a=%22 HTTP/1.1\" 200 5\n"));
         let line = logged(request("http://me:pw@host/x"), Body::empty, false).await;
         assert!(line.starts_with("127.0.0.1 - me [") && line.ends_with(" 200 0\n"), "{line}");
+    }
+
+    #[tokio::test]
+    async fn access_log_file_includes_polls() {
+        let line = logged(request("/health"), Body::empty, false).await;
+        assert!(line.contains("\"GET /health HTTP/1.1\" 200"), "{line}");
     }
 
     #[tokio::test]

@@ -36,6 +36,7 @@ pub(crate) struct Host {
 impl Host {
     /// Creates a connection that is assumed to be reachable until a request fails.
     pub(crate) fn new(name: String, address: String, client: RestClient) -> Self {
+        let client = client.for_console();
         Self { name, address, client, cache: Cache::new(), is_reachable: true }
     }
 
