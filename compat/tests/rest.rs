@@ -486,10 +486,10 @@ async fn move_and_drain_accept_peer_names_and_ids() {
     let other = "12D3KooWKuJ8LPTyHbyX4nt4C7uWmUobzFsiceTVoFw7HpmoNakM";
     for (target, refused) in [
         ("/pins/x/move?to=peer0", "error decoding Cid: invalid cid: cid too short"),
-        (&format!("/pins/{CID}/move"), "parameter to is missing: the peer that gets the copy"),
+        (&format!("/pins/{CID}/move"), "parameter to is missing: the peer that receives the replica"),
         ("/peers/nobody/drain", "no member is called nobody"),
         ("/peers/rebalance?dry-run=1", r#"parameter dry-run is neither true nor false: "1""#),
-        ("/peers/rebalance?max-bytes=-1", r#"parameter max-bytes is no number of bytes: "-1""#),
+        ("/peers/rebalance?max-bytes=-1", r#"parameter max-bytes is not a number of bytes: "-1""#),
     ] {
         assert_rejected(&server, &request("POST", target), (400, refused)).await;
     }

@@ -179,7 +179,7 @@ async fn completion_history_and_reverse_search_work() {
     terminal.press("why Nightly\t");
     terminal.wait_for_text(&format!("cluster> why {CID}"));
     terminal.press("\r");
-    terminal.wait_for_text("nothing: all is well");
+    terminal.wait_for_text("no action is needed");
     terminal.press("version\r");
     terminal.wait_for_text("1.1.6\n");
     terminal.press("connect http://me:password@127.0.0.1:1\r");

@@ -25,6 +25,8 @@ pub mod follow;
 mod paths;
 pub mod repl;
 pub mod service;
+#[cfg(test)]
+mod tests;
 
 /// Runs the program that matches the name of the executable. Packages can therefore ship `ipfs-cluster-service` alone,
 /// with links for the other programs.
@@ -36,4 +38,9 @@ pub fn main() -> ExitCode {
         Some("ipfs-cluster-repl") => repl::main(),
         _ => service::main(),
     }
+}
+
+/// Passes the commit that `build.rs` found to [`cluster_compat::build`]. Each program calls this first.
+fn set_build_commit() {
+    cluster_compat::set_build_commit(env!("IPFS_CLUSTER_COMMIT"));
 }

@@ -155,7 +155,7 @@ impl CompactionPolicy {
             if is_go_peer && round.logged.replace(*go_peer) != Some(*go_peer) {
                 info!(
                     target: "crdt",
-                    "{go_peer} is, or may be, an original peer: the history of the pinset is kept while it is a member"
+                    "{go_peer} is, or may be, a Go peer: the history of the pinset is kept while it is a member"
                 );
             }
             if is_compacted {

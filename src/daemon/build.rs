@@ -410,7 +410,7 @@ async fn open_store(args: &RunArgs) -> Result<Db, Error> {
     {
         warn!(
             target: "service",
-            "the pinset is empty. {}; without that the pins come from the other peers of the cluster",
+            "the pinset is empty. {}; otherwise the pins are fetched from the other peers of the cluster",
             data::migration_advice(&found)
         );
     }

@@ -55,8 +55,8 @@ fn is_non_empty_dir(folder: &Path) -> bool {
 /// Returns the message that tells the user how to migrate the pins of a Go datastore.
 pub(super) fn migration_advice(found: &Path) -> String {
     format!(
-        "{} holds the pins of an original ipfs-cluster peer, which are not read: carry them over with \
-         `state export` of the original program and `state import` of this one",
+        "{} holds the pins of a Go peer, which are not read; migrate them with \
+         `state export` of the Go program and `state import` of ipfs-cluster-rs",
         found.display()
     )
 }

@@ -27,7 +27,7 @@ const TEXT_FORMAT: HeaderValue =
 const PLAIN: HeaderValue = HeaderValue::from_static("text/plain; charset=utf-8");
 
 /// Response body for the debug endpoints that only a Go program has.
-const NO_PROFILER: &str = "this peer is no Go program and has no Go profiler: there is nothing under /debug/pprof, \
+const NO_PROFILER: &str = "this peer is not a Go program and has no Go profiler: there is nothing under /debug/pprof, \
                            /debug/rpcz and /debug/tracez. Figures are under /metrics and /debug/vars; a CPU profile of \
                            the process can be taken with `perf record -g -p <pid>`\n";
 

@@ -83,8 +83,8 @@ fn check_settings(config: &Config, listen_settings: Vec<ListenSetting<'_>>) -> R
     }
     let file = config.folder.join("service.json");
     let cause = format!(
-        "{cause}\nAnother program listens there. For this start, put free ports before the command:\n    {}\n\
-         For good, set {} in {}",
+        "{cause}\nAnother program listens there. To use free ports once, put this before the command:\n    {}\n\
+         To change them permanently, set {} in {}",
         variables.join(" "),
         keys.join(", "),
         file.display()

@@ -95,7 +95,7 @@ pub enum Error {
     },
     /// The directory holds the Raft log of a Go peer.
     #[error(
-        "{} holds the raft log of the original program, which is not read: export its pins with that program's `state \
+        "{} holds the raft log of a Go peer, which is not read: export its pins with the Go program's `state \
          export` on one peer, stop all of them, and `state import` the file with this one on each",
         folder.display()
     )]

@@ -121,7 +121,7 @@ async fn frozen_or_killed_member_affects_only_its_own_row() {
     };
     eventually("the killed member is an error with a reason", reports_dial_error).await.unwrap();
     let unlisted = async || two.peers[0].rest("GET", "/peers").await.documents().len() == 1;
-    eventually("the killed member is no member any more", unlisted).await.unwrap();
+    eventually("the killed member is no longer a member", unlisted).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]

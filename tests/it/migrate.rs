@@ -95,7 +95,7 @@ async fn pins_migrate_from_go_and_back_through_export_files() {
             "{message}"
         );
         let message = refused(&peer, &["state", "export"]);
-        assert!(message.contains("kept by the original ipfs-cluster-service"), "{message}");
+        assert!(message.contains("stored by the Go ipfs-cluster-service"), "{message}");
         run_ok(&peer, &["state", "import", "-f", peer.path("go.json").to_str().unwrap()]);
         assert_eq!(export(&peer, "ours.json"), go_export);
         peer.start().await;
@@ -150,7 +150,7 @@ async fn crdt_member_migrates_in_place_and_back() {
     moves.use_tested_program();
     moves.start().await;
     wait_for_pins(&moves, 20).await;
-    assert!(!moves.logged("holds the pins of an original ipfs-cluster peer, which are not read").is_empty());
+    assert!(!moves.logged("holds the pins of a Go peer, which are not read").is_empty());
     assert_eq!(moves.rest("POST", &format!("/pins/{}?name=ours", cid(100))).await.status, 200);
     wait_for_pins(&stays, 21).await;
     assert!(moves.stop().await.success(), "{}", moves.log());
@@ -193,7 +193,7 @@ async fn raft_cluster_migrates_from_go_and_back() {
     first.use_tested_program();
     second.use_tested_program();
     let message = refused(&first, &["daemon"]);
-    assert!(message.contains("the raft log of the original program"), "{message}");
+    assert!(message.contains("the raft log of a Go peer"), "{message}");
     run_ok(&first, &["state", "import", "-f", &file]);
     first.start().await;
     second.start_with(&["--bootstrap", &first.addr()]).await;

@@ -180,7 +180,7 @@ async fn replica_moves_to_a_named_peer_and_stays_if_the_target_fails() {
     members.daemons[1].set_rules(vec![Rule::reply("/api/v0/pin/add", "500 Internal Server Error", refusal)]);
     post(&members.peers[2], &format!("/pins/{}/move?to=n1", cid(1))).await;
     eventually("the move is given up with the reason", async || {
-        let given_up = members.peers[2].logged("is given up");
+        let given_up = members.peers[2].logged("was abandoned");
         given_up.iter().any(|line| line.contains("no space left on device"))
     })
     .await

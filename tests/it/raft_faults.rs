@@ -31,7 +31,7 @@ async fn go_raft_directory_is_rejected_and_left_intact() {
     std::fs::write(peer.path("raft/raft.db"), b"bolt").unwrap();
     peer.spawn(&[]);
     assert_eq!(peer.wait_for_exit().await.code(), Some(1));
-    assert_eq!(peer.logged("holds the raft log of the original program").len(), 1, "{}", peer.log());
+    assert_eq!(peer.logged("holds the raft log of a Go peer").len(), 1, "{}", peer.log());
     assert_eq!(std::fs::read(peer.path("raft/raft.db")).unwrap(), b"bolt");
 }
 

@@ -58,7 +58,7 @@ async fn diff_lists_exactly_the_pins_whose_status_differs() {
 
     // The first peer rejects status requests from peers that it does not trust.
     let refused = other.rest("GET", &format!("/pins?differ={first}")).await;
-    assert!(refused.text().contains("does not answer this peer"), "{}", refused.text());
+    assert!(refused.text().contains("does not respond to this peer"), "{}", refused.text());
     let response = one.rest("GET", "/pins?differ=beta").await;
     assert!(
         response.status == 400 && response.text().contains("invalid differ \\\"beta\\\""),
@@ -68,7 +68,7 @@ async fn diff_lists_exactly_the_pins_whose_status_differs() {
     let unknown = "12D3KooWLktuTSPdVMTXRDYxZKMHY3gAcw5ThNBwDu5yis2yZ8j3";
     let response = one.rest("GET", &format!("/pins?differ={unknown}")).await;
     assert!(
-        response.text().contains("is no member of the cluster"),
+        response.text().contains("is not a member of the cluster"),
         "{} {}",
         response.status,
         response.text()

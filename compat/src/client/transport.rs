@@ -107,7 +107,7 @@ impl Endpoint {
         let has_port = address.iter().nth(1).is_some();
         let with_port = if has_port { address.clone() } else { address.clone().with(Protocol::Tcp(port)) };
         let socket =
-            endpoint(&with_port).map_err(|_| format!("{address} is not an address HTTP can be spoken to"))?;
+            endpoint(&with_port).map_err(|_| format!("{address} is not a valid address for HTTP"))?;
         let as_written = |authority: String| match has_port {
             true => authority,
             false => authority.trim_end_matches(&format!(":{port}")).to_owned(),

@@ -29,7 +29,7 @@ pub(super) async fn drained(call: Call) -> Answer {
 pub(super) async fn move_pin(call: Call) -> Answer {
     let (cid, _) = target(&call)?;
     let Some(to) = non_empty(call.query.get("to")) else {
-        return Err(Failure::bad_request("parameter to is missing: the peer that gets the copy"));
+        return Err(Failure::bad_request("parameter to is missing: the peer that receives the replica"));
     };
     let from = non_empty(call.query.get("from"));
     Ok(respond::json(StatusCode::OK, &call.api.move_pin(cid, to, from).await?))
@@ -46,7 +46,7 @@ pub(super) async fn rebalance(call: Call) -> Answer {
         }
     };
     let max_bytes = non_empty(call.query.get("max-bytes")).map(|text| {
-        let refused = || format!("parameter max-bytes is no number of bytes: {}", quote(text));
+        let refused = || format!("parameter max-bytes is not a number of bytes: {}", quote(text));
         text.parse().map_err(|_| Failure::bad_request(refused()))
     });
     Ok(respond::stream(call.api.rebalance(is_dry_run, max_bytes.transpose()?), document).await)

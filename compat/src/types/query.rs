@@ -273,7 +273,7 @@ impl PinQuery {
             text => NameMatch::NAMES.iter().find(|(_, name)| *name == text).map(|(of, _)| *of).ok_or_else(
                 || {
                     format!(
-                        "invalid match {}: it is one of {}",
+                        "invalid match {}: it must be one of {}",
                         quote(text),
                         known(&NameMatch::NAMES.map(|n| n.1))
                     )
@@ -287,7 +287,10 @@ impl PinQuery {
             _ => Some(PinSort::NAMES.iter().find(|(_, name)| *name == field).map(|(of, _)| *of).ok_or_else(
                 || {
                     let known = known(&PinSort::NAMES.map(|n| n.1));
-                    format!("invalid sort {}: it is one of {known}, or one of them behind a -", quote(text))
+                    format!(
+                        "invalid sort {}: it must be one of {known}, with an optional leading -",
+                        quote(text)
+                    )
                 },
             )?),
         };
@@ -298,7 +301,10 @@ impl PinQuery {
                 let day = Time::parse_rfc3339(&format!("{text}T00:00:00Z"));
                 let time = day.or_else(|_| Time::parse_rfc3339(text));
                 time.map_err(|_| {
-                    format!("invalid {key} {}: it is 2026-01-31 or 2026-01-31T10:00:00Z", quote(text))
+                    format!(
+                        "invalid {key} {}: it must have the form 2026-01-31 or 2026-01-31T10:00:00Z",
+                        quote(text)
+                    )
                 })
             }
         };
@@ -312,14 +318,15 @@ impl PinQuery {
         let is_everywhere = match query.get("everywhere") {
             "" | "false" => false,
             "true" => true,
-            text => return Err(format!("invalid everywhere {}: it is true or false", quote(text))),
+            text => return Err(format!("invalid everywhere {}: it must be true or false", quote(text))),
         };
         let limit = match query.get("limit") {
             "" => None,
             text => {
                 let limit = text.parse().ok().filter(|limit| (1..=MAX_PAGE_PINS).contains(limit));
-                let refused =
-                    || format!("invalid limit {}: it is a number from 1 to {MAX_PAGE_PINS}", quote(text));
+                let refused = || {
+                    format!("invalid limit {}: it must be a number from 1 to {MAX_PAGE_PINS}", quote(text))
+                };
                 Some(limit.ok_or_else(refused)?)
             }
         };
@@ -458,7 +465,7 @@ impl PinQuery {
             let (checksum, place) = bytes.split_first_chunk::<CHECKSUM_BYTES>()?;
             (*checksum == self.checksum(place)).then(|| place.to_vec())
         });
-        let refused = || format!("invalid cursor {}: it is not one of this query", quote(&self.cursor));
+        let refused = || format!("invalid cursor {}: it does not belong to this query", quote(&self.cursor));
         place.map(Some).ok_or_else(refused)
     }
 

@@ -6,8 +6,8 @@
 //! script gets them from `PROGRAM completion values LINE`; see [`offers`](super::offers).
 
 use super::exit::Failure;
-use super::man;
 use super::table::{App, Command, Flag, Kind, Run};
+use super::{help, man};
 
 /// A wildcard that matches any word in a sequence of command and subcommand names.
 const ANY: &str = "*";
@@ -33,7 +33,8 @@ pub fn commands() -> [Command; 2] {
             "bash|zsh|fish",
             "Print a completion script for a shell",
             "
-For one session of a shell; in ~/.bashrc, ~/.zshrc or config.fish, for all:
+Run the line for your shell. To keep the completion in new sessions, add the line
+to ~/.bashrc, ~/.zshrc or config.fish.
 
 $ source <(PROGRAM completion bash)
 $ source <(PROGRAM completion zsh)
@@ -89,7 +90,7 @@ pub fn levels_with_values(app: &App) -> Vec<Level> {
 /// Returns the completion candidates for each level of a program's command hierarchy.
 pub fn levels(app: &App) -> Vec<Level> {
     let mut levels = Vec::new();
-    walk("", &app.commands, &app.flags, &mut levels);
+    walk("", &app.commands, &help::global_flags(app), &mut levels);
     levels
 }
 
@@ -114,7 +115,9 @@ fn walk(path: &str, commands: &[Command], flags: &[Flag], levels: &mut Vec<Level
             candidates.push((format!("{dashes}{name}"), usage.clone(), flag.kind != Kind::Bool));
         }
     }
-    candidates.push(("--help".to_owned(), "show help".to_owned(), false));
+    if !flags.iter().any(|flag| flag.name() == "help") {
+        candidates.push(("--help".to_owned(), "show help".to_owned(), false));
+    }
     levels.push(Level {
         path: path.to_owned(),
         commands: shown.iter().map(|command| (command.name.to_owned(), command.usage.to_owned())).collect(),
@@ -135,9 +138,10 @@ pub fn script(program: &str, levels: &[Level], shell: &str) -> Result<String, Fa
         "bash" => Ok(bash(program, levels)),
         "zsh" => Ok(zsh(program, levels)),
         "fish" => Ok(fish(program, levels)),
-        other => {
-            Err(Failure::new("printing completions", format!("{other:?} is none of bash, zsh and fish")))
-        }
+        other => Err(Failure::new(
+            "printing completions",
+            format!("the shell must be bash, zsh or fish, not {other:?}"),
+        )),
     }
 }
 
@@ -521,7 +525,10 @@ mod tests {
             }
         }
         let failure = script("prog", &levels(&app()), "csh").unwrap_err();
-        assert_eq!(failure.line, "error printing completions: \"csh\" is none of bash, zsh and fish");
+        assert_eq!(
+            failure.line,
+            "error printing completions: the shell must be bash, zsh or fish, not \"csh\""
+        );
     }
 
     #[test]

@@ -14,8 +14,13 @@ pub fn app(app: &App) -> String {
     page += "COMMANDS:\n";
     page += &aligned(&commands(&app.commands, true));
     page += "\nGLOBAL OPTIONS:\n";
-    let help = [Flag::bool("help, h", "show help"), Flag::bool("version, v", "print the version")];
-    page + &aligned(&options(app.flags.iter().chain(&help)))
+    page + &aligned(&options(global_flags(app).iter()))
+}
+
+/// Returns the global flags of a program, followed by the two that the parser handles itself.
+pub(super) fn global_flags(app: &App) -> Vec<Flag> {
+    let built_in = [Flag::bool("help, h", "show help"), Flag::bool("version, v", "print the version")];
+    app.flags.iter().cloned().chain(built_in).collect()
 }
 
 /// Renders the help page of a command group.
@@ -42,6 +47,9 @@ pub fn leaf(program: &str, path: &[&Command]) -> String {
         page += "\n";
         page += described(command.description).trim_end_matches('\n').replace(PROGRAM, program).as_str();
         page += "\n\n";
+    }
+    if !command.commands.is_empty() {
+        page += &format!("\nCOMMANDS:\n{}", aligned(&commands(&command.commands, false)));
     }
     if !flags.is_empty() {
         page += &format!("\nOPTIONS:\n{flags}   \n");

@@ -1,12 +1,12 @@
 //! Manual pages, generated from the command tables.
 
-use super::help::{PROGRAM, options};
+use super::help::{PROGRAM, global_flags, options};
 use super::table::{App, Command, Flag};
 
 /// Renders the manual page of a program in roff format.
 pub fn page(app: &App) -> String {
     let mut page = opening(app, "[global options] command [command options] [arguments...]");
-    section(&mut page, "GLOBAL OPTIONS", &app.flags);
+    section(&mut page, "GLOBAL OPTIONS", &global_flags(app));
     page.push_str(".SH COMMANDS\n");
     commands(&mut page, "", &app.commands);
     page.replace(PROGRAM, &escaped(&app.name))
@@ -16,7 +16,7 @@ pub fn page(app: &App) -> String {
 /// follow the name.
 pub fn page_of_named(app: &App, named: &App) -> String {
     let mut page = opening(app, "[global options] <clusterName> [subcommand]...");
-    section(&mut page, "GLOBAL OPTIONS", &app.flags);
+    section(&mut page, "GLOBAL OPTIONS", &global_flags(app));
     page.push_str(".SH COMMANDS\n");
     commands(&mut page, "<clusterName> ", &named.commands);
     page
@@ -115,7 +115,8 @@ mod tests {
         let expected = ".TH PROG 1 \"\" \"ipfs\\-cluster 1.1.6\"\n.SH NAME\nprog \\- does things\n.SH SYNOPSIS\n.B prog\n\
                         [global options] command [command options] [arguments...]\n.SH DESCRIPTION\n.PP\nA paragraph\nof \
                         two lines.\n.PP\n.nf\n$ prog \\-h\n.fi\n.SH GLOBAL OPTIONS\n.TP\n.B \\-\\-host value, \\-l value\n\
-                        where (default: \"here\") [$HOST]\n.SH COMMANDS\n.SS pin add <cid>\nadds.\n.TP\n.B \\-\\-wait\n\
+                        where (default: \"here\") [$HOST]\n.TP\n.B \\-\\-help, \\-h\nshow help\n\
+                        .TP\n.B \\-\\-version, \\-v\nprint the version\n.SH COMMANDS\n.SS pin add <cid>\nadds.\n.TP\n.B \\-\\-wait\n\
                         \\&.waits\\e\n";
         assert_eq!(page(&app), expected);
     }

@@ -187,7 +187,7 @@ impl App {
                 if path.is_empty() && self.needs_command {
                     return Err(Done { stdout: self.page(&page), code: 1, ..Done::default() });
                 }
-                return Err(no_topic(&word));
+                return Err(unknown_command(&word, commands));
             };
             path.push(command);
             if command.commands.is_empty() {
@@ -219,7 +219,7 @@ impl App {
                 let path: Vec<&Command> = path.iter().copied().chain([command]).collect();
                 printed(self.page(&Page::Leaf(&path)))
             }
-            None => no_topic(&topic),
+            None => unknown_command(&topic, commands),
         }
     }
 
@@ -259,6 +259,29 @@ pub fn printed(stdout: String) -> Done {
 /// Returns the error for an unknown help topic, with exit code 3.
 pub fn no_topic(word: &str) -> Done {
     Done { stderr: format!("No help topic for '{word}'\n"), code: 3, ..Done::default() }
+}
+
+/// Returns the error for an unknown command, and suggests the nearest of `commands`.
+fn unknown_command(word: &str, commands: &[Command]) -> Done {
+    let mut done = no_topic(word);
+    let names = commands.iter().filter(|command| !command.hidden).map(|command| command.name);
+    // A word of one or two letters is close to too many commands for a useful suggestion.
+    if let Some(name) = nearest(word, names).filter(|_| word.len() > 2) {
+        done.stderr.push_str(&format!("Did you mean '{name}'?\n"));
+    }
+    done
+}
+
+/// Returns the name with the smallest edit distance to `word`, if it is close enough to suggest.
+pub(crate) fn nearest<'a>(word: &str, names: impl Iterator<Item = &'a str>) -> Option<&'a str> {
+    if word.len() > 40 {
+        return None;
+    }
+    let distances = names.map(|name| (strsim::damerau_levenshtein(word, name), name));
+    distances
+        .filter(|(distance, name)| *distance <= 1 + name.len() / 4)
+        .min_by_key(|(n, _)| *n)
+        .map(|(_, name)| name)
 }
 
 #[cfg(test)]
@@ -412,6 +435,16 @@ mod tests {
             };
             assert_eq!(done.code, 1);
             assert!(done.stdout.starts_with("NAME:\n   prog - does things\n"));
+        }
+    }
+
+    #[test]
+    fn mistyped_command_gets_a_suggestion() {
+        for (line, word, name) in
+            [("peres ls", "peres", "peers"), ("help peer", "peer", "peers"), ("peers lss", "lss", "ls")]
+        {
+            let expected = format!("No help topic for '{word}'\nDid you mean '{name}'?\n");
+            assert_eq!(done(line), Done { stderr: expected, code: 3, ..Done::default() });
         }
     }
 

@@ -54,8 +54,8 @@ fn overview(app: &App) -> String {
         ctl.commands.iter().find(|known| known.name == command.name && known.name != FEATURED_COMMAND)
     };
     let is_of_ctl = |command: &Command| in_ctl(command).is_some();
-    let is_in_its_help = |command: &Command| in_ctl(command).is_some_and(|known| !known.hidden);
-    let is_hidden_there = |command: &Command| in_ctl(command).is_some_and(|known| known.hidden);
+    let is_in_go = |command: &Command| in_ctl(command).is_some_and(|known| !crate::cli::ctl::is_extension(known.name));
+    let is_added = |command: &Command| is_of_ctl(command) && !is_in_go(command);
     let is_session_command = |command: &Command| catalog::SESSION_COMMANDS.contains(&command.name);
     let others = app.commands.iter().filter(|command| !is_of_ctl(command) && !is_session_command(command));
     let others: Vec<_> = others.map(|command| (command.name.to_owned(), command.usage.to_owned())).collect();
@@ -63,8 +63,8 @@ fn overview(app: &App) -> String {
     format!(
         "As in ipfs-cluster-ctl:\n   {}\n   {}\n\n{}\nThe session:\n   {}\n\nBehind a command: | and one of\n   {}\n   or > FILE\n\n\
          help COMMAND tells more. Tab completes, Ctrl-R searches, Ctrl-C stops.\n",
-        names(&is_in_its_help),
-        names(&is_hidden_there),
+        names(&is_in_go),
+        names(&is_added),
         help::aligned(&others),
         names(&is_session_command),
         stages.join(" ")

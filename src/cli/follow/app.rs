@@ -22,7 +22,7 @@ const LIST_CLUSTERS_COMMAND: &str =
 
 /// A parsed command line that requests an action, as opposed to help or version output.
 #[derive(Debug)]
-pub(super) struct Request {
+pub(in crate::cli) struct Request {
     /// Value of `--config`: the parent directory of all followed clusters.
     pub(super) folder: String,
     pub(super) action: Action,
@@ -30,7 +30,7 @@ pub(super) struct Request {
 
 /// The action that a command line requests.
 #[derive(Debug)]
-pub(super) enum Action {
+pub(in crate::cli) enum Action {
     /// List the configured clusters.
     Clusters,
     /// Run a command for one cluster.
@@ -46,7 +46,7 @@ pub(super) enum Action {
 }
 
 /// Parses a command line. `args` excludes the program name, and `home` is the default of `--config`.
-pub(super) fn parse(
+pub(in crate::cli) fn parse(
     home: &Path,
     args: Vec<OsString>,
     env: &dyn Fn(&str) -> Option<String>,
@@ -138,7 +138,7 @@ fn stopped(stop: Stop, page: &Page<'_>) -> Done {
 }
 
 /// Returns the top-level command table, which applies before a cluster is named.
-fn program(home: &Path) -> App {
+pub(in crate::cli) fn program(home: &Path) -> App {
     App {
         name: NAME.to_owned(),
         usage: "IPFS Cluster Follower".to_owned(),
@@ -160,8 +160,8 @@ fn program(home: &Path) -> App {
 }
 
 /// Returns the command table of one cluster.
-fn cluster(name: &str) -> App {
-    let gateway = || Flag::string("gateway", "gateway URL", DEFAULT_GATEWAY).env("IPFS_GATEWAY").hidden();
+pub(in crate::cli) fn cluster(name: &str) -> App {
+    let gateway = || Flag::string("gateway", "gateway URL", DEFAULT_GATEWAY).env("IPFS_GATEWAY");
     App {
         name: format!("{NAME} {name}"),
         usage: format!("Follower peer management for \"{name}\""),
@@ -187,12 +187,11 @@ fn cluster(name: &str) -> App {
                 description: pages::RUN,
                 flags: vec![
                     Flag::string("init", "initialize cluster peer with the given URL before running", ""),
-                    Flag::bool("embedded", "run an IPFS node in the peer's own process: no Kubo is needed"),
+                    Flag::bool("embedded", "run an embedded IPFS node instead of using Kubo"),
                     Flag::bool(
                         "start-empty",
-                        "start with an empty pinset beside the data of an original peer, which is not read",
-                    )
-                    .hidden(),
+                        "start with an empty pinset although the directory has the data of a Go peer",
+                    ),
                     gateway(),
                 ],
                 ..Command::default()

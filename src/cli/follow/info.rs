@@ -152,7 +152,7 @@ fn list_offline(follower: &Follower) -> Result<(), Failure> {
             None => Ok(()),
             Some((_, path)) => {
                 let cause = format!(
-                    "the pins in {} are those of an original follower, which are not read: this one fetches them \
+                    "the pins in {} were stored by a Go follower and are not read; this follower fetches them \
                      from its cluster when it runs",
                     path.display()
                 );

@@ -13,7 +13,7 @@
 //!   directory prevents two peers from sharing it.
 //! - An error prints its cause and then the failed operation, on separate lines. The exit code is 1.
 
-mod app;
+pub(super) mod app;
 mod info;
 mod init;
 mod pages;
@@ -128,6 +128,7 @@ fn silent_failure() -> Failure {
 
 /// Runs `ipfs-cluster-follow` with the arguments of the process.
 pub fn main() -> ExitCode {
+    super::set_build_commit();
     let env = |name: &str| std::env::var_os(name).map(|value| value.to_string_lossy().into_owned());
     let home = paths::home(".ipfs-cluster-follow");
     match app::parse(&home, std::env::args_os().skip(1).collect(), &env) {

@@ -84,23 +84,22 @@ fn description_section(text: &str) -> String {
 }
 
 pub(super) const PROGRAM: &str = "
-Runs peers that follow clusters of others: such a peer helps to hold the pins of
-a cluster, and has no say in what they are. It takes changes of the pinset from
-the cluster's trusted peers only, refuses to make any, and neither sees nor does
-anything on other peers.
+Runs peers that follow clusters operated by others. A follower stores replicas of
+a cluster's pins but cannot change the pinset. It accepts changes only from the
+cluster's trusted peers, and can neither inspect nor control other peers.
 
-Any number of clusters can be followed. Each has a name, which you choose, and a
-folder of that name in ~/.ipfs-cluster-follow with its configuration, its
-identity and its data. The configuration comes from a URL that the owners of the
-cluster tell, and is fetched anew at every start.
+You can follow any number of clusters. Each has a name that you choose, and a
+directory of that name in ~/.ipfs-cluster-follow with its configuration, identity
+and data. The cluster's operators publish the configuration at a URL, from which
+it is fetched at every start.
 
 EXAMPLES:
 
-Which clusters are followed here:
+List the followed clusters:
 
 $ ipfs-cluster-follow
 
-Begin to follow one:
+Start following a cluster:
 
 $ ipfs-cluster-follow <clusterName> run --init <template_URL>
 
@@ -109,7 +108,7 @@ The same in two steps:
 $ ipfs-cluster-follow <clusterName> init <template_URL>
 $ ipfs-cluster-follow <clusterName> run
 
-What is known about its peer, and its pins:
+Show information about the follower, and its pins:
 
 $ ipfs-cluster-follow <clusterName> info
 $ ipfs-cluster-follow <clusterName> list
@@ -120,29 +119,28 @@ $ ipfs-cluster-follow <clusterName> <command> --help
 ";
 
 pub(super) const INFO: &str = "
-Shows where this follower peer has its files and its configuration from, and
-whether the peer and its IPFS daemon are running.
+Shows this follower's directory and configuration URL, and whether the peer and
+its IPFS daemon are running.
 ";
 
 pub(super) const INIT: &str = "
-Makes a new identity for this follower peer, and a configuration that points to
-the given URL. A name without http:// or https:// is a DNSLink or IPNS name, or
-a path that begins with /ipfs/ or /ipns/, looked up through an IPFS gateway: the
-local daemon's, or the one that IPFS_GATEWAY says.
+Creates an identity for this follower, and a configuration that refers to the
+given URL. A value without http:// or https:// is a DNSLink or IPNS name, or a
+path that begins with /ipfs/ or /ipns/. It is resolved through the gateway of the
+local IPFS daemon, or through the one given by --gateway or IPFS_GATEWAY.
 
-Where there is a folder of this cluster already, nothing is done: remove it to
-begin anew.
+If the cluster's directory exists, nothing is changed. Remove it to start again.
 ";
 
 pub(super) const RUN: &str = "
-Runs this follower peer until it is stopped. It needs to be initialized, before
-or with --init, and an IPFS daemon: a running one, or with --embedded one of its
-own. Its REST API, on the socket api-socket in its folder, can be asked with
+Runs this follower until it is stopped. It must be initialized, beforehand or with
+--init. It needs a running IPFS daemon, unless --embedded is given. Its REST API
+listens on api-socket in its directory:
 
-$ ipfs-cluster-ctl --host /unix/<folder>/api-socket
+$ ipfs-cluster-ctl --host /unix/<directory>/api-socket
 ";
 
 pub(super) const LIST: &str = "
-Lists the pins of this follower peer. Those of a running peer come with their
-status, those of a stopped one are read from its disk.
+Lists the pins of this follower. If the peer is running, their status is shown too.
+Otherwise they are read from its database.
 ";

@@ -19,13 +19,19 @@ pub(super) async fn run(run: &Run) -> Result<(), Failure> {
     let requested = run.flags.int("peers");
     let n_peers = usize::try_from(requested).ok().filter(|n| (1..=MAX_PEERS).contains(n));
     let n_peers = n_peers.ok_or_else(|| {
-        Failure::new("starting the demo", format!("--peers {requested}: between 1 and {MAX_PEERS}"))
+        Failure::new(
+            "starting the demo",
+            format!("--peers must be between 1 and {MAX_PEERS}, not {requested}"),
+        )
     })?;
     let consensus = match run.flags.string("consensus") {
         "crdt" => Consensus::Crdt,
         "raft" => Consensus::Raft,
         other => {
-            return Err(Failure::new("starting the demo", format!("--consensus {other}: crdt or raft")));
+            return Err(Failure::new(
+                "starting the demo",
+                format!("--consensus must be crdt or raft, not {other}"),
+            ));
         }
     };
     let folder = std::env::temp_dir().join(format!("ipfs-cluster-demo-{}", std::process::id()));

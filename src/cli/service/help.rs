@@ -1,14 +1,14 @@
 //! Descriptions for the help pages of `ipfs-cluster-service`.
 
 pub(super) const APP: &str = "
-A peer keeps a pinset together with the other peers of its cluster, and sees to
-it that the IPFS daemon beside it pins what is its share. It serves a REST API
-for ipfs-cluster-ctl and other clients, and an IPFS Proxy that looks like the
-daemon's own API and pins in the cluster.
+A peer shares a pinset with the other peers of its cluster, and makes its IPFS
+daemon pin the content that is allocated to it. It serves a REST API for
+ipfs-cluster-ctl and other clients, and an IPFS proxy that behaves like the
+daemon's own API but pins in the cluster.
 
-A peer needs two files, which \"init\" makes: service.json, the configuration,
-and identity.json, its key. They lie in ~/.ipfs-cluster unless --config or
-IPFS_CLUSTER_PATH name another folder.
+A peer needs two files, which \"init\" creates: its configuration, service.json,
+and its key, identity.json. They are in ~/.ipfs-cluster unless --config or
+IPFS_CLUSTER_PATH names another directory.
 
 EXAMPLES:
 
@@ -69,25 +69,25 @@ peer's user and with its CLUSTER_* environment variables.
 ";
 
 pub(super) const INIT: &str = "
-Writes a new service.json and, unless there is one, a new identity.json.
+Writes a new service.json and, unless one exists, a new identity.json.
 
-With a URL, service.json only points to it, and the daemon fetches its
-configuration from there at every start. Without, it holds the defaults, a new
-cluster secret, and the values of CLUSTER_* variables. With --custom-secret the
-secret is asked for.
+With a URL, service.json only refers to it, and the daemon fetches its
+configuration from there at every start. Without a URL, the file has the
+defaults, a new cluster secret and the values of the CLUSTER_* environment
+variables. With --custom-secret, you are prompted for the secret.
 
-An existing configuration is replaced after confirmation or with --force; an
-identity never is: remove identity.json for a new one.
+An existing configuration is replaced after confirmation or with --force. An
+identity is never replaced. To get a new one, remove identity.json.
 
-With --peers, the peerstore file gets these addresses, and their peers become
-the \"trusted_peers\" of \"crdt\" or the \"init_peerset\" of \"raft\".
+With --peers, the addresses are written to the peerstore file, and their peers
+become the \"trusted_peers\" of \"crdt\" or the \"init_peerset\" of \"raft\".
 
-A service.json of versions 0.0.x, which had no sections, is carried over with
---convert, or where the question is answered with yes; the old file is kept.
+A service.json of versions 0.0.x, which has no sections, is converted with
+--convert or after confirmation. The old file is kept.
 
-Data is kept in LMDB whichever datastore is chosen; the sections of the others
-are written for programs that edit them and for peers of the original
-implementation, which do not start with \"lmdb\" alone.
+Data is stored in LMDB whichever datastore is chosen. The sections of the other
+datastores are written for programs that edit them, and for Go peers, which do
+not start with only an \"lmdb\" section.
 ";
 
 pub(super) const EXPORT: &str = "
@@ -96,9 +96,9 @@ to a file: for backups and for moving pins to another peer.
 ";
 
 pub(super) const IMPORT: &str = "
-Replaces the pinset of this peer by the pins of a file that \"export\" made, or
-of standard input where no file is named: one after another, or a JSON list.
-Everything is read and checked before the old pinset is touched.
+Replaces the pinset of this peer with the pins in a file that \"export\" wrote.
+Without a file, it reads standard input. The input is a sequence or a JSON list
+of pins. All of it is read and checked before the old pinset is changed.
 ";
 
 pub(super) const CLEANUP: &str = "
@@ -107,11 +107,10 @@ identity and peerstore stay, so it rejoins its cluster at the next start.
 ";
 
 pub(super) const NODE: &str = "
-Runs the IPFS node that a peer has in its own process with \"--embedded\", and
-nothing else: a small IPFS daemon that speaks Kubo's RPC. It is configured by
-section ipfs_connector.embedded of service.json, where there is one, and by the
-variables CLUSTER_EMBEDDED_...; its RPC is on the socket node-socket in the
-configuration folder, and where api_listen_multiaddress says so.
+Runs only the embedded IPFS node, a small IPFS daemon with Kubo's RPC API. It is
+configured by the section ipfs_connector.embedded of service.json, if there is
+one, and by the CLUSTER_EMBEDDED_* environment variables. The RPC API listens on
+node-socket in the configuration directory, and on api_listen_multiaddress.
 ";
 
 pub(super) const DEMO: &str = "

@@ -57,7 +57,7 @@ fn replace(
     }
     if let Ok(text) = flat_text(context)
         && run.args.is_empty()
-        && prompt::confirm("The configuration file is one of versions 0.0.x. Carry its values over?", input)
+        && prompt::confirm("The configuration file is from a version 0.0.x. Convert it?", input)
     {
         return convert(context, run, kind, &text);
     }

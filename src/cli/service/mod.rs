@@ -108,6 +108,7 @@ fn release_lock(lock: Lock, result: Result<(), Failure>) -> Result<(), Failure> 
 
 /// Runs `ipfs-cluster-service` with the arguments of the process.
 pub fn main() -> ExitCode {
+    super::set_build_commit();
     let env = |name: &str| std::env::var_os(name).map(|value| value.to_string_lossy().into_owned());
     let app = app(&paths::home(".ipfs-cluster"));
     match app.parse(std::env::args_os().skip(1).collect::<Vec<OsString>>(), &env) {
@@ -173,7 +174,7 @@ fn version(flags: &Values) -> String {
 }
 
 /// Returns the table of commands and flags.
-fn app(folder: &Path) -> App {
+pub(super) fn app(folder: &Path) -> App {
     let mut app = App {
         name: NAME.to_owned(),
         usage: "IPFS Cluster peer".to_owned(),
@@ -262,8 +263,8 @@ fn app(folder: &Path) -> App {
                     ),
                     Flag::bool("force, f", "overwrite configuration without prompting"),
                     Flag::bool("randomports", "configure random ports to listen on instead of defaults"),
-                    Flag::bool("embedded", "run an IPFS node in the peer's own process: no Kubo is needed"),
-                    Flag::bool("convert", "carry the values of a service.json of versions 0.0.x over"),
+                    Flag::bool("embedded", "run an embedded IPFS node instead of using Kubo"),
+                    Flag::bool("convert", "convert a service.json of versions 0.0.x"),
                 ],
                 ..Command::default()
             },
@@ -280,18 +281,16 @@ fn app(folder: &Path) -> App {
                     Flag::bool(
                         "leave, x",
                         "remove peer from cluster on exit. Overrides \"leave_on_shutdown\"",
-                    )
-                    .hidden(),
+                    ),
                     Flag::bool("stats", "enable stats collection"),
                     Flag::bool("tracing", "enable tracing collection"),
                     Flag::bool("no-trust", "do not trust bootstrap peers (only for \"crdt\" consensus)"),
                     Flag::bool(
                         "start-empty",
-                        "start with an empty pinset beside the data of an original peer, which is not read",
-                    )
-                    .hidden(),
-                    Flag::bool("embedded", "run an IPFS node in the peer's own process: no Kubo is needed"),
-                    Flag::bool("init", "make a configuration first where there is none"),
+                        "start with an empty pinset although the directory has the data of a Go peer",
+                    ),
+                    Flag::bool("embedded", "run an embedded IPFS node instead of using Kubo"),
+                    Flag::bool("init", "create a configuration first if there is none"),
                     Flag::bool(
                         "shell",
                         "open the cluster> shell on this terminal; the log goes to daemon.log",
@@ -310,8 +309,8 @@ fn app(folder: &Path) -> App {
                 usage: "Runs a cluster of several peers in one process, to try things out",
                 description: help::DEMO,
                 flags: vec![
-                    Flag::int("peers", "how many peers", 3),
-                    Flag::string("consensus", "how they agree on the pins: crdt or raft", "crdt"),
+                    Flag::int("peers", "number of peers", 3),
+                    Flag::string("consensus", "consensus: 'crdt' or 'raft'", "crdt"),
                 ],
                 ..Command::default()
             },
@@ -319,7 +318,7 @@ fn app(folder: &Path) -> App {
             Command {
                 name: "version",
                 usage: "Prints the ipfs-cluster version",
-                flags: vec![Flag::bool("all", "also print the version of this implementation").hidden()],
+                flags: vec![Flag::bool("all", "also print the version of this implementation")],
                 ..Command::default()
             },
         ],

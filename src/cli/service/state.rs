@@ -168,7 +168,7 @@ fn refuse_go_datastore(config: &Config) -> Result<(), Failure> {
         Some((_, folder)) => Err(Failure::new(
             "exporting state",
             format!(
-                "the pins in {} are kept by the original ipfs-cluster-service: export them with that program, then \
+                "the pins in {} were stored by the Go ipfs-cluster-service; export them with that program, then \
                  import the file with this one",
                 folder.display()
             ),

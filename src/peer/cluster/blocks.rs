@@ -213,7 +213,7 @@ impl BlockSender {
                 }
                 Ok(None) => break,
                 Err(_) => {
-                    error!(target: "adder", "{} destinations of blocks do not end and are given up", ends.len());
+                    error!(target: "adder", "{} block transfers did not finish and were cancelled", ends.len());
                     break;
                 }
             }

@@ -25,7 +25,7 @@ use super::reader::PinReader;
 use crate::placement::Placement;
 
 /// The error shown for a Go peer, which does not implement the call.
-pub(super) const UNSUPPORTED_BY_GO_PEER: &str = "it runs the original program, which does not tell";
+pub(super) const UNSUPPORTED_BY_GO_PEER: &str = "it is a Go peer, which does not report its activity";
 
 /// Answers the `why`, `fetching`, `summary` and `activity` requests.
 pub(super) struct Diagnostics {

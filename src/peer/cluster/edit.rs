@@ -194,7 +194,7 @@ impl PinEditor {
                 return Ok(pin);
             }
         }
-        Err(Error::internal(format!("the pin of {cid} is being changed by others all the time")))
+        Err(Error::internal(format!("the pin of {cid} kept changing during the edit; try again")))
     }
 
     /// Returns the pin with the edit applied, and with new allocations if its replication factors changed.

@@ -63,7 +63,7 @@ impl PeerRemoval {
                     self.members.request(other, Call::RmPeer, &argument, Some(REQUEST_TIMEOUT)).await
                 {
                     // Go peers reject the call, but they do not remember offline members anyway.
-                    debug!(target: "cluster", "{other} does not forget {peer}: {cause}");
+                    debug!(target: "cluster", "cannot remove {peer} from the member list of {other}: {cause}");
                 }
             });
             requests.buffer_unordered(MAX_CONCURRENT_REQUESTS).collect::<()>().await;
@@ -93,7 +93,7 @@ impl PeerRemoval {
     }
 
     async fn forget_member(&self, peer: &PeerId) {
-        info!(target: "cluster", "{peer} is no member any more");
+        info!(target: "cluster", "{peer} is no longer a member");
         self.monitor.forget_peer(peer);
         self.network.forget(peer);
         self.placement.peers().forget(*peer).await;

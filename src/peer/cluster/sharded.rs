@@ -75,7 +75,7 @@ impl ShardedPins {
             let part = match self.reader.get_local(&cid)? {
                 // The cluster DAG (the index of the shards) may link to an ordinary pin, which must not be removed.
                 Some(pin) if !matches!(pin.pin_type, PinType::Shard | PinType::ClusterDag) => {
-                    warn!(target: "cluster", "{cid} in the cluster DAG of {} is no shard and stays", meta.cid);
+                    warn!(target: "cluster", "{cid} in the cluster DAG of {} is not a shard and stays pinned", meta.cid);
                     continue;
                 }
                 Some(_) if shared.contains(&cid) => {

@@ -319,7 +319,7 @@ impl StatusQueries {
         let this = Arc::clone(self);
         let infos = async move {
             if !this.members.visible_members().await?.contains(&other) {
-                return Err(Error::bad_request(format!("{other} is no member of the cluster")));
+                return Err(Error::bad_request(format!("{other} is not a member of the cluster")));
             }
             let Some(cids) = this.candidate_cids(other).await? else {
                 let (me, other) = (this.peer.to_string(), other.to_string());
@@ -351,7 +351,7 @@ impl StatusQueries {
         while let Some(info) = theirs.next().await {
             match info {
                 Ok(info) => _ = cids.insert(info.cid),
-                Err(RowError::Refused) => return Err(unreachable(&"it does not answer this peer")),
+                Err(RowError::Refused) => return Err(unreachable(&"it does not respond to this peer")),
                 Err(RowError::Failed(cause)) => return Err(unreachable(&cause)),
             }
         }
@@ -362,7 +362,7 @@ impl StatusQueries {
         let (own, theirs) =
             tokio::join!(self.tracker.status(&cid), self.request_row(other, Call::Status, &cid));
         let theirs = theirs.map_err(|ended| match ended {
-            RowError::Refused => Error::internal(format!("{other} does not answer this peer")),
+            RowError::Refused => Error::internal(format!("{other} does not respond to this peer")),
             RowError::Failed(cause) => Error::internal(format!("{other}: {cause}")),
         })?;
         let mut info = GlobalPinInfo::default();

@@ -49,7 +49,10 @@ impl MoveCommands {
             (None, [only]) => *only,
             (None, _) => {
                 let names: Vec<String> = peers.iter().map(name).collect();
-                return refused(format!("it is on {}: say whose copy moves (from)", names.join(", ")));
+                return refused(format!(
+                    "it is on {}: choose the replica to move with from",
+                    names.join(", ")
+                ));
             }
         };
         let n_peers = u32::try_from(peers.len()).unwrap_or(u32::MAX);
@@ -92,7 +95,7 @@ impl MoveCommands {
             let n_moves = context.moves.counts().left.saturating_add(context.reports.n_moves());
             if n_moves > 0 && !is_dry_run {
                 return Err(Error::internal(format!(
-                    "{n_moves} pins are still moving: wait until they have"
+                    "{n_moves} pins are still moving; wait until they have moved"
                 )));
             }
             Ok(Rebalance::run(context, is_dry_run, max_bytes))

@@ -103,7 +103,7 @@ impl Moves {
         match failure {
             None => counts.done += 1,
             Some(reason) => {
-                warn!(target: "cluster", "moving {cid} from {from} to {to} is given up: {reason}");
+                warn!(target: "cluster", "moving {cid} from {from} to {to} was abandoned: {reason}");
                 counts.failed += 1;
                 counts.reason = format!("{cid}: {reason}");
             }

@@ -86,7 +86,7 @@ impl PeerCommands {
                 _ if to == peer => Some("it is the one that is replaced"),
                 target if target.is_leaving => Some("it is drained itself"),
                 target if target.in_maintenance => Some("it is in maintenance"),
-                target if !target.is_online() => Some("it is away, or its IPFS daemon does not answer"),
+                target if !target.is_online() => Some("it is offline, or its IPFS daemon does not respond"),
                 _ => None,
             };
             if let Some(reason) = reason {

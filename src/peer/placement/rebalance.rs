@@ -78,7 +78,7 @@ impl Rebalance {
                 return Ok(None);
             }
             if let Some(cause) = self.size_failure.as_ref().filter(|_| self.pinned_bytes.is_empty()) {
-                return Err(Error::internal(format!("the size of no pin is known: {cause}")));
+                return Err(Error::internal(format!("cannot determine the size of any pin: {cause}")));
             }
             self.plan = Some(RebalancePlan::new(&self.loads().await, self.max_bytes));
             self.pages = self.context.consensus.pinset().pages();

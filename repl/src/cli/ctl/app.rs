@@ -5,7 +5,6 @@
 use cluster_compat::go::time::Duration;
 use cluster_compat::types::DEFAULT_SHARD_SIZE;
 
-use super::query::query_help;
 use super::{moves, query};
 use crate::cli::complete;
 use crate::cli::declare::{command, group, hidden};
@@ -18,15 +17,18 @@ const VERSION: &str = "1.1.6";
 const DEFAULT_HOST: &str = "/ip4/127.0.0.1/tcp/9094";
 
 const ABOUT: &str = "
-ipfs-cluster-ctl talks to the REST API of a cluster peer and prints its answers,
-for people or, with --encoding json, for programs.
+ipfs-cluster-ctl sends requests to the REST API of a cluster peer and prints the
+responses as text or, with --encoding json, as JSON.
 
-The peer is expected at /ip4/127.0.0.1/tcp/9094. Use --host for another one, or
-for several, comma-separated: the first that answers is used. A name that stands
-for several addresses counts as several hosts. A host is a multiaddress,
-host:port, or a URL such as https://example.org/cluster.
+By default it contacts /ip4/127.0.0.1/tcp/9094. Use --host for another peer, or
+for a comma-separated list: the first peer that responds is used. A host is a
+multiaddress, host:port, or a URL such as https://example.org/cluster. If a name
+has several addresses, each of them is tried.
 
-\"ipfs-cluster-ctl help <command>\" tells more about a command.
+The commands status, recover, why, pin ls, pin edit, pin move and moves cancel
+accept the name of a pin in place of its CID.
+
+\"ipfs-cluster-ctl help <command>\" describes a command.
 ";
 
 const WAIT: &str = "Wait for the pin to reach the minimum replication factor before returning";
@@ -48,7 +50,7 @@ pub fn app() -> App {
                 "id",
                 "",
                 "Retrieve peer information",
-                "\nShows who the contacted peer is: its addresses and its IPFS daemon.\n",
+                "\nShows the ID, the addresses and the IPFS daemon of the contacted peer.\n",
                 vec![],
             ),
             group(
@@ -68,10 +70,10 @@ pub fn app() -> App {
                 "[CID]",
                 "Recover tracked items in error state",
                 "
-Tries again what failed: pinning or unpinning one CID, or, without an argument,
-every CID that is in error. The answer shows where they stand then.
+Retries the failed pin or unpin of one CID or, without an argument, of every CID
+that is in error. It then shows their status.
 
-With --local, only the contacted peer tries again.
+With --local, only the contacted peer retries.
 ",
                 vec![local()],
             ),
@@ -79,63 +81,64 @@ With --local, only the contacted peer tries again.
                 "version",
                 " ",
                 "Retrieve cluster version",
-                "\nShows the version of the contacted peer; that of this program is shown by -v.\n",
+                "\nShows the version of the contacted peer. Use -v for the version of this program.\n",
                 vec![],
             ),
             group("health", "Cluster monitoring information", health()),
             group("ipfs", "Manage IPFS daemon", vec![gc(), super::mfs::restore_command()]),
-            hidden(command("commands", " ", "List all commands", "", vec![])),
-            hidden(command(
+            hidden(command("commands", " ", "List the commands that the Go implementation has", "", vec![])),
+            command(
                 "why",
                 "CID",
-                "All that is known of one CID, and what to do next",
+                "Explain the state of one CID and what to do next",
                 "
-Shows whether it is in the pinset, which peers should hold it and which do, what
-each has tried and when it tries again, and by which metrics they were chosen.
+Shows whether the CID is in the pinset, which peers it is allocated to and which
+have it, their attempts and next retries, and the metrics that chose them.
 ",
                 vec![],
-            )),
-            hidden(command(
+            ),
+            command(
                 "audit",
                 " ",
-                "Pins that lack copies or have too many",
+                "List pins that have too few or too many replicas",
                 "
-Compares the pinset with the status on all members. Each pin that lacks copies or has
-too many gets a line: the copies it should have, those it has, and the peers that lack
-theirs, members that are away included. The last line has the totals.
+Compares the pinset with the status on all members. It lists each pin that has too
+few or too many replicas, with the required and actual counts and the peers that
+lack a replica, including offline peers. The last line has the totals.
 
-Exit codes: 0 (no copy is missing), 4 (copies are missing), 1 and 2 (the peer could not
-be asked, or refused).
+Exit codes: 0 (no replica is missing), 4 (replicas are missing), 1 (the peer cannot
+be reached), 2 (the peer returned an error).
 ",
                 vec![Flag::bool("all", "list every pin")],
-            )),
+            ),
             moves::rebalance_command(),
             moves::moves_command(),
             super::tokens::command_group(),
             super::backup::backup_command(),
-            hidden(command(
+            command(
                 "activity",
                 "[PEER]",
-                "What the IPFS daemons are fetching, and what waits",
+                "Show what the IPFS daemons are fetching and what is queued",
                 "
-Shows for each member, or for one by its name or id, how many pins and unpins wait for
-its IPFS daemon, which pins the daemon is fetching, and how many blocks a second come.
+Shows how many pins and unpins are waiting for the IPFS daemon of each member,
+which pins the daemon is fetching, and how many blocks it receives per second.
+Give the name or ID of a peer to see only that peer.
 ",
                 vec![],
-            )),
-            hidden(group("orphans", "Pins of the IPFS daemons that the pinset does not have", orphans())),
-            hidden(command(
+            ),
+            group("orphans", "Manage pins of the IPFS daemons that are not in the pinset", orphans()),
+            command(
                 "events",
                 " ",
-                "What happens in the cluster, as it happens",
+                "Print cluster events as they happen",
                 "
-A line for each event: pins that come and go, their states on the contacted peer,
-errors, peers that come and go, alerts. It runs until it is stopped.
+Prints a line for each event until it is stopped: pins that are added or removed,
+their states on the contacted peer, errors, peers that go online or offline, alerts.
 
   events --type pinned,unpinned
   events --after 1797831000000000
 
-With --after it goes on where an earlier run has ended: each event has an id.
+Each event has an ID. Use --after to resume where an earlier run ended.
 ",
                 vec![
                     Flag::string(
@@ -144,31 +147,31 @@ With --after it goes on where an earlier run has ended: each event has an id.
                         "",
                     ),
                     Flag::string("cid", "comma-separated CIDs", ""),
-                    Flag::string("peer", "comma-separated ids of peers", ""),
-                    Flag::string("after", "the id of the event to go on after", ""),
+                    Flag::string("peer", "comma-separated peer IDs", ""),
+                    Flag::string("after", "resume after the event with this ID", ""),
                 ],
-            )),
-            hidden(command(
+            ),
+            command(
                 "shell",
                 "[COMMAND]",
-                "An interactive console with all of these commands and more",
-                "\nThe same as ipfs-cluster-repl, for the same peer.\n",
+                "Open an interactive shell with these commands and more",
+                "\nRuns the shell of ipfs-cluster-repl, connected to the same peer.\n",
                 script_flags(),
-            )),
+            ),
             // These commands from old ipfs-cluster releases are still accepted, and run the commands that replaced
             // them.
-            hidden(command(
+            command(
                 "sync",
                 "[CID]",
-                "Use recover and status",
-                "\nRecovers what is in error, then shows the status, of one CID or of all.\n",
+                "Deprecated: use recover and status",
+                "\nRetries failed pins and then shows the status of one CID or of all.\n",
                 vec![local()],
-            )),
-            hidden(group(
+            ),
+            group(
                 "member",
-                "Use peers",
-                vec![command("ls", " ", "Use peers ls", "\nThe same as \"peers ls\".\n", vec![])],
-            )),
+                "Deprecated: use peers",
+                vec![command("ls", " ", "Deprecated: use peers ls", "\nThe same as \"peers ls\".\n", vec![])],
+            ),
         ],
         needs_command: false,
     };
@@ -179,10 +182,10 @@ With --after it goes on where an earlier run has ended: each event has an id.
 /// Declares the script flags that `ipfs-cluster-repl` and `ipfs-cluster-ctl shell` share.
 pub(crate) fn script_flags() -> Vec<Flag> {
     vec![
-        Flag::string("c", "run these `COMMANDS` and leave", ""),
-        Flag::string("file, f", "run the commands of a `FILE` and leave; more arguments are $1, $2, …", ""),
-        Flag::bool("keep-going, k", "go on after a command that failed"),
-        Flag::bool("yes, y", "do what would otherwise be asked about"),
+        Flag::string("c", "run these `COMMANDS` and exit", ""),
+        Flag::string("file, f", "run the commands of a `FILE` and exit; further arguments are $1, $2, …", ""),
+        Flag::bool("keep-going, k", "continue after a command fails"),
+        Flag::bool("yes, y", "answer yes to all confirmation prompts"),
     ]
 }
 
@@ -205,7 +208,7 @@ fn globals() -> Vec<Flag> {
         Flag::bool("https, s", "use https to connect to the API"),
         Flag::bool(
             "no-check-certificate",
-            "do not verify server TLS certificate. only valid with --https flag",
+            "do not verify server TLS certificate. only valid with --https flag, credentials or an https:// host",
         ),
         Flag::string("encoding, enc", "output format encoding [text, json]", "text"),
         Flag::int("timeout, t", "number of seconds to wait before timing out a request", 0),
@@ -217,14 +220,13 @@ requires authorization. implies --https, which you can disable with --force-http
             "",
         )
         .env("CLUSTER_CREDENTIALS"),
-        Flag::bool("force-http, f", "force HTTP. only valid when using BasicAuth"),
+        Flag::bool("force-http, f", "force HTTP. only valid when using BasicAuth or a token"),
         Flag::string(
             "token",
             "bearer token, from \"token create\" or POST /token. implies --https like --basic-auth",
             "",
         )
-        .env("CLUSTER_TOKEN")
-        .hidden(),
+        .env("CLUSTER_TOKEN"),
     ]
 }
 
@@ -235,19 +237,19 @@ fn orphans() -> Vec<Command> {
             " ",
             "List pins that the cluster has left behind",
             "
-Lists what the IPFS daemons pin although the pinset does not have it there: pins that
-were gone after an import or a cleanup of the state, and unpins that have yet to be
-done. With --all also what the cluster did not pin, and so never removes.
+Lists the pins that an IPFS daemon still has although the pinset does not allocate
+them to its peer. An import, a state cleanup or a pending unpin can leave them behind.
+With --all it also lists pins that the cluster did not create and never removes.
 ",
-            vec![Flag::bool("all", "also list what others have pinned"), local()],
+            vec![Flag::bool("all", "also list pins that the cluster did not create"), local()],
         ),
         command(
             "rm",
             "[CID1] [CID2]...",
-            "Unpin what the cluster has left behind",
+            "Remove pins that the cluster has left behind",
             "
-Unpins all that \"orphans ls\" lists, or some of it, on all members. What others than
-the cluster have pinned stays.
+Unpins the given CIDs, or everything that \"orphans ls\" lists, on all members. Pins
+that the cluster did not create are kept.
 ",
             vec![local()],
         ),
@@ -268,8 +270,11 @@ fn peers() -> Vec<Command> {
             "<peer ID>",
             "remove a peer from the Cluster",
             "
-Takes a peer out of the cluster (raft only). It stops by itself if it is running.
-The other peers should be running, so that all learn about it.
+With Raft, the peer's pins are moved to other peers and the peer is removed. If it
+is running, it shuts down. With CRDT, only an offline peer can be removed: drain it
+with \"peers drain\", stop it, and then remove it.
+
+The other peers should be online, so that all of them learn of the removal.
 ",
             vec![],
         ),
@@ -282,20 +287,20 @@ fn add() -> Command {
         "<path>",
         "Add a file or directory to ipfs and pin it in the cluster",
         "
-Sends files and folders of this machine, or the content of web addresses, to the
-peer, which cuts them into blocks, writes the blocks to the IPFS daemons chosen
-for the pin, and pins the result. Options of the DAG are those of \"ipfs add\".
-Several paths are wrapped in a directory. The path - is standard input.
+Uploads local files and directories, or the content of URLs. The peer splits them
+into blocks, sends the blocks to the IPFS daemons of the allocated peers, and pins
+the result. The DAG options are those of \"ipfs add\". Several paths are wrapped in
+a directory. The path - means standard input.
 
-All chosen daemons get the blocks while they are sent; with --local only the
-contacted peer's daemon does, which is faster, and the others fetch them later.
+With --local, only the contacted peer's daemon receives the blocks during the
+upload. That is faster, and the other daemons fetch the blocks afterwards.
 
-With --format car the blocks of a CAR file are imported as they are, and its roots
-pinned.
+With --format car, the blocks of a CAR file are imported unchanged, and its roots
+are pinned.
 
-With --shard the blocks are spread over shards, each pinned on peers of its own.
+With --shard, the blocks are spread over shards, which are allocated separately.
 
-Replication factors: -1 is every peer, 0 what the cluster is configured for.
+A replication factor of -1 means all peers, and 0 means the cluster's default.
 ",
         vec![
             Flag::bool("recursive, r", "Add directory paths recursively"),
@@ -330,9 +335,9 @@ Replication factors: -1 is every peer, 0 what the cluster is configured for.
             Flag::string("hash", "Hash function to use. Implies cid-version=1", "sha2-256"),
             Flag::bool("nocopy", "Add the URL using filestore. Implies raw-leaves. (experimental)"),
             Flag::bool("progress, p", "Show on standard error how much has been sent"),
-            Flag::string("stdin-name", "Name of what is read from standard input (path -)", ""),
+            Flag::string("stdin-name", "File name for the content of standard input (path -)", ""),
             Flag::bool("shard", "Spread the content over shards, each allocated on its own (experimental)"),
-            Flag::int("shard-size", "Most bytes of a shard", DEFAULT_SHARD_SIZE as i64),
+            Flag::int("shard-size", "Maximum size of a shard in bytes", DEFAULT_SHARD_SIZE as i64),
         ],
     )
 }
@@ -373,11 +378,11 @@ fn pin() -> Vec<Command> {
             "<CID|Path>",
             "Pin an item in the cluster",
             "
-Puts a CID, or what a path leads to, into the pinset. The answer is its status a
-moment later; the daemons that were chosen go on pinning it.
+Adds a CID, or the target of a path, to the pinset and shows its status.
+The IPFS daemons of the allocated peers continue pinning in the background.
 
-Replication factors: -1 is every peer, 0 what the cluster is configured for. Peers
-named with --allocations are preferred to others within those factors.
+A replication factor of -1 means all peers, and 0 means the cluster's default.
+Peers named with --allocations are preferred, within those factors.
 ",
             add,
         ),
@@ -386,8 +391,8 @@ named with --allocations are preferred to others within those factors.
             "<CID|Path>",
             "Unpin an item from the cluster",
             "
-Takes a CID, or what a path leads to, out of the pinset, and so out of the daemons
-that hold it. It is gone from \"pin ls\" at once, from the daemons soon after.
+Removes a CID, or the target of a path, from the pinset. It disappears from
+\"pin ls\" at once, and the IPFS daemons unpin it soon afterwards.
 ",
             wait_flags("Prevents fetching pin status after unpinning (faster, quieter)").into(),
         ),
@@ -396,10 +401,10 @@ that hold it. It is gone from \"pin ls\" at once, from the daemons soon after.
             "<existing-CID> <new-CID|Path>",
             "Pin a new item based on an existing one",
             "
-Adds a pin with the options and on the peers of an existing one. Daemons use their
-own \"pin update\", which is fast where both have content in common.
+Adds a pin with the options and allocations of an existing pin. The IPFS daemons
+use their own \"pin update\", which is fast if the two pins share content.
 
-The existing pin stays; remove it with \"pin rm\".
+The existing pin is kept. Remove it with \"pin rm\".
 ",
             update,
         ),
@@ -407,10 +412,9 @@ The existing pin stays; remove it with \"pin rm\".
             "ls",
             "[CID]",
             "List items in the cluster pinset",
-            concat!(
-                "
-Lists the pinset: which CIDs the cluster holds, on which peers, with which options.
-Where they stand in the daemons is shown by \"status\".
+            "
+Lists the CIDs in the pinset with their allocations and options.
+Use \"status\" to see their state in the IPFS daemons.
 
 Types for --filter, without effect on a single CID:
   - all (default)
@@ -419,32 +423,30 @@ Types for --filter, without effect on a single CID:
   - clusterdag-pin (their indexes)
   - shard-pin (their shards)
 ",
-                query_help!()
-            ),
             [
                 vec![Flag::string("filter", "Comma separated list of pin types. See help above.", "all")],
                 query::flags(),
             ]
             .concat(),
         ),
-        hidden(command(
+        command(
             "edit",
             "<CID>",
             "Change options of a pin and keep the others",
             "
-Changes the options that are given. More copies come to peers that are chosen as for a
-new pin; where there are to be fewer, peers release theirs.
+Changes only the given options. Additional replicas are allocated as for a new
+pin. If the replication factor is lowered, some peers release their replicas.
 ",
             vec![
-                Flag::string("name, n", "Another name; \"\" is none", ""),
-                Flag::int("replication, r", "Another replication factor (overrides -rmax and -rmin)", 0),
-                Flag::int("replication-min, rmin", "Another minimum replication factor", 0),
-                Flag::int("replication-max, rmax", "Another maximum replication factor", 0),
-                Flag::string("expire-in", "Time from now after which it is unpinned, or \"never\"", ""),
+                Flag::string("name, n", "New name; \"\" removes the name", ""),
+                Flag::int("replication, r", "New replication factor (overrides -rmax and -rmin)", 0),
+                Flag::int("replication-min, rmin", "New minimum replication factor", 0),
+                Flag::int("replication-max, rmax", "New maximum replication factor", 0),
+                Flag::string("expire-in", "Duration after which the pin expires, or \"never\"", ""),
                 Flag::list("metadata", METADATA),
-                Flag::list("remove-metadata", "Key of metadata that goes. Can be specified multiple times"),
+                Flag::list("remove-metadata", "Metadata key to remove. Can be specified multiple times"),
             ],
-        )),
+        ),
     ]
 }
 
@@ -453,9 +455,8 @@ fn status() -> Command {
         "status",
         "[CID1] [CID2]...",
         "Retrieve the status of tracked items",
-        concat!(
-            "
-Shows where CIDs stand on each peer: those given, or all. With --local only the
+        "
+Shows the status of the given CIDs, or of all, on each peer. With --local, only the
 contacted peer is asked.
 
 With --filter, items are shown that have one of these statuses on some peer:
@@ -475,8 +476,6 @@ With --filter, items are shown that have one of these statuses on some peer:
   - unpinned
   - unpinning
 ",
-            query_help!()
-        ),
         [vec![local(), Flag::string("filter", "comma-separated list of filters", "")], query::flags()]
             .concat(),
     )
@@ -488,7 +487,7 @@ fn health() -> Vec<Command> {
             "graph",
             "",
             "create a graph displaying connectivity of cluster peers",
-            "\nWrites who is connected to whom, peers and daemons, in the DOT language.\n",
+            "\nWrites the connections among peers and IPFS daemons in the DOT language.\n",
             vec![
                 Flag::string("file, f", "sets an output dot-file for the connectivity graph", ""),
                 Flag::bool(
@@ -513,8 +512,8 @@ and tag:group.
             "",
             "List the latest expired metric alerts",
             "
-Shows the metrics that expired without a new one in their place, newest first. A
-lost ping can make the cluster pin content elsewhere.
+Shows the metrics that expired without being renewed, newest first. An expired
+ping can make the cluster allocate that peer's pins to other peers.
 ",
             vec![],
         ),
@@ -525,16 +524,16 @@ lost ping can make the cluster pin content elsewhere.
             "\nShows bytes and rates, by libp2p protocol, of the contacted peer.\n",
             vec![],
         ),
-        hidden(command(
+        command(
             "raft",
             "",
             "Show leader, term and members of a cluster in raft mode",
             "
-Shows whom the contacted peer follows, how far its pinset is, and how many entries
-of the leader's log each member has still to confirm.
+Shows the leader that the contacted peer follows, the last log entry that the peer
+has applied, and how many of the leader's entries each member has not confirmed.
 ",
             vec![],
-        )),
+        ),
     ]
 }
 

@@ -10,7 +10,7 @@ use futures::StreamExt as _;
 
 use super::output::{Failure, Output};
 use super::request::Request;
-use crate::cli::declare::{command, hidden};
+use crate::cli::declare::command;
 use crate::cli::table::Command;
 
 const ERROR_CONTEXT: &str = "making the backup";
@@ -20,7 +20,7 @@ const UNSUPPORTED: &str = "this peer does not offer backups: it runs the Go impl
 
 /// Declares the `backup` command.
 pub(super) fn backup_command() -> Command {
-    hidden(command(
+    command(
         "backup",
         "<file>",
         "Save the pinset to a file",
@@ -34,7 +34,7 @@ a Raft quorum, the backup is saved with a warning on standard error.
 Restore it with \"ipfs-cluster-service state import <file>\".
 ",
         vec![],
-    ))
+    )
 }
 
 /// Runs the `backup` command.

@@ -18,9 +18,8 @@ pub(super) async fn events(request: &Request<'_>, output: &mut Output<'_>) -> Re
     let after = match flag("after") {
         "" => None,
         text => {
-            let refused = |_| {
-                Failure::new("reading --after", format!("\"{}\" is no id of an event", excerpt(text, 40)))
-            };
+            let refused =
+                |_| Failure::new("reading --after", format!("\"{}\" is not an event ID", excerpt(text, 40)));
             Some(text.parse().map_err(refused)?)
         }
     };
@@ -38,7 +37,7 @@ pub(super) async fn events(request: &Request<'_>, output: &mut Output<'_>) -> Re
     match (ended, last) {
         (Ok(()) | Err(Failure::Call(_)), Some(last)) => Err(Failure::new(
             "following the events",
-            format!("the peer has ended them; go on with --after {last}"),
+            format!("the peer closed the stream; resume with --after {last}"),
         )),
         (ended, _) => ended,
     }

@@ -9,7 +9,7 @@ use super::moves::peer;
 use super::output::{Failure, Output};
 use super::request::Request;
 use crate::answer::{Cell, Rows};
-use crate::cli::declare::{command, hidden};
+use crate::cli::declare::command;
 use crate::cli::exit;
 use crate::cli::table::Command;
 
@@ -19,10 +19,10 @@ const NOT_SAFE: u8 = 4;
 /// Declares the maintenance subcommands of `peers`.
 pub(super) fn commands() -> Vec<Command> {
     vec![
-        hidden(command(
+        command(
             "maintenance",
             "on|off [peer]",
-            "let no pin move because of a peer, even if it goes offline",
+            "keep the pins of a peer in place while it is offline",
             "
 Use it before a reboot or an upgrade. Without a peer it applies to the contacted one.
 \"peers ls\" shows which peers are in maintenance.
@@ -30,8 +30,8 @@ Use it before a reboot or an upgrade. Without a peer it applies to the contacted
 Peers can be given by name or id.
 ",
             vec![],
-        )),
-        hidden(command(
+        ),
+        command(
             "safe-to-stop",
             "<peer>",
             "list the pins that would fall below their minimum if a peer stopped",
@@ -42,7 +42,7 @@ are offline or in maintenance do not count.
 Peers can be given by name or id.
 ",
             vec![],
-        )),
+        ),
     ]
 }
 

@@ -2,12 +2,12 @@
 
 use super::output::{Failure, Output};
 use super::request::Request;
-use crate::cli::declare::{command, hidden};
+use crate::cli::declare::command;
 use crate::cli::table::Command;
 
 /// Declares the command.
 pub(super) fn restore_command() -> Command {
-    hidden(command(
+    command(
         "restore-mfs",
         "<peer>",
         "copy the replicated MFS of a peer into the contacted peer's daemon",
@@ -18,7 +18,7 @@ Use this command on its replacement. Give the name of the old peer, or the id of
 Nothing is overwritten: the command fails if a top-level entry exists with other content.
 ",
         vec![],
-    ))
+    )
 }
 
 /// Runs the command.

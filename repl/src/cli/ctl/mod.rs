@@ -7,7 +7,7 @@
 //! - Responses go to standard output, including error responses. Local errors go to standard error.
 //! - Exit codes: 0 (success), 1 (local or connection error), 2 (error response), 3 (unknown command), 4 (`audit` found
 //!   missing replicas, or a peer is not safe to stop), 62 (`--wait` timed out).
-//! - All arguments are parsed before the first request is sent.
+//! - All arguments are parsed before the first request is sent, except for the lookup of pin names.
 //! - These modules do not import the shell. The shell runs them with an [`Output`] that writes to its pipeline.
 
 mod activity;
@@ -24,6 +24,7 @@ mod health;
 mod maintenance;
 mod mfs;
 mod moves;
+mod names;
 mod orphans;
 pub mod output;
 mod peers;
@@ -52,7 +53,8 @@ use crate::cli::table::{Command, Run, Values};
 
 /// Runs a parsed ctl command against the peer that `client` connects to.
 pub async fn run_command(client: RestClient, run: &Run, output: &mut Output<'_>) -> Result<(), Failure> {
-    let request = Request { client, flags: &run.flags, args: &run.args };
+    let args = names::resolve_pins(&client, run, output).await?;
+    let request = Request { client, flags: &run.flags, args: &args };
     match run.path[..] {
         ["id"] => peers::id(&request, output).await,
         ["peers" | "member", "ls"] => peers::ls(&request, output).await,
@@ -197,14 +199,16 @@ fn hex_secret(text: &str) -> Result<Vec<u8>, String> {
     hex::decode(text).map_err(|_| "encoding/hex: odd length hex string".into())
 }
 
+/// Returns whether the Go implementation lacks the command or subcommand `name`.
+pub(crate) fn is_extension(name: &str) -> bool {
+    let session = ["sync", "member", "completion", "man", "why", "shell", "events", "token", "summary"];
+    let repair = ["raft", "audit", "edit", "activity", "orphans", "backup", "restore-mfs"];
+    session.contains(&name) || repair.contains(&name) || moves::NAMES.contains(&name)
+}
+
 /// Lists the full name of every command that the Go implementation has, one per line.
 fn commands() -> String {
     fn walk(parent: &str, commands: &[Command], out: &mut String) {
-        let is_extension = |name| {
-            let session = ["sync", "member", "completion", "man", "why", "shell", "events", "token"];
-            let repair = ["raft", "audit", "edit", "activity", "orphans", "backup", "restore-mfs"];
-            session.contains(&name) || repair.contains(&name) || moves::NAMES.contains(&name)
-        };
         for command in commands.iter().filter(|command| !is_extension(command.name)) {
             let path = format!("{parent} {}", command.name);
             out.push_str(&path);

@@ -10,7 +10,7 @@ use super::format::{Lines, Text, put_line};
 use super::output::{Failure, Output};
 use super::request::{Request, cid};
 use crate::answer::{Cell, Rows};
-use crate::cli::declare::{command, group, hidden};
+use crate::cli::declare::{command, group};
 use crate::cli::table::{Command, Flag};
 
 /// Names of the move and maintenance commands, which the Go implementation does not have.
@@ -20,62 +20,62 @@ pub(super) const NAMES: [&str; 8] =
 /// Declares the `drain`, `undrain` and `replace` subcommands of `peers`.
 pub(super) fn peers_subcommands() -> Vec<Command> {
     vec![
-        hidden(command(
+        command(
             "drain",
             "<peer>",
-            "move the pins of a peer to the others, and give it no new ones",
+            "move the pins of a peer to other peers, and allocate no new pins to it",
             "
-Each pin is copied to another peer first and leaves the drained one afterwards. \"peers
-ls\" shows how many are left; \"peers undrain\" ends it at any time. Pins with the
-replication factor -1 stay.
+Each pin is copied to another peer before it is removed from the drained peer. Pins
+with the replication factor -1 stay. \"peers ls\" shows how many pins are left, and
+\"peers undrain\" stops the drain at any time.
 
-Peers can be given by name or id.
+Peers can be given by name or ID.
 ",
             vec![],
-        )),
-        hidden(command(
+        ),
+        command(
             "undrain",
             "<peer>",
-            "let a drained peer keep what it has and get new pins",
-            "\nWhat has moved stays where it is now.\n",
+            "stop draining a peer, and allocate new pins to it again",
+            "\nPins that have already moved are not moved back.\n",
             vec![],
-        )),
-        hidden(command(
+        ),
+        command(
             "replace",
             "<old peer> <new peer>",
             "move the pins of a peer to one other peer",
             "
-As \"peers drain\", but one peer takes all pins. The old peer may be gone already: then
-the new one gets the content from the other peers that have it.
+Works like \"peers drain\", but one peer takes all pins. If the old peer is offline,
+the new peer fetches the content from the other peers that have it.
 ",
             vec![],
-        )),
+        ),
     ]
 }
 
 /// Declares the `move` subcommand of `pin`.
 pub(super) fn pin_subcommands() -> Vec<Command> {
-    vec![hidden(command(
+    vec![command(
         "move",
         "<CID>",
-        "Move a copy of a pin to another peer",
+        "Move a replica of a pin to another peer",
         "
 The new peer gets the content first; then the old one releases it. Nothing else about
 the pin changes. Peers can be given by name or id.
 ",
         vec![
-            Flag::string("to", "the peer that gets the copy", ""),
-            Flag::string("from", "the peer that releases its copy; needed where several have one", ""),
+            Flag::string("to", "the peer that receives the replica", ""),
+            Flag::string("from", "the peer that releases its replica; required if there are several", ""),
         ],
-    ))]
+    )]
 }
 
 /// Declares the `rebalance` command.
 pub(super) fn rebalance_command() -> Command {
-    hidden(command(
+    command(
         "rebalance",
         " ",
-        "Move copies from full peers to empty ones",
+        "Move replicas from full peers to empty ones",
         "
 Lists the moves that spread replicas over failure domains and make the peers equally
 full, and makes them at the rate that is configured for repairs. Pins with the
@@ -83,9 +83,9 @@ replication factor -1 stay. \"moves ls\" shows the progress, \"moves cancel\" st
 ",
         vec![
             Flag::bool("dry-run", "list the moves without making them"),
-            Flag::int("max-bytes", "most bytes that move. Default: no limit", 0),
+            Flag::int("max-bytes", "maximum number of bytes to move. Default: no limit", 0),
         ],
-    ))
+    )
 }
 
 /// Declares the `moves` command and its subcommands.
@@ -104,7 +104,7 @@ pub(super) fn moves_command() -> Command {
         "\nFinished moves stay as they are. Unfinished ones leave the replica on its old peer.\n",
         vec![],
     );
-    hidden(group("moves", "Follow or cancel pin moves and a rebalance", vec![ls, cancel]))
+    group("moves", "Follow or cancel pin moves and a rebalance", vec![ls, cancel])
 }
 
 /// Runs the `moves ls` command.
@@ -148,7 +148,7 @@ pub(super) async fn move_pin(request: &Request<'_>, output: &mut Output<'_>) -> 
     let cid = cid(&request.arg(0))?;
     let to = request.flags.string("to");
     if to.is_empty() {
-        return Err(Failure::new("", "--to is missing: the peer that gets the copy"));
+        return Err(Failure::new("", "--to is missing: the peer that receives the replica"));
     }
     let from = Some(request.flags.string("from")).filter(|from| !from.is_empty());
     output.show(&request.client.move_pin(cid, to, from).await?)
@@ -160,7 +160,7 @@ pub(super) async fn rebalance(request: &Request<'_>, output: &mut Output<'_>) ->
         0 => None,
         limit => Some(
             u64::try_from(limit)
-                .map_err(|_| Failure::new("", format!("--max-bytes is no number of bytes: {limit}")))?,
+                .map_err(|_| Failure::new("", format!("--max-bytes must not be negative: {limit}")))?,
         ),
     };
     let is_dry_run = request.flags.bool("dry-run");
@@ -181,7 +181,7 @@ pub(super) async fn rebalance(request: &Request<'_>, output: &mut Output<'_>) ->
 /// Returns the required peer name or ID at argument index `n`.
 pub(super) fn peer(request: &Request<'_>, n: usize) -> Result<String, Failure> {
     match request.arg(n) {
-        text if text.is_empty() => Err(Failure::new("", "a peer is missing, by name or id")),
+        text if text.is_empty() => Err(Failure::new("", "the name or ID of a peer is required")),
         text => Ok(text),
     }
 }

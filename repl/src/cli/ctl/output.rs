@@ -75,6 +75,13 @@ enum Destination<'a> {
     Sink(&'a mut dyn Sink),
 }
 
+/// The end of the error message for a TLS handshake with a port that speaks plain HTTP.
+const PLAIN_PORT_ERROR: &str = "server gave HTTP response to HTTPS client";
+
+/// The advice that follows [`PLAIN_PORT_ERROR`].
+const PLAIN_PORT_ADVICE: &str = "This port does not use TLS. Credentials imply --https; add --force-http to send them \
+                                 unencrypted. Also remove --https or https:// if you gave them.";
+
 /// Time without a new item after which the shell flushes its buffered output.
 const IDLE_FLUSH_DELAY: Duration = Duration::from_millis(120);
 
@@ -249,6 +256,9 @@ impl<'a> Output<'a> {
                 };
                 if !reason.is_empty() {
                     print_error_line(&essence(reason));
+                }
+                if message.ends_with(PLAIN_PORT_ERROR) {
+                    print_error_line(PLAIN_PORT_ADVICE);
                 }
                 if error.code == 0 { 1 } else { 2 }
             }

@@ -117,7 +117,7 @@ pub(super) async fn edit(request: &Request<'_>, output: &mut Output<'_>) -> Resu
         origins: None,
     };
     if edit.is_empty() {
-        return Err(Failure::new("", "nothing to change: see --help for the options that can be"));
+        return Err(Failure::new("", "no change was requested; \"pin edit --help\" lists the options"));
     }
     output.show(&request.client.edit(cid, &edit).await?)
 }

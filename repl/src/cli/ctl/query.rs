@@ -13,14 +13,13 @@ use crate::cli::table::{Flag, Values};
 /// Flags whose values are passed to the API unchanged.
 const VERBATIM_FLAGS: [&str; 8] = ["name", "match", "text", "peer", "after", "before", "sort", "cursor"];
 
-/// Declares the query flags. They are hidden so that the flag list matches the Go implementation; the command
-/// descriptions explain them instead.
+/// Declares the query flags.
 pub(super) fn flags() -> Vec<Flag> {
-    let flags = [
+    vec![
         Flag::string("name, n", "only pins with this name", ""),
         Flag::string(
             "match",
-            "how --name is compared: exact, iexact, partial, ipartial, prefix, iprefix",
+            "how --name is compared: exact, prefix or partial; iexact, iprefix and ipartial ignore case",
             "",
         ),
         Flag::string(
@@ -28,38 +27,20 @@ pub(super) fn flags() -> Vec<Flag> {
             "only pins with this text in their name or metadata, or whose CID begins with it",
             "",
         ),
-        Flag::list("metadata", "only pins with this pair of metadata: key=value"),
+        Flag::list("metadata", "only pins with this metadata: key=value"),
         Flag::string("peer", "only pins that are allocated to this peer ID", ""),
-        Flag::bool("everywhere", "only pins for all peers"),
-        Flag::string("after", "only pins written then or later: 2026-01-31", ""),
-        Flag::string("before", "only pins written earlier", ""),
-        Flag::string("sort", "cid, name, created or expires; with a - before it the greatest first", ""),
-        Flag::int("limit", "how many pins to show", 0),
-        Flag::string("cursor", "where to go on, as a list with --limit has said", ""),
-    ];
-    flags.map(Flag::hidden).into()
+        Flag::bool("everywhere", "only pins that are allocated to all peers"),
+        Flag::string(
+            "after",
+            "only pins written at or after this time: 2026-01-31 or 2026-01-31T10:00:00Z",
+            "",
+        ),
+        Flag::string("before", "only pins written before this time", ""),
+        Flag::string("sort", "sort by cid, name, created or expires; a leading - reverses the order", ""),
+        Flag::int("limit", "maximum number of pins to show", 0),
+        Flag::string("cursor", "show the next page; a list with --limit prints the value", ""),
+    ]
 }
-
-/// The help text for the search, sort and pagination flags of `pin ls` and `status`.
-macro_rules! query_help {
-    () => {
-        "
-Options that show a part of the list, in an order or page by page:
-  --name TEXT      with this name; --match prefix: its beginning, partial: a part
-                   of it; iexact, iprefix, ipartial: whatever the case
-  --metadata K=V   with this pair of metadata
-  --text TEXT      with this text in the name or the metadata, whatever its case, or
-                   with a CID that begins with it
-  --peer ID        allocated to this peer
-  --everywhere     for all peers
-  --after TIME     written then or later: 2026-01-31, 2026-01-31T10:00:00Z
-  --before TIME    written earlier
-  --sort FIELD     by cid, name, created or expires; -created: the newest first
-  --limit N        so many; the last line says how to get the next ones
-"
-    };
-}
-pub(super) use query_help;
 
 /// Builds the pin query from the flags. Returns `None` if no query flag is set.
 pub(super) fn from_flags(flags: &Values, types: PinTypes) -> Result<Option<PinQuery>, Failure> {
@@ -93,7 +74,7 @@ pub(super) fn warn_ignored(given: &Values, output: &mut Output<'_>) {
 pub(super) async fn show<T: Text + Serialize>(page: Page<T>, output: &mut Output<'_>) -> Result<(), Failure> {
     output.stream(stream::iter(page.items.into_iter().map(Ok))).await?;
     if let Some(next) = page.next {
-        output.note(&format!("more: the same with --cursor {next}"));
+        output.note(&format!("for the next page, repeat the command with --cursor {next}"));
     }
     Ok(())
 }

@@ -77,6 +77,24 @@ async fn pin_can_be_added_shown_listed_and_removed() {
 }
 
 #[tokio::test]
+async fn pins_are_found_by_name_and_by_abbreviated_cid() {
+    let cluster = FakeCluster::new();
+    let (host, _guard) = serve(&cluster).await;
+    assert_eq!(ctl(&host, &["pin", "add", "--ns", "-n", "my pin", CID]).await.0, 0);
+    for command in [&["status"][..], &["pin", "ls"][..]] {
+        let (code, text) = ctl(&host, &[command, &["my pin"][..]].concat()).await;
+        assert!(code == 0 && text.starts_with(&format!("{CID} | my pin")), "{text}");
+    }
+    assert_eq!(ctl(&host, &["status", CID, "my"]).await, (1, String::new()));
+    assert_ne!(ctl(&host, &["pin", "rm", "--ns", "my pin"]).await.0, 0);
+
+    assert_eq!(ctl(&host, &["pin", "add", "--ns", "-n", "my pin", "bafkqabdsnuqgc"]).await.0, 0);
+    assert_eq!(ctl(&host, &["status", "my pin"]).await, (1, String::new()));
+    assert_eq!(ctl(&host, &["pin", "rm", "--ns", "QmZULk…LiXEN"]).await.0, 0);
+    assert_eq!(cluster.pins().len(), 1);
+}
+
+#[tokio::test]
 async fn add_supports_text_quiet_and_json_output() {
     let cluster = FakeCluster::new();
     let (host, _guard) = serve(&cluster).await;
@@ -187,7 +205,6 @@ async fn invalid_arguments_are_rejected_before_any_request() {
         &["pin", "add", "--expire-in", "soon", CID],
         &["pin", "add", "--metadata", "x", CID],
         &["pin", "add", "--allocations", "x", CID],
-        &["status", CID, "zz"],
         &["status", "--filter", "nosuch"],
         &["peers", "rm", "x"],
         &["add", "nothere"],

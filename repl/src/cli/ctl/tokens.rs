@@ -7,7 +7,7 @@ use super::format::{Lines, Text, put_line};
 use super::output::{Failure, Output};
 use super::request::Request;
 use crate::answer::{Cell, Rows};
-use crate::cli::declare::{command, group, hidden};
+use crate::cli::declare::{command, group};
 use crate::cli::table::{Command, Flag};
 
 /// Declares the `token` command and its subcommands.
@@ -46,7 +46,7 @@ Each scope includes those above it:
         "\nThe token stops working on running peers within seconds, and on offline peers when they return.\n",
         vec![],
     );
-    hidden(group("token", "Manage scoped API tokens", vec![create, ls, revoke]))
+    group("token", "Manage scoped API tokens", vec![create, ls, revoke])
 }
 
 /// Runs the `token create` command.

@@ -222,7 +222,8 @@ fn chosen(why: &Why, view: &View) -> Vec<String> {
         values.any(|value| Some(value) != first)
     };
     let by: Vec<_> = names.iter().filter(is_decisive).map(|name| clean(name)).collect();
-    let by = if by.is_empty() { "order of ids: all figures were equal".into() } else { by.join(", then ") };
+    let by =
+        if by.is_empty() { "peer ID, because all metrics were equal".into() } else { by.join(", then ") };
     let preferred = why.choice.as_ref().map_or(&[][..], |choice| &choice.preferred);
     let preferred: Vec<String> = preferred.iter().map(|peer| view.peer(peer)).collect();
     let by = match preferred.len() {
@@ -232,9 +233,15 @@ fn chosen(why: &Why, view: &View) -> Vec<String> {
     let is_chosen = |peer: &PeerId| pin.allocations.iter().flatten().any(|chosen| chosen == peer);
     let mut lines = vec![match &why.choice {
         Some(choice) => {
-            format!("by {by}; {} did it {} (* got it)", view.peer(&choice.by), relative(view.now, choice.at))
+            format!(
+                "by {by}; {} did it {} (* was chosen)",
+                view.peer(&choice.by),
+                relative(view.now, choice.at)
+            )
         }
-        None => format!("by {by}; these are the figures of now, those of then are forgotten (* got it)"),
+        None => format!(
+            "by {by}; these are the current metrics, because the original ones are not stored (* was chosen)"
+        ),
     }];
     lines.extend(names.iter().map(|name| {
         let mut sorted = of(name);
@@ -269,8 +276,8 @@ pub(crate) fn advice(why: &Why, view: &View) -> Vec<String> {
             )
         });
         return vec![match leaving {
-            Some(peer) => format!("{} still has to unpin it; recover {cid} tries at once", name(peer, view)),
-            None => format!("pin add {cid} puts it into the pinset; find TEXT searches for another"),
+            Some(peer) => format!("{} still has to unpin it; recover {cid} retries now", name(peer, view)),
+            None => format!("pin add {cid} adds it to the pinset; find TEXT searches for other pins"),
         }];
     };
     if pin.pin_type == PinType::Meta {
@@ -290,7 +297,7 @@ pub(crate) fn advice(why: &Why, view: &View) -> Vec<String> {
         return vec![format!("{n_allocated} of {wanted} copies have a peer: repin {cid} chooses more")];
     }
     if found.is_empty() {
-        return vec!["nothing: all is well".to_owned()];
+        return vec!["no action is needed".to_owned()];
     }
     found.into_iter().map(|(text, names)| format!("{}: {text}", names.join(", "))).collect()
 }
@@ -308,37 +315,39 @@ fn remedy(peer: &WhyPeer, cid: &str, view: &View) -> String {
         Some(at) if at.unix() > view.now.unix() => {
             format!("the next try is in {}", span(at.unix().abs_diff(view.now.unix())))
         }
-        _ => "it is tried again".to_owned(),
+        _ => "the pin will be retried".to_owned(),
     };
     match peer.status {
-        TrackerStatus::PIN_QUEUED => format!("waits for its turn; watch status {cid} --until pinned"),
+        TrackerStatus::PIN_QUEUED => format!("is queued; watch status {cid} --until pinned"),
         TrackerStatus::PINNING => format!("is being fetched; watch status {cid} --until pinned"),
         _ if !peer.member && was_seen_recently(peer, view) => {
-            "the peer lives, but the one you ask cannot reach it; look at addresses and firewalls between them"
+            "the peer is online, but the contacted peer cannot reach it; check their addresses and firewalls"
                 .to_owned()
         }
         _ if !peer.member => {
             let seen = peer.last_seen.map(|at| format!(", last seen {}", relative(view.now, at)));
             let seen = seen.unwrap_or_default();
-            format!("the peer is gone{seen}. Start it, or have another take its place: repin {cid}")
+            format!(
+                "the peer is offline{seen}. Start it, or allocate the pin to another peer with repin {cid}"
+            )
         }
         TrackerStatus::UNEXPECTEDLY_UNPINNED => {
             format!("the IPFS daemon has lost it; recover {cid} pins it again")
         }
         _ if mentions(&["connection refused", "no such file or directory", "connect:"]) => {
-            format!("the IPFS daemon does not answer. Start it; {next}, with recover {cid} at once")
+            format!("the IPFS daemon does not respond. Start it; {next}. To retry now, run recover {cid}")
         }
         _ if mentions(&["queue is full"]) => {
-            format!("too much is queued there: wait, or raise max_pin_queue_size; {next}")
+            format!("its pin queue is full; wait, or raise max_pin_queue_size; {next}")
         }
         _ if mentions(&["context canceled", "deadline exceeded", "timed out", "no peer"]) => format!(
-            "nobody in reach serves the content. Bring back a peer that has it, or add the files again; {next}, with \
-             recover {cid} at once. pin rm {cid} gives up"
+            "no reachable IPFS node has the content. Start a peer that has it, or add the files again; {next}. \
+             To retry now, run recover {cid}. To remove the pin, run pin rm {cid}"
         ),
         TrackerStatus::CLUSTER_ERROR => {
-            "the peer does not answer; peers shows whether it is there".to_owned()
+            "the peer does not respond; peers shows whether it is online".to_owned()
         }
-        _ => format!("{next}, with recover {cid} at once"),
+        _ => format!("{next}. To retry now, run recover {cid}"),
     }
 }
 

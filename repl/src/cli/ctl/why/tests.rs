@@ -72,12 +72,12 @@ beta   yes     pin_error  5 m ago   3      in 12 m
 gamma  no      remote
 
 beta: context deadline exceeded\\u{1b}[2J
-chosen    by freespace; these are the figures of now, those of then are
-          forgotten (* got it)
+chosen    by freespace; these are the current metrics, because the original ones
+          are not stored (* was chosen)
           freespace: alpha* 2.0 GiB, gamma 1.0 GiB
-next      beta: nobody in reach serves the content. Bring back a peer that has
-          it, or add the files again; the next try is in 12 m, with recover $_
-          at once. pin rm $_ gives up
+next      beta: no reachable IPFS node has the content. Start a peer that has
+          it, or add the files again; the next try is in 12 m. To retry now, run
+          recover $_. To remove the pin, run pin rm $_
 ";
     assert_eq!(page(&why(true, &peers), &view()), expected);
 }
@@ -86,7 +86,7 @@ next      beta: nobody in reach serves the content. Bring back a peer that has
 fn advice_depends_on_the_peer_status() {
     let here = r#""allocated":true,"member":true,"#;
     for (fields, expected) in [
-        (format!(r#"{here}"status":"pinned""#), "nothing: all is well"),
+        (format!(r#"{here}"status":"pinned""#), "no action is needed"),
         (format!(r#"{here}"status":"pinning""#), "b: is being fetched; watch status $_ --until pinned"),
         (
             format!(r#"{here}"status":"unexpectedly_unpinned","error":"x""#),
@@ -96,21 +96,21 @@ fn advice_depends_on_the_peer_status() {
             format!(
                 r#"{here}"status":"pin_error","error":"dial tcp 127.0.0.1:5001: connect: connection refused""#
             ),
-            "b: the IPFS daemon does not answer. Start it; it is tried again, with recover $_ at once",
+            "b: the IPFS daemon does not respond. Start it; the pin will be retried. To retry now, run recover $_",
         ),
         (
             r#""allocated":true,"status":"cluster_error","last_seen":"2026-05-03T09:00:00Z""#.to_owned(),
-            "b: the peer is gone, last seen 1 h ago. Start it, or have another take its place: repin $_",
+            "b: the peer is offline, last seen 1 h ago. Start it, or allocate the pin to another peer with repin $_",
         ),
     ] {
         assert_eq!(next(true, &fields), expected, "{fields}");
     }
     assert_eq!(
         next(false, r#""member":true,"status":"unpinned""#),
-        "pin add $_ puts it into the pinset; find TEXT searches for another"
+        "pin add $_ adds it to the pinset; find TEXT searches for other pins"
     );
     assert_eq!(
         next(false, r#""member":true,"status":"unpin_error""#),
-        "b still has to unpin it; recover $_ tries at once"
+        "b still has to unpin it; recover $_ retries now"
     );
 }
