@@ -1,8 +1,9 @@
 // @ts-check
-// The Activity view: alerts, and the events received since the web UI was opened.
+// The Activity view: current problems and recent events.
 
-import { get, parse } from './api.js';
-import { badge, cidLink, el, fill, named, renewing, short, time } from './dom.js';
+import { EVENTS_KEY } from './api.js';
+import { badge, cidLink, el, fill, pinLink, poll, renewing, short, time } from './dom.js';
+import { banner, health, problemList } from './health.js';
 
 /** @typedef {import('./types.js').ClusterEvent} ClusterEvent */
 /** @typedef {import('./types.js').View} View */
@@ -11,64 +12,71 @@ import { badge, cidLink, el, fill, named, renewing, short, time } from './dom.js
 const MAX_EVENTS = 200;
 
 /** The received events, newest first. @type {ClusterEvent[]} */
-const events = [];
+const events = restore();
+
+/** Returns the events that this tab stored before it was reloaded. @returns {ClusterEvent[]} */
+function restore() {
+  try {
+    return [...JSON.parse(sessionStorage.getItem(EVENTS_KEY) ?? '[]')];
+  } catch {
+    return [];
+  }
+}
+
+/** Stores the events for the next reload, at most twice a second. */
+const store = renewing(new AbortController().signal, 500, async () => {
+  try {
+    sessionStorage.setItem(EVENTS_KEY, JSON.stringify(events));
+  } catch {
+    // The storage is full. After a reload, the peer sends the events since the last stored one.
+  }
+});
+
+export function lastEventId() {
+  return events[0]?.id;
+}
 
 /** @param {ClusterEvent} event */
 export function remember(event) {
+  // Every metric of an offline peer raises an alert. The `peer_down` event and the health summary report it once.
+  if (event.type === 'alert') return;
   events.unshift(event);
   events.length = Math.min(events.length, MAX_EVENTS);
+  store();
+}
+
+/** Renders the newest events as list items. @param {number} limit */
+export function eventItems(limit) {
+  if (!events.length) return [el('li', { class: 'soft' }, 'There are no recent events.')];
+  return events.slice(0, limit).map((event) => el('li', {}, el('span', { class: 'soft' }, time(event.at)), ' ', ...describe(event)));
 }
 
 /** @param {View} view */
-export function activity({ root, signal, onEvent }) {
-  const alerts = el('ul', { class: 'plain' });
-  const list = el('ul', { class: 'plain' });
-  root.append(
-    el('h1', {}, 'Activity'),
-    el('section', { class: 'card' }, el('h2', {}, 'Alerts'), alerts),
-    el('section', { class: 'card' }, el('h2', {}, 'Events'), list));
-
-  const renew = renewing(signal, 500, async () => {
-    fill(list, events.length ? events.map((event) => el('li', {}, time(event.at), ' ', ...describe(event))) : el('li', { class: 'soft' }, 'Nothing has happened since this page was opened.'));
-  });
-  const renewAlerts = renewing(signal, 2000, async () => {
-    /** @type {import('./types.js').Alert[] | null} */
-    const found = await get('/health/alerts', signal);
-    const shown = (found ?? []).slice(0, MAX_EVENTS);
-    fill(alerts, shown.length
-      ? shown.map((alert) => el('li', {}, time(alert.triggered_at), ` ${nameOf(alert)} does not send “${alert.name}” any more`))
-      : el('li', { class: 'soft' }, 'There are none.'));
-  });
+export function activity(view) {
+  const alerts = el('div');
+  const list = el('ul', { class: 'plain card' });
+  view.root.append(el('h1', {}, 'Activity'), el('h2', {}, 'Alerts'), alerts, el('h2', {}, 'Events'), list);
+  const renew = renewing(view.signal, 500, async () => fill(list, eventItems(MAX_EVENTS)));
   renew();
-  renewAlerts();
-  onEvent((event) => {
-    renew();
-    if (event.type === 'alert') renewAlerts();
+  view.onEvent(renew);
+  poll(view, 10000, async () => {
+    const found = await health(view.signal);
+    fill(alerts, banner(found), problemList(found.problems));
   });
-}
-
-/** @param {{ peer: string, value: string }} alert */
-function nameOf({ peer, value }) {
-  try {
-    return parse(value).peer_name || short(peer);
-  } catch {
-    return short(peer);
-  }
 }
 
 /** Formats an event as a sentence. @param {ClusterEvent} event @returns {import('./dom.js').Child[]} */
 function describe(event) {
-  const pin = event.cid ? [event.name && named(event.name), ' ', cidLink(event.cid)] : [];
+  const pin = event.cid ? [event.name && pinLink(event.cid, event.name), ' ', cidLink(event.cid)] : [];
   const peer = event.peername || short(event.peer ?? '');
   switch (event.type) {
-    case 'pinned': return [...pin, ' is in the pinset'];
-    case 'unpinned': return [...pin, ' has left the pinset'];
-    case 'reallocated': return [...pin, ' is for other peers now'];
+    case 'pinned': return [...pin, ' was pinned'];
+    case 'unpinned': return [...pin, ' was unpinned'];
+    case 'reallocated': return [...pin, ' was allocated to other peers'];
     case 'state': return [...pin, ` on ${peer} `, badge(event.status ?? '')];
     case 'error': return [...pin, ` on ${peer} `, badge(event.status ?? ''), ` ${event.error ?? ''}`];
-    case 'peer_up': return [`${peer} is there`];
-    case 'peer_down': return [`${peer} is gone`];
-    case 'alert': return [`${peer} does not send “${event.metric ?? ''}” any more`];
+    case 'peer_up': return [`${peer} is online`];
+    case 'peer_down': return [`${peer} is offline`];
     case 'write': return [`The token “${event.token ?? ''}” sent ${event.name ?? ''}`];
     case 'started': return [`${peer} has started`];
     case 'missed': return ['Some events were missed'];

@@ -2,8 +2,8 @@
 // The Add view: uploading files and directories, and pinning existing CIDs.
 
 import { isReadOnly } from './about.js';
-import { request } from './api.js';
-import { cidLink, el, errorText, fill, named, note, set } from './dom.js';
+import { Refused, get, request } from './api.js';
+import { cidLink, el, errorText, fill, named, note, set, sure } from './dom.js';
 import { dropped, stopUploads, upload, uploads, watchUploads } from './upload.js';
 
 /** @typedef {import('./types.js').View} View */
@@ -12,7 +12,7 @@ import { dropped, stopUploads, upload, uploads, watchUploads } from './upload.js
 export function add({ root, signal }) {
   root.append(el('h1', {}, 'Add'));
   if (isReadOnly()) {
-    root.append(el('p', { class: 'card' }, 'This peer follows a cluster: it holds what the cluster pins, and changes nothing.'));
+    root.append(el('p', { class: 'card' }, 'This peer follows a cluster, so it cannot add or remove pins.'));
     return;
   }
   const name = el('input', { name: 'name', autocomplete: 'off' });
@@ -32,10 +32,10 @@ export function add({ root, signal }) {
   const done = el('ul', { class: 'plain' });
   root.append(el('div', { class: 'columns' },
     el('section', { class: 'card' }, el('h2', {}, 'Files'), drop,
-      el('p', {}, el('label', {}, 'Name of the pin, if not that of the file', name)),
+      el('p', {}, el('label', {}, 'Pin name (default: the file name)', name)),
       el('p', {}, el('label', { class: 'check' }, wrap, 'Put them into one folder')),
       bar, status, stop, done),
-    el('section', { class: 'card' }, el('h2', {}, 'Content that is in IPFS already'), byCid(signal))));
+    el('section', { class: 'card' }, el('h2', {}, 'Content that is already in IPFS'), byCid(signal))));
 
   const draw = () => {
     bar.hidden = stop.hidden = uploads.part === null;
@@ -72,6 +72,19 @@ function picker(text, isFolder, begin) {
   return { input, button: el('button', { type: 'button', onclick: () => input.click() }, text) };
 }
 
+/** Asks for confirmation if the CID is pinned already. @param {string} target @param {AbortSignal} signal */
+async function mayPin(target, signal) {
+  const [, cid] = /^(?:\/ipfs)?\/([^/]+)\/?$/.exec(target) ?? [];
+  if (!cid) return true;
+  try {
+    await get(`/allocations/${cid}`, signal);
+  } catch (error) {
+    if (error instanceof Refused && error.code < 500) return true;
+    throw error;
+  }
+  return sure('Replace the existing pin?', 'This CID is already pinned. Pinning it again erases its name, metadata and expiry. To keep them, open the pin and choose Edit.', 'Replace');
+}
+
 /** @param {AbortSignal} signal */
 function byCid(signal) {
   const path = el('input', { name: 'path', required: true, placeholder: 'bafy… or /ipns/example.org', autocomplete: 'off', spellcheck: 'false' });
@@ -92,15 +105,20 @@ function byCid(signal) {
     set(path, 'aria-invalid', null);
     result.textContent = 'Asking the peer';
     try {
+      if (!(await mayPin(target, signal))) {
+        result.textContent = 'The existing pin was not changed.';
+        button.disabled = false;
+        return;
+      }
       const answer = await request('POST', `/pins${target}?${query}`, signal);
       const { cid } = await answer.json();
-      fill(result, 'It is in the pinset, and the peers fetch it: ', cidLink(cid));
+      fill(result, 'The pin was added, and the peers are fetching it: ', cidLink(cid));
       path.value = name.value = '';
     } catch (error) {
       const isWrong = /decoding Cid/i.test(errorText(error));
       if (isWrong) set(path, 'aria-invalid', 'true');
       fill(result, el('span', { class: 'reason' }, isWrong
-        ? `“${typed}” is neither a CID nor a path: they begin like bafy…, Qm…, /ipfs/… or /ipns/….` : errorText(error)));
+        ? `“${typed}” is neither a CID nor a path. It must start with bafy…, Qm…, /ipfs/… or /ipns/….` : errorText(error)));
     }
     button.disabled = false;
   };

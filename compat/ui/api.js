@@ -9,6 +9,9 @@ const ROOT = new URL('..', location.origin + location.pathname).href;
 /** The storage key of the token. It includes the URL, because one origin may serve several clusters. */
 const KEPT = `ipfs-cluster authorization ${ROOT}`;
 
+/** The storage key of the recent events. */
+export const EVENTS_KEY = `ipfs-cluster events ${ROOT}`;
+
 /** An error response from the peer. */
 export class Refused extends Error {
   /** @param {number} code @param {string} message */
@@ -49,7 +52,7 @@ export function parse(text) {
   try {
     return JSON.parse(text, visible);
   } catch {
-    throw new Error(`The peer has sent what this page cannot read: ${text.trim().slice(0, 100) || 'nothing'}`);
+    throw new Error(`The response of the peer is not valid: ${text.trim().slice(0, 100) || 'nothing'}`);
   }
 }
 
@@ -73,6 +76,13 @@ export function authorization() {
   return kept ? { Authorization: kept } : {};
 }
 
+/** Forgets the token and the stored events, and reloads the page to clear what it shows. */
+export function signOut() {
+  sessionStorage.removeItem(KEPT);
+  sessionStorage.removeItem(EVENTS_KEY);
+  location.reload();
+}
+
 /** Returns the URL of a route. @param {string} path The route's path, which starts with a slash. */
 export function address(path) {
   return ROOT + path.slice(1);
@@ -85,7 +95,7 @@ async function refusal(response) {
     return new Refused(response.status, parse(text).message || response.statusText);
   } catch {
     // The body is not JSON, so it may come from a reverse proxy.
-    return new Refused(response.status, `The answer is ${response.status}. ${text.trim().slice(0, 200) || response.statusText}`);
+    return new Refused(response.status, `The request failed with status ${response.status}. ${text.trim().slice(0, 200) || response.statusText}`);
   }
 }
 
@@ -138,7 +148,7 @@ async function signIn() {
       sessionStorage.setItem(KEPT, `Bearer ${(await response.json()).token}`);
       return;
     }
-    reason = 'The peer does not know this user with this password.';
+    reason = 'The user name or password is wrong.';
   }
 }
 
@@ -221,6 +231,26 @@ export async function* lines(path, signal, method = 'GET') {
   }
 }
 
+/**
+ * Reads up to `limit` JSON documents of a response.
+ * @param {string} path
+ * @param {AbortSignal} [signal]
+ * @returns {Promise<any[]>}
+ */
+export async function collect(path, signal, limit = Infinity, method = 'GET') {
+  const items = [];
+  for await (const item of lines(path, signal, method)) {
+    if (items.push(item) >= limit) break;
+  }
+  return items;
+}
+
+/** How far before the newest event a new tab starts. Event IDs are close to the time in microseconds. */
+const HISTORY = 600e6;
+
+/** The precision with which the start of a shorter event log is found, in microseconds. */
+const HISTORY_STEP = 250e3;
+
 /** Maximum backoff between attempts to reconnect to the event stream, in milliseconds. */
 const MAX_PAUSE = 15000;
 
@@ -228,14 +258,39 @@ const MAX_PAUSE = 15000;
 const eventsAfter = (after) => (after === undefined ? '/events' : `/events?after=${after}`);
 
 /**
+ * Returns the ID after which a new tab reads events. The peer refuses IDs from before the start of its event log, so
+ * that start is found by binary search.
+ * @param {AbortSignal} signal
+ */
+async function historyStart(signal) {
+  const [newest] = await collect('/events', signal, 1);
+  /** @param {number} id */
+  const isKept = (id) => collect(eventsAfter(id), signal, 1).then(() => true, (error) => {
+    if (error instanceof Refused && error.code === 410) return false;
+    throw error;
+  });
+  /** @type {number} */
+  let kept = newest.id;
+  let gone = Math.max(0, kept - HISTORY);
+  if (await isKept(gone)) return gone;
+  while (kept - gone > HISTORY_STEP) {
+    const middle = gone + Math.floor((kept - gone) / 2);
+    if (await isKept(middle)) kept = middle;
+    else gone = middle;
+  }
+  return kept;
+}
+
+/**
  * Subscribes to the peer's events while the web UI is open. A hidden tab disconnects and later resumes, because
  * browsers allow only six connections per host across all tabs.
  * @param {(event: ClusterEvent) => void} onEvent
  * @param {(isLive: boolean) => void} onLive
+ * @param {number | undefined} last The ID of the last event that this tab received before it was reloaded.
  */
-export async function follow(onEvent, onLive) {
-  /** @type {number | undefined} */
-  let after;
+export async function follow(onEvent, onLive, last) {
+  let after = last;
+  let needsHistory = !last;
   let pause = 1000;
   for (;;) {
     await seen();
@@ -243,6 +298,8 @@ export async function follow(onEvent, onLive) {
     const hide = () => document.hidden && stop.abort();
     document.addEventListener('visibilitychange', hide);
     try {
+      if (needsHistory) after = await historyStart(stop.signal);
+      needsHistory = false;
       /** @type {AsyncGenerator<ClusterEvent, void, void>} */
       const events = lines(eventsAfter(after), stop.signal);
       for await (const event of events) {
@@ -253,8 +310,8 @@ export async function follow(onEvent, onLive) {
       }
     } catch (error) {
       if (error instanceof Refused && error.code === 410) {
-        after = undefined;
         onEvent({ id: 0, type: 'missed', at: new Date().toISOString() });
+        after = undefined;
         continue;
       }
       // An older peer has no event stream, so retry at the slowest rate.

@@ -30,7 +30,7 @@ export function el(tag, attributes = {}, ...children) {
  * @param {...(Child | Child[])} children
  */
 export function fill(node, ...children) {
-  const nodes = children.flat().filter((child) => child !== null && child !== undefined && child !== false);
+  const nodes = children.flat().filter((child) => child !== null && child !== undefined && child !== false && child !== '');
   const next = document.createElement('div');
   next.append(...nodes.map((child) => (child instanceof Node ? child : String(child))));
   const isSame = node.childNodes.length === next.childNodes.length
@@ -106,6 +106,7 @@ const STATES = {
   unpin_queued: ['busy', '…'],
   pin_error: ['bad', '!'],
   unpin_error: ['bad', '!'],
+  offline: ['bad', '!'],
   cluster_error: ['bad', '!'],
   unexpectedly_unpinned: ['bad', '!'],
 };
@@ -178,7 +179,7 @@ export function time(text) {
 /** Returns the message to display for an error. @param {unknown} error */
 export function errorText(error) {
   // A TypeError means that a response had fields of unexpected types.
-  if (error instanceof TypeError) return 'The peer has sent what this page cannot read.';
+  if (error instanceof TypeError) return 'The response of the peer is not valid.';
   return error instanceof Error ? error.message : String(error);
 }
 
@@ -205,9 +206,10 @@ let answer = () => {};
  * @param {string} title
  * @param {string} text
  * @param {string} yes The label of the confirm button.
+ * @param {HTMLElement[]} [fields] Form fields to show below the text.
  * @returns {Promise<boolean>}
  */
-export function sure(title, text, yes) {
+export function sure(title, text, yes, fields = []) {
   answer(false);
   const dialog = /** @type {HTMLDialogElement} */ (document.getElementById('question'));
   /** @param {string} id @param {string} text */
@@ -218,6 +220,8 @@ export function sure(title, text, yes) {
   setText('question-title', title);
   setText('question-text', text);
   setText('question-yes', yes);
+  document.getElementById('question-fields')?.replaceChildren(...fields);
+  set(/** @type {Element} */ (document.getElementById('question-yes')), 'class', fields.length ? 'primary' : 'danger');
   dialog.returnValue = 'no';
   dialog.showModal();
   return new Promise((resolve) => {
@@ -264,4 +268,81 @@ export function renewing(signal, every, run) {
     isRunning = false;
   };
   return begin;
+}
+
+/**
+ * Runs `run` now, periodically while the tab is visible, and after events. Returns a function that requests a run.
+ * @param {import('./types.js').View} view
+ * @param {number} every The period, in milliseconds.
+ * @param {() => Promise<void>} run
+ * @param {RegExp} [types] The types of events that cause a run.
+ */
+export function poll({ signal, onEvent }, every, run, types = /./) {
+  const renew = renewing(signal, 2000, run);
+  const timer = setInterval(() => document.hidden || renew(), every);
+  signal.addEventListener('abort', () => clearInterval(timer));
+  onEvent((event) => types.test(event.type) && renew());
+  renew();
+  return renew;
+}
+
+/**
+ * Creates a button that shows the result or the error of `work`, and ignores clicks meanwhile. It is not disabled,
+ * because it would lose the keyboard focus.
+ * @param {string} text
+ * @param {(() => unknown) | null} after Called when the work has ended.
+ * @param {() => Promise<string | void>} work
+ * @param {string} [kind] The button's class.
+ * @returns {HTMLButtonElement}
+ */
+export function action(text, after, work, kind) {
+  const button = el('button', { type: 'button', class: kind }, text);
+  button.addEventListener('click', async () => {
+    if (button.hasAttribute('aria-busy')) return;
+    set(button, 'aria-busy', 'true');
+    try {
+      const message = await work();
+      if (message) note(message);
+    } catch (error) {
+      if (!isAbort(error)) note(errorText(error));
+    }
+    set(button, 'aria-busy', null);
+    after?.();
+  });
+  return button;
+}
+
+/** @param {string} text @param {HTMLElement} control */
+export function field(text, control) {
+  return el('label', {}, text, control);
+}
+
+/** @param {string} name @param {{ id: string, name: string }[]} peers */
+export function peerSelect(name, peers) {
+  return el('select', { name, required: true }, peers.map((peer) => el('option', { value: peer.id }, peer.name || short(peer.id))));
+}
+
+/** @param {string} id @param {string} [name] */
+export function peerLink(id, name) {
+  return el('a', { href: `#/peer/${encodeURIComponent(id)}` }, named(name || short(id)));
+}
+
+/** @param {string} cid @param {string} name */
+export function pinLink(cid, name) {
+  return name.trim() ? el('a', { href: `#/pin/${cid}` }, named(name)) : cidLink(cid);
+}
+
+/** Renders a coloured label. @param {string} kind @param {string} text */
+export function label(kind, text) {
+  return el('span', { class: `badge ${kind}` }, text);
+}
+
+/** Renders one entry of a description list. @param {string} name @param {...(Child | Child[])} value */
+export function fact(name, ...value) {
+  return [el('dt', {}, name), el('dd', {}, ...value)];
+}
+
+/** @param {string} name @param {string} value @param {boolean} [isBad] */
+export function tile(name, value, isBad) {
+  return el('div', { class: isBad ? 'tile bad' : 'tile' }, el('dt', {}, name), el('dd', {}, value));
 }

@@ -2,7 +2,8 @@
 // The Errors view: failed pins grouped by cause, with buttons to retry them.
 
 import { lines, request } from './api.js';
-import { badge, cidLink, el, errorText, fill, named, note, number, renewing } from './dom.js';
+import { badge, cidLink, el, errorText, fill, note, number, pinLink, poll, renewing } from './dom.js';
+import { banner, health, problemList } from './health.js';
 import { remedy } from './remedy.js';
 import { troubles } from './troubles.js';
 
@@ -22,28 +23,34 @@ const AT_ONCE = 4;
 const pins = (n) => `${number(n)} ${n === 1 ? 'pin' : 'pins'}`;
 
 /** @param {View} view */
-export function errors({ root, signal, onEvent }) {
+export function errors(view) {
+  const { root, signal, onEvent } = view;
+  const summary = el('div');
   const status = el('p', { class: 'status', role: 'status' }, 'Looking');
   const list = el('div');
   const all = el('button', { onclick: () => retryAll(), hidden: true }, 'Try everything again');
-  root.append(el('h1', {}, 'Errors'), status, el('p', { class: 'actions' }, all), list);
+  root.append(el('h1', {}, 'Errors'), summary, status, el('p', { class: 'actions' }, all), list);
   /** @type {Group[]} */
   let groups = [];
   let isWhole = true;
   let isRetrying = false;
   let isFirst = true;
 
+  poll(view, 5000, async () => {
+    const found = await health(signal);
+    fill(summary, banner(found), problemList(found.problems));
+  });
   const renew = renewing(signal, 2000, async () => {
     const found = await troubles(signal, (n) => {
       if (isFirst) status.textContent = `${pins(n)} with errors so far`;
     });
     isFirst = false;
     ({ groups, isWhole } = found);
-    if (!isRetrying) status.textContent = found.n ? `${isWhole ? '' : 'More than '}${pins(found.n)} ${found.n === 1 ? 'has' : 'have'} failed.` : 'Nothing has failed.';
+    if (!isRetrying) status.textContent = found.n ? `${isWhole ? '' : 'More than '}${pins(found.n)} ${found.n === 1 ? 'has' : 'have'} failed.` : '';
     all.hidden = !found.n;
     const others = groups.length - MAX_CAUSES;
     fill(list, groups.slice(0, MAX_CAUSES).map(card),
-      others > 0 && el('p', { class: 'soft' }, `and ${number(others)} other causes, each of fewer pins`));
+      others > 0 && el('p', { class: 'soft' }, `and ${number(others)} other causes with fewer pins`));
   });
   renew();
   onEvent((event) => {
@@ -60,10 +67,10 @@ export function errors({ root, signal, onEvent }) {
       el('h2', { dir: 'auto' }, group.reason),
       el('p', {}, badge(group.status), `${pins(n)} on ${peers.slice(0, MAX_NAMED).join(', ')}${others > 0 ? ` and ${number(others)} other peers` : ''}`),
       el('p', {}, remedy(group.status, group.reason)),
-      el('ul', { class: 'plain' }, first.map(([cid, name]) => el('li', {}, name && named(name), name && ' ', cidLink(cid)))),
+      el('ul', { class: 'plain' }, first.map(([cid, name]) => el('li', {}, name && pinLink(cid, name), name && ' ', cidLink(cid)))),
       n > first.length && el('p', { class: 'soft' }, `and ${number(n - first.length)} more`),
       el('p', { class: 'actions' }, el('button', { class: 'primary', disabled: isRetrying, onclick: () => retry(group.key) }, 'Try again',
-        el('span', { class: 'hidden' }, ` what failed by: ${group.reason}`))));
+        el('span', { class: 'hidden' }, ` for the error: ${group.reason}`))));
   }
 
   /** @param {() => Promise<string>} work Resolves to a summary for the user. */
@@ -97,7 +104,7 @@ export function errors({ root, signal, onEvent }) {
     };
     return alone(async () => {
       await Promise.all(Array.from({ length: AT_ONCE }, work));
-      return failure ? `${number(n)} are tried again. Others are not: ${failure}` : `${pins(n)} ${n === 1 ? 'is' : 'are'} tried again.`;
+      return failure ? `Retrying ${pins(n)}. The others could not be retried: ${failure}` : `Retrying ${pins(n)}.`;
     });
   }
 
@@ -108,7 +115,7 @@ export function errors({ root, signal, onEvent }) {
         n += 1;
         if (n % 100 === 0) status.textContent = `${number(n)} tried again`;
       }
-      return `${pins(n)} ${n === 1 ? 'is' : 'are'} tried again.`;
+      return `Retrying ${pins(n)}.`;
     });
   }
 }

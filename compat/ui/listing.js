@@ -18,7 +18,8 @@ import { Refused, get, lines, page } from './api.js';
 
 /**
  * @typedef {object} Query
- * @property {string} text A substring of the name, a `key=value` metadata pair, or a CID.
+ * @property {string} text A substring of the name or metadata, a `key=value` pair, or the start of a CID.
+ * @property {string} peer The ID of a peer to which the pins are allocated, or empty for all.
  * @property {string} state Comma-separated statuses, or empty for all.
  * @property {'' | 'name' | '-created' | 'created'} order The sort order. Empty means storage order.
  */
@@ -94,10 +95,10 @@ function one({ text: cid, state }) {
 }
 
 /** Loads all pins with a rare status and paginates in the browser. @param {Query} query @returns {Pages} */
-function few({ text, state, order }) {
+function few({ text, state, order, peer }) {
   const part = text.toLowerCase();
   /** @param {GlobalPinInfo} pin */
-  const matches = (pin) => !part || pin.name.toLowerCase().includes(part)
+  const matches = (pin) => !part || pin.name.toLowerCase().includes(part) || pin.cid.startsWith(text)
     || Object.entries(pin.metadata ?? {}).some(([key, value]) => `${key}=${value}`.toLowerCase() === part);
   /** @type {Row[]} */
   let rows = [];
@@ -108,7 +109,7 @@ function few({ text, state, order }) {
       /** @type {AsyncGenerator<GlobalPinInfo, void, void>} */
       const pins = lines(`/pins?filter=${state}`, signal);
       for await (const pin of pins) {
-        if (matches(pin)) found.push(toRow(pin));
+        if (matches(pin) && (!peer || pin.allocations?.includes(peer))) found.push(toRow(pin));
         if (found.length === MAX_LISTED) break;
       }
       const compare = ORDERS[order];
@@ -120,15 +121,13 @@ function few({ text, state, order }) {
 }
 
 /** Paginates on the server, for results of any size. @param {Query} query @returns {Pages} */
-function many({ text, state, order }) {
+function many({ text, state, order, peer }) {
   const conditions = new URLSearchParams({ filter: state || 'pin,meta-pin', limit: String(PAGE_ROWS) });
   if (order) conditions.set('sort', order);
   const at = text.indexOf('=');
   if (at > 0) conditions.set(`meta-${text.slice(0, at)}`, text.slice(at + 1));
-  else if (text) {
-    conditions.set('name', text);
-    conditions.set('match', 'ipartial');
-  }
+  else if (text) conditions.set('text', text);
+  if (peer) conditions.set('peer', peer);
   /** The cursor of each page. @type {string[]} */
   const cursors = [''];
   return async (n, signal) => {

@@ -3,7 +3,9 @@
 
 import { isReadOnly } from './about.js';
 import { Unreachable, get, isAbort, lines } from './api.js';
-import { el, fill, named, number, renewing, size, table, time } from './dom.js';
+import { el, fill, named, number, peerLink, renewing, size, table, tile, time } from './dom.js';
+import { buildOf, health } from './health.js';
+import { problemTile } from './overview.js';
 
 /** @typedef {import('./types.js').Id} Id */
 /** @typedef {import('./types.js').Metric} Metric */
@@ -14,6 +16,7 @@ import { el, fill, named, number, renewing, size, table, time } from './dom.js';
  * @typedef {object} Row
  * @property {string} id
  * @property {string} name
+ * @property {string} build
  * @property {string} state
  * @property {string} error
  * @property {string | null} since
@@ -34,14 +37,14 @@ const nothing = {
   /** @type {Metric[] | null} */ spaces: null,
   /** @type {import('./types.js').Graph | null} */ graph: null,
   /** @type {import('./types.js').MissingPeer[]} */ missing: [],
-  /** @type {import('./types.js').Summary | null} */ summary: null,
+  /** @type {import('./types.js').Health | null} */ summary: null,
   /** @type {Map<string, Activity>} */ activities: new Map(),
 };
 
 /** @param {View} view */
 export function peers({ root, signal, onEvent }) {
   const tiles = el('dl', { class: 'tiles' });
-  const list = table('Peers', ['Name', 'State', 'Free space', 'Waiting', 'Errors', 'Connected to'],
+  const list = table('Peers', ['Name', 'State', 'Free space', 'Waiting', 'Failed pins', 'Connected to'],
     (/** @type {Row} */ row) => row.id, cells);
   const drawing = el('div');
   const others = el('div');
@@ -53,12 +56,11 @@ export function peers({ root, signal, onEvent }) {
     const rows = toRows(known);
     const { summary } = known;
     const answered = rows.filter((row) => row.queue !== null);
-    const bad = answered.reduce((sum, row) => sum + (row.errors ?? 0), 0);
     fill(tiles,
-      tile('Pins', summary ? number(summary.pins) : '…'),
+      tile('Pins', typeof summary?.pins === 'number' ? number(summary.pins) : '…'),
       tile('Peers', rows.length ? number(rows.length) : '…'),
       tile('Waiting', answered.length ? number(answered.reduce((sum, row) => sum + (row.queue ?? 0), 0)) : '…'),
-      tile('Errors', answered.length ? number(bad) : '…', bad > 0));
+      summary ? problemTile(summary) : tile('Problems', '…'));
     list.draw(rows, 'Asking the peers');
     fill(drawing, ...picture(rows));
     fill(others, rows.length === 1 && !isReadOnly() && invitation(known.ids[0]?.addresses ?? []));
@@ -88,7 +90,7 @@ export function peers({ root, signal, onEvent }) {
       optional('spaces', '/monitor/metrics/freespace'),
       optional('graph', '/health/graph'),
       optional('missing', '/peers/missing'),
-      optional('summary', '/health/summary'),
+      take('summary', health(signal)),
     ]);
     const failed = answers.find((answer) => answer.status === 'rejected');
     if (failed?.status === 'rejected') throw failed.reason;
@@ -105,34 +107,29 @@ function invitation(addresses) {
   const isTcp = (/** @type {string} */ address) => /^\/(ip4|ip6|dns)[^/]*\/[^/]+\/tcp\/\d+\/p2p\//.test(address);
   const known = addresses.filter(isTcp);
   const address = known.find((one) => !/^\/ip4\/127\.|^\/ip6\/::1\//.test(one)) ?? known[0];
-  return address && el('p', { class: 'soft' }, 'This is the only peer. Another one joins it with the same cluster.secret and ',
+  return address && el('p', { class: 'soft' }, 'This is the only peer. To add another, give it the same cluster.secret and run ',
     el('code', {}, `ipfs-cluster-service daemon --bootstrap ${address}`));
-}
-
-/** @param {string} name @param {string} value @param {boolean} [isBad] */
-function tile(name, value, isBad) {
-  return el('div', { class: isBad ? 'tile bad' : 'tile' }, el('dt', {}, name), el('dd', {}, value));
 }
 
 /** @param {Row} row */
 function cells(row) {
   const isGood = row.state === 'up';
   return [
-    [el('div', {}, row.name ? named(row.name) : 'without a name'), el('div', { class: 'cid soft' }, row.id)],
+    [el('div', {}, peerLink(row.id, row.name)), el('div', { class: 'cid soft' }, row.id), el('div', { class: 'soft' }, row.build)],
     [
       el('span', { class: `badge ${isGood ? 'good' : 'bad'}` }, el('span', { 'aria-hidden': 'true' }, isGood ? '✓ ' : '! '), row.state),
-      row.since && el('div', { class: 'soft' }, 'last heard ', time(row.since)),
+      row.since && el('div', { class: 'soft' }, 'last seen ', time(row.since)),
       row.error && el('div', { class: 'reason' }, row.error),
     ],
     row.room === null ? '–' : size(row.room),
     row.queue === null ? '–' : number(row.queue),
     row.errors === null ? '–' : row.errors ? el('a', { href: '#/errors' }, number(row.errors)) : '0',
-    row.links.length ? row.links.map(({ name }, n) => [n ? ', ' : '', named(name)]).flat() : 'nobody',
+    row.links.length ? row.links.map(({ name }, n) => [n ? ', ' : '', named(name)]).flat() : 'none',
   ];
 }
 
 /** @param {typeof nothing} known @returns {Row[]} */
-function toRows({ ids, spaces, graph, missing, activities }) {
+function toRows({ ids, spaces, graph, missing, activities, summary }) {
   const names = new Map(ids.map((id) => [id.id, id.peername]));
   for (const peer of missing ?? []) names.set(peer.id, peer.peername);
   const away = new Map((missing ?? []).map((peer) => [peer.id, peer]));
@@ -145,6 +142,7 @@ function toRows({ ids, spaces, graph, missing, activities }) {
     return {
       id: peer,
       name,
+      build: summary?.peers.length ? buildOf(summary.peers.find((one) => one.id === peer)) : '',
       state: 'up',
       error: '',
       since: null,
@@ -156,12 +154,12 @@ function toRows({ ids, spaces, graph, missing, activities }) {
   };
   const rows = ids.map((id) => {
     const isAway = away.has(id.id);
-    const state = isAway || id.error ? 'away' : id.ipfs?.error ? 'no IPFS daemon' : 'up';
+    const state = isAway || id.error ? 'offline' : id.ipfs?.error ? 'no IPFS daemon' : 'up';
     return { ...row(id.id, id.peername || names.get(id.id) || ''), state, error: id.error || id.ipfs?.error || '', since: away.get(id.id)?.missing_since ?? null };
   });
   for (const peer of missing ?? []) {
     if (ids.some((id) => id.id === peer.id)) continue;
-    rows.push({ ...row(peer.id, peer.peername), state: 'away', since: peer.missing_since });
+    rows.push({ ...row(peer.id, peer.peername), state: 'offline', since: peer.missing_since });
   }
   return rows.sort((a, b) => a.name.localeCompare(b.name) || a.id.localeCompare(b.id));
 }

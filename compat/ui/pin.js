@@ -3,7 +3,10 @@
 
 import { fileAddress, isReadOnly } from './about.js';
 import { Refused, Unreachable, get, isAbort, request } from './api.js';
-import { badge, el, errorText, fill, isBad, note, renewing, short, size, sure, table, time } from './dom.js';
+import { action, badge, el, errorText, fact, fill, isBad, note, peerLink, renewing, short, size, sure, table, time } from './dom.js';
+import { editPin, moveReplica } from './edit.js';
+import { health } from './health.js';
+import { lastSearch } from './pins.js';
 import { remedy } from './remedy.js';
 
 /** @typedef {import('./types.js').View} View */
@@ -19,17 +22,22 @@ export function pin({ root, signal, argument: cid, onEvent }) {
   const unpin = el('button', { class: 'danger', onclick: remove }, 'Unpin');
   const list = table('Peers', ['Peer', 'State', 'Since', 'Tries', 'Next try'], (/** @type {WhyPeer} */ peer) => peer.peer, cells);
   const again = el('button', { onclick: retry, hidden: true }, 'Try again');
+  /** @type {import('./types.js').Pin | null} */
+  let current = null;
+  const edit = action('Edit', () => renew(), async () => (current ? editPin(current) : undefined));
+  const move = action('Move a copy', () => renew(), async () => (current ? moveReplica(current, (await health(signal)).peers) : undefined));
+  edit.hidden = move.hidden = true;
   const chosen = el('div');
   const known = el('div');
   root.append(
-    el('p', {}, el('a', { href: '#/pins' }, 'All pins')),
+    el('p', {}, el('a', { href: lastSearch() }, 'All pins')),
     title, status, facts,
     known);
   known.append(
     el('p', { class: 'actions' },
       file && el('a', { class: 'button', href: file, target: '_blank', rel: 'noopener noreferrer' }, 'Open the file'),
       el('button', { onclick: copy }, 'Copy the CID'),
-      again,
+      again, edit, move,
       isReadOnly() ? null : unpin),
     el('h2', {}, 'On each peer'), list.node, chosen);
   let name = '';
@@ -43,7 +51,7 @@ export function pin({ root, signal, argument: cid, onEvent }) {
       if (isAbort(error) || error instanceof Unreachable) throw error;
       const isWrong = error instanceof Refused && error.code === 400;
       if (isWrong) clearInterval(timer);
-      status.textContent = isWrong ? `This is no CID: ${cid}` : errorText(error);
+      status.textContent = isWrong ? `This is not a valid CID: ${cid}` : errorText(error);
       known.hidden = isWrong;
       return;
     }
@@ -51,11 +59,14 @@ export function pin({ root, signal, argument: cid, onEvent }) {
     status.textContent = why.pin ? '' : 'It is not in the pinset.';
     name = why.pin?.name ?? '';
     title.textContent = name || short(cid);
+    current = why.pin;
+    edit.hidden = isReadOnly() || !current;
+    move.hidden = edit.hidden || !current?.allocations?.length;
     unpin.disabled = !why.pin;
     again.hidden = !why.peers.some((peer) => isBad(peer.status));
     fill(facts, ...describe(why));
     why.peers.sort((a, b) => a.peername.localeCompare(b.peername) || (a.peer < b.peer ? -1 : 1));
-    list.draw(why.peers, 'No peer knows it.');
+    list.draw(why.peers, 'No peer reports this pin.');
     fill(chosen, ...choice(why));
   });
   const timer = setInterval(() => document.hidden || renew(), 5000);
@@ -78,7 +89,7 @@ export function pin({ root, signal, argument: cid, onEvent }) {
   async function retry() {
     try {
       await request('POST', `/pins/${encodeURIComponent(cid)}/recover`, signal);
-      note('What has failed is tried again.');
+      note('Retrying the pin.');
       renew();
     } catch (error) {
       note(errorText(error));
@@ -86,12 +97,12 @@ export function pin({ root, signal, argument: cid, onEvent }) {
   }
 
   async function remove() {
-    const text = `All peers give up their copies of ${name ? `“${name}”` : cid}. What nothing else holds is lost with the next garbage collection.`;
+    const text = `All peers unpin ${name ? `“${name}”` : cid}. The next garbage collection deletes content that no other pin needs.`;
     if (!(await sure('Unpin this?', text, 'Unpin'))) return;
     try {
       await request('DELETE', `/pins/${encodeURIComponent(cid)}`);
-      note(`${name || short(cid)} is not pinned any more.`);
-      location.hash = '#/pins';
+      note(`${name || short(cid)} was unpinned.`);
+      location.hash = lastSearch();
     } catch (error) {
       note(errorText(error));
     }
@@ -100,8 +111,6 @@ export function pin({ root, signal, argument: cid, onEvent }) {
 
 /** @param {Why} why */
 function describe({ cid, pin, peers }) {
-  /** @param {string} name @param {import('./dom.js').Child} value */
-  const fact = (name, value) => [el('dt', {}, name), el('dd', {}, value)];
   const copies = peers.filter((peer) => peer.allocated && peer.status === 'pinned').length;
   if (!pin) return fact('CID', el('span', { class: 'cid' }, cid));
   const { replication_factor_min: min, replication_factor_max: max } = pin;
@@ -111,7 +120,7 @@ function describe({ cid, pin, peers }) {
     ...fact('Copies', `${copies}; ${wanted}`),
     ...fact('Added', time(pin.timestamp)),
     ...(pin.expire_at.startsWith('0001-') ? [] : fact('Expires', time(pin.expire_at))),
-    ...(pin.mode === 'direct' ? fact('Mode', 'the root block alone') : []),
+    ...(pin.mode === 'direct' ? fact('Mode', 'root block only') : []),
     ...Object.entries(pin.metadata ?? {}).flatMap(([key, value]) => fact(key, el('bdi', {}, value))),
   ];
 }
@@ -119,11 +128,11 @@ function describe({ cid, pin, peers }) {
 /** @param {WhyPeer} peer */
 function cells(peer) {
   return [
-    peer.peername ? el('bdi', {}, peer.peername) : short(peer.peer),
+    peerLink(peer.peer, peer.peername),
     [
       badge(peer.status),
-      !peer.member && el('span', { class: 'soft' }, 'not there; last heard ', time(peer.last_seen)),
-      peer.held && !peer.allocated && el('span', { class: 'soft' }, 'has a copy that it need not have'),
+      !peer.member && el('span', { class: 'soft' }, 'offline; last seen ', time(peer.last_seen)),
+      peer.held && !peer.allocated && el('span', { class: 'soft' }, 'has a copy but is not allocated'),
       peer.error && el('div', { class: 'reason' }, peer.error),
       isBad(peer.status) && el('div', {}, remedy(peer.status, peer.error)),
     ],
@@ -146,7 +155,7 @@ function choice({ choice: made, peers, pin }) {
   return [
     el('h2', {}, 'How its peers were chosen'),
     el('div', { class: 'card' },
-      el('p', {}, `By ${name(made.by)}, `, time(made.at), made.preferred.length ? `. Asked for: ${made.preferred.map(name).join(', ')}` : ''),
+      el('p', {}, `By ${name(made.by)}, `, time(made.at), made.preferred.length ? `. Preferred: ${made.preferred.map(name).join(', ')}` : ''),
       el('ul', { class: 'plain' }, figures)),
   ];
 }

@@ -2,8 +2,10 @@
 // The Pins view: searching, filtering, sorting and paging through the pinset.
 
 import { fileAddress, isReadOnly } from './about.js';
-import { get, isAbort } from './api.js';
-import { badge, cidLink, el, errorText, named, number, renewing, table, time } from './dom.js';
+import { isAbort } from './api.js';
+import { action, badge, cidLink, el, errorText, fill, number, peerLink, pinLink, renewing, table, time } from './dom.js';
+import { setCopies, unpinAll } from './edit.js';
+import { health } from './health.js';
 import { MAX_LISTED, PAGE_ROWS, pages, states } from './listing.js';
 
 /** @typedef {import('./types.js').View} View */
@@ -21,12 +23,37 @@ const STATES = [
 const ORDERS = [['', 'As stored'], ['name', 'Name'], ['-created', 'Newest first'], ['created', 'Oldest first']];
 
 /** The most recent query, so that returning from a pin restores the list. */
-let last = { text: '', state: '', order: /** @type {import('./listing.js').Query['order']} */ (''), page: 0 };
+let last = { text: '', state: '', peer: '', order: /** @type {import('./listing.js').Query['order']} */ (''), page: 0 };
 let pageOf = pages(last);
+
+/** Returns the URL fragment of the most recent query. */
+export function lastSearch() {
+  const { text, state, order, peer } = last;
+  const query = String(new URLSearchParams(Object.entries({ text, state, order, peer }).filter(([, value]) => value)));
+  return query ? `#/pins?${query}` : '#/pins';
+}
+
+/** Takes the query from the URL, unless it is the most recent one, which keeps its page. */
+function readSearch() {
+  if (location.hash === lastSearch()) return;
+  const query = new URLSearchParams(location.hash.replace(/^[^?]*/, ''));
+  /** @param {string} name @param {[string, string][]} choices */
+  const choice = (name, choices) => choices.find(([value]) => value === query.get(name))?.[0] ?? '';
+  const order = /** @type {''} */ (choice('order', ORDERS));
+  last = { text: query.get('text') ?? '', state: choice('state', STATES), peer: query.get('peer') ?? '', order, page: 0 };
+  pageOf = pages(last);
+}
 
 /** @param {View} view */
 export function pins({ root, signal, onEvent }) {
-  const text = el('input', { name: 'text', type: 'search', placeholder: 'Name, key=value or CID', autocomplete: 'off', spellcheck: 'false' });
+  readSearch();
+  /** The selected CIDs. Only pins on the visible page can be selected. @type {Set<string>} */
+  const selected = new Set();
+  const all = el('input', { type: 'checkbox', name: 'all' });
+  const nSelected = el('span', { class: 'soft' });
+  const bulk = [action('Set copies', () => load(), () => setCopies(selected)), action('Unpin selected', () => load(), () => unpinAll(selected), 'danger')];
+  const selection = el('p', { class: 'actions', hidden: true }, el('label', { class: 'check' }, all, 'Select all on this page'), bulk, nSelected);
+  const text = el('input', { name: 'text', type: 'search', placeholder: 'Name, key=value or start of a CID', autocomplete: 'off', spellcheck: 'false' });
   const state = el('select', { name: 'state' }, STATES.map(([value, name]) => el('option', { value }, name)));
   const order = el('select', { name: 'order' }, ORDERS.map(([value, name]) => el('option', { value }, name)));
   const status = el('p', { class: 'status', role: 'status' });
@@ -35,16 +62,28 @@ export function pins({ root, signal, onEvent }) {
   const place = el('span', { class: 'soft' });
   const list = table('Pins', ['Name', 'CID', 'Added', 'Copies', 'State', 'File'], (/** @type {Row} */ row) => row.cid, cells);
   const start = el('p', { class: 'actions', hidden: true }, el('a', { class: 'button primary', href: '#/add' }, 'Add files'));
-  root.append(
+  fill(root,
     el('h1', {}, 'Pins'),
     el('form', { class: 'filters', role: 'search', onsubmit: (/** @type {Event} */ event) => { event.preventDefault(); begin(); } },
       el('label', { class: 'grow' }, 'Search', text), el('label', {}, 'State', state), el('label', {}, 'Order', order),
       el('button', { class: 'primary' }, 'Search')),
-    status, list.node, start,
+    last.peer && el('p', {}, 'Only pins allocated to ', peerLink(last.peer), '. ', el('a', { href: '#/pins' }, 'Show all pins')),
+    status, selection, list.node, start,
     el('nav', { class: 'actions', 'aria-label': 'Pages of the list' }, back, next, place));
   [text.value, state.value, order.value] = [last.text, last.state, last.order];
   state.addEventListener('change', begin);
   order.addEventListener('change', begin);
+  all.addEventListener('change', () => {
+    selected.clear();
+    if (all.checked) for (const row of rows) selected.add(row.cid);
+    drawRows();
+  });
+  list.node.addEventListener('change', ({ target }) => {
+    if (!(target instanceof HTMLInputElement)) return;
+    if (target.checked) selected.add(target.value);
+    else selected.delete(target.value);
+    drawRows();
+  });
 
   /** @type {Row[]} */
   let rows = [];
@@ -55,7 +94,8 @@ export function pins({ root, signal, onEvent }) {
   signal.addEventListener('abort', () => reading.abort());
 
   function begin() {
-    last = { text: text.value.trim(), state: state.value, order: /** @type {''} */ (order.value), page: 0 };
+    last = { text: text.value.trim(), state: state.value, peer: last.peer, order: /** @type {''} */ (order.value), page: 0 };
+    if (location.hash !== lastSearch()) history.pushState(null, '', lastSearch());
     pageOf = pages(last);
     load();
   }
@@ -78,7 +118,7 @@ export function pins({ root, signal, onEvent }) {
       for (const row of found.rows) row.peers ??= known.get(row.cid) ?? null;
       ({ rows, isLast } = found);
       clearTimeout(slow);
-      const isAll = !last.text && !last.state && last.order !== 'name';
+      const isAll = !last.text && !last.state && !last.peer && last.order !== 'name';
       total = found.total ?? (isAll && !isLast ? total : null);
       draw();
       await Promise.all([readStates(own), isAll && !isLast && count(own)]);
@@ -91,9 +131,7 @@ export function pins({ root, signal, onEvent }) {
 
   /** @param {AbortSignal} own */
   async function count(own) {
-    /** @type {import('./types.js').Summary} */
-    const summary = await get('/health/summary', own);
-    total = summary.pins;
+    total = (await health(own)).pins;
     draw();
   }
 
@@ -103,7 +141,7 @@ export function pins({ root, signal, onEvent }) {
     const n = total === MAX_LISTED && last.state ? `${number(total)} or more`
       : total && total > seen ? number(total) : isLast ? number(seen) : `More than ${number(seen)}`;
     status.textContent = `${n} ${seen === 1 && isLast ? 'pin' : 'pins'}${last.order === 'name' ? ' with a name' : ''}`;
-    start.hidden = rows.length > 0 || Boolean(last.text || last.state) || isReadOnly();
+    start.hidden = rows.length > 0 || Boolean(last.text || last.state || last.peer) || isReadOnly();
     drawRows();
     place.textContent = rows.length ? `${number(first + 1)} to ${number(seen)}` : '';
     back.disabled = last.page === 0;
@@ -111,7 +149,13 @@ export function pins({ root, signal, onEvent }) {
   }
 
   function drawRows() {
-    list.draw(rows, last.text || last.state ? 'No pin is like that.' : 'Nothing is pinned yet.');
+    list.draw(rows, last.text || last.state || last.peer ? 'No pin matches the search.' : 'Nothing is pinned yet.');
+    for (const cid of selected) if (!rows.some((row) => row.cid === cid)) selected.delete(cid);
+    for (const box of list.node.querySelectorAll('input')) box.checked = selected.has(box.value);
+    all.checked = selected.size > 0 && selected.size === rows.length;
+    for (const button of bulk) button.disabled = !selected.size;
+    nSelected.textContent = selected.size ? `${number(selected.size)} selected` : '';
+    selection.hidden = isReadOnly() || !rows.length;
   }
 
   /** @param {number} by */
@@ -156,7 +200,9 @@ function cells(row) {
   const shown = [...counts].filter(([state]) => state !== 'remote');
   const file = fileAddress(row.cid);
   return [
-    row.name ? named(row.name) : el('span', { class: 'soft' }, 'without a name'),
+    el('div', { class: 'selectable' },
+      !isReadOnly() && el('input', { type: 'checkbox', value: row.cid, 'aria-label': `Select ${row.name || row.cid}` }),
+      row.name ? pinLink(row.cid, row.name) : el('span', { class: 'soft' }, 'unnamed')),
     cidLink(row.cid),
     time(row.created),
     row.wanted,

@@ -10,13 +10,13 @@ export function remedy(status, error) {
   const text = error.toLowerCase();
   /** @param {string[]} parts */
   const holds = (...parts) => parts.some((part) => text.includes(part));
-  if (status === 'unexpectedly_unpinned') return 'The IPFS daemon has lost it. “Try again” pins it again.';
-  if (status === 'cluster_error') return 'The peer does not answer: look whether it runs, and at addresses and firewalls between the peers.';
-  if (holds('no space left', 'disk quota')) return 'The disk is full: make room there, or unpin something.';
-  if (holds('connection refused', 'no such file or directory', 'connect:')) return 'The IPFS daemon of the peer does not answer: start it. The pins are tried again then.';
-  if (holds('queue is full')) return 'Too much is queued there: wait, or raise max_pin_queue_size.';
+  if (status === 'unexpectedly_unpinned') return 'The IPFS daemon has lost this pin. “Try again” pins it again.';
+  if (status === 'cluster_error') return 'The peer does not respond. Check that it is running, and check the addresses and firewalls between the peers.';
+  if (holds('no space left', 'disk quota')) return 'The disk is full. Free some space, or unpin content.';
+  if (holds('connection refused', 'no such file or directory', 'connect:')) return 'The IPFS daemon does not respond. Start it, and the pins are retried automatically.';
+  if (holds('queue is full')) return 'The pin queue is full. Wait, or raise max_pin_queue_size.';
   if (holds('context canceled', 'deadline exceeded', 'timed out', 'no peer')) {
-    return 'Nobody in reach serves the content: start a node that has it, or add the files again. Unpinning gives up.';
+    return 'No reachable IPFS node has the content. Start a node that has it, or add the files again. To stop retrying, unpin it.';
   }
   return '';
 }

@@ -20,8 +20,6 @@
  * @property {number} expire
  */
 
-/** @typedef {Metric & { triggered_at: string }} Alert */
-
 /**
  * @typedef {object} PinInfo
  * @property {string} peername
@@ -82,14 +80,55 @@
 /** @typedef {{ id: string, peername: string, missing_since: string }} MissingPeer */
 
 /**
- * @typedef {object} Summary
- * @property {string} consensus
- * @property {number} members
- * @property {number} pins
- * @property {number} queued
- * @property {number} pinning
- * @property {number} errors
+ * @typedef {object} Health
+ * @property {string} state
+ * @property {Problem[]} problems
+ * @property {PeerHealth[]} peers
+ * @property {number | null} pins
+ * @property {number | null} used_bytes
+ * @property {number | null} total_bytes
+ * @property {string[]} notes
  */
+
+/**
+ * @typedef {object} Problem
+ * @property {string} kind
+ * @property {string} severity
+ * @property {string} message
+ * @property {string} [peer]
+ * @property {string} [peer_name]
+ * @property {string[]} [examples]
+ * @property {string} [command]
+ */
+
+/**
+ * @typedef {object} PeerHealth
+ * @property {string} id
+ * @property {string} name
+ * @property {boolean} online
+ * @property {boolean | null} daemon_up
+ * @property {boolean} drained
+ * @property {string} [build]
+ * @property {number | null} pins
+ * @property {number | null} used_bytes
+ * @property {number | null} total_bytes
+ */
+
+/** @typedef {{ id: string, left: number | null, stuck: number, reason: string }} Drain */
+
+/** @typedef {{ leader: string, members: { peer: string, voter: boolean, lag: number | null }[] }} Raft */
+
+/** @typedef {{ peer: string, peername: string, status: string, missing_since: string | null }} AuditPeer */
+
+/** @typedef {{ cid: string, name: string, held: number, missing: number, surplus: number, shared_zone?: boolean, peers: AuditPeer[] }} AuditRow */
+
+/** @typedef {{ cid: string, name: string, from: string, to: string, bytes: number | null }} Move */
+
+/** @typedef {{ peer: string, peername: string, left: number, done: number, failed: number, cancelled: number, reason: string }} MoveProgress */
+
+/** @typedef {{ cid: string | null, peer: string, peername: string, from_cluster: boolean, error: string }} Orphan */
+
+/** @typedef {{ id: string, name: string, scope: string, created_at: string, expires_at: string | null, revoked_at: string | null }} Token */
 
 /**
  * @typedef {object} Activity
@@ -101,7 +140,7 @@
 
 /** @typedef {{ cluster_links: Record<string, string[] | null> | null }} Graph */
 
-/** @typedef {{ peername: string, read_only: boolean, gateways: string[] }} About */
+/** @typedef {{ peername: string, read_only: boolean, gateways: string[], build?: string }} About */
 
 /** @typedef {{ name: string, cid: string | null, size?: number }} Added */
 

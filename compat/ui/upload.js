@@ -69,9 +69,9 @@ export function stopUploads() {
  * @param {boolean} isWrapped
  */
 export function upload(items, name, isWrapped) {
-  if (!items.length) return note('There is no file in that.');
+  if (!items.length) return note('The selection contains no files.');
   if (items.length > MAX_FILES) {
-    return note(`These are more than ${number(MAX_FILES)} files: ipfs-cluster-ctl add -r takes any number.`);
+    return note(`The web UI uploads at most ${number(MAX_FILES)} files at once. For more, use ipfs-cluster-ctl add -r.`);
   }
   /** @type {Map<string, Job>} */
   const jobs = new Map();
@@ -100,7 +100,7 @@ async function work() {
       const added = await send(job, (now) => {
         const all = Math.min(sent + Math.min(now, bytes), total);
         const more = waiting.length ? `, ${number(waiting.length)} more to come` : '';
-        const how = now < bytes ? `${size(all)} of ${size(total)} sent` : 'sent; the peers take it in';
+        const how = now < bytes ? `${size(all)} of ${size(total)} sent` : 'sent; the peers are storing it';
         show({ part: total ? all / total : 1, text: `${title ? `${title}: ` : ''}${how}${more}` });
       });
       // The root is the last entry of the response.
@@ -151,7 +151,7 @@ async function send({ title, isWrapped, items }, onProgress) {
       for (const [name, value] of Object.entries(authorization())) sending.setRequestHeader(name, value);
       sending.upload.addEventListener('progress', (event) => onProgress(event.loaded));
       sending.addEventListener('load', () => resolve({ status: sending.status, text: sending.responseText }));
-      sending.addEventListener('error', () => reject(new Error('The connection has ended before all was added.')));
+      sending.addEventListener('error', () => reject(new Error('The connection closed before the upload finished.')));
       sending.addEventListener('abort', () => reject(new Error(STOPPED)));
       signal.addEventListener('abort', () => sending.abort(), { once: true });
       sending.send(form);
@@ -161,7 +161,7 @@ async function send({ title, isWrapped, items }, onProgress) {
       continue;
     }
     if (status < 400) return text ? JSON.parse(text) : [];
-    let message = `The peer answers ${status}.`;
+    let message = `The upload failed with status ${status}.`;
     try {
       message = JSON.parse(text).message || message;
     } catch {

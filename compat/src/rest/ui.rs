@@ -35,7 +35,7 @@ macro_rules! assets {
     };
 }
 
-const ASSETS: [Asset; 18] = assets! {
+const ASSETS: [Asset; 24] = assets! {
     "index.html": "text/html; charset=utf-8",
     "style.css": "text/css; charset=utf-8",
     "icon.svg": "image/svg+xml",
@@ -45,12 +45,18 @@ const ASSETS: [Asset; 18] = assets! {
     "api.js": "text/javascript; charset=utf-8",
     "app.js": "text/javascript; charset=utf-8",
     "dom.js": "text/javascript; charset=utf-8",
+    "edit.js": "text/javascript; charset=utf-8",
     "errors.js": "text/javascript; charset=utf-8",
+    "health.js": "text/javascript; charset=utf-8",
     "listing.js": "text/javascript; charset=utf-8",
+    "overview.js": "text/javascript; charset=utf-8",
+    "peer.js": "text/javascript; charset=utf-8",
     "peers.js": "text/javascript; charset=utf-8",
     "pin.js": "text/javascript; charset=utf-8",
     "pins.js": "text/javascript; charset=utf-8",
     "remedy.js": "text/javascript; charset=utf-8",
+    "replicas.js": "text/javascript; charset=utf-8",
+    "tokens.js": "text/javascript; charset=utf-8",
     "troubles.js": "text/javascript; charset=utf-8",
     "types.js": "text/javascript; charset=utf-8",
     "upload.js": "text/javascript; charset=utf-8",

@@ -1,0 +1,46 @@
+// @ts-check
+// The Tokens view: listing, creating and revoking scoped tokens.
+
+import { Refused, get, request } from './api.js';
+import { action, el, field, fill, named, renewing, sure, table, time } from './dom.js';
+
+/** @typedef {import('./types.js').Token} Token */
+
+/** @param {import('./types.js').View} view */
+export function tokens({ root, signal }) {
+  const secret = el('div', { role: 'status' });
+  const list = table('Tokens', ['Name', 'Scope', 'Created', 'Expires', 'Action'], (/** @type {Token} */ token) => token.id, (token) => [
+    named(token.name), token.scope, time(token.created_at), token.expires_at ? time(token.expires_at) : 'never',
+    token.revoked_at ? 'revoked' : action('Revoke', renew, () => revoke(token), 'danger'),
+  ]);
+  const renew = renewing(signal, 200, async () => {
+    try {
+      list.draw(await get('/tokens', signal), 'There are no tokens.');
+    } catch (error) {
+      if (!(error instanceof Refused)) throw error;
+      list.draw([], error.message);
+    }
+  });
+  const create = action('Create token', renew, async () => {
+    const name = el('input', { name: 'name', required: true, maxlength: 64, autocomplete: 'off' });
+    const scope = el('select', { name: 'scope' }, ['read', 'add', 'write', 'admin'].map((one) => el('option', {}, one)));
+    const lifetime = el('input', { name: 'lifetime', placeholder: '12h or 30d', autocomplete: 'off' });
+    const fields = [field('Name', name), field('Scope', scope), field('Lifetime (optional)', lifetime)];
+    if (!(await sure('Create a token', 'A token gives a program or a person limited access to the API.', 'Create', fields))) return;
+    const query = new URLSearchParams({ name: name.value.trim(), scope: scope.value });
+    if (lifetime.value.trim()) query.set('expire-in', lifetime.value.trim());
+    const { token, warning } = await (await request('POST', `/tokens?${query}`)).json();
+    fill(secret, el('div', { class: 'card' }, el('p', {}, 'Copy the token now. It is not shown again.'), el('code', {}, token),
+      warning && el('p', { class: 'reason' }, warning)));
+  }, 'primary');
+  root.append(el('h1', {}, 'Tokens'), el('p', { class: 'actions' }, create), secret, list.node);
+  renew();
+
+  /** @param {Token} token */
+  async function revoke({ id, name }) {
+    if (!(await sure('Revoke this token?', `Everyone who uses “${name}” loses access. This cannot be undone.`, 'Revoke'))) return;
+    const { warning } = await (await request('DELETE', `/tokens/${encodeURIComponent(id)}`)).json();
+    fill(secret);
+    return `The token was revoked. ${warning ?? ''}`;
+  }
+}
