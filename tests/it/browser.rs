@@ -185,6 +185,15 @@ impl Browser {
         }
     }
 
+    /// Waits until the page has reloaded itself for the first time, and then until an expression is truthy.
+    pub(crate) fn wait_after_reload(&mut self, expression: &str) {
+        let deadline = Instant::now() + TIMEOUT;
+        while self.requests.iter().filter(|url| url.ends_with("/ui/app.js")).count() < 2 {
+            self.message(deadline).expect("the page reloads");
+        }
+        self.wait(expression);
+    }
+
     /// Waits until the page shows `text`.
     pub(crate) fn wait_for(&mut self, text: &str) {
         self.wait(&format!("document.body.innerText.includes({})", json!(text)));

@@ -86,5 +86,6 @@ mod terminal;
 mod untrusted;
 mod up;
 mod web_ui;
+mod web_ui_actions;
 mod web_ui_faults;
 mod web_ui_peers;

@@ -74,7 +74,7 @@ async fn web_ui_works_below_a_prefix_with_the_password_of_the_proxy() {
     let fake = FakeCluster::new();
     let (address, _serving) = served_behind(&fake, HttpApi::rest(), proxy).await;
     // The browser keeps the password from the URL as if the user had typed it.
-    browser.open(&format!("{}/cluster/", address.replace("://", "://me:secret@")));
+    browser.open(&format!("{}/cluster/#/peers", address.replace("://", "://me:secret@")));
     browser.wait_for("peer0");
     assert_eq!(browser.eval("location.pathname"), "/cluster/ui/");
 

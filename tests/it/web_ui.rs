@@ -107,6 +107,8 @@ async fn user_can_view_peers_upload_search_and_unpin() {
     browser.set_screen(1280, 800, false);
     browser.open(&url(&peer.rest));
     browser.wait("location.pathname === '/ui/'");
+    browser.wait("document.querySelector('[data-health]')");
+    browser.go("#/peers");
     browser.wait("[...document.querySelectorAll('tbody tr')].filter((row) => row.innerText.includes('up')).length === 3");
     browser.wait("document.getElementById('live').textContent === 'Live'");
 
@@ -176,7 +178,7 @@ async fn user_can_view_peers_upload_search_and_unpin() {
     browser.wait("document.getElementById('question').open");
     browser.eval("document.getElementById('question-yes').click()");
     // After the unpin, the pin list must keep its search filter and no longer show the removed pin.
-    browser.wait("location.hash === '#/pins' && document.querySelectorAll('tbody tr').length === 1");
+    browser.wait("location.hash === '#/pins?text=LECTURE&order=name' && document.querySelectorAll('tbody tr').length === 1");
     assert_eq!(client.allocations("all").count().await, 5);
 
     browser.go("#/peers");
@@ -185,13 +187,13 @@ async fn user_can_view_peers_upload_search_and_unpin() {
     save_screenshot(&mut browser, "peers.png");
     for (width, is_dark) in [(360, true), (2560, false)] {
         browser.set_screen(width, 800, is_dark);
-        for page in ["peers", "pins", "errors", "add", "activity"] {
+        for page in ["overview", "peers", "pins", "errors", "replicas", "tokens", "add", "activity"] {
             browser.go(&format!("#/{page}"));
             browser.wait(&format!("document.querySelector('h1').innerText.toLowerCase() === '{page}'"));
             check_width(&mut browser, page);
         }
     }
-    browser.wait_for("has left the pinset");
+    browser.wait_for("was unpinned");
 
     assert_eq!(browser.errors, Vec::<String>::new());
     let here = url(&peer.rest);
@@ -256,7 +258,7 @@ async fn errors_are_grouped_and_retried_after_sign_in() {
     // `/about` cannot be answered before the sign-in. A view that appeared meanwhile would be replaced when it arrives.
     browser.eval("new Promise((resolve) => setTimeout(resolve, 1000))");
     assert_eq!(browser.eval("document.querySelector('main h1') === null"), true);
-    for (password, reason) in [("wrong", "wants to know"), ("sécret", "does not know")] {
+    for (password, reason) in [("wrong", "Enter your user name"), ("sécret", "password is wrong")] {
         browser.wait_for(reason);
         browser.fill("input[name=user]", "me");
         browser.fill("input[name=password]", password);
@@ -268,9 +270,9 @@ async fn errors_are_grouped_and_retried_after_sign_in() {
         browser.eval("document.querySelector('section h2').innerText"),
         "no peer has served a block for 2 min"
     );
-    browser.wait_for("start a node that has it, or add the files again");
+    browser.wait_for("Start a node that has it, or add the files again");
     browser.eval("document.querySelector('section button').click()");
-    browser.wait_for("4 pins are tried again.");
+    browser.wait_for("Retrying 4 pins.");
     assert_eq!(fake.calls().iter().filter(|call| *call == "recover").count(), 4);
     assert_eq!(browser.eval("Object.values(sessionStorage).join().includes('Bearer ')"), true);
 
@@ -283,5 +285,9 @@ async fn errors_are_grouped_and_retried_after_sign_in() {
     browser.choose("input[type=file]:not([webkitdirectory])", &[file]);
     browser.wait_for("Added and pinned.");
     assert!(fake.pins().iter().any(|pin| pin.options.name == "letter.txt"));
+
+    browser.press("Sign out");
+    browser.wait_after_reload("document.getElementById('login').open");
+    assert_eq!(browser.eval("Object.values(sessionStorage).join().includes('Bearer ')"), false);
     assert_eq!(browser.errors, Vec::<String>::new());
 }

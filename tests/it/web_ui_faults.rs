@@ -72,7 +72,7 @@ async fn ten_thousand_errors_are_counted_grouped_and_retried() {
     browser.wait_for("and 51 other causes");
     check_width(&mut browser, "errors");
     browser.press("Try everything again");
-    browser.wait_for("are tried again.");
+    browser.wait_for("Retrying ");
     assert!(fake.calls().contains(&"recover_all".to_owned()));
 
     browser.go("#/pins");
@@ -151,11 +151,11 @@ async fn malformed_responses_are_reported_and_the_ui_keeps_working() {
         browser.eval("document.getElementById('notes').replaceChildren()");
         browser.go(&format!("#/{page}"));
         if page != "add" {
-            browser.wait_for("The peer has sent what this page cannot read");
+            browser.wait_for("The response of the peer is not valid");
         }
     }
     browser.wait_for("Drop files or folders here");
-    browser.wait_for("The peer does not answer.");
+    browser.wait_for("The peer does not respond.");
     assert_eq!(browser.errors, Vec::<String>::new());
 }
 
@@ -169,7 +169,7 @@ async fn search_and_unpin_work_with_the_keyboard_only() {
         fake.insert_pin(pin);
     }
     let (address, _serving) = served(&fake, HttpApi::rest()).await;
-    browser.open(&format!("{address}/ui/"));
+    browser.open(&format!("{address}/ui/#/peers"));
     browser.wait_for("peer0");
     browser.tab_to("Skip to the content");
     browser.tab_to("Pins");
@@ -193,7 +193,7 @@ async fn search_and_unpin_work_with_the_keyboard_only() {
     browser.wait("document.getElementById('question').open");
     browser.tab_to("Unpin");
     browser.key("Enter");
-    browser.wait("location.hash === '#/pins'");
+    browser.wait("location.hash === '#/pins?text=light'");
     assert_eq!(fake.pins().len(), 2);
     assert_eq!(browser.errors, Vec::<String>::new());
 }

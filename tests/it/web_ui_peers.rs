@@ -23,12 +23,12 @@ const MAX_HEAP: f64 = 100e6;
 const FOREIGN_PEER_ID: &str = "12D3KooWGHTKzeT4KaLGLrbKKyT8zKrBPXAUBRzCAN6ZMDMo4M6M";
 
 /// Adds a TCP listener for the browser to the REST API, alongside its Unix socket.
-fn listen_on(config: &mut Value, port: u16) {
+pub(crate) fn listen_on(config: &mut Value, port: u16) {
     let listener = &mut config["api"]["restapi"]["http_listen_multiaddress"];
     *listener = json!([listener.take(), format!("/ip4/127.0.0.1/tcp/{port}")]);
 }
 
-fn address(port: u16) -> String {
+pub(crate) fn address(port: u16) -> String {
     format!("http://127.0.0.1:{port}/ui/")
 }
 
@@ -61,15 +61,14 @@ async fn upload_pin_and_unpin_work_while_a_peer_is_down() {
         }
     })
     .await;
-    browser.open(&address(port));
-    let states = "[...document.querySelectorAll('tbody tr')].map((row) => row.innerText.match(/✓ up|! away/)?.[0]).sort().join()";
+    browser.open(&format!("{}#/peers", address(port)));
+    let states = "[...document.querySelectorAll('tbody tr')].map((row) => row.innerText.match(/✓ up|! offline/)?.[0]).sort().join()";
     browser.wait(&format!("{states} === '✓ up,✓ up,✓ up'"));
 
-    // The activity page shows only the events that occur after the page has subscribed.
     browser.wait("document.getElementById('live').textContent === 'Live'");
     members.peers[2].kill();
-    browser.wait(&format!("{states} === '! away,✓ up,✓ up'"));
-    browser.wait("[...document.querySelectorAll('tbody tr')].some((row) => /garden[^]*! away[^]*last heard/.test(row.innerText))");
+    browser.wait(&format!("{states} === '! offline,✓ up,✓ up'"));
+    browser.wait("[...document.querySelectorAll('tbody tr')].some((row) => /garden[^]*! offline[^]*last seen/.test(row.innerText))");
 
     // Drag a file and a directory onto the upload page. The upload must continue while the user visits another page.
     let dir = tempfile::tempdir().unwrap();
@@ -84,7 +83,7 @@ async fn upload_pin_and_unpin_work_while_a_peer_is_down() {
     browser.drop_on(".drop", &[alone, photos], begun);
     browser.go("#/activity");
     browser.wait_for("photos");
-    browser.wait_for("garden is gone");
+    browser.wait_for("garden is offline");
     browser.go("#/add");
     browser.wait_for("2 added and pinned.");
     eventually("the pins arrive", async || members.peers[1].pins().await.len() == 2).await.unwrap();
@@ -109,7 +108,7 @@ async fn upload_pin_and_unpin_work_while_a_peer_is_down() {
     browser.eval("document.querySelector('input[name=path]').value = ''");
     browser.fill("input[name=path]", &format!("ipfs://{root}/list.txt"));
     browser.press("Pin");
-    browser.wait_for("It is in the pinset");
+    browser.wait_for("The pin was added");
     eventually("the pin arrives", async || members.peers[1].pins().await.len() == 3).await.unwrap();
 
     browser.go(&format!("#/pin/{root}"));
@@ -123,9 +122,9 @@ async fn upload_pin_and_unpin_work_while_a_peer_is_down() {
     browser.go("#/peers");
     browser.wait(&format!("{states} === '✓ up,✓ up,✓ up'"));
     members.peers[0].kill();
-    browser.wait_for("The peer does not answer. This is what it said until");
+    browser.wait_for("The peer does not respond. The data shown is from");
     members.peers[0].start().await;
-    browser.wait("!document.body.innerText.includes('The peer does not answer')");
+    browser.wait("!document.body.innerText.includes('The peer does not respond')");
     assert_eq!(browser.errors, Vec::<String>::new());
 }
 
