@@ -1,12 +1,16 @@
-//! The two-line summary of the cluster that the interactive shell prints at startup.
+//! The summary of the cluster that the interactive shell prints at startup.
 
 use std::time::Duration;
 
 use cluster_compat::client::RestClient;
 use cluster_compat::go::size;
-use cluster_compat::types::{Id, Summary};
+use cluster_compat::types::{HealthState, HealthSummary, Id, Summary};
 
 use crate::escape::clean;
+use crate::shell::health;
+
+/// Maximum number of problems that the banner lists.
+const MAX_PROBLEMS: usize = 3;
 
 /// Timeout for fetching the peer's identity, and again for fetching the cluster statistics.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -17,23 +21,24 @@ struct Statistics {
     id: Id,
     summary: Option<Summary>,
     free: Option<u64>,
-    n_alerts: Option<usize>,
+    health: Option<HealthSummary>,
 }
 
 /// Returns the banner text, or a message that explains why the peer cannot be queried.
 pub(crate) async fn lines(client: &RestClient) -> Result<String, String> {
-    let timed_out = |_| "the peer does not answer".to_owned();
+    let timed_out = |_| "the peer does not respond".to_owned();
     let id = tokio::time::timeout(TIMEOUT, client.id()).await.map_err(timed_out)?;
     let id = id.map_err(|error| crate::shell::error::describe_call_error(&error))?;
-    let others = async { tokio::join!(client.summary(), client.metrics("freespace"), client.alerts()) };
+    let others =
+        async { tokio::join!(client.summary(), client.metrics("freespace"), client.health_summary()) };
     let mut statistics = Statistics { id, ..Statistics::default() };
-    if let Ok((summary, free, alerts)) = tokio::time::timeout(TIMEOUT, others).await {
+    if let Ok((summary, free, health)) = tokio::time::timeout(TIMEOUT, others).await {
         statistics.summary = summary.ok();
         statistics.free = free.ok().map(|metrics| {
             let weights = metrics.unwrap_or_default().into_iter().map(|metric| metric.weight);
             weights.filter_map(|weight| u64::try_from(weight).ok()).sum()
         });
-        statistics.n_alerts = alerts.ok().map(|alerts| alerts.map_or(0, |alerts| alerts.len()));
+        statistics.health = health.ok();
     }
     Ok(statistics.text())
 }
@@ -50,23 +55,29 @@ impl Statistics {
             Some(summary) => Some(summary.members),
             None => self.id.cluster_peers.as_ref().map(|peers| peers.len() as u64),
         };
-        let mut first =
-            vec![clean(&self.id.peername).into_owned(), format!("ipfs-cluster {}", clean(&self.id.version))];
+        let peers = self.health.iter().flat_map(|health| &health.peers);
+        let build = peers.filter(|peer| Some(peer.id) == self.id.id).find_map(|peer| peer.build.clone());
+        let version = build.unwrap_or_else(|| format!("ipfs-cluster {}", self.id.version));
+        let mut first = vec![clean(&self.id.peername).into_owned(), clean(&version).into_owned()];
         first.extend(summary.map(|summary| clean(&summary.consensus).into_owned()));
         first.push(pluralize(members, "peer"));
-        let mut second = vec![pluralize(summary.map(|summary| summary.pins), "pin")];
-        if let Some(summary) = summary {
-            second.push(pluralize(Some(summary.errors), "error"));
-            if summary.queued + summary.pinning > 0 {
-                second.push(format!("{} on their way", summary.queued + summary.pinning));
-            }
+        let state = self.health.as_ref().map_or(HealthState::Unknown, |health| health.state);
+        let mut second =
+            vec![format!("Health: {state}"), pluralize(summary.map(|summary| summary.pins), "pin")];
+        if let Some(summary) = summary.filter(|summary| summary.queued + summary.pinning > 0) {
+            second.push(format!("{} in progress", summary.queued + summary.pinning));
         }
         second.push(self.free.map_or("… free".into(), |free| format!("{} free", size::ibytes(free))));
-        second.push(pluralize(self.n_alerts.map(|n| n as u64), "alert"));
         if !self.id.ipfs.error.is_empty() {
             second.push("its IPFS daemon is down".into());
         }
-        format!("{}\n{}\n", first.join(" · "), second.join(" · "))
+        let mut lines = vec![first.join(" · "), second.join(" · ")];
+        let problems = self.health.iter().flat_map(|health| &health.problems);
+        lines.extend(problems.take(MAX_PROBLEMS).map(health::headline));
+        if state != HealthState::Healthy {
+            lines.push("Type errors for details.".to_owned());
+        }
+        lines.join("\n") + "\n"
     }
 }
 
@@ -80,13 +91,14 @@ mod tests {
         let mut statistics = Statistics { id, ..Statistics::default() };
         assert_eq!(
             statistics.text(),
-            "a\\u{1b} · ipfs-cluster 1.1.6 · … peers\n… pins · … free · … alerts\n"
+            "a\\u{1b} · ipfs-cluster 1.1.6 · … peers\nHealth: unknown · … pins · … free\nType errors for details.\n"
         );
         statistics.summary =
             Some(Summary { consensus: "crdt".into(), members: 3, pins: 1, errors: 2, ..Summary::default() });
-        (statistics.free, statistics.n_alerts) = (Some(1 << 30), Some(0));
+        statistics.free = Some(1 << 30);
+        statistics.health = Some(HealthSummary { state: HealthState::Healthy, ..HealthSummary::default() });
         let expected =
-            "a\\u{1b} · ipfs-cluster 1.1.6 · crdt · 3 peers\n1 pin · 2 errors · 1.0 GiB free · 0 alerts\n";
+            "a\\u{1b} · ipfs-cluster 1.1.6 · crdt · 3 peers\nHealth: healthy · 1 pin · 1.0 GiB free\n";
         assert_eq!(statistics.text(), expected);
     }
 }

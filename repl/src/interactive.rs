@@ -35,6 +35,7 @@ pub(crate) fn run(runtime: &Handle, mut session: Session, history: Option<PathBu
         signal(SignalKind::interrupt())
     };
     let mut interrupts = interrupts.map_err(|error| format!("listening for Ctrl-C: {error}"))?;
+    session.uses_pager = true;
     print_banner(runtime, &mut session, &mut line);
     let mut interrupted_at: Option<Instant> = None;
     loop {
@@ -50,7 +51,7 @@ pub(crate) fn run(runtime: &Handle, mut session: Session, history: Option<PathBu
                     return Ok(());
                 }
                 interrupted_at = Some(Instant::now());
-                session.screen.print("Ctrl-C again, or Ctrl-D, leaves\n");
+                session.screen.print("Press Ctrl-C again or Ctrl-D to exit.\n");
                 continue;
             }
             Input::End => {
@@ -116,7 +117,7 @@ fn print_banner(runtime: &Handle, session: &mut Session, line: &mut Line) {
             });
         }
     }
-    session.screen.print("help shows the commands\n");
+    session.screen.print("Type help to list the commands.\n");
 }
 
 /// Checks whether an offline peer is reachable again. If the peer is reachable, refreshes the cached peer names and

@@ -145,7 +145,7 @@ fn mode(flags: &Values, args: &[OsString]) -> Result<Way, String> {
     let (commands, file) = (flags.string("c"), flags.string("file"));
     match (flags.is_set("c"), flags.is_set("file")) {
         (true, true) => Err("-c and -f cannot both be given".into()),
-        (true, false) => Ok(Way::Script(commands.to_owned())),
+        (true, false) => Ok(Way::Script(script::normalize_line_ends(commands))),
         (false, true) => script::read(file).map(Way::Script),
         // Treat the program's arguments as one shell command to run, as `ipfs-cluster-ctl` does.
         (false, false) if !args.is_empty() => {
@@ -165,7 +165,7 @@ pub async fn client_of(address: Address, dialer: DialerOf) -> Result<RestClient,
 /// Creates an API client from the global flags. Errors are messages for the user.
 async fn client(globals: &Values, dialer: DialerOf) -> Result<RestClient, String> {
     connect(globals, &dialer).await.map_err(|failure| match CommandError::from(failure) {
-        CommandError::Message(text) | CommandError::Usage(text) => {
+        CommandError::Message(text) | CommandError::Finding(text) | CommandError::Usage(text) => {
             text.trim_start_matches("creating configs: ").to_owned()
         }
         CommandError::OutputClosed | CommandError::Exit => String::new(),

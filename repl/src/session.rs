@@ -20,7 +20,8 @@ use crate::render::view::{View, excerpt};
 use crate::shell::catalog::{self, Action};
 use crate::shell::commands::errors::ErrorGroup;
 use crate::shell::commands::watch::{Watch, WatchArgs};
-use crate::shell::commands::{connect, ctl, diff, errors, pins, settings, top, why};
+use crate::shell::commands::{connect, ctl, diff, errors, peers, pins, settings, top, why};
+use crate::shell::destination::Delivery;
 use crate::shell::error::{CommandError, CommandResult};
 use crate::shell::guard::{self, ConfirmPolicy, Confirmer};
 use crate::shell::host::{Connector, Host};
@@ -60,6 +61,8 @@ pub struct Session {
     pub(crate) format: Format,
     show_timing: bool,
     absolute_times: bool,
+    /// Whether long output pauses after each screenful.
+    pub(crate) uses_pager: bool,
     pub(crate) keep_going: bool,
     variables: BTreeMap<String, String>,
     /// The error groups from the last `errors` command, which `errors retry N` refers to.
@@ -89,6 +92,7 @@ impl Session {
             format: Format::default(),
             show_timing: false,
             absolute_times: false,
+            uses_pager: false,
             keep_going: false,
             variables: BTreeMap::new(),
             groups: Vec::new(),
@@ -170,7 +174,7 @@ impl Session {
                 Err(CommandError::Exit) => return None,
                 Err(CommandError::OutputClosed) => return Some(code),
                 Err(CommandError::Usage(text)) => (text, 2),
-                Err(CommandError::Message(text)) => (text, 1),
+                Err(CommandError::Message(text) | CommandError::Finding(text)) => (text, 1),
             };
             self.print_error(&text);
             code = found;
@@ -210,7 +214,7 @@ impl Session {
             return self.command(statement, &statement.words).await;
         };
         if statement.words.len() < 2 {
-            return Err(CommandError::Usage(format!("{text} is followed by a command, as in {text} peers")));
+            return Err(CommandError::Usage(format!("{text} needs a command, as in {text} peers")));
         }
         let targets: Vec<usize> = match name {
             "all" => (0..self.hosts.len()).collect(),
@@ -231,10 +235,10 @@ impl Session {
             }
             match self.command(statement, &statement.words[1..]).await {
                 // A failure on one peer must not prevent the command from running on the others.
-                Err(CommandError::Message(text)) if name == "all" => {
+                Err(CommandError::Message(text) | CommandError::Finding(text)) if name == "all" => {
                     self.print_error(&text);
                     result = Err(CommandError::Message(format!(
-                        "not all of {} peers could do it",
+                        "the command failed on at least one of the {} peers",
                         self.hosts.len()
                     )));
                 }
@@ -254,7 +258,7 @@ impl Session {
         self.hosts.iter().position(|host| host.name == name).ok_or_else(|| {
             let known: Vec<&str> = self.hosts.iter().map(|host| host.name.as_str()).collect();
             CommandError::Usage(format!(
-                "no peer is connected as {}; there are {}",
+                "no peer is connected as {}; choose from {}",
                 excerpt(name, 40),
                 known.join(", ")
             ))
@@ -285,22 +289,33 @@ impl Session {
             stages: &stages,
             program: statement.program.as_deref().filter(|_| each_at.is_none()),
             redirect: statement.redirect.as_ref().filter(|_| each_at.is_none()),
+            delivery: self.delivery(&action),
             format: self.format,
             view,
             screen: &self.screen,
             clock: self.clock,
         })?;
         let done = match action {
-            Action::Help(path) => help::page(&self.app, &path).map(|text| _ = pipe.print_line(&text)),
+            Action::Help(path) => {
+                let width = pipe.view().width.filter(|_| !pipe.has_stages());
+                help::page(&self.app, &path, width).map(|text| _ = pipe.print_line(&text))
+            }
             Action::Run(run) => self.dispatch(&run, words, &mut pipe).await,
         };
-        // Flush the pipeline even if the command failed, so that partial results are printed.
+        let finding = match done {
+            // A closed output is not an error; `| head` closes it deliberately.
+            Ok(()) | Err(CommandError::OutputClosed) => None,
+            Err(finding @ CommandError::Finding(_)) => Some(finding),
+            Err(error) => {
+                pipe.abort();
+                self.screen.clear_progress();
+                return Err(error);
+            }
+        };
         let finished = pipe.finish();
         self.screen.clear_progress();
-        match done {
-            // A closed output is not an error; `| head` closes it deliberately.
-            Ok(()) | Err(CommandError::OutputClosed) => {}
-            Err(fault) => return Err(fault),
+        if let Some(finding) = finding {
+            return Err(finished.err().map_or(finding, CommandError::Message));
         }
         let (last_cid, collected) = finished.map_err(CommandError::Message)?;
         if let Some(cid) = last_cid {
@@ -311,6 +326,18 @@ impl Session {
                 self.each(&each[1..], collected, Statement { stages, ..statement.clone() }).await
             }
             _ => Ok(()),
+        }
+    }
+
+    /// Chooses how the output of a command is delivered. The pager never holds up a write or a script.
+    fn delivery(&self, action: &Action) -> Delivery {
+        match action {
+            Action::Run(run) if run.path == ["events"] => Delivery::Live,
+            Action::Run(run) if catalog::is_write(run) => Delivery::Plain,
+            _ if self.uses_pager && self.script_depth == 0 && self.screen.is_full_terminal() => {
+                Delivery::Paged
+            }
+            _ => Delivery::Plain,
         }
     }
 
@@ -328,6 +355,9 @@ impl Session {
             ["errors"] => errors::run(host, &mut self.groups, confirmer, run, &args, pipe).await,
             ["diff"] => diff::run(host, &args, pipe).await,
             ["repin"] => pins::repin(host, &self.screen, run, &args, pipe).await,
+            ["peers", "ls"] if matches!(pipe.format(), Format::Table | Format::Csv) => {
+                peers::run(host, pipe).await
+            }
             ["top"] => top::run(host.client.clone(), &self.screen).await,
             [name] if catalog::is_session_command(run) => self.session_command(name, &args, pipe).await,
             _ => {
@@ -352,6 +382,7 @@ impl Session {
             ("format", [name]) => self.format = settings::parse_format(name)?,
             ("timing", _) => settings::switch(name, args, &mut self.show_timing, pipe)?,
             ("absolute", _) => settings::switch(name, args, &mut self.absolute_times, pipe)?,
+            ("pager", _) => settings::switch(name, args, &mut self.uses_pager, pipe)?,
             ("set", []) => {
                 for (name, value) in &self.variables {
                     pipe.print_line(&format!("{name}={value}"));
@@ -371,7 +402,7 @@ impl Session {
             _ => {
                 let usage = self.app.commands.iter().find(|command| command.name == name);
                 let usage = usage.map_or("", |command| command.args_usage);
-                return Err(CommandError::Usage(format!("what is needed is {name} {usage}")));
+                return Err(CommandError::Usage(format!("usage: {name} {usage}")));
             }
         }
         Ok(())
@@ -391,24 +422,21 @@ impl Session {
                 break outcome;
             }
         };
-        watch.finish()?;
-        outcome
+        watch.finish(outcome)
     }
 
     /// Runs the command of an `| each` stage on the collected CIDs. `statement` holds the rest of the pipeline.
     async fn each(&mut self, command: &[Word], cids: Vec<String>, statement: Statement) -> CommandResult {
         let Some(first) = command.first() else {
-            return Err(CommandError::Usage(
-                "each: what is needed is | each COMMAND, as in | each pin rm".into(),
-            ));
+            return Err(CommandError::Usage("usage: | each COMMAND, as in | each pin rm".into()));
         };
         let mut words = command.to_vec();
         match catalog::resolve(&self.app, &words).map_err(CommandError::Usage)? {
             Action::Run(run) if catalog::is_session_command(&run) => {
-                return Err(CommandError::Usage(format!("each: {first} takes no CID")));
+                return Err(CommandError::Usage(format!("each: {first} does not accept a CID")));
             }
             Action::Run(run) => self.confirmer().confirm_each(&run, cids.len())?,
-            Action::Help(_) => return Err(CommandError::Usage(format!("each: {first} is no whole command"))),
+            Action::Help(_) => return Err(CommandError::Usage(format!("each: {first} needs a subcommand"))),
         }
         if cids.is_empty() {
             return Ok(());
@@ -457,8 +485,14 @@ impl Session {
         match code {
             None => Err(CommandError::Exit),
             Some(0) => Ok(()),
-            Some(2) => Err(CommandError::Usage(format!("{} was not run to its end", excerpt(path, 200)))),
-            Some(_) => Err(CommandError::Message(format!("{} was not run to its end", excerpt(path, 200)))),
+            Some(2) => Err(CommandError::Usage(format!(
+                "{} did not complete because of an error",
+                excerpt(path, 200)
+            ))),
+            Some(_) => Err(CommandError::Message(format!(
+                "{} did not complete because of an error",
+                excerpt(path, 200)
+            ))),
         }
     }
 

@@ -211,7 +211,7 @@ async fn ctrl_c_cancels_a_list_and_tables_adapt_to_resizing() {
     let mut terminal = Terminal::start(&host, "xterm-256color");
     terminal.wait_for_prompt("cluster>");
     terminal.press("pins\r");
-    terminal.wait_for_text("bafkqac");
+    terminal.wait_for_text("-- More --");
     terminal.press("\x03");
     terminal.wait_for_text("stopped");
     terminal.wait_for_prompt("cluster>");
@@ -223,9 +223,9 @@ async fn ctrl_c_cancels_a_list_and_tables_adapt_to_resizing() {
     let mut rows = text.lines().filter(|line| !line.starts_with("cluster>"));
     assert!(rows.all(|line| line.chars().count() <= 60), "{text}");
     terminal.press("top\r");
-    terminal.wait_for_text("q leave");
+    terminal.wait_for_text("q quit");
     terminal.resize(100, 30);
-    terminal.wait_until("the new size", |screen| screen.lines().count() == 30 && screen.contains("ALERTS"));
+    terminal.wait_until("the new size", |screen| screen.lines().count() == 30 && screen.contains("PROBLEMS"));
     terminal.press("q");
     terminal.wait_for_prompt("cluster>");
     terminal.exit();

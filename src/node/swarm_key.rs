@@ -80,8 +80,8 @@ fn read(dirs: &[&Path]) -> Result<Option<[u8; 32]>, Error> {
 }
 
 /// Splits off the first line, and returns it without its terminator, together with the remaining bytes.
-fn split_line(bytes: &[u8]) -> Result<(&[u8], &[u8]), String> {
-    let end = bytes.iter().position(|byte| *byte == b'\n').ok_or("EOF")?;
+fn split_line(bytes: &[u8], terminator: u8) -> Result<(&[u8], &[u8]), String> {
+    let end = bytes.iter().position(|byte| *byte == terminator).ok_or("EOF")?;
     Ok((bytes[..end].trim_ascii_end(), &bytes[end + 1..]))
 }
 
@@ -89,11 +89,14 @@ fn parse(bytes: &[u8]) -> Result<[u8; 32], String> {
     if bytes.len() > MAX_BYTES {
         return Err(format!("a key has at most {MAX_BYTES} bytes, this one {}", bytes.len()));
     }
-    let (header, rest) = split_line(bytes)?;
+    // The header decides how lines end, because a binary key may contain both CR and LF.
+    let before_lf = bytes.split(|byte| *byte == b'\n').next().unwrap_or_default();
+    let terminator = if before_lf.trim_ascii_end().contains(&b'\r') { b'\r' } else { b'\n' };
+    let (header, rest) = split_line(bytes, terminator)?;
     if header != HEADER.as_bytes() {
         return Err(format!("expected file header {HEADER}, got: {}", String::from_utf8_lossy(header)));
     }
-    let (encoding, rest) = split_line(rest)?;
+    let (encoding, rest) = split_line(rest, terminator)?;
     let key = match encoding {
         b"/bin/" => rest.to_vec(),
         b"/base16/" => {
@@ -132,6 +135,21 @@ mod tests {
         ] {
             let refused = refused.unwrap_err();
             assert!(refused.contains(expected), "{refused}");
+        }
+    }
+
+    #[test]
+    fn key_may_have_any_line_ends() {
+        let key = [b'\n'; 32];
+        for end in ["\n", "\r\n", "\r"] {
+            for (encoding, body) in [
+                ("bin", key.to_vec()),
+                ("base16", format!("{}{end}", hex::encode(key)).into_bytes()),
+                ("base64", format!("{}{end}", STANDARD.encode(key)).into_bytes()),
+            ] {
+                let bytes = [format!("{HEADER}{end}/{encoding}/{end}").into_bytes(), body].concat();
+                assert_eq!(parse(&bytes), Ok(key), "{encoding} {end:?}");
+            }
         }
     }
 

@@ -6,7 +6,8 @@
 
 use std::fmt::Write as _;
 
-use crate::answer::{CARD, Cell, Rows};
+use crate::answer::{CARD, Cell};
+use crate::render::columns::Selection;
 use crate::render::view::{Tone, View, truncate, truncate_middle, width};
 
 /// Number of rows that are buffered to determine the column widths.
@@ -24,7 +25,7 @@ const MIN_TEXT_WIDTH: usize = 8;
 /// A table that is rendered incrementally.
 #[derive(Default)]
 pub(crate) struct Table {
-    columns: &'static [&'static str],
+    columns: Vec<&'static str>,
     /// Rows buffered until the column widths are known. `None` marks a cell that is left blank because it repeats the
     /// cell above.
     buffered: Vec<Vec<Option<Cell>>>,
@@ -33,7 +34,8 @@ pub(crate) struct Table {
 
 impl Table {
     /// Adds the rows of one output item, and appends the lines that are ready to `out`.
-    pub(crate) fn take(&mut self, rows: Rows, view: &View, out: &mut String) {
+    pub(crate) fn take(&mut self, rows: impl Into<Selection>, view: &View, out: &mut String) {
+        let rows: Selection = rows.into();
         if rows.columns != self.columns {
             self.flush(view, out);
             *self = Self { columns: rows.columns, ..Self::default() };
@@ -169,6 +171,7 @@ mod tests {
     use cluster_compat::types::{TrackerStatus, parse_cid};
 
     use super::*;
+    use crate::answer::Rows;
 
     fn view(width: Option<usize>) -> View {
         View {

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use cluster_compat::client::Options;
+use cluster_compat::testing::cluster::FakeCluster;
 use parking_lot::Mutex;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpListener;
@@ -89,4 +90,55 @@ async fn cancelled_each_restores_the_confirmation_policy() {
         "{}",
         contents(&memory)
     );
+}
+
+fn fake_session(cluster: &FakeCluster) -> (Session, Arc<Mutex<Vec<u8>>>) {
+    let (screen, memory) = Screen::memory(Some(80));
+    let session = Session::new(SessionArgs {
+        client: RestClient::over(Arc::new(cluster.clone())).unwrap(),
+        address: String::new(),
+        connector: Arc::new(|_| Box::pin(async { Err("nobody".into()) })),
+        screen,
+        asks: Some(false),
+        clock: Time::now,
+    });
+    (session, memory)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn failed_lines_change_no_file_and_start_no_program() {
+    let (mut session, _) = fake_session(&FakeCluster::new());
+    let directory = tempfile::tempdir().unwrap();
+    let (old, new) = (directory.path().join("old"), directory.path().join("new"));
+    std::fs::write(&old, "kept").unwrap();
+    for command in
+        ["pins where nosuch=1 | count", "ipfs gc", "watch staus", "version | sort x", "help nosuch"]
+    {
+        for (sign, path) in [(">", &old), (">>", &old), (">", &new), ("| !touch", &new)] {
+            let line = format!("{command} {sign} {}", path.display());
+            assert_ne!(session.run(&line).await, Some(0), "{line}");
+            assert!(std::fs::read_to_string(&old).unwrap() == "kept" && !new.exists(), "{line}");
+        }
+    }
+    assert_eq!(session.run(&format!("pins where age > 30d > {}", old.display())).await, Some(0));
+    assert_eq!(std::fs::read_to_string(&old).unwrap(), "");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn errors_and_peers_follow_the_health_summary() {
+    let cluster = FakeCluster::new();
+    let (mut session, memory) = fake_session(&cluster);
+    session.run("errors").await;
+    let summary = serde_json::json!({
+        "state": "degraded",
+        "problems": [{ "message": "beta is offline.", "command": "ipfs-cluster-ctl audit" }],
+        "peers": [{ "id": "12D3KooWGHTKzeT4KaLGLrbKKyT8zKrBPXAUBRzCAN6ZMDMo4M6M", "name": "beta", "build": "b1" }],
+    });
+    cluster.set_health_summary(serde_json::from_value(summary).unwrap());
+    session.run("errors; peers | columns state,name,version | csv").await;
+    let text = contents(&memory);
+    for expected in ["could not be checked", "beta is offline.", "Next: audit", "offline,beta,b1"] {
+        assert!(text.contains(expected), "{text}");
+    }
+    assert!(!text.contains("nothing has failed"), "{text}");
 }

@@ -2,6 +2,8 @@
 
 use std::ffi::OsString;
 
+use cluster_compat::go::size;
+
 use crate::cli::ctl;
 use crate::cli::declare::command;
 use crate::cli::table::{App, Command, Flag, Run, Stop, Values, parse_flags};
@@ -12,44 +14,45 @@ use crate::shell::parse::Word;
 pub(crate) const NAME: &str = "ipfs-cluster-repl";
 
 const ABOUT: &str = "
-A console for one cluster or several: it has the commands of ipfs-cluster-ctl, and
-answers what takes several of them: why a pin is where it is, what failed and why,
-which pins are old or on the wrong peer.
+A console for one or several clusters. It has the commands of ipfs-cluster-ctl, and
+it also shows what failed and why, and which pins are old or on the wrong peer.
 
 Without arguments it is interactive on a terminal. With -c, -f or a pipe it runs a
-script: no prompt, no questions; what would ask needs --yes.
+script. In a script, commands that ask for confirmation need --yes.
 
-Exit codes: 0, 1 (a command failed), 2 (a line or a flag cannot be read).
+Exit codes: 0 (success), 1 (a command failed), 2 (invalid syntax or flag).
 ";
 
 /// Commands of ctl that the shell omits because they are useless there or have replacements.
 const EXCLUDED: [&str; 6] = ["commands", "sync", "member", "completion", "man", "shell"];
 
 const FORMATS: &str = "
-table  for people: as wide as the terminal, peers by name, times from now
-json   what the REST API sends, unchanged, a document a line
-csv    for spreadsheets
-ctl    what ipfs-cluster-ctl prints
+table  a table that fits the terminal, with peer names and relative times
+json   the JSON that the REST API sends, one document per line
+csv    comma-separated values for spreadsheets
+ctl    the text that ipfs-cluster-ctl prints
 
-One command alone: put | json behind it.
+To change the format of one command only, append | json to it, for example.
 ";
 
 const WHERE: &str = "
-Without arguments it lists the pinset. Conditions compare a field with = != ~ !~ < >
-<= >= and are joined by and, or, not and parentheses; ~ searches for an expression.
+Without arguments it lists the pinset. A condition compares a field with = != ~ !~ <
+> <= or >=, where ~ matches a regular expression. Combine conditions with and, or,
+not and parentheses.
 
   pins where status=error
-  pins where name~backup and age>30d sort created limit 20
-  pins where peer=alpha and not status=pinned
+  pins where name~backup and age > 30d sort created limit 20
+  pins where copies < 2 | columns name,peer,state
   pins where name~^tmp- | each pin rm
 
 Fields:
   name, cid, type, mode, min, max, meta.KEY
-  peer             a peer that shall hold it, by name or id
-  status           on any peer: pinned, pinning, queued, error, pin_error, …
-  error            text of an error on any peer
-  created, expires 2026-01-31, 2026-01-31T10:00:00Z (UTC); expires=never
-  age              30m, 12h, 7d
+  peer              a peer that the pin is allocated to, by name or ID
+  copies            the number of peers that have pinned it now
+  status            the status on any peer: pinned, pinning, queued, error, …
+  error             the error message on any peer
+  created, expires  2026-01-31, 2026-01-31T10:00:00Z (UTC); expires=never
+  age               30m, 12h, 7d
 ";
 
 /// Returns the declaration of the shell: the flags and commands of ctl, plus the shell's own.
@@ -90,24 +93,24 @@ fn shell_commands() -> Vec<Command> {
         command(
             "top",
             " ",
-            "The cluster live: peers, pins by state, alerts",
-            "\nKeys: s sorts, / filters, space stops and goes on, q leaves.\n",
+            "Show a live dashboard of health, peers and problems",
+            "\nSelect a peer or a problem with the arrow keys or j and k, and open it with Enter.\nEsc goes back, Tab switches between the lists, s sorts, / filters, Space pauses\nand q quits.\n",
             vec![],
         ),
         command(
             "watch",
             "COMMAND",
-            "Run a command again and again",
+            "Run a command repeatedly",
             "
-What changed is marked with * at the left. With --until it ends as soon as all peers
-have a state, or as soon as any other output holds the text:
+Changed lines are marked with *. With --until STATUS, watch ends when all peers have
+that status. With --until TEXT, it ends when the output contains the text.
 
   watch status Qm… --until pinned --timeout 5m
 ",
             vec![
                 Flag::string("every", "pause between runs: 500ms, 2s, 1m", "2s"),
-                Flag::string("until", "a state that all peers shall have, or a text", ""),
-                Flag::string("timeout", "longest time for --until", ""),
+                Flag::string("until", "the status or text to wait for", ""),
+                Flag::string("timeout", "maximum time to wait for --until", ""),
             ],
         ),
         command(
@@ -120,35 +123,35 @@ have a state, or as soon as any other output holds the text:
         command(
             "errors",
             "[retry [N]]",
-            "Failed pins by cause, and trying them again",
-            "\nGroups are numbered; \"errors retry 2\" recovers the pins of the second, \"errors retry\" all.\n",
+            "Show health problems and failed pins, or retry the pins",
+            "\nFailed pins are grouped by cause. \"errors retry 2\" retries the pins of group 2, and\n\"errors retry\" retries all of them.\n",
             vec![],
         ),
         command(
             "repin",
             "CID...",
-            "Choose peers again for a pin, in place of those that are gone",
-            "\nName, copies, expiry and metadata stay; \"pin add\" would replace them.\n",
+            "Reallocate the replicas that are on offline peers",
+            "\nThe pin keeps its name, date, replication factors, expiry and metadata.\n",
             vec![],
         ),
-        command("find", "TEXT", "Pins by a part of their name, their metadata or their CID", "", vec![]),
+        command("find", "TEXT", "Search pins by part of their name, metadata or CID", "", vec![]),
         command(
             "diff",
             "PEER [PEER]",
-            "What two peers disagree on",
+            "List the pins whose status differs between two peers",
             "
-Compares what both say of every pin that is for both of them, and shows where they
-differ. Without the second one, it is the contacted peer. Peers go by name or id.
+Compares the status of every pin that is allocated to both peers. If you give one
+peer, it is compared with the contacted peer. Give peers by name or ID.
 ",
             vec![],
         ),
         command(
             "connect",
             "ADDRESS [as NAME]",
-            "Use another peer too",
+            "Connect to another peer",
             "
 The address is a multiaddress or a URL: /ip4/10.0.0.2/tcp/9094, https://peer:9094.
-Flags of this program, such as --basic-auth, hold for it too.
+Flags of this program, such as --basic-auth, apply to it too.
 ",
             vec![],
         ),
@@ -156,25 +159,32 @@ Flags of this program, such as --basic-auth, hold for it too.
         command(
             "hosts",
             " ",
-            "Peers that are connected; @NAME COMMAND and @all COMMAND ask them",
+            "List the connections, for use with @NAME COMMAND and @all COMMAND",
             "",
             vec![],
         ),
-        command("format", "[table|json|csv|ctl]", "How answers are printed", FORMATS, vec![]),
+        command("format", "[table|json|csv|ctl]", "Show or set the output format", FORMATS, vec![]),
         command("timing", "[on|off]", "Show how long commands take", "", vec![]),
-        command("absolute", "[on|off]", "Show dates instead of times from now", "", vec![]),
+        command("absolute", "[on|off]", "Show dates instead of relative times", "", vec![]),
+        command(
+            "pager",
+            "[on|off]",
+            "Pause long output after each screenful",
+            "\nSpace shows the next page, Enter the next line, and a the rest. Any other key stops.\n",
+            vec![],
+        ),
         command(
             "set",
             "[NAME VALUE]",
-            "Set a variable, which $NAME stands for",
+            "Set the variable $NAME, or list all variables",
             "\n$_ is the last CID that was printed.\n",
             vec![],
         ),
         command("source", "FILE [ARGUMENT]...", "Run the commands of a file", "", vec![]),
-        command("history", "[TEXT]", "Lines that were typed", "", vec![]),
+        command("history", "[TEXT]", "List the lines that you typed", "", vec![]),
         command("clear", " ", "Clear the screen", "", vec![]),
         command("help", "[COMMAND]", "Show all commands, or one", "", vec![]),
-        command("exit", " ", "Leave", "\nSo do quit and Ctrl-D.\n", vec![]),
+        command("exit", " ", "Exit the shell", "\nYou can also type quit or press Ctrl-D.\n", vec![]),
     ]
 }
 
@@ -191,9 +201,9 @@ pub(crate) enum Action {
 pub(crate) const DRY_RUN: &str = "dry-run";
 
 /// Names of the commands that manage the session rather than the cluster.
-pub(crate) const SESSION_COMMANDS: [&str; 12] = [
-    "connect", "use", "hosts", "format", "timing", "absolute", "set", "source", "history", "clear", "help",
-    "exit",
+pub(crate) const SESSION_COMMANDS: [&str; 13] = [
+    "connect", "use", "hosts", "format", "timing", "absolute", "pager", "set", "source", "history", "clear",
+    "help", "exit",
 ];
 
 /// Returns whether a command manages the session rather than the cluster.
@@ -206,14 +216,20 @@ pub(crate) fn writes(path: &[&str]) -> bool {
     matches!(
         path,
         ["add" | "repin"]
-            | ["pin", "add" | "rm" | "update" | "move"]
+            | ["pin", "add" | "rm" | "update" | "edit" | "move"]
+            | ["orphans", "rm"]
             | ["recover"]
-            | ["peers", "rm" | "add" | "drain" | "undrain" | "replace" | "maintenance"]
+            | ["peers", "rm" | "drain" | "undrain" | "replace" | "maintenance"]
             | ["moves", "cancel"]
             | ["token", "create" | "revoke"]
             | ["rebalance"]
             | ["ipfs", "gc" | "restore-mfs"]
     )
+}
+
+/// Returns whether a command with its arguments and flags modifies the cluster.
+pub(crate) fn is_write(run: &Run) -> bool {
+    (writes(&run.path) || (run.path == ["errors"] && !run.args.is_empty())) && !run.flags.bool(DRY_RUN)
 }
 
 /// Returns whether the shell adds `--dry-run` to a command. This includes `errors`, because `errors retry` writes.
@@ -273,7 +289,7 @@ pub(crate) fn resolve(app: &App, words: &[Word]) -> Result<Action, String> {
     }
     let is_watch = path == ["watch"];
     let mut values = Values::defaults(&flags);
-    let args: Vec<OsString> = args.iter().map(OsString::from).collect();
+    let args: Vec<OsString> = expand_sizes(&flags, args);
     let parsed = if is_watch {
         parse_watch_flags(&flags, &mut values, args)
     } else {
@@ -290,6 +306,28 @@ pub(crate) fn resolve(app: &App, words: &[Word]) -> Result<Action, String> {
             Err(format!("{name}: {}; help {name} shows its flags", excerpt(&reason, 200)))
         }
     }
+}
+
+/// The flags whose value is a number of bytes.
+const SIZE_FLAGS: [&str; 2] = ["max-bytes", "shard-size"];
+
+/// Replaces sizes such as `50GB` in the values of [`SIZE_FLAGS`] with numbers of bytes.
+fn expand_sizes(flags: &[Flag], args: &[String]) -> Vec<OsString> {
+    let takes_size = |arg: &str| {
+        let name = arg.trim_start_matches('-');
+        arg.starts_with('-') && SIZE_FLAGS.contains(&name) && flags.iter().any(|flag| flag.name() == name)
+    };
+    // A plain number is left to the flag parser, which also knows octal and hexadecimal.
+    let bytes = |text: &str| size::parse_bytes(text).filter(|_| text.ends_with(char::is_alphabetic));
+    let expand = |(at, arg): (usize, &String)| {
+        let expanded = match arg.split_once('=') {
+            Some((flag, value)) if takes_size(flag) => bytes(value).map(|n| format!("{flag}={n}")),
+            _ if at > 0 && takes_size(&args[at - 1]) => bytes(arg).map(|n| n.to_string()),
+            _ => None,
+        };
+        OsString::from(expanded.unwrap_or_else(|| arg.clone()))
+    };
+    args.iter().enumerate().map(expand).collect()
 }
 
 fn is_help(word: &str) -> bool {
@@ -328,7 +366,7 @@ fn unknown_command(at: &str, name: &str, commands: &[Command]) -> String {
     let where_ = if at.is_empty() { String::new() } else { format!(" {at}") };
     match nearest {
         Some(near) => format!("there is no command{where_} {shown}; did you mean{where_} {near}?"),
-        None => format!("there is no command{where_} {shown}; help{where_} shows what there is"),
+        None => format!("there is no command{where_} {shown}; help{where_} lists the commands"),
     }
 }
 
@@ -371,11 +409,45 @@ mod tests {
             ("watch status --filter error --every 1s", "watch [\"status\", \"--filter\", \"error\"]"),
             ("staus", "there is no command staus; did you mean status?"),
             ("pin ad x", "there is no command pin ad; did you mean pin add?"),
-            ("frobnicate", "there is no command frobnicate; help shows what there is"),
+            ("frobnicate", "there is no command frobnicate; help lists the commands"),
             ("status --foo", "status: flag provided but not defined: -foo; help status shows its flags"),
             ("watch --every", "watch: flag needs an argument: -every; help watch shows its flags"),
         ] {
             assert_eq!(resolved(line), expected, "{line}");
+        }
+    }
+
+    #[test]
+    fn size_flags_accept_units() {
+        let app = app();
+        let rebalance = app.commands.iter().find(|command| command.name == "rebalance").unwrap();
+        let args =
+            ["--max-bytes", "50GB", "--max-bytes=1KiB", "--max-bytes", "0x1b", "1GB"].map(str::to_owned);
+        let expected = ["--max-bytes", "50000000000", "--max-bytes=1024", "--max-bytes", "0x1b", "1GB"];
+        assert_eq!(expand_sizes(&rebalance.flags, &args), expected.map(OsString::from));
+    }
+
+    /// A new command fails this test until it is listed here as read-only or in [`writes`].
+    #[test]
+    fn every_command_is_read_only_or_has_dry_run() {
+        let read_only = "id version status why audit backup activity events top watch pins find diff \
+                         ls safe-to-stop graph metrics alerts bandwidth raft summary";
+        let app = app();
+        for command in app.commands.iter().filter(|command| !SESSION_COMMANDS.contains(&command.name)) {
+            let mut paths: Vec<Vec<&str>> =
+                command.commands.iter().map(|leaf| vec![command.name, leaf.name]).collect();
+            if paths.is_empty() {
+                paths.push(vec![command.name]);
+            }
+            for path in paths {
+                if read_only.split(' ').any(|name| path.last() == Some(&name)) {
+                    assert!(!writes(&path), "{path:?}");
+                    continue;
+                }
+                let words: Vec<Word> = path.iter().copied().chain(["--dry-run"]).map(Word::bare).collect();
+                let action = resolve(&app, &words);
+                assert!(matches!(&action, Ok(Action::Run(run)) if run.flags.bool(DRY_RUN)), "{action:?}");
+            }
         }
     }
 

@@ -203,7 +203,7 @@ fn arguments(
         }
         ["use"] => offer(completions, last, context.hosts.iter().map(String::as_str)),
         ["format"] => offer(completions, last, Format::ALL.iter().map(|(name, _)| *name)),
-        ["timing" | "absolute"] => offer(completions, last, ["on", "off"].into_iter()),
+        ["timing" | "absolute" | "pager"] => offer(completions, last, ["on", "off"].into_iter()),
         ["errors"] if words.is_empty() => offer(completions, last, ["retry"].into_iter()),
         ["completion"] => offer(completions, last, SHELLS.into_iter()),
         ["health", "metrics"] => offer(completions, last, ["freespace", "ping", "pinqueue"].into_iter()),

@@ -5,11 +5,16 @@ use cluster_compat::client;
 use crate::answer::essence;
 use crate::cli::ctl::output::Failure;
 
+/// The exit codes with which ctl reports the result of a check.
+const FINDING_CODES: std::ops::RangeInclusive<u8> = 4..=9;
+
 /// The reason why a shell command ended early.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum CommandError {
     /// The command failed with this message for the user (exit code 1).
     Message(String),
+    /// A check such as `audit` ran to its end and found a problem (exit code 1). Its output is complete.
+    Finding(String),
     /// The command has a syntax error or names something that does not exist (exit code 2).
     Usage(String),
     /// The consumer of the output accepts no more, as with `| head` or a broken pipe.
@@ -31,7 +36,8 @@ impl From<Failure> for CommandError {
             Failure::Call(error) => error.into(),
             Failure::Line(failure) => {
                 let line = failure.line.strip_prefix("error ").unwrap_or(&failure.line);
-                Self::Message(with_suggestion(line.strip_prefix(": ").unwrap_or(line)))
+                let text = with_suggestion(line.strip_prefix(": ").unwrap_or(line));
+                if FINDING_CODES.contains(&failure.code) { Self::Finding(text) } else { Self::Message(text) }
             }
         }
     }
@@ -43,7 +49,7 @@ pub(crate) type CommandResult = Result<(), CommandError>;
 /// Formats the error of a failed API call, with a suggestion for what to try next.
 pub(crate) fn describe_call_error(error: &client::Error) -> String {
     match error.code {
-        401 => "the peer wants credentials: --basic-auth USER:PASSWORD, or --token".to_owned(),
+        401 => "the peer requires valid credentials; use --basic-auth USER:PASSWORD or --token".to_owned(),
         0 if !error.message.contains("\": dial ") => {
             format!("the peer cannot be reached: {}; is it running?", essence(&error.message))
         }
@@ -61,11 +67,11 @@ pub(crate) fn with_suggestion(message: &str) -> String {
         return format!("the peer cannot be reached at {cause}; is it running?");
     }
     let next = match message {
-        "pin is not part of the pinset" => "; find TEXT searches by name",
-        _ if message.starts_with("not enough peers to allocate") => "; peers shows who is there",
-        _ if message.ends_with("Recursive option is not set") => "; add -r takes folders",
-        _ if message.contains("follower mode") => "; ask a peer that may write",
-        _ if message.ends_with("EOF") => "; the peer has ended the connection",
+        "pin is not part of the pinset" => "; use find TEXT to search by name",
+        _ if message.starts_with("not enough peers to allocate") => "; run peers to list the peers",
+        _ if message.ends_with("Recursive option is not set") => "; use add -r for directories",
+        _ if message.contains("follower mode") => "; connect to a peer that is not a follower",
+        _ if message.ends_with("EOF") => "; the peer closed the connection",
         _ => "",
     };
     match message.strip_suffix('.') {

@@ -19,20 +19,21 @@ use crate::shell::pipe::expression;
 const MAX_DEPTH: usize = 64;
 
 /// The name and description of each field that a condition can use.
-pub(crate) const FIELDS: [(&str, &str); 13] = [
-    ("name", "of the pin"),
-    ("cid", "of the content"),
-    ("status", "on any peer: pinned, pin_error, error, queued, …"),
-    ("error", "text of an error on any peer"),
-    ("peer", "a peer that shall hold it, by name or id"),
-    ("created", "when it was pinned: 2026-01-31, 2026-01-31T10:00:00Z"),
-    ("age", "how long ago that was: 30m, 12h, 7d"),
-    ("expires", "when it is unpinned; never"),
-    ("min", "fewest copies; -1 is everywhere"),
-    ("max", "most copies"),
+pub(crate) const FIELDS: [(&str, &str); 14] = [
+    ("name", "the name of the pin"),
+    ("cid", "the CID of the content"),
+    ("status", "the status on any peer: pinned, pin_error, error, queued, …"),
+    ("error", "the error message on any peer"),
+    ("peer", "a peer that the pin is allocated to, by name or ID"),
+    ("created", "the time of pinning: 2026-01-31, 2026-01-31T10:00:00Z"),
+    ("age", "the time since pinning: 30m, 12h, 7d"),
+    ("expires", "the expiry time, or never"),
+    ("copies", "the number of peers that have pinned it now"),
+    ("min", "the minimum replication factor; -1 means every peer"),
+    ("max", "the maximum replication factor"),
     ("mode", "recursive or direct"),
     ("type", "pin, meta-pin, clusterdag-pin, shard-pin"),
-    ("meta.KEY", "metadata"),
+    ("meta.KEY", "a metadata value"),
 ];
 
 /// The pin attribute that a condition compares.
@@ -46,6 +47,7 @@ enum Field {
     Created,
     Age,
     Expires,
+    Copies,
     Min,
     Max,
     Mode,
@@ -122,13 +124,15 @@ impl Filter {
         let node = parser.any()?;
         match parser.tokens.pop() {
             None => Ok(Self { node }),
-            Some(token) => Err(format!("{} is not expected here; and, or combine conditions", token.shown())),
+            Some(token) => {
+                Err(format!("{} is not expected here; join conditions with and or with or", token.shown()))
+            }
         }
     }
 
     /// Returns whether evaluating the filter requires the status of each pin.
     pub(crate) fn needs_status(&self) -> bool {
-        self.uses(&|field| matches!(field, Field::Status | Field::Error))
+        self.uses(&|field| matches!(field, Field::Status | Field::Error | Field::Copies))
     }
 
     /// Returns whether the filter uses pin fields that a status response does not include.
@@ -265,6 +269,10 @@ impl Comparison {
                     (_, false) => self.number(at.unix_nanos()),
                 }
             }
+            Field::Copies => info.is_some_and(|info| {
+                let held = TrackerStatus::PINNED.0 | TrackerStatus::SHARDED.0;
+                self.number(info.peer_map.values().map(|short| i64::from(short.status.0 & held != 0)).sum())
+            }),
             Field::Min => options.is_some_and(|options| self.number(options.replication_factor_min)),
             Field::Max => options.is_some_and(|options| self.number(options.replication_factor_max)),
             Field::Mode => self.text(match pin {
@@ -376,6 +384,17 @@ fn tokens(words: &[Word]) -> Result<Vec<Token>, String> {
     if found.is_empty() { Err("nothing follows where: try where status=error".into()) } else { Ok(found) }
 }
 
+/// Returns whether the last two words of an unfinished condition end in a field name, so that an operator must follow.
+pub(crate) fn ends_in_field(words: &[Word]) -> bool {
+    match tokens(words).as_deref() {
+        Ok([.., Token::Open, Token::Text(..)]) => true,
+        Ok([.., Token::Text(before, false), Token::Text(..)]) => {
+            ["where", "and", "or", "not"].iter().any(|keyword| before.eq_ignore_ascii_case(keyword))
+        }
+        _ => false,
+    }
+}
+
 struct Parser {
     /// The remaining tokens in reverse order, so that `pop` returns the next token.
     tokens: Vec<Token>,
@@ -432,17 +451,19 @@ impl Parser {
     fn comparison(&mut self) -> Result<Comparison, String> {
         let name = match self.tokens.pop() {
             Some(Token::Text(name, _)) => name,
-            Some(token) => return Err(format!("{} stands where a field is expected", token.shown())),
+            Some(token) => {
+                return Err(format!("{} is not expected here; expected a field name", token.shown()));
+            }
             None => return Err("the expression ends where a condition is expected".into()),
         };
         let field = field(&name)?;
         let op = match self.tokens.pop() {
             Some(Token::Op(op)) => op,
-            _ => return Err(format!("{name} is not compared: try {name}=… or {name}~…")),
+            _ => return Err(format!("{name} needs an operator and a value; try {name}=… or {name}~…")),
         };
         let text = match self.tokens.pop() {
             Some(Token::Text(text, _)) => text,
-            _ => return Err(format!("{name} is compared with nothing")),
+            _ => return Err(format!("{name} needs a value after the operator")),
         };
         let value = value(&field, &name, op, text)?;
         Ok(Comparison { field, op, value })
@@ -459,15 +480,18 @@ fn field(name: &str) -> Result<Field, String> {
         "created" | "added" => Field::Created,
         "age" => Field::Age,
         "expires" => Field::Expires,
+        "copies" | "replicas" => Field::Copies,
         "min" => Field::Min,
         "max" => Field::Max,
         "mode" => Field::Mode,
         "type" => Field::Type,
-        "size" => return Err("the pinset does not know the size of what is pinned".into()),
+        "size" => {
+            return Err("size cannot be used in a condition, because the pinset does not record sizes".into());
+        }
         lower if lower.starts_with("meta.") => Field::Meta(name["meta.".len()..].to_owned()),
         _ => {
             let known = FIELDS.map(|(name, _)| name).join(", ");
-            return Err(format!("there is no field \"{}\"; there are {known}", excerpt(name, 40)));
+            return Err(format!("there is no field \"{}\"; choose from {known}", excerpt(name, 40)));
         }
     })
 }
@@ -479,27 +503,27 @@ fn value(field: &Field, name: &str, op: Op, text: String) -> Result<Value, Strin
     let value = match field {
         Field::Created | Field::Expires if text != "never" => {
             let time = parse_date(&text).ok_or_else(|| {
-                format!("\"{shown}\" is no date: {name} takes 2026-01-31 or 2026-01-31T10:00:00Z")
+                format!("\"{shown}\" is not a date: {name} takes 2026-01-31 or 2026-01-31T10:00:00Z")
             })?;
             Value::Nanos(time.unix_nanos())
         }
         Field::Age => Value::Nanos(
             parse_duration_nanos(&text)
-                .ok_or_else(|| format!("\"{shown}\" is no span: {name} takes 30m, 12h, 7d"))?,
+                .ok_or_else(|| format!("\"{shown}\" is not a duration: {name} takes 30m, 12h, 7d"))?,
         ),
-        Field::Min | Field::Max => {
-            Value::Number(text.parse().map_err(|_| format!("\"{shown}\" is no number, which {name} is"))?)
-        }
+        Field::Copies | Field::Min | Field::Max => Value::Number(
+            text.parse().map_err(|_| format!("\"{shown}\" is not a number: {name} takes an integer"))?,
+        ),
         Field::Status => {
             let status = TrackerStatus::all()
                 .find(|status| status.0 != 0 && status.name() == Some(&text.to_ascii_lowercase()));
             Value::Status(status.ok_or_else(|| {
                 let known: Vec<_> = TrackerStatus::all().skip(1).filter_map(TrackerStatus::name).collect();
-                format!("there is no status \"{shown}\"; there are {}", known.join(", "))
+                format!("there is no status \"{shown}\"; choose from {}", known.join(", "))
             })?)
         }
         _ if is_match => return Ok(Value::Pattern(Box::new(expression(&text)?))),
-        _ if is_order => return Err(format!("{name} is a text: = and ~ compare it")),
+        _ if is_order => return Err(format!("{name} is a text field; compare it with =, !=, ~ or !~")),
         _ => Value::Text(text),
     };
     if is_match || (is_order && matches!(value, Value::Status(_) | Value::Text(_))) {

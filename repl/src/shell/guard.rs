@@ -17,13 +17,13 @@ pub(crate) fn check_arguments(run: &Run) -> CommandResult {
         Ok(_) => Ok(()),
         Err(cause) => {
             let cause = cause.trim_start_matches("invalid cid: ").to_owned();
-            Err(CommandError::Usage(format!("{name}: \"{}\" is no CID: {cause}", excerpt(text, 60))))
+            Err(CommandError::Usage(format!("{name}: \"{}\" is not a valid CID: {cause}", excerpt(text, 60))))
         }
     };
     match run.path[..] {
         ["status" | "recover" | "repin"] | ["orphans", "rm"] => args.iter().try_for_each(|text| is_cid(text)),
         ["pin", "edit"] if args.is_empty() => Err(CommandError::Usage("pin edit: a CID is needed".into())),
-        ["pin", "ls" | "edit"] => args.first().map_or(Ok(()), |text| is_cid(text)),
+        ["pin", "ls" | "edit" | "move"] => args.iter().try_for_each(|text| is_cid(text)),
         ["pin", "add" | "rm"] if args.is_empty() => {
             Err(CommandError::Usage(format!("{name}: a CID or a path is needed")))
         }
@@ -56,19 +56,17 @@ fn question(run: &Run, names: &Names) -> Option<String> {
     let whose = if local { "the contacted peer" } else { "every peer" };
     match run.path[..] {
         ["pin", "rm"] if run.args.len() > 1 => {
-            Some(format!("Unpin {}: their content may be deleted", pluralize(run.args.len(), "item")))
+            Some(format!("Unpin {} and allow their content to be deleted", pluralize(run.args.len(), "item")))
         }
-        ["orphans", "rm"] if run.args.is_empty() => {
-            Some(format!("Unpin all that the cluster has left behind, on {whose}"))
-        }
-        ["recover"] if run.args.is_empty() => Some(format!("Try all failed pins again, on {whose}")),
+        ["orphans", "rm"] if run.args.is_empty() => Some(format!("Unpin all orphans on {whose}")),
+        ["recover"] if run.args.is_empty() => Some(format!("Retry all failed pins on {whose}")),
         ["peers", "rm"] => {
             let peer = run.args.first().map(|arg| arg.to_string_lossy()).unwrap_or_default();
             let name = parse_peer_id(&peer).ok().and_then(|id| names.get(&id));
             let name = name.map(|name| format!("{name}, ")).unwrap_or_default();
-            Some(format!("Take the peer {name}{peer} out of the cluster"))
+            Some(format!("Remove the peer {name}{peer} from the cluster"))
         }
-        ["ipfs", "gc"] => Some(format!("Delete what is not pinned, in the repository of {whose}")),
+        ["ipfs", "gc"] => Some(format!("Delete all unpinned content from the IPFS repository of {whose}")),
         _ => None,
     }
 }
@@ -97,7 +95,7 @@ impl Confirmer<'_> {
 
     /// Asks for confirmation before `| each` runs a write command on `n` CIDs.
     pub(crate) fn confirm_each(self, run: &Run, n: usize) -> CommandResult {
-        if n == 0 || !catalog::writes(&run.path) || run.flags.bool(catalog::DRY_RUN) {
+        if n == 0 || !catalog::is_write(run) {
             return Ok(());
         }
         self.confirm(&format!("Run {} for {}", run.path.join(" "), pluralize(n, "pin")))
@@ -106,7 +104,7 @@ impl Confirmer<'_> {
     /// Asks for confirmation before `@all` runs a write command on every connected peer.
     pub(crate) fn confirm_all(self, app: &App, words: &[Word], n_hosts: usize) -> CommandResult {
         match catalog::resolve(app, words) {
-            Ok(Action::Run(run)) if catalog::writes(&run.path) && !run.flags.bool(catalog::DRY_RUN) => {
+            Ok(Action::Run(run)) if catalog::is_write(&run) => {
                 let n = pluralize(n_hosts, "peer");
                 self.confirm(&format!("Run {} through each of {n}", run.path.join(" ")))
             }
@@ -120,7 +118,7 @@ impl Confirmer<'_> {
             ConfirmPolicy::Automatic(true) => true,
             ConfirmPolicy::Automatic(false) => {
                 return Err(CommandError::Message(format!(
-                    "{question}: nobody can be asked here, so it takes --yes"
+                    "{question}? A script cannot ask for confirmation. Run it with --yes to confirm."
                 )));
             }
             ConfirmPolicy::Terminal => {
@@ -129,6 +127,6 @@ impl Confirmer<'_> {
                 crate::shell::editor::ask(&format!("{question}? [y/N] "))
             }
         };
-        if is_yes { Ok(()) } else { Err(CommandError::Message("nothing was done".into())) }
+        if is_yes { Ok(()) } else { Err(CommandError::Message("cancelled; nothing was changed".into())) }
     }
 }

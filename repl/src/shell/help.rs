@@ -2,13 +2,59 @@
 
 use crate::cli::help;
 use crate::cli::table::{App, Command};
-use crate::render::view::excerpt;
+use crate::render::table::wrap;
+use crate::render::view::{excerpt, width};
 use crate::shell::catalog;
 use crate::shell::error::CommandError;
 use crate::shell::pipe::STAGES;
 
-/// Returns the help page of the command at `path`, or the overview if `path` is empty.
-pub(crate) fn page(app: &App, path: &[String]) -> Result<String, CommandError> {
+/// Returns the help page of the command at `path`, or the overview if `path` is empty. With a `width`, the page
+/// is wrapped to that many columns.
+pub(crate) fn page(app: &App, path: &[String], width: Option<usize>) -> Result<String, CommandError> {
+    let text = unwrapped_page(app, path, width.is_some())?;
+    Ok(match width {
+        Some(width) => text.lines().map(|line| wrap_line(line, width)).collect(),
+        None => text,
+    })
+}
+
+/// Wraps one line and ends it with a line feed. In a row of two columns, the second column keeps its indentation if
+/// that leaves enough space.
+fn wrap_line(line: &str, max: usize) -> String {
+    if width(line) <= max {
+        return format!("{line}\n");
+    }
+    let text = line.trim_start();
+    let (left, right) = text.split_once("  ").map_or(("", text), |(left, right)| (left, right.trim_start()));
+    let head = &line[..line.len() - right.len()];
+    let (mut out, indent) = if width(head) <= max / 2 {
+        (head.to_owned(), width(head))
+    } else {
+        let mut out = "   ".to_owned();
+        wrap(left, max.saturating_sub(3), "   ", &mut out);
+        out.push_str("\n      ");
+        (out, 6)
+    };
+    wrap(right, max.saturating_sub(indent), &" ".repeat(indent), &mut out);
+    out.push('\n');
+    out
+}
+
+/// Joins the lines of each paragraph. Examples, lists and tables keep their lines.
+fn join_paragraphs(text: &str) -> String {
+    let (mut out, mut follows_prose) = (String::new(), false);
+    for (at, line) in text.lines().enumerate() {
+        let is_prose = !line.is_empty() && !line.starts_with(' ') && !line.contains("  ");
+        if at > 0 {
+            out.push(if is_prose && follows_prose { ' ' } else { '\n' });
+        }
+        out.push_str(line);
+        follows_prose = is_prose;
+    }
+    out
+}
+
+fn unwrapped_page(app: &App, path: &[String], joins_lines: bool) -> Result<String, CommandError> {
     let mut found: Vec<&Command> = Vec::new();
     let mut commands = &app.commands;
     for name in path {
@@ -18,7 +64,10 @@ pub(crate) fn page(app: &App, path: &[String]) -> Result<String, CommandError> {
             }
             let near = catalog::nearest(name, commands.iter().map(|command| command.name));
             let near = near.map(|near| format!("; did you mean {near}?")).unwrap_or_default();
-            return Err(CommandError::Usage(format!("there is no help about {}{near}", excerpt(name, 40))));
+            return Err(CommandError::Usage(format!(
+                "there is no help page for {}{near}",
+                excerpt(name, 40)
+            )));
         };
         found.push(command);
         commands = &command.commands;
@@ -29,7 +78,7 @@ pub(crate) fn page(app: &App, path: &[String]) -> Result<String, CommandError> {
             let rows: Vec<_> = last.commands.iter().map(|command| row(last.name, command)).collect();
             Ok(help::aligned(&rows))
         }
-        Some(_) => Ok(leaf(&found)),
+        Some(_) => Ok(leaf(&found, joins_lines)),
     }
 }
 
@@ -50,21 +99,18 @@ fn overview(app: &App) -> String {
         let found = app.commands.iter().filter(|command| wanted(command)).map(|command| command.name);
         found.collect::<Vec<_>>().join(" ")
     };
-    let in_ctl = |command: &Command| {
-        ctl.commands.iter().find(|known| known.name == command.name && known.name != FEATURED_COMMAND)
+    let is_of_ctl = |command: &Command| {
+        command.name != FEATURED_COMMAND && ctl.commands.iter().any(|known| known.name == command.name)
     };
-    let is_of_ctl = |command: &Command| in_ctl(command).is_some();
-    let is_in_go = |command: &Command| in_ctl(command).is_some_and(|known| !crate::cli::ctl::is_extension(known.name));
-    let is_added = |command: &Command| is_of_ctl(command) && !is_in_go(command);
     let is_session_command = |command: &Command| catalog::SESSION_COMMANDS.contains(&command.name);
     let others = app.commands.iter().filter(|command| !is_of_ctl(command) && !is_session_command(command));
     let others: Vec<_> = others.map(|command| (command.name.to_owned(), command.usage.to_owned())).collect();
     let stages: Vec<&str> = STAGES.iter().map(|(name, ..)| *name).collect();
     format!(
-        "As in ipfs-cluster-ctl:\n   {}\n   {}\n\n{}\nThe session:\n   {}\n\nBehind a command: | and one of\n   {}\n   or > FILE\n\n\
-         help COMMAND tells more. Tab completes, Ctrl-R searches, Ctrl-C stops.\n",
-        names(&is_in_go),
-        names(&is_added),
+        "Commands of ipfs-cluster-ctl:\n   {}\n\n{}\nSession commands:\n   {}\n\n\
+         After a command, add > FILE, or | and one of:\n   {}\n\n\
+         Type help COMMAND for details. Tab completes, Ctrl-R searches, Ctrl-C stops.\n",
+        names(&is_of_ctl),
         help::aligned(&others),
         names(&is_session_command),
         stages.join(" ")
@@ -72,7 +118,7 @@ fn overview(app: &App) -> String {
 }
 
 /// Renders the help page of a command that has no subcommands.
-fn leaf(path: &[&Command]) -> String {
+fn leaf(path: &[&Command], joins_lines: bool) -> String {
     let Some(command) = path.last() else { return String::new() };
     let names: Vec<&str> = path.iter().map(|command| command.name).collect();
     let mut flags = help::options(command.flags.iter());
@@ -83,7 +129,8 @@ fn leaf(path: &[&Command]) -> String {
     let head = format!("{}{bracket} {}", names.join(" "), command.args_usage.trim());
     let mut page = format!("{}\n{}\n", head.trim_end(), command.usage);
     if !command.description.is_empty() {
-        page.push_str(&format!("\n{}\n", command.description.trim_matches('\n')));
+        let text = command.description.trim_matches('\n');
+        page.push_str(&format!("\n{}\n", if joins_lines { join_paragraphs(text) } else { text.to_owned() }));
     }
     if !flags.is_empty() {
         page.push_str(&format!("\n{}", help::aligned(&flags)));
@@ -96,12 +143,32 @@ mod tests {
     use super::*;
 
     #[test]
+    fn every_help_page_fits_the_terminal_and_keeps_its_text() {
+        let app = catalog::app();
+        let mut paths: Vec<Vec<String>> = vec![Vec::new()];
+        for command in &app.commands {
+            paths.push(vec![command.name.to_owned()]);
+            paths.extend(
+                command.commands.iter().map(|leaf| vec![command.name.to_owned(), leaf.name.to_owned()]),
+            );
+        }
+        let letters = |text: &str| text.split_whitespace().collect::<String>();
+        for path in &paths {
+            for max in [20, 60, 80] {
+                let text = page(&app, path, Some(max)).unwrap();
+                assert!(text.lines().all(|line| width(line.trim_end()) <= max), "{text}");
+                assert_eq!(letters(&text), letters(&page(&app, path, None).unwrap()));
+            }
+        }
+    }
+
+    #[test]
     fn every_command_has_a_help_page_without_the_ctl_program_name() {
         let app = catalog::app();
-        let text = overview(&app);
+        let text = page(&app, &[], Some(80)).unwrap();
         assert!(text.lines().all(|line| line.chars().count() <= 80) && text.lines().count() < 24, "{text}");
         for command in &app.commands {
-            let page = page(&app, &[command.name.to_owned()]).unwrap();
+            let page = page(&app, &[command.name.to_owned()], None).unwrap();
             assert!(!page.is_empty() && !page.starts_with(' ') || !command.commands.is_empty(), "{page}");
             assert!(!page.contains("ipfs-cluster-ctl ") || command.name == "format", "{page}");
         }

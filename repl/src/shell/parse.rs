@@ -12,6 +12,7 @@ use std::fmt;
 use std::ops::Range;
 
 use crate::render::view::excerpt;
+use crate::shell::filter::ends_in_field;
 
 /// Maximum length of a line or script. It is enough for about 17,000 CIDs.
 pub(crate) const MAX_LINE_BYTES: usize = 1024 * 1024;
@@ -74,16 +75,16 @@ pub(crate) enum Error {
     #[error("nothing follows {0}")]
     NothingAfter(&'static str),
     /// No command precedes `|` or `>`.
-    #[error("nothing stands before {0}")]
+    #[error("a command is missing before {0}")]
     NothingBefore(&'static str),
     /// The line uses an undefined variable.
     #[error("${0} is not set")]
     Unset(String),
     /// More input follows the file name of a redirection.
-    #[error("nothing can follow the file of a redirection, but \"{0}\" does")]
+    #[error("unexpected \"{0}\" after the file name; a redirection must come last")]
     AfterFile(String),
     /// The input is longer than [`MAX_LINE_BYTES`].
-    #[error("the line has {0} bytes; {MAX_LINE_BYTES} are read at most")]
+    #[error("the line has {0} bytes; the limit is {MAX_LINE_BYTES}")]
     TooLong(usize),
 }
 
@@ -149,7 +150,8 @@ pub(crate) fn statements(
     if line.len() > MAX_LINE_BYTES {
         return Err(Error::TooLong(line.len()));
     }
-    let mut lexer = Lexer { rest: line, variable, starts_command: true, last: None };
+    let mut lexer =
+        Lexer { rest: line, variable, starts_command: true, recent: Vec::new(), has_condition: false };
     let mut parsed = Vec::new();
     let mut current = Statement::default();
     let mut is_piped = false;
@@ -223,18 +225,10 @@ struct Lexer<'a> {
     variable: &'a dyn Fn(&str) -> Option<String>,
     /// Whether the next word is the first of a command. Only there does `!` introduce an external program.
     starts_command: bool,
-    /// The previous word, which determines whether `>` is a comparison or a redirection.
-    last: Option<Word>,
-}
-
-/// Field names after which `>` is a comparison instead of a redirection.
-const COMPARABLE_FIELDS: [&str; 8] = ["created", "added", "expires", "since", "tries", "min", "max", "size"];
-
-/// Returns whether a `>` after this word is a comparison.
-fn is_field(word: &Word) -> bool {
-    let text = word.to_string();
-    let name = text.trim_start_matches('(');
-    word.chars.iter().all(|(_, is_quoted)| !is_quoted) && COMPARABLE_FIELDS.contains(&name)
+    /// The last two words of the command, which determine whether `>` is a comparison or a redirection.
+    recent: Vec<Word>,
+    /// Whether the command contains `pins where`.
+    has_condition: bool,
 }
 
 impl Lexer<'_> {
@@ -258,7 +252,7 @@ impl Lexer<'_> {
         let token = match first {
             ';' | '\n' => Token::End,
             '|' => Token::Pipe,
-            '>' if !self.last.as_ref().is_some_and(is_field) => {
+            '>' if !(self.has_condition && ends_in_field(&self.recent)) => {
                 let append = self.rest.starts_with(">>");
                 self.rest = &self.rest[if append { 2 } else { 1 }..];
                 self.starts_command = false;
@@ -267,13 +261,18 @@ impl Lexer<'_> {
             _ => {
                 let word = self.word()?;
                 self.starts_command = false;
-                self.last = Some(word.clone());
+                if self.recent.len() == 2 {
+                    self.recent.remove(0);
+                }
+                self.recent.push(word.clone());
+                self.has_condition |= self.recent.iter().map(Word::to_string).eq(["pins", "where"]);
                 return Ok(Some(Token::Word(word)));
             }
         };
         self.rest = &self.rest[1..];
         self.starts_command = true;
-        self.last = None;
+        self.recent.clear();
+        self.has_condition = false;
         Ok(Some(token))
     }
 
@@ -399,17 +398,39 @@ mod tests {
     }
 
     #[test]
+    fn greater_than_compares_only_after_a_field_in_a_condition() {
+        for (line, file) in [
+            ("pins where age > 30d", None),
+            ("pins where AGE >30d", None),
+            ("pins where name=x and not (copies >= 2)", None),
+            ("pins where (min=1)or(age > 1d)", None),
+            ("pins where nosuch > 1", None),
+            ("@all watch pins where meta.size > 1", None),
+            ("pins where age > 30d > f", Some("f")),
+            ("pins where name = age > f", Some("f")),
+            ("pins where name='' > f", Some("f")),
+            ("pins where (age > 1d) >> f", Some("f")),
+            ("pins where age > 1d sort added > f", Some("f")),
+            ("pins where age > 1d | sort added > f", Some("f")),
+            ("find max > f", Some("f")),
+        ] {
+            let statement = read(line).unwrap().remove(0);
+            assert_eq!(statement.redirect.as_ref().map(|to| to.path.as_str()), file, "{line}");
+        }
+    }
+
+    #[test]
     fn syntax_errors_have_specific_messages() {
         for (line, expected) in [
             ("a 'b", "the quote ' is not closed"),
             ("a \"b'", "the quote \" is not closed"),
             ("a |", "nothing follows |"),
             ("a | ; b", "nothing follows |"),
-            ("| a", "nothing stands before |"),
-            ("a | | b", "nothing stands before |"),
+            ("| a", "a command is missing before |"),
+            ("a | | b", "a command is missing before |"),
             ("a >", "nothing follows >"),
-            ("> f", "nothing stands before >"),
-            ("a > f g", "nothing can follow the file of a redirection, but \"g\" does"),
+            ("> f", "a command is missing before >"),
+            ("a > f g", "unexpected \"g\" after the file name; a redirection must come last"),
             ("a $nosuch", "$nosuch is not set"),
             ("!", "nothing follows !"),
         ] {

@@ -3,8 +3,6 @@
 //! Output items are streamed one at a time. Only `sort` and `tail` buffer items, and both have a limit.
 
 use std::collections::VecDeque;
-use std::fs::File;
-use std::io::{BufWriter, Write as _};
 use std::time::{Duration, Instant};
 
 use cluster_compat::go::time::Time;
@@ -13,15 +11,15 @@ use indicatif::ProgressBar;
 use regex::{Regex, RegexBuilder};
 
 use crate::answer::{Answer, CARD, Cell, Rows, Sink, Wants};
-use crate::cli::exit;
 use crate::escape::clean;
+use crate::render::columns::{Selection, position, select};
 use crate::render::csv::field;
 use crate::render::table::Table;
 use crate::render::view::{Tone, View, excerpt};
+use crate::shell::destination::{Delivery, Destination};
 use crate::shell::error::CommandError;
 use crate::shell::parse::{Redirect, Word};
-use crate::shell::screen::{Program, Screen};
-use crate::shell::script::cause;
+use crate::shell::screen::Screen;
 
 /// Maximum number of items that `sort`, `tail` and `each` buffer. An item takes about 500 bytes.
 const MAX_BUFFERED: usize = 100_000;
@@ -66,18 +64,19 @@ impl Format {
 }
 
 /// The name, argument synopsis and description of each pipeline stage, for help and completion.
-pub(crate) const STAGES: [(&str, &str, &str); 11] = [
-    ("head", "N", "the first answers"),
-    ("tail", "N", "the last answers"),
-    ("grep", "[-v] EXPRESSION", "those that hold a text; -v: those that do not"),
-    ("count", "", "how many there are"),
-    ("sort", "FIELD [desc]", "by a column"),
-    ("each", "COMMAND", "the command once for each CID"),
-    ("table", "", "as a table"),
-    ("json", "", "as the REST API sends them"),
-    ("csv", "", "for spreadsheets"),
-    ("ctl", "", "as ipfs-cluster-ctl prints them"),
-    ("!PROGRAM", "", "through a program of this machine"),
+pub(crate) const STAGES: [(&str, &str, &str); 12] = [
+    ("head", "N", "Keep the first N results"),
+    ("tail", "N", "Keep the last N results"),
+    ("grep", "[-v] EXPRESSION", "Keep the results that match, or with -v those that do not"),
+    ("count", "", "Count the results"),
+    ("sort", "FIELD [desc]", "Sort by a column"),
+    ("columns", "NAME,...", "Print only these columns, in this order"),
+    ("each", "COMMAND", "Run the command once for each CID"),
+    ("table", "", "Print a table"),
+    ("json", "", "Print the JSON that the REST API sends"),
+    ("csv", "", "Print CSV for spreadsheets"),
+    ("ctl", "", "Print the text format of ipfs-cluster-ctl"),
+    ("!PROGRAM", "", "Send the output to a program on this machine"),
 ];
 
 enum Stage {
@@ -88,13 +87,6 @@ enum Stage {
     Sort { field: String, is_descending: bool, buffered: Vec<(Cell, Answer)>, head_limit: Option<usize> },
 }
 
-/// The destination of a pipeline's formatted text.
-enum Destination {
-    Screen(Screen),
-    File(BufWriter<File>, String),
-    Program(Program),
-}
-
 /// The output pipeline of one command: it filters, formats and writes the command's output items.
 pub(crate) struct Pipe {
     stages: Vec<Stage>,
@@ -102,12 +94,15 @@ pub(crate) struct Pipe {
     view: View,
     table: Table,
     /// The columns of the most recent CSV header.
-    heading: &'static [&'static str],
+    heading: Vec<&'static str>,
+    /// The names that `| columns` chose. If it is empty, all columns are printed.
+    columns: Vec<String>,
     /// Formatted text that has not been written yet.
     text: String,
     printed_at: Instant,
     clock: fn() -> Time,
     destination: Destination,
+    screen: Screen,
     /// Whether the output may reach a terminal, directly or through a program, and must therefore be escaped.
     needs_escaping: bool,
     /// The most recently printed CID, which becomes the variable `$_`.
@@ -125,6 +120,7 @@ pub(crate) struct PipeArgs<'a> {
     pub(crate) stages: &'a [Vec<Word>],
     pub(crate) program: Option<&'a str>,
     pub(crate) redirect: Option<&'a Redirect>,
+    pub(crate) delivery: Delivery,
     pub(crate) format: Format,
     pub(crate) view: View,
     pub(crate) screen: &'a Screen,
@@ -133,19 +129,26 @@ pub(crate) struct PipeArgs<'a> {
 }
 
 impl Pipe {
-    /// Parses the stages, then opens the output file or starts the external program.
+    /// Parses the stages, and checks that the output file can be written.
     pub(crate) fn new(args: PipeArgs<'_>) -> Result<Self, CommandError> {
-        let PipeArgs { stages, program, redirect, mut format, mut view, screen, clock } = args;
-        let (mut read, mut collected) = (Vec::new(), None);
+        let PipeArgs { stages, program, redirect, delivery, mut format, mut view, screen, clock } = args;
+        let (mut read, mut collected, mut columns) = (Vec::new(), None, Vec::<String>::new());
         for words in stages {
             let words: Vec<String> = words.iter().map(Word::to_string).collect();
             if let Some(other) = Format::parse(&words[0]).filter(|_| words.len() == 1) {
                 format = other;
             } else if words[0] == "each" {
                 collected = Some(Vec::new());
+            } else if words[0] == "columns" && words.len() > 1 {
+                columns = words[1..].join(",").split_terminator(',').map(str::to_owned).collect();
+                columns.retain(|name| !name.is_empty());
             } else {
                 read.push(stage(&words).map_err(CommandError::Usage)?);
             }
+        }
+        if !columns.is_empty() && matches!(format, Format::Json | Format::Ctl) {
+            let message = format!("columns cannot change the format {}; add | table or | csv", format.name());
+            return Err(CommandError::Usage(message));
         }
         for at in 1..read.len() {
             let Stage::Head(n @ 0..=MAX_BUFFERED) = read[at] else { continue };
@@ -156,30 +159,15 @@ impl Pipe {
         if program.is_some() || redirect.is_some() {
             view = View { width: None, colour: false, ..view };
         }
-        let destination = match (program, redirect) {
-            (Some(line), _) => {
-                let started = screen.start(line, true);
-                Destination::Program(started.map_err(|error| {
-                    CommandError::Message(format!("{}: {}", excerpt(line, 60), cause(&error)))
-                })?)
-            }
-            (None, Some(Redirect { path, append })) => {
-                let mut options = File::options();
-                options.create(true).write(true).append(*append).truncate(!append);
-                let file = options.open(path);
-                let file = file.map_err(|error| {
-                    CommandError::Message(format!("{}: {}", excerpt(path, 200), cause(&error)))
-                })?;
-                Destination::File(BufWriter::new(file), path.clone())
-            }
-            (None, None) => Destination::Screen(screen.clone()),
-        };
+        let destination = Destination::new(program, redirect, delivery).map_err(CommandError::Message)?;
         Ok(Self {
             stages: read,
             format,
             view,
             table: Table::default(),
-            heading: &[],
+            heading: Vec::new(),
+            columns,
+            screen: screen.clone(),
             text: String::new(),
             printed_at: Instant::now(),
             clock,
@@ -204,6 +192,26 @@ impl Pipe {
             self.text.push_str(&Tone::Faint.paint(&clean(text), self.view.colour));
             self.text.push('\n');
         }
+    }
+
+    /// Prints a warning below a table on a terminal, and otherwise on standard error.
+    pub(crate) fn warn(&mut self, text: &str) {
+        if self.is_terminal_table() && self.collected.is_none() {
+            self.print_line(text);
+        } else {
+            self.idle();
+            self.screen.print_error(text);
+        }
+    }
+
+    /// Returns the output format.
+    pub(crate) fn format(&self) -> Format {
+        self.format
+    }
+
+    /// Returns whether the user chose the columns.
+    pub(crate) fn has_columns(&self) -> bool {
+        !self.columns.is_empty()
     }
 
     /// Prints a preformatted, possibly coloured report about `cid`. Returns `false` if no more output is accepted.
@@ -233,12 +241,21 @@ impl Pipe {
     /// Returns whether the pipeline accepts a preformatted report, which has lines but no fields.
     pub(crate) fn accepts_reports(&self) -> bool {
         let needs_fields = self.stages.iter().any(|stage| matches!(stage, Stage::Sort { .. }));
-        self.format == Format::Table && !needs_fields && self.collected.is_none()
+        self.format == Format::Table && !needs_fields && !self.has_columns() && self.collected.is_none()
     }
 
     /// Returns whether tables go directly to a terminal, without any stage, file or program in between.
     pub(crate) fn is_terminal_table(&self) -> bool {
         self.view.is_terminal() && self.format == Format::Table && self.stages.is_empty()
+    }
+
+    /// Ends the output of a command that failed. Partial results are printed, but no file is changed and no program is
+    /// started.
+    pub(crate) fn abort(self) {
+        if self.destination.takes_partial_output() {
+            // The command's own error is reported instead of this one.
+            let _ = self.finish();
+        }
     }
 
     /// Flushes all stages and closes the destination. Returns the last printed CID and the CIDs collected for `each`.
@@ -264,22 +281,13 @@ impl Pipe {
                 break;
             }
         }
+        if self.failure.is_none() {
+            self.idle();
+        }
         if let Some(failure) = self.failure {
             return Err(failure);
         }
-        self.table.flush(&self.view, &mut self.text);
-        self.print();
-        match &mut self.destination {
-            Destination::Screen(_) => {}
-            Destination::File(file, path) => {
-                file.flush().map_err(|error| format!("{}: {}", excerpt(path, 200), cause(&error)))?;
-            }
-            Destination::Program(program) => match program.wait() {
-                Ok(0) => {}
-                Ok(code) => return Err(format!("the program ended with exit code {code}")),
-                Err(error) => return Err(format!("waiting for the program: {error}")),
-            },
-        }
+        self.destination.commit(&self.screen)?;
         Ok((self.last_cid, self.collected.unwrap_or_default()))
     }
 
@@ -314,7 +322,7 @@ impl Pipe {
                     let known = answer.rows.map(|rows| rows.columns.join(", ")).unwrap_or_default();
                     self.failure = Some(match known.as_str() {
                         "" => "sort: these lines have no fields".to_owned(),
-                        known => format!("sort: there is no field \"{field}\"; there are {known}"),
+                        known => format!("sort: there is no field \"{field}\"; choose from {known}"),
                     });
                     return false;
                 };
@@ -322,7 +330,7 @@ impl Pipe {
                 let limit = head_limit.unwrap_or(MAX_BUFFERED);
                 if buffered.len() > MAX_BUFFERED && head_limit.is_none() {
                     self.failure = Some(format!(
-                        "sort: more than {MAX_BUFFERED} answers; | head N after it says how many you need"
+                        "sort: more than {MAX_BUFFERED} results; add | head N after sort to keep only the first N"
                     ));
                     return false;
                 }
@@ -345,8 +353,9 @@ impl Pipe {
         });
         if let Some(collected) = &mut self.collected {
             if collected.len() >= MAX_BUFFERED {
-                self.failure =
-                    Some(format!("each: more than {MAX_BUFFERED} CIDs; | head N before it takes fewer"));
+                self.failure = Some(format!(
+                    "each: more than {MAX_BUFFERED} CIDs; add | head N before each to use fewer"
+                ));
                 return false;
             }
             collected.extend(cid);
@@ -359,7 +368,14 @@ impl Pipe {
             self.view.now = (self.clock)();
         }
         self.n_printed += 1;
-        match (self.format, answer.rows) {
+        let rows = match select(answer.rows, &self.columns) {
+            Ok(rows) => rows,
+            Err(failure) => {
+                self.failure = Some(failure);
+                return false;
+            }
+        };
+        match (self.format, rows) {
             (Format::Table, Some(rows)) => self.table.take(rows, &self.view, &mut self.text),
             (Format::Csv, rows) => self.csv(rows, &answer.text),
             (Format::Json, _) if !answer.json.is_empty() => self.json(&answer.json),
@@ -395,7 +411,7 @@ impl Pipe {
         self.text.push('\n');
     }
 
-    fn csv(&mut self, rows: Option<Rows>, text: &str) {
+    fn csv(&mut self, rows: Option<Selection>, text: &str) {
         let Some(rows) = rows else {
             for line in text.lines() {
                 let line = field(line);
@@ -405,7 +421,7 @@ impl Pipe {
             return;
         };
         if rows.columns != self.heading {
-            self.heading = rows.columns;
+            self.heading.clone_from(&rows.columns);
             self.text.push_str(&rows.columns.join(","));
             self.text.push_str("\r\n");
         }
@@ -423,17 +439,10 @@ impl Pipe {
         if text.is_empty() {
             return true;
         }
-        match &mut self.destination {
-            Destination::Screen(screen) => screen.print(&text),
-            Destination::Program(program) => program.feed(text.as_bytes()),
-            Destination::File(file, path) => match file.write_all(text.as_bytes()) {
-                Ok(()) => true,
-                Err(error) => {
-                    self.failure = Some(format!("{}: {}", excerpt(path, 200), cause(&error)));
-                    false
-                }
-            },
-        }
+        self.destination.write(&self.screen, &text).unwrap_or_else(|failure| {
+            self.failure = Some(failure);
+            false
+        })
     }
 }
 
@@ -442,7 +451,7 @@ impl Sink for Pipe {
         Wants {
             text: self.format == Format::Ctl,
             json: self.format == Format::Json,
-            cards: self.is_terminal_table() && self.collected.is_none(),
+            cards: self.is_terminal_table() && !self.has_columns() && self.collected.is_none(),
         }
     }
 
@@ -462,22 +471,17 @@ impl Sink for Pipe {
     }
 
     fn wants_progress(&self) -> bool {
-        matches!(&self.destination, Destination::Screen(screen) if screen.is_full_terminal())
+        matches!(self.destination, Destination::Screen(_)) && self.screen.is_full_terminal()
     }
 
     fn show_progress(&mut self, bar: &ProgressBar) {
-        if let Destination::Screen(screen) = &self.destination {
-            screen.show_progress(bar);
+        if matches!(self.destination, Destination::Screen(_)) {
+            self.screen.show_progress(bar);
         }
     }
 
     fn note(&mut self, text: &str) {
-        match &self.destination {
-            Destination::Screen(screen) => screen.print_error(text),
-            Destination::File(..) | Destination::Program(_) => {
-                exit::print_error(&format!("{}\n", clean(text)))
-            }
-        }
+        self.screen.print_error(text);
     }
 
     fn idle(&mut self) -> bool {
@@ -502,14 +506,7 @@ fn item_matches(answer: &Answer, expression: &Regex, view: &View) -> bool {
 
 fn key(answer: &Answer, field: &str) -> Option<Cell> {
     let rows = answer.rows.as_ref()?;
-    // Accept `created` and `status`, the field names of `where` expressions, as aliases for the columns `added` and
-    // `state`.
-    let field = match field.to_ascii_lowercase().as_str() {
-        "created" => "added".to_owned(),
-        "status" => "state".to_owned(),
-        other => other.to_owned(),
-    };
-    let at = rows.columns.iter().position(|name| *name == field)?;
+    let at = position(rows.columns, field)?;
     Some(rows.rows.first().and_then(|row| row.get(at)).cloned().unwrap_or(Cell::Empty))
 }
 
@@ -526,7 +523,7 @@ fn stage(words: &[String]) -> Result<Stage, String> {
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
     let number = |name: &str, text: &str| {
         let number = text.trim_start_matches('-').parse::<usize>();
-        number.map_err(|_| format!("{name}: \"{}\" is no number", excerpt(text, 40)))
+        number.map_err(|_| format!("{name}: \"{}\" is not a number", excerpt(text, 40)))
     };
     match words[..] {
         ["head"] => Ok(Stage::Head(10)),
@@ -543,9 +540,9 @@ fn stage(words: &[String]) -> Result<Stage, String> {
         ["sort", field, "desc"] => Ok(sorting(field, true)),
         ["sort", field, "asc"] => Ok(sorting(field, false)),
         [name, ..] => match STAGES.iter().find(|(known, ..)| *known == name) {
-            Some((name, usage, _)) => Err(format!("{name}: what is needed is | {name} {usage}")),
+            Some((name, usage, _)) => Err(format!("usage: | {name} {usage}")),
             None => Err(format!(
-                "there is no | {}; there are {}",
+                "there is no | {}; choose from {}",
                 excerpt(name, 40),
                 STAGES.map(|(name, ..)| name).join(", ")
             )),
@@ -567,6 +564,6 @@ pub(crate) fn expression(text: &str) -> Result<Regex, String> {
         .map_err(|error| {
             let cause = error.to_string();
             let cause = cause.lines().last().unwrap_or_default().trim_start_matches("error: ").to_owned();
-            format!("\"{}\" is no search expression: {cause}", excerpt(text, 60))
+            format!("\"{}\" is not a valid regular expression: {cause}", excerpt(text, 60))
         })
 }

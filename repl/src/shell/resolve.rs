@@ -21,6 +21,7 @@ pub(crate) async fn resolve_arguments(host: &mut Host, run: &Run) -> Result<Run,
         ["add"] | ["pin", "add"] if !run.flags.string("allocations").is_empty() => {
             return resolve_peers(host, run).await;
         }
+        ["events"] if !run.flags.string("peer").is_empty() => return resolve_peers(host, run).await,
         _ => {}
     }
     let moved = if run.path == ["pin", "move"] { Some(resolve_peers(host, run).await?) } else { None };
@@ -58,9 +59,10 @@ async fn resolve_peers(host: &Host, run: &Run) -> Result<Run, CommandError> {
             resolved.flags.put(flag, id(run.flags.string(flag))?);
         }
     } else {
-        let texts = run.flags.string("allocations").split(',').filter(|text| !text.is_empty());
+        let flag = if run.path == ["events"] { "peer" } else { "allocations" };
+        let texts = run.flags.string(flag).split(',').filter(|text| !text.is_empty());
         let ids: Vec<String> = texts.map(id).collect::<Result<_, _>>()?;
-        resolved.flags.put("allocations", ids.join(","));
+        resolved.flags.put(flag, ids.join(","));
     }
     Ok(resolved)
 }
@@ -86,16 +88,16 @@ pub(crate) fn peer(text: &str, names: &Names) -> Result<PeerId, CommandError> {
             let mut known: Vec<&str> = names.values().map(String::as_str).collect();
             known.sort_unstable();
             let known = if known.is_empty() {
-                "peers shows them".to_owned()
+                "run peers to list them".to_owned()
             } else {
-                format!("there are {}", known.join(", "))
+                format!("choose from {}", known.join(", "))
             };
             Err(CommandError::Usage(format!("there is no peer {shown}; {known}")))
         }
         _ => {
             let ids: Vec<String> = matches.iter().map(PeerId::to_string).collect();
             Err(CommandError::Usage(format!(
-                "{} peers are called {shown}; say which: {}",
+                "{} peers are called {shown}; use one of these IDs: {}",
                 ids.len(),
                 ids.join(", ")
             )))
@@ -128,14 +130,17 @@ async fn resolve_pin(host: &mut Host, text: &str, is_short: bool) -> Result<Cid,
     let shown = excerpt(text, 60);
     match found[..] {
         [cid] => Ok(cid),
-        [] if is_short => Err(CommandError::Usage(format!("no pin has a CID like {shown}"))),
+        [] if is_short => Err(CommandError::Usage(format!("no pinned CID matches {shown}"))),
         [] => Err(CommandError::Usage(format!(
-            "\"{shown}\" is no CID and no pin's name; find searches for a part of one"
+            "\"{shown}\" is neither a CID nor the name of a pin; use find to search for part of a name"
         ))),
         _ => {
             let cids: Vec<String> = found.iter().take(MAX_LISTED).map(Cid::to_string).collect();
             let more = if found.len() > MAX_LISTED { " and more" } else { "" };
-            Err(CommandError::Usage(format!("\"{shown}\" means several pins: {}{more}", cids.join(", "))))
+            Err(CommandError::Usage(format!(
+                "\"{shown}\" matches several pins; use one of these CIDs: {}{more}",
+                cids.join(", ")
+            )))
         }
     }
 }
@@ -170,10 +175,10 @@ mod tests {
         let Err(CommandError::Usage(several)) = found("twin") else {
             panic!("an ambiguous name was accepted")
         };
-        assert!(several.starts_with("2 peers are called twin; say which: 12D3"), "{several}");
+        assert!(several.starts_with("2 peers are called twin; use one of these IDs: 12D3"), "{several}");
         assert_eq!(
             found("alp"),
-            Err(CommandError::Usage("there is no peer alp; there are alpha, twin, twin".into()))
+            Err(CommandError::Usage("there is no peer alp; choose from alpha, twin, twin".into()))
         );
     }
 }

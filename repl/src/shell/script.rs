@@ -21,16 +21,21 @@ pub(crate) fn text(from: impl std::io::Read, name: &str) -> Result<String, Strin
     let limit = MAX_LINE_BYTES as u64;
     from.take(limit + 1).read_to_end(&mut bytes).map_err(|error| format!("{name}: {}", cause(&error)))?;
     if bytes.len() as u64 > limit {
-        return Err(format!("{name} has more than {limit} bytes, which is the most of a script"));
+        return Err(format!("{name} is too large; a script can have at most {limit} bytes"));
     }
     let text = String::from_utf8(cluster_compat::text::to_utf8(bytes)).map_err(|error| {
         let at = error.utf8_error().valid_up_to();
-        format!("{name} is no text: the byte at {at} is not UTF-8")
+        format!("{name} is not a text file: the byte at {at} is not UTF-8")
     })?;
     match text.find('\0') {
-        Some(at) => Err(format!("{name} is no text: the byte at {at} is 0")),
-        None => Ok(text),
+        Some(at) => Err(format!("{name} is not a text file: the byte at {at} is 0")),
+        None => Ok(normalize_line_ends(&text)),
     }
+}
+
+/// Converts CR LF and CR line ends to LF.
+pub(crate) fn normalize_line_ends(text: &str) -> String {
+    text.replace("\r\n", "\n").replace('\r', "\n")
 }
 
 #[cfg(test)]
@@ -41,7 +46,15 @@ mod tests {
     fn scripts_may_have_a_bom_or_be_utf16() {
         let wide: Vec<u8> = "\u{feff}id\r\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
         for bytes in [&b"\xef\xbb\xbfid\r\n"[..], &wide] {
-            assert_eq!(text(bytes, "x").unwrap(), "id\r\n");
+            assert_eq!(text(bytes, "x").unwrap(), "id\n");
+        }
+    }
+
+    #[test]
+    fn scripts_may_have_any_line_ends() {
+        let lines = ["# a comment", "peers \\", "  | count", ""];
+        for end in ["\r\n", "\r"] {
+            assert_eq!(text(lines.join(end).as_bytes(), "x").unwrap(), lines.join("\n"));
         }
     }
 }

@@ -197,7 +197,8 @@ impl PinEditor {
         Err(Error::internal(format!("the pin of {cid} kept changing during the edit; try again")))
     }
 
-    /// Returns the pin with the edit applied, and with new allocations if its replication factors changed.
+    /// Returns the pin with the edit applied, and with new allocations if its replication factors changed. An edit
+    /// that only repeats the current factors also reallocates the pin, which replaces offline peers.
     async fn edited(&self, before: &Pin, edit: &PinEdit) -> Result<Pin> {
         let mut pin = apply(before, edit)?;
         let factors = |pin: &Pin| (pin.options.replication_factor_min, pin.options.replication_factor_max);
@@ -208,7 +209,9 @@ impl PinEditor {
             self.allocator.apply_default_factors(&mut pin);
             pin.options.check_factors().map_err(internal_error)?;
             let has_replicas = pin.pin_type != PinType::Meta && pin.options.replication_factor_max > 0;
-            if has_replicas && factors(&pin) != factors(before) {
+            let others =
+                PinEdit { replication_factor_min: None, replication_factor_max: None, ..edit.clone() };
+            if has_replicas && (factors(&pin) != factors(before) || others.is_empty()) {
                 pin.allocations =
                     Some(self.allocator.reallocate(&pin.cid, Some(before), &pin.options).await?);
             }

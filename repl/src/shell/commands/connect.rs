@@ -27,11 +27,21 @@ pub(crate) async fn run(
     let (text, name) = match args {
         [text] => (*text, None),
         [text, "as", name] => (*text, Some((*name).to_owned())),
-        _ => return Err(CommandError::Usage("what is needed is connect ADDRESS [as NAME]".into())),
+        _ => return Err(CommandError::Usage("usage: connect ADDRESS [as NAME]".into())),
     };
+    if let Some(name) =
+        name.as_deref().filter(|name| matches!(*name, "" | "all") || *name != to_host_name(name))
+    {
+        let name = excerpt(name, 40);
+        return Err(CommandError::Usage(format!(
+            "\"{name}\" is not a valid connection name; use letters, digits and - _ . but not \"all\""
+        )));
+    }
     let address = address(text).map_err(CommandError::Usage)?;
     if hosts.len() >= MAX_HOSTS {
-        return Err(CommandError::Message(format!("{MAX_HOSTS} peers are connected, which is the most")));
+        return Err(CommandError::Message(format!(
+            "{MAX_HOSTS} peers are connected, which is the limit; reuse a name with as NAME"
+        )));
     }
     let client = connector(address.clone()).await.map_err(CommandError::Message)?;
     let id = client.id().await?;
@@ -42,12 +52,6 @@ pub(crate) async fn run(
         name if is_free(name) => name.to_owned(),
         name => format!("{name}-{}", hosts.len() + 1),
     });
-    if name == "all" || name.is_empty() || name != to_host_name(&name) {
-        let name = excerpt(&name, 40);
-        return Err(CommandError::Usage(format!(
-            "\"{name}\" cannot be a name here: letters, digits, - _ . make one"
-        )));
-    }
     let host = Host::new(name.clone(), address.multiaddress, client);
     // If a connection with the same name exists, the new connection replaces it.
     let index = match hosts.iter().position(|other| other.name == name) {
@@ -95,17 +99,18 @@ fn to_host_name(peername: &str) -> String {
 pub(crate) fn address(text: &str) -> Result<Address, String> {
     let shown = || excerpt(&without_credentials(text), 200);
     if text.starts_with('/') {
-        let multiaddress =
-            parse_multiaddr(text).map_err(|error| format!("{} is no address: {error}", shown()))?.to_string();
+        let multiaddress = parse_multiaddr(text)
+            .map_err(|error| format!("{} is not a valid address: {error}", shown()))?
+            .to_string();
         return Ok(Address { multiaddress, ..Address::default() });
     }
     let with_scheme = if text.contains("://") { text.to_owned() } else { format!("http://{text}") };
     let url: reqwest::Url =
-        with_scheme.parse().map_err(|error| format!("{} is no address: {error}", shown()))?;
+        with_scheme.parse().map_err(|error| format!("{} is not a valid address: {error}", shown()))?;
     let https = match url.scheme() {
         "http" => false,
         "https" => true,
-        other => return Err(format!("{} has the scheme {other}; there are http and https", shown())),
+        other => return Err(format!("{} has the scheme {other}; use http or https", shown())),
     };
     // The parser does not report a port that is the scheme's default, even if it was written.
     let is_port_80 = text.trim_end_matches('/').ends_with(":80");
@@ -159,10 +164,10 @@ mod tests {
         let found = address("https://me:p%40ss@peer:1").unwrap();
         assert_eq!(found.credentials.as_deref(), Some("me:p@ss"));
         for (text, expected) in [
-            ("ftp://u:secret@x", "ftp://x has the scheme ftp; there are http and https"),
-            ("me:secret@x:y", "x:y is no address: invalid port number"),
-            ("/ip4/x", "/ip4/x is no address: "),
-            ("http://", "http:// is no address: empty host"),
+            ("ftp://u:secret@x", "ftp://x has the scheme ftp; use http or https"),
+            ("me:secret@x:y", "x:y is not a valid address: invalid port number"),
+            ("/ip4/x", "/ip4/x is not a valid address: "),
+            ("http://", "http:// is not a valid address: empty host"),
         ] {
             let error = address(text).unwrap_err();
             assert!(error.starts_with(expected), "{error}");

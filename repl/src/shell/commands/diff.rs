@@ -20,10 +20,10 @@ pub(crate) async fn run(host: &mut Host, args: &[&str], pipe: &mut Pipe) -> Comm
     let (first, second) = match args {
         [one, other] => (Some(peer(one, &names)?), peer(other, &names)?),
         [other] => (contacted, peer(other, &names)?),
-        _ => return Err(CommandError::Usage("what is needed is diff PEER [PEER]".into())),
+        _ => return Err(CommandError::Usage("usage: diff PEER [PEER]".into())),
     };
     if first == Some(second) {
-        return Err(CommandError::Usage("both are the same peer".into()));
+        return Err(CommandError::Usage("diff needs two different peers".into()));
     }
     // The contacted peer can compare itself with another peer, which avoids downloading the status of every pin.
     let mut items = match (first == contacted, contacted == Some(second)) {
@@ -48,8 +48,8 @@ pub(crate) async fn run(host: &mut Host, args: &[&str], pipe: &mut Pipe) -> Comm
         }
     }
     pipe.note(&match n_differing {
-        0 => "they agree on all pins".to_owned(),
-        n => format!("they disagree on {}", pluralize(n, "pin")),
+        0 => "the peers agree on all pins".to_owned(),
+        n => format!("the peers disagree on {}", pluralize(n, "pin")),
     });
     Ok(())
 }
@@ -65,7 +65,7 @@ fn difference(info: &GlobalPinInfo, first: &str, second: &str, names: &Names) ->
         let name = parse_peer_id(peer).ok().and_then(|peer| names.get(&peer)).map_or(peer, String::as_str);
         let (state, error) = match of(peer) {
             Some(short) => (Cell::State(short.status), Cell::error(&short.error)),
-            None => (Cell::text("unknown"), Cell::text("it has not got this pin yet")),
+            None => (Cell::text("unknown"), Cell::text("the peer has not received this pin yet")),
         };
         vec![info.cid.map_or(Cell::Empty, Cell::Cid), Cell::text(&info.name), Cell::text(name), state, error]
     };

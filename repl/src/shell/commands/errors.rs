@@ -1,20 +1,22 @@
-//! The `errors` command: groups failed pins by cause and retries them.
+//! The `errors` command: shows health problems, groups failed pins by cause and retries them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
 
 use cluster_compat::client::status_filter;
 use cluster_compat::text::one_line;
-use cluster_compat::types::{Cid, TrackerStatus};
+use cluster_compat::types::{Cid, HealthState, TrackerStatus};
 use futures::{StreamExt as _, stream};
 use regex::Regex;
 
 use crate::answer::{Answer, Cell, Rows, Sink as _};
 use crate::cli::table::Run;
+use crate::escape::clean;
 use crate::render::view::{excerpt, relative};
 use crate::shell::catalog::DRY_RUN;
 use crate::shell::error::{CommandError, CommandResult};
 use crate::shell::guard::{self, Confirmer};
+use crate::shell::health;
 use crate::shell::host::Host;
 use crate::shell::parse::quote;
 use crate::shell::pipe::Pipe;
@@ -55,13 +57,13 @@ pub(crate) async fn run(
         [] => {
             *groups = fetch_groups(host).await?;
             show(groups, pipe)?;
-            report_offline_peers(host, pipe).await;
+            report_health(host, groups.is_empty(), pipe).await;
             Ok(())
         }
         ["retry", which @ ..] if which.len() < 2 => {
             retry(host, groups, confirmer, which.first().copied(), run.flags.bool(DRY_RUN), pipe).await
         }
-        _ => Err(CommandError::Usage("what is needed is errors [retry [N]]".into())),
+        _ => Err(CommandError::Usage("usage: errors [retry [N]]".into())),
     }
 }
 
@@ -136,16 +138,49 @@ fn show(groups: &[ErrorGroup], pipe: &mut Pipe) -> CommandResult {
             return Err(CommandError::OutputClosed);
         }
     }
-    match groups {
-        [] => pipe.note("nothing has failed"),
-        [_, ..] => pipe.note("errors retry N tries the pins of a group again; why CID tells more of one"),
+    if !groups.is_empty() {
+        pipe.note("To retry a group: errors retry N. To inspect a pin: why CID.");
     }
     Ok(())
 }
 
-/// Reports the peers whose ping metric has expired. They are unreachable, so their errors are missing from the list.
-async fn report_offline_peers(host: &Host, pipe: &mut Pipe) {
+/// Prints the problems of the health summary. If other programs or stages read the output, they go to standard error.
+async fn report_health(host: &Host, has_no_groups: bool, pipe: &mut Pipe) {
+    let summary = match health::fetch(&host.client).await {
+        Ok(summary) => summary,
+        Err(cause) => return report_without_summary(host, &cause, pipe).await,
+    };
+    let is_healthy = summary.state == HealthState::Healthy;
+    let mut lines = Vec::new();
+    if !is_healthy {
+        lines.push(format!("Health: {}", summary.state));
+    }
+    lines.extend(summary.problems.iter().flat_map(health::details));
+    lines.extend(summary.notes.iter().map(|note| clean(note).into_owned()));
+    let is_output = !is_healthy && pipe.accepts_reports() && !pipe.has_stages();
+    for line in &lines {
+        if is_output {
+            pipe.print_line(line);
+        } else {
+            pipe.warn(line);
+        }
+    }
+    if is_healthy && has_no_groups {
+        pipe.note("nothing has failed");
+    }
+}
+
+/// Says what could not be checked, and reports the offline peers and dead daemons that any peer can name.
+async fn report_without_summary(host: &Host, cause: &str, pipe: &mut Pipe) {
+    pipe.warn(&format!("Health is unknown: {}.", clean(cause)));
+    pipe.warn("Replicas, disk space and quorum could not be checked. To check replicas: audit");
     let client = &host.client;
+    let mut members = client.peers();
+    while let Some(Ok(id)) = members.next().await {
+        if id.error.is_empty() && !id.ipfs.error.is_empty() {
+            pipe.warn(&format!("The IPFS daemon of {} is down. For details: peers", clean(&id.peername)));
+        }
+    }
     let (pings, alerts) = tokio::join!(client.metrics("ping"), client.alerts());
     let pings = pings.ok().flatten().unwrap_or_default();
     let mut reported = BTreeSet::new();
@@ -156,7 +191,7 @@ async fn report_offline_peers(host: &Host, pipe: &mut Pipe) {
         }
         let (name, since) = (pipe.view().peer(&peer), relative(pipe.view().now, alert.triggered_at));
         let condition = quote(&format!("peer={name}"));
-        pipe.note(&format!("{name} is gone, noticed {since}; pins where {condition} shows what is for it"));
+        pipe.warn(&format!("{name} is offline (noticed {since}). To list its pins: pins where {condition}"));
     }
 }
 
@@ -185,11 +220,11 @@ async fn retry(
     };
     let cids: BTreeSet<Cid> = selected.iter().flat_map(|group| group.cids.iter().copied()).collect();
     if cids.is_empty() {
-        pipe.note("nothing has failed");
+        pipe.note("There are no failed pins to retry.");
         return Ok(());
     }
     if which.is_none() && !is_dry_run {
-        confirmer.confirm(&format!("Try {} again", guard::pluralize(cids.len(), "pin")))?;
+        confirmer.confirm(&format!("Retry {}", guard::pluralize(cids.len(), "pin")))?;
     }
     let client = host.client.clone();
     if is_dry_run {
@@ -216,10 +251,10 @@ async fn retry(
             Err(error) => failure = Some(error),
         }
     }
-    pipe.print_line(&format!("{} again; watch errors shows what becomes of them", {
-        let pins = guard::pluralize(n_tried, "pin");
-        if n_tried == 1 { format!("{pins} is tried") } else { format!("{pins} are tried") }
-    }));
+    pipe.print_line(&format!(
+        "Retrying {}. To follow the progress: watch errors",
+        guard::pluralize(n_tried, "pin")
+    ));
     failure.map_or(Ok(()), |error| Err(error.into()))
 }
 

@@ -4,6 +4,7 @@ pub(crate) mod connect;
 pub(crate) mod ctl;
 pub(crate) mod diff;
 pub(crate) mod errors;
+pub(crate) mod peers;
 pub(crate) mod pins;
 mod refresh_trigger;
 pub(crate) mod settings;

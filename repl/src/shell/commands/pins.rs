@@ -5,7 +5,7 @@ use std::time::Duration;
 use cluster_compat::api::ClusterApi;
 use cluster_compat::client::{Items, RestClient, status_filter};
 use cluster_compat::go::time::Time;
-use cluster_compat::types::{Cid, Metric, Pin, PinQuery, WhyPeer, parse_cid};
+use cluster_compat::types::{Cid, Metric, Pin, PinEdit, PinQuery, WhyPeer, parse_cid};
 use futures::{Stream, StreamExt as _, stream};
 
 use crate::answer::{Answer, Sink as _};
@@ -15,11 +15,11 @@ use crate::render::view::{Names, excerpt};
 use crate::shell::catalog::DRY_RUN;
 use crate::shell::error::{CommandError, CommandResult, with_suggestion};
 use crate::shell::filter::{Filter, Subject};
-use crate::shell::guard;
 use crate::shell::host::Host;
 use crate::shell::parse::Word;
 use crate::shell::pipe::Pipe;
 use crate::shell::screen::Screen;
+use crate::shell::{guard, health};
 
 /// Time without a new item after which buffered rows are printed.
 const IDLE_FLUSH_DELAY: Duration = Duration::from_millis(120);
@@ -63,7 +63,7 @@ fn query(words: &[Word]) -> Result<Query<'_>, String> {
             "limit" => return Err("nothing follows limit".into()),
             other => {
                 return Err(format!(
-                    "\"{}\" is not expected here; where, sort and limit are",
+                    "\"{}\" is not expected here; expected where, sort or limit",
                     excerpt(other, 40)
                 ));
             }
@@ -94,7 +94,7 @@ pub(crate) async fn pins(host: &mut Host, now: Time, words: &[Word], pipe: &mut 
     let filter = Filter::parse(query.condition).map_err(CommandError::Usage)?;
     if let Some(peer) = filter.unknown_peer(&names) {
         return Err(CommandError::Usage(format!(
-            "there is no peer {}; peers shows who is there",
+            "there is no peer {}; run peers to list the peers",
             excerpt(&peer, 60)
         )));
     }
@@ -236,7 +236,7 @@ fn footer(pipe: &mut Pipe, n_found: u64, n_seen: Option<u64>) {
 pub(crate) async fn find(host: &mut Host, args: &[&str], pipe: &mut Pipe) -> CommandResult {
     let text = args.join(" ");
     if text.is_empty() {
-        return Err(CommandError::Usage("what is needed is find TEXT".into()));
+        return Err(CommandError::Usage("usage: find TEXT".into()));
     }
     let client = host.client.clone();
     if let Ok(cid) = parse_cid(&text) {
@@ -268,13 +268,12 @@ async fn wait_for_metric_expiry(screen: &Screen, client: &RestClient, cid: Cid) 
         let Some(offline) = why.peers.iter().find(counts) else { return Ok(()) };
         let name =
             if offline.peername.is_empty() { offline.peer.to_string() } else { offline.peername.clone() };
-        screen.set_status(&format!("until the figures of {name} have run out"));
+        screen.set_status(&format!("waiting for the metrics of {name} to expire"));
         tokio::time::sleep(Duration::from_secs(1)).await;
     }
 }
 
-/// Runs the `repin` command, which pins each CID again with its current options so that missing replicas are
-/// reallocated.
+/// Runs the `repin` command, which reallocates the missing replicas of each pin and keeps its options and its date.
 pub(crate) async fn repin(
     host: &mut Host,
     screen: &Screen,
@@ -283,7 +282,7 @@ pub(crate) async fn repin(
     pipe: &mut Pipe,
 ) -> CommandResult {
     if args.is_empty() {
-        return Err(CommandError::Usage("what is needed is repin CID".into()));
+        return Err(CommandError::Usage("usage: repin CID".into()));
     }
     guard::check_arguments(run)?;
     let client = host.client.clone();
@@ -294,12 +293,26 @@ pub(crate) async fn repin(
         }
         false => (client.clone(), None),
     };
+    // Read all pins first, so that an unknown CID changes nothing.
+    let mut pins = Vec::new();
     for cid in args.iter().filter_map(|text| parse_cid(text).ok()) {
-        let stored = host.track(client.allocation(cid).await)?;
+        pins.push(host.track(client.allocation(cid).await)?);
+    }
+    // Reallocation by an edit was introduced together with the health summary.
+    let can_edit = health::fetch(&client).await.is_ok();
+    if !can_edit && dry_run.is_none() {
+        pipe.warn("This peer can only reallocate a pin by pinning it again, which resets the pin's date.");
+    }
+    for Pin { cid, options, .. } in pins {
         if dry_run.is_none() {
             wait_for_metric_expiry(screen, &client, cid).await?;
         }
-        let written = writer.pin(cid, &stored.options).await;
+        let edit = PinEdit {
+            replication_factor_min: Some(options.replication_factor_min),
+            replication_factor_max: Some(options.replication_factor_max),
+            ..PinEdit::default()
+        };
+        let written = if can_edit { writer.edit(cid, &edit).await } else { writer.pin(cid, &options).await };
         match &dry_run {
             Some(dry_run) => _ = pipe.print_line(&dry_run.take().join("\n")),
             None => show(&written?, pipe)?,
@@ -333,7 +346,7 @@ mod tests {
         for (line, expected) in [
             ("pins where", "nothing follows where"),
             ("pins where sort x", "nothing follows where"),
-            ("pins name~x", "\"name~x\" is not expected here; where, sort and limit are"),
+            ("pins name~x", "\"name~x\" is not expected here; expected where, sort or limit"),
             ("pins limit", "nothing follows limit"),
         ] {
             assert!(read(line).unwrap_err().starts_with(expected), "{line}");

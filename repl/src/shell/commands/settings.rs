@@ -11,7 +11,7 @@ use crate::shell::pipe::{Format, Pipe};
 pub(crate) fn parse_format(name: &str) -> Result<Format, CommandError> {
     Format::parse(name).ok_or_else(|| {
         let known = Format::ALL.map(|(name, _)| name).join(", ");
-        CommandError::Usage(format!("there is no format \"{}\"; there are {known}", excerpt(name, 40)))
+        CommandError::Usage(format!("there is no format \"{}\"; choose from {known}", excerpt(name, 40)))
     })
 }
 
@@ -24,7 +24,9 @@ pub(crate) fn set_variable(
     let is_name = |c: char| c.is_ascii_alphanumeric() || c == '_';
     if name.is_empty() || !name.chars().all(is_name) || name.starts_with(|c: char| c.is_ascii_digit()) {
         let name = excerpt(name, 40);
-        return Err(CommandError::Usage(format!("\"{name}\" is no name: letters, digits and _ make one")));
+        return Err(CommandError::Usage(format!(
+            "\"{name}\" is not a valid variable name; use letters, digits and _, and do not start with a digit"
+        )));
     }
     variables.insert(name.to_owned(), value.to_owned());
     Ok(())

@@ -10,14 +10,14 @@ use std::time::Duration;
 use cluster_compat::client::{RestClient, status_filter};
 use cluster_compat::go::size;
 use cluster_compat::go::time::Time;
-use cluster_compat::types::{PeerId, Summary, TrackerStatus};
+use cluster_compat::types::{HealthState, PeerId, Summary, TrackerStatus};
 use futures::StreamExt as _;
 use ratatui::Frame;
 use ratatui::crossterm::event::{self, Event, KeyCode, KeyEventKind, KeyModifiers};
 use ratatui::layout::{Constraint, Layout};
 use ratatui::style::{Color, Modifier, Style};
 use ratatui::text::{Line, Span};
-use ratatui::widgets::{Paragraph, Row, Table};
+use ratatui::widgets::{Paragraph, Row, Table, TableState, Wrap};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
@@ -25,6 +25,7 @@ use crate::escape::clean;
 use crate::render::view::{Tone, relative, width};
 use crate::shell::cache::names;
 use crate::shell::error::{CommandError, CommandResult};
+use crate::shell::health;
 use crate::shell::screen::Screen;
 
 /// Interval between polls of the cluster.
@@ -57,6 +58,22 @@ struct PeerRow {
     errors: u64,
     free: Option<u64>,
     seen_at: Time,
+    id: String,
+    is_daemon_down: bool,
+    is_drained: bool,
+    /// The lines that only the peer's own page shows.
+    details: Vec<String>,
+}
+
+impl PeerRow {
+    fn state(&self) -> (&'static str, Tone) {
+        match self {
+            Self { is_online: false, .. } => ("offline", Tone::Bad),
+            Self { is_daemon_down: true, .. } => ("IPFS down", Tone::Bad),
+            Self { is_drained: true, .. } => ("drained", Tone::Waiting),
+            _ => ("online", Tone::Good),
+        }
+    }
 }
 
 /// The state of the cluster from one poll.
@@ -67,19 +84,22 @@ struct Sample {
     summary: Option<Summary>,
     states: BTreeMap<String, u64>,
     rates: Option<(f64, f64)>,
-    alerts: Vec<String>,
+    health: HealthState,
+    /// The lines of each problem. The list shows the first line.
+    problems: Vec<Vec<String>>,
     failure: Option<String>,
 }
 
 async fn sample(client: &RestClient) -> Result<Sample, cluster_compat::client::Error> {
     let now = Time::now();
     let pings = client.metrics("ping").await?.unwrap_or_default();
-    let (free, queues, alerts, summary, traffic) = tokio::join!(
+    let (free, queues, alerts, summary, traffic, report) = tokio::join!(
         client.metrics("freespace"),
         client.metrics("pinqueue"),
         client.alerts(),
         client.summary(),
-        client.bandwidth()
+        client.bandwidth(),
+        health::fetch(client)
     );
     let alerts = alerts.ok().flatten().unwrap_or_default();
     // The names of offline peers come from the alerts about their expired ping metrics.
@@ -103,10 +123,31 @@ async fn sample(client: &RestClient) -> Result<Sample, cluster_compat::client::E
     for (peer, weight) in weights(queues) {
         peers.entry(peer).and_modify(|line| line.queue = weight);
     }
-    let mut lines = Vec::new();
-    for alert in alerts.iter().take(MAX_ALERTS) {
+    let mut problems = match &report {
+        Ok(report) => {
+            let notes = report.notes.iter().map(|note| vec![note.clone()]);
+            report.problems.iter().map(health::details).chain(notes).collect()
+        }
+        Err(cause) => vec![vec![format!("Health is unknown: {cause}.")]],
+    };
+    for member in report.iter().flat_map(|report| &report.peers) {
+        let row = peers.entry(member.id.to_string()).or_default();
+        row.name = if member.name.is_empty() { name(&member.id) } else { member.name.clone() };
+        (row.is_online, row.is_drained) = (member.online, member.drained);
+        row.is_daemon_down = member.daemon_up == Some(false);
+        row.details.extend(member.build.iter().map(|build| format!("Version: {build}")));
+        row.details.extend(member.pins.map(|pins| format!("Allocated pins: {pins}")));
+        if let Some((used, total)) = member.used_bytes.zip(member.total_bytes) {
+            row.details.push(format!("Storage: {} of {} used", size::ibytes(used), size::ibytes(total)));
+        }
+        let all = report.iter().flat_map(|report| &report.problems);
+        row.details.extend(all.filter(|problem| problem.peer == Some(member.id)).flat_map(health::details));
+    }
+    // Without a health summary, the alerts are the only source for offline peers.
+    for alert in alerts.iter().take(if report.is_ok() { 0 } else { MAX_ALERTS }) {
         let peer = alert.metric.peer.map(|peer| name(&peer)).unwrap_or_default();
-        lines.push(format!("{peer} lost {} {}", alert.metric.name, relative(now, alert.triggered_at)));
+        let since = relative(now, alert.triggered_at);
+        problems.push(vec![format!("The {} metric of {peer} expired {since}.", alert.metric.name)]);
         if let (Some(id), "ping") = (alert.metric.peer, alert.metric.name.as_str()) {
             let seen_at = Time::from_unix_nanos(alert.metric.received_at);
             let offline = PeerRow { name: peer, seen_at, ..PeerRow::default() };
@@ -130,17 +171,27 @@ async fn sample(client: &RestClient) -> Result<Sample, cluster_compat::client::E
         .map(|all| all.values().fold((0.0, 0.0), |(down, up), one| (down + one.rate_in, up + one.rate_out)));
     Ok(Sample {
         at: now,
-        peers: peers.into_values().collect(),
+        peers: peers.into_iter().map(|(id, row)| PeerRow { id, ..row }).collect(),
         summary: summary.ok(),
         states,
         rates: traffic,
-        alerts: lines,
+        health: report.map_or(HealthState::Unknown, |report| report.state),
+        problems,
         failure: None,
     })
 }
 
 /// The columns by which the peer table can be sorted.
 const SORT_COLUMNS: [&str; 5] = ["name", "queue", "errors", "free", "seen"];
+
+/// A page with details, which replaces the lists.
+#[derive(Debug)]
+enum Page {
+    /// The peer with this ID.
+    Peer(String),
+    /// A problem as it was when it was opened.
+    Problem(Vec<String>),
+}
 
 /// The dashboard settings that the user changes with keys.
 #[derive(Debug, Default)]
@@ -149,17 +200,35 @@ struct Controls {
     filter: String,
     is_typing: bool,
     is_paused: bool,
+    /// The index of the selected row. The problems follow the peers.
+    selected: usize,
+    opened: Option<Page>,
 }
 
 impl Controls {
     /// Handles a key press. Returns `false` if the key exits `top`.
-    fn on_key(&mut self, code: KeyCode, has_control: bool) -> bool {
+    fn on_key(&mut self, code: KeyCode, has_control: bool, sample: &Sample) -> bool {
+        let peers = self.sorted(&sample.peers);
+        let last = (peers.len() + sample.problems.len()).saturating_sub(1);
+        self.selected = self.selected.min(last);
         match code {
             KeyCode::Char('c' | 'd') if has_control => return false,
             KeyCode::Enter | KeyCode::Esc if self.is_typing => self.is_typing = false,
             KeyCode::Backspace if self.is_typing => drop(self.filter.pop()),
             KeyCode::Char(c) if self.is_typing => self.filter.push(c),
+            KeyCode::Esc | KeyCode::Enter if self.opened.is_some() => self.opened = None,
             KeyCode::Char('q') | KeyCode::Esc => return false,
+            KeyCode::Down | KeyCode::Char('j') => self.selected = (self.selected + 1).min(last),
+            KeyCode::Up | KeyCode::Char('k') => self.selected = self.selected.saturating_sub(1),
+            KeyCode::Tab => {
+                self.selected = if self.selected < peers.len() { peers.len().min(last) } else { 0 }
+            }
+            KeyCode::Enter => {
+                self.opened = match self.selected.checked_sub(peers.len()) {
+                    None => Some(Page::Peer(peers[self.selected].id.clone())),
+                    Some(at) => sample.problems.get(at).cloned().map(Page::Problem),
+                };
+            }
             KeyCode::Char('s') => self.order = (self.order + 1) % SORT_COLUMNS.len(),
             KeyCode::Char('/') => {
                 self.filter.clear();
@@ -200,7 +269,7 @@ impl Drop for TerminalGuard {
 pub(crate) async fn run(client: RestClient, screen: &Screen) -> CommandResult {
     if !screen.is_full_terminal() || !std::io::stdin().is_terminal() {
         return Err(CommandError::Message(
-            "top needs a terminal; health metrics and errors print the same figures".into(),
+            "top needs a terminal; in a script, use health summary, peers or errors".into(),
         ));
     }
     let (tx, rx) = watch::channel(Sample::default());
@@ -211,6 +280,7 @@ pub(crate) async fn run(client: RestClient, screen: &Screen) -> CommandResult {
                 Ok(sample) => drop(tx.send_replace(sample)),
                 // If a poll of the cluster fails, keep showing the last successful result together with the error.
                 Err(error) => tx.send_modify(|sample| {
+                    sample.health = HealthState::Unknown;
                     sample.failure = Some(crate::shell::error::describe_call_error(&error))
                 }),
             }
@@ -232,7 +302,7 @@ pub(crate) async fn run(client: RestClient, screen: &Screen) -> CommandResult {
         let key = event::poll(KEY_TIMEOUT).and_then(|has_event| has_event.then(event::read).transpose());
         match key.map_err(|error| CommandError::Message(format!("top: {error}")))? {
             Some(Event::Key(key)) if key.kind != KeyEventKind::Release => {
-                if !controls.on_key(key.code, key.modifiers.contains(KeyModifiers::CONTROL)) {
+                if !controls.on_key(key.code, key.modifiers.contains(KeyModifiers::CONTROL), &shown) {
                     return Ok(());
                 }
             }
@@ -250,14 +320,8 @@ fn draw(frame: &mut Frame<'_>, sample: &Sample, controls: &Controls, colour: boo
         Tone::Bad => Style::default().fg(Color::Red),
         Tone::Faint => Style::default().fg(Color::DarkGray),
     };
-    let n_alerts = u16::try_from(sample.alerts.len().clamp(1, 5)).unwrap_or(1);
-    let areas = Layout::vertical([
-        Constraint::Length(2),
-        Constraint::Min(3),
-        Constraint::Length(n_alerts + 1),
-        Constraint::Length(1),
-    ]);
-    let [top, middle, below, bottom] = areas.areas(frame.area());
+    let areas = Layout::vertical([Constraint::Length(2), Constraint::Fill(1), Constraint::Length(1)]);
+    let [top, body, bottom] = areas.areas(frame.area());
 
     let mut pins = vec![Span::raw(match &sample.summary {
         Some(summary) => format!("{} pins", summary.pins),
@@ -270,25 +334,50 @@ fn draw(frame: &mut Frame<'_>, sample: &Sample, controls: &Controls, colour: boo
         pins.push(Span::styled(format!("{n} {state}"), paint(tone)));
     }
     let n_online = sample.peers.iter().filter(|peer| peer.is_online).count();
-    let mut head = format!("{n_online} of {} peers", sample.peers.len());
+    let tone = match sample.health {
+        HealthState::Healthy => Tone::Good,
+        HealthState::DataUnavailable => Tone::Bad,
+        HealthState::Degraded | HealthState::Unknown => Tone::Waiting,
+    };
+    let health = Span::styled(format!("Health: {}", sample.health), paint(tone));
+    let mut head = format!(" · {n_online} of {} peers", sample.peers.len());
     if let Some((down, up)) = sample.rates {
         let rate = |rate: f64| size::ibytes(rate.max(0.0) as u64);
         head.push_str(&format!(" · this peer {}/s in, {}/s out", rate(down), rate(up)));
     }
     let state = match (&sample.failure, controls.is_paused, sample.at.is_zero()) {
         (Some(failure), ..) => Span::styled(format!(" · {}", clean(failure)), paint(Tone::Bad)),
-        (None, true, _) => Span::styled(" · stopped", paint(Tone::Waiting)),
+        (None, true, _) => Span::styled(" · paused", paint(Tone::Waiting)),
         (None, false, true) => Span::raw(" · …"),
         (None, false, false) => Span::raw(""),
     };
-    frame
-        .render_widget(Paragraph::new(vec![Line::from(vec![Span::raw(head), state]), Line::from(pins)]), top);
+    frame.render_widget(
+        Paragraph::new(vec![Line::from(vec![health, Span::raw(head), state]), Line::from(pins)]),
+        top,
+    );
+
+    if let Some(page) = &controls.opened {
+        let lines: Vec<_> =
+            page_lines(page, sample).iter().map(|line| Line::raw(clean(line).into_owned())).collect();
+        frame.render_widget(Paragraph::new(lines).wrap(Wrap { trim: false }), body);
+        frame.render_widget(Line::styled("Esc back  q quit", paint(Tone::Faint)), bottom);
+        return;
+    }
 
     let shown = controls.sorted(&sample.peers);
+    let n_peers = shown.len();
+    // The peers get the rows that they need, as long as that leaves up to half of the screen for the problems.
+    let height = usize::from(body.height);
+    let reserved = (sample.problems.len().max(1) + 1).min(height / 2);
+    let n_rows = u16::try_from((n_peers + 2).min(height - reserved)).unwrap_or(0);
+    let [middle, below] = Layout::vertical([Constraint::Length(n_rows), Constraint::Fill(1)]).areas(body);
+    let selected = controls.selected.min((n_peers + sample.problems.len()).saturating_sub(1));
+    let (bold, reversed) =
+        (Style::default().add_modifier(Modifier::BOLD), Style::default().add_modifier(Modifier::REVERSED));
     let widest = shown.iter().map(|peer| width(&clean(&peer.name))).max().unwrap_or(0);
     let widest = u16::try_from(widest + 1).unwrap_or(u16::MAX);
     let rows = shown.into_iter().map(|peer| {
-        let (state, tone) = if peer.is_online { ("up", Tone::Good) } else { ("gone", Tone::Bad) };
+        let (state, tone) = peer.state();
         let errors = if peer.errors > 0 { Tone::Bad } else { Tone::Plain };
         Row::new(vec![
             Span::raw(clean(&peer.name).into_owned()),
@@ -296,27 +385,35 @@ fn draw(frame: &mut Frame<'_>, sample: &Sample, controls: &Controls, colour: boo
             Span::raw(peer.queue.to_string()),
             Span::styled(peer.errors.to_string(), paint(errors)),
             Span::raw(peer.free.map_or("…".to_owned(), size::ibytes)),
-            Span::raw(relative(sample.at, peer.seen_at)),
+            Span::raw(if peer.seen_at.is_zero() {
+                "…".to_owned()
+            } else {
+                relative(sample.at, peer.seen_at)
+            }),
         ])
     });
     let columns = [
         Constraint::Max(widest.clamp(4, 52)),
-        Constraint::Length(6),
-        Constraint::Length(8),
-        Constraint::Length(8),
+        Constraint::Length(9),
+        Constraint::Length(7),
+        Constraint::Length(7),
         Constraint::Length(10),
         Constraint::Length(10),
     ];
     let heading = ["PEER", "STATE", "QUEUE", "ERRORS", "FREE", "SEEN"];
-    let heading = Row::new(heading).style(Style::default().add_modifier(Modifier::BOLD));
-    frame.render_widget(Table::new(rows, columns).header(heading).column_spacing(1), middle);
+    let table = Table::new(rows, columns).header(Row::new(heading).style(bold)).row_highlight_style(reversed);
+    let mut state = TableState::default().with_selected((selected < n_peers).then_some(selected));
+    frame.render_stateful_widget(table, middle, &mut state);
 
-    let mut alerts = vec![Line::raw("ALERTS")];
-    alerts.extend(sample.alerts.iter().take(5).map(|line| Line::raw(clean(line).into_owned())));
-    if sample.alerts.is_empty() {
-        alerts.push(Line::styled("none", paint(Tone::Faint)));
-    }
-    frame.render_widget(Paragraph::new(alerts), below);
+    let rows = sample
+        .problems
+        .iter()
+        .filter_map(|lines| lines.first())
+        .map(|line| Row::new([clean(line).into_owned()]));
+    let heading = Row::new([format!("PROBLEMS ({})", sample.problems.len())]).style(bold);
+    let table = Table::new(rows, [Constraint::Fill(1)]).header(heading).row_highlight_style(reversed);
+    let mut state = TableState::default().with_selected(selected.checked_sub(n_peers));
+    frame.render_stateful_widget(table, below, &mut state);
 
     let keys = if controls.is_typing {
         format!("/{}", clean(&controls.filter))
@@ -326,9 +423,32 @@ fn draw(frame: &mut Frame<'_>, sample: &Sample, controls: &Controls, colour: boo
         } else {
             format!(" ({})", clean(&controls.filter))
         };
-        format!("s sort: {}   / filter{filter}   space stop   q leave", SORT_COLUMNS[controls.order])
+        format!(
+            "↑↓ select  Enter open  s sort: {}  / filter{filter}  Space pause  q quit",
+            SORT_COLUMNS[controls.order]
+        )
     };
     frame.render_widget(Line::styled(keys, paint(Tone::Faint)), bottom);
+}
+
+/// Returns the lines of a page with details.
+fn page_lines(page: &Page, sample: &Sample) -> Vec<String> {
+    let id = match page {
+        Page::Problem(lines) => return lines.clone(),
+        Page::Peer(id) => id,
+    };
+    let Some(peer) = sample.peers.iter().find(|peer| peer.id == *id) else {
+        return vec![format!("{id} is no longer a member.")];
+    };
+    let mut lines = vec![
+        format!("Peer: {}", peer.name),
+        format!("ID: {id}"),
+        format!("State: {}", peer.state().0),
+        format!("Queued pins: {}", peer.queue),
+        format!("Failed pins: {}", peer.errors),
+    ];
+    lines.extend_from_slice(&peer.details);
+    lines
 }
 
 #[cfg(test)]
@@ -338,55 +458,53 @@ mod tests {
 
     use super::*;
 
-    fn peer(name: &str, errors: u64) -> PeerRow {
-        let seen_at = Time::from_unix(990, 0);
-        PeerRow { name: name.into(), is_online: errors == 0, errors, free: Some(1 << 30), queue: 2, seen_at }
+    fn cluster() -> Sample {
+        let peer = |name: &str, is_online| PeerRow {
+            name: name.into(),
+            id: name.into(),
+            is_online,
+            ..PeerRow::default()
+        };
+        Sample {
+            at: Time::from_unix(1000, 0),
+            peers: vec![peer("alpha", true), peer("beta\x1b[2J", false)],
+            health: HealthState::Degraded,
+            problems: vec![vec!["warning: A disk is full.".into(), "  Next: rebalance".into()]],
+            ..Sample::default()
+        }
     }
 
-    fn drawn(controls: &Controls) -> String {
-        let sample = Sample {
-            at: Time::from_unix(1000, 0),
-            peers: vec![peer("alpha", 0), peer("beta\x1b[2J", 3)],
-            summary: Some(Summary { pins: 12, ..Summary::default() }),
-            states: [("pin_error".to_owned(), 3)].into(),
-            alerts: vec!["beta lost ping 3 m ago".into()],
-            ..Sample::default()
-        };
-        let mut terminal = Terminal::new(TestBackend::new(60, 10)).unwrap();
+    /// Presses the keys and returns the screen.
+    fn drawn(controls: &mut Controls, keys: &[KeyCode]) -> String {
+        let sample = cluster();
+        assert!(keys.iter().all(|key| controls.on_key(*key, false, &sample)));
+        let mut terminal = Terminal::new(TestBackend::new(80, 12)).unwrap();
         terminal.draw(|frame| draw(frame, &sample, controls, true)).unwrap();
         let buffer = terminal.backend().buffer();
-        let line = |y| (0..60).map(|x| buffer[(x, y)].symbol()).collect::<String>().trim_end().to_owned();
-        (0..10).map(line).collect::<Vec<_>>().join("\n")
+        let line = |y| (0..80).map(|x| buffer[(x, y)].symbol()).collect::<String>().trim_end().to_owned();
+        (0..12).map(line).collect::<Vec<_>>().join("\n")
     }
 
     #[test]
-    fn peers_pins_and_alerts_are_on_one_screen() {
-        let expected = "\
-1 of 2 peers
-12 pins · 3 pin_error
-PEER          STATE  QUEUE    ERRORS   FREE       SEEN
-alpha         up     2        0        1.0 GiB    10 s ago
-beta\\u{1b}[2J gone   2        3        1.0 GiB    10 s ago
-
-
-ALERTS
-beta lost ping 3 m ago
-s sort: name   / filter   space stop   q leave";
-        assert_eq!(drawn(&Controls::default()), expected);
+    fn peers_and_problems_can_be_selected_and_opened() {
+        let mut controls = Controls::default();
+        let text = drawn(&mut controls, &[]);
+        for expected in ["Health: degraded · 1 of 2 peers", r"beta\u{1b}[2J", "A disk is full."] {
+            assert!(text.contains(expected), "{text}");
+        }
+        assert!(drawn(&mut controls, &[KeyCode::Down, KeyCode::Enter]).contains("State: offline"));
+        let keys = [KeyCode::Esc, KeyCode::Tab, KeyCode::Down, KeyCode::Enter];
+        assert!(drawn(&mut controls, &keys).contains("Next: rebalance"));
     }
 
     #[test]
     fn keys_sort_filter_pause_and_exit() {
         let mut controls = Controls::default();
-        for c in ['s', 's', '/', 'b', 'e', 'q'] {
-            assert!(controls.on_key(KeyCode::Char(c), false));
-        }
+        drawn(&mut controls, &['s', 's', '/', 'b', 'e', 'q'].map(KeyCode::Char));
         assert_eq!((SORT_COLUMNS[controls.order], controls.filter.as_str()), ("errors", "beq"));
-        controls.on_key(KeyCode::Backspace, false);
-        controls.on_key(KeyCode::Enter, false);
-        assert!(!drawn(&controls).contains("alpha") && drawn(&controls).contains("filter (be)"));
-        controls.on_key(KeyCode::Char(' '), false);
-        assert!(controls.is_paused);
-        assert!(!controls.on_key(KeyCode::Char('q'), false) && !controls.on_key(KeyCode::Char('c'), true));
+        let text = drawn(&mut controls, &[KeyCode::Backspace, KeyCode::Enter, KeyCode::Char(' ')]);
+        assert!(!text.contains("alpha") && text.contains("filter (be)") && text.contains("paused"), "{text}");
+        assert!(!controls.on_key(KeyCode::Char('q'), false, &cluster()));
+        assert!(!controls.on_key(KeyCode::Char('c'), true, &cluster()));
     }
 }

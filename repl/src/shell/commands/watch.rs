@@ -20,6 +20,7 @@ use crate::cli::table::Run;
 use crate::escape::clean;
 use crate::render::view::{View, excerpt, truncate};
 use crate::shell::commands::refresh_trigger::RefreshTrigger;
+use crate::shell::destination::Delivery;
 use crate::shell::error::{CommandError, CommandResult};
 use crate::shell::parse::{Statement, Word};
 use crate::shell::pipe::{Format, Pipe, PipeArgs};
@@ -51,7 +52,7 @@ impl Drop for AlternateScreen {
 fn parse_duration(name: &str, text: &str) -> Result<Duration, CommandError> {
     let span = cluster_compat::go::time::Duration::parse(text).map(|span| span.to_std()).map_err(|_| {
         CommandError::Usage(format!(
-            "watch: \"{}\" is no span for --{name}: 500ms, 2s, 1m are",
+            "watch: \"{}\" is not a duration; --{name} takes values such as 500ms, 2s or 1m",
             excerpt(text, 40)
         ))
     })?;
@@ -95,13 +96,14 @@ impl Watch {
         };
         let until = Some(run.flags.string("until")).filter(|until| !until.is_empty()).map(str::to_owned);
         if run.args.is_empty() {
-            return Err(CommandError::Usage("what is needed is watch COMMAND, as in watch peers".into()));
+            return Err(CommandError::Usage("usage: watch COMMAND, as in watch peers".into()));
         }
         let pipe = match statement.program.is_some() || statement.redirect.is_some() {
             true => Some(Pipe::new(PipeArgs {
                 stages: &[],
                 program: statement.program.as_deref(),
                 redirect: statement.redirect.as_ref(),
+                delivery: Delivery::Live,
                 format: Format::Table,
                 view,
                 screen,
@@ -134,7 +136,9 @@ impl Watch {
         let is_satisfied =
             self.until.as_ref().is_some_and(|until| result.is_ok() && satisfies_until(&output, until));
         let output = match &result {
-            Err(CommandError::Message(cause)) => format!("{output}{}\n", clean(cause)),
+            Err(CommandError::Message(cause) | CommandError::Finding(cause)) => {
+                format!("{output}{}\n", clean(cause))
+            }
             _ => output,
         };
         if !self.display(output) {
@@ -154,13 +158,17 @@ impl Watch {
         ControlFlow::Continue(())
     }
 
-    /// Restores the terminal and closes the output file or program.
-    pub(crate) fn finish(self) -> CommandResult {
+    /// Restores the terminal and closes the output file or program. `outcome` is the result that ended the watch.
+    pub(crate) fn finish(self, outcome: CommandResult) -> CommandResult {
         drop(self.alternate);
-        if let Some(pipe) = self.pipe {
-            pipe.finish().map_err(CommandError::Message)?;
+        match (self.pipe, &outcome) {
+            (Some(pipe), Ok(()) | Err(CommandError::OutputClosed)) => {
+                pipe.finish().map_err(CommandError::Message)?;
+            }
+            (Some(pipe), Err(_)) => pipe.abort(),
+            (None, _) => {}
         }
-        Ok(())
+        outcome
     }
 
     /// Redraws the terminal, or else prints the output if it has changed. Returns `false` if the output is closed.
@@ -217,7 +225,7 @@ fn draw(screen: &Screen, title: &str, text: &str, before: Option<&str>) {
     let columns = screen.columns().unwrap_or(80);
     let previous_lines: HashSet<String> = before.unwrap_or(text).lines().map(strip_relative_times).collect();
     let mut out = Vec::new();
-    let head = truncate(&format!("{}   Ctrl-C leaves", excerpt(title, columns.saturating_sub(20))), columns);
+    let head = truncate(&format!("{}   Ctrl-C exits", excerpt(title, columns.saturating_sub(20))), columns);
     let _ = queue!(out, cursor::MoveTo(0, 0));
     let _ = write!(out, "{head}");
     let _ = queue!(out, Clear(ClearType::UntilNewLine));

@@ -13,7 +13,7 @@ use crate::shell::pipe::Pipe;
 /// Runs the `why` command.
 pub(crate) async fn run(host: &mut Host, args: &[&str], pipe: &mut Pipe) -> CommandResult {
     if args.is_empty() {
-        return Err(CommandError::Usage("what is needed is why CID".into()));
+        return Err(CommandError::Usage("usage: why CID".into()));
     }
     for text in args {
         explain(host, text, pipe).await?;
@@ -25,7 +25,7 @@ async fn explain(host: &mut Host, text: &str, pipe: &mut Pipe) -> CommandResult 
     let cid = parse_cid(text).map_err(|cause| {
         let cause = cause.trim_start_matches("invalid cid: ").to_owned();
         CommandError::Usage(format!(
-            "why: \"{}\" is no CID: {cause}; find searches by name",
+            "why: \"{}\" is not a valid CID: {cause}; use find to search by name",
             excerpt(text, 60)
         ))
     })?;

@@ -60,6 +60,7 @@ fn pins_match_by_every_field() {
         "created > 2026-05-01",
         "created>=2026-05-01T10:00:00Z",
         "age>1d and age<3d",
+        "age > 1d and copies < 1",
         "expires=never",
         "min=2 and max>2",
         "mode=recursive and type=pin",
@@ -83,6 +84,7 @@ fn filter_reports_the_data_it_needs() {
         (filter.needs_status(), filter.needs_pin(), filter.statuses())
     };
     let all = TrackerStatus::UNDEFINED;
+    assert_eq!(needs("copies<2"), (true, false, all));
     assert_eq!(needs("name~x"), (false, false, all));
     assert_eq!(needs("status=error and name~x"), (true, false, TrackerStatus::ERROR));
     assert_eq!(needs("status=pinned or status=queued").2.0, 16 + 1536);
@@ -94,22 +96,22 @@ fn filter_reports_the_data_it_needs() {
 fn invalid_expressions_have_specific_errors() {
     for (text, expected) in [
         ("", "nothing follows where: try where status=error"),
-        ("nmae=x", "there is no field \"nmae\"; there are name, cid, status"),
-        ("name", "name is not compared: try name=… or name~…"),
-        ("name=", "name is compared with nothing"),
-        ("name=x name=y", "\"name\" is not expected here; and, or combine conditions"),
+        ("nmae=x", "there is no field \"nmae\"; choose from name, cid, status"),
+        ("name", "name needs an operator and a value; try name=… or name~…"),
+        ("name=", "name needs a value after the operator"),
+        ("name=x name=y", "\"name\" is not expected here; join conditions with and or with or"),
         ("(name=x", "a parenthesis is not closed"),
-        ("name=x)", ") is not expected here; and, or combine conditions"),
+        ("name=x)", ") is not expected here; join conditions with and or with or"),
         ("name=x and", "the expression ends where a condition is expected"),
-        ("=x", "= stands where a field is expected"),
-        ("status=eror", "there is no status \"eror\"; there are cluster_error, pin_error"),
+        ("=x", "= is not expected here; expected a field name"),
+        ("status=eror", "there is no status \"eror\"; choose from cluster_error, pin_error"),
         ("status~x", "there is no status \"x\""),
-        ("created<yesterday", "\"yesterday\" is no date: created takes 2026-01-31"),
-        ("age>7", "\"7\" is no span: age takes 30m, 12h, 7d"),
-        ("min=x", "\"x\" is no number, which min is"),
-        ("name<x", "name is a text: = and ~ compare it"),
-        ("name~'('", "\"(\" is no search expression: unclosed group"),
-        ("size>1GiB", "the pinset does not know the size of what is pinned"),
+        ("created<yesterday", "\"yesterday\" is not a date: created takes 2026-01-31"),
+        ("age>7", "\"7\" is not a duration: age takes 30m, 12h, 7d"),
+        ("min=x", "\"x\" is not a number: min takes an integer"),
+        ("name<x", "name is a text field; compare it with =, !=, ~ or !~"),
+        ("name~'('", "\"(\" is not a valid regular expression: unclosed group"),
+        ("size>1GiB", "size cannot be used in a condition, because the pinset does not record sizes"),
     ] {
         let error = parse(text).err().unwrap_or_else(|| panic!("{text} is accepted"));
         assert!(error.starts_with(expected), "{text}: {error}");
