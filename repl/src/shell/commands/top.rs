@@ -424,7 +424,7 @@ fn draw(frame: &mut Frame<'_>, sample: &Sample, controls: &Controls, colour: boo
             format!(" ({})", clean(&controls.filter))
         };
         format!(
-            "↑↓ select  Enter open  s sort: {}  / filter{filter}  Space pause  q quit",
+            "q quit  ↑↓ select  Enter open  s sort: {}  / filter{filter}  Space pause",
             SORT_COLUMNS[controls.order]
         )
     };
