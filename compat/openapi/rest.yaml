@@ -497,7 +497,7 @@ paths:
     get:
       operationId: summary
       tags: [health]
-      summary: The contacted peer and its cluster in a few figures
+      summary: The health of the cluster, and key figures of the contacted peer
       responses:
         "200": { description: The figures, content: { application/json: { schema: { $ref: "#/components/schemas/Summary" } } } }
         "401": { $ref: "#/components/responses/Unauthorized" }
@@ -1434,8 +1434,45 @@ components:
     Summary:
       type: object
       additionalProperties: false
-      required: [consensus, members, pins, queued, pinning, errors, next_recover]
+      required: [state, problems, peers, complete, notes, checked_at, consensus, members, pins, queued, pinning, errors, next_recover]
       properties:
+        state: { type: string, enum: [healthy, degraded, data_unavailable, unknown] }
+        problems:
+          type: array
+          items:
+            type: object
+            additionalProperties: false
+            required: [kind, severity, message, pins, examples, command]
+            properties:
+              kind: { type: string, enum: [pins_unavailable, pins_under_replicated, pins_failing, pins_in_one_zone, peer_offline, daemon_down, disk_full, quorum_lost, repair_paused, clock_skew, drain_running, rebalance_running] }
+              severity: { type: string, enum: [critical, warning, info] }
+              message: { type: string }
+              peer: { type: string }
+              peer_name: { type: string }
+              pins: { type: integer, nullable: true }
+              examples: { type: array, maxItems: 10, items: { type: string } }
+              command: { type: string }
+        peers:
+          type: array
+          items:
+            type: object
+            additionalProperties: false
+            required: [id, name, online, daemon_up, drained, pins, used_bytes, total_bytes]
+            properties:
+              id: { type: string }
+              name: { type: string }
+              online: { type: boolean }
+              daemon_up: { type: boolean, nullable: true }
+              drained: { type: boolean }
+              build: { type: string }
+              pins: { type: integer, nullable: true }
+              used_bytes: { type: integer, nullable: true }
+              total_bytes: { type: integer, nullable: true }
+        used_bytes: { type: integer, nullable: true }
+        total_bytes: { type: integer, nullable: true }
+        complete: { type: boolean }
+        notes: { type: array, items: { type: string } }
+        checked_at: { $ref: "#/components/schemas/Time" }
         consensus: { type: string }
         members: { type: integer }
         pins: { type: integer }

@@ -23,10 +23,10 @@ pub use self::proxied::{
 };
 use crate::types::{
     About, Activity, AddParams, AddedOutput, Alert, AuditRow, Bandwidths, Cid, ConnectGraph, CreatedToken,
-    Drain, EventBatch, Fetching, FileMetadata, GlobalPinInfo, GlobalRepoGc, Id, ImportEvent, ImportOptions,
-    IpfsRepoStat, Maintenance, Metric, MissingPeer, MoveProgress, NOT_UTF8, Orphan, Page, PeerId, Pin,
-    PinAtRisk, PinEdit, PinMove, PinOptions, PinQuery, PinTypes, RaftHealth, Revocation, Shortlist, Summary,
-    Token, TokenRequest, TrackerStatus, Version, Why,
+    Drain, EventBatch, Fetching, FileMetadata, GlobalPinInfo, GlobalRepoGc, HealthSummary, Id, ImportEvent,
+    ImportOptions, IpfsRepoStat, Maintenance, Metric, MissingPeer, MoveProgress, NOT_UTF8, Orphan, Page,
+    PeerId, Pin, PinAtRisk, PinEdit, PinMove, PinOptions, PinQuery, PinTypes, RaftHealth, Revocation,
+    Shortlist, Summary, Token, TokenRequest, TrackerStatus, Version, Why,
 };
 
 /// Strips the appended causes from the error messages of an add request, because the Go implementation sends none.
@@ -294,6 +294,12 @@ pub trait ClusterApi: Send + Sync + 'static {
     /// Returns key figures about this peer and its cluster.
     async fn summary(&self) -> Result<Summary> {
         Err(Error::internal("a summary is not offered by this peer"))
+    }
+
+    /// Returns the overall state of the cluster and its problems, or [`Error::no_health_summary`] if the peer does not
+    /// compute them.
+    async fn health_summary(&self) -> Result<HealthSummary> {
+        Err(Error::no_health_summary())
     }
 
     /// Compares the actual replicas of each pin with the required ones. Fully replicated pins are listed only if

@@ -73,6 +73,12 @@ impl Error {
         Self { kind: ErrorKind::NotFound, message: message.into() }
     }
 
+    /// Creates the error for a peer that does not compute a health summary, such as a Go peer.
+    pub fn no_health_summary() -> Self {
+        let message = "this peer does not report the health of its cluster; ask a peer that runs a current ipfs-cluster-rs";
+        Self { kind: ErrorKind::NotFound, message: message.into() }
+    }
+
     /// Creates an internal error. As in Go, the message [`PIN_NOT_FOUND`] gets the kind [`ErrorKind::NotFound`].
     pub fn internal(message: impl Into<String>) -> Self {
         let message = message.into();

@@ -11,9 +11,9 @@ use crate::api::Upload;
 use crate::go::query::{Query, escape, path_escape};
 use crate::types::{
     About, Activity, AddedOutput, Alert, AuditRow, Bandwidths, Cid, ConnectGraph, CreatedToken, Drain, Event,
-    EventFilter, Fetching, GlobalPinInfo, GlobalRepoGc, Id, Maintenance, Metric, MissingPeer, MoveProgress,
-    Orphan, Page, PeerId, Pin, PinAtRisk, PinEdit, PinMove, PinOptions, PinQuery, RaftHealth, Revocation,
-    Summary, Token, TokenRequest, Version, Why,
+    EventFilter, Fetching, GlobalPinInfo, GlobalRepoGc, HealthSummary, Id, Maintenance, Metric, MissingPeer,
+    MoveProgress, Orphan, Page, PeerId, Pin, PinAtRisk, PinEdit, PinMove, PinOptions, PinQuery, RaftHealth,
+    Revocation, Summary, Token, TokenRequest, Version, Why,
 };
 
 impl RestClient {
@@ -162,6 +162,21 @@ impl RestClient {
     /// Returns key figures about the peer and its cluster (`GET /health/summary`).
     pub async fn summary(&self) -> Result<Summary> {
         self.document(Method::GET, "/health/summary").await
+    }
+
+    /// Returns the overall state of the cluster and its problems (`GET /health/summary`). Fails with code 404 if the
+    /// peer does not compute them.
+    pub async fn health_summary(&self) -> Result<HealthSummary> {
+        let unsupported =
+            || super::Error { code: 404, message: crate::api::Error::no_health_summary().message };
+        match self.document::<HealthSummary>(Method::GET, "/health/summary").await {
+            // An older Rust peer has the route, but responds with its key figures only.
+            Ok(health) if health == (HealthSummary { pins: health.pins, ..HealthSummary::default() }) => {
+                Err(unsupported())
+            }
+            Err(error) if matches!(error.code, 404 | 405) => Err(unsupported()),
+            result => result,
+        }
     }
 
     /// Retries the failed pin or unpin operation of a CID (`POST /pins/{cid}/recover`).

@@ -9,9 +9,10 @@ use super::{RestClient, parse_path};
 use crate::api::{self, ClusterApi, Error, EventFeed, Items, Result, Upload};
 use crate::types::{
     About, Activity, AddParams, AddedOutput, Alert, AuditRow, Bandwidths, Cid, ConnectGraph, CreatedToken,
-    Drain, EventBatch, EventFilter, Fetching, GlobalPinInfo, GlobalRepoGc, Id, IpfsRepoStat, Maintenance,
-    Metric, MissingPeer, MoveProgress, Orphan, Page, PeerId, Pin, PinAtRisk, PinEdit, PinMove, PinOptions,
-    PinQuery, PinTypes, RaftHealth, Revocation, Summary, Token, TokenRequest, TrackerStatus, Version, Why,
+    Drain, EventBatch, EventFilter, Fetching, GlobalPinInfo, GlobalRepoGc, HealthSummary, Id, IpfsRepoStat,
+    Maintenance, Metric, MissingPeer, MoveProgress, Orphan, Page, PeerId, Pin, PinAtRisk, PinEdit, PinMove,
+    PinOptions, PinQuery, PinTypes, RaftHealth, Revocation, Summary, Token, TokenRequest, TrackerStatus,
+    Version, Why,
 };
 
 /// Converts the errors in a stream from client errors to [`api::Error`].
@@ -158,6 +159,10 @@ impl ClusterApi for RestClient {
 
     async fn summary(&self) -> Result<Summary> {
         Ok(RestClient::summary(self).await?)
+    }
+
+    async fn health_summary(&self) -> Result<HealthSummary> {
+        Ok(RestClient::health_summary(self).await?)
     }
 
     fn activity(&self, peer: String) -> Items<Activity> {

@@ -1,11 +1,15 @@
 //! Handlers for cluster health (connections, alerts, metrics, bandwidth) and for garbage collection.
 
 use http::StatusCode;
+use serde::Serialize;
 
 use super::error::{Failure, document, unlogged_document};
 use super::{Answer, Call};
+use crate::api::ErrorKind;
 use crate::go::quote::quote;
+use crate::go::time::Time;
 use crate::http::respond;
+use crate::types::{HealthSummary, Summary};
 
 /// Handles `GET /health`, a liveness check that always responds with 204.
 pub(super) async fn alive(_: Call) -> Answer {
@@ -42,9 +46,36 @@ pub(super) async fn raft(call: Call) -> Answer {
     Ok(respond::json(StatusCode::OK, &call.api.raft_health().await?))
 }
 
-/// Handles `GET /health/summary`: returns key figures such as the numbers of members and pins.
+/// Handles `GET /health/summary`: returns the cluster's health and the peer's key figures in one document. An
+/// implementation of the API that offers only one of the two responds with that one.
 pub(super) async fn summary(call: Call) -> Answer {
-    Ok(respond::json(StatusCode::OK, &call.api.summary().await?))
+    let health = match call.api.health_summary().await {
+        Ok(health) => health,
+        Err(error) if error.kind == ErrorKind::NotFound => {
+            return Ok(respond::json(StatusCode::OK, &call.api.summary().await.map_err(|_| error)?));
+        }
+        Err(error) => return Err(error.into()),
+    };
+    let Ok(Summary { consensus, members, queued, pinning, errors, next_recover, pins: _ }) =
+        call.api.summary().await
+    else {
+        return Ok(respond::json(StatusCode::OK, &health));
+    };
+    let document = SummaryDocument { health, consensus, members, queued, pinning, errors, next_recover };
+    Ok(respond::json(StatusCode::OK, &document))
+}
+
+/// The fields of a [`HealthSummary`] and of a [`Summary`], which share the field `pins`.
+#[derive(Serialize)]
+struct SummaryDocument {
+    #[serde(flatten)]
+    health: HealthSummary,
+    consensus: String,
+    members: u64,
+    queued: u64,
+    pinning: u64,
+    errors: u64,
+    next_recover: Option<Time>,
 }
 
 /// Handles `GET /health/audit`: compares each pin's actual replicas with the required ones.

@@ -19,9 +19,9 @@ use crate::api::{ClusterApi, EntryKind, Error, EventFeed, Items, Result, Upload,
 use crate::go::time::Time;
 use crate::types::{
     Activity, AddParams, AddedOutput, Alert, AuditRow, Bandwidths, Cid, ConnectGraph, Drain, GlobalPinInfo,
-    GlobalRepoGc, Id, ImportEvent, ImportOptions, IpfsId, IpfsRepoStat, Metric, Multiaddr, Orphan, PeerId,
-    Pin, PinInfo, PinInfoShort, PinMode, PinMove, PinOptions, PinTypes, RepoGc, Summary, TrackerStatus,
-    Version, Why, parse_cid, parse_multiaddr, parse_peer_id,
+    GlobalRepoGc, HealthSummary, Id, ImportEvent, ImportOptions, IpfsId, IpfsRepoStat, Metric, Multiaddr,
+    Orphan, PeerId, Pin, PinInfo, PinInfoShort, PinMode, PinMove, PinOptions, PinTypes, RepoGc, Summary,
+    TrackerStatus, Version, Why, parse_cid, parse_multiaddr, parse_peer_id,
 };
 
 /// Id of the cluster peer in the recorded fixtures.
@@ -55,6 +55,7 @@ struct State {
     /// Cluster members other than the local peer.
     members: Vec<Id>,
     summary: Option<Summary>,
+    health: Option<HealthSummary>,
     orphans: Vec<Orphan>,
     /// Responses to `why` (the diagnosis of one CID) set by the test. They override the default diagnosis.
     why_overrides: BTreeMap<Cid, Why>,
@@ -390,6 +391,10 @@ impl ClusterApi for FakeCluster {
     async fn summary(&self) -> Result<Summary> {
         let refused = || Error::internal("a summary is not offered by this peer");
         self.begin_call("summary")?.summary.clone().ok_or_else(refused)
+    }
+
+    async fn health_summary(&self) -> Result<HealthSummary> {
+        self.begin_call("health_summary")?.health.clone().ok_or_else(Error::no_health_summary)
     }
 
     async fn metric_names(&self) -> Result<Vec<String>> {

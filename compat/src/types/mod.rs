@@ -16,6 +16,7 @@ mod document;
 mod edit;
 mod event;
 mod graph;
+mod health;
 mod id;
 mod import;
 mod imported;
@@ -51,6 +52,9 @@ pub use self::document::Document;
 pub use self::edit::PinEdit;
 pub use self::event::{Event, EventBatch, EventFilter, EventForm, EventKind};
 pub use self::graph::ConnectGraph;
+pub use self::health::{
+    HealthPeer, HealthProblem, HealthState, HealthSummary, MAX_HEALTH_EXAMPLES, ProblemKind, Severity,
+};
 pub use self::id::{Id, IpfsId};
 pub use self::import::{DirectoryLimits, FileMetadata, ImportEvent, ImportOptions, Imported, SizeEstimation};
 pub use self::imported::ImportedPin;

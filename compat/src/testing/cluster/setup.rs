@@ -3,7 +3,8 @@
 use super::FakeCluster;
 use crate::api::Error;
 use crate::types::{
-    Alert, Bandwidths, Cid, GlobalPinInfo, Id, IpfsRepoStat, Metric, Orphan, Pin, PinMove, Summary, Why,
+    Alert, Bandwidths, Cid, GlobalPinInfo, HealthSummary, Id, IpfsRepoStat, Metric, Orphan, Pin, PinMove,
+    Summary, Why,
 };
 
 impl FakeCluster {
@@ -38,6 +39,12 @@ impl FakeCluster {
     /// fails as it does on a peer that does not support it.
     pub fn set_summary(&self, summary: Summary) {
         self.lock().summary = Some(summary);
+    }
+
+    /// Sets the result of [`ClusterApi::health_summary`](crate::api::ClusterApi::health_summary). Until it is set, that
+    /// call fails as it does on a Go peer.
+    pub fn set_health_summary(&self, health: HealthSummary) {
+        self.lock().health = Some(health);
     }
 
     /// Sets the pin moves that [`ClusterApi::rebalance`](crate::api::ClusterApi::rebalance) returns.
