@@ -97,6 +97,11 @@ impl Tracker {
         pages.flatten().boxed()
     }
 
+    /// Returns the number of failing operations, including those that are being retried.
+    pub fn n_failing(&self) -> usize {
+        self.shared.lock().ops.n_failing()
+    }
+
     /// Returns the failure record of a CID, if its operation is failing.
     pub fn failure_of(&self, cid: &Cid) -> Option<Failing> {
         let state = self.shared.lock();

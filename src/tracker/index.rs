@@ -73,6 +73,11 @@ impl Index {
         self.failing.range((Bound::Excluded(after), Bound::Unbounded)).map(|(_, id)| *id)
     }
 
+    /// Returns the number of failing operations.
+    pub(super) fn n_failing(&self) -> usize {
+        self.failing.len()
+    }
+
     pub(super) fn add(&mut self, id: OpId, entry: Entry) {
         if let Some(n) = self.count(entry) {
             *n += 1;

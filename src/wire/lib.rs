@@ -17,6 +17,7 @@ pub mod daemon;
 pub mod directives;
 pub mod edit;
 pub mod gc;
+pub mod health;
 pub mod id;
 pub mod key;
 pub mod metric;

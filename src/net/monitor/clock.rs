@@ -37,6 +37,8 @@ pub(super) struct Clock {
     /// A lower bound for the estimated lifetime of a ping, in nanoseconds. A peer sends extra pings while others join,
     /// which would make its interval look short and its clock look ahead.
     pub(super) min_lifetime: i64,
+    /// The last conclusive estimate, if it exceeded the tolerance.
+    pub(super) skew: Option<Duration>,
 }
 
 impl Clock {
@@ -47,6 +49,7 @@ impl Clock {
         }
         self.pings.push_back((now, expire));
         let offset = self.offset()?;
+        self.skew = (offset != 0).then_some(Duration(offset));
         if offset == 0 {
             return self.logged_at.take().map(|_| Verdict::InSync);
         }

@@ -139,6 +139,11 @@ impl Monitor {
         self.shared.lock().peers.last_received(name)
     }
 
+    /// Returns how far a peer's clock is ahead of the local one, or `None` if no significant skew was found.
+    pub fn clock_skew(&self, peer: &PeerId) -> Option<Duration> {
+        self.shared.lock().clocks.get(peer).and_then(|clock| clock.skew)
+    }
+
     /// Returns the names of all known metrics, sorted.
     pub fn names(&self) -> Vec<String> {
         self.shared.lock().peers.names()

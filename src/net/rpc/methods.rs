@@ -57,6 +57,7 @@ pub enum Call {
     Query,
     FetchAndPin,
     PinForUpper,
+    Health,
 }
 
 /// The description of one RPC method.
@@ -100,7 +101,7 @@ const STAT: Kind = Kind::Unary { zero: b"\x81\xa1s\x00" };
 use Kind::Streaming;
 use Policy::{Open, Trusted};
 
-static METHODS: [Method; 30] = [
+static METHODS: [Method; 31] = [
     row(Call::Id, "Cluster", "ID", Open, EMPTY),
     row(Call::IdStream, "Cluster", "IDStream", Open, Streaming),
     row(Call::Version, "Cluster", "Version", Open, EMPTY),
@@ -134,6 +135,7 @@ static METHODS: [Method; 30] = [
     row(Call::Query, "IPFSConnector", "Query", Trusted, Streaming),
     row(Call::FetchAndPin, "Cluster", "FetchAndPin", Trusted, Streaming),
     with_pins(row(Call::PinForUpper, "Cluster", "PinForUpper", Trusted, EMPTY)),
+    row(Call::Health, "Cluster", "Health", Trusted, EMPTY),
 ];
 
 /// Methods that a Go peer calls only on itself. Remote calls to them get an authorization error.

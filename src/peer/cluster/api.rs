@@ -9,10 +9,10 @@ use cluster_compat::api::{
 };
 use cluster_compat::types::{
     About, Activity, AddParams, AddedOutput, Alert, AuditRow, Bandwidths, Cid, ConnectGraph, CreatedToken,
-    Drain, Event, Fetching, GlobalPinInfo, GlobalRepoGc, Id, ImportEvent, ImportOptions, IpfsRepoStat,
-    Maintenance, Metric, MissingPeer, MoveProgress, Multiaddr, Orphan, Owner, Page, PeerId, Pin, PinAtRisk,
-    PinEdit, PinMove, PinOptions, PinQuery, PinTypes, RaftHealth, Revocation, Scope, Summary, Token,
-    TokenRequest, TrackerStatus, Version, Why,
+    Drain, Event, Fetching, GlobalPinInfo, GlobalRepoGc, HealthSummary, Id, ImportEvent, ImportOptions,
+    IpfsRepoStat, Maintenance, Metric, MissingPeer, MoveProgress, Multiaddr, Orphan, Owner, Page, PeerId,
+    Pin, PinAtRisk, PinEdit, PinMove, PinOptions, PinQuery, PinTypes, RaftHealth, Revocation, Scope, Summary,
+    Token, TokenRequest, TrackerStatus, Version, Why,
 };
 use futures::{StreamExt as _, TryStreamExt as _};
 use state::consensus::operation;
@@ -240,6 +240,10 @@ impl ClusterApi for Cluster {
 
     async fn summary(&self) -> Result<Summary> {
         self.inner.diagnostics.summary().await
+    }
+
+    async fn health_summary(&self) -> Result<HealthSummary> {
+        self.inner.health.summary().await
     }
 
     async fn edit(&self, cid: Cid, edit: PinEdit) -> Result<Pin> {

@@ -12,6 +12,7 @@ use super::callers::Authors;
 use super::conflicts::Conflicts;
 use super::feed::Feed;
 use super::handles::Handles;
+use super::health::Health;
 use crate::placement::Placement;
 
 /// Passes pinset changes to the components that react to them.
@@ -22,10 +23,11 @@ pub(super) struct EventDispatcher {
     authors: Arc<Authors>,
     tasks: Tasks,
     conflicts: Conflicts,
+    health: Arc<Health>,
 }
 
 impl EventDispatcher {
-    pub(super) fn new(handles: &Handles, conflicts: Conflicts) -> Arc<Self> {
+    pub(super) fn new(handles: &Handles, conflicts: Conflicts, health: &Arc<Health>) -> Arc<Self> {
         Arc::new(Self {
             tracker: handles.tracker.clone(),
             placement: handles.placement.clone(),
@@ -33,6 +35,7 @@ impl EventDispatcher {
             authors: Arc::clone(&handles.authors),
             tasks: handles.tasks.clone(),
             conflicts,
+            health: Arc::clone(health),
         })
     }
 
@@ -47,19 +50,25 @@ impl EventDispatcher {
                     event = events.recv() => match event {
                         Some(PinsetEvent::Pinned(pin)) => {
                             this.placement.on_pinned(Some(&pin));
+                            this.health.on_change(Some(&pin.cid));
                             let token = this.authors.take((pin.cid, EventKind::Pinned));
- this.feed.record(Event { token, ..Event::pinned(&pin) });
+                            this.feed.record(Event { token, ..Event::pinned(&pin) });
                             tracker.sync_written(*pin);
                         }
-                        Some(PinsetEvent::ManyPinned { is_over: false }) => tracker.expect_pending(),
+                        Some(PinsetEvent::ManyPinned { is_over: false }) => {
+                            this.health.on_change(None);
+                            tracker.expect_pending();
+                        }
                         Some(PinsetEvent::ManyPinned { is_over: true }) => {
                             this.placement.on_pinned(None);
+                            this.health.on_change(None);
                             this.feed.record(Event::new(EventKind::Missed));
                             tracker.sync_pending();
                         }
                         Some(PinsetEvent::Unpinned(cid)) => {
+                            this.health.on_change(Some(&cid));
                             let token = this.authors.take((cid, EventKind::Unpinned));
- this.feed.record(Event { token, ..Event::unpinned(cid) });
+                            this.feed.record(Event { token, ..Event::unpinned(cid) });
                             tracker.sync(&cid);
                         }
                         Some(PinsetEvent::Reallocated { cid, before, now }) => {

@@ -39,6 +39,7 @@
 //! | `TempPinReleaser` | none | Releases temporary pins that are no longer needed. |
 //! | `Lifecycle` | startup stage, stop reason | Waits until the peer is ready, then starts the periodic jobs. |
 //! | `Readiness` | latest check | Answers the readiness probe. |
+//! | `Health` | pin counts, members' reports | Computes the health summary. |
 //! | `Alerts` | recent alerts | Records alerts about expired metrics. |
 //! | `EventDispatcher` | none | Passes pinset changes to the tracker, placement and the event log. |
 //! | `Backups` | concurrency limit | Streams a consistent copy of the pinset. |
@@ -78,6 +79,7 @@ mod expiry;
 mod feed;
 mod fetch;
 mod handles;
+mod health;
 mod ingest;
 mod join;
 mod lifecycle;

@@ -101,7 +101,8 @@ impl Readiness {
         finished.ok().and_then(|verdict| *verdict).unwrap_or(Err(STOPPING))
     }
 
-    fn check_startup(&self) -> Verdict {
+    /// Returns the reason why the peer has not finished starting or is stopping, if there is one.
+    pub(super) fn check_startup(&self) -> Verdict {
         let stage = *self.lifecycle.stage().borrow();
         match stage {
             _ if self.tasks.token().is_cancelled() || self.lifecycle.end().borrow().is_some() => {

@@ -18,6 +18,7 @@ use super::daemons::Daemons;
 use super::diagnostics::Diagnostics;
 use super::edit::PinEditor;
 use super::fetch::{Origin, PinFetcher};
+use super::health::Health;
 use super::orphans::Orphans;
 use super::peers::PeerDirectory;
 use super::received::store_blocks;
@@ -52,6 +53,7 @@ pub(super) struct RpcHandler {
     pub(super) directory: Arc<PeerDirectory>,
     pub(super) removal: Arc<PeerRemoval>,
     pub(super) diagnostics: Arc<Diagnostics>,
+    pub(super) health: Arc<Health>,
 }
 
 #[async_trait]
@@ -105,6 +107,10 @@ impl Handler for RpcHandler {
             Call::Activity => {
                 no_argument(&argument)?;
                 Ok(wire::activity::encode(&self.tracker.activity().await))
+            }
+            Call::Health => {
+                no_argument(&argument)?;
+                Ok(wire::health::encode(&self.health.own_report().await))
             }
             Call::Recover => {
                 let row = self.tracker.recover(&cid(&argument)?).await.map_err(method)?;

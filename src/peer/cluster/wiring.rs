@@ -26,6 +26,7 @@ use super::expiry::Expiry;
 use super::feed::Feed;
 use super::fetch::PinFetcher;
 use super::handles::Handles;
+use super::health::Health;
 use super::join::Joiner;
 use super::lifecycle::Lifecycle;
 use super::members::MemberClient;
@@ -79,6 +80,7 @@ pub(super) struct Components {
     pub(super) joiner: Arc<Joiner>,
     pub(super) lifecycle: Arc<Lifecycle>,
     pub(super) readiness: Arc<Readiness>,
+    pub(super) health: Arc<Health>,
     pub(super) alerts: Arc<Alerts>,
     pub(super) backups: Arc<Backups>,
     /// The gateway addresses of the embedded IPFS node. Set once during startup.
@@ -167,8 +169,9 @@ impl Components {
             &temp_pins,
         );
         let readiness = Readiness::new(&handles, args.db, &joiner, &lifecycle);
+        let health = Health::new(&handles, &members, &readiness);
         let alerts = Alerts::new(&handles, &members);
-        let dispatcher = EventDispatcher::new(&handles, conflicts.clone());
+        let dispatcher = EventDispatcher::new(&handles, conflicts.clone(), &health);
         let backups = Backups::new(&handles, scratch);
         let rpc_handler = RpcHandler {
             closed: args.closed,
@@ -188,6 +191,7 @@ impl Components {
             directory: Arc::clone(&directory),
             removal: Arc::clone(&removal),
             diagnostics: Arc::clone(&diagnostics),
+            health: Arc::clone(&health),
         };
 
         handles.feed.record_tracker_events(&handles.tracker, peer, handles.config.peername.clone());
@@ -230,6 +234,7 @@ impl Components {
             joiner,
             lifecycle,
             readiness,
+            health,
             alerts,
             backups,
             gateways: OnceLock::new(),

@@ -14,6 +14,7 @@
 //! - Every write is conditional on the pin that was read. A concurrent write by a user wins.
 
 mod closest;
+mod conditions;
 mod context;
 mod controller;
 mod directives;
@@ -38,6 +39,7 @@ mod view;
 mod writer;
 
 pub use self::closest::n_closer;
+pub use self::conditions::{Conditions, RepairState};
 pub use self::holders::Holders;
 pub use self::membership::{EventSink, Membership};
 pub use self::move_commands::MoveCommands;

@@ -14,6 +14,7 @@ use store::Db;
 use tokio::sync::{Notify, watch};
 use tracker::Tracker;
 
+use super::conditions::Conditions;
 use super::context::{Context, counts_untrusted};
 use super::controller::{Controller, Lane};
 use super::directives::Directives;
@@ -222,6 +223,11 @@ impl Placement {
     /// Returns a recent snapshot of the state of all peers.
     pub fn view(&self) -> Arc<ClusterView> {
         self.context.view()
+    }
+
+    /// Returns the current state of placement, for the health summary.
+    pub fn conditions(&self) -> Conditions {
+        Conditions::of(&self.context)
     }
 
     /// Returns a receiver that is notified when a peer is drained or undrained, or its maintenance begins or ends.

@@ -23,6 +23,11 @@ impl Ops {
         self.by_id.is_empty()
     }
 
+    /// Returns the number of operations that have failed and have not succeeded since.
+    pub(in super::super) fn n_failing(&self) -> usize {
+        self.index.n_failing()
+    }
+
     /// Returns the number of failures since the process started.
     pub(in super::super) fn n_failures(&self) -> u64 {
         self.n_failures

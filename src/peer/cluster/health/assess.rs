@@ -1,0 +1,339 @@
+//! Turns the facts about a cluster into its problems and its overall state. This is a pure function.
+
+use std::time::Duration;
+
+use cluster_compat::go::size;
+use cluster_compat::go::time::{self, Time};
+use cluster_compat::types::{
+    Drain, HealthPeer, HealthProblem, HealthState, HealthSummary, MAX_HEALTH_EXAMPLES, PeerId, ProblemKind,
+    Severity,
+};
+use wire::health::{MAX_LISTED, Report};
+
+use super::census::Counts;
+use super::replicas::{Affected, CouldSpread, Replicas};
+use super::reports::Outcome;
+use crate::placement::RepairState;
+
+/// Pin counts that lag behind the pinset by more than this are reported as old.
+const MAX_COUNTS_AGE: Duration = Duration::from_secs(30);
+
+/// A repository is nearly full if less than its limit divided by this number is free.
+const NEARLY_FULL_DIVISOR: u64 = 10;
+
+/// Maximum number of peers that one sentence names.
+const MAX_NAMED: usize = 3;
+
+/// Everything that the summary is computed from.
+#[derive(Debug, Default)]
+pub(super) struct Facts {
+    pub(super) now: Time,
+    pub(super) n_pins: u64,
+    pub(super) counts: Counts,
+    /// How far the counts lag behind the pinset.
+    pub(super) counts_age: Duration,
+    pub(super) members: Vec<Member>,
+    /// Whether this peer has run long enough to count a peer that it has never heard from as offline.
+    pub(super) has_waited_for_pings: bool,
+    /// The reason why this peer has not finished starting.
+    pub(super) not_ready: Option<&'static str>,
+    pub(super) lacks_leader: bool,
+    pub(super) repair: RepairState,
+    pub(super) n_moves: u64,
+}
+
+/// What is known about one member.
+#[derive(Debug)]
+pub(super) struct Member {
+    pub(super) id: PeerId,
+    pub(super) name: String,
+    pub(super) is_trusted: bool,
+    pub(super) is_online: bool,
+    /// Whether the failure detector has found the member's IPFS daemon to be down.
+    pub(super) has_failed_daemon_check: bool,
+    pub(super) is_in_maintenance: bool,
+    pub(super) drain: Option<Drain>,
+    /// How far the member's clock is ahead, if the difference matters.
+    pub(super) clock_skew: Option<time::Duration>,
+    pub(super) report: Outcome,
+}
+
+impl Member {
+    fn report(&self) -> Option<&Report> {
+        self.report.as_ref().ok().filter(|_| self.is_online).map(|member| &member.report)
+    }
+
+    fn is_daemon_up(&self) -> Option<bool> {
+        let checked = (self.is_online && self.has_failed_daemon_check).then_some(false);
+        self.report().map(|report| report.daemon_error.is_empty()).or(checked)
+    }
+
+    /// Returns whether the member's replicas can be read, as far as is known.
+    pub(super) fn works(&self) -> bool {
+        self.is_online && self.is_daemon_up() != Some(false)
+    }
+
+    fn label(&self) -> String {
+        if self.name.is_empty() { self.id.to_string() } else { self.name.clone() }
+    }
+
+    /// Returns the used bytes of the member's repository, and its limit if it has one.
+    fn disk(&self) -> (Option<u64>, Option<u64>) {
+        let repo = self.report().filter(|report| report.daemon_error.is_empty()).map(|report| report.repo);
+        let limit = repo.map(|repo| repo.storage_max).filter(|limit| (1..u64::MAX).contains(limit));
+        (repo.map(|repo| repo.repo_size), limit)
+    }
+}
+
+/// Computes the health summary.
+pub(super) fn assess(facts: &Facts, could_spread: CouldSpread<'_>) -> HealthSummary {
+    let replicas = Replicas::of(facts, could_spread);
+    let mut problems = cluster_problems(facts, &replicas);
+    let mut members: Vec<&Member> = facts.members.iter().collect();
+    members.sort_by(|a, b| (&a.name, a.id).cmp(&(&b.name, b.id)));
+    let mut peers = Vec::new();
+    for member in &members {
+        let n_allocated = replicas.n_allocated.get(&member.id).copied().unwrap_or(0);
+        let pins = facts.counts.covers_pinset.then_some(n_allocated + replicas.n_everywhere);
+        // An untrusted peer that the cluster does not rely on must not be able to raise problems.
+        if member.is_trusted || n_allocated > 0 {
+            problems.extend(member_problems(member, pins));
+        }
+        let (used_bytes, total_bytes) = member.disk();
+        peers.push(HealthPeer {
+            id: member.id,
+            name: member.name.clone(),
+            online: member.is_online,
+            daemon_up: member.is_daemon_up(),
+            drained: member.drain.is_some(),
+            build: member.report().map(|report| report.build.clone()).filter(|build| !build.is_empty()),
+            pins,
+            used_bytes,
+            total_bytes,
+        });
+    }
+    problems.sort_by_key(|problem| (problem.severity, problem.kind));
+    members.retain(|member| member.is_trusted || replicas.n_allocated.contains_key(&member.id));
+    let notes = notes(facts, &members, &replicas);
+    let state = if replicas.unavailable.n_pins > 0 {
+        HealthState::DataUnavailable
+    } else if problems.iter().any(|problem| problem.severity != Severity::Info) {
+        HealthState::Degraded
+    } else if notes.is_empty() {
+        HealthState::Healthy
+    } else {
+        HealthState::Unknown
+    };
+    HealthSummary {
+        state,
+        problems,
+        peers,
+        pins: Some(facts.n_pins),
+        used_bytes: members.iter().filter_map(|member| member.disk().0).reduce(u64::saturating_add),
+        total_bytes: members.iter().filter_map(|member| member.disk().1).reduce(u64::saturating_add),
+        complete: notes.is_empty(),
+        notes,
+        checked_at: facts.now,
+    }
+}
+
+fn problem(kind: ProblemKind, severity: Severity, message: String, command: &str) -> HealthProblem {
+    let command = format!("ipfs-cluster-ctl {command}");
+    HealthProblem { kind, severity, message, command, ..HealthProblem::default() }
+}
+
+/// Formats a number with the singular or the plural of a phrase, such as `1 pin has` or `2 pins have`.
+fn counted(n: u64, singular: &str, plural: &str) -> String {
+    format!("{n} {}", if n == 1 { singular } else { plural })
+}
+
+/// Joins the first few of `items` with commas, and says how many are left out.
+fn enumerate(items: &[String]) -> String {
+    let named = items[..items.len().min(MAX_NAMED)].join(", ");
+    match items.len().saturating_sub(MAX_NAMED) {
+        0 => named,
+        n_more => format!("{named} and {n_more} more"),
+    }
+}
+
+/// Says why the affected pins lack replicas.
+fn cause(facts: &Facts, affected: &Affected) -> String {
+    let describe = |(n, peer): (usize, &PeerId)| {
+        if n >= MAX_NAMED {
+            return String::new();
+        }
+        match facts.members.iter().find(|member| member.id == *peer) {
+            None => format!("{peer} is not a member"),
+            Some(member) if !member.is_online => format!("{} is offline", member.label()),
+            Some(member) if !member.works() => format!("the IPFS daemon of {} is down", member.label()),
+            Some(member) => format!("pinning fails on {}", member.label()),
+        }
+    };
+    let causes: Vec<String> = affected.peers.iter().enumerate().map(describe).collect();
+    if causes.is_empty() { "too few peers are allocated".to_owned() } else { enumerate(&causes) }
+}
+
+fn cluster_problems(facts: &Facts, replicas: &Replicas) -> Vec<HealthProblem> {
+    let Replicas { unavailable, under_replicated, in_one_zone, .. } = replicas;
+    let mut problems = Vec::new();
+    let mut of_pins = |kind, severity, affected: &Affected, what: String, command: &str| {
+        if affected.n_pins > 0 {
+            let message = format!("{} {what}.", counted(affected.n_pins, "pin has", "pins have"));
+            let (pins, examples) = (Some(affected.n_pins), affected.examples.clone());
+            problems.push(HealthProblem { pins, examples, ..problem(kind, severity, message, command) });
+        }
+    };
+    let what = format!("no available replica because {}", cause(facts, unavailable));
+    of_pins(ProblemKind::PinsUnavailable, Severity::Critical, unavailable, what, "audit");
+    let what = format!("too few replicas because {}", cause(facts, under_replicated));
+    of_pins(ProblemKind::PinsUnderReplicated, Severity::Warning, under_replicated, what, "audit");
+    let what = "replicas in the same failure domain, although another domain could hold one".to_owned();
+    of_pins(ProblemKind::PinsInOneZone, Severity::Warning, in_one_zone, what, "rebalance --dry-run");
+
+    if facts.lacks_leader {
+        let message = "This peer knows no Raft leader, so pins cannot be changed. A majority of the members must be \
+                       online and connected.";
+        problems.push(problem(ProblemKind::QuorumLost, Severity::Critical, message.into(), "health raft"));
+    }
+    match facts.repair {
+        RepairState::Suspended { n_failed, n_members } => {
+            let message = format!(
+                "Repair is paused because {n_failed} of {n_members} members failed at once, which suggests a network \
+                 partition. Start them again, or remove those that are lost."
+            );
+            problems.push(problem(ProblemKind::RepairPaused, Severity::Warning, message, "peers ls"));
+        }
+        RepairState::Disabled if unavailable.n_pins + under_replicated.n_pins > 0 => {
+            let message = "This peer does not replace lost replicas, because disable_repinning or repair.dry_run is \
+                           set in its configuration.";
+            problems.push(problem(ProblemKind::RepairPaused, Severity::Info, message.into(), "audit"));
+        }
+        RepairState::Disabled | RepairState::Active => {}
+    }
+    if facts.n_moves > 0 {
+        let message =
+            format!("{} moving to other peers.", counted(facts.n_moves, "replica is", "replicas are"));
+        let moving = problem(ProblemKind::RebalanceRunning, Severity::Info, message, "moves ls");
+        problems.push(HealthProblem { pins: Some(facts.n_moves), ..moving });
+    }
+    problems
+}
+
+/// Returns the problems of one member, to which `pins` pins are allocated.
+fn member_problems(member: &Member, pins: Option<u64>) -> Vec<HealthProblem> {
+    let (mut problems, name, id) = (Vec::new(), member.label(), member.id);
+    let is_stop_expected = member.is_in_maintenance || (member.drain.is_some() && pins == Some(0));
+    let outage = if is_stop_expected { Severity::Info } else { Severity::Warning };
+    if !member.is_online {
+        let remark = if member.is_in_maintenance { " for maintenance" } else { "" };
+        let message = format!("Peer {name} is offline{remark}: it has stopped sending pings.");
+        problems.push(HealthProblem { pins, ..problem(ProblemKind::PeerOffline, outage, message, "audit") });
+    } else if !member.works() {
+        let error = member.report().map(|report| format!(" ({})", report.daemon_error)).unwrap_or_default();
+        let message = format!("The IPFS daemon of {name} does not respond{error}.");
+        problems
+            .push(HealthProblem { pins, ..problem(ProblemKind::DaemonDown, outage, message, "peers ls") });
+    }
+    if let Some(report) = member.report().filter(|report| report.n_failing > 0) {
+        let mut message = format!("{} failing on {name}.", counted(report.n_failing, "pin is", "pins are"));
+        if !report.last_error.is_empty() {
+            message.push_str(&format!(
+                " The last error was: {}.",
+                report.last_error.trim_end_matches(['.', '\n'])
+            ));
+        }
+        let examples: Vec<_> = report.failing.iter().copied().take(MAX_HEALTH_EXAMPLES).collect();
+        let command = examples.first().map_or_else(|| "activity".to_owned(), |cid| format!("why {cid}"));
+        let failing = problem(ProblemKind::PinsFailing, Severity::Warning, message, &command);
+        problems.push(HealthProblem { pins: Some(report.n_failing), examples, ..failing });
+    }
+    if let (Some(used), Some(total)) = member.disk()
+        && total.saturating_sub(used) <= total / NEARLY_FULL_DIVISOR
+    {
+        let state = if used < total { "nearly full" } else { "full, so it gets no new pins" };
+        let (used, total) = (size::bytes(used), size::bytes(total));
+        let message = format!("The IPFS repository of {name} is {state}: {used} of {total} are used.");
+        problems.push(problem(ProblemKind::DiskFull, Severity::Warning, message, "rebalance --dry-run"));
+    }
+    if let Some(skew) = member.clock_skew.filter(|_| member.is_online) {
+        let direction = if skew.0 < 0 { "behind" } else { "ahead of" };
+        let seconds = skew.0.unsigned_abs() / 1_000_000_000;
+        let message = format!(
+            "The clock of {name} is about {seconds} s {direction} this peer's clock. Synchronize both with NTP."
+        );
+        problems.push(problem(ProblemKind::ClockSkew, Severity::Warning, message, "health metrics ping"));
+    }
+    if let Some(drain) = member.drain.as_ref().filter(|drain| drain.left != Some(0)) {
+        let mut message = format!("Peer {name} is being drained.");
+        if drain.stuck > 0 {
+            let stuck = counted(drain.stuck, "pin", "pins");
+            message.push_str(&format!(" {stuck} cannot move at present: {}.", drain.reason));
+        }
+        let severity = if drain.stuck > 0 { Severity::Warning } else { Severity::Info };
+        let draining = problem(ProblemKind::DrainRunning, severity, message, "peers ls");
+        problems.push(HealthProblem { pins: drain.left, ..draining });
+    }
+    for problem in &mut problems {
+        problem.peer = Some(id);
+        problem.peer_name = Some(member.name.clone()).filter(|name| !name.is_empty());
+    }
+    problems
+}
+
+/// Says what the summary may have missed. `members` are the members that the cluster relies on.
+fn notes(facts: &Facts, members: &[&Member], replicas: &Replicas) -> Vec<String> {
+    let mut notes = Vec::new();
+    if let Some(reason) = facts.not_ready {
+        notes.push(format!("This peer is not ready: {reason}."));
+    }
+    if !facts.counts.covers_pinset {
+        let n_counted: u64 = facts.counts.groups.iter().map(|group| group.n_pins).sum();
+        notes.push(format!("The pins are still being counted: {n_counted} of {} so far.", facts.n_pins));
+    } else if facts.counts_age > MAX_COUNTS_AGE {
+        notes.push(format!(
+            "The pin counts may lack the changes of the last {} s.",
+            facts.counts_age.as_secs()
+        ));
+    }
+    if facts.counts.n_unchecked > 0 {
+        let unchecked = counted(facts.counts.n_unchecked, "pin was", "pins were");
+        notes
+            .push(format!("{unchecked} not checked, because the pinset has too many different allocations."));
+    }
+    let is_unknown = |peer: &PeerId| !facts.members.iter().any(|member| member.id == *peer);
+    if !facts.has_waited_for_pings && replicas.n_allocated.keys().any(is_unknown) {
+        notes.push("This peer has just started and has not heard from all allocated peers yet.".to_owned());
+    }
+    let has_losses = replicas.unavailable.n_pins + replicas.under_replicated.n_pins > 0;
+    let (mut silent, mut unlisted, mut truncated) = (Vec::new(), Vec::new(), Vec::new());
+    for member in members.iter().filter(|member| member.works()) {
+        match &member.report {
+            Err(cause) => silent.push(format!("{} ({cause})", member.label())),
+            Ok(reported) if reported.omits_pins => unlisted.push(member.label()),
+            Ok(reported) => {
+                let report = &reported.report;
+                if report.n_failing > MAX_LISTED as u64 || (has_losses && report.pending.len() >= MAX_LISTED)
+                {
+                    truncated.push(member.label());
+                }
+            }
+        }
+    }
+    if !silent.is_empty() {
+        notes.push(format!("The daemon, disk and failing pins of {} are unknown.", enumerate(&silent)));
+    }
+    if !unlisted.is_empty() {
+        notes.push(format!(
+            "The failing pins of {} are unknown, because Go peers and older peers are not asked about a large pinset. \
+             Run ipfs-cluster-ctl audit to check them.",
+            enumerate(&unlisted)
+        ));
+    }
+    if !truncated.is_empty() {
+        notes.push(format!(
+            "Only {MAX_LISTED} of the failing or queued pins of {} were checked, so more pins may lack replicas.",
+            enumerate(&truncated)
+        ));
+    }
+    notes
+}

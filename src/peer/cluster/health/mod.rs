@@ -1,0 +1,159 @@
+//! The health summary: one model of the cluster's health, which the REST API, the metrics and all clients show.
+//!
+//! ```text
+//!   pinset events ─► counter ─► census (pins per allocation) ─┐
+//!   members ───────► reports (daemons, disks, failing pins) ──┼─► replicas ─► assess ─► HealthSummary
+//!   placement, consensus, monitor (who is online, quorum) ────┘
+//! ```
+//!
+//! `census`, `replicas` and `assess` are pure. Nothing is counted or requested until somebody asks for the summary.
+//! `docs/health.md` describes the rules.
+
+mod assess;
+mod census;
+mod counter;
+mod replicas;
+mod reports;
+#[cfg(test)]
+mod tests;
+
+use std::collections::HashSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use cluster_compat::api::Result;
+use cluster_compat::go::time::Time;
+use cluster_compat::types::{Cid, HealthSummary, PeerId};
+use net::monitor::Monitor;
+use state::consensus::Consensus;
+use wire::health::Report;
+
+use self::assess::{Facts, Member, assess};
+use self::counter::PinCounter;
+use self::reports::Reports;
+use super::handles::Handles;
+use super::internal_error;
+use super::members::MemberClient;
+use super::readiness::Readiness;
+use crate::placement::Placement;
+
+/// How long a request waits for a count or a report if there is no recent one.
+const COLD_WAIT: Duration = Duration::from_millis(500);
+
+/// How long a request waits for an update of a recent count or report.
+const WARM_WAIT: Duration = Duration::from_millis(15);
+
+/// Maximum number of untrusted peers that are asked for a report.
+const MAX_UNTRUSTED_REPORTS: usize = 32;
+
+/// Computes the health summary.
+pub(super) struct Health {
+    peer: PeerId,
+    is_follower: bool,
+    consensus: Arc<dyn Consensus>,
+    monitor: Monitor,
+    placement: Placement,
+    readiness: Arc<Readiness>,
+    counter: Arc<PinCounter>,
+    reports: Arc<Reports>,
+}
+
+impl Health {
+    pub(super) fn new(
+        handles: &Handles,
+        members: &Arc<MemberClient>,
+        readiness: &Arc<Readiness>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            peer: handles.peer,
+            is_follower: handles.config.follower_mode,
+            consensus: Arc::clone(&handles.consensus),
+            monitor: handles.monitor.clone(),
+            placement: handles.placement.clone(),
+            readiness: Arc::clone(readiness),
+            counter: PinCounter::new(handles.consensus.pinset(), handles.tasks.clone()),
+            reports: Reports::new(handles, members),
+        })
+    }
+
+    /// Records that a pin was written or removed. `None` means that any pin may have changed.
+    pub(super) fn on_change(&self, cid: Option<&Cid>) {
+        self.counter.on_change(cid);
+    }
+
+    /// Returns this peer's report for another member's summary.
+    pub(super) async fn own_report(&self) -> Report {
+        self.reports.own().await
+    }
+
+    /// Returns the cluster's health. Waits at most [`COLD_WAIT`] for counts and for other members.
+    pub(super) async fn summary(self: &Arc<Self>) -> Result<HealthSummary> {
+        self.placement.membership().refresh().await;
+        let asked = self.peers_to_ask();
+        let (_, _, raft) =
+            tokio::join!(self.counter.refresh(), self.reports.refresh(&asked), self.consensus.health(false));
+        let lacks_leader = raft.is_some_and(|raft| raft.leader.is_none());
+        let this = Arc::clone(self);
+        let summary = tokio::task::spawn_blocking(move || this.evaluate(&asked, lacks_leader));
+        summary.await.map_err(internal_error)?
+    }
+
+    /// Returns the online peers whose reports are wanted. A follower asks only itself, because the others refuse it.
+    fn peers_to_ask(&self) -> HashSet<PeerId> {
+        let mut peers = HashSet::from([self.peer]);
+        if !self.is_follower {
+            let membership = self.placement.membership();
+            let online =
+                self.placement.conditions().peers.into_iter().filter(|peer| !membership.is_missing(peer));
+            let (trusted, untrusted): (Vec<PeerId>, Vec<PeerId>) =
+                online.partition(|peer| self.consensus.is_trusted(peer));
+            peers.extend(trusted.into_iter().chain(untrusted.into_iter().take(MAX_UNTRUSTED_REPORTS)));
+        }
+        peers
+    }
+
+    /// Gathers the facts and assesses them. Performs blocking I/O.
+    fn evaluate(&self, asked: &HashSet<PeerId>, lacks_leader: bool) -> Result<HealthSummary> {
+        let (membership, conditions) = (self.placement.membership(), self.placement.conditions());
+        let (drains, counts) = (self.placement.peers().drains(), self.counter.counts());
+        let member = |id: PeerId| {
+            let report = match asked.contains(&id) {
+                true => self.reports.latest(&id),
+                false if self.is_follower => Err("a follower does not ask other peers".to_owned()),
+                false => Err("it was not asked".to_owned()),
+            };
+            let mut name = membership.name_of(&id);
+            if let Some(reported) = report.as_ref().ok().filter(|_| name.is_empty()) {
+                name.clone_from(&reported.report.name);
+            }
+            Member {
+                id,
+                name,
+                is_trusted: id == self.peer || self.consensus.is_trusted(&id),
+                is_online: id == self.peer || !membership.is_missing(&id),
+                has_failed_daemon_check: !membership.is_online(&id) && !membership.is_missing(&id),
+                is_in_maintenance: conditions.is_in_maintenance(&id),
+                drain: drains.iter().find(|drain| drain.id == id).cloned(),
+                clock_skew: self.monitor.clock_skew(&id),
+                report,
+            }
+        };
+        let mut ids = conditions.peers.clone();
+        if !ids.contains(&self.peer) {
+            ids.push(self.peer);
+        }
+        let facts = Facts {
+            now: Time::now(),
+            n_pins: self.consensus.pinset().len().map_err(internal_error)?,
+            counts_age: counts.stale_since.map(|since| since.elapsed()).unwrap_or_default(),
+            counts,
+            members: ids.into_iter().map(member).collect(),
+            has_waited_for_pings: conditions.has_waited_for_pings,
+            not_ready: self.readiness.check_startup().err(),
+            lacks_leader,
+            repair: conditions.repair,
+            n_moves: conditions.n_moves,
+        };
+        Ok(assess(&facts, &|peers| conditions.could_spread(peers)))
+    }
+}
