@@ -9,19 +9,40 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} does not answer"
           description: Its metrics could not be read for five minutes. Its pins are repaired by the others where they may be.
-      - alert: IPFSClusterPinErrors
-        expr: ipfscluster_pins_pin_error > 0
+      - alert: IPFSClusterDataUnavailable
+        expr: max by (job) (ipfscluster_health_pins{kind="pins_unavailable"}) > 0
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $value }} pins have no available replica"
+          description: Run ipfs-cluster-ctl health summary to see the cause.
+      - alert: IPFSClusterDegraded
+        expr: max by (job) (ipfscluster_health_state{state="degraded"}) == 1
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "The cluster is degraded"
+          description: Run ipfs-cluster-ctl health summary to see the cause.
+      - alert: IPFSClusterHealthUnknown
+        expr: min by (job) (ipfscluster_health_state{state="unknown"}) == 1
         for: 30m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $value }} pins have failed on {{ $labels.instance }}"
+          summary: "No peer can confirm that the cluster is healthy"
+          description: Run ipfs-cluster-ctl health summary to see the cause.
+      - alert: IPFSClusterPinErrors
+        expr: max by (job) (ipfscluster_health_pins{kind="pins_failing"}) > 0
+        for: 30m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $value }} pins are failing"
           description: "The causes: ipfs-cluster-ctl status --filter pin_error, or the page Errors at /ui/ of the peer."
       - alert: IPFSClusterPinsUnderReplicated
-        expr: max by (job) (cluster_pins_under_replicated) > 0
+        expr: max by (job) (ipfscluster_health_pins{kind="pins_under_replicated"}) > 0
         for: 1h
         labels: { severity: critical }
         annotations:
-          summary: "{{ $value }} pins have fewer copies than their minimum"
+          summary: "{{ $value }} pins have too few replicas"
           description: Which, and on whom they wait, is told by ipfs-cluster-ctl audit.
       - alert: IPFSClusterPinsStuck
         expr: ipfscluster_pins_pin_queued > 0 and rate(ipfscluster_pins_pin_add[30m]) == 0
@@ -31,11 +52,11 @@ groups:
           summary: "Pins wait on {{ $labels.instance }} and none is begun"
           description: The IPFS daemon beside the peer may hang.
       - alert: IPFSClusterDiskNearlyFull
-        expr: ipfscluster_informer_disk < 10e9
+        expr: ipfscluster_repo_used_bytes / ipfscluster_repo_total_bytes >= 0.9
         for: 15m
         labels: { severity: warning }
         annotations:
-          summary: "The IPFS daemon of {{ $labels.instance }} has {{ $value | humanize1024 }}B left"
+          summary: "The IPFS repository of {{ $labels.instance }} is {{ $value | humanizePercentage }} full"
       - alert: IPFSClusterAddsLoseDestinations
         expr: increase(ipfscluster_add_failed_destinations[1h]) > 0
         labels: { severity: warning }

@@ -154,13 +154,6 @@ pub(super) async fn build(mut args: RunArgs) -> Result<RunningPeer, Error> {
         tasks: tracker_tasks.clone(),
     });
 
-    let sources = metrics::Sources {
-        db: db.clone(),
-        network: network.clone(),
-        tracker: tracker.clone(),
-        consensus: Arc::clone(&consensus),
-        is_traced: config.tracing.enable_tracing,
-    };
     let queue = tracker.clone();
     let queue_size: QueueSize = Arc::new(move || queue.pin_queue_size());
     let informers = Informer::configured(config, &ipfs, &queue_size);
@@ -177,7 +170,7 @@ pub(super) async fn build(mut args: RunArgs) -> Result<RunningPeer, Error> {
         events,
         network: network.clone(),
         ipfs,
-        tracker,
+        tracker: tracker.clone(),
         monitor,
         alerts,
         informers,
@@ -187,6 +180,14 @@ pub(super) async fn build(mut args: RunArgs) -> Result<RunningPeer, Error> {
         closed: rpc::closed_calls(args.follows, config.cluster.follower_mode),
         tasks: jobs.clone(),
     });
+    let sources = metrics::Sources {
+        db: db.clone(),
+        network: network.clone(),
+        tracker,
+        cluster: cluster.clone(),
+        consensus: Arc::clone(&consensus),
+        is_traced: config.tracing.enable_tracing,
+    };
 
     let tokens = Tokens::start(TokensArgs {
         kv: Arc::new(db.clone()),

@@ -4,14 +4,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::observe::prometheus::{Kind, Page};
+use cluster_compat::api::ClusterApi as _;
 use cluster_compat::http::conn::{self, ConnOptions, Handler};
 use cluster_compat::http::listen::Listener;
 use cluster_compat::http::respond::{self, Body, Response};
-use cluster_compat::types::RaftHealth;
+use cluster_compat::types::{HealthState, HealthSummary, PeerId, ProblemKind, RaftHealth};
 use http::header::{ALLOW, CONTENT_TYPE};
 use http::{HeaderValue, Method, StatusCode};
 use net::{Network, rpc};
-use peer::cluster::VERSION;
+use peer::cluster::{Cluster, VERSION};
 use state::consensus::Consensus;
 use store::{Db, Table};
 use tokio_util::sync::CancellationToken;
@@ -37,6 +38,7 @@ pub(super) struct Sources {
     pub(super) db: Db,
     pub(super) network: Network,
     pub(super) tracker: Tracker,
+    pub(super) cluster: Cluster,
     pub(super) consensus: Arc<dyn Consensus>,
     /// Whether tracing is enabled, which adds metrics for HTTP requests and RPC calls.
     pub(super) is_traced: bool,
@@ -70,7 +72,9 @@ async fn handle_request(method: &Method, path: &str, sources: Sources) -> Respon
     match path {
         "/metrics" => {
             let raft = sources.consensus.health(false).await;
-            match tokio::task::spawn_blocking(move || page(&sources, raft.as_ref())).await {
+            // If the summary fails, the other metrics are still served, and the health is reported as unknown.
+            let health = sources.cluster.health_summary().await.unwrap_or_default();
+            match tokio::task::spawn_blocking(move || page(&sources, raft.as_ref(), &health)).await {
                 Ok(Ok(page)) => text(StatusCode::OK, TEXT_FORMAT, page),
                 Ok(Err(cause)) => failed(&cause),
                 Err(cause) => failed(&cause),
@@ -117,7 +121,11 @@ fn vars() -> String {
 }
 
 /// Renders `/metrics`. Performs blocking I/O.
-fn page(sources: &Sources, raft: Option<&RaftHealth>) -> Result<String, store::Error> {
+fn page(
+    sources: &Sources,
+    raft: Option<&RaftHealth>,
+    health: &HealthSummary,
+) -> Result<String, store::Error> {
     let mut page = Page::default();
     let name = "ipfscluster_build_info";
     page.family(name, Kind::Gauge, "The version of this program, and of the one it takes the place of");
@@ -145,6 +153,7 @@ fn page(sources: &Sources, raft: Option<&RaftHealth>) -> Result<String, store::E
     if let Some(health) = raft {
         add_raft_metrics(&mut page, health);
     }
+    add_health_metrics(&mut page, health, &sources.cluster.peer());
     page.counted();
     if sources.is_traced {
         page.traced(&rpc::method_names());
@@ -152,6 +161,39 @@ fn page(sources: &Sources, raft: Option<&RaftHealth>) -> Result<String, store::E
     add_swarm_metrics(&mut page, &sources.network);
     add_process_metrics(&mut page, &process::read());
     Ok(page.into_text())
+}
+
+/// Adds the metrics of the health summary, and the size of the IPFS repository of the peer `own`.
+fn add_health_metrics(page: &mut Page, health: &HealthSummary, own: &PeerId) {
+    page.family("ipfscluster_health_state", Kind::Gauge, "1 for the current state of the cluster");
+    for state in HealthState::ALL {
+        page.sample(&[("state", state.as_str())], u8::from(state == health.state));
+    }
+    page.family("ipfscluster_health_problems", Kind::Gauge, "Number of problems of each kind");
+    for kind in ProblemKind::ALL {
+        let n_problems = health.problems.iter().filter(|problem| problem.kind == kind).count();
+        page.sample(&[("kind", kind.as_str())], n_problems);
+    }
+    page.family("ipfscluster_health_pins", Kind::Gauge, "Number of pins that each kind of problem affects");
+    for kind in ProblemKind::ALL {
+        page.sample(&[("kind", kind.as_str())], health.n_pins_with(kind));
+    }
+    let help = "Whether all pins and members were checked recently";
+    page.single("ipfscluster_health_complete", Kind::Gauge, help, u8::from(health.complete));
+    let own = health.peers.iter().find(|peer| peer.id == *own);
+    for (name, help, bytes) in [
+        ("ipfscluster_repo_used_bytes", "Size of the IPFS repository", own.and_then(|own| own.used_bytes)),
+        (
+            "ipfscluster_repo_total_bytes",
+            "Storage limit of the IPFS repository",
+            own.and_then(|own| own.total_bytes),
+        ),
+    ] {
+        page.family(name, Kind::Gauge, help);
+        if let Some(bytes) = bytes {
+            page.sample(&[], bytes);
+        }
+    }
 }
 
 /// Adds the Raft metrics. Only the leader knows the replication lag of the other members.

@@ -28,6 +28,7 @@ mod go_metrics;
 mod go_parity;
 mod gossip_frames;
 mod handover;
+mod health;
 mod helm;
 mod interop_crdt;
 mod interop_net;

@@ -525,6 +525,17 @@ ping can make the cluster allocate that peer's pins to other peers.
             vec![],
         ),
         command(
+            "summary",
+            "",
+            "Show whether the data is safe, and what needs attention",
+            "
+Shows the state of the cluster and each problem, with its cause and the command to
+run next. The exit code is 0 if the cluster is healthy, 4 if data is unavailable,
+5 if the cluster is degraded, and 6 if its health is unknown.
+",
+            vec![],
+        ),
+        command(
             "raft",
             "",
             "Show leader, term and members of a cluster in raft mode",

@@ -7,6 +7,7 @@
 //! - Responses go to standard output, including error responses. Local errors go to standard error.
 //! - Exit codes: 0 (success), 1 (local or connection error), 2 (error response), 3 (unknown command), 4 (`audit` found
 //!   missing replicas, or a peer is not safe to stop), 62 (`--wait` timed out).
+//!   `health summary` exits with 4 if data is unavailable, 5 if the cluster is degraded and 6 if its health is unknown.
 //! - All arguments are parsed before the first request is sent, except for the lookup of pin names.
 //! - These modules do not import the shell. The shell runs them with an [`Output`] that writes to its pipeline.
 
@@ -33,6 +34,7 @@ mod query;
 mod request;
 mod rows;
 mod status;
+mod summary;
 #[cfg(test)]
 mod tests;
 mod tokens;
@@ -73,6 +75,7 @@ pub async fn run_command(client: RestClient, run: &Run, output: &mut Output<'_>)
         ["health", "metrics"] => health::metrics(&request, output).await,
         ["health", "alerts"] => health::alerts(&request, output).await,
         ["health", "bandwidth"] => health::bandwidth(&request, output).await,
+        ["health", "summary"] => summary::summary(&request, output).await,
         ["health", "raft"] => health::raft(&request, output).await,
         ["ipfs", "gc"] => health::gc(&request, output).await,
         ["ipfs", "restore-mfs"] => mfs::restore(&request, output).await,

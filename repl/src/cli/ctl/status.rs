@@ -6,7 +6,7 @@ use futures::StreamExt;
 
 use super::output::{Failure, Output};
 use super::request::{Request, cid};
-use super::{empty_list, query};
+use super::{empty_list, query, summary};
 
 /// Runs the `status` command.
 pub(super) async fn status(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
@@ -28,6 +28,9 @@ pub(super) async fn status(request: &Request<'_>, output: &mut Output<'_>) -> Re
                 }
                 Some(query) => output.stream(client.every_status(&query, &filter, is_local)).await?,
                 None => output.stream(client.status_all(&filter, is_local)).await?,
+            }
+            if !text.is_empty() && !is_local {
+                summary::hint_at_unavailable_pins(request, output).await;
             }
             empty_list::explain(request, output).await
         }
