@@ -107,8 +107,11 @@ impl Reports {
 
     /// Builds this peer's report.
     pub(super) async fn own(&self) -> Report {
-        let mut report =
-            Report { name: self.name.clone(), build: cluster_compat::build().to_owned(), ..Report::default() };
+        let mut report = Report {
+            name: self.name.clone(),
+            build: cluster_compat::build().to_owned(),
+            ..Report::default()
+        };
         match timeout(DAEMON_TIMEOUT, self.ipfs.repo_stat()).await {
             Ok(Ok(repo)) => report.repo = repo,
             Ok(Err(cause)) => report.daemon_error = cause.to_string(),
