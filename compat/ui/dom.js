@@ -220,6 +220,7 @@ export function sure(title, text, yes, fields = []) {
   setText('question-title', title);
   setText('question-text', text);
   setText('question-yes', yes);
+  setText('question-error', '');
   document.getElementById('question-fields')?.replaceChildren(...fields);
   set(/** @type {Element} */ (document.getElementById('question-yes')), 'class', fields.length ? 'primary' : 'danger');
   dialog.returnValue = 'no';
@@ -235,6 +236,55 @@ export function sure(title, text, yes, fields = []) {
     };
     dialog.addEventListener('close', closed);
   });
+}
+
+/**
+ * Shows a form dialog and calls `save` when the user submits it. If `save` throws, the dialog stays open with the
+ * user's input and shows the error. Closing the dialog does not cancel a running `save`, whose outcome is still returned.
+ * @param {string} title
+ * @param {string} text
+ * @param {string} yes The label of the submit button.
+ * @param {HTMLElement[]} fields
+ * @param {() => Promise<string | void>} save
+ * @returns {Promise<string | void>} The result of `save`, or nothing if the user cancelled.
+ */
+export async function formDialog(title, text, yes, fields, save) {
+  const dialog = /** @type {HTMLDialogElement} */ (document.getElementById('question'));
+  const reason = /** @type {HTMLElement} */ (document.getElementById('question-error'));
+  const button = /** @type {HTMLElement} */ (document.getElementById('question-yes'));
+  /** The call of `save` that is running or has succeeded. @type {Promise<string | void> | undefined} */
+  let saving;
+  // All dialogs share one element, which may show another dialog by the time `save` ends.
+  let isShown = true;
+  /** @param {Event} event */
+  const submit = async (event) => {
+    event.preventDefault();
+    if (saving) return;
+    reason.textContent = '';
+    set(button, 'aria-busy', 'true');
+    try {
+      saving = save();
+      await saving;
+      if (isShown) dialog.close('yes');
+    } catch (error) {
+      if (!isShown || !dialog.open) return;
+      saving = undefined;
+      set(button, 'aria-busy', null);
+      reason.textContent = errorText(error);
+      reason.scrollIntoView({ block: 'nearest' });
+    }
+  };
+  dialog.addEventListener('submit', submit);
+  await sure(title, text, yes, fields);
+  isShown = false;
+  dialog.removeEventListener('submit', submit);
+  set(button, 'aria-busy', null);
+  return saving;
+}
+
+/** Converts the days in a duration to hours, because Go's duration syntax has no days. @param {string} text */
+export function daysToHours(text) {
+  return text.trim().replace(/(\d*\.?\d+)d/g, (_, days) => `${Number(days) * 24}h`);
 }
 
 /** Maximum interval between refreshes of a slow request, in milliseconds. */

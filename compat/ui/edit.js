@@ -2,7 +2,7 @@
 // Dialogs that change pins. Each resolves to a message for the user, or to nothing if it was cancelled.
 
 import { request } from './api.js';
-import { el, errorText, field, number, peerSelect, sure } from './dom.js';
+import { daysToHours, el, errorText, field, formDialog, number, peerSelect, sure } from './dom.js';
 
 /** @param {string} name @param {string} text @param {number} [value] */
 function factor(name, text, value) {
@@ -19,20 +19,21 @@ export async function editPin(pin) {
   const metadata = Object.entries(pin.metadata ?? {}).map(([key, value]) => el('input', { name: `meta-${key}`, value }));
   const added = el('input', { name: 'added', pattern: '[^=]+=.+', placeholder: 'key=value', autocomplete: 'off' });
   const before = new Map([name, min.input, max.input, expiry, ...metadata].map((input) => [input, input.value]));
-  const fields = [field('Name', name), min.node, max.node, field('Expires in (for example 72h)', expiry),
+  const fields = [field('Name', name), min.node, max.node, field('Expires in (for example 72h or 30d)', expiry),
     ...metadata.map((input) => field(`Metadata “${input.name.slice(5)}” (clear to remove)`, input)), field('New metadata', added)];
-  if (!(await sure('Edit this pin', 'Fields that you do not change keep their values.', 'Save', fields))) return;
-  const query = new URLSearchParams();
-  for (const [input, value] of before) {
-    if (input.value === value) continue;
-    if (!input.value && metadata.includes(input)) query.append('remove-meta', input.name.slice(5));
-    else query.set(input.name, input.value);
-  }
-  const at = added.value.indexOf('=');
-  if (at > 0) query.set(`meta-${added.value.slice(0, at)}`, added.value.slice(at + 1));
-  if (!String(query)) return 'Nothing was changed.';
-  await request('PATCH', `/pins/${pin.cid}?${query}`);
-  return 'The pin was saved.';
+  return formDialog('Edit this pin', 'Fields that you do not change keep their values.', 'Save', fields, async () => {
+    const query = new URLSearchParams();
+    for (const [input, value] of before) {
+      if (input.value === value) continue;
+      if (!input.value && metadata.includes(input)) query.append('remove-meta', input.name.slice(5));
+      else query.set(input.name, input === expiry ? daysToHours(input.value) : input.value);
+    }
+    const at = added.value.indexOf('=');
+    if (at > 0) query.set(`meta-${added.value.slice(0, at)}`, added.value.slice(at + 1));
+    if (!String(query)) return 'Nothing was changed.';
+    await request('PATCH', `/pins/${pin.cid}?${query}`);
+    return 'The pin was saved.';
+  });
 }
 
 /** @param {import('./types.js').Pin} pin @param {import('./types.js').PeerHealth[]} peers */
@@ -41,17 +42,18 @@ export async function moveReplica({ cid, allocations }, peers) {
   if (!targets.length) return 'No other peer can take a copy.';
   const from = peerSelect('from', (allocations ?? []).map((id) => peers.find((peer) => peer.id === id) ?? { id, name: '' }));
   const to = peerSelect('to', targets);
-  if (!(await sure('Move a copy', 'The old peer keeps its copy until the new peer has the content.', 'Move', [field('From', from), field('To', to)]))) return;
-  await request('POST', `/pins/${cid}/move?${new URLSearchParams({ from: from.value, to: to.value })}`);
-  return 'The move has started. The Replicas page shows its progress.';
+  return formDialog('Move a copy', 'The old peer keeps its copy until the new peer has the content.', 'Move', [field('From', from), field('To', to)], async () => {
+    await request('POST', `/pins/${cid}/move?${new URLSearchParams({ from: from.value, to: to.value })}`);
+    return 'The move has started. The Replicas page shows its progress.';
+  });
 }
 
 /** @param {Set<string>} cids */
 export async function setCopies(cids) {
   const min = factor('replication-min', 'Minimum copies');
   const max = factor('replication-max', 'Maximum copies');
-  if (!(await sure('Set the number of copies', `Selected pins: ${number(cids.size)}. Their names and metadata stay.`, 'Save', [min.node, max.node]))) return;
-  return forEach(cids, 'Changed', 'PATCH', `?replication-min=${min.input.valueAsNumber}&replication-max=${max.input.valueAsNumber}`);
+  return formDialog('Set the number of copies', `Selected pins: ${number(cids.size)}. Their names and metadata stay.`, 'Save', [min.node, max.node],
+    () => forEach(cids, 'Changed', 'PATCH', `?replication-min=${min.input.valueAsNumber}&replication-max=${max.input.valueAsNumber}`));
 }
 
 /** @param {Set<string>} cids */
@@ -61,7 +63,7 @@ export async function unpinAll(cids) {
 }
 
 /**
- * Sends one request for each pin. Pins for which it fails stay in `cids`.
+ * Sends one request for each pin. Throws at the end if any failed, and those pins stay in `cids`.
  * @param {Set<string>} cids @param {string} verb @param {string} method @param {string} query
  */
 async function forEach(cids, verb, method, query) {
@@ -77,5 +79,7 @@ async function forEach(cids, verb, method, query) {
       failure = ` The others failed: ${errorText(error)}`;
     }
   }
-  return `${verb} ${number(n)} of ${number(all.length)} pins.${failure}`;
+  const message = `${verb} ${number(n)} of ${number(all.length)} pins.${failure}`;
+  if (failure) throw new Error(message);
+  return message;
 }

@@ -16,6 +16,27 @@ const STATES = {
 /** @type {Record<string, string>} */
 const SEVERITIES = { critical: 'bad', warning: 'busy' };
 
+/** For each kind of problem, the view that has the details and the text of the link to it. @type {Record<string, [string, string]>} */
+const VIEWS = {
+  pins_unavailable: ['#/replicas', 'Show all affected pins'],
+  pins_under_replicated: ['#/replicas', 'Show all affected pins'],
+  pins_in_one_zone: ['#/replicas', 'Show all affected pins'],
+  pins_failing: ['#/errors', 'Show the failed pins'],
+  pins_fetching: ['#/pins?state=queued%2Cpinning', 'Show the pins being fetched'],
+  peer_offline: ['#/replicas', 'Check the replicas'],
+  daemon_down: ['#/replicas', 'Check the replicas'],
+  disk_full: ['#/replicas', 'Plan a rebalance'],
+  quorum_lost: ['#/peers', 'Show the peers'],
+  repair_paused: ['#/peers', 'Show the peers'],
+  rebalance_running: ['#/replicas', 'Show the moves'],
+};
+
+/** @param {string} kind */
+function viewLink(kind) {
+  const view = VIEWS[kind];
+  return view && el('a', { href: view[0] }, view[1]);
+}
+
 /** @param {string} reason @returns {Health} */
 export function unknownHealth(reason) {
   return { state: 'unknown', problems: [], peers: [], pins: null, used_bytes: null, total_bytes: null, notes: [reason] };
@@ -47,7 +68,7 @@ export function problemList(problems) {
     el('p', { class: 'actions' },
       problem.peer && peerLink(problem.peer, problem.peer_name),
       (problem.examples ?? []).map(cidLink),
-      /^pins_(un|in_one)/.test(problem.kind) && el('a', { href: '#/replicas' }, 'Show all affected pins')),
+      viewLink(problem.kind)),
     problem.command && el('p', { class: 'soft' }, 'Next step: ', el('code', {}, problem.command)))));
 }
 

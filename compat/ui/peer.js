@@ -3,7 +3,7 @@
 
 import { isReadOnly } from './about.js';
 import { Refused, collect, get, request } from './api.js';
-import { action, el, fact, field, fill, number, peerSelect, poll, short, sure, time } from './dom.js';
+import { action, el, fact, field, fill, formDialog, number, peerSelect, poll, short, sure, time } from './dom.js';
 import { buildOf, capacity, health, peerState, problemList } from './health.js';
 
 /** Maximum number of tags that are fetched. */
@@ -58,9 +58,10 @@ export function peer(view) {
   });
   const replace = action('Replace', renew, async () => {
     const to = peerSelect('to', members.filter((one) => one.id !== id && one.online));
-    if (!(await sure('Replace this peer?', `All pins of ${name()} move to the peer that you choose.`, 'Replace', [field('New peer', to)]))) return;
-    await request('POST', `${path}/drain?to=${encodeURIComponent(to.value)}`);
-    return 'The replacement has started.';
+    return formDialog('Replace this peer?', `All pins of ${name()} move to the peer that you choose.`, 'Replace', [field('New peer', to)], async () => {
+      await request('POST', `${path}/drain?to=${encodeURIComponent(to.value)}`);
+      return 'The replacement has started.';
+    });
   });
   const undrain = action('Undrain', renew, async () => {
     await request('DELETE', `${path}/drain`);

@@ -3,7 +3,7 @@
 
 import { fileAddress, isReadOnly } from './about.js';
 import { isAbort } from './api.js';
-import { action, badge, cidLink, el, errorText, fill, number, peerLink, pinLink, renewing, table, time } from './dom.js';
+import { action, badge, cidLink, el, errorText, fill, number, peerLink, pinLink, poll, renewing, table, time } from './dom.js';
 import { setCopies, unpinAll } from './edit.js';
 import { health } from './health.js';
 import { MAX_LISTED, PAGE_ROWS, pages, states } from './listing.js';
@@ -45,7 +45,8 @@ function readSearch() {
 }
 
 /** @param {View} view */
-export function pins({ root, signal, onEvent }) {
+export function pins(view) {
+  const { root, signal, onEvent } = view;
   readSearch();
   /** The selected CIDs. Only pins on the visible page can be selected. @type {Set<string>} */
   const selected = new Set();
@@ -57,6 +58,9 @@ export function pins({ root, signal, onEvent }) {
   const state = el('select', { name: 'state' }, STATES.map(([value, name]) => el('option', { value }, name)));
   const order = el('select', { name: 'order' }, ORDERS.map(([value, name]) => el('option', { value }, name)));
   const status = el('p', { class: 'status', role: 'status' });
+  const notice = el('p', { class: 'card', role: 'status', hidden: true },
+    'Some pins are unavailable or have too few copies. This filter can hide them, because an offline peer reports no errors. ',
+    el('a', { href: '#/replicas' }, 'Show all affected pins'));
   const back = el('button', { disabled: true, onclick: () => turn(-1) }, 'Previous');
   const next = el('button', { disabled: true, onclick: () => turn(1) }, 'Next');
   const place = el('span', { class: 'soft' });
@@ -68,7 +72,7 @@ export function pins({ root, signal, onEvent }) {
       el('label', { class: 'grow' }, 'Search', text), el('label', {}, 'State', state), el('label', {}, 'Order', order),
       el('button', { class: 'primary' }, 'Search')),
     last.peer && el('p', {}, 'Only pins allocated to ', peerLink(last.peer), '. ', el('a', { href: '#/pins' }, 'Show all pins')),
-    status, selection, list.node, start,
+    status, notice, selection, list.node, start,
     el('nav', { class: 'actions', 'aria-label': 'Pages of the list' }, back, next, place));
   [text.value, state.value, order.value] = [last.text, last.state, last.order];
   state.addEventListener('change', begin);
@@ -93,10 +97,19 @@ export function pins({ root, signal, onEvent }) {
   let reading = new AbortController();
   signal.addEventListener('abort', () => reading.abort());
 
+  const isErrorFilter = () => last.state.includes('error');
+  const renewNotice = poll(view, 5000, async () => {
+    if (!isErrorFilter()) return;
+    const { problems } = await health(signal);
+    notice.hidden = !isErrorFilter() || !problems.some(({ kind }) => kind === 'pins_unavailable' || kind === 'pins_under_replicated');
+  }, /^(peer|missed)/);
+
   function begin() {
     last = { text: text.value.trim(), state: state.value, peer: last.peer, order: /** @type {''} */ (order.value), page: 0 };
     if (location.hash !== lastSearch()) history.pushState(null, '', lastSearch());
     pageOf = pages(last);
+    if (!isErrorFilter()) notice.hidden = true;
+    renewNotice();
     load();
   }
 

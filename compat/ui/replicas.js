@@ -2,7 +2,7 @@
 // The Replicas view: under-replicated pins, rebalancing, the progress of moves, and orphans.
 
 import { isReadOnly } from './about.js';
-import { collect, get, request } from './api.js';
+import { collect, get, lines, request } from './api.js';
 import { action, badge, cidLink, el, fill, number, peerLink, pinLink, poll, size, sure, table } from './dom.js';
 import { health } from './health.js';
 
@@ -87,8 +87,17 @@ function orphans({ signal }) {
     row.error ? el('span', { class: 'reason' }, row.error) : row.from_cluster ? 'left by the cluster' : 'pinned outside the cluster',
   ]);
   const more = el('span', { class: 'soft' });
+  const all = el('input', { type: 'checkbox', name: 'all-orphans', onchange: () => find.click() });
   const find = action('Find orphans', null, async () => {
-    const rows = await collect('/ipfs/orphans', signal, MAX_ROWS);
+    /** @type {import('./types.js').Orphan[]} */
+    const rows = [];
+    /** @type {AsyncGenerator<import('./types.js').Orphan, void, void>} */
+    const found = lines('/ipfs/orphans', signal);
+    for await (const row of found) {
+      // The default is that of `ipfs-cluster-ctl orphans ls`. A row without a CID is the error of a peer.
+      if (all.checked || row.from_cluster || !row.cid) rows.push(row);
+      if (rows.length === MAX_ROWS) break;
+    }
     list.draw(rows, 'There are no orphans.');
     more.textContent = cutOff(rows);
     list.node.hidden = false;
@@ -101,6 +110,6 @@ function orphans({ signal }) {
     return failed ? `Some orphans were not removed: ${failed.error}` : 'The orphans were removed.';
   }, 'danger');
   remove.hidden = list.node.hidden = true;
-  return [el('h2', {}, 'Orphans'), el('p', { class: 'soft' }, 'An orphan is a pin on an IPFS daemon that the cluster does not allocate to that peer.'),
-    el('p', { class: 'actions' }, find, remove, more), list.node];
+  return [el('h2', {}, 'Orphans'), el('p', { class: 'soft' }, 'An orphan is a pin that the cluster made on an IPFS daemon and no longer allocates to that peer.'),
+    el('p', { class: 'actions' }, find, el('label', { class: 'check' }, all, 'Include pins made outside the cluster'), remove, more), list.node];
 }

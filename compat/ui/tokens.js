@@ -2,7 +2,7 @@
 // The Tokens view: listing, creating and revoking scoped tokens.
 
 import { Refused, get, request } from './api.js';
-import { action, el, field, fill, named, renewing, sure, table, time } from './dom.js';
+import { action, daysToHours, el, field, fill, formDialog, named, renewing, sure, table, time } from './dom.js';
 
 /** @typedef {import('./types.js').Token} Token */
 
@@ -26,12 +26,13 @@ export function tokens({ root, signal }) {
     const scope = el('select', { name: 'scope' }, ['read', 'add', 'write', 'admin'].map((one) => el('option', {}, one)));
     const lifetime = el('input', { name: 'lifetime', placeholder: '12h or 30d', autocomplete: 'off' });
     const fields = [field('Name', name), field('Scope', scope), field('Lifetime (optional)', lifetime)];
-    if (!(await sure('Create a token', 'A token gives a program or a person limited access to the API.', 'Create', fields))) return;
-    const query = new URLSearchParams({ name: name.value.trim(), scope: scope.value });
-    if (lifetime.value.trim()) query.set('expire-in', lifetime.value.trim());
-    const { token, warning } = await (await request('POST', `/tokens?${query}`)).json();
-    fill(secret, el('div', { class: 'card' }, el('p', {}, 'Copy the token now. It is not shown again.'), el('code', {}, token),
-      warning && el('p', { class: 'reason' }, warning)));
+    return formDialog('Create a token', 'A token gives a program or a person limited access to the API.', 'Create', fields, async () => {
+      const query = new URLSearchParams({ name: name.value.trim(), scope: scope.value });
+      if (lifetime.value.trim()) query.set('expire-in', daysToHours(lifetime.value));
+      const { token, warning } = await (await request('POST', `/tokens?${query}`)).json();
+      fill(secret, el('div', { class: 'card' }, el('p', {}, 'Copy the token now. It is not shown again.'), el('code', {}, token),
+        warning && el('p', { class: 'reason' }, warning)));
+    });
   }, 'primary');
   root.append(el('h1', {}, 'Tokens'), el('p', { class: 'actions' }, create), secret, list.node);
   renew();

@@ -16,9 +16,15 @@ use crate::node_cluster;
 use crate::web_ui::served_behind;
 use crate::web_ui_peers::{address, listen_on};
 
-/// Presses a button, fills in the dialog that it opens, and confirms it.
+/// Presses a button, fills in the dialog that it opens, confirms it, and waits until it has closed.
 fn submit(browser: &mut Browser, button: &str, fields: &[(&str, &str)]) {
     browser.press(button);
+    confirm(browser, fields);
+    browser.wait("!document.getElementById('question').open");
+}
+
+/// Fills in the open dialog and confirms it.
+fn confirm(browser: &mut Browser, fields: &[(&str, &str)]) {
     browser.wait("document.getElementById('question').open");
     for (name, value) in fields {
         browser.eval(&format!("document.querySelector('#question [name={name}]').value = {}", json!(value)));
@@ -44,6 +50,7 @@ async fn pins_peers_and_tokens_can_be_managed() {
     assert_eq!(browser.eval(pin), 200);
 
     search_by_cid_prefix(&mut browser);
+    correct_refused_edit(&mut browser);
     edit_pin(&mut browser);
     move_replica(&mut browser);
     decline_to_overwrite_pin(&mut browser);
@@ -62,6 +69,17 @@ async fn pins_peers_and_tokens_can_be_managed() {
 fn search_by_cid_prefix(browser: &mut Browser) {
     browser.go("#/pins?text=bafkqabd");
     browser.press("draft");
+}
+
+fn correct_refused_edit(browser: &mut Browser) {
+    browser.press("Edit");
+    confirm(browser, &[("name", "second draft"), ("expire-in", "30x")]);
+    browser.wait("document.getElementById('question-error').textContent.includes('30x')");
+    assert_eq!(browser.eval("document.getElementById('question').open"), true);
+    confirm(browser, &[("expire-in", "30d")]);
+    browser.wait_for("The pin was saved.");
+    browser.wait("document.querySelector('h1').innerText === 'second draft'");
+    assert!(browser.requests.iter().any(|url| url.contains("expire-in=720h")));
 }
 
 fn edit_pin(browser: &mut Browser) {
@@ -142,14 +160,19 @@ fn reload_activity(browser: &mut Browser) {
     browser.wait_after_reload("document.body.innerText.includes('was unpinned')");
 }
 
-/// Middleware that reports an unbalanced cluster with a running move, an unavailable pin and an orphan.
+/// Middleware that reports an unbalanced cluster with a running move, an unavailable pin, an orphan and a pin that was
+/// made outside the cluster.
 fn unbalanced(handler: Handler) -> Handler {
     Arc::new(move |request, peer| {
         let text = match request.uri().path() {
             "/health/audit" => r#"{"cid":"a","name":"lost","held":0,"missing":1,"peers":[]}"#,
             "/peers/rebalance" => r#"{"cid":"b","name":"large","from":"x","to":"y","bytes":2048}"#,
             "/moves" => r#"[{"peer":"x","left":1,"done":0,"failed":0,"cancelled":0}]"#,
-            "/ipfs/orphans" => r#"{"cid":"c","peer":"x","from_cluster":true}"#,
+            "/ipfs/orphans" => concat!(
+                r#"{"cid":"c","peer":"x","from_cluster":true}"#,
+                "\n",
+                r#"{"cid":"d","peer":"x","from_cluster":false}"#
+            ),
             _ => return handler(request, peer),
         };
         Box::pin(async move { respond::document(StatusCode::OK, text) })
@@ -171,6 +194,10 @@ async fn rebalance_is_previewed_and_orphans_are_removed() {
     submit(&mut browser, "Cancel moves", &[]);
     browser.wait_for("The moves were cancelled.");
     browser.press("Find orphans");
+    browser.wait_for("left by the cluster");
+    assert_eq!(browser.eval("document.body.innerText.includes('pinned outside the cluster')"), false);
+    browser.eval("document.querySelector('input[name=all-orphans]').click()");
+    browser.wait_for("pinned outside the cluster");
     submit(&mut browser, "Remove orphans", &[]);
     browser.wait_for("The orphans were removed.");
     assert_eq!(browser.errors, Vec::<String>::new());
