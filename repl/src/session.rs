@@ -284,6 +284,10 @@ impl Session {
         let each_at = stages.iter().position(|stage| stage[0].to_string() == "each");
         let stages_after_each = each_at.map(|at| stages.split_off(at + 1));
         let needs_names = matches!(&action, Action::Run(run) if !catalog::is_session_command(run));
+        if matches!(&action, Action::Run(run) if resolve::needs_member_names(run, words)) {
+            let host = &self.hosts[self.current];
+            host.cache.add_member_names(&host.client).await;
+        }
         let view = self.view(needs_names).await;
         let mut pipe = Pipe::new(PipeArgs {
             stages: &stages,

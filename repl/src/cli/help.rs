@@ -12,7 +12,8 @@ pub fn app(app: &App) -> String {
     page += &format!("VERSION:\n   {}\n\n", app.version);
     page += &described(app.description);
     page += "COMMANDS:\n";
-    page += &aligned(&commands(&app.commands, true));
+    let has_own_help = app.commands.iter().any(|command| command.name == "help");
+    page += &aligned(&commands(&app.commands, !has_own_help));
     page += "\nGLOBAL OPTIONS:\n";
     page + &aligned(&options(global_flags(app).iter()))
 }

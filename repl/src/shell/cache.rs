@@ -31,6 +31,9 @@ const NAMES_MAX_AGE: Duration = Duration::from_secs(3);
 /// How long a command waits for the first fetch of peer names.
 const NAMES_TIMEOUT: Duration = Duration::from_millis(300);
 
+/// Timeout for each request of [`member_names`].
+const MEMBERS_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// A snapshot of the cached peer names and pins.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct CacheSnapshot {
@@ -104,6 +107,15 @@ impl Cache {
         }
     }
 
+    /// Adds the names of offline members. A peer that has restarted has neither pings nor alerts for them.
+    pub(crate) async fn add_member_names(&self, client: &RestClient) {
+        let mut all = member_names(client).await;
+        self.snapshot.send_modify(|snapshot| {
+            all.extend(HashMap::clone(&snapshot.names));
+            snapshot.names = Arc::new(all);
+        });
+    }
+
     fn lock(&self) -> MutexGuard<'_, RefreshState> {
         self.state.lock()
     }
@@ -141,6 +153,23 @@ async fn fetch_names(client: RestClient, snapshot: Arc<watch::Sender<CacheSnapsh
         all.extend(names(&pings));
         (snapshot.has_fetched_names, snapshot.names) = (true, Arc::new(all));
     });
+}
+
+/// Returns the escaped names of all members, including offline ones. The result is empty for a Go peer.
+pub(crate) async fn member_names(client: &RestClient) -> HashMap<PeerId, String> {
+    let (summary, missing) = tokio::join!(
+        tokio::time::timeout(MEMBERS_TIMEOUT, client.health_summary()),
+        tokio::time::timeout(MEMBERS_TIMEOUT, client.missing_peers())
+    );
+    let mut members: Vec<(PeerId, String)> = Vec::new();
+    if let Ok(Ok(missing)) = missing {
+        members.extend(missing.into_iter().map(|peer| (peer.id, peer.peername)));
+    }
+    if let Ok(Ok(summary)) = summary {
+        members.extend(summary.peers.into_iter().map(|peer| (peer.id, peer.name)));
+    }
+    let named = members.into_iter().filter(|(_, name)| !name.is_empty());
+    named.map(|(id, name)| (id, clean(&name).into_owned())).collect()
 }
 
 /// Streams the CID and escaped name of up to [`MAX_PINS`] pins.

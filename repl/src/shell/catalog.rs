@@ -18,7 +18,8 @@ A console for one or several clusters. It has the commands of ipfs-cluster-ctl, 
 it also shows what failed and why, and which pins are old or on the wrong peer.
 
 Without arguments it is interactive on a terminal. With -c, -f or a pipe it runs a
-script. In a script, commands that ask for confirmation need --yes.
+script. A script cannot ask for confirmation. To confirm in advance, pass --yes to
+the program, as in ipfs-cluster-repl --yes -c 'ipfs gc'.
 
 Exit codes: 0 (success), 1 (a command failed), 2 (invalid syntax or flag).
 ";
@@ -42,7 +43,7 @@ not and parentheses.
 
   pins where status=error
   pins where name~backup and age > 30d sort created limit 20
-  pins where copies < 2 | columns name,peer,state
+  pins where copies < 2 | columns name,copies,peers
   pins where name~^tmp- | each pin rm
 
 Fields:

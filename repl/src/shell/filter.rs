@@ -135,6 +135,11 @@ impl Filter {
         self.uses(&|field| matches!(field, Field::Status | Field::Error | Field::Copies))
     }
 
+    /// Returns whether the filter tests the status or the error of individual peers.
+    pub(crate) fn tests_peer_status(&self) -> bool {
+        self.uses(&|field| matches!(field, Field::Status | Field::Error))
+    }
+
     /// Returns whether the filter uses pin fields that a status response does not include.
     pub(crate) fn needs_pin(&self) -> bool {
         let is_of_pin = |field: &Field| {

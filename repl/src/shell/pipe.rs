@@ -251,8 +251,12 @@ impl Pipe {
 
     /// Ends the output of a command that failed. Partial results are printed, but no file is changed and no program is
     /// started.
-    pub(crate) fn abort(self) {
+    pub(crate) fn abort(mut self) {
         if self.destination.takes_partial_output() {
+            // The count of an incomplete list would look like a result.
+            if self.stages.iter().any(|stage| matches!(stage, Stage::Count(_))) {
+                self.stages.clear();
+            }
             // The command's own error is reported instead of this one.
             let _ = self.finish();
         }

@@ -9,6 +9,7 @@ use crate::cli::table::Run;
 use crate::render::view::{Names, excerpt};
 use crate::shell::error::CommandError;
 use crate::shell::host::Host;
+use crate::shell::parse::Word;
 
 /// Maximum number of CIDs listed in the error for an ambiguous argument.
 const MAX_LISTED: usize = 5;
@@ -46,8 +47,19 @@ pub(crate) async fn resolve_arguments(host: &mut Host, run: &Run) -> Result<Run,
     Ok(clone(run, args))
 }
 
+/// Returns whether a command is likely to print or compare the name of an offline peer. Looking up those names needs
+/// the health summary, which other commands should not wait for.
+pub(crate) fn needs_member_names(run: &Run, words: &[Word]) -> bool {
+    match run.path[..] {
+        ["why" | "repin"] => true,
+        ["pins"] => words.iter().map(Word::to_string).any(|word| word.contains("peer")),
+        _ => false,
+    }
+}
+
 /// Replaces peer names and abbreviated IDs in a command's arguments or flags with full peer IDs.
 async fn resolve_peers(host: &Host, run: &Run) -> Result<Run, CommandError> {
+    host.cache.add_member_names(&host.client).await;
     let names = host.cache.names(&host.client).await;
     let id = |text: &str| peer(text, &names).map(|id| id.to_string());
     let mut resolved = clone(run, run.args.clone());

@@ -62,10 +62,11 @@ pub(super) async fn audit(request: &Request<'_>, output: &mut Output<'_>) -> Res
     output.print_summary(&totals.line(lists_all))?;
     match totals.missing {
         0 => Ok(()),
-        n => Err(Failure::Line(
-            exit::Failure::new("auditing the pins", format!("{n} copies are missing"))
-                .with_code(COPIES_ARE_MISSING),
-        )),
+        n => {
+            let copies = if n == 1 { "copy is" } else { "copies are" };
+            let failure = exit::Failure::new("auditing the pins", format!("{n} {copies} missing"));
+            Err(Failure::Line(failure.with_code(COPIES_ARE_MISSING)))
+        }
     }
 }
 

@@ -34,7 +34,7 @@ mod query;
 mod request;
 mod rows;
 mod status;
-mod summary;
+pub(crate) mod summary;
 #[cfg(test)]
 mod tests;
 mod tokens;

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use cluster_compat::client::RestClient;
 use cluster_compat::go::size;
 use cluster_compat::go::time::Time;
 use cluster_compat::types::{HealthState, HealthSummary, ProblemKind};
@@ -42,15 +43,19 @@ pub(super) async fn summary(request: &Request<'_>, output: &mut Output<'_>) -> R
 /// Warns on standard error if pins are unavailable, because a status filter cannot match a replica on an offline peer.
 /// Prints nothing if the peer has no health summary.
 pub(super) async fn hint_at_unavailable_pins(request: &Request<'_>, output: &mut Output<'_>) {
-    let Ok(Ok(health)) = timeout(HINT_TIMEOUT, request.client.health_summary()).await else { return };
-    let has_outage = health.peers.iter().any(|peer| !peer.online || peer.daemon_up == Some(false));
-    let is_hidden = has_outage || !output.has_items();
-    if let Some(problem) = health.problems.iter().find(|problem| problem.kind == ProblemKind::PinsUnavailable)
-        && is_hidden
-    {
+    let has_matches = output.has_items();
+    if let Some(message) = unavailable_pins_message(&request.client, has_matches).await {
         let advice = "The filter may hide such pins. Run \"ipfs-cluster-ctl health summary\" for details.";
-        output.note(&format!("{} {advice}", problem.message));
+        output.note(&format!("{message} {advice}"));
     }
+}
+
+/// Returns the health summary's message about unavailable pins, if a status filter may have hidden them.
+pub(crate) async fn unavailable_pins_message(client: &RestClient, has_matches: bool) -> Option<String> {
+    let health = timeout(HINT_TIMEOUT, client.health_summary()).await.ok()?.ok()?;
+    let has_outage = health.peers.iter().any(|peer| !peer.online || peer.daemon_up == Some(false));
+    let problem = health.problems.into_iter().find(|problem| problem.kind == ProblemKind::PinsUnavailable)?;
+    (has_outage || !has_matches).then_some(problem.message)
 }
 
 impl Text for HealthSummary {

@@ -283,9 +283,10 @@ pub(crate) fn advice(why: &Why, view: &View) -> Vec<String> {
     if pin.pin_type == PinType::Meta {
         return vec!["It is sharded. To see whether a shard lacks replicas: audit".to_owned()];
     }
+    let has_replica = why.peers.iter().any(is_held);
     let mut found: Vec<(String, Vec<String>)> = Vec::new();
     for peer in why.peers.iter().filter(|peer| peer.allocated && !is_held(peer)) {
-        let text = remedy(peer, &cid, view);
+        let text = remedy(peer, &cid, has_replica, view);
         match found.iter_mut().find(|(known, _)| *known == text) {
             Some((_, names)) => names.push(name(peer, view)),
             None => found.push((text, vec![name(peer, view)])),
@@ -294,7 +295,9 @@ pub(crate) fn advice(why: &Why, view: &View) -> Vec<String> {
     let n_allocated = why.peers.iter().filter(|peer| peer.allocated).count();
     let wanted = usize::try_from(pin.options.replication_factor_min).unwrap_or(0);
     if found.is_empty() && n_allocated < wanted {
-        return vec![format!("{n_allocated} of {wanted} copies have a peer: repin {cid} chooses more")];
+        return vec![format!(
+            "{n_allocated} of {wanted} copies have a peer. To allocate more, run repin {cid} in the shell"
+        )];
     }
     if found.is_empty() {
         return vec!["no action is needed".to_owned()];
@@ -307,8 +310,8 @@ fn was_seen_recently(peer: &WhyPeer, view: &View) -> bool {
     peer.last_seen.is_some_and(|at| view.now.unix().saturating_sub(at.unix()) < RECENT_PING_SECS)
 }
 
-/// Suggests a remedy for an allocated peer that does not hold the pin.
-fn remedy(peer: &WhyPeer, cid: &str, view: &View) -> String {
+/// Suggests a remedy for an allocated peer that does not hold the pin. `has_replica` says whether another peer does.
+fn remedy(peer: &WhyPeer, cid: &str, has_replica: bool, view: &View) -> String {
     let error = peer.error.to_lowercase();
     let mentions = |texts: &[&str]| texts.iter().any(|text| error.contains(text));
     let next = match peer.next_try {
@@ -318,8 +321,8 @@ fn remedy(peer: &WhyPeer, cid: &str, view: &View) -> String {
         _ => "the pin will be retried".to_owned(),
     };
     match peer.status {
-        TrackerStatus::PIN_QUEUED => format!("is queued; watch status {cid} --until pinned"),
-        TrackerStatus::PINNING => format!("is being fetched; watch status {cid} --until pinned"),
+        TrackerStatus::PIN_QUEUED => format!("is queued; in the shell: watch status {cid} --until pinned"),
+        TrackerStatus::PINNING => format!("is being fetched; in the shell: watch status {cid} --until pinned"),
         _ if !peer.member && was_seen_recently(peer, view) => {
             "the peer is online, but the contacted peer cannot reach it; check their addresses and firewalls"
                 .to_owned()
@@ -327,9 +330,12 @@ fn remedy(peer: &WhyPeer, cid: &str, view: &View) -> String {
         _ if !peer.member => {
             let seen = peer.last_seen.map(|at| format!(", last seen {}", relative(view.now, at)));
             let seen = seen.unwrap_or_default();
-            format!(
-                "the peer is offline{seen}. Start it, or allocate the pin to another peer with repin {cid}"
-            )
+            let alternative = if has_replica {
+                format!("run repin {cid} in the shell to allocate the pin to another peer")
+            } else {
+                "add the content again, because no reachable peer has a copy".to_owned()
+            };
+            format!("the peer is offline{seen}. Start it, or {alternative}")
         }
         TrackerStatus::UNEXPECTEDLY_UNPINNED => {
             format!("the IPFS daemon has lost it; recover {cid} pins it again")

@@ -10,14 +10,16 @@ use futures::{Stream, StreamExt as _, stream};
 
 use crate::answer::{Answer, Sink as _};
 use crate::cli::ctl::format::{Lines, Text};
+use crate::cli::ctl::summary::unavailable_pins_message;
 use crate::cli::table::Run;
+use crate::escape::clean;
 use crate::render::view::{Names, excerpt};
 use crate::shell::catalog::DRY_RUN;
 use crate::shell::error::{CommandError, CommandResult, with_suggestion};
 use crate::shell::filter::{Filter, Subject};
 use crate::shell::host::Host;
 use crate::shell::parse::Word;
-use crate::shell::pipe::Pipe;
+use crate::shell::pipe::{Format, Pipe};
 use crate::shell::screen::Screen;
 use crate::shell::{guard, health};
 
@@ -111,7 +113,8 @@ pub(crate) async fn pins(host: &mut Host, now: Time, words: &[Word], pipe: &mut 
     print_query_result(host, pins.boxed(), pipe, &matches).await
 }
 
-/// Prints the status of each pin that matches a filter on status or error text.
+/// Prints each pin that matches a filter on status, error text or copies. A table has a row for each peer if the
+/// filter tests the status of peers, and otherwise a row for each pin.
 async fn print_by_status(
     host: &mut Host,
     client: &RestClient,
@@ -122,6 +125,7 @@ async fn print_by_status(
 ) -> CommandResult {
     let wanted = status_filter(filter.statuses());
     let needs_pin = filter.needs_pin();
+    let shows_pins = !filter.tests_peer_status() && matches!(pipe.format(), Format::Table | Format::Csv);
     let items = match filter.query(now) {
         Some(query) => client.every_status(&query, &wanted, false),
         // Ask the server to filter by status instead of by peer: most statuses apply to few pins, whereas one peer may
@@ -130,8 +134,12 @@ async fn print_by_status(
     };
     let with_pins = items.map(|item| async {
         let info = item?;
+        let is_shown_as_pin = shows_pins
+            && info
+                .cid
+                .is_some_and(|cid| filter.matches(&Subject { cid, pin: None, info: Some(&info), names, now }));
         let pin = match info.cid {
-            Some(cid) if needs_pin => client.allocation(cid).await.map(Some),
+            Some(cid) if needs_pin || is_shown_as_pin => client.allocation(cid).await.map(Some),
             _ => Ok(None),
         };
         match pin {
@@ -142,17 +150,25 @@ async fn print_by_status(
         }
     });
     let mut items = Box::pin(with_pins.buffered(MAX_CONCURRENT_READS));
-    let mut n_found = 0;
+    let mut n_found: u64 = 0;
     while let Some(item) = next(&mut items, pipe).await? {
         let Some((info, pin)) = host.track(item)? else { continue };
         let Some(cid) = info.cid else { continue };
         let subject = Subject { cid, pin: pin.as_ref(), info: Some(&info), names, now };
         if filter.matches(&subject) {
             n_found += 1;
-            show(&info, pipe)?;
+            match &pin {
+                Some(pin) if shows_pins => show(pin, pipe)?,
+                _ => show(&info, pipe)?,
+            }
         }
     }
     footer(pipe, n_found, None);
+    if filter.tests_peer_status()
+        && let Some(message) = unavailable_pins_message(client, n_found > 0).await
+    {
+        pipe.warn(&format!("{} The condition may hide such pins. For details: errors", clean(&message)));
+    }
     Ok(())
 }
 

@@ -83,11 +83,23 @@ next      beta: no reachable IPFS node has the content. Start a peer that has
 }
 
 #[test]
+fn repin_is_not_suggested_without_a_replica() {
+    let offline = peer(0, "a", r#""allocated":true,"status":"cluster_error""#);
+    assert_eq!(
+        advice(&why(true, &[offline]), &view()),
+        ["a: the peer is offline. Start it, or add the content again, because no reachable peer has a copy"]
+    );
+}
+
+#[test]
 fn advice_depends_on_the_peer_status() {
     let here = r#""allocated":true,"member":true,"#;
     for (fields, expected) in [
         (format!(r#"{here}"status":"pinned""#), "no action is needed"),
-        (format!(r#"{here}"status":"pinning""#), "b: is being fetched; watch status $_ --until pinned"),
+        (
+            format!(r#"{here}"status":"pinning""#),
+            "b: is being fetched; in the shell: watch status $_ --until pinned",
+        ),
         (
             format!(r#"{here}"status":"unexpectedly_unpinned","error":"x""#),
             "b: the IPFS daemon has lost it; recover $_ pins it again",
@@ -100,7 +112,7 @@ fn advice_depends_on_the_peer_status() {
         ),
         (
             r#""allocated":true,"status":"cluster_error","last_seen":"2026-05-03T09:00:00Z""#.to_owned(),
-            "b: the peer is offline, last seen 1 h ago. Start it, or allocate the pin to another peer with repin $_",
+            "b: the peer is offline, last seen 1 h ago. Start it, or run repin $_ in the shell to allocate the pin to another peer",
         ),
     ] {
         assert_eq!(next(true, &fields), expected, "{fields}");
