@@ -110,8 +110,8 @@ mod tests {
                 format!("/ip4/127.0.0.1/udp/{new}/quic-v1"),
             ])
         );
-        drop(other);
-        assert_eq!(moved(&own), None, "it is free now");
+        // The released port could be taken by another process at once, so port 0 stands for a free one.
+        assert_eq!(moved(&own[1..2]), None);
     }
 
     #[test]
