@@ -242,6 +242,12 @@ async fn pages(peer: &Peer, n_pins: usize, figures: &mut Measurements) {
     }
     let next = |_, cursor: &str| format!("/pins?local=true&limit=1000&cursor={cursor}");
     figures.push(("page of 1000 statuses, ms", median(peer, 1000, next).await));
+    let began = Instant::now();
+    while peer.rest("GET", "/health/summary").await.text().contains("still being counted") {
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+    figures.push(("first complete health summary, s", began.elapsed().as_secs_f64()));
+    figures.push(("health summary, ms", median(peer, 1, |_, _| "/health/summary".into()).await));
 }
 
 /// Measures sequential pin requests, then the expiry of many pins at once.

@@ -3,12 +3,13 @@
 
 use std::process::{Command, Output, Stdio};
 
-use cluster_compat::testing::kubo::FakeKubo;
+use cluster_compat::testing::kubo::{FakeKubo, Rule};
 use cluster_compat::types::HealthSummary;
 use serde_json::{Value, json};
 use test_support::{Members, Peer, SECRET, cid, eventually, free_port};
 
 use crate::browser::Browser;
+use crate::moves::{pin, post};
 
 const CTL: &str = env!("CARGO_BIN_EXE_ipfs-cluster-ctl");
 const SHELL: &str = env!("CARGO_BIN_EXE_ipfs-cluster-repl");
@@ -32,6 +33,7 @@ impl Observed {
                 config["cluster"]["monitor_ping_interval"] = "2s".into();
                 config["cluster"]["disable_repinning"] = true.into();
                 config["informer"]["disk"]["metric_ttl"] = "8s".into();
+                config["informer"]["tags"]["tags"] = json!({ "group": if n < 2 { "a" } else { "b" } });
                 if n == 0 {
                     let listener = &mut config["api"]["restapi"]["http_listen_multiaddress"];
                     *listener = json!([listener.take(), format!("/ip4/127.0.0.1/tcp/{rest_port}")]);
@@ -137,5 +139,45 @@ async fn lost_quorum_is_reported_everywhere_and_cleared() {
     cluster.members.peers[1].kill();
     cluster.expect("degraded", 5, &["quorum_lost", "peer_offline"]).await;
     cluster.members.peers[1].start().await;
+    cluster.expect("healthy", 0, &[]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn shared_zones_rebalances_and_drains_are_reported_everywhere_and_cleared() {
+    let mut cluster = Observed::start(3, |daemon| Peer::init_member(daemon, SECRET, |_| {})).await;
+    let size = Rule::reply("/api/v0/files/stat", "200 OK", r#"{"CumulativeSize":10}"#);
+    cluster.members.daemons[0].set_rules(vec![size]);
+    let in_one_zone = format!("replication=2&user-allocations={}", cluster.members.ids[..2].join(","));
+    pin(&cluster.members.peers[0], 1, &in_one_zone).await;
+    cluster.expect("degraded", 5, &["pins_in_one_zone"]).await;
+
+    cluster.members.daemons[2].faults().stalled.insert(cid(1).to_string());
+    post(&cluster.members.peers[0], "/peers/rebalance").await;
+    cluster.expect("healthy", 0, &["rebalance_running"]).await;
+    cluster.members.daemons[2].faults().release();
+    cluster.expect("healthy", 0, &[]).await;
+
+    for daemon in &cluster.members.daemons[..2] {
+        daemon.faults().stalled.insert(cid(1).to_string());
+    }
+    post(&cluster.members.peers[0], "/peers/n2/drain").await;
+    cluster.expect("healthy", 0, &["drain_running"]).await;
+    for daemon in &cluster.members.daemons[..2] {
+        daemon.faults().release();
+    }
+    cluster.expect("healthy", 0, &[]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn first_summary_after_a_write_does_not_count_a_replica_that_is_being_fetched() {
+    let mut cluster = Observed::start(1, |daemon| Peer::init_member(daemon, SECRET, |_| {})).await;
+    cluster.expect("healthy", 0, &[]).await;
+    cluster.members.daemons[0].faults().stalled.insert(cid(1).to_string());
+    cluster.summary().await;
+    pin(&cluster.members.peers[0], 1, "").await;
+    cluster.members.daemons[0].wait_for("/api/v0/pin/add", 1).await;
+    assert_eq!(cluster.summary().await["problems"][0]["kind"], "pins_fetching");
+    cluster.expect("healthy", 0, &["pins_fetching"]).await;
+    cluster.members.daemons[0].faults().release();
     cluster.expect("healthy", 0, &[]).await;
 }

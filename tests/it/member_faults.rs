@@ -101,6 +101,9 @@ async fn clock_skew_is_logged_once_and_tolerated() {
         assert!(line.contains("about 1h0m") || line.contains("about 59m"), "{line}");
     }
     assert!(fixture.rust.logged(&format!("the clock of {}", right.id)).is_empty());
+    let warning = "The clock of odd is about";
+    let is_reported = async || fixture.rust.rest("GET", "/health/summary").await.text().contains(warning);
+    eventually("the health summary reports the skew", is_reported).await.unwrap();
     // As in the Go implementation, a peer whose clock is behind is not a member, but a peer whose clock is ahead is.
     let pings = fixture.rust.rest("GET", "/monitor/metrics/ping").await.text();
     assert!(pings.contains(&ahead.id.to_string()) && !pings.contains(&behind.id.to_string()), "{pings}");

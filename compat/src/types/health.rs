@@ -145,6 +145,8 @@ pub enum ProblemKind {
     DrainRunning,
     /// Replicas are moving because of `rebalance` or `pin move`.
     RebalanceRunning,
+    /// Pins have no replica yet, because their peers are still fetching the content.
+    PinsFetching,
     /// A kind that only a newer peer knows.
     #[default]
     #[serde(other)]
@@ -153,7 +155,7 @@ pub enum ProblemKind {
 
 impl ProblemKind {
     /// All kinds that a peer reports.
-    pub const ALL: [Self; 12] = [
+    pub const ALL: [Self; 13] = [
         Self::PinsUnavailable,
         Self::PinsUnderReplicated,
         Self::PinsFailing,
@@ -166,6 +168,7 @@ impl ProblemKind {
         Self::ClockSkew,
         Self::DrainRunning,
         Self::RebalanceRunning,
+        Self::PinsFetching,
     ];
 
     /// Returns the kind's name in JSON and in metrics.
@@ -183,6 +186,7 @@ impl ProblemKind {
             Self::ClockSkew => "clock_skew",
             Self::DrainRunning => "drain_running",
             Self::RebalanceRunning => "rebalance_running",
+            Self::PinsFetching => "pins_fetching",
             Self::Other => "other",
         }
     }

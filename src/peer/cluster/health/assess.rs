@@ -174,7 +174,7 @@ fn cause(facts: &Facts, affected: &Affected) -> String {
 }
 
 fn cluster_problems(facts: &Facts, replicas: &Replicas) -> Vec<HealthProblem> {
-    let Replicas { unavailable, under_replicated, in_one_zone, .. } = replicas;
+    let Replicas { unavailable, under_replicated, in_one_zone, fetching, .. } = replicas;
     let mut problems = Vec::new();
     let mut of_pins = |kind, severity, affected: &Affected, what: String, command: &str| {
         if affected.n_pins > 0 {
@@ -184,11 +184,14 @@ fn cluster_problems(facts: &Facts, replicas: &Replicas) -> Vec<HealthProblem> {
         }
     };
     let what = format!("no available replica because {}", cause(facts, unavailable));
-    of_pins(ProblemKind::PinsUnavailable, Severity::Critical, unavailable, what, "audit");
+    let explain = unavailable.examples.first().map_or_else(|| "audit".to_owned(), |cid| format!("why {cid}"));
+    of_pins(ProblemKind::PinsUnavailable, Severity::Critical, unavailable, what, &explain);
     let what = format!("too few replicas because {}", cause(facts, under_replicated));
     of_pins(ProblemKind::PinsUnderReplicated, Severity::Warning, under_replicated, what, "audit");
     let what = "replicas in the same failure domain, although another domain could hold one".to_owned();
     of_pins(ProblemKind::PinsInOneZone, Severity::Warning, in_one_zone, what, "rebalance --dry-run");
+    let what = "no replica yet, because the content is still being fetched".to_owned();
+    of_pins(ProblemKind::PinsFetching, Severity::Info, fetching, what, "activity");
 
     if facts.lacks_leader {
         let message = "This peer knows no Raft leader, so pins cannot be changed. A majority of the members must be \
@@ -204,8 +207,8 @@ fn cluster_problems(facts: &Facts, replicas: &Replicas) -> Vec<HealthProblem> {
             problems.push(problem(ProblemKind::RepairPaused, Severity::Warning, message, "peers ls"));
         }
         RepairState::Disabled if unavailable.n_pins + under_replicated.n_pins > 0 => {
-            let message = "This peer does not replace lost replicas, because disable_repinning or repair.dry_run is \
-                           set in its configuration.";
+            let message = "This peer does not replace lost replicas. To enable repair, set disable_repinning (true by \
+                           default) and repair.dry_run to false in its configuration.";
             problems.push(problem(ProblemKind::RepairPaused, Severity::Info, message.into(), "audit"));
         }
         RepairState::Disabled | RepairState::Active => {}
@@ -225,8 +228,11 @@ fn member_problems(member: &Member, pins: Option<u64>) -> Vec<HealthProblem> {
     let is_stop_expected = member.is_in_maintenance || (member.drain.is_some() && pins == Some(0));
     let outage = if is_stop_expected { Severity::Info } else { Severity::Warning };
     if !member.is_online {
-        let remark = if member.is_in_maintenance { " for maintenance" } else { "" };
-        let message = format!("Peer {name} is offline{remark}: it has stopped sending pings.");
+        let message = if member.is_in_maintenance {
+            format!("Peer {name} is offline for maintenance.")
+        } else {
+            format!("Peer {name} is offline. Start it again, or use \"peers replace\" if it is lost.")
+        };
         problems.push(HealthProblem { pins, ..problem(ProblemKind::PeerOffline, outage, message, "audit") });
     } else if !member.works() {
         let error = member.report().map(|report| format!(" ({})", report.daemon_error)).unwrap_or_default();
@@ -308,7 +314,7 @@ fn notes(facts: &Facts, members: &[&Member], replicas: &Replicas) -> Vec<String>
     let (mut silent, mut unlisted, mut truncated) = (Vec::new(), Vec::new(), Vec::new());
     for member in members.iter().filter(|member| member.works()) {
         match &member.report {
-            Err(cause) => silent.push(format!("{} ({cause})", member.label())),
+            Err(cause) => silent.push(format!("{} ({})", member.label(), cause.replace('\n', " "))),
             Ok(reported) if reported.omits_pins => unlisted.push(member.label()),
             Ok(reported) => {
                 let report = &reported.report;

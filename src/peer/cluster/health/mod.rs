@@ -79,6 +79,7 @@ impl Health {
     /// Records that a pin was written or removed. `None` means that any pin may have changed.
     pub(super) fn on_change(&self, cid: Option<&Cid>) {
         self.counter.on_change(cid);
+        self.reports.on_change();
     }
 
     /// Returns this peer's report for another member's summary.

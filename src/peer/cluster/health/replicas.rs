@@ -1,7 +1,7 @@
 //! Decides which pins are unavailable or under-replicated, from the pin counts and the state of the members.
 //!
 //! The number of replicas that a pin needs is the same as in `audit`. Unlike `audit`, this module does not report a pin
-//! whose only missing replicas are still being fetched for the first time.
+//! as under-replicated if its only missing replicas are still being fetched for the first time.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -36,6 +36,8 @@ pub(super) struct Replicas {
     pub(super) unavailable: Affected,
     pub(super) under_replicated: Affected,
     pub(super) in_one_zone: Affected,
+    /// The pins that have lost no replica, but have none yet.
+    pub(super) fetching: Affected,
     /// Number of pins that name each peer in their allocations.
     pub(super) n_allocated: HashMap<PeerId, u64>,
     /// Number of pins that every member holds.
@@ -45,6 +47,7 @@ pub(super) struct Replicas {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Verdict {
     Sufficient,
+    Fetching,
     UnderReplicated,
     Unavailable,
 }
@@ -56,7 +59,9 @@ fn judge(allocation: &Allocation, n_peers: usize, n_lost: usize, n_pending: usiz
         Allocation::Peers { min, max, .. } => n_peers.min(*max).max(*min),
     };
     let n_held = n_peers.saturating_sub(n_lost + n_pending);
-    if n_held >= n_needed || (n_lost == 0 && n_peers >= n_needed) {
+    if n_held == 0 && n_lost == 0 && n_pending > 0 && n_peers >= n_needed {
+        Verdict::Fetching
+    } else if n_held >= n_needed || (n_lost == 0 && n_peers >= n_needed) {
         Verdict::Sufficient
     } else if n_held == 0 && (n_lost > 0 || n_peers == 0) {
         Verdict::Unavailable
@@ -134,6 +139,7 @@ impl Replicas {
         match verdict {
             Verdict::Unavailable if n_pins > 0 => self.unavailable.add(n_pins, examples, lost),
             Verdict::UnderReplicated if n_pins > 0 => self.under_replicated.add(n_pins, examples, lost),
+            Verdict::Fetching => self.fetching.add(n_pins, examples, lost),
             _ => {}
         }
     }

@@ -27,6 +27,9 @@ use crate::cluster::members::MemberClient;
 /// A report is reused for this long, or for one ping interval if that is shorter.
 const MAX_REUSE: Duration = Duration::from_secs(5);
 
+/// How long a write may take to reach the other members. A report from that time may not include it.
+const REPLICATION_DELAY: Duration = Duration::from_secs(1);
+
 /// A report that is older than this is ignored.
 const MAX_AGE: Duration = Duration::from_secs(20);
 
@@ -69,6 +72,7 @@ pub(super) type Outcome = Result<Arc<MemberReport>, String>;
 /// The state of the requests to one member.
 #[derive(Default)]
 struct Slot {
+    /// The latest outcome, with the time at which it arrived.
     latest: Option<(Instant, Outcome)>,
     /// While a request is running, the time until which a response may wait for it.
     awaited_until: Option<Instant>,
@@ -86,6 +90,8 @@ pub(super) struct Reports {
     tasks: Tasks,
     /// The lock is never held across an await.
     slots: Mutex<HashMap<PeerId, Slot>>,
+    /// The time of the last write to the pinset. The lock is never held across an await.
+    written_at: Mutex<Option<Instant>>,
     arrived: watch::Sender<()>,
 }
 
@@ -101,8 +107,15 @@ impl Reports {
             members: Arc::clone(members),
             tasks: handles.tasks.clone(),
             slots: Mutex::default(),
+            written_at: Mutex::default(),
             arrived: watch::channel(()).0,
         })
+    }
+
+    /// Records a write to the pinset. Earlier reports are not reused, because a peer that has just been allocated a
+    /// pin would appear to hold it.
+    pub(super) fn on_change(&self) {
+        *self.written_at.lock() = Some(Instant::now());
     }
 
     /// Builds this peer's report.
@@ -141,12 +154,14 @@ impl Reports {
     }
 
     fn start_requests(self: &Arc<Self>, peers: &HashSet<PeerId>) {
+        let replicated_at = self.written_at.lock().map(|at| at + REPLICATION_DELAY);
         let (mut slots, now) = (self.slots.lock(), Instant::now());
         slots.retain(|peer, slot| peers.contains(peer) || slot.awaited_until.is_some());
         for peer in peers.iter().copied() {
             let slot = slots.entry(peer).or_default();
             let wait = match &slot.latest {
                 _ if slot.awaited_until.is_some() => continue,
+                Some((at, Ok(_))) if Some(*at) < replicated_at => COLD_WAIT,
                 Some((at, _)) if now < *at + self.reuse_for => continue,
                 Some((_, Err(_))) => WARM_WAIT,
                 Some((at, Ok(_))) if now + COLD_WAIT < *at + MAX_AGE => WARM_WAIT,

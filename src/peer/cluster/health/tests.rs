@@ -131,6 +131,7 @@ fn failing_replica_is_lost_and_a_first_fetch_is_not() {
     let mut facts = facts(&[a], &pins);
     lack(&mut facts.members[0], &pins[0], false);
     assert_eq!(summary(&facts).state, HealthState::Healthy);
+    assert_eq!(kinds(&facts), [ProblemKind::PinsFetching]);
     lack(&mut facts.members[0], &pins[0], true);
     assert_eq!(kinds(&facts), [ProblemKind::PinsUnavailable, ProblemKind::PinsFailing]);
     assert_eq!(summary(&facts).n_pins_with(ProblemKind::PinsUnavailable), 1);
