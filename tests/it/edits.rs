@@ -110,3 +110,18 @@ async fn second_sharded_add_does_not_weaken_shared_shards() {
         "{pin}"
     );
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn edit_that_repeats_the_factors_replaces_an_offline_peer() {
+    let mut members = start_connected(2).await;
+    pin(&members.peers[0], 0, &format!("replication=1&user-allocations={}", members.ids[1])).await;
+    let before = members.pins(0).await.remove(0);
+    members.peers[1].kill();
+    let target = cid(0).to_string();
+    let is_replaced = async || {
+        let after = edit(&members.peers[0], &target, "replication=1").await;
+        assert_eq!(after["timestamp"], before["timestamp"]);
+        after["allocations"] == serde_json::json!([members.ids[0]])
+    };
+    eventually("the offline peer is replaced", is_replaced).await.unwrap();
+}

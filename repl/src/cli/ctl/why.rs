@@ -322,7 +322,9 @@ fn remedy(peer: &WhyPeer, cid: &str, has_replica: bool, view: &View) -> String {
     };
     match peer.status {
         TrackerStatus::PIN_QUEUED => format!("is queued; in the shell: watch status {cid} --until pinned"),
-        TrackerStatus::PINNING => format!("is being fetched; in the shell: watch status {cid} --until pinned"),
+        TrackerStatus::PINNING => {
+            format!("is being fetched; in the shell: watch status {cid} --until pinned")
+        }
         _ if !peer.member && was_seen_recently(peer, view) => {
             "the peer is online, but the contacted peer cannot reach it; check their addresses and firewalls"
                 .to_owned()

@@ -135,9 +135,9 @@ async fn print_by_status(
     let with_pins = items.map(|item| async {
         let info = item?;
         let is_shown_as_pin = shows_pins
-            && info
-                .cid
-                .is_some_and(|cid| filter.matches(&Subject { cid, pin: None, info: Some(&info), names, now }));
+            && info.cid.is_some_and(|cid| {
+                filter.matches(&Subject { cid, pin: None, info: Some(&info), names, now })
+            });
         let pin = match info.cid {
             Some(cid) if needs_pin || is_shown_as_pin => client.allocation(cid).await.map(Some),
             _ => Ok(None),
