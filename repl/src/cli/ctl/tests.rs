@@ -206,7 +206,7 @@ async fn invalid_arguments_are_rejected_before_any_request() {
         &["pin", "add", "--metadata", "x", CID],
         &["pin", "add", "--allocations", "x", CID],
         &["status", "--filter", "nosuch"],
-        &["peers", "rm", "x"],
+        &["peers", "rm", ""],
         &["add", "nothere"],
     ] {
         assert_eq!(ctl(&host, line).await, (1, String::new()), "{line:?}");
