@@ -9,6 +9,9 @@
 //! daemon. After they have settled, they are measured for `PEERS_SECONDS` (default 60). The last column is the ratio of
 //! the Rust result to the Go result.
 //!
+//! Each peer bootstraps to all earlier ones, so that both implementations connect every pair of peers. Go peers that
+//! all bootstrap to one peer on loopback stay connected to that peer only, and then receive no duplicate gossip.
+//!
 //! Traffic is read from the counters of the loopback interface, so it includes TCP headers and the requests to the stub
 //! daemon. If other programs use that interface, run the benchmark in a network namespace of its own.
 
@@ -107,7 +110,7 @@ async fn count_missing(peers: &[Peer]) -> usize {
 /// Runs a cluster and returns the results that [`RESULT_NAMES`] lists.
 async fn measure(program: &OsString, n_peers: usize, duration: Duration) -> [f64; 4] {
     let (daemon, unused) = (Daemon::start(std::iter::empty()).await, FakeKubo::start().await.unwrap());
-    let (mut peers, mut first) = (Vec::new(), None::<String>);
+    let (mut peers, mut addresses) = (Vec::new(), Vec::<String>::new());
     for _ in 0..n_peers {
         let mut peer = Peer::init_program(program.clone(), &unused, |config| {
             daemon.serve(config);
@@ -115,16 +118,14 @@ async fn measure(program: &OsString, n_peers: usize, duration: Duration) -> [f64
             // Restore the default, which `init_program` shortens for tests.
             config["cluster"]["monitor_ping_interval"] = "15s".into();
         });
-        match &first {
-            Some(address) => peer.spawn(&["--bootstrap", address]),
-            None => peer.spawn(&[]),
+        match addresses.is_empty() {
+            true => peer.spawn(&[]),
+            false => peer.spawn(&["--bootstrap", &addresses.join(",")]),
         }
         wait_until_ready(&peer).await;
         let responds = async || peer.client("rest").get("http://peer/version").send().await.is_ok();
         test_support::eventually("the REST API responds", responds).await.unwrap();
-        if first.is_none() {
-            first = Some(peer.id_and_addr().await.1);
-        }
+        addresses.push(peer.id_and_addr().await.1);
         peers.push(peer);
     }
     let deadline = Instant::now() + JOIN_LIMIT;
