@@ -6,7 +6,7 @@ use cluster_compat::go::size;
 
 use crate::cli::ctl;
 use crate::cli::declare::command;
-use crate::cli::table::{App, Command, Flag, Run, Stop, Values, parse_flags};
+use crate::cli::table::{App, Command, Flag, Run, Stop, Values, nearest, parse_flags};
 use crate::render::view::excerpt;
 use crate::shell::parse::Word;
 
@@ -369,18 +369,6 @@ fn unknown_command(at: &str, name: &str, commands: &[Command]) -> String {
         Some(near) => format!("there is no command{where_} {shown}; did you mean{where_} {near}?"),
         None => format!("there is no command{where_} {shown}; help{where_} lists the commands"),
     }
-}
-
-/// Returns the name with the smallest edit distance to `word`, if it is close enough to suggest.
-pub(crate) fn nearest<'a>(word: &str, names: impl Iterator<Item = &'a str>) -> Option<&'a str> {
-    if word.len() > 40 {
-        return None;
-    }
-    let distances = names.map(|name| (strsim::damerau_levenshtein(word, name), name));
-    distances
-        .filter(|(distance, name)| *distance <= 1 + name.len() / 4)
-        .min_by_key(|(n, _)| *n)
-        .map(|(_, name)| name)
 }
 
 #[cfg(test)]

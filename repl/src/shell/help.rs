@@ -62,7 +62,7 @@ fn unwrapped_page(app: &App, path: &[String], joins_lines: bool) -> Result<Strin
             if let Some((name, usage, about)) = STAGES.iter().find(|(known, ..)| known == name) {
                 return Ok(format!("| {name} {usage}\n{about}\n"));
             }
-            let near = catalog::nearest(name, commands.iter().map(|command| command.name));
+            let near = crate::cli::table::nearest(name, commands.iter().map(|command| command.name));
             let near = near.map(|near| format!("; did you mean {near}?")).unwrap_or_default();
             return Err(CommandError::Usage(format!(
                 "there is no help page for {}{near}",
