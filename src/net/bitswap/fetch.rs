@@ -3,7 +3,8 @@
 //! This is a pure state machine. The time is an argument, and messages are returned as ordered [`Effect`]s.
 //!
 //! A block is first requested from one peer: a likely provider, or else the peer that sent the last block. If that peer
-//! lacks the block or is slow, the want is broadcast to all peers. Peers that respond with HAVE are then asked for the
+//! lacks the block, the other likely providers follow. If they all lack it, or one is slow, the want is broadcast to all
+//! peers. A peer is not slow as long as it delivers the blocks that were requested earlier. Peers that respond with HAVE are then asked for the
 //! block one at a time. The broadcast is repeated while the block is wanted, because a peer may have dropped the want
 //! or obtained the block since.
 
@@ -129,6 +130,15 @@ struct Peer {
     n_denied: u64,
     /// Whether the last request to this peer timed out. If so, other peers are asked first.
     is_silent: bool,
+    /// When the peer last delivered a block, and the sequence number of that want.
+    last_delivery: Option<(Instant, u64)>,
+}
+
+impl Peer {
+    /// Whether the peer is still delivering the blocks that were wanted before the want with this number.
+    fn is_busy_before(&self, number: u64, now: Instant) -> bool {
+        self.last_delivery.is_some_and(|(at, delivered)| delivered < number && now < at + FAILOVER_TIMEOUT)
+    }
 }
 
 impl Wants {
@@ -159,7 +169,7 @@ impl Wants {
         self.n_wants += 1;
         self.timers.insert((wanted.check_at, cid));
         self.wants.insert(cid, wanted);
-        self.begin(&cid, now, out);
+        self.ask_preferred(&cid, now, out);
     }
 
     /// Stops fetching a block and cancels its outstanding requests.
@@ -169,12 +179,11 @@ impl Wants {
 
     /// Handles a block received from `peer`. Returns whether the block was wanted.
     pub(super) fn received(&mut self, peer: PeerId, cid: &Cid, now: Instant, out: &mut Vec<Effect>) -> bool {
-        if !self.wants.contains_key(cid) {
-            return false;
-        }
+        let Some(wanted) = self.wants.get(cid) else { return false };
         self.last_sender = Some(peer);
         if let Some(known) = self.peers.get_mut(&peer) {
             known.is_silent = false;
+            known.last_delivery = Some((now, wanted.number));
         }
         self.end(cid, Some(peer), now, out);
         true
@@ -267,6 +276,13 @@ impl Wants {
             let Some(wanted) = self.wants.get_mut(&cid) else { continue };
             wanted.check_at = now + FAILOVER_TIMEOUT;
             self.timers.insert((wanted.check_at, cid));
+            let is_queued = |(peer, ask): (&PeerId, &Request)| {
+                (ask.want, ask.state) == (Want::Block, RequestState::Open)
+                    && self.peers.get(peer).is_some_and(|known| known.is_busy_before(wanted.number, now))
+            };
+            if wanted.requests.iter().any(is_queued) {
+                continue;
+            }
             for (peer, ask) in &mut wanted.requests {
                 let is_unanswered = match ask.state {
                     RequestState::Open => true,
@@ -293,11 +309,15 @@ impl Wants {
         }
     }
 
-    /// Sends the first request to the preferred peer, or broadcasts the want if no peer is preferred.
-    fn begin(&mut self, cid: &Cid, now: Instant, out: &mut Vec<Effect>) {
+    /// Requests the block from the next preferred peer, or broadcasts the want if there is none left.
+    fn ask_preferred(&mut self, cid: &Cid, now: Instant, out: &mut Vec<Effect>) {
         let Some(wanted) = self.wants.get(cid) else { return };
-        let answers = |peer: &&PeerId| self.peers.get(*peer).is_some_and(|known| !known.is_silent);
-        match wanted.likely.iter().chain(&self.last_sender).find(answers).copied() {
+        let answers = |peer: &&PeerId| {
+            !wanted.requests.contains_key(*peer)
+                && self.peers.get(*peer).is_some_and(|known| !known.is_silent)
+        };
+        let last_sender = self.last_sender.iter().filter(|_| wanted.requests.is_empty());
+        match wanted.likely.iter().chain(last_sender).find(answers).copied() {
             Some(peer) => self.ask_for(peer, cid, Want::Block, now, out),
             None => self.broadcast(cid, now, out),
         }
@@ -366,7 +386,7 @@ impl Wants {
         out.push(Effect::Request { peer, cid: *cid, want, priority });
     }
 
-    /// Continues to fetch a block: requests it from the next peer that sent HAVE, or asks all peers if there is none.
+    /// Continues to fetch a block: requests it from the next peer that sent HAVE, or else asks further peers.
     /// Does nothing while a request for the block is in flight.
     fn advance_want(&mut self, cid: &Cid, now: Instant, out: &mut Vec<Effect>) {
         let Some(wanted) = self.wants.get(cid) else { return };
@@ -384,7 +404,7 @@ impl Wants {
         if let Some((peer, _)) = next {
             self.ask_for(*peer, cid, Want::Block, now, out);
         } else if !wanted.is_broadcast {
-            self.broadcast(cid, now, out);
+            self.ask_preferred(cid, now, out);
         }
     }
 

@@ -93,6 +93,29 @@ fn likely_provider_or_last_sender_is_asked_first() {
 }
 
 #[test]
+fn all_likely_providers_are_asked_before_other_peers() {
+    let [a, b, stranger] = peers();
+    let mut harness = Harness::with(&[a, b, stranger]);
+    assert_eq!(harness.wants(cid(1), &[b, a]).sent(), [(b, 'B')]);
+    assert_eq!(harness.on_presence(b, cid(1), false).sent(), [(a, 'B')]);
+    assert_eq!(harness.on_presence(a, cid(1), false).sent(), [(stranger, 'H')]);
+}
+
+#[test]
+fn want_is_not_broadcast_while_its_peer_delivers_earlier_blocks() {
+    let [a, stranger] = peers();
+    let mut harness = Harness::with(&[a, stranger]);
+    for n in 0..40 {
+        harness.wants(cid(n), &[a]);
+    }
+    for n in 0..39 {
+        assert!(harness.after(HEAD_START / 2).received(a, cid(n)));
+    }
+    assert!(harness.sent().iter().all(|(peer, _)| *peer == a));
+    assert_eq!(harness.after(2 * FAILOVER_TIMEOUT).sent(), [(stranger, 'H')]);
+}
+
+#[test]
 fn peers_that_sent_have_are_asked_one_at_a_time() {
     let [a, b, c] = peers();
     let mut harness = Harness::with(&[a, b, c]);
