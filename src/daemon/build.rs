@@ -204,6 +204,9 @@ pub(super) async fn build(mut args: RunArgs) -> Result<RunningPeer, Error> {
     });
     cluster.set_tokens(tokens.map_err(Error::step("setting up API tokens"))?);
     cluster.set_gateways(node.as_ref().map_or(&[], Node::gateways));
+    if let Some(node) = &node {
+        node.set_holders(Box::new(cluster.holders()));
+    }
     let mut addresses = Addresses::default();
     for listener in &rest_listeners {
         let has_tls = config.restapi.tls_paths(folder).is_some();

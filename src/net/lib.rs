@@ -66,6 +66,7 @@ use libp2p::kad::RecordKey as Key;
 use parking_lot::{Mutex, MutexGuard, RwLock};
 use tokio::sync::{mpsc, oneshot, watch};
 use tracing::{error, warn};
+pub use wire::bitswap_pb::MAX_BLOCK_BYTES;
 
 pub use self::addrs::announced;
 pub use self::admission::{Admission, Permit, Quota, Trust};

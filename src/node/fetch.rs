@@ -1,288 +1,261 @@
-//! Fetches missing blocks through Bitswap sessions, and searches for providers if no connected peer has a block.
+//! Fetches missing blocks from other IPFS nodes, over Bitswap or HTTP.
 //!
 //! ```text
-//!   Session::block ─ in-flight byte budget ─▶ Bitswap, most recent senders first ─▶ batch writer ─▶ disk
-//!                        │ no connected peer has the block, or the session stalls
-//!                        └─▶ one provider search per session: DHT ─▶ dial providers ─▶ Bitswap asks the new peers
+//!   Session::block ─ byte budget ─┬─▶ Bitswap: recent senders, or else the pin's holders, then all peers ─┐
+//!                                 ├─▶ `gateways`: HTTP providers that have recently sent blocks ──────────┼─▶ `writer`
+//!                                 └─▶ `search`, if the session stalls: DHTs and `routers` ─▶ providers ───┘
 //! ```
 //!
 //! Invariants:
 //! - A block is returned only after it has been verified against its CID and stored.
+//! - A session uses the transport that delivered its last block. It adds the other one only if that fails or stalls.
 //! - Requests in flight are bounded by their estimated size, so thousands of small blocks or dozens of large blocks are
-//!   fetched concurrently.
-//! - Dropping a fetch future cancels its Bitswap want.
+//!   fetched concurrently. A stalled session takes nothing from the other sessions' budget.
+//! - Dropping a fetch future cancels its requests.
 //! - Fetches have no timeout. The caller must apply one.
 
+mod gateways;
+mod http;
+mod routers;
+mod search;
+mod writer;
+
 use std::collections::VecDeque;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
-use std::time::{Duration, Instant};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use base::task::Tasks;
 use bytes::Bytes;
 use cluster_compat::types::{Block, Cid, PeerId};
-use futures::StreamExt as _;
-use futures::stream::FuturesUnordered;
 use parking_lot::Mutex;
-use tokio::sync::{Notify, Semaphore, mpsc, oneshot};
-use tokio_util::sync::CancellationToken;
-use tracing::debug;
+use tokio::sync::{Notify, Semaphore};
+use tokio::time::Instant;
 
+use self::gateways::Gateway;
+pub(super) use self::search::Searcher;
+use self::writer::{StoreBlocks, WriteQueue};
 use super::Error;
 use super::source::Remote;
 use super::swarm::Swarm;
 
-/// Budget for the estimated size of all requested blocks, shared by all sessions.
+/// Budget for the estimated size of the requested blocks. It applies to each session, and to all active sessions
+/// together.
 const MAX_IN_FLIGHT_KIB: usize = 64 << 10;
 
-/// The block size that is assumed until the first block of a fetch session arrives. It is the default chunk size of
-/// files.
+/// The block size that is assumed until the first block of a session arrives. It is the default chunk size of files.
 const INITIAL_ESTIMATE_KIB: u32 = 256;
 
 /// Lower bound of the block size estimate. It accounts for the overhead of a Bitswap request on both peers.
 const MIN_ESTIMATE_KIB: u32 = 8;
 
 /// Upper bound of the block size estimate: the largest block that Bitswap transfers.
-const MAX_ESTIMATE_KIB: u32 = 2048;
+const MAX_ESTIMATE_KIB: u32 = (net::MAX_BLOCK_BYTES >> 10) as u32;
 
-/// Time without a received block after which a session searches the DHTs. Go: boxo `ProviderSearchDelay`.
-const SEARCH_AFTER: Duration = Duration::from_secs(1);
+/// Time without a received block after which a session counts as stalled. Go: boxo `ProviderSearchDelay`.
+const STALL_AFTER: Duration = Duration::from_secs(1);
 
-/// Initial delay of the exponential backoff between two DHT searches for the providers of a block.
+/// Initial and maximum backoff between two searches for the providers of a block.
 const INITIAL_BACKOFF: Duration = Duration::from_secs(10);
 const MAX_BACKOFF: Duration = Duration::from_secs(120);
-
-/// Maximum number of concurrent provider searches across all sessions.
-const MAX_SEARCHES: usize = 16;
-
-/// Maximum number of providers that one search dials concurrently.
-const MAX_DIALS: usize = 4;
-
-/// Number of connected providers at which a search stops, because more add little.
-const ENOUGH_PROVIDERS: usize = 10;
 
 /// Number of peers that a session remembers as recent senders of blocks.
 const MAX_RECENT_SENDERS: usize = 8;
 
-/// Capacity of the queue of fetched blocks that wait to be written.
-const MAX_UNWRITTEN: usize = 1024;
+/// Returns the IPFS nodes that should hold the DAG with a given root. It must not block for long.
+pub type Holders = Box<dyn Fn(&Cid) -> Vec<PeerId> + Send + Sync>;
 
-/// Maximum number of fetched blocks in one write batch.
-const MAX_BATCH: usize = 512;
-const MAX_BATCH_BYTES: usize = 8 << 20;
-
-/// Maximum number of concurrent write batches. With two, one batch is submitted while the other is synced.
-const MAX_WRITES: usize = 2;
-
-/// Callback that stores blocks durably before it returns. It runs on a blocking thread.
-pub(super) type StoreBlocks = Arc<dyn Fn(&[Block]) -> Result<(), Error> + Send + Sync>;
-
-/// Fetches blocks from other IPFS nodes. Clones share the limits and the writer.
-#[derive(Clone)]
+/// Fetches blocks from other IPFS nodes. All of its sessions share its limits and its writer.
 pub(super) struct Fetcher {
-    inner: Arc<Inner>,
-}
-
-struct Inner {
     swarm: Swarm,
+    pub(super) searcher: Searcher,
+    pub(super) holders: OnceLock<Holders>,
     byte_budget: Semaphore,
-    searches: Semaphore,
-    writes: mpsc::Sender<Write>,
+    writes: WriteQueue,
 }
 
-struct Write {
-    block: Block,
-    respond_to: oneshot::Sender<Result<(), Error>>,
-}
-
-/// A group of related fetches, usually of one DAG. Clones share the block size estimate and the recent senders.
-#[derive(Clone)]
+/// A group of related fetches, usually of one DAG.
 pub(super) struct Session {
-    inner: Arc<Inner>,
-    state: Arc<SessionState>,
+    fetcher: Arc<Fetcher>,
+    /// The lock is never held across an await.
+    state: Mutex<SessionState>,
+    byte_budget: Semaphore,
+    /// Allows one provider search at a time.
+    search_lock: Semaphore,
 }
 
 struct SessionState {
-    /// Peers that recently sent a block, most recent first. The lock is never held across an await.
-    recent_senders: Mutex<VecDeque<PeerId>>,
-    /// When the last block arrived, or the session started. The lock is never held across an await.
-    active_at: Mutex<Instant>,
-    expected_kib: AtomicU32,
-    search_lock: Semaphore,
+    /// The root of the DAG that is being fetched. By default it is the first block that was requested.
+    root: Option<Cid>,
+    /// The Bitswap peers that have sent blocks of this DAG, most recent first.
+    recent_senders: VecDeque<PeerId>,
+    /// The HTTP provider that sent the last block, or `None` if that came over Bitswap.
+    gateway: Option<Arc<Gateway>>,
+    /// When the last block arrived, or the session started.
+    active_at: Instant,
+    expected_kib: u32,
+}
+
+/// Where a block came from.
+enum Sender {
+    Peer(PeerId),
+    Gateway(Arc<Gateway>),
 }
 
 impl Fetcher {
     /// Starts a fetcher that stores fetched blocks through the given callback.
-    pub(super) fn start(swarm: Swarm, store_blocks: StoreBlocks, tasks: &Tasks) -> Self {
-        let (writes, inbox) = mpsc::channel(MAX_UNWRITTEN);
-        let writer = Writer { swarm: swarm.clone(), store_blocks, inbox };
-        tasks.spawn("fetched blocks", writer.run(tasks.token()));
-        let (byte_budget, searches) = (Semaphore::new(MAX_IN_FLIGHT_KIB), Semaphore::new(MAX_SEARCHES));
-        Self { inner: Arc::new(Inner { swarm, byte_budget, searches, writes }) }
+    pub(super) fn start(
+        swarm: Swarm,
+        searcher: Searcher,
+        store_blocks: StoreBlocks,
+        tasks: &Tasks,
+    ) -> Arc<Self> {
+        let writes = WriteQueue::start(swarm.clone(), store_blocks, tasks);
+        let byte_budget = Semaphore::new(MAX_IN_FLIGHT_KIB);
+        Arc::new(Self { swarm, searcher, holders: OnceLock::new(), byte_budget, writes })
     }
 
-    /// Starts a Bitswap session, in which related blocks are fetched.
-    pub(super) fn session(&self) -> Session {
+    /// Starts a session, in which related blocks are fetched.
+    pub(super) fn session(self: &Arc<Self>) -> Session {
         let state = SessionState {
-            recent_senders: Mutex::default(),
-            active_at: Mutex::new(Instant::now()),
-            expected_kib: AtomicU32::new(INITIAL_ESTIMATE_KIB),
-            search_lock: Semaphore::new(1),
+            root: None,
+            recent_senders: VecDeque::new(),
+            gateway: None,
+            active_at: Instant::now(),
+            expected_kib: INITIAL_ESTIMATE_KIB,
         };
-        Session { inner: Arc::clone(&self.inner), state: Arc::new(state) }
+        Session {
+            fetcher: Arc::clone(self),
+            state: Mutex::new(state),
+            byte_budget: Semaphore::new(MAX_IN_FLIGHT_KIB),
+            search_lock: Semaphore::new(1),
+        }
     }
 }
 
 impl SessionState {
-    /// Updates the session's activity time, size estimate and recent senders after a block has arrived.
-    fn record_block(&self, from: Option<PeerId>, n_bytes: usize) {
-        *self.active_at.lock() = Instant::now();
-        let kib = u32::try_from(n_bytes.div_ceil(1024)).unwrap_or(MAX_ESTIMATE_KIB);
-        let old = self.expected_kib.load(Ordering::Relaxed);
+    fn record_block(&mut self, from: Sender, n_bytes: usize) {
+        self.active_at = Instant::now();
+        let (kib, old) =
+            (u32::try_from(n_bytes.div_ceil(1024)).unwrap_or(MAX_ESTIMATE_KIB), self.expected_kib);
         // The block size estimate limits the number of concurrent requests. It rises immediately and decays slowly, so
         // that thousands of large blocks are never requested at once.
         let new = if kib > old { kib } else { old - (old - kib).div_ceil(8) };
-        self.expected_kib.store(new.clamp(MIN_ESTIMATE_KIB, MAX_ESTIMATE_KIB), Ordering::Relaxed);
-        let Some(from) = from else { return };
-        let mut recent_senders = self.recent_senders.lock();
-        if recent_senders.front() != Some(&from) {
-            recent_senders.retain(|peer| *peer != from);
-            recent_senders.push_front(from);
-            recent_senders.truncate(MAX_RECENT_SENDERS);
+        self.expected_kib = new.clamp(MIN_ESTIMATE_KIB, MAX_ESTIMATE_KIB);
+        match from {
+            Sender::Gateway(gateway) => self.gateway = Some(gateway),
+            Sender::Peer(peer) => {
+                self.gateway = None;
+                self.recent_senders.retain(|other| *other != peer);
+                self.recent_senders.push_front(peer);
+                self.recent_senders.truncate(MAX_RECENT_SENDERS);
+            }
         }
     }
 }
 
 #[async_trait::async_trait]
 impl Remote for Session {
+    fn set_root(&self, root: Cid) {
+        self.state.lock().root = Some(root);
+    }
+
     async fn block(&self, cid: Cid) -> Result<Bytes, Error> {
-        let expected = self.state.expected_kib.load(Ordering::Relaxed);
-        let Ok(_budget) = self.inner.byte_budget.acquire_many(expected).await else {
-            return Err(Error::Stopped);
-        };
-        let missing = Arc::new(Notify::new());
-        let recent_senders: Vec<PeerId> = self.state.recent_senders.lock().iter().copied().collect();
-        let fetched = tokio::select! {
-            biased;
-            fetched = self.inner.swarm.fetch(cid, &recent_senders, Arc::clone(&missing)) => fetched,
-            () = self.search(&cid, &missing) => return Err(Error::Stopped),
-        };
-        let fetched = fetched.map_err(|e| Error::message(e.to_string()))?;
-        self.state.record_block(fetched.from, fetched.block.len());
-        // A block without a sender was inlined in its CID and does not need to be stored.
-        if fetched.from.is_some() {
-            let (respond_to, written) = oneshot::channel();
-            let block = Block { cid, data: fetched.block.clone(), is_spare: false };
-            let write = Write { block, respond_to };
-            self.inner.writes.send(write).await.map_err(|_| Error::Stopped)?;
-            written.await.map_err(|_| Error::Stopped)??;
+        if cid.hash().code() == ipld::names::IDENTITY {
+            return Ok(Bytes::copy_from_slice(cid.hash().digest()));
         }
-        Ok(fetched.block)
+        self.fetcher.swarm.check_verifiable(&cid).map_err(|cause| Error::message(cause.to_string()))?;
+        let expected_kib = self.state.lock().expected_kib;
+        let _own_budget = self.byte_budget.acquire_many(expected_kib).await.map_err(|_| Error::Stopped)?;
+        let shared_budget = self.fetcher.byte_budget.acquire_many(expected_kib).await;
+        let mut shared_budget = Some(shared_budget.map_err(|_| Error::Stopped)?);
+
+        let (root, gateway) = {
+            let mut state = self.state.lock();
+            (*state.root.get_or_insert(cid), state.gateway.clone())
+        };
+        // The transport that is tried first notifies this if it does not find the block.
+        let missing = Arc::new(Notify::new());
+        let search = async {
+            self.stall().await;
+            shared_budget = None;
+            missing.notify_one();
+            self.search(cid, root).await
+        };
+        let (data, from) = tokio::select! {
+            biased;
+            fetched = self.over_bitswap(cid, &root, gateway.is_some(), &missing) => fetched?,
+            (data, gateway) = self.over_http(cid, gateway.as_ref(), &missing) => (data, Sender::Gateway(gateway)),
+            (data, gateway) = search => (data, Sender::Gateway(gateway)),
+        };
+        self.state.lock().record_block(from, data.len());
+        self.fetcher.writes.store(Block { cid, data: data.clone(), is_spare: false }).await?;
+        Ok(data)
     }
 }
 
 impl Session {
-    /// Searches for providers of a block, with backoff, whenever the session stalls. Returns only when the swarm stops.
-    async fn search(&self, cid: &Cid, missing: &Notify) {
+    async fn over_bitswap(
+        &self,
+        cid: Cid,
+        root: &Cid,
+        is_second: bool,
+        missing: &Arc<Notify>,
+    ) -> Result<(Bytes, Sender), Error> {
+        if is_second {
+            missing.notified().await;
+        }
+        let mut likely: Vec<PeerId> = self.state.lock().recent_senders.iter().copied().collect();
+        if let (true, Some(holders)) = (likely.is_empty(), self.fetcher.holders.get()) {
+            likely = holders(root);
+        }
+        let fetched = self.fetcher.swarm.fetch(cid, &likely, Arc::clone(missing)).await;
+        let fetched = fetched.map_err(|cause| Error::message(cause.to_string()))?;
+        Ok((fetched.block, Sender::Peer(fetched.from.ok_or(Error::Stopped)?)))
+    }
+
+    /// Asks the session's HTTP provider if it has one, and then all that have recently sent blocks.
+    async fn over_http(
+        &self,
+        cid: Cid,
+        first: Option<&Arc<Gateway>>,
+        missing: &Notify,
+    ) -> (Bytes, Arc<Gateway>) {
+        let gateways = &self.fetcher.searcher.gateways;
+        match first {
+            None => missing.notified().await,
+            Some(gateway) => match gateways.ask(gateway, cid).await {
+                Ok(block) => return (block, Arc::clone(gateway)),
+                Err(_) => missing.notify_one(),
+            },
+        }
+        gateways.ask_recent(cid).await
+    }
+
+    /// Searches for providers of a block, with backoff, while the session is stalled. Returns only if a search gets the
+    /// block over HTTP.
+    async fn search(&self, cid: Cid, root: Cid) -> (Bytes, Arc<Gateway>) {
         let mut backoff = INITIAL_BACKOFF;
         loop {
-            tokio::select! {
-                () = missing.notified() => {}
-                () = tokio::time::sleep(SEARCH_AFTER) => {}
+            let _only_search = self.search_lock.acquire().await;
+            // The previous search may have found a provider that has this block too.
+            if self.state.lock().active_at.elapsed() < STALL_AFTER {
+                self.stall().await;
             }
-            let Ok(_search_guard) = self.state.search_lock.acquire().await else { return };
-            // The provider search is delayed while related blocks keep arriving, because the peers that send them may
-            // have this block too.
-            let idle = self.state.active_at.lock().elapsed();
-            if idle < SEARCH_AFTER {
-                tokio::time::sleep(SEARCH_AFTER - idle).await;
-                continue;
+            if let Some(fetched) = self.fetcher.searcher.search(cid, root).await {
+                return fetched;
             }
-            let Ok(searching) = self.inner.searches.acquire().await else { return };
-            if self.dial_providers(cid).await.is_err() {
-                return;
-            }
-            drop(searching);
             // During the backoff, Bitswap asks the newly connected providers for the block.
             tokio::time::sleep(backoff).await;
             backoff = MAX_BACKOFF.min(backoff * 2);
         }
     }
 
-    /// Searches the DHTs for providers of a block and dials them as they are found.
-    async fn dial_providers(&self, cid: &Cid) -> Result<(), Error> {
-        let swarm = &self.inner.swarm;
-        let mut found = swarm.find_providers(cid).await.map_err(|_| Error::Stopped)?;
-        let (mut dials, mut n_reached, mut is_search_done) = (FuturesUnordered::new(), 0, false);
-        while n_reached < ENOUGH_PROVIDERS && !(is_search_done && dials.is_empty()) {
-            tokio::select! {
-                contact = found.recv(), if !is_search_done && dials.len() < MAX_DIALS => match contact {
-                    Some(contact) if contact.peer == swarm.local_peer() => {}
-                    Some(contact) if swarm.is_connected(&contact.peer) => n_reached += 1,
-                    Some(contact) => dials.push(async move { (contact.peer, swarm.dial(&contact).await) }),
-                    None => is_search_done = true,
-                },
-                Some((peer, dialled)) = dials.next() => match dialled {
-                    Ok(()) => n_reached += 1,
-                    Err(e) => debug!(target: "bitswap", %peer, %cid, "provider not reached: {e}"),
-                },
-            }
+    /// Waits until no block has arrived for [`STALL_AFTER`], counted from now at the earliest.
+    async fn stall(&self) {
+        let mut deadline = Instant::now() + STALL_AFTER;
+        while deadline > Instant::now() {
+            tokio::time::sleep_until(deadline).await;
+            deadline = self.state.lock().active_at + STALL_AFTER;
         }
-        debug!(target: "bitswap", %cid, n_reached, "searched for providers");
-        Ok(())
-    }
-}
-
-/// Task that writes fetched blocks to the repository in batches.
-struct Writer {
-    swarm: Swarm,
-    store_blocks: StoreBlocks,
-    inbox: mpsc::Receiver<Write>,
-}
-
-impl Writer {
-    async fn run(mut self, stop: CancellationToken) {
-        let mut writing = FuturesUnordered::new();
-        loop {
-            let batch = tokio::select! {
-                biased;
-                () = stop.cancelled() => return,
-                Some(()) = writing.next() => continue,
-                first = self.inbox.recv(), if writing.len() < MAX_WRITES => match first {
-                    Some(first) => self.batch(first),
-                    None => return,
-                },
-            };
-            writing.push(write(self.swarm.clone(), Arc::clone(&self.store_blocks), batch));
-        }
-    }
-
-    /// Builds a batch from `first` and the writes that are already queued.
-    fn batch(&mut self, first: Write) -> Vec<Write> {
-        let mut n_bytes = first.block.data.len();
-        let mut batch = vec![first];
-        while batch.len() < MAX_BATCH
-            && n_bytes < MAX_BATCH_BYTES
-            && let Ok(write) = self.inbox.try_recv()
-        {
-            n_bytes += write.block.data.len();
-            batch.push(write);
-        }
-        batch
-    }
-}
-
-async fn write(swarm: Swarm, store_blocks: StoreBlocks, batch: Vec<Write>) {
-    let (blocks, responders): (Vec<Block>, Vec<_>) =
-        batch.into_iter().map(|write| (write.block, write.respond_to)).unzip();
-    let cids: Vec<Cid> = blocks.iter().map(|block| block.cid).collect();
-    let result =
-        tokio::task::spawn_blocking(move || store_blocks(&blocks)).await.unwrap_or(Err(Error::Stopped));
-    if result.is_ok() {
-        swarm.stored(&cids);
-    }
-    for respond_to in responders {
-        // The send fails if the caller has cancelled the fetch, which is not an error.
-        let _ = respond_to.send(result.clone());
     }
 }

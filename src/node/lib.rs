@@ -14,8 +14,8 @@
 //! - Repository: `repo` stores blocks and pins in LMDB. One writer thread applies all changes with group commit.
 //! - Pins: `pins` fetches a whole DAG and then records the pin. `mfs` is the mutable file system.
 //! - Garbage collection: `gc` marks and sweeps concurrently with other work, which `lease` protects.
-//! - Fetching: `source` reads a block from the repository or through `fetch`, which runs Bitswap sessions and provider
-//!   searches on the `swarm`. `providers` announces local blocks to the DHTs.
+//! - Fetching: `source` reads a block from the repository or through `fetch`, which finds providers and uses Bitswap or
+//!   HTTP. `providers` announces local blocks to the DHTs.
 //! - RPC: `rpc` dispatches Kubo's `/api/v0` endpoints from one table.
 //! - Gateway: `gateway` serves files, blocks and CARs over read-only HTTP.
 //! - Names: `names` manages keys and publishes and resolves `ipns` records. `dnslink` resolves domains.
@@ -72,7 +72,8 @@ use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
 use self::dnslink::DnsLinks;
-use self::fetch::Fetcher;
+pub use self::fetch::Holders;
+use self::fetch::{Fetcher, Searcher};
 use self::mfs::Mfs;
 use self::names::Names;
 use self::repo::{Pin, PinKind, Repo};
@@ -168,7 +169,7 @@ struct Core {
     config: Embedded,
     repo: Repo,
     swarm: Swarm,
-    fetcher: Fetcher,
+    fetcher: Arc<Fetcher>,
     keypair: Keypair,
     files: Mfs,
     names: Names,
@@ -268,7 +269,9 @@ impl Node {
         });
         let swarm = swarm.await.map_err(|cause| Error::Start(cause.to_string()))?;
         let to_repo = repo.clone();
-        let fetcher = Fetcher::start(swarm.clone(), Arc::new(move |blocks| to_repo.put(blocks)), &tasks);
+        let searcher = Searcher::new(swarm.clone(), &config, secret.is_some()).map_err(Error::Start)?;
+        let fetcher =
+            Fetcher::start(swarm.clone(), searcher, Arc::new(move |blocks| to_repo.put(blocks)), &tasks);
         let links = DnsLinks::new(&config.dnslinks);
         let names = Names::new(&config.path(&dir), keypair.clone(), repo.clone(), swarm.clone(), links);
         tasks.spawn("names", names.clone().republish(tasks.token()));
@@ -329,6 +332,11 @@ impl Node {
     /// Returns the peer ID of the node.
     pub fn peer(&self) -> cluster_compat::types::PeerId {
         self.core.keypair.public().to_peer_id()
+    }
+
+    /// Sets the function that names the IPFS nodes to ask first for a DAG. Only the first call has an effect.
+    pub fn set_holders(&self, holders: Holders) {
+        let _ = self.core.fetcher.holders.set(holders);
     }
 
     /// Returns the number of stored blocks and their total size in bytes.

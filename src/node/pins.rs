@@ -69,6 +69,7 @@ struct Step {
 /// Fetches all missing blocks of the DAG at `root`. The traversal is depth first, which keeps the frontier small.
 /// Fetches run concurrently with local lookups, so a slow block delays only its own descendants.
 pub(super) async fn walk(source: &Source, root: Cid, progress: &Progress) -> Result<(), Error> {
+    source.set_root(root);
     let mut seen = Visited::with_limit(MAX_VISITED);
     let mut todo = LinkList::with_limit(MAX_PENDING_BYTES);
     seen.insert(Fingerprint::of(&root), ())?;

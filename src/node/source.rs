@@ -32,6 +32,9 @@ pub(super) async fn compute<R: Send + 'static>(
 pub(super) trait Remote: Send + Sync {
     /// Fetches, verifies and stores a block. There is no timeout.
     async fn block(&self, cid: Cid) -> Result<Bytes, Error>;
+
+    /// Says that the following blocks belong to the DAG at `root`, whose providers probably have them too.
+    fn set_root(&self, _root: Cid) {}
 }
 
 /// Provides the blocks and resolves the names for one request.
@@ -95,6 +98,13 @@ impl Source {
         match &self.names {
             Some((names, is_offline)) => names.resolve(name, *is_offline).await,
             None => Err(Error::message("could not resolve name")),
+        }
+    }
+
+    /// See [`Remote::set_root`].
+    pub(super) fn set_root(&self, root: Cid) {
+        if let Some(remote) = &self.remote {
+            remote.set_root(root);
         }
     }
 

@@ -188,6 +188,11 @@ impl Swarm {
         self.network.blocks_stored(cids);
     }
 
+    /// Fails if the hash of a CID is too short or unknown, so that a fetched block could not be verified.
+    pub(super) fn check_verifiable(&self, cid: &Cid) -> Result<(), net::Error> {
+        self.network.check_verifiable(cid)
+    }
+
     /// Fetches a block from any connected peer that has it; see [`Network::fetch_block_from`].
     pub(super) async fn fetch(
         &self,

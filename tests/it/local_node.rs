@@ -28,7 +28,11 @@ impl LocalNode {
         Self::start_as(tempfile::tempdir().unwrap(), change).await.unwrap()
     }
 
-    async fn start_as(dir: tempfile::TempDir, change: impl FnOnce(&mut Embedded)) -> Result<Self, String> {
+    /// Starts a node that keeps its data in `dir`, after `change` has edited its configuration.
+    pub(crate) async fn start_as(
+        dir: tempfile::TempDir,
+        change: impl FnOnce(&mut Embedded),
+    ) -> Result<Self, String> {
         let addr = |text: &str| text.parse::<Multiaddr>().unwrap();
         let mut config = Embedded {
             swarm_listen_multiaddress: vec![

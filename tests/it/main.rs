@@ -52,6 +52,8 @@ mod node_interop;
 mod node_lan;
 mod node_limits;
 mod node_options;
+mod node_public;
+mod node_retrieval;
 mod node_websites;
 mod observability;
 mod open_swarm;

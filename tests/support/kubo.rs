@@ -35,6 +35,26 @@ pub fn program() -> Option<PathBuf> {
     program_of("KUBO_BIN").map(PathBuf::from)
 }
 
+/// Edits a Kubo configuration so that the daemon listens on `ip` and contacts nobody by itself.
+pub fn isolate(config: &mut Value, ip: &str) {
+    config["Bootstrap"] = json!([]);
+    config["AutoConf"] = json!({ "Enabled": false });
+    config["AutoTLS"] = json!({ "Enabled": false });
+    config["AutoNAT"] = json!({ "ServiceMode": "disabled" });
+    config["DNS"] = json!({ "Resolvers": {} });
+    config["Discovery"]["MDNS"]["Enabled"] = json!(false);
+    config["Routing"] = json!({ "Type": "none" });
+    config["Ipns"]["DelegatedPublishers"] = json!([]);
+    config["Provide"] = json!({ "Enabled": false });
+    config["Swarm"]["DisableNatPortMap"] = json!(true);
+    config["Swarm"]["RelayClient"] = json!({ "Enabled": false });
+    config["Addresses"]["API"] = json!("/ip4/127.0.0.1/tcp/0");
+    config["Addresses"]["Gateway"] = json!([]);
+    let family = if ip.contains(':') { "ip6" } else { "ip4" };
+    config["Addresses"]["Swarm"] =
+        json!([format!("/{family}/{ip}/tcp/0"), format!("/{family}/{ip}/udp/0/quic-v1")]);
+}
+
 impl Kubo {
     /// Starts a daemon that listens on `ip` with TCP and QUIC. `change` edits its configuration before the start.
     pub async fn start(program: &Path, ip: &str, change: impl FnOnce(&mut Value)) -> Self {
@@ -43,22 +63,7 @@ impl Kubo {
         assert!(init.status.success(), "{}", String::from_utf8_lossy(&init.stderr));
         let path = dir.path().join("config");
         let mut config: Value = serde_json::from_slice(&std::fs::read(&path).unwrap()).unwrap();
-        config["Bootstrap"] = json!([]);
-        config["AutoConf"] = json!({ "Enabled": false });
-        config["AutoTLS"] = json!({ "Enabled": false });
-        config["AutoNAT"] = json!({ "ServiceMode": "disabled" });
-        config["DNS"] = json!({ "Resolvers": {} });
-        config["Discovery"]["MDNS"]["Enabled"] = json!(false);
-        config["Routing"] = json!({ "Type": "none" });
-        config["Ipns"]["DelegatedPublishers"] = json!([]);
-        config["Provide"] = json!({ "Enabled": false });
-        config["Swarm"]["DisableNatPortMap"] = json!(true);
-        config["Swarm"]["RelayClient"] = json!({ "Enabled": false });
-        config["Addresses"]["API"] = json!("/ip4/127.0.0.1/tcp/0");
-        config["Addresses"]["Gateway"] = json!([]);
-        let family = if ip.contains(':') { "ip6" } else { "ip4" };
-        config["Addresses"]["Swarm"] =
-            json!([format!("/{family}/{ip}/tcp/0"), format!("/{family}/{ip}/udp/0/quic-v1")]);
+        isolate(&mut config, ip);
         change(&mut config);
         std::fs::write(&path, config.to_string()).unwrap();
         let child = Self::run(program, dir.path()).await;

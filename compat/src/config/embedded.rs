@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use reqwest::Url;
+
 use super::datastore::resolve_data_path;
 use super::declare::{AddrList, Addrs, Codec, KeyLocation, NonEmpty, Plain, TableMapping as _, section};
 use super::gateways::{self, Gateways, PublicGateway, PublicGateways};
@@ -32,6 +34,13 @@ const SWARM: [&str; 4] = [
 /// Default address of the HTTP gateway. It avoids port 8080, because Kubo does not start if that port is in use.
 const GATEWAY: &str = "/ip4/127.0.0.1/tcp/9098";
 
+/// The entry of `delegated_routers` that stands for [`PUBLIC_ROUTER`] on the public IPFS network, and for no router
+/// elsewhere.
+const AUTO: &str = "auto";
+
+/// The IPNI indexer that Kubo asks by default.
+const PUBLIC_ROUTER: &str = "https://cid.contact";
+
 section! {
     /// Configuration of the embedded IPFS node.
     Embedded, EmbeddedTable = "embedded.jsonConfig" {
@@ -58,6 +67,10 @@ section! {
             => "GatewayListenMultiaddress" Addrs("error parsing embedded.gateway_listen_multiaddress");
         /// Whether to discover IPFS nodes in the local network by mDNS. Default true.
         pub mdns: bool = true => "MDNS" Plain;
+        /// URLs of the `/routing/v1` servers that are asked for providers, in addition to the DHTs. Default `auto`.
+        pub delegated_routers: Vec<String> = vec![AUTO.to_owned()] => "DelegatedRouters" Plain unless_default;
+        /// Whether to fetch blocks from providers that are HTTP gateways. Default true.
+        pub http_retrieval: bool = true => "HTTPRetrieval" Plain unless_default;
         /// Which content the node announces to the DHTs. Default `all`.
         pub provide_strategy: ProvideStrategy = ProvideStrategy::default()
             => "ProvideStrategy" Strategy unless_default;
@@ -76,6 +89,19 @@ impl Embedded {
     /// Returns the IPFS node's data directory. `config_dir` is the configuration directory.
     pub fn path(&self, config_dir: &Path) -> PathBuf {
         resolve_data_path(config_dir, &self.folder)
+    }
+
+    /// Returns the URLs of the delegated routers. `auto` gives the public router only if the node has a public bootstrap
+    /// node, so that a node which was kept off the public network does not reveal the CIDs that it looks for.
+    pub fn router_urls(&self) -> Result<Vec<Url>, String> {
+        let is_public = self.bootstrap.iter().any(|addr| BOOTSTRAP.contains(&addr.to_string().as_str()));
+        let texts = self.delegated_routers.iter().filter(|text| is_public || *text != AUTO);
+        let parse = |text: &String| {
+            let url = Url::parse(if text == AUTO { PUBLIC_ROUTER } else { text }).ok();
+            url.filter(|url| matches!(url.scheme(), "http" | "https") && url.query().or(url.fragment()).is_none())
+                .ok_or_else(|| format!("embedded.delegated_routers: {text:?} is neither \"auto\" nor an HTTP or HTTPS URL without a query"))
+        };
+        texts.map(parse).collect()
     }
 
     /// Returns the effective gateway settings per host name. `localhost` is a subdomain gateway unless configured
@@ -135,6 +161,7 @@ impl Component for Embedded {
     fn validate(&self) -> Result<(), String> {
         require(!self.folder.as_os_str().is_empty(), "embedded.folder not set")?;
         require(self.storage_max_bytes > 0, "embedded.storage_max_bytes is invalid")?;
+        self.router_urls()?;
         gateways::check(&self.public_gateways)?;
         gateways::check_links(&self.dnslinks)?;
         let open = self.api_listen_multiaddress.iter().find(|addr| !is_local(addr));
@@ -188,6 +215,22 @@ mod tests {
         let own = own.unwrap();
         assert_eq!((own.storage_max_bytes, own.mdns, own.bootstrap.len()), (5, false, 0));
         assert_eq!(addr_texts(&own.swarm_listen_multiaddress), ["/ip4/127.0.0.1/tcp/0"]);
+    }
+
+    #[test]
+    fn the_public_router_is_used_only_on_the_public_network() {
+        let routers = |section: &str, env: &[(&str, &str)]| -> Vec<String> {
+            parse(section, env).unwrap().router_urls().unwrap().into_iter().map(String::from).collect()
+        };
+        assert_eq!(routers("{}", &[]), ["https://cid.contact/"]);
+        assert!(routers(r#"{"bootstrap": []}"#, &[]).is_empty());
+        assert!(routers(r#"{"delegated_routers": []}"#, &[]).is_empty());
+        assert!(routers("{}", &[("CLUSTER_EMBEDDED_DELEGATEDROUTERS", "")]).is_empty());
+        let own = r#"{"bootstrap": [], "delegated_routers": ["auto", "http://10.0.0.1:8190"]}"#;
+        assert_eq!(routers(own, &[]), ["http://10.0.0.1:8190/"]);
+        let refused = parse(r#"{"delegated_routers": ["cid.contact"]}"#, &[]).unwrap_err();
+        assert!(refused.contains(r#"embedded.delegated_routers: "cid.contact" is neither"#), "{refused}");
+        assert!(!parse(r#"{"http_retrieval": false}"#, &[]).unwrap().http_retrieval);
     }
 
     #[test]
@@ -252,6 +295,8 @@ mod tests {
         config.embedded.present = true;
         config.ipfshttp.present = false;
         config.embedded.no_fetch = true;
+        config.embedded.http_retrieval = false;
+        config.embedded.delegated_routers.clear();
         let gateway = PublicGateway { use_subdomains: true, ..PublicGateway::default() };
         config.embedded.public_gateways =
             [("a.example".into(), Some(gateway)), ("localhost".into(), None)].into();

@@ -216,6 +216,15 @@ impl Network {
         self.shared.bitswap.server.stored(cids);
     }
 
+    /// Fails if the hash of a CID is too short or unknown, so that a fetched block could not be verified.
+    pub fn check_verifiable(&self, cid: &Cid) -> Result<(), Error> {
+        let (code, size) = (cid.hash().code(), cid.hash().size());
+        match is_verifiable(self.shared.bitswap.digest, code, size) {
+            true => Ok(()),
+            false => Err(Error::Unverifiable { cid: *cid, code }),
+        }
+    }
+
     /// Fetches a block from connected peers, asking the `likely` providers first. Peers that connect later are asked
     /// too. There is no timeout: drop the future to cancel the fetch.
     pub async fn fetch_block(&self, cid: Cid, likely: &[PeerId]) -> Result<Bytes, Error> {
@@ -233,10 +242,8 @@ impl Network {
         if cid.hash().code() == IDENTITY {
             return Ok(Fetched { block: Bytes::copy_from_slice(cid.hash().digest()), from: None });
         }
+        self.check_verifiable(&cid)?;
         let bitswap = &self.shared.bitswap;
-        if !is_verifiable(bitswap.digest, cid.hash().code(), cid.hash().size()) {
-            return Err(Error::Unverifiable { cid, code: cid.hash().code() });
-        }
         let (respond_to, block) = oneshot::channel();
         let event = Event::Fetch { cid, likely: likely.to_vec(), waiter: Waiter { respond_to, missing } };
         bitswap.events.send(event).await.map_err(|_| Error::Stopped)?;

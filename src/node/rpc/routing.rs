@@ -1,5 +1,6 @@
 //! The `routing/*` endpoints for providers, peer addresses and IPNS records. Go: Kubo `core/commands/routing.go`.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use base64::Engine as _;
@@ -66,10 +67,6 @@ struct Value {
     extra: String,
 }
 
-fn failed(cause: &net::Error) -> Failure {
-    Failure::new(cause.to_string())
-}
-
 fn parse(text: &str) -> Result<Cid, Failure> {
     cluster_compat::types::check_id_length(text).map_err(|e| Failure::new(format!("invalid cid: {e}")))?;
     text.parse().map_err(|e| Failure::new(format!("invalid cid: {e}")))
@@ -83,12 +80,10 @@ pub(super) async fn find_providers(core: Arc<Core>, mut call: Call) -> Result<Re
         return Err(Failure::new("number of providers must be greater than 0"));
     }
     let cid = parse(&call.take_args().await?.into_iter().next().unwrap_or_default())?;
-    let found = core.swarm.find_providers(&cid).await.map_err(|e| failed(&e))?;
     let local = (core.swarm.local_peer(), core.swarm.addrs());
-    let events = stream::unfold(found, |mut found| async move {
-        let contact = found.recv().await?;
-        Some((contact, found))
-    });
+    let mut seen = HashSet::new();
+    let events = core.fetcher.searcher.find(cid).map(|found| found.contact);
+    let events = events.filter(move |contact| std::future::ready(seen.insert(contact.peer)));
     let events =
         events.take(usize::try_from(n_providers).unwrap_or(usize::MAX)).map(move |contact: Contact| {
             let addrs = if contact.peer == local.0 { &local.1 } else { &contact.addrs };

@@ -7,7 +7,9 @@ use bytes::Bytes;
 use cluster_compat::api::Result;
 use cluster_compat::config;
 use cluster_compat::go::time::Time;
-use cluster_compat::types::{Multiaddr, PeerId, PinInfoShort, TrackerStatus, parse_multiaddr, parse_peer_id};
+use cluster_compat::types::{
+    Cid, Multiaddr, PeerId, PinInfoShort, TrackerStatus, parse_multiaddr, parse_peer_id,
+};
 use futures::{StreamExt as _, stream};
 use net::monitor::Monitor;
 use net::rpc;
@@ -203,6 +205,17 @@ impl MemberClient {
             priority_pin: false,
             retained: None,
         }
+    }
+
+    /// Returns the IPFS daemons of the other online members to which a pin is allocated.
+    pub(super) fn daemons_holding(&self, cid: &Cid) -> Vec<PeerId> {
+        // A failed read only costs the preference for these daemons.
+        let Ok(Some(pin)) = self.consensus.pinset().get(cid) else { return Vec::new() };
+        let allocations = pin.allocations.unwrap_or_default();
+        let holds =
+            |peer: PeerId| peer != self.peer && (allocations.is_empty() || allocations.contains(&peer));
+        let pings = self.monitor.latest_valid(PING).into_iter().filter(|ping| ping.peer.is_some_and(holds));
+        pings.filter_map(|ping| Ping::parse(&ping.value).ipfs_id).collect()
     }
 
     /// Returns the contents of a peer's last ping, or empty values if there is none.

@@ -110,7 +110,7 @@ use base::memory::Memory;
 use base::task::Tasks;
 use cluster_compat::api::{Error, Items};
 use cluster_compat::config;
-use cluster_compat::types::{Alert, Multiaddr, PeerId, Token};
+use cluster_compat::types::{Alert, Cid, Multiaddr, PeerId, Token};
 use net::monitor::Monitor;
 use net::{Network, rpc};
 use parking_lot::Mutex;
@@ -271,6 +271,13 @@ impl Cluster {
     /// Sets the gateway addresses of the embedded IPFS node. Only the first call has an effect.
     pub fn set_gateways(&self, gateways: &[Multiaddr]) {
         let _ = self.inner.gateways.set(gateways.to_vec());
+    }
+
+    /// Returns a function that names the IPFS nodes of the other members to which a pin is allocated. The function does
+    /// not keep the peer alive.
+    pub fn holders(&self) -> impl Fn(&Cid) -> Vec<PeerId> + Send + Sync + use<> {
+        let members = Arc::downgrade(&self.inner.members);
+        move |cid| members.upgrade().map(|members| members.daemons_holding(cid)).unwrap_or_default()
     }
 
     /// Sets the scoped tokens that the APIs accept. Only the first call has an effect.

@@ -1,0 +1,148 @@
+//! Provider search: asks the DHTs and the delegated routers who has a block, and contacts the providers.
+
+use std::collections::{HashSet, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use cluster_compat::config::Embedded;
+use cluster_compat::types::{Cid, Multiaddr};
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
+use futures::stream::{self, BoxStream, FuturesUnordered, StreamExt as _};
+use net::Contact;
+use tokio::sync::Semaphore;
+use tracing::{debug, info, warn};
+
+use super::super::swarm::Swarm;
+use super::gateways::{Gateway, Gateways, is_http};
+use super::http::HttpClient;
+use super::routers::{Found, Router};
+
+/// Maximum number of concurrent searches.
+const MAX_SEARCHES: usize = 16;
+
+/// Time after which a search stops waiting for further providers. Go: boxo `providerquerymanager` allows 10 s.
+const SEARCH_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Maximum number of providers that one search contacts concurrently.
+const MAX_ATTEMPTS: usize = 32;
+
+/// Time after which a search stops waiting for a dial. The dial itself continues, and Bitswap uses its connection.
+const DIAL_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Maximum number of HTTP addresses that are tried for one provider.
+const MAX_HTTP_ADDRS: usize = 4;
+
+/// An attempt to reach a provider. Only an attempt over HTTP can return the block.
+type Attempt<'a> = BoxFuture<'a, Option<(Bytes, Arc<Gateway>)>>;
+
+/// Finds and contacts providers.
+pub(crate) struct Searcher {
+    swarm: Swarm,
+    http: Arc<HttpClient>,
+    routers: Vec<Arc<Router>>,
+    /// The HTTP providers. It stays empty unless `uses_gateways` is set.
+    pub(super) gateways: Gateways,
+    uses_gateways: bool,
+    searches: Semaphore,
+}
+
+impl Searcher {
+    /// Creates a searcher. In a private network it never uses HTTP, which would reveal CIDs to outsiders.
+    pub(crate) fn new(swarm: Swarm, config: &Embedded, is_private: bool) -> Result<Self, String> {
+        let mut urls = config.router_urls()?;
+        if is_private && config.delegated_routers != Embedded::default().delegated_routers && !urls.is_empty()
+        {
+            warn!(target: "node", "delegated_routers is not used, because a swarm.key makes the node private");
+        }
+        urls.retain(|_| !is_private);
+        for url in &urls {
+            info!(target: "node", "Delegated router: {}", url.origin().ascii_serialization());
+        }
+        let http = Arc::<HttpClient>::default();
+        Ok(Self {
+            swarm,
+            routers: urls.iter().map(|url| Arc::new(Router::new(url))).collect(),
+            gateways: Gateways::new(Arc::clone(&http)),
+            uses_gateways: config.http_retrieval && !is_private,
+            http,
+            searches: Semaphore::new(MAX_SEARCHES),
+        })
+    }
+
+    /// Yields the providers of a block from the DHTs and all routers as they are found, possibly more than once.
+    pub(crate) fn find(&self, cid: Cid) -> BoxStream<'static, Found> {
+        let swarm = self.swarm.clone();
+        let in_dht = stream::once(async move { swarm.find_providers(&cid).await }).flat_map(|found| {
+            stream::unfold(found.ok(), async |mut found| {
+                let contact = found.as_mut()?.recv().await?;
+                Some((Found { contact, is_from_local_router: false }, found))
+            })
+        });
+        let delegated =
+            self.routers.iter().map(|router| Arc::clone(router).find(Arc::clone(&self.http), cid));
+        stream::select_all(delegated.chain([in_dht.boxed()])).boxed()
+    }
+
+    /// Contacts the providers of a block and those of its DAG's root, because many nodes announce only roots. Returns
+    /// the block if an HTTP provider sends it. Bitswap asks the other providers as soon as they are connected.
+    pub(super) async fn search(&self, cid: Cid, root: Cid) -> Option<(Bytes, Arc<Gateway>)> {
+        let mut searching = self.searches.acquire().await.ok();
+        let found = stream::select_all(
+            [cid].into_iter().chain((root != cid).then_some(root)).map(|cid| self.find(cid)),
+        );
+        let mut found = std::pin::pin!(found.take_until(tokio::time::sleep(SEARCH_TIMEOUT)));
+        // Each source yields at most 100 providers, which bounds the queue.
+        let (mut queue, mut attempts, mut seen) = (VecDeque::new(), FuturesUnordered::new(), HashSet::new());
+        loop {
+            while attempts.len() < MAX_ATTEMPTS
+                && let Some(attempt) = queue.pop_front()
+            {
+                attempts.push(attempt);
+            }
+            tokio::select! {
+                provider = found.next(), if searching.is_some() => match provider {
+                    Some(provider) => queue.extend(self.attempts(provider, cid, &mut seen)),
+                    None => searching = None,
+                },
+                Some(outcome) = attempts.next() => if outcome.is_some() {
+                    return outcome;
+                },
+                else => return None,
+            }
+        }
+    }
+
+    /// Returns the attempts to reach a provider, except at the HTTP addresses in `seen`.
+    fn attempts(&self, provider: Found, cid: Cid, seen: &mut HashSet<Multiaddr>) -> Vec<Attempt<'_>> {
+        let Found { contact: Contact { peer, addrs }, is_from_local_router } = provider;
+        let (http_addrs, addrs): (Vec<Multiaddr>, Vec<Multiaddr>) = addrs.into_iter().partition(is_http);
+        let mut attempts: Vec<Attempt<'_>> = Vec::new();
+        for addr in http_addrs.iter().take(MAX_HTTP_ADDRS).filter(|_| self.uses_gateways) {
+            match self.gateways.at(addr, is_from_local_router) {
+                None => {
+                    debug!(target: "bitswap", %peer, %cid, "the provider's address {addr} is not allowed")
+                }
+                Some(gateway) if seen.insert(addr.clone()) => {
+                    attempts.push(
+                        async move { Some((self.gateways.ask(&gateway, cid).await.ok()?, gateway)) }.boxed(),
+                    );
+                }
+                Some(_) => {}
+            }
+        }
+        // A provider without any address is looked up in the DHTs.
+        if peer != self.swarm.local_peer() && (http_addrs.is_empty() || !addrs.is_empty()) {
+            attempts.push(Box::pin(async move {
+                let dialled =
+                    tokio::time::timeout(DIAL_TIMEOUT, self.swarm.dial(&Contact { peer, addrs })).await;
+                if let Ok(Err(cause)) = dialled {
+                    debug!(target: "bitswap", %peer, %cid, "cannot reach the provider: {cause}");
+                }
+                None
+            }));
+        }
+        attempts
+    }
+}
