@@ -12,6 +12,7 @@ mod browser;
 mod car_attacks;
 mod chaos;
 mod cli_recordings;
+mod command_reference;
 mod compaction;
 mod completion;
 mod config_files;

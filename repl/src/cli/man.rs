@@ -60,12 +60,13 @@ fn commands(page: &mut String, path: &str, list: &[Command]) {
     }
 }
 
-/// Converts a description to roff paragraphs. A paragraph with indented lines or `$` prompts keeps its line breaks.
+/// Converts a description to roff paragraphs. A paragraph with indented lines, columns or `$` prompts keeps its line
+/// breaks.
 fn paragraphs(text: &str) -> String {
     let mut page = String::new();
     for paragraph in text.trim_matches('\n').split("\n\n").filter(|paragraph| !paragraph.is_empty()) {
         page.push_str(".PP\n");
-        let is_shown = paragraph.lines().any(|line| line.starts_with([' ', '$']));
+        let is_shown = paragraph.lines().any(|line| line.starts_with([' ', '$']) || line.contains("  "));
         if is_shown {
             page.push_str(".nf\n");
         }
@@ -119,5 +120,10 @@ mod tests {
                         .TP\n.B \\-\\-version, \\-v\nprint the version\n.SH COMMANDS\n.SS pin add <cid>\nadds.\n.TP\n.B \\-\\-wait\n\
                         \\&.waits\\e\n";
         assert_eq!(page(&app), expected);
+    }
+
+    #[test]
+    fn columns_keep_their_line_breaks() {
+        assert_eq!(paragraphs("\na   one\nbb  two\n"), ".PP\n.nf\na   one\nbb  two\n.fi\n");
     }
 }
