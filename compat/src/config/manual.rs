@@ -1,4 +1,4 @@
-//! Tests that `docs/configuration.md` lists every key with its current default and environment variable.
+//! Tests that `docs/reference/configuration.md` lists every key with its default and environment variable.
 //!
 //! The page has a heading with each component's path, followed by a table of its keys. The default and the variable
 //! come from the code, and the last column is maintained in the page. `BLESS=1` regenerates the tables and keeps the
@@ -100,7 +100,7 @@ fn components() -> BTreeMap<String, Vec<ManualRow>> {
     found
 }
 
-/// Regenerates the key tables in `page`, the text of `docs/configuration.md`. Returns the new text and a list of the
+/// Regenerates the key tables in `page`, the text of the configuration reference. Returns the new text and a list of the
 /// headings and key descriptions that are missing from it.
 fn rewritten(page: &str) -> (String, Vec<String>) {
     let mut components = components();
@@ -149,15 +149,17 @@ fn head_cells(head: usize) -> usize {
 
 #[test]
 fn manual_lists_every_key_with_default_and_env_variable() {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/configuration.md");
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/reference/configuration.md");
     let page = std::fs::read_to_string(&path).unwrap();
     let (expected, missing) = rewritten(&page);
     if std::env::var_os("BLESS").is_some() {
         std::fs::write(&path, &expected).unwrap();
     } else if let Some((old, new)) = page.lines().zip(expected.lines()).find(|(old, new)| old != new) {
-        panic!("docs/configuration.md has\n{old}\nand the code\n{new}\nBLESS=1 writes the tables anew");
+        panic!(
+            "docs/reference/configuration.md has\n{old}\nand the code\n{new}\nBLESS=1 writes the tables anew"
+        );
     }
-    assert!(missing.is_empty(), "docs/configuration.md:\n{}", missing.join("\n"));
+    assert!(missing.is_empty(), "docs/reference/configuration.md:\n{}", missing.join("\n"));
 }
 
 #[test]

@@ -55,7 +55,7 @@ serviceMonitor:
   enabled: false
   labels: {}
 
-# More environment variables for the peers, as names and values. See docs/configuration.md.
+# More environment variables for the peers, as names and values. See docs/reference/configuration.md.
 env: {}
 clusterDomain: cluster.local
 resources: {}

@@ -7,7 +7,7 @@
 //! ```
 //!
 //! `census`, `replicas` and `assess` are pure. Nothing is counted or requested until somebody asks for the summary.
-//! `docs/health.md` describes the rules.
+//! `docs/reference/health.md` describes the rules.
 
 mod assess;
 mod census;
