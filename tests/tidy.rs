@@ -5,8 +5,10 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::LazyLock;
 
 use cluster_compat::testing::skip;
+use regex::Regex;
 
 /// Maximum number of lines in a Rust file.
 const MAX_LINES: usize = 600;
@@ -15,17 +17,18 @@ fn root() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR"))
 }
 
-fn rust_files(directory: &Path) -> Vec<PathBuf> {
+/// Returns the files of the repository, without build output and without hidden directories other than those of CI.
+fn all_files() -> Vec<PathBuf> {
     let mut files = Vec::new();
-    let mut directories = vec![directory.to_owned()];
+    let mut directories = vec![root()];
     while let Some(directory) = directories.pop() {
-        let Ok(entries) = fs::read_dir(&directory) else { continue };
-        for entry in entries {
-            let path = entry.unwrap().path();
-            if path.is_dir() {
-                directories.push(path);
-            } else if path.extension().is_some_and(|extension| extension == "rs") {
-                files.push(path);
+        for entry in fs::read_dir(&directory).unwrap().map(Result::unwrap) {
+            let name = entry.file_name().to_string_lossy().into_owned();
+            let is_hidden = name.starts_with('.') && name != ".ci" && name != ".github";
+            if !entry.file_type().unwrap().is_dir() {
+                files.push(entry.path());
+            } else if !is_hidden && name != "target" && name != "node_modules" {
+                directories.push(entry.path());
             }
         }
     }
@@ -33,12 +36,15 @@ fn rust_files(directory: &Path) -> Vec<PathBuf> {
     files
 }
 
+fn has_extension(path: &Path, wanted: &str) -> bool {
+    path.extension().is_some_and(|extension| extension == wanted)
+}
+
 fn all_rust_files() -> Vec<PathBuf> {
-    ["src", "compat", "repl", "tests", "benches", "fuzz"]
-        .iter()
-        .flat_map(|directory| rust_files(&root().join(directory)))
-        .filter(|path| !path.components().any(|part| part.as_os_str() == "target"))
-        .collect()
+    let directories = ["src", "compat", "repl", "tests", "benches", "fuzz"].map(|name| root().join(name));
+    let mut files = all_files();
+    files.retain(|path| has_extension(path, "rs") && directories.iter().any(|dir| path.starts_with(dir)));
+    files
 }
 
 /// Returns the keys of a table in a package's `Cargo.toml`.
@@ -158,56 +164,94 @@ fn every_fixture_directory_is_documented() {
     }
 }
 
-/// Returns the pages of the manual: the README, the pages in `docs/` and the list of deviations.
-fn manual() -> Vec<PathBuf> {
-    let docs = fs::read_dir(root().join("docs")).unwrap().map(|entry| entry.unwrap().path());
-    let pages = docs.filter(|path| path.extension().is_some_and(|extension| extension == "md"));
-    pages.chain(["README.md", "compat/DEVIATIONS.md"].map(|name| root().join(name))).collect()
+/// Returns the lines of a Markdown text that are not in code blocks.
+fn prose(text: &str) -> impl Iterator<Item = &str> {
+    let mut in_code = false;
+    text.lines().filter(move |line| {
+        let is_fence = line.trim_start().starts_with("```");
+        in_code ^= is_fence;
+        !in_code && !is_fence
+    })
 }
 
-/// Returns the link anchor of a Markdown heading: its letters, digits, `-` and `_`, with `-` for spaces.
-fn anchor(heading: &str) -> String {
-    let kept = heading.trim_start_matches('#').trim().to_lowercase();
-    kept.chars().filter(|c| c.is_alphanumeric() || " -_".contains(*c)).collect::<String>().replace(' ', "-")
+/// Returns the anchors of a Markdown text's headings: their letters, digits, `-` and `_`, with `-` for spaces. As on
+/// GitHub, a repeated heading gets a number.
+fn anchors(text: &str) -> BTreeSet<String> {
+    let mut anchors = BTreeSet::new();
+    for heading in prose(text).filter(|line| line.starts_with('#')) {
+        let mut anchor = heading.trim_start_matches('#').trim().to_lowercase().replace(' ', "-");
+        anchor.retain(|c| c.is_alphanumeric() || "-_".contains(c));
+        let numbered = (1..).map(|n| format!("{anchor}-{n}"));
+        let unused = [anchor.clone()].into_iter().chain(numbered).find(|name| !anchors.contains(name));
+        anchors.extend(unused);
+    }
+    anchors
+}
+
+/// Returns the targets of a Markdown text's links and images, except those on the web.
+fn links(text: &str) -> Vec<String> {
+    static LINK: LazyLock<Regex> =
+        LazyLock::new(|| Regex::new(r#"`[^`]*`|(?:\]\(|^\[[^\]]+\]: +|\b(?:src|href)=")([^ )"]+)"#).unwrap());
+    let targets = prose(text).flat_map(|line| LINK.captures_iter(line)).filter_map(|groups| groups.get(1));
+    targets.map(|target| target.as_str().to_owned()).filter(|target| !target.contains("://")).collect()
+}
+
+/// Returns the file that a link in `page` leads to, if that file and the link's anchor exist.
+fn resolve(page: &Path, link: &str) -> Option<PathBuf> {
+    let (file, anchor) = link.split_once('#').unwrap_or((link, ""));
+    let target = if file.is_empty() { page.to_owned() } else { page.parent()?.join(file) };
+    let has_anchor = anchor.is_empty() || anchors(&fs::read_to_string(&target).ok()?).contains(anchor);
+    target.canonicalize().ok().filter(|_| has_anchor)
 }
 
 #[test]
+fn links_and_anchors_are_found_outside_of_code() {
+    let text = "# A `b`, c\n![i](i.png) [`x`](x.md#y) `[no](no)` [w](https://w)\n```sh\n# no [no](no)\n```\n\
+        [r]: r.md\n## A b c";
+    assert_eq!(links(text), ["i.png", "x.md#y", "r.md"]);
+    assert_eq!(Vec::from_iter(anchors(text)), ["a-b-c", "a-b-c-1"]);
+    let readme = root().join("README.md");
+    assert!(resolve(&readme, "CONTRIBUTING.md#tests").is_some());
+    assert_eq!(resolve(&readme, "CONTRIBUTING.md#absent"), None);
+    assert_eq!(resolve(&readme, "absent.png"), None);
+}
+
+/// Checks the links of all Markdown files, and the pages that code, messages and packaging name by their path.
+#[test]
 fn documentation_links_resolve() {
+    // After a slash, the path belongs to a URL or to another project.
+    let named_page = Regex::new(r"(?-u)(?:^|\.\./|[\s`'\x22(=:])(docs/[\w/-]+\.md(?:#[\w-]+)?)").unwrap();
     let mut wrong = Vec::new();
-    let for_developers =
-        ["docs/design", "docs/protocols"].map(|name| fs::read_dir(root().join(name)).unwrap());
-    let for_developers = for_developers.into_iter().flatten().map(|entry| entry.unwrap().path());
-    let top_level = ["ARCHITECTURE.md", "CONTRIBUTING.md"].map(|name| root().join(name));
-    let pages = manual().into_iter().chain(for_developers).chain(top_level);
-    for page in pages.filter(|path| path.extension().is_some_and(|extension| extension == "md")) {
-        let text = fs::read_to_string(&page).unwrap();
-        let links = text.split("](").skip(1).filter_map(|rest| rest.split(')').next());
-        for link in links.filter(|link| !link.contains("://")) {
-            let (file, heading) = link.split_once('#').unwrap_or((link, ""));
-            let target = if file.is_empty() { page.clone() } else { page.parent().unwrap().join(file) };
-            let found = if heading.is_empty() {
-                target.exists()
-            } else {
-                let target = fs::read_to_string(&target).unwrap_or_default();
-                target.lines().any(|line| line.starts_with('#') && anchor(line) == heading)
-            };
-            if !found {
-                wrong.push(format!("{}: {link}", page.strip_prefix(root()).unwrap().display()));
-            }
+    for file in all_files() {
+        let (name, is_page) = (file.strip_prefix(root()).unwrap(), has_extension(&file, "md"));
+        if name.starts_with("fixtures") && !is_page {
+            continue;
         }
+        let Ok(text) = fs::read_to_string(&file) else { continue };
+        let mut broken = if is_page { links(&text) } else { Vec::new() };
+        broken.retain(|link| resolve(&file, link).is_none());
+        let lines = text.lines().filter(|line| !is_page && line.contains("docs/"));
+        let paths = lines.flat_map(|line| named_page.captures_iter(line)).map(|groups| groups[1].to_owned());
+        broken.extend(paths.filter(|path| resolve(&root().join("README.md"), path).is_none()));
+        wrong.extend(broken.iter().map(|link| format!("{}: {link}", name.display())));
     }
     assert!(wrong.is_empty(), "links without a target:\n{}", wrong.join("\n"));
 }
 
 #[test]
-fn readme_links_every_page_of_the_manual() {
-    let readme = fs::read_to_string(root().join("README.md")).unwrap();
-    let missing: Vec<String> = manual()
-        .iter()
-        .map(|page| page.strip_prefix(root()).unwrap().display().to_string())
-        .filter(|name| name != "README.md" && !readme.contains(&format!("]({name})")))
-        .collect();
-    assert!(missing.is_empty(), "README.md does not link {}", missing.join(", "));
+fn every_page_and_picture_is_reachable_from_the_readme() {
+    let mut reached = BTreeSet::new();
+    let mut pending = vec![root().join("README.md").canonicalize().unwrap()];
+    while let Some(file) = pending.pop() {
+        if reached.insert(file.clone()) && has_extension(&file, "md") {
+            let text = fs::read_to_string(&file).unwrap();
+            pending.extend(links(&text).iter().filter_map(|link| resolve(&file, link)));
+        }
+    }
+    let mut missing = all_files();
+    missing.retain(|file| file.starts_with(root().join("docs")) && !has_extension(file, "proto"));
+    missing.retain(|file| !reached.contains(&file.canonicalize().unwrap()));
+    assert!(missing.is_empty(), "no links lead from README.md to {missing:#?}");
 }
 
 #[test]

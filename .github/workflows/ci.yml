@@ -28,7 +28,7 @@ jobs:
           rustup default 1.95.0
       - run: .ci/run
       # Network namespaces need root, so .ci/run has skipped these tests. The profile settings reuse its build.
-      - name: Run the multi-host tests as root
+      - name: Run the multi-host tests and the examples of the manual as root
         shell: bash
         env:
           CARGO_INCREMENTAL: "0"
@@ -39,6 +39,8 @@ jobs:
           sudo apt-get install -qq -y --no-install-recommends iproute2 nftables
           cargo test --workspace --locked --test it -- --nocapture multi_host helm:: 2>&1 | tee target/multi_host.log
           if grep 'skipped: network namespaces' target/multi_host.log; then exit 1; fi
+          cargo test --workspace --locked --test manual -- --nocapture 2>&1 | tee target/manual.log
+          if grep 'skipped: the examples' target/manual.log; then exit 1; fi
 
   dependencies:
     runs-on: ubuntu-24.04
