@@ -6,6 +6,8 @@
 //! Messages quote input from users and other peers, so each event is one line and its control characters are escaped.
 //! An event with the field `multiline = true` keeps its line feeds; its message must not contain untrusted text.
 
+mod control;
+
 use std::borrow::Cow;
 use std::collections::HashMap;
 use std::fmt::{self, Write as _};
@@ -23,7 +25,9 @@ use tracing_subscriber::fmt::format::{DefaultFields, Writer};
 use tracing_subscriber::fmt::{FmtContext, FormatEvent, MakeWriter};
 use tracing_subscriber::layer::{Context, Filter, Layer as _, SubscriberExt as _};
 use tracing_subscriber::registry::{LookupSpan, Registry};
+use tracing_subscriber::reload;
 
+pub use self::control::Control;
 use super::Error;
 
 /// The cluster's own log facilities, at level `info` by default. Go: `logging.go:11`.
@@ -112,6 +116,7 @@ pub fn init(args: &LogArgs<'_>) -> Result<Vec<String>, Error> {
         // Logging is not set up yet, so write to stderr directly.
         let _ = writeln!(io::stderr(), "{warning}");
     }
+    let (levels, handle) = reload::Layer::<Levels, Registry>::new(levels);
     let layer = tracing_subscriber::fmt::layer()
         .fmt_fields(DefaultFields::new())
         .event_format(LineFormatter { format, labels })
@@ -119,6 +124,7 @@ pub fn init(args: &LogArgs<'_>) -> Result<Vec<String>, Error> {
         .with_filter(levels);
     tracing::subscriber::set_global_default(Registry::default().with(layer))
         .map_err(|_| Error::AlreadySet)?;
+    Control::install(handle);
     Ok(notes)
 }
 
@@ -350,6 +356,7 @@ where
         let metadata = event.metadata();
         let mut parts = EventFields::default();
         event.record(&mut parts);
+        control::publish(&self.labels, metadata, &parts);
         let mut line = String::with_capacity(160 + parts.message.len() + parts.fields.len());
         self.line(&mut line, Time::now(), metadata, &parts)?;
         out.write_str(&line)
