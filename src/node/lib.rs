@@ -16,6 +16,7 @@
 //! - Garbage collection: `gc` marks and sweeps concurrently with other work, which `lease` protects.
 //! - Fetching: `source` reads a block from the repository or through `fetch`, which runs Bitswap sessions and provider
 //!   searches on the `swarm`. `providers` announces local blocks to the DHTs.
+//! - Peers: `peering` redials chosen peers. `peer_lists` stores what RPC clients change about them and the bootstrap list.
 //! - RPC: `rpc` dispatches Kubo's `/api/v0` endpoints from one table.
 //! - Gateway: `gateway` serves files, blocks and CARs over read-only HTTP.
 //! - Names: `names` manages keys and publishes and resolves `ipns` records. `dnslink` resolves domains.
@@ -41,6 +42,8 @@ mod listen;
 mod mfs;
 mod names;
 mod path;
+mod peer_lists;
+mod peering;
 mod pins;
 mod provide_strategy;
 mod providers;
@@ -61,7 +64,7 @@ use std::sync::Arc;
 
 use base::task::{GRACE, Tasks};
 use bytes::Bytes;
-use cluster_compat::config::{Embedded, Env, Identity, ProvideStrategy};
+use cluster_compat::config::{Embedded, Env, Identity};
 use cluster_compat::http::conn::{self, ConnOptions};
 use cluster_compat::http::listen::Listener;
 use cluster_compat::types::{Block, Cid, Multiaddr};
@@ -75,6 +78,8 @@ use self::dnslink::DnsLinks;
 use self::fetch::Fetcher;
 use self::mfs::Mfs;
 use self::names::Names;
+use self::peer_lists::PeerLists;
+use self::peering::Peering;
 use self::repo::{Pin, PinKind, Repo};
 use self::rpc::Access;
 use self::source::Source;
@@ -172,6 +177,8 @@ struct Core {
     keypair: Keypair,
     files: Mfs,
     names: Names,
+    peer_lists: PeerLists,
+    peering: Peering,
     tasks: Tasks,
     /// Cancelled when an RPC client asks the node to shut down.
     stop_requested: CancellationToken,
@@ -246,6 +253,7 @@ impl Node {
         let secret = swarm_key::load(&[&node_dir, &dir])?;
         let max_bytes = config.storage_max_bytes;
         let repo = blocking(move || open(&node_dir, max_bytes)).await?;
+        let peer_lists = PeerLists::open(&config.path(&dir), &config.bootstrap)?;
         config.swarm_listen_multiaddress = listen::swarm(&config.swarm_listen_multiaddress);
         let api_listeners = listen::apis(&config.api_listen_multiaddress).await?;
         let gateway_listeners = listen::gateways(&config.gateway_listen_multiaddress).await?;
@@ -260,18 +268,19 @@ impl Node {
             secret,
             listen: config.swarm_listen_multiaddress.clone(),
             announce: config.announce_multiaddress.clone(),
-            bootstrap: config.bootstrap.clone(),
+            bootstrap: peer_lists.get().bootstrap,
             mdns: config.mdns,
             blocks: Arc::new(repo.clone()),
-            announced: provided_cids(repo.clone(), config.provide_strategy),
+            announced: provide_strategy::content(&repo, config.provide_strategy, keypair.public().to_peer_id()),
             tasks: tasks.clone(),
         });
         let swarm = swarm.await.map_err(|cause| Error::Start(cause.to_string()))?;
         let to_repo = repo.clone();
         let fetcher = Fetcher::start(swarm.clone(), Arc::new(move |blocks| to_repo.put(blocks)), &tasks);
         let links = DnsLinks::new(&config.dnslinks);
-        let names = Names::new(&config.path(&dir), keypair.clone(), repo.clone(), swarm.clone(), links);
+        let names = Names::new(&config.path(&dir), keypair.clone(), repo.clone(), swarm.clone(), links, &tasks);
         tasks.spawn("names", names.clone().republish(tasks.token()));
+        let peering = Peering::start(swarm.clone(), &peer_lists.get().peering, tasks.clone())?;
         let core = Arc::new(Core {
             config,
             repo,
@@ -280,6 +289,8 @@ impl Node {
             keypair,
             files: Mfs::new(),
             names: names.clone(),
+            peer_lists,
+            peering,
             tasks: tasks.clone(),
             stop_requested: CancellationToken::new(),
             is_alone,
@@ -374,14 +385,6 @@ fn open(dir: &Path, max_bytes: u64) -> Result<Repo, Error> {
         }
     }
     Ok(repo)
-}
-
-/// Returns the callback that lists the CIDs to announce to the DHTs, according to the configured provide strategy.
-fn provided_cids(repo: Repo, strategy: ProvideStrategy) -> providers::ProvidedCids {
-    Arc::new(move |root| match root {
-        Some(root) => provide_strategy::descendants(&repo, strategy, root),
-        None => provide_strategy::all(&repo, strategy),
-    })
 }
 
 /// Loads the key pair from the node's directory, generating it on first use.

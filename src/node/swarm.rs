@@ -12,7 +12,7 @@ use rand::Rng as _;
 use tokio::sync::{Notify, mpsc};
 
 use super::ipns;
-use super::providers::{Announcer, ProvidedCids};
+use super::providers::{Announcer, Content, Progress};
 
 /// Protocol ID of libp2p ping. Go: `go-libp2p/p2p/protocol/ping`.
 const PING: &str = "/ipfs/ping/1.0.0";
@@ -54,8 +54,8 @@ pub(super) struct SwarmArgs {
     pub(super) mdns: bool,
     /// The block store that Bitswap serves to other peers.
     pub(super) blocks: Arc<dyn Blocks>,
-    /// Lists the CIDs to announce to the DHTs.
-    pub(super) announced: ProvidedCids,
+    /// The content to announce to the DHTs.
+    pub(super) announced: Content,
     /// Task set that owns the swarm's background tasks.
     pub(super) tasks: Tasks,
 }
@@ -83,7 +83,7 @@ impl Swarm {
             tasks: tasks.clone(),
         };
         let network = Network::start_open_announcing(args, announce).await?;
-        let announcer = Announcer::start(network.clone(), announced, &tasks);
+        let announcer = Announcer::start(&network, &announced, &tasks);
         Ok(Self { network, announcer })
     }
 
@@ -130,6 +130,18 @@ impl Swarm {
     /// Protects the connections to an explicitly requested peer from being closed when there are too many.
     pub(super) fn protect(&self, peer: PeerId) {
         self.network.protect([peer]);
+    }
+
+    /// Replaces the bootstrap addresses in the peerstore, from which the swarm dials when it has few connections.
+    pub(super) fn replace_bootstrap(&self, old: &[Multiaddr], new: &[Multiaddr]) {
+        for (peer, _) in old.iter().filter(|addr| !new.contains(addr)).filter_map(super::peering::split_peer)
+        {
+            self.network.forget(&peer);
+        }
+        for addr in new {
+            // An address without a peer ID is refused here, and is used from the next start.
+            let _ = self.network.add_addr(addr);
+        }
     }
 
     /// Connects to a peer at any of its addresses.
@@ -181,6 +193,16 @@ impl Swarm {
     /// Starts announcing all provided blocks to the DHTs again.
     pub(super) fn reprovide(&self) {
         self.announcer.reprovide();
+    }
+
+    /// Returns the state of the announcements to one DHT.
+    pub(super) fn provide_progress(&self, scope: net::Scope) -> Progress {
+        self.announcer.progress(scope)
+    }
+
+    /// Drops the queued announcements of new roots, and returns their number.
+    pub(super) fn clear_provide_queue(&self) -> usize {
+        self.announcer.clear()
     }
 
     /// Notifies Bitswap that blocks were stored, so that it sends them to the peers that want them.

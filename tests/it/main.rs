@@ -44,6 +44,7 @@ mod multi_host;
 mod multipart_attacks;
 mod nested_clusters;
 mod node;
+mod node_admin;
 mod node_cluster;
 mod node_content;
 mod node_disk;

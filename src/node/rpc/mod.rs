@@ -11,15 +11,20 @@ mod add;
 mod bitswap;
 mod block;
 pub(super) mod car;
+mod config;
 mod dag;
 mod files;
 mod host;
+mod log;
 mod mfs;
 mod name;
 mod options;
 mod patch;
+mod peers;
 mod pin;
+mod provide;
 mod refs;
+mod remote_pins;
 mod repo;
 mod routing;
 mod swarm;
@@ -27,6 +32,7 @@ mod system;
 mod table;
 #[cfg(test)]
 mod tests;
+mod webui;
 
 use std::sync::Arc;
 
@@ -73,8 +79,13 @@ impl Access {
 /// Returns the HTTP handler of the RPC.
 pub(super) fn handler(core: Arc<Core>, access: Access) -> Handler {
     let guard = Guard::default().with_secrets(Secret::of_api_token(&access.token));
+    // The WebUI is of use only on a listener that a browser may call.
+    let gateway = (!access.origins.is_empty()).then(|| super::gateway::handler(Arc::clone(&core)));
     let access = Arc::new(access);
-    let handler: Handler = Arc::new(move |request: Request, _peer: PeerAddr| {
+    let handler: Handler = Arc::new(move |request: Request, peer: PeerAddr| {
+        if let Some(gateway) = gateway.as_ref().filter(|_| webui::is_requested(&request)) {
+            return webui::serve(gateway, request, peer);
+        }
         let (core, access) = (Arc::clone(&core), Arc::clone(&access));
         async move { handle(core, &access, request).await }.boxed()
     });

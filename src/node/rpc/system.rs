@@ -1,15 +1,12 @@
-//! Endpoints for the node's version, identity, configuration, shutdown and command list, and for path resolution.
+//! Endpoints for the node's version, identity, shutdown and command list, and for path resolution.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use cluster_compat::go::quote::quote;
 use cluster_compat::rpc::call::Call;
 use cluster_compat::rpc::encoder::Encoder;
 use cluster_compat::rpc::reply::{Failure, Reply};
 use cluster_compat::rpc::signature::{GLOBAL, Opt};
 use serde::Serialize;
-use serde_json::{Value, json};
 
 use super::super::{Core, path};
 use super::KUBO_VERSION;
@@ -126,82 +123,6 @@ pub(super) async fn resolve(core: Arc<Core>, mut call: Call) -> Result<Reply, Fa
     Ok(Reply::one(&Path { path: resolved.to_path(encoder) }))
 }
 
-/// Returns the node's configuration in the JSON structure of Kubo's configuration.
-fn configuration(core: &Core) -> Value {
-    let texts = |addrs: &[cluster_compat::types::Multiaddr]| -> Vec<String> {
-        addrs.iter().map(ToString::to_string).collect()
-    };
-    let one = |addrs: &[cluster_compat::types::Multiaddr]| match addrs {
-        [] => json!(""),
-        [addr] => json!(addr.to_string()),
-        addrs => json!(texts(addrs)),
-    };
-    let config = &core.config;
-    json!({
-        "API": {"HTTPHeaders": {}},
-        "Addresses": {
-            "API": one(&config.api_listen_multiaddress),
-            "Announce": texts(&config.announce_multiaddress),
-            "AppendAnnounce": [],
-            "Gateway": one(&config.gateway_listen_multiaddress),
-            "NoAnnounce": [],
-            "Swarm": texts(&config.swarm_listen_multiaddress),
-        },
-        "Bootstrap": texts(&config.bootstrap),
-        "Datastore": {
-            "GCPeriod": "1h",
-            "HashOnRead": false,
-            "Spec": {"path": "blocks", "type": "lmdb"},
-            "StorageGCWatermark": 90,
-            "StorageMax": storage_max(config.storage_max_bytes),
-        },
-        "Discovery": {"MDNS": {"Enabled": config.mdns}},
-        "Experimental": {},
-        "Gateway": {"NoFetch": config.no_fetch, "RootRedirect": ""},
-        "Identity": {"PeerID": core.keypair.public().to_peer_id().to_base58()},
-        "Pinning": {"RemoteServices": {}},
-        "Provide": {"Strategy": config.provide_strategy.to_string()},
-        "Routing": {"Type": "auto"},
-        "Swarm": {},
-    })
-}
-
-/// Formats a size for Kubo's `StorageMax` setting, in the largest decimal unit that divides it exactly.
-fn storage_max(bytes: u64) -> String {
-    for (unit, size) in [("GB", 1_000_000_000), ("MB", 1_000_000), ("kB", 1_000)] {
-        if bytes >= size && bytes.is_multiple_of(size) {
-            return format!("{}{unit}", bytes / size);
-        }
-    }
-    format!("{bytes}B")
-}
-
-/// Handles `config`, which is read-only because the node is configured in `service.json`.
-pub(super) async fn config(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
-    let key = &call.args[0];
-    if ["identity", "identity.privkey"].contains(&key.to_lowercase().as_str()) {
-        return Err(Failure::new("cannot show or change private key through API"));
-    }
-    if call.args.len() > 1 {
-        return Err(Failure::new(
-            "this node is configured in service.json, section ipfs_connector.embedded; it is not changed through its API",
-        ));
-    }
-    let all = configuration(&core);
-    let mut value = &all;
-    for part in key.split('.') {
-        value = value.get(part).ok_or_else(|| {
-            Failure::new(format!("failed to get config value: {}", quote(&format!("{key} not found"))))
-        })?;
-    }
-    Ok(Reply::one(&json!({"Key": key, "Value": value})))
-}
-
-/// Handles the `config/show` endpoint.
-pub(super) async fn config_show(core: Arc<Core>, _call: Call) -> Result<Reply, Failure> {
-    Ok(Reply::one(&configuration(&core)))
-}
-
 /// Handles the `shutdown` endpoint.
 pub(super) async fn shutdown(core: Arc<Core>, _call: Call) -> Result<Reply, Failure> {
     core.request_stop()?;
@@ -211,45 +132,40 @@ pub(super) async fn shutdown(core: Arc<Core>, _call: Call) -> Result<Reply, Fail
 #[derive(Serialize, Default)]
 struct Command {
     #[serde(rename = "Name")]
-    name: String,
+    name: &'static str,
     #[serde(rename = "Subcommands")]
-    subcommands: Option<Vec<Command>>,
+    subcommands: Vec<Command>,
     #[serde(rename = "Options")]
-    options: Option<Vec<CommandOption>>,
+    options: Vec<CommandOption>,
+}
+
+impl Command {
+    /// Returns the subcommand with the given name, which is added if it is missing.
+    fn subcommand(&mut self, name: &'static str) -> &mut Self {
+        let found = self.subcommands.binary_search_by_key(&name, |command| command.name);
+        let at = found.unwrap_or_else(|at| {
+            self.subcommands.insert(at, Self { name, ..Self::default() });
+            at
+        });
+        &mut self.subcommands[at]
+    }
 }
 
 #[derive(Serialize)]
 struct CommandOption {
     #[serde(rename = "Names")]
-    names: Vec<&'static str>,
+    names: &'static [&'static str],
 }
 
-/// Handles `commands`, which lists the endpoint table.
-pub(super) async fn commands(_core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
-    let shows_options = call.flag("flags");
-    let options = |options: &'static [Opt]| {
-        let list = options.iter().map(|option| CommandOption { names: option.names.to_vec() });
-        shows_options.then(|| list.collect::<Vec<_>>())
+/// Handles `commands`, which lists the endpoint table as a tree.
+pub(super) async fn commands(_core: Arc<Core>, _call: Call) -> Result<Reply, Failure> {
+    let options = |options: &[Opt]| -> Vec<CommandOption> {
+        options.iter().map(|option| CommandOption { names: option.names }).collect()
     };
-    let mut groups: BTreeMap<&str, Command> = BTreeMap::new();
+    let mut root = Command { name: "ipfs", subcommands: Vec::new(), options: options(GLOBAL) };
     for endpoint in ENDPOINTS {
-        let (group, name) = endpoint.signature.path.split_once('/').unwrap_or((endpoint.signature.path, ""));
-        let command =
-            groups.entry(group).or_insert_with(|| Command { name: group.to_owned(), ..Command::default() });
-        if name.is_empty() {
-            command.options = options(endpoint.signature.options);
-        } else {
-            command.subcommands.get_or_insert_default().push(Command {
-                name: name.to_owned(),
-                options: options(endpoint.signature.options),
-                ..Command::default()
-            });
-        }
+        let command = endpoint.signature.path.split('/').fold(&mut root, Command::subcommand);
+        command.options = options(endpoint.signature.options);
     }
-    let root = Command {
-        name: "ipfs".into(),
-        subcommands: Some(groups.into_values().collect()),
-        options: options(GLOBAL),
-    };
     Ok(Reply::one(&root))
 }

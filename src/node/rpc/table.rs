@@ -6,13 +6,16 @@ use cluster_compat::rpc::call::Call;
 use cluster_compat::rpc::commands;
 use cluster_compat::rpc::reply::{Failure, Reply};
 use cluster_compat::rpc::signature::{
-    Opt, Signature, arg, arg_or_body, bool, default_true, file, int, int64, optional_arg, text, uint,
+    Kind, Opt, Signature, arg, arg_or_body, bool, default_true, file, int, int64, optional_arg, text, uint,
 };
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 
 use super::super::Core;
-use super::{add, bitswap, block, car, dag, files, mfs, name, pin, refs, repo, routing, swarm, system};
+use super::{
+    add, bitswap, block, car, config, dag, files, log, mfs, name, peers, pin, provide, refs, remote_pins, repo,
+    routing, swarm, system,
+};
 
 /// Handler function of an RPC endpoint.
 type Run = fn(Arc<Core>, Call) -> BoxFuture<'static, Result<Reply, Failure>>;
@@ -32,8 +35,8 @@ impl Endpoint {
     pub(super) fn is_json_only(&self) -> bool {
         match self.signature.path {
             "files/flush" | "files/ls" | "files/rm" | "files/stat" => true,
-            "block/get" | "cat" | "dag/export" | "dag/get" | "get" | "routing/reprovide" | "shutdown"
-            | "version" => false,
+            "block/get" | "cat" | "log/tail" | "dag/export" | "dag/get" | "get" | "routing/reprovide"
+            | "shutdown" | "version" => false,
             path => !path.starts_with("files/"),
         }
     }
@@ -50,11 +53,31 @@ const DHT_RECORD_COUNT: Opt = uint(&["dht-record-count", "dhtrc"]);
 const DHT_TIMEOUT: Opt = text(&["dht-timeout", "dhtt"], "");
 
 const VERBOSE: Opt = bool(&["verbose", "v"]).client_side();
-/// These two give the type of a new configuration value, and the node refuses every new value.
-const AS_BOOL: Opt = bool(&["bool"]).satisfied();
-const AS_JSON: Opt = bool(&["json"]).satisfied();
+/// These two give the type of a single new configuration value. The subcommands of `config` only inherit them.
+const AS_BOOL: Opt = bool(&["bool"]);
+const AS_JSON: Opt = bool(&["json"]);
 /// The node's configuration has no `auto` values to expand.
 const EXPAND_AUTO: Opt = bool(&["expand-auto"]).satisfied();
+
+const SERVICE: Opt = text(&["service"], "");
+/// These three select remote pins, and the node has none.
+const REMOTE_NAME: Opt = text(&["name"], "").satisfied();
+const REMOTE_CID: Opt = Opt::new(&["cid"], Kind::Texts, "").satisfied();
+const REMOTE_STATUS: Opt = Opt::new(&["status"], Kind::Texts, "").satisfied();
+
+/// Options of `provide/stat` and its aliases. All but the first select what the client prints.
+const PROVIDE_STAT: &[Opt] = &[
+    bool(&["lan"]),
+    bool(&["all", "a"]).client_side(),
+    bool(&["compact"]).client_side(),
+    bool(&["connectivity"]).client_side(),
+    bool(&["network"]).client_side(),
+    bool(&["schedule"]).client_side(),
+    bool(&["timings"]).client_side(),
+    bool(&["workers"]).client_side(),
+    bool(&["operations"]).client_side(),
+    bool(&["queues"]).client_side(),
+];
 
 macro_rules! endpoint {
     ($path:literal, [$($arg:expr),*], [$($option:expr),* $(,)?], $run:path) => {
@@ -79,15 +102,26 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
     endpoint!(commands::BLOCK_PUT, block::put),
     endpoint!("block/rm", [arg("cid")], [bool(&["force", "f"]), bool(&["quiet", "q"])], block::rm),
     endpoint!("block/stat", [arg_or_body("cid")], [], block::stat),
+    endpoint!("bootstrap", [], [], peers::bootstrap_list),
+    endpoint!("bootstrap/add", [optional_arg("peer")], [], peers::bootstrap_add),
+    endpoint!("bootstrap/list", [], [EXPAND_AUTO], peers::bootstrap_list),
+    endpoint!("bootstrap/rm", [optional_arg("peer")], [bool(&["all"])], peers::bootstrap_rm),
+    endpoint!("bootstrap/rm/all", [], [bool(&["all"]).satisfied()], peers::bootstrap_rm_all),
     endpoint!(
         "cat",
         [arg_or_body("ipfs-path")],
         [int64(&["offset", "o"]), int64(&["length", "l"]), bool(&["progress", "p"]).client_side(),],
         files::cat
     ),
-    endpoint!("commands", [], [bool(&["flags", "f"])], system::commands),
-    endpoint!("config", [arg("key"), optional_arg("value")], [AS_BOOL, AS_JSON, EXPAND_AUTO], system::config),
-    endpoint!("config/show", [], [AS_BOOL, AS_JSON, EXPAND_AUTO], system::config_show),
+    endpoint!("commands", [], [bool(&["flags", "f"]).client_side()], system::commands),
+    endpoint!("config", [arg("key"), optional_arg("value")], [AS_BOOL, AS_JSON, EXPAND_AUTO], config::config),
+    endpoint!(
+        "config/replace",
+        [file("file")],
+        [AS_BOOL.satisfied(), AS_JSON.satisfied(), EXPAND_AUTO],
+        config::replace
+    ),
+    endpoint!("config/show", [], [AS_BOOL.satisfied(), AS_JSON.satisfied(), EXPAND_AUTO], config::show),
     endpoint!(
         "dag/export",
         [arg("root")],
@@ -186,6 +220,9 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
     endpoint!("key/ls", [], [bool(&["l"]).client_side(), IPNS_BASE], name::list),
     endpoint!("key/rename", [arg("name"), arg("newName")], [bool(&["force", "f"]), IPNS_BASE], name::rename),
     endpoint!("key/rm", [arg("name")], [bool(&["l"]).client_side(), IPNS_BASE], name::remove),
+    endpoint!("log/level", [optional_arg("subsystem"), optional_arg("level")], [], log::level),
+    endpoint!("log/ls", [], [], log::ls),
+    endpoint!("log/tail", [], [text(&["log-level"], "")], log::tail),
     endpoint!(
         "ls",
         [arg_or_body("ipfs-path")],
@@ -230,10 +267,38 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
     ),
     endpoint!(commands::PIN_ADD, pin::add),
     endpoint!(commands::PIN_LS, pin::ls),
+    endpoint!(
+        "pin/remote/add",
+        [arg("ipfs-path")],
+        [SERVICE, REMOTE_NAME, bool(&["background"]).satisfied()],
+        remote_pins::use_service
+    ),
+    endpoint!(
+        "pin/remote/ls",
+        [],
+        [SERVICE, REMOTE_NAME, REMOTE_CID, REMOTE_STATUS],
+        remote_pins::use_service
+    ),
+    endpoint!(
+        "pin/remote/rm",
+        [],
+        [SERVICE, REMOTE_NAME, REMOTE_CID, REMOTE_STATUS, bool(&["force"]).satisfied()],
+        remote_pins::use_service
+    ),
+    endpoint!(
+        "pin/remote/service/add",
+        [arg("service"), arg("endpoint"), arg("key")],
+        [],
+        remote_pins::add_service
+    ),
+    endpoint!("pin/remote/service/ls", [], [bool(&["stat"]).satisfied()], remote_pins::list_services),
+    endpoint!("pin/remote/service/rm", [arg("service")], [], remote_pins::remove_service),
     endpoint!(commands::PIN_RM, pin::rm),
     endpoint!(commands::PIN_UPDATE, pin::update),
     endpoint!(commands::PIN_VERIFY, pin::verify),
     endpoint!("ping", [arg_or_body("peer ID")], [int(&["count", "n"], "10")], swarm::ping),
+    endpoint!("provide/clear", [], [bool(&["quiet", "q"])], provide::clear),
+    endpoint!(Signature { path: "provide/stat", args: &[], options: PROVIDE_STAT }, provide::stat),
     endpoint!(
         "refs",
         [arg_or_body("ipfs-path")],
@@ -308,11 +373,17 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
         ],
         bitswap::bandwidth
     ),
+    endpoint!(Signature { path: "stats/repo", ..commands::REPO_STAT }, repo::stat),
+    endpoint!(Signature { path: "stats/provide", args: &[], options: PROVIDE_STAT }, provide::stat),
+    endpoint!(Signature { path: "stats/reprovide", args: &[], options: PROVIDE_STAT }, provide::stat),
     endpoint!("swarm/addrs", [], [], swarm::addrs),
     endpoint!("swarm/addrs/listen", [], [], swarm::addrs_listen),
     endpoint!("swarm/addrs/local", [], [bool(&["id"])], swarm::addrs_local),
     endpoint!("swarm/connect", [arg_or_body("address")], [], swarm::connect),
     endpoint!("swarm/disconnect", [arg_or_body("address")], [], swarm::disconnect),
+    endpoint!("swarm/peering/add", [arg("address")], [], peers::peering_add),
+    endpoint!("swarm/peering/ls", [], [], peers::peering_ls),
+    endpoint!("swarm/peering/rm", [arg("ID")], [], peers::peering_rm),
     endpoint!(
         "swarm/peers",
         [],

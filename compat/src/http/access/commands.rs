@@ -33,8 +33,11 @@ const COMMANDS: [(Scope, &str); 4] = [
     ),
     (
         Scope::Admin,
-        "block/rm config config/show key/gen key/import key/list key/ls key/rename key/rm ping refs/local repo/gc \
-         repo/verify routing/put routing/reprovide shutdown swarm/connect swarm/disconnect",
+        "block/rm bootstrap bootstrap/add bootstrap/list bootstrap/rm bootstrap/rm/all config config/replace \
+         config/show key/gen key/import key/list key/ls key/rename key/rm log/level log/ls log/tail pin/remote/add \
+         pin/remote/ls pin/remote/rm pin/remote/service/add pin/remote/service/ls pin/remote/service/rm ping \
+         refs/local repo/gc repo/verify routing/put routing/reprovide shutdown swarm/connect swarm/disconnect \
+         swarm/peering/add swarm/peering/ls swarm/peering/rm",
     ),
 ];
 
@@ -104,6 +107,11 @@ mod tests {
         assert_eq!(needed("/api/v0/pin/add/QmArgument"), Permission::Needs(Scope::Add));
         for path in [
             "/api/v0/version/check",
+            "/api/v0/bootstrap/add/default",
+            "/api/v0/config/replace",
+            "/api/v0/log/tail",
+            "/api/v0/pin/remote/service/add",
+            "/api/v0/swarm/peering/add",
             "/api/v0/cat/../key/rm",
             "/api/v0/pin/ls/a/b",
             "/api/v0/",
