@@ -15,6 +15,10 @@ use prost::Message as _;
 
 /// Maximum size of an IPNS record. See "Record Size Limit" in the specification.
 pub(super) const MAX_BYTES: usize = 10 << 10;
+/// TTL of a record that states none. Go: boxo `namesys`, `DefaultResolverCacheTTL`.
+const DEFAULT_TTL: Duration = Duration::from_secs(60);
+/// The path that an empty value stands for. Go: boxo `ipns`, `NoopValue`.
+const EMPTY_PATH: &str = "/ipfs/bafkqaaa";
 /// Prefix that is prepended to a record's data before signing.
 const SIGNATURE_PREFIX: &[u8] = b"ipns-signature:";
 /// Prefix of the DHT keys of IPNS records.
@@ -46,7 +50,7 @@ struct Entry {
 /// The decoded content of an IPNS record.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Record {
-    /// The content path that the name resolves to.
+    /// The content path that the name resolves to. A valid record may hold any other text, and then does not resolve.
     pub(super) value: String,
     pub(super) sequence: u64,
     /// Expiry time of the record, in the RFC 3339 text that was signed.
@@ -67,12 +71,6 @@ impl Record {
     pub(super) fn cache_ttl(&self, now: SystemTime) -> Duration {
         self.ttl.min(self.remaining_lifetime(now))
     }
-
-    /// Returns whether this record supersedes `other`, comparing the sequence number and then the expiry time.
-    fn supersedes(&self, other: &Self) -> bool {
-        let end = |record: &Self| Time::parse_rfc3339(&record.expires_at).map_or(0, Time::unix_nanos);
-        (self.sequence, end(self)) > (other.sequence, end(other))
-    }
 }
 
 /// A verified IPNS record together with its signed bytes.
@@ -87,30 +85,36 @@ impl SignedRecord {
     pub(super) fn read(name: &PeerId, bytes: Vec<u8>, now: SystemTime) -> Result<Self, String> {
         Ok(Self { record: verify(name, &bytes, now)?, bytes })
     }
+
+    /// Returns whether this record supersedes `other`, comparing the sequence number, the expiry time and then the
+    /// bytes. Go: boxo `ipns`, `selectRecord`.
+    pub(super) fn supersedes(&self, other: &Self) -> bool {
+        let rank = |record: &Record| (record.sequence, Time::parse_rfc3339(&record.expires_at).ok());
+        (rank(&self.record), &self.bytes) > (rank(&other.record), &other.bytes)
+    }
 }
 
 /// DHT validator: returns whether `value` is a valid IPNS record for `key` and supersedes the stored record.
 pub(super) fn is_better(key: &[u8], value: &[u8], stored: Option<&[u8]>) -> bool {
     let name = key.strip_prefix(DHT_KEY_PREFIX).and_then(|name| PeerId::from_bytes(name).ok());
-    let now = SystemTime::now();
-    let Some(Ok(record)) = name.map(|name| verify(&name, value, now)) else { return false };
-    let stored = stored.and_then(|stored| verify(&name?, stored, now).ok());
-    stored.is_none_or(|stored| record.supersedes(&stored))
+    let read = |bytes: &[u8]| SignedRecord::read(&name?, bytes.to_vec(), SystemTime::now()).ok();
+    read(value).is_some_and(|new| stored.and_then(read).is_none_or(|stored| new.supersedes(&stored)))
 }
 
 /// Encodes and signs an IPNS record.
 pub(super) fn sign(record: &Record, key: &Keypair) -> Result<Vec<u8>, String> {
-    let ttl = u64::try_from(record.ttl.as_nanos()).unwrap_or(u64::MAX);
+    let ttl = i64::try_from(record.ttl.as_nanos()).unwrap_or(i64::MAX).cast_unsigned();
     let data = ipld::encode_cbor(&Value::Map(vec![
         (b"Value".to_vec(), Value::Bytes(record.value.clone().into_bytes())),
         (b"Validity".to_vec(), Value::Bytes(record.expires_at.clone().into_bytes())),
         (b"ValidityType".to_vec(), Value::Int(0)),
-        (b"Sequence".to_vec(), Value::Int(i128::from(record.sequence))),
+        (b"Sequence".to_vec(), Value::Int(i128::from(record.sequence.cast_signed()))),
         (b"TTL".to_vec(), Value::Int(i128::from(ttl))),
     ]));
     let failed = |cause: libp2p::identity::SigningError| cause.to_string();
-    // Like Kubo, the node also writes a V1 signature for clients from before 2021.
-    let old = [record.value.as_bytes(), record.expires_at.as_bytes(), b"0"].concat();
+    // Like Kubo, the node also writes a V1 signature for clients from before 2021. It covers the name of the
+    // validity type, not its number.
+    let old = [record.value.as_bytes(), record.expires_at.as_bytes(), b"EOL"].concat();
     let public = key.public();
     let is_inline = public.to_peer_id().as_ref().code() == IDENTITY;
     let entry = Entry {
@@ -124,59 +128,84 @@ pub(super) fn sign(record: &Record, key: &Keypair) -> Result<Vec<u8>, String> {
         signature_v2: Some(key.sign(&[SIGNATURE_PREFIX, &data].concat()).map_err(failed)?),
         data: Some(data),
     };
-    Ok(entry.encode_to_vec())
+    let bytes = entry.encode_to_vec();
+    check_size(&bytes).map(|()| bytes)
 }
 
-/// Verifies that an encoded IPNS record is valid for `name` at `now`, and returns its content.
-pub(super) fn verify(name: &PeerId, bytes: &[u8], now: SystemTime) -> Result<Record, String> {
-    if bytes.len() > MAX_BYTES {
-        return Err(format!("the record has {} bytes, at most {MAX_BYTES} are allowed", bytes.len()));
+fn check_size(bytes: &[u8]) -> Result<(), String> {
+    match bytes.len() {
+        ..=MAX_BYTES => Ok(()),
+        n_bytes => Err(format!("the record has {n_bytes} bytes, at most {MAX_BYTES} are allowed")),
     }
+}
+
+/// Verifies that an encoded IPNS record is valid for `name` at `now`, and returns its content. Go: boxo `ipns`,
+/// `ValidateWithName`.
+pub(super) fn verify(name: &PeerId, bytes: &[u8], now: SystemTime) -> Result<Record, String> {
+    check_size(bytes)?;
     let entry = Entry::decode(bytes).map_err(|cause| format!("record is malformed: {cause}"))?;
-    let key = public_key(name, entry.public_key.as_deref())?;
-    let data = entry.data.ok_or("the record has no signed data")?;
-    let signature = entry.signature_v2.ok_or("the record has no signature of version 2")?;
-    if !key.verify(&[SIGNATURE_PREFIX, &data].concat(), &signature) {
+    let key = public_key(name, entry.public_key())?;
+    let data = entry.data.as_deref().ok_or("the record has no signed data")?;
+    let signature = entry.signature_v2.as_deref().ok_or("the record has no signature of version 2")?;
+    if !key.verify(&[SIGNATURE_PREFIX, data].concat(), signature) {
         return Err("the record's signature is not that of its name".into());
     }
-    let data = ipld::decode_cbor(&data, true)?;
+    let data = ipld::decode_cbor(data, true)?;
     let bytes_of = |name: &str| match data.step(name) {
-        Some(Value::Bytes(bytes)) => Ok(bytes.clone()),
-        _ => Err(format!("the record's data has no {name}")),
+        Some(Value::Bytes(bytes)) => Some(bytes.as_slice()),
+        _ => None,
     };
+    // Go writes unsigned numbers as signed ones.
     let number_of = |name: &str| match data.step(name) {
-        Some(Value::Int(number)) => u64::try_from(*number).map_err(|_| format!("{name} is {number}")),
-        _ => Err(format!("the record's data has no {name}")),
+        Some(Value::Int(number)) => i64::try_from(*number).ok(),
+        _ => None,
     };
-    let (value, expires_at) = (bytes_of("Value")?, bytes_of("Validity")?);
-    let (sequence, ttl) = (number_of("Sequence")?, number_of("TTL")?);
-    // The protobuf fields outside `data` are not covered by the V2 signature, so they must match the signed data.
-    let differs = entry.value.is_some_and(|unsigned| unsigned != value)
-        || entry.validity.is_some_and(|unsigned| unsigned != expires_at)
-        || entry.sequence.is_some_and(|unsigned| unsigned != sequence)
-        || entry.ttl.is_some_and(|unsigned| unsigned != ttl);
-    if differs {
-        return Err("what stands beside the record's signed data differs from it".into());
+    let (value, validity) = (bytes_of("Value"), bytes_of("Validity"));
+    let (sequence, ttl, validity_type) = (number_of("Sequence"), number_of("TTL"), number_of("ValidityType"));
+    // The V1 fields are not covered by the V2 signature. If the record has a V1 part, it must match the signed data.
+    let has_v1 = !entry.signature_v1().is_empty() || !entry.value().is_empty();
+    let is_consistent = value == Some(entry.value())
+        && validity == Some(entry.validity())
+        && validity_type == Some(entry.validity_type().into())
+        && sequence == Some(entry.sequence().cast_signed())
+        && ttl == Some(entry.ttl().cast_signed());
+    if has_v1 && !is_consistent {
+        return Err("the record's unsigned fields differ from its signed data".into());
     }
-    if number_of("ValidityType")? != 0 {
+    if validity_type != Some(0) {
         return Err("the record's validity is of an unknown type".into());
     }
-    let text = |bytes: Vec<u8>| String::from_utf8(bytes).map_err(|_| "the record's texts are not UTF-8");
-    let (value, expires_at) = (text(value)?, text(expires_at)?);
+    let expires_at =
+        String::from_utf8_lossy(validity.ok_or("the record's data has no Validity")?).into_owned();
     let end = Time::parse_rfc3339(&expires_at)
         .map_err(|cause| format!("the record's end {expires_at:?}: {cause}"))?;
     let now = now.duration_since(UNIX_EPOCH).unwrap_or_default();
     if end <= Time::from_unix(i64::try_from(now.as_secs()).unwrap_or(i64::MAX), now.subsec_nanos()) {
         return Err(format!("the record ended at {expires_at}"));
     }
-    Ok(Record { value, sequence, expires_at, ttl: Duration::from_nanos(ttl) })
+    Ok(Record {
+        value: value.map(value_text).unwrap_or_default(),
+        sequence: sequence.unwrap_or(0).cast_unsigned(),
+        expires_at,
+        ttl: ttl.map_or(DEFAULT_TTL, |nanos| Duration::from_nanos(nanos.max(0).cast_unsigned())),
+    })
 }
 
-fn public_key(name: &PeerId, sent: Option<&[u8]>) -> Result<PublicKey, String> {
-    let bytes = match (name.as_ref().code(), sent) {
-        (IDENTITY, _) => name.as_ref().digest(),
-        (_, Some(sent)) => sent,
-        (_, None) => return Err("the record does not have its public key".into()),
+/// Converts a record's value to text. Besides a path, it may be empty or a binary CID. Go: boxo `ipns`, `Record.Value`.
+fn value_text(value: &[u8]) -> String {
+    match Cid::try_from(value) {
+        Ok(cid) if cid.encoded_len() == value.len() => format!("/ipfs/{cid}"),
+        _ if value.is_empty() => EMPTY_PATH.into(),
+        _ => String::from_utf8_lossy(value).into_owned(),
+    }
+}
+
+/// Returns the key of a name: the one in the record if there is one, or else the one that the name contains.
+fn public_key(name: &PeerId, embedded: &[u8]) -> Result<PublicKey, String> {
+    let bytes = match (name.as_ref().code(), embedded) {
+        (IDENTITY, []) => name.as_ref().digest(),
+        (_, []) => return Err("the record does not have its public key".into()),
+        (_, embedded) => embedded,
     };
     let key = PublicKey::try_decode_protobuf(bytes).map_err(|cause| cause.to_string())?;
     match key.to_peer_id() == *name {
@@ -197,6 +226,8 @@ pub(super) fn name_cid(name: &PeerId) -> Cid {
 
 #[cfg(test)]
 mod tests {
+    use base64::Engine as _;
+
     use super::*;
 
     fn record() -> Record {
@@ -262,6 +293,103 @@ mod tests {
             "a record of another name is rejected"
         );
         assert!(!is_better(b"/pk/x", &stored, None));
+    }
+
+    /// Returns the names and records in `fixtures/kubo/ipns-records.txt`.
+    fn kubo_records() -> Vec<(PeerId, Vec<u8>)> {
+        let parse = |line: &str| {
+            let (name, record) = line.split_once(' ').unwrap();
+            let name = PeerId::from_multihash(*name.parse::<Cid>().unwrap().hash()).unwrap();
+            (name, base64::engine::general_purpose::STANDARD.decode(record).unwrap())
+        };
+        include_str!("../../fixtures/kubo/ipns-records.txt").lines().map(parse).collect()
+    }
+
+    /// Returns the key that signed the first of [`kubo_records`].
+    fn fixed_key() -> Keypair {
+        Keypair::ed25519_from_bytes([7; 32]).unwrap()
+    }
+
+    #[test]
+    fn kubo_records_of_all_key_types_are_accepted() {
+        for (name, bytes) in kubo_records() {
+            assert_eq!(verify(&name, &bytes, now()).unwrap().value, "/ipfs/bafkqaaa", "{name}");
+        }
+    }
+
+    #[test]
+    fn signed_record_is_identical_to_kubos() {
+        let (name, bytes) = kubo_records().remove(0);
+        assert_eq!(sign(&verify(&name, &bytes, now()).unwrap(), &fixed_key()).unwrap(), bytes);
+    }
+
+    #[test]
+    fn oversized_record_is_not_signed() {
+        let long = Record { value: format!("/ipfs/bafkqaaa/{}", "a".repeat(MAX_BYTES / 2)), ..record() };
+        assert!(sign(&long, &fixed_key()).unwrap_err().contains("at most 10240"));
+    }
+
+    /// Returns a record whose protobuf fields were changed after signing.
+    fn with_fields(change: impl FnOnce(&mut Entry)) -> Vec<u8> {
+        let mut entry = Entry::decode(&sign(&record(), &fixed_key()).unwrap()[..]).unwrap();
+        change(&mut entry);
+        entry.encode_to_vec()
+    }
+
+    /// Returns a record without a V1 part, in whose signed data one field is replaced, added or removed.
+    fn with_data(field: &str, value: Option<Value>) -> Vec<u8> {
+        with_fields(|entry| {
+            let Ok(Value::Map(mut fields)) = ipld::decode_cbor(entry.data(), true) else {
+                panic!("not a map")
+            };
+            fields.retain(|(key, _)| key != field.as_bytes());
+            fields.extend(value.map(|value| (field.as_bytes().to_vec(), value)));
+            let data = ipld::encode_cbor(&Value::Map(fields));
+            let signature = fixed_key().sign(&[SIGNATURE_PREFIX, &data].concat()).unwrap();
+            *entry = Entry { signature_v2: Some(signature), data: Some(data), ..Entry::default() };
+        })
+    }
+
+    /// Returns unusual records, and whether Kubo 0.42 accepts each.
+    fn unusual_records() -> Vec<(&'static str, Vec<u8>, bool)> {
+        let (own, other) = (fixed_key().public(), Keypair::generate_ed25519().public());
+        let padding = |n_bytes| Some(Value::Bytes(vec![0; n_bytes]));
+        let n_free = MAX_BYTES + 1000 - with_data("_pad", padding(1000)).len();
+        let v2_only =
+            |entry: &mut Entry| (entry.value, entry.signature_v1, entry.ttl) = (None, None, Some(1));
+        vec![
+            ("wrong V1 signature", with_fields(|entry| entry.signature_v1 = Some(vec![1; 64])), true),
+            ("no V2 signature", with_fields(|entry| entry.signature_v2 = None), false),
+            ("no data", with_fields(|entry| entry.data = None), false),
+            ("V1 without value", with_fields(|entry| entry.value = None), false),
+            ("V1 without sequence", with_fields(|entry| entry.sequence = None), false),
+            ("V1 with another type", with_fields(|entry| entry.validity_type = Some(1)), false),
+            ("V2 with a stray TTL", with_fields(v2_only), true),
+            ("own key", with_fields(|entry| entry.public_key = Some(own.encode_protobuf())), true),
+            ("other key", with_fields(|entry| entry.public_key = Some(other.encode_protobuf())), false),
+            ("no TTL", with_data("TTL", None), true),
+            ("negative TTL", with_data("TTL", Some(Value::Int(-1))), true),
+            ("no sequence", with_data("Sequence", None), true),
+            ("negative sequence", with_data("Sequence", Some(Value::Int(-1))), true),
+            ("value is no path", with_data("Value", Some(Value::Bytes(vec![0xff]))), true),
+            ("no validity", with_data("Validity", None), false),
+            ("unknown validity type", with_data("ValidityType", Some(Value::Int(1))), false),
+            ("largest", with_data("_pad", padding(n_free)), true),
+            ("too large", with_data("_pad", padding(n_free + 1)), false),
+        ]
+    }
+
+    #[test]
+    fn unusual_records_are_judged_as_in_kubo() {
+        let name = fixed_key().public().to_peer_id();
+        for (case, bytes, is_valid) in unusual_records() {
+            assert_eq!(verify(&name, &bytes, now()).is_ok(), is_valid, "{case}");
+        }
+        let cid: Cid = "bafkqabtimvwgy3yk".parse().unwrap();
+        for (value, path) in [(Vec::new(), EMPTY_PATH.to_owned()), (cid.to_bytes(), format!("/ipfs/{cid}"))] {
+            let bytes = with_data("Value", Some(Value::Bytes(value)));
+            assert_eq!(verify(&name, &bytes, now()).unwrap().value, path);
+        }
     }
 
     #[test]

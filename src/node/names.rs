@@ -2,7 +2,10 @@
 //!
 //! Keys are stored in `keystore` in the node's directory. As in Kubo, each key is a file named `key_` plus the key's
 //! name in base32. The node's own key is called `self`. The repository holds the last published record of each key, and
-//! a background task republishes it before it expires.
+//! a background task republishes it before it expires. Resolved records are kept in `cache`.
+
+mod cache;
+mod lookup;
 
 use std::collections::{HashMap, HashSet};
 use std::io::Write as _;
@@ -11,21 +14,24 @@ use std::path::{Path as FilePath, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
+use base::task::Tasks;
 use cluster_compat::go::time::Time;
 use cluster_compat::types::{PeerId, parse_cid};
 use ipld::LIBP2P_KEY;
 use libp2p::identity::Keypair;
 use multibase::Base;
 use parking_lot::Mutex;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, info, warn};
 
+use self::cache::{Outcome, RecordCache};
+use self::lookup::Lookup;
 use super::dnslink::{DnsLinks, Resolution, UNRESOLVED};
 use super::ipns::{self, Record, SignedRecord};
 use super::repo::Repo;
 use super::swarm::Swarm;
-use super::{Error, blocking};
+use super::{Error, blocking, path};
 
 /// Name of the node's own key.
 pub(super) const SELF: &str = "self";
@@ -42,8 +48,8 @@ const RETRY_EVERY: Duration = Duration::from_secs(30);
 const MAX_DEPTH: usize = 32;
 /// Timeout of a DHT search for the records of a name. Go: boxo `namesys`, `DefaultResolverDhtTimeout`.
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(60);
-/// How long a DHT search waits for a newer record after it has found the first valid record.
-const NEWER_WAIT: Duration = Duration::from_secs(5);
+/// Number of records after which a DHT search stops. Go: boxo `namesys`, `DefaultResolverDhtRecordCount`.
+const SEARCH_RECORDS: u64 = 16;
 /// Maximum length of a key's name in bytes, which keeps the encoded file name within file system limits.
 const MAX_KEY_NAME: usize = 120;
 
@@ -55,6 +61,9 @@ pub(super) struct Names {
     repo: Repo,
     swarm: Swarm,
     links: DnsLinks,
+    cache: RecordCache,
+    /// Runs the lookups that requests share.
+    tasks: Tasks,
     /// When each name was last published to the DHTs. The lock is never held across an await.
     published: Arc<Mutex<HashMap<PeerId, Instant>>>,
     /// Names whose keys were imported since the node started. The lock is never held across an await.
@@ -66,19 +75,19 @@ pub(super) struct Names {
 }
 
 /// How names are looked up.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) struct Search {
     /// Timeout of a DHT search.
     pub(super) timeout: Duration,
     /// Number of valid records after which a DHT search stops.
     pub(super) max_records: u64,
-    /// Whether DNS is asked even if a result is cached. IPNS records are never cached.
+    /// Whether cached results are ignored.
     pub(super) skips_cache: bool,
 }
 
 impl Default for Search {
     fn default() -> Self {
-        Self { timeout: SEARCH_TIMEOUT, max_records: u64::MAX, skips_cache: false }
+        Self { timeout: SEARCH_TIMEOUT, max_records: SEARCH_RECORDS, skips_cache: false }
     }
 }
 
@@ -111,10 +120,18 @@ fn file_name(name: &str) -> String {
 
 impl Names {
     /// Creates the name service for the node whose data is in the given directory.
-    pub(super) fn new(dir: &FilePath, keypair: Keypair, repo: Repo, swarm: Swarm, links: DnsLinks) -> Self {
+    pub(super) fn new(
+        dir: &FilePath,
+        keypair: Keypair,
+        repo: Repo,
+        swarm: Swarm,
+        links: DnsLinks,
+        tasks: &Tasks,
+    ) -> Self {
         let (published, imported, changed) = (Arc::default(), Arc::default(), Arc::default());
         let (keystore, search) = (dir.join("keystore"), Search::default());
-        Self { keystore, keypair, repo, swarm, links, published, imported, changed, search }
+        let (cache, tasks) = (RecordCache::default(), tasks.clone());
+        Self { keystore, keypair, repo, swarm, links, cache, tasks, published, imported, changed, search }
     }
 
     /// Returns a clone that looks names up as `search` says.
@@ -265,7 +282,7 @@ impl Names {
     pub(super) async fn publish(&self, key: &Keypair, args: PublishArgs) -> Result<(), Error> {
         let PublishArgs { value, lifetime, ttl, sequence, allow_offline, is_offline } = args;
         let name = key.public().to_peer_id();
-        let before = if is_offline { self.local_record(&name).await? } else { self.latest(&name).await? };
+        let before = self.latest(&name, is_offline).await?;
         let sequence = match (sequence, &before) {
             (Some(wanted), Some(before)) if wanted <= before.sequence => {
                 let current = before.sequence;
@@ -276,7 +293,7 @@ impl Names {
             (Some(wanted), _) => wanted,
             (None, None) => 0,
             // The sequence number is incremented only if the value changes.
-            (None, Some(before)) => before.sequence + u64::from(before.value != value),
+            (None, Some(before)) => before.sequence.saturating_add(u64::from(before.value != value)),
         };
         let content = RecordContent { value, sequence, ttl, lifetime };
         if is_offline {
@@ -313,9 +330,25 @@ impl Names {
             Time::from_unix(i64::try_from(end.as_secs()).unwrap_or(i64::MAX), end.subsec_nanos());
         let record = Record { value, sequence, expires_at: expires_at.to_string(), ttl };
         let bytes = ipns::sign(&record, key).map_err(Error::message)?;
-        let (repo, row, stored) = (self.repo.clone(), name.to_bytes(), bytes.clone());
-        blocking(move || repo.set_name_record(&row, stored, lifetime)).await?;
+        self.store_record(name, SignedRecord { record, bytes: bytes.clone() }, lifetime).await?;
         Ok(bytes)
+    }
+
+    /// Stores a record in the repository and in the cache.
+    async fn store_record(
+        &self,
+        name: PeerId,
+        signed: SignedRecord,
+        lifetime: Duration,
+    ) -> Result<(), Error> {
+        let (repo, cache) = (self.repo.clone(), self.cache.clone());
+        // Both happen in the blocking task, which completes even if the request is dropped.
+        blocking(move || {
+            repo.set_name_record(&name.to_bytes(), signed.bytes.clone(), lifetime)?;
+            cache.insert(name, signed);
+            Ok(())
+        })
+        .await
     }
 
     /// Returns the locally stored record of a name, even if it has expired.
@@ -328,14 +361,15 @@ impl Names {
 
     /// Returns the latest record, expired or not, that the next publication of a local key must supersede. The DHTs are
     /// searched too if the key was imported or has no local record.
-    async fn latest(&self, name: &PeerId) -> Result<Option<Record>, Error> {
+    async fn latest(&self, name: &PeerId, is_offline: bool) -> Result<Option<Record>, Error> {
         let stored = self.local_record(name).await?;
         let may_have_another = stored.is_none() || self.imported.lock().contains(name);
-        if !may_have_another || self.swarm.connections().is_empty() {
-            return Ok(stored);
-        }
-        let found = self.search(name, UNIX_EPOCH, None).await?.map(|found| found.record);
-        Ok(found.into_iter().chain(stored).max_by_key(|record| record.sequence))
+        let found = match may_have_another && !is_offline && !self.swarm.connections().is_empty() {
+            true => self.start_lookup(name, UNIX_EPOCH).await?.finish().await,
+            false => None,
+        };
+        let others = found.into_iter().chain(self.cache.last_known(name)).map(|signed| signed.record);
+        Ok(others.chain(stored).max_by_key(|record| record.sequence))
     }
 
     /// Resolves an IPNS name or a DNSLink domain by one step. The result may be another name.
@@ -370,17 +404,77 @@ impl Names {
 
     async fn lookup(&self, name: &PeerId, is_offline: bool) -> Result<Resolution, Error> {
         let found = self.record(name, is_offline).await?.record;
+        if !found.value.starts_with('/') || path::parse(&found.value).is_err() {
+            return Err(Error::message(format!(
+                "the record of {name} holds no valid path: {:?}",
+                found.value
+            )));
+        }
         Ok(Resolution { max_age: found.cache_ttl(SystemTime::now()), path: found.value })
     }
 
-    /// Returns the newest unexpired record of a name. If `is_offline` is set, only the local record is considered.
+    /// Returns the newest unexpired record of a name. If `is_offline` is set, the DHTs are not searched.
     pub(super) async fn record(&self, name: &PeerId, is_offline: bool) -> Result<SignedRecord, Error> {
-        let now = SystemTime::now();
+        if !self.search.skips_cache
+            && let Some(cached) = self.cache.get(name)
+        {
+            return Ok(cached);
+        }
+        if is_offline {
+            return self.valid_local_record(name).await?.ok_or_else(|| Error::message(UNRESOLVED));
+        }
+        if self.search == Search::default() {
+            let start = |outcome| {
+                self.tasks.spawn_until_stopped("name lookup", self.clone().run_shared_lookup(*name, outcome));
+            };
+            return self.cache.share_lookup(*name, start).await;
+        }
+        let found = self.start_lookup(name, SystemTime::now()).await?.finish().await;
+        self.conclude_lookup(name, found).await
+    }
+
+    /// Sends the provisional result of a lookup to the waiting requests. A newer record that arrives later is cached.
+    async fn run_shared_lookup(self, name: PeerId, outcome: watch::Sender<Outcome>) {
+        match self.start_lookup(&name, SystemTime::now()).await {
+            Ok(mut lookup) => {
+                let provisional = lookup.provisional().await;
+                outcome.send_replace(Some(self.conclude_lookup(&name, provisional.clone()).await));
+                if let Some(newer) = lookup.finish().await.filter(|last| Some(last) != provisional.as_ref()) {
+                    self.cache.insert(name, newer);
+                }
+            }
+            Err(cause) => drop(outcome.send_replace(Some(Err(cause)))),
+        }
+    }
+
+    /// Starts a DHT search for the records of a name that are valid at the given time.
+    async fn start_lookup(&self, name: &PeerId, valid_at: SystemTime) -> Result<Lookup, Error> {
+        let found = self.swarm.get_values(ipns::routing_key(name)).await;
+        let found = found.map_err(|cause| Error::message(cause.to_string()))?;
+        Ok(Lookup::new(*name, found, valid_at, self.search))
+    }
+
+    /// Caches and returns the newer of a lookup's result and the local record. As in Kubo, a node without peers finds
+    /// nothing.
+    async fn conclude_lookup(
+        &self,
+        name: &PeerId,
+        found: Option<SignedRecord>,
+    ) -> Result<SignedRecord, Error> {
+        let best = match (found, self.valid_local_record(name).await?) {
+            (Some(found), Some(local)) if local.supersedes(&found) => local,
+            (Some(found), _) => found,
+            (None, Some(local)) if !self.swarm.connections().is_empty() => local,
+            (None, _) => return Err(Error::message(UNRESOLVED)),
+        };
+        Ok(if self.search.skips_cache { best } else { self.cache.insert(*name, best) })
+    }
+
+    /// Returns the locally stored record of a name, unless it has expired.
+    async fn valid_local_record(&self, name: &PeerId) -> Result<Option<SignedRecord>, Error> {
         let (repo, row) = (self.repo.clone(), name.to_bytes());
-        let local = blocking(move || repo.name_record(&row)).await?;
-        let local = local.and_then(|bytes| SignedRecord::read(name, bytes, now).ok());
-        let best = if is_offline { local } else { self.search(name, now, local).await? };
-        best.ok_or_else(|| Error::message(UNRESOLVED))
+        let bytes = blocking(move || repo.name_record(&row)).await?;
+        Ok(bytes.and_then(|bytes| SignedRecord::read(name, bytes, SystemTime::now()).ok()))
     }
 
     /// Verifies and stores an already signed IPNS record, and publishes it to the DHTs unless `is_offline` is set.
@@ -393,58 +487,17 @@ impl Names {
     ) -> Result<(), Error> {
         let now = SystemTime::now();
         let signed = SignedRecord::read(name, bytes, now).map_err(Error::message)?;
-        let (repo, row) = (self.repo.clone(), name.to_bytes());
-        let stored = blocking(move || repo.name_record(&row)).await?;
-        let key = ipns::routing_key(name);
-        if stored.as_ref() != Some(&signed.bytes) && !ipns::is_better(&key, &signed.bytes, stored.as_deref())
-        {
+        if self.valid_local_record(name).await?.is_some_and(|stored| stored.supersedes(&signed)) {
             return Err(Error::message("can't replace a newer value with an older value"));
         }
-        let (repo, row, bytes) = (self.repo.clone(), name.to_bytes(), signed.bytes.clone());
-        let lifetime = signed.record.remaining_lifetime(now);
-        blocking(move || repo.set_name_record(&row, bytes, lifetime)).await?;
+        self.store_record(*name, signed.clone(), signed.record.remaining_lifetime(now)).await?;
         if is_offline {
             return Ok(());
         }
-        match self.swarm.put_value(key, signed.bytes).await {
+        match self.swarm.put_value(ipns::routing_key(name), signed.bytes).await {
             Err(net::Error::NoDhtPeers) if allow_offline => Ok(()),
             published => published.map_err(|cause| Error::message(cause.to_string())),
         }
-    }
-
-    /// Returns the newest record among the DHT results and `local`. As in Kubo, a node without peers finds nothing.
-    async fn search(
-        &self,
-        name: &PeerId,
-        now: SystemTime,
-        local: Option<SignedRecord>,
-    ) -> Result<Option<SignedRecord>, Error> {
-        let found = self.swarm.get_values(ipns::routing_key(name)).await;
-        let mut found = found.map_err(|cause| Error::message(cause.to_string()))?;
-        let (mut best, mut deadline): (Option<SignedRecord>, _) =
-            (None, tokio::time::Instant::now() + self.search.timeout);
-        let mut n_records = 0;
-        while n_records < self.search.max_records
-            && let Ok(Some(bytes)) = tokio::time::timeout_at(deadline, found.recv()).await
-        {
-            match SignedRecord::read(name, bytes, now).inspect(|_| n_records += 1) {
-                Ok(found)
-                    if best.as_ref().is_none_or(|best| best.record.sequence < found.record.sequence) =>
-                {
-                    if best.is_none() {
-                        deadline = deadline.min(tokio::time::Instant::now() + NEWER_WAIT);
-                    }
-                    best = Some(found);
-                }
-                Ok(_) => {}
-                Err(cause) => debug!(target: "namesys", %name, "a record is not believed: {cause}"),
-            }
-        }
-        Ok(match (best, local) {
-            (Some(best), Some(local)) if local.record.sequence > best.record.sequence => Some(local),
-            (None, local) if !self.swarm.connections().is_empty() => local,
-            (best, _) => best,
-        })
     }
 
     /// Republishes the records of all local keys at startup and before they expire, until `stop` is cancelled.

@@ -57,6 +57,34 @@ async fn ipns_name_resolves_between_nodes_and_follows_its_key() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn resolved_name_is_cached_until_its_record_is_replaced_locally() {
+    let (publisher, reader) = (LocalNode::start().await, LocalNode::start().await);
+    reader.connect(&publisher).await;
+    let ttl = [("ttl", "1h")];
+    let published = async || publish(&publisher, FIRST, &ttl).await.is_ok();
+    eventually("a peer accepts the record", published).await.unwrap();
+    let name = publish(&publisher, FIRST, &ttl).await.unwrap();
+    let cached =
+        async |node: &LocalNode| node.rpc.call("name/resolve", &[("arg", &name)]).await["Path"].clone();
+    eventually("the name resolves", async || resolve(&reader, &name).await.is_ok()).await.unwrap();
+    assert_eq!(cached(&reader).await, FIRST);
+
+    publish(&publisher, SECOND, &ttl).await.unwrap();
+    assert_eq!(cached(&publisher).await, SECOND);
+    let is_updated = async || resolve(&reader, &name).await.as_deref() == Ok(SECOND);
+    eventually("nocache finds the new record", is_updated).await.unwrap();
+    assert_eq!(cached(&reader).await, FIRST);
+
+    let key = format!("/ipns/{name}");
+    let record = publisher.get(&format!("{key}?format=ipns-record"), &[]).await.bytes().await.unwrap();
+    let args = [("arg", key.as_str()), ("offline", "true"), ("allow-offline", "true")];
+    reader.rpc.try_send("routing/put", &args, vec![record.to_vec()]).await.unwrap();
+    assert_eq!(cached(&reader).await, SECOND);
+    publisher.stop().await;
+    reader.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn ipns_record_is_republished_before_expiry_and_after_restart() {
     let node = LocalNode::start().await;
     let args = [("lifetime", "8s"), ("allow-offline", "true")];

@@ -31,7 +31,8 @@ pub(super) fn time_limit(call: &Call, name: &str) -> Result<Duration, Failure> {
 
 /// Returns a name resolver that searches as the call's options ask.
 pub(super) fn resolver(core: &Core, call: &Call) -> Result<Names, Failure> {
-    let mut search = Search { skips_cache: call.flag("nocache"), ..Search::default() };
+    let skips_cache = call.flag("nocache") || call.is_offline();
+    let mut search = Search { skips_cache, ..Search::default() };
     if call.has("dht-timeout") {
         search.timeout = time_limit(call, "dht-timeout")?;
     }

@@ -12,7 +12,7 @@ use libp2p::multiaddr::Protocol;
 use net::Contact;
 use serde::Serialize;
 
-use super::super::names::parse_ipns_name;
+use super::super::names::{Search, parse_ipns_name};
 use super::super::{Core, blocking, ipns};
 use super::options::require_online;
 use super::swarm::peer_id;
@@ -149,7 +149,8 @@ fn name_of(key: &str) -> Result<PeerId, Failure> {
 
 /// Handles the `routing/get` endpoint.
 pub(super) async fn get_value(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
-    let found = core.names.record(&name_of(&call.args[0])?, call.is_offline()).await?;
+    let names = core.names.with_search(Search { skips_cache: true, ..Search::default() });
+    let found = names.record(&name_of(&call.args[0])?, call.is_offline()).await?;
     let value =
         Value { id: String::new(), kind: VALUE, responses: None, extra: STANDARD.encode(found.bytes) };
     Ok(Reply::many(stream::iter([Ok(value)])))
