@@ -5,6 +5,8 @@
 //! round trip, and stored state must load again after any input.
 #![allow(clippy::expect_used, reason = "a fuzz target reports a bug by panicking")]
 
+#[path = "../../src/node/gateway/sniff/mod.rs"]
+mod sniff;
 mod uploads;
 
 use std::path::Path;
@@ -50,6 +52,7 @@ pub const TARGETS: &[Target] = &[
     Target { name: "car", run: uploads::car, seeds: uploads::cars, max_growth: usize::MAX },
     Target { name: "unixfs", run: uploads::block, seeds: uploads::blocks, max_growth: usize::MAX },
     Target { name: "peerstore", run: peerstore, seeds: peerstores, max_growth: 80 },
+    Target { name: "media-type", run: media_type, seeds: file_starts, max_growth: 80 },
     Target { name: "wal", run: wal_record, seeds: wal_changes, max_growth: 40 },
 ];
 
@@ -63,6 +66,24 @@ fn crdt_node(data: &[u8]) {
         );
         assert!(again.len() <= data.len() + 4 * node.links.len() + 16);
     }
+}
+
+fn media_type(data: &[u8]) {
+    let kind = sniff::media_type(&data[..data.len().min(sniff::SAMPLE_BYTES)]);
+    assert!(http::HeaderValue::try_from(&kind).is_ok() && !kind.contains(','), "{kind}");
+}
+
+fn file_starts() -> Vec<Vec<u8>> {
+    let starts: [&[u8]; 7] = [
+        b"<?xml version=\"1.0\" encoding='UTF-8'?><rss>",
+        b"<!-- a --><svg a=b xmlns=\"http://www.w3.org/2000/svg\">",
+        b"{\"asset\": {\"version\": \"2.0\"}, \"a\\\"\": [-1e3, true]}\n",
+        b"a,b\r\n\"1\"\"\n\",2\r\n",
+        b"#!/usr/bin/env -S python3\n",
+        b"PK\x03\x04......................\x05\0\0\0word/",
+        b"\xd0\xcf\x11\xe0\xa1\xb1\x1a\xe1........................................\0\0\0\0",
+    ];
+    starts.map(<[u8]>::to_vec).into()
 }
 
 fn crdt_heads(data: &[u8]) {

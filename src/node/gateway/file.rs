@@ -4,10 +4,10 @@ use cluster_compat::http::respond::{Body, Response};
 use futures::TryStreamExt as _;
 use http::header::{CONTENT_DISPOSITION, CONTENT_TYPE, HeaderValue, LAST_MODIFIED};
 
-use super::ContentRequest;
-use super::headers::{self, Disposition};
+use super::headers::Disposition;
 use super::ranges::{self, ByteRange};
 use super::response::{GatewayError, prefetched_body};
+use super::{ContentRequest, media_type, sniff};
 use crate::source::Source;
 use crate::unixfs;
 use crate::unixfs::Entry;
@@ -23,9 +23,10 @@ pub(super) async fn serve(
     let Some(part) = ByteRange::of(request.headers, etag, entry.size) else {
         return Ok(ranges::not_satisfiable(entry.size));
     };
-    let filename = request.query.get("filename");
+    let filename = request.filename();
+    let filename = filename.as_str();
     let name = if filename.is_empty() { name } else { filename };
-    let kind = match headers::type_by_name(name) {
+    let kind = match media_type::by_name(name) {
         Some(kind) => Some(kind),
         // The start of the file is not fetched just to sniff its type, because it may be unavailable on the network.
         None if part.range.start > 0 => None,
@@ -53,8 +54,8 @@ pub(super) async fn serve(
 
 /// Detects the media type of a file from its first bytes.
 async fn type_of(source: &Source, entry: &Entry) -> Result<String, GatewayError> {
-    let n_bytes = entry.size.min(headers::SNIFFED_BYTES);
+    let n_bytes = entry.size.min(sniff::SAMPLE_BYTES as u64);
     let pieces = unixfs::bytes(source.clone(), entry.cid, 0..n_bytes);
     let begin: Vec<bytes::Bytes> = pieces.try_collect().await?;
-    Ok(headers::type_by_content(&begin.concat(), n_bytes == entry.size))
+    Ok(sniff::media_type(&begin.concat()))
 }

@@ -1,0 +1,246 @@
+//! Chooses a file's media type by its extension. Go: `mime.TypeByExtension`, which Kubo's gateway uses.
+//!
+//! A built-in table has the types that browsers know. The operating system's database adds others, so the node and a
+//! Kubo on the same machine agree. If neither knows an extension, `sniff` inspects the file's content.
+
+use std::collections::HashMap;
+use std::sync::LazyLock;
+
+/// Media types and their extensions.
+const BUILT_IN: &[(&str, &[&str])] = &[
+    ("application/gzip", &["gz"]),
+    ("application/json", &["json"]),
+    ("application/msword", &["doc"]),
+    ("application/octet-stream", &["bin", "com", "exe"]),
+    ("application/pdf", &["pdf"]),
+    ("application/postscript", &["ai", "eps", "ps"]),
+    ("application/rdf+xml", &["rdf"]),
+    ("application/rtf", &["rtf"]),
+    ("application/vnd.android.package-archive", &["apk"]),
+    ("application/vnd.ms-excel", &["xls"]),
+    ("application/vnd.ms-powerpoint", &["ppt"]),
+    ("application/vnd.openxmlformats-officedocument.presentationml.presentation", &["pptx"]),
+    ("application/vnd.openxmlformats-officedocument.spreadsheetml.sheet", &["xlsx"]),
+    ("application/vnd.openxmlformats-officedocument.wordprocessingml.document", &["docx"]),
+    ("application/wasm", &["wasm"]),
+    ("application/xhtml+xml", &["xht", "xhtml"]),
+    ("application/zip", &["zip"]),
+    ("audio/flac", &["flac"]),
+    ("audio/mp4", &["m4a"]),
+    ("audio/mpeg", &["mp3"]),
+    ("audio/ogg", &["oga", "ogg", "opus"]),
+    ("audio/wav", &["wav"]),
+    ("audio/webm", &["webm"]),
+    ("image/apng", &["apng"]),
+    ("image/avif", &["avif"]),
+    ("image/bmp", &["bmp"]),
+    ("image/gif", &["gif"]),
+    ("image/jpeg", &["jfif", "jpeg", "jpg", "pjp", "pjpeg"]),
+    ("image/png", &["png"]),
+    ("image/svg+xml", &["svg"]),
+    ("image/tiff", &["tif", "tiff"]),
+    ("image/vnd.microsoft.icon", &["ico"]),
+    ("image/webp", &["webp"]),
+    ("image/x-xbitmap", &["xbm"]),
+    ("message/rfc822", &["eml"]),
+    ("text/calendar", &["ics"]),
+    ("text/css", &["css"]),
+    ("text/csv", &["csv"]),
+    ("text/html", &["ehtml", "htm", "html", "shtml"]),
+    ("text/javascript", &["js", "mjs"]),
+    ("text/plain", &["text", "txt"]),
+    ("text/vtt", &["vtt"]),
+    ("text/xml", &["xbl", "xml", "xsl"]),
+    ("video/mp4", &["mp4"]),
+    ("video/ogg", &["ogv"]),
+];
+
+/// Paths of the freedesktop.org database. The first one that exists is used.
+const GLOB_FILES: [&str; 2] = ["/usr/local/share/mime/globs2", "/usr/share/mime/globs2"];
+/// Paths of tables in Apache's format, which are used if there is no freedesktop.org database.
+const TYPE_FILES: [&str; 4] =
+    ["/etc/mime.types", "/etc/apache2/mime.types", "/etc/apache/mime.types", "/etc/httpd/conf/mime.types"];
+
+/// The table of this machine. The first request reads it, which is a small, single blocking read.
+static TABLE: LazyLock<Table> = LazyLock::new(|| {
+    let mut table = Table::built_in();
+    let read = |path: &&str| std::fs::read_to_string(path).ok();
+    match GLOB_FILES.iter().find_map(read) {
+        Some(globs) => table.add_globs(&globs),
+        None => TYPE_FILES.iter().filter_map(read).for_each(|types| table.add_types(&types)),
+    }
+    table
+});
+
+/// Returns the `Content-Type` for a file name, if its extension is known.
+pub(super) fn by_name(name: &str) -> Option<String> {
+    TABLE.content_type(name)
+}
+
+/// Media types by extension.
+struct Table(HashMap<String, String>);
+
+impl Table {
+    fn built_in() -> Self {
+        let pairs = BUILT_IN.iter().flat_map(|(kind, extensions)| {
+            extensions.iter().map(|extension| ((*extension).to_owned(), (*kind).to_owned()))
+        });
+        Self(pairs.collect())
+    }
+
+    /// Adds lines of the form `WEIGHT:TYPE:*.EXTENSION`. The first type of an extension wins.
+    fn add_globs(&mut self, text: &str) {
+        for line in text.lines().filter(|line| !line.starts_with('#')) {
+            let mut fields = line.split(':').skip(1);
+            if let (Some(kind), Some(glob)) = (fields.next(), fields.next())
+                && let Some(extension) = glob.strip_prefix("*.")
+            {
+                self.0.entry(extension.to_owned()).or_insert_with(|| kind.to_owned());
+            }
+        }
+    }
+
+    /// Adds lines of the form `TYPE EXTENSION...`. The last type of an extension wins.
+    fn add_types(&mut self, text: &str) {
+        for line in text.lines() {
+            let mut words = line.split_whitespace().take_while(|word| !word.starts_with('#'));
+            if let Some(kind) = words.next() {
+                self.0.extend(words.map(|extension| (extension.to_owned(), kind.to_owned())));
+            }
+        }
+    }
+
+    fn content_type(&self, name: &str) -> Option<String> {
+        let (_, extension) = name.rsplit_once('.')?;
+        let kind = self.0.get(extension).or_else(|| self.0.get(&extension.to_lowercase()))?;
+        // An HTML page declares its own encoding.
+        let has_charset = kind.starts_with("text/") && kind != "text/html";
+        Some(if has_charset { format!("{}; charset=utf-8", kind.to_lowercase()) } else { kind.clone() })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use cluster_compat::testing::chance::Chance;
+
+    use super::super::sniff::{self, SAMPLE_BYTES};
+    use super::*;
+
+    const TEXT: &str = "text/plain; charset=utf-8";
+
+    /// Files and the types that Kubo 0.42 gives them.
+    const SAMPLES: &[(&[u8], &str)] = &[
+        (b"", "text/plain"),
+        (b"\0\x01\x02\x03", "application/octet-stream"),
+        (b"BMX club, list of members\n", TEXT),
+        (b"OTTO was here\n", TEXT),
+        (b"Gr\xc3\xbc\xc3\x9fe\n", TEXT),
+        (b"Gr\xfc\xdfe\n", "text/plain; charset=iso-8859-1"),
+        (b"wait\x85 \xe9\n", "text/plain; charset=windows-1252"),
+        (b"\x93quoted\x94\n", "text/plain"),
+        (b"\xff\xfeh\0i\0", "text/plain; charset=utf-16le"),
+        (b"\xff\xfe\0\0h\0\0\0", "text/plain; charset=utf-32le"),
+        (b"\xef\xbb\xbf<!DOCTYPE html>\n<p>", "text/html"),
+        (b"\n<html\n  lang=\"en\">", "text/html"),
+        (b"<pre>a", TEXT),
+        (b"<svg>", TEXT),
+        (b"<svg a='>'\n xmlns='http://www.w3.org/2000/svg'/>", "image/svg+xml"),
+        (b"<?xml version=\"1.0\"?>\n<!-- c -->\n<svg>", "image/svg+xml"),
+        (b"<?xml version=\"1.0\"?><a/>", "text/xml; charset=utf-8"),
+        (b"<?xml version='1.0' encoding='ISO-8859-1'?><a/>", "text/xml; charset=ISO-8859-1"),
+        (b"<?xml version=\"1.0\"?><rss>", "application/rss+xml"),
+        (b"<?xml version=\"1.0\"?><feed xmlns=\"http://www.w3.org/2005/Atom\">", "application/atom+xml"),
+        (b"<?xml version=\"1.0\"?><!DOCTYPE html>", "application/xhtml+xml"),
+        (b"{\"a\": [1, 2e3, null,], \"b\": {\"type\": \"Point\"}}", "application/json"),
+        (b"{\"a\": 1", TEXT),
+        (b"[section]\na=1\n", TEXT),
+        (b"{\"type\": \"Point\"}", "application/geo+json"),
+        (b"{\"asset\": {\"version\": \"2.0\"}}", "model/gltf+json"),
+        (b"{\"a\": 1}\n{\"a\": 2}\n", "application/x-ndjson"),
+        (b"a,b\r\n\"1,\r\n\"\"2\",3\r\n", "text/csv"),
+        (b"a\tb\n1\t2\n", "text/tab-separated-values"),
+        (b"a,b\n1\n", TEXT),
+        (b"#!/bin/sh\n", "text/x-shellscript"),
+        (b"#!/usr/bin/env python3\n", "text/x-python"),
+        (b"1\n00:00:01,000 --> 00:00:02,000\nhi\n", "application/x-subrip"),
+        (b"From: a\nTo: b\n\nhi", "message/rfc822"),
+        (b"%PDF-1.7", "application/pdf"),
+        (b"\x89PNG\r\n\x1a\n0000", "image/png"),
+        (b"RIFF\0\0\0\0WAVEfmt ", "audio/wav"),
+        (b"\0\0\0\x18ftypavif", "image/avif"),
+        (b"\0\0\0\x18ftypisom", "video/mp4"),
+        (b"\x1a\x45\xdf\xa3\x9f\x42\x82\x84webm", "video/webm"),
+        (b"wOF2\0\x01\0\0", "font/woff2"),
+        (b"\0asm\x01\0\0\0", "application/wasm"),
+        (b"\x28\xb5\x2f\xfd\0", "application/zstd"),
+        (b"\xd0\xcf\x11\xe0\xa1\xb1\x1a\xe1", "application/x-ole-storage"),
+        (b"PK\x03\x04......................\x01\0\0\0a", "application/zip"),
+        (b"PK\x03\x04......................\x09\0\0\0META-INF/", "application/java-archive"),
+        (b"PK\x03\x04......................\x08\0\0\0mimetypeapplication/epub+zip", "application/epub+zip"),
+    ];
+
+    #[test]
+    fn extension_gives_the_type() {
+        let mut table = Table::built_in();
+        table.add_globs("# a:b:*.c\n50:text/markdown:*.md\n40:text/other:*.md\n50:text/other:*.json\n");
+        table.add_types("# a b\nfont/woff2 woff2 # c\n");
+        for (name, expected) in [
+            ("a.txt", Some(TEXT)),
+            ("a.HTML", Some("text/html")),
+            ("a.min.js", Some("text/javascript; charset=utf-8")),
+            ("a.json", Some("application/json")),
+            ("a.md", Some("text/markdown; charset=utf-8")),
+            ("a.woff2", Some("font/woff2")),
+            ("a.c", None),
+            ("html", None),
+            ("", None),
+        ] {
+            assert_eq!(table.content_type(name).as_deref(), expected, "{name}");
+        }
+    }
+
+    #[test]
+    fn content_gives_the_same_type_as_in_kubo() {
+        for (bytes, expected) in SAMPLES {
+            assert_eq!(sniff::media_type(bytes), *expected, "{}", bytes.escape_ascii());
+        }
+    }
+
+    #[test]
+    fn type_does_not_depend_on_where_the_sample_ends() {
+        for (start, item, expected) in [
+            ("[", "{\"a\\\"\": [-1.5e-3, true, null]},\n", "application/json"),
+            ("{}\n", "{\"a\": false}\n", "application/x-ndjson"),
+            ("a,b\n", "\"1,2\",3\n", "text/csv"),
+            ("a", "\u{8a9e}", TEXT),
+        ] {
+            for shift in 0..item.len() {
+                let file = format!("{}{start}{}", " ".repeat(shift), item.repeat(SAMPLE_BYTES));
+                assert_eq!(sniff::media_type(&file.as_bytes()[..SAMPLE_BYTES]), expected, "{item} {shift}");
+            }
+        }
+    }
+
+    #[test]
+    fn text_that_ends_with_its_only_accent_is_utf8() {
+        assert_eq!(sniff::media_type("caf\u{e9}".as_bytes()), TEXT);
+    }
+
+    #[test]
+    fn content_cannot_add_to_the_header() {
+        let xml = b"<?xml version=\"1.0\" encoding=\"x, text/html\"?><a/>";
+        assert_eq!(sniff::media_type(xml), "text/xml; charset=utf-8");
+        let mut chance = Chance::new(1);
+        for _ in 0..5000 {
+            let mut bytes = Vec::new();
+            for _ in 0..3 {
+                let sample = SAMPLES[chance.below(SAMPLES.len())].0;
+                let start = if bytes.is_empty() { 0 } else { chance.below(sample.len() + 1) };
+                bytes.extend(sample[start..].iter().take(chance.below(80)));
+            }
+            let kind = sniff::media_type(&bytes);
+            let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"/+-._".contains(&byte);
+            assert!(kind.replacen("; charset=", "", 1).bytes().all(is_plain), "{kind}");
+        }
+    }
+}
