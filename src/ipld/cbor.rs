@@ -1,86 +1,66 @@
 //! The DAG-CBOR codec. The encoder writes definite lengths, string keys, links as tag 42 and 64-bit floats. The decoder
-//! is as lenient as Kubo's: strings need not be UTF-8, lengths may be indefinite, and other tags are ignored.
-
-use cluster_compat::types::Cid;
+//! is as lenient as Kubo's: strings need not be UTF-8, lengths may be indefinite, and only byte strings heed their tag.
 
 use super::sink::{MapBuilder, Sink};
 use super::{MAX_DEPTH, Value, sorted};
 
 /// The CBOR tag that marks an IPLD link.
 pub(crate) const LINK_TAG: u64 = 42;
-/// Maximum nesting depth that [`check`] accepts.
-const MAX_CHECKED_DEPTH: usize = 128;
 const EOF: &str = "unexpected EOF";
-const INDEFINITE: &str = "indefinite lengths are not allowed in DAG-CBOR";
 
-/// Decodes a CBOR block. Tag 42 is decoded as a link if `links` is set, and is an error otherwise.
+/// What the decoder accepts.
+#[derive(Clone, Copy)]
+pub(super) struct Rules {
+    /// Whether tag 42 marks a link. Plain CBOR has no links.
+    pub(super) has_links: bool,
+    /// Whether to refuse what only Kubo cannot read: integers below -2^63, several tags on one item, other tags on a
+    /// byte string, and bytes after the CID of a link.
+    pub(super) is_strict: bool,
+}
+
+/// Decodes a CBOR block. A byte string with tag 42 is decoded as a link if `links` is set, and is an error otherwise.
 pub fn decode(bytes: &[u8], links: bool) -> Result<Value, String> {
-    read(bytes, links, Sink::Values(0))
+    read(bytes, Rules { has_links: links, is_strict: true }, Sink::Values(0))
 }
 
 /// Decodes a CBOR block into a sink, which collects either its values or only its links.
-pub(super) fn read(mut bytes: &[u8], links: bool, mut sink: Sink<'_>) -> Result<Value, String> {
-    let value = item(&mut bytes, links, &mut sink, 0)?;
-    expect_end(bytes).map(|()| value)
+pub(super) fn read(bytes: &[u8], rules: Rules, sink: Sink<'_>) -> Result<Value, String> {
+    let mut reader = Reader { bytes, rules, sink };
+    let value = reader.item(0)?;
+    expect_end(reader.bytes).map(|()| value)
 }
 
 fn expect_end(rest: &[u8]) -> Result<(), String> {
     if rest.is_empty() { Ok(()) } else { Err("unexpected content after end of cbor object".into()) }
 }
 
-/// Validates a DAG-CBOR block without copying it. This check is stricter than [`decode`].
-pub fn check(mut block: &[u8]) -> Result<(), String> {
-    skip(&mut block, 0)?;
-    expect_end(block)
+/// Validates a DAG-CBOR block without building its values.
+pub fn check(block: &[u8]) -> Result<(), String> {
+    read(block, Rules { has_links: true, is_strict: true }, Sink::Links(&mut |_| Ok(()))).map(drop)
 }
 
 /// Visits each key of a CBOR map with its encoded value. Duplicate keys and trailing bytes are allowed.
 pub(crate) fn each_entry(
-    mut bytes: &[u8],
+    bytes: &[u8],
     mut visit: impl FnMut(&[u8], &[u8]) -> Result<(), String>,
 ) -> Result<(), String> {
-    let (full, bytes) = (bytes, &mut bytes);
-    let (5, short, n_entries) = head(bytes)? else {
-        skip(&mut &*full, 0)?;
+    let mut ignore = |_| Ok(());
+    let rules = Rules { has_links: true, is_strict: true };
+    let mut reader = Reader { bytes, rules, sink: Sink::Links(&mut ignore) };
+    let (5, _, n_entries) = head(&mut reader.bytes)? else {
+        reader.bytes = bytes;
+        reader.item(0)?;
         return Err("it is no map".into());
     };
-    if short == 31 {
-        return Err(INDEFINITE.into());
-    }
-    for _ in 0..n_entries {
-        let (3, _, len) = head(bytes)? else { return Err("keys of maps are texts".into()) };
-        let key = take(bytes, len)?;
-        let value = *bytes;
-        skip(bytes, 0)?;
-        visit(key, &value[..value.len() - bytes.len()])?;
+    let mut at = 0;
+    while has_next(&mut reader.bytes, at, n_entries)? {
+        let key = reader.key()?;
+        let value = reader.bytes;
+        reader.item(0)?;
+        visit(&key, &value[..value.len() - reader.bytes.len()])?;
+        at += 1;
     }
     Ok(())
-}
-
-/// Validates and skips one CBOR item of any type.
-fn skip(bytes: &mut &[u8], depth: usize) -> Result<(), String> {
-    if depth == MAX_CHECKED_DEPTH {
-        return Err(format!("CBOR is nested more than {MAX_CHECKED_DEPTH} levels deep"));
-    }
-    match head(bytes)? {
-        (_, 31, _) => Err(INDEFINITE.into()),
-        (2, _, len) => take(bytes, len).map(drop),
-        (3, _, len) => match std::str::from_utf8(take(bytes, len)?) {
-            Ok(_) => Ok(()),
-            Err(_) => Err("a text in CBOR is not UTF-8".into()),
-        },
-        (4, _, len) => (0..len).try_for_each(|_| skip(bytes, depth + 1)),
-        (5, _, len) => (0..len).try_for_each(|_| {
-            skip(bytes, depth + 1)?;
-            skip(bytes, depth + 1)
-        }),
-        (6, _, LINK_TAG) => {
-            Cid::try_from(link_bytes(bytes)?).map(drop).map_err(|cause| format!("invalid cid: {cause}"))
-        }
-        (6, _, tag) => Err(format!("unhandled cbor tag {tag}")),
-        // Integers, booleans, null and floats have no bytes after their head.
-        _ => Ok(()),
-    }
 }
 
 fn take<'a>(bytes: &mut &'a [u8], len: u64) -> Result<&'a [u8], String> {
@@ -93,9 +73,11 @@ fn take<'a>(bytes: &mut &'a [u8], len: u64) -> Result<&'a [u8], String> {
 /// The CBOR break code, which ends an item of indefinite length.
 const BREAK: u8 = 0xff;
 
-/// Reads the head of a CBOR item: its major type, additional information and argument. Additional information 31 means
-/// an indefinite length, and its argument is returned as `u64::MAX`.
-fn head(bytes: &mut &[u8]) -> Result<(u8, u8, u64), String> {
+/// The head of a CBOR item: its major type, additional information and argument. Additional information 31 means an
+/// indefinite length, and its argument is `u64::MAX`.
+type Head = (u8, u8, u64);
+
+fn head(bytes: &mut &[u8]) -> Result<Head, String> {
     let first = take(bytes, 1)?[0];
     let (major, short) = (first >> 5, first & 31);
     let argument = match short {
@@ -106,6 +88,10 @@ fn head(bytes: &mut &[u8]) -> Result<(u8, u8, u64), String> {
         31 if matches!(major, 2..=5) => u64::MAX,
         _ => return Err(format!("Invalid majorByte: {first:#x}")),
     };
+    // No input has that many items, and the length must not be mistaken for an indefinite one.
+    if matches!(major, 2..=5) && short != 31 && argument == u64::MAX {
+        return Err(EOF.into());
+    }
     Ok((major, short, argument))
 }
 
@@ -136,62 +122,101 @@ fn string(bytes: &mut &[u8], major: u8, len: u64) -> Result<Vec<u8>, String> {
     Ok(full)
 }
 
-fn item(bytes: &mut &[u8], links: bool, sink: &mut Sink<'_>, depth: usize) -> Result<Value, String> {
-    if depth == MAX_DEPTH {
-        return Err(format!("CBOR is nested more than {MAX_DEPTH} levels deep"));
-    }
-    let (major, short, argument) = head(bytes)?;
-    Ok(match major {
-        0 => Value::Int(i128::from(argument)),
-        1 => Value::Int(-1 - i128::from(argument)),
-        2 => Value::Bytes(string(bytes, major, argument)?),
-        3 => Value::Text(string(bytes, major, argument)?),
-        4 => {
-            let (mut items, mut n_items) = (Vec::new(), 0);
-            while has_next(bytes, n_items, argument)? {
-                let next = item(bytes, links, sink, depth + 1)?;
-                sink.push(&mut items, next)?;
-                n_items += 1;
-            }
-            items.shrink_to_fit();
-            Value::List(items)
-        }
-        5 => {
-            let mut map = MapBuilder::default();
-            while has_next(bytes, map.n_entries() as u64, argument)? {
-                let (3, _, len) = head(bytes)? else { return Err("keys of maps are texts".into()) };
-                let key = string(bytes, 3, len)?;
-                let value = item(bytes, links, sink, depth + 1)?;
-                sink.insert(&mut map, key, value)?;
-            }
-            Value::Map(map.finish().map_err(|key| format!("duplicate map key {key:?}"))?)
-        }
-        6 if argument == LINK_TAG && links => link(bytes, sink)?,
-        6 if argument == LINK_TAG => return Err(format!("unhandled cbor tag {argument}")),
-        6 => item(bytes, links, sink, depth + 1)?,
-        _ => match short {
-            20 => Value::Bool(false),
-            21 => Value::Bool(true),
-            22 | 23 => Value::Null,
-            25 => Value::Float(half(argument as u16)),
-            26 => Value::Float(f64::from(f32::from_bits(argument as u32))),
-            27 => Value::Float(f64::from_bits(argument)),
-            other => return Err(format!("unknown simple value {other} in CBOR")),
-        },
-    })
+struct Reader<'a, 's> {
+    bytes: &'a [u8],
+    rules: Rules,
+    sink: Sink<'s>,
 }
 
-fn link(bytes: &mut &[u8], sink: &mut Sink<'_>) -> Result<Value, String> {
-    super::inline::read(link_bytes(bytes)?).and_then(|(cid, long)| sink.link(cid, long))
+impl Reader<'_, '_> {
+    /// Reads one item. Only this function, `list` and `map` recurse, and their stack frames must stay small.
+    fn item(&mut self, depth: usize) -> Result<Value, String> {
+        match self.tagged_head()? {
+            (_, (4 | 5, ..)) if depth == MAX_DEPTH => Err(too_deep()),
+            (_, (4, _, len)) => self.list(len, depth + 1),
+            (_, (5, _, len)) => self.map(len, depth + 1),
+            (tag, head) => self.scalar(tag, head),
+        }
+    }
+
+    /// Reads the tag of an item, if it has one, and its head.
+    fn tagged_head(&mut self) -> Result<(Option<u64>, Head), String> {
+        let mut tag = None;
+        loop {
+            match head(&mut self.bytes)? {
+                (6, ..) if tag.is_some() && self.rules.is_strict => {
+                    return Err("unsupported multiple tags on a single data item".into());
+                }
+                (6, _, number) => tag = Some(number),
+                head => return Ok((tag, head)),
+            }
+        }
+    }
+
+    fn list(&mut self, len: u64, depth: usize) -> Result<Value, String> {
+        let (mut items, mut n_items) = (Vec::new(), 0);
+        while has_next(&mut self.bytes, n_items, len)? {
+            self.item(depth).and_then(|item| self.sink.push(&mut items, item))?;
+            n_items += 1;
+        }
+        items.shrink_to_fit();
+        Ok(Value::List(items))
+    }
+
+    fn map(&mut self, len: u64, depth: usize) -> Result<Value, String> {
+        let mut map = MapBuilder::default();
+        while has_next(&mut self.bytes, map.n_entries() as u64, len)? {
+            let key = self.key()?;
+            self.item(depth).and_then(|value| self.sink.insert(&mut map, key, value))?;
+        }
+        map.finish().map(Value::Map)
+    }
+
+    fn key(&mut self) -> Result<Vec<u8>, String> {
+        let (_, (3, _, len)) = self.tagged_head()? else { return Err("keys of maps are texts".into()) };
+        string(&mut self.bytes, 3, len)
+    }
+
+    fn scalar(&mut self, tag: Option<u64>, (major, short, argument): Head) -> Result<Value, String> {
+        let Rules { has_links, is_strict } = self.rules;
+        Ok(match (major, tag) {
+            (0, _) => Value::Int(i128::from(argument)),
+            // The message is refmt's, with its spelling.
+            (1, _) if is_strict && i64::try_from(argument).is_err() => {
+                return Err("cbor: negative integer out of rage of int64 type".into());
+            }
+            (1, _) => Value::Int(-1 - i128::from(argument)),
+            (2, Some(LINK_TAG)) if has_links => self.link(argument)?,
+            (2, Some(tag)) if is_strict || tag == LINK_TAG => {
+                return Err(format!("unhandled cbor tag {tag}"));
+            }
+            (2, _) => Value::Bytes(string(&mut self.bytes, major, argument)?),
+            (3, _) => Value::Text(string(&mut self.bytes, major, argument)?),
+            _ => match short {
+                20 => Value::Bool(false),
+                21 => Value::Bool(true),
+                22 | 23 => Value::Null,
+                25 => Value::Float(half(argument as u16)),
+                26 => Value::Float(f64::from(f32::from_bits(argument as u32))),
+                27 => Value::Float(f64::from_bits(argument)),
+                other => return Err(format!("unknown simple value {other} in CBOR")),
+            },
+        })
+    }
+
+    fn link(&mut self, len: u64) -> Result<Value, String> {
+        let bytes = string(&mut self.bytes, 2, len)?;
+        let [0, bytes @ ..] = &bytes[..] else { return Err("invalid multibase on IPLD link".into()) };
+        let (cid, long) = super::inline::read(bytes)?;
+        if self.rules.is_strict && long.as_ref().map_or(cid.encoded_len(), |long| long.len()) < bytes.len() {
+            return Err("invalid cid: trailing bytes in data buffer passed to cid Cast".into());
+        }
+        self.sink.link(cid, long)
+    }
 }
 
-/// Reads the CID bytes that follow a link tag.
-fn link_bytes<'a>(bytes: &mut &'a [u8]) -> Result<&'a [u8], String> {
-    let (2, _, len) = head(bytes)? else { return Err("a link in DAG-CBOR is a byte string".into()) };
-    match take(bytes, len)? {
-        [0, cid @ ..] => Ok(cid),
-        _ => Err("invalid multibase on IPLD link".into()),
-    }
+fn too_deep() -> String {
+    format!("CBOR is nested more than {MAX_DEPTH} levels deep")
 }
 
 /// Decodes an IEEE 754 half-precision float.
@@ -210,8 +235,16 @@ fn half(bits: u16) -> f64 {
 /// Encodes a value as canonical DAG-CBOR.
 pub fn encode(value: &Value) -> Vec<u8> {
     let mut out = Vec::new();
-    put(&mut out, value);
+    put(&mut out, value, true);
     out
+}
+
+/// Encodes a value as plain CBOR, which has no links and keeps the order of map entries.
+pub(super) fn encode_plain(value: &Value) -> Result<Vec<u8>, String> {
+    value.each_link(&mut |_| Err("cannot Marshal ipld links to CBOR".into()))?;
+    let mut out = Vec::new();
+    put(&mut out, value, false);
+    Ok(out)
 }
 
 /// Writes the head of a CBOR item: its major type and the shortest encoding of its argument.
@@ -242,7 +275,7 @@ fn put_link(out: &mut Vec<u8>, cid: &[u8]) {
     out.extend_from_slice(cid);
 }
 
-fn put(out: &mut Vec<u8>, value: &Value) {
+fn put(out: &mut Vec<u8>, value: &Value, sorts: bool) {
     match value {
         Value::Null => out.push(0xf6),
         Value::Bool(is) => out.push(if *is { 0xf5 } else { 0xf4 }),
@@ -262,15 +295,17 @@ fn put(out: &mut Vec<u8>, value: &Value) {
         }
         Value::List(items) => {
             put_head(out, 4, items.len() as u64);
-            items.iter().for_each(|item| put(out, item));
+            for item in items {
+                put(out, item, sorts);
+            }
         }
         Value::Map(entries) => {
-            let entries = sorted(entries, true);
+            let entries = if sorts { sorted(entries, true) } else { entries.iter().collect() };
             put_head(out, 5, entries.len() as u64);
             for (key, value) in entries {
                 put_head(out, 3, key.len() as u64);
                 out.extend_from_slice(key);
-                put(out, value);
+                put(out, value, sorts);
             }
         }
         Value::Link(cid) => put_link(out, &cid.to_bytes()),
@@ -310,14 +345,13 @@ mod tests {
         let error = |block: &[u8]| decode(block, true).unwrap_err();
         assert_eq!(error(&[]), EOF);
         assert_eq!(error(&[0x01, 0x02]), "unexpected content after end of cbor object");
-        assert_eq!(error(&[0xa2, 0x61, b'a', 0x01, 0x61, b'a', 0x02]), "duplicate map key \"a\"");
+        assert_eq!(error(&[0xa2, 0x61, b'a', 0x01, 0x61, b'a', 0x02]), "cannot repeat map key \"a\"");
         assert_eq!(error(&[0x9f, 0x01]), EOF);
         assert_eq!(error(&[0x1f]), "Invalid majorByte: 0x1f");
         assert_eq!(decode(&[0xd8, 0x2a, 0x41, 0x00], false).unwrap_err(), "unhandled cbor tag 42");
         assert_eq!(error(&[0x7b, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff]), EOF);
-        assert_eq!(error(&vec![0x81; 1 << 20]), "CBOR is nested more than 256 levels deep");
+        assert_eq!(error(&vec![0x81; 1 << 20]), "CBOR is nested more than 1024 levels deep");
         assert_eq!(error(&[0xd8, 0x2a, 0x41, 0x01]), "invalid multibase on IPLD link");
-        assert_eq!(check(&[0x81; 4096]).unwrap_err(), "CBOR is nested more than 128 levels deep");
         assert_eq!(check(&[0x9a, 255, 255, 255, 255]).unwrap_err(), EOF);
     }
 }

@@ -1,15 +1,23 @@
 //! The DAG-JSON codec. A link is `{"/": "cid"}` and bytes are `{"/": {"bytes": "base64"}}`. The encoder sorts keys and
-//! writes no whitespace.
+//! writes no whitespace. Plain JSON has neither links nor bytes, keeps the order of keys, and is indented as in Kubo.
 
 use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD_NO_PAD;
+use base64::alphabet::STANDARD;
+use base64::engine::general_purpose::{GeneralPurpose, NO_PAD};
+use cluster_compat::go::query::lossy;
 use cluster_compat::types::parse_cid;
 use multibase::Base;
 
 use super::sink::{MapBuilder, Sink};
 use super::{MAX_DEPTH, Value, inline, sorted};
 
-/// Decodes a JSON document. If `links` is set, maps with the key `/` are decoded as links or bytes.
+/// Base64 without padding. As in Go, the unused bits of the last character may have any value.
+const BASE64: GeneralPurpose = GeneralPurpose::new(&STANDARD, NO_PAD.with_decode_allow_trailing_bits(true));
+/// Maximum total size of the indentation in a plain JSON document, which grows with the square of the nesting depth.
+const MAX_INDENT_BYTES: usize = 64 << 20;
+
+/// Decodes a JSON document. If `links` is set, a map that has exactly the form of a link or of bytes is decoded as
+/// that. As in Kubo, a list or map may end with a comma.
 pub fn decode(text: &[u8], links: bool) -> Result<Value, String> {
     read(text, links, Sink::Values(0))
 }
@@ -18,10 +26,9 @@ pub fn decode(text: &[u8], links: bool) -> Result<Value, String> {
 pub(super) fn read(text: &[u8], links: bool, sink: Sink<'_>) -> Result<Value, String> {
     let mut reader = Reader { bytes: text, at: 0, links, sink };
     let value = reader.value(0)?;
-    reader.skip_whitespace();
-    match reader.peek() {
-        None => Ok(value),
-        Some(_) => Err("unexpected content after end of json object".into()),
+    match text[reader.at..].iter().all(|byte| b" \t\r\n\0".contains(byte)) {
+        true => Ok(value),
+        false => Err("unexpected content after end of json object".into()),
     }
 }
 
@@ -43,16 +50,27 @@ impl Reader<'_, '_> {
         }
     }
 
+    fn take(&mut self) -> Result<u8, String> {
+        let byte = self.peek().ok_or("unexpected EOF")?;
+        self.at += 1;
+        Ok(byte)
+    }
+
+    /// Reads one value. Only this function, `list` and `map` recurse, and their stack frames must stay small.
     fn value(&mut self, depth: usize) -> Result<Value, String> {
-        if depth == MAX_DEPTH {
-            return Err(format!("JSON is nested more than {MAX_DEPTH} levels deep"));
-        }
         self.skip_whitespace();
         match self.peek() {
+            Some(b'{') if depth < MAX_DEPTH => self.map(depth + 1),
+            Some(b'[') if depth < MAX_DEPTH => self.list(depth + 1),
+            _ => self.scalar(),
+        }
+    }
+
+    fn scalar(&mut self) -> Result<Value, String> {
+        match self.peek() {
             None => Err("unexpected EOF".into()),
-            Some(b'{') => self.map(depth),
-            Some(b'[') => self.list(depth),
-            Some(b'"') => self.text().map(|text| Value::Text(text.into_bytes())),
+            Some(b'{' | b'[') => Err(format!("JSON is nested more than {MAX_DEPTH} levels deep")),
+            Some(b'"') => self.text().map(Value::Text),
             Some(b'n') => self.literal("null", Value::Null),
             Some(b't') => self.literal("true", Value::Bool(true)),
             Some(b'f') => self.literal("false", Value::Bool(false)),
@@ -77,7 +95,10 @@ impl Reader<'_, '_> {
         let text = std::str::from_utf8(&self.bytes[start..self.at]).map_err(|cause| cause.to_string())?;
         let bad = || format!("strconv.ParseInt: parsing {text:?}: invalid syntax");
         if text.contains(['.', 'e', 'E']) {
-            return text.parse().map(Value::Float).map_err(|_| bad());
+            return match text.parse::<f64>().map_err(|_| bad())? {
+                number if number.is_finite() => Ok(Value::Float(number)),
+                _ => Err(format!("strconv.ParseFloat: parsing {text:?}: value out of range")),
+            };
         }
         let number: i128 = text.parse().map_err(|_| bad())?;
         if i64::try_from(number).is_err() {
@@ -86,93 +107,99 @@ impl Reader<'_, '_> {
         Ok(Value::Int(number))
     }
 
-    /// Reads a JSON string, using `serde_json` to decode its escapes.
-    fn text(&mut self) -> Result<String, String> {
-        let start = self.at;
+    /// Reads a JSON string. As in Go, invalid UTF-8 and unpaired surrogates become U+FFFD.
+    fn text(&mut self) -> Result<Vec<u8>, String> {
         self.at += 1;
+        let mut text = Vec::new();
         loop {
-            match self.peek() {
-                None => return Err("unexpected EOF".into()),
-                Some(b'\\') => self.at += 2,
-                Some(b'"') => break,
-                Some(_) => self.at += 1,
+            if self.bytes[self.at..].starts_with(b"\\u") {
+                text.extend_from_slice(self.utf16_escapes()?.as_bytes());
+            }
+            let byte = match self.take()? {
+                b'"' => return Ok(lossy(&text).into_bytes()),
+                b'\\' => match self.take()? {
+                    byte @ (b'"' | b'\\' | b'/') => byte,
+                    b'b' => 0x08,
+                    b'f' => 0x0c,
+                    b'n' => b'\n',
+                    b'r' => b'\r',
+                    b't' => b'\t',
+                    other => return Err(format!("invalid byte in string escape sequence: {other:#x}")),
+                },
+                byte @ ..0x20 => {
+                    return Err(format!("invalid unprintable byte in string literal: {byte:#x}"));
+                }
+                byte => byte,
+            };
+            text.push(byte);
+        }
+    }
+
+    /// Reads consecutive `\uXXXX` escapes.
+    fn utf16_escapes(&mut self) -> Result<String, String> {
+        let mut units = Vec::new();
+        while self.bytes[self.at..].starts_with(b"\\u") {
+            let digits = self.bytes.get(self.at + 2..self.at + 6).ok_or("unexpected EOF")?;
+            let mut unit = [0; 2];
+            hex::decode_to_slice(digits, &mut unit)
+                .map_err(|_| format!("invalid escape \\u{}", digits.escape_ascii()))?;
+            units.push(u16::from_be_bytes(unit));
+            self.at += 6;
+        }
+        Ok(String::from_utf16_lossy(&units))
+    }
+
+    /// Reads the opening bracket or the comma before an item. Returns false if `end` closes the container.
+    fn has_next(&mut self, is_first: bool, end: u8) -> Result<bool, String> {
+        self.skip_whitespace();
+        match self.take()? {
+            byte if is_first || byte == b',' => self.skip_whitespace(),
+            byte if byte == end => return Ok(false),
+            other => {
+                return Err(format!("expected comma or {:?}, got {:?}", char::from(end), char::from(other)));
             }
         }
-        self.at += 1;
-        serde_json::from_slice(&self.bytes[start..self.at]).map_err(|cause| cause.to_string())
+        let is_closed = self.peek() == Some(end);
+        self.at += usize::from(is_closed);
+        Ok(!is_closed)
     }
 
     fn list(&mut self, depth: usize) -> Result<Value, String> {
-        self.at += 1;
-        let mut items = Vec::new();
-        self.skip_whitespace();
-        if self.peek() == Some(b']') {
-            self.at += 1;
-            return Ok(Value::List(items));
+        let (mut items, mut is_first) = (Vec::new(), true);
+        while self.has_next(std::mem::take(&mut is_first), b']')? {
+            self.value(depth).and_then(|item| self.sink.push(&mut items, item))?;
         }
-        loop {
-            let item = self.value(depth + 1)?;
-            self.sink.push(&mut items, item)?;
-            self.skip_whitespace();
-            match self.peek() {
-                Some(b',') => self.at += 1,
-                Some(b']') => break,
-                None => return Err("unexpected EOF".into()),
-                Some(other) => return Err(format!("expect array continue, got {:?}", char::from(other))),
-            }
-        }
-        self.at += 1;
         items.shrink_to_fit();
         Ok(Value::List(items))
     }
 
     fn map(&mut self, depth: usize) -> Result<Value, String> {
-        self.at += 1;
         let mut map = MapBuilder::default();
-        self.skip_whitespace();
-        if self.peek() == Some(b'}') {
-            self.at += 1;
-            return Ok(Value::Map(Vec::new()));
+        while self.has_next(map.n_entries() == 0, b'}')? {
+            let key = self.key()?;
+            self.value(depth).and_then(|value| self.sink.insert(&mut map, key, value))?;
         }
-        loop {
-            self.skip_whitespace();
-            match self.peek() {
-                Some(b'"') => {}
-                None => return Err("unexpected EOF".into()),
-                Some(other) => return Err(format!("expect map key, got {:?}", char::from(other))),
-            }
-            let key = self.text()?;
-            self.skip_whitespace();
-            match self.peek() {
-                Some(b':') => self.at += 1,
-                None => return Err("unexpected EOF".into()),
-                Some(other) => return Err(format!("expect colon, got {:?}", char::from(other))),
-            }
-            let value = self.value(depth + 1)?;
-            self.sink.insert(&mut map, key.into_bytes(), value)?;
-            self.skip_whitespace();
-            match self.peek() {
-                Some(b',') => self.at += 1,
-                Some(b'}') => break,
-                None => return Err("unexpected EOF".into()),
-                Some(other) => return Err(format!("expect map continue, got {:?}", char::from(other))),
-            }
-        }
-        self.at += 1;
         self.finish_map(map)
     }
 
-    /// Finishes a map, converting it to a link or bytes if it has the reserved key `/`.
+    /// Reads a map key and the colon after it.
+    fn key(&mut self) -> Result<Vec<u8>, String> {
+        let key = match self.peek().ok_or("unexpected EOF")? {
+            b'"' => self.text()?,
+            other => return Err(format!("expect map key, got {:?}", char::from(other))),
+        };
+        self.skip_whitespace();
+        match self.take()? {
+            b':' => Ok(key),
+            other => Err(format!("expect colon, got {:?}", char::from(other))),
+        }
+    }
+
+    /// Finishes a map, converting it to a link or bytes if it has the form of one.
     fn finish_map(&mut self, map: MapBuilder) -> Result<Value, String> {
-        let entries = map.finish().map_err(|key| format!("cannot repeat map key {key:?}"))?;
-        if !self.links || entries.first().is_none_or(|(key, _)| key != b"/") {
-            return Ok(Value::Map(entries));
-        }
-        if entries.len() > 1 {
-            return Err("a map with the key \"/\" has no other".into());
-        }
-        match &entries[0].1 {
-            Value::Text(cid) => {
+        let entries = map.finish()?;
+        match only_entry(&entries, b"/").filter(|_| self.links) {
+            Some(Value::Text(cid)) => {
                 let text = String::from_utf8_lossy(cid);
                 cluster_compat::types::check_id_length(&*text)
                     .map_err(|cause| format!("invalid cid: {cause}"))?;
@@ -184,30 +211,72 @@ impl Reader<'_, '_> {
                     }
                 }
             }
-            Value::Map(inner) => match &inner[..] {
-                [(key, Value::Text(text))] if key == b"bytes" => {
-                    let end = text.iter().rposition(|byte| *byte != b'=').map_or(0, |at| at + 1);
-                    let text = &text[..end];
-                    STANDARD_NO_PAD.decode(text).map(Value::Bytes).map_err(|cause| cause.to_string())
+            Some(Value::Map(inner)) => match only_entry(inner, b"bytes") {
+                Some(Value::Text(text)) => {
+                    let mut text: Vec<u8> =
+                        text.iter().copied().filter(|byte| !b"\r\n".contains(byte)).collect();
+                    while text.last() == Some(&b'=') {
+                        text.pop();
+                    }
+                    BASE64.decode(text).map(Value::Bytes).map_err(|cause| cause.to_string())
                 }
-                _ => Err("the key \"/\" holds a CID or bytes".into()),
+                _ => Ok(Value::Map(entries)),
             },
-            _ => Err("the key \"/\" holds a CID or bytes".into()),
+            _ => Ok(Value::Map(entries)),
         }
     }
 }
 
-/// Encodes a value as JSON. Map keys are sorted if `links` is set, which selects DAG-JSON.
+/// Returns the value of `key` if a map has no other key.
+fn only_entry<'a>(entries: &'a [(Vec<u8>, Value)], key: &[u8]) -> Option<&'a Value> {
+    match entries {
+        [(only, value)] if only == key => Some(value),
+        _ => None,
+    }
+}
+
+/// Fails if DAG-JSON, or plain JSON if `links` is not set, cannot represent a value.
+pub(super) fn check_encodable(value: &Value, links: bool) -> Result<(), String> {
+    let mut n_indent_bytes = 0;
+    value.walk(0, &mut |value, depth| {
+        n_indent_bytes += depth;
+        match value {
+            Value::Float(number) if number.is_nan() => Err("unsupported value: NaN".into()),
+            Value::Float(number) if number.is_infinite() => {
+                Err(format!("unsupported value: {}Inf", if *number > 0.0 { '+' } else { '-' }))
+            }
+            _ if links => Ok(()),
+            Value::Bytes(_) => Err("cannot marshal IPLD bytes to this codec".into()),
+            Value::Link(_) | Value::LongLink(..) => Err("cannot marshal IPLD links to this codec".into()),
+            _ if n_indent_bytes > MAX_INDENT_BYTES => Err(format!(
+                "the indentation of the JSON document exceeds the limit of {} MiB; use dag-json",
+                MAX_INDENT_BYTES >> 20
+            )),
+            _ => Ok(()),
+        }
+    })
+}
+
+/// Encodes a value as DAG-JSON if `links` is set, and otherwise as plain JSON.
 pub fn encode(value: &Value, links: bool) -> Vec<u8> {
     let mut out = Vec::new();
-    put(&mut out, value, links);
+    put(&mut out, value, (!links).then_some(0));
+    if !links && matches!(value, Value::List(_) | Value::Map(_)) {
+        out.push(b'\n');
+    }
     out
 }
 
-/// Writes a float as Go does, without a decimal point if the value is integral.
+/// Writes a float as Go does: without a decimal point if it is integral, and with an exponent only if it is below 1e-6
+/// or at least 1e21. Go: refmt `emitFloat`.
 fn put_float(out: &mut Vec<u8>, number: f64) {
-    let text = serde_json::to_string(&number).unwrap_or_default();
-    out.extend_from_slice(text.strip_suffix(".0").unwrap_or(&text).as_bytes());
+    let text = match number.abs() {
+        size if !size.is_finite() => "null".to_owned(),
+        size if size >= 1e21 => format!("{number:e}").replace('e', "e+"),
+        size if size < 1e-6 && size > 0.0 => format!("{number:e}"),
+        _ => number.to_string(),
+    };
+    out.extend_from_slice(text.as_bytes());
 }
 
 /// Writes a string with the same escapes as Go's DAG-JSON encoder. Go: refmt `emitString`.
@@ -237,7 +306,17 @@ fn put_link(out: &mut Vec<u8>, cid: &str) {
     out.extend_from_slice(b"\"}");
 }
 
-fn put(out: &mut Vec<u8>, value: &Value, links: bool) {
+/// Starts a line with `indent` tabs, if the document is indented.
+fn put_line(out: &mut Vec<u8>, indent: Option<usize>) {
+    if let Some(indent) = indent {
+        out.push(b'\n');
+        out.resize(out.len() + indent, b'\t');
+    }
+}
+
+/// Writes a value. `indent` is its nesting depth in plain JSON, and `None` in DAG-JSON.
+fn put(out: &mut Vec<u8>, value: &Value, indent: Option<usize>) {
+    let inner = indent.map(|indent| indent + 1);
     match value {
         Value::Null => out.extend_from_slice(b"null"),
         Value::Bool(is) => out.extend_from_slice(if *is { b"true" } else { b"false" }),
@@ -246,7 +325,7 @@ fn put(out: &mut Vec<u8>, value: &Value, links: bool) {
         Value::Text(text) => put_text(out, text),
         Value::Bytes(bytes) => {
             out.extend_from_slice(b"{\"/\":{\"bytes\":\"");
-            out.extend_from_slice(STANDARD_NO_PAD.encode(bytes).as_bytes());
+            out.extend_from_slice(BASE64.encode(bytes).as_bytes());
             out.extend_from_slice(b"\"}}");
         }
         Value::List(items) => {
@@ -255,22 +334,25 @@ fn put(out: &mut Vec<u8>, value: &Value, links: bool) {
                 if at > 0 {
                     out.push(b',');
                 }
-                put(out, item, links);
+                put_line(out, inner);
+                put(out, item, inner);
             }
+            put_line(out, indent.filter(|_| !items.is_empty()));
             out.push(b']');
         }
         Value::Map(entries) => {
             out.push(b'{');
-            let ordered: Vec<&(Vec<u8>, Value)> =
-                if links { sorted(entries, false) } else { entries.iter().collect() };
+            let ordered = if indent.is_none() { sorted(entries, false) } else { entries.iter().collect() };
             for (at, (key, value)) in ordered.into_iter().enumerate() {
                 if at > 0 {
                     out.push(b',');
                 }
+                put_line(out, inner);
                 put_text(out, key);
-                out.push(b':');
-                put(out, value, links);
+                out.extend_from_slice(if indent.is_none() { b":" } else { b": " });
+                put(out, value, inner);
             }
+            put_line(out, indent.filter(|_| !entries.is_empty()));
             out.push(b'}');
         }
         Value::Link(cid) => put_link(out, &cid.to_string()),
@@ -294,14 +376,7 @@ mod tests {
     fn slash_key_marks_links_and_bytes() {
         let value = decode(br#"{"a":{"/":{"bytes":"AQI="}},"b":[{"/":"bafkqaaa"}]}"#, true).unwrap();
         assert_eq!(encode(&value, true), br#"{"a":{"/":{"bytes":"AQI"}},"b":[{"/":"bafkqaaa"}]}"#);
-        for bad in [
-            r#"{"/":1}"#,
-            r#"{"/":"x"}"#,
-            r#"{"/":"bafkqaaa","a":1}"#,
-            r#"{"a":1,"a":2}"#,
-            r#"["#,
-            r#"{"a"1}"#,
-        ] {
+        for bad in [r#"{"/":"x"}"#, r#"[,]"#, r#"{"a":1,"a":2}"#, r#"["#, r#"{"a"1}"#] {
             decode(bad.as_bytes(), true).unwrap_err();
         }
     }

@@ -2,6 +2,8 @@
 //! importer's design is described in `docs/design/add.md`.
 //!
 //! Blocks are untrusted input. Decoders limit lengths and nesting depth, and return an error for an invalid block.
+//! [`check`] and [`value`] refuse what Kubo refuses. [`each_link`] overlooks faults that leave the links readable, so
+//! that one such block in a pinned DAG cannot stop garbage collection.
 
 pub mod adder;
 pub mod builder;
@@ -17,12 +19,15 @@ mod json;
 pub mod names;
 pub mod pb;
 mod sink;
+#[cfg(test)]
+mod tests;
 pub mod unixfs;
 
 use std::collections::BTreeMap;
 
 use cluster_compat::types::Cid;
 
+use self::cbor::Rules;
 use self::pb::PbLink;
 use self::sink::{LinkVisitor, Sink};
 
@@ -37,8 +42,8 @@ pub(crate) const DAG_JOSE: u64 = 0x85;
 pub const LIBP2P_KEY: u64 = 0x72;
 pub(crate) const GIT_RAW: u64 = 0x78;
 
-/// Maximum nesting depth that the decoders accept.
-const MAX_DEPTH: usize = 256;
+/// Maximum nesting depth that the decoders accept. Go: go-ipld-prime, `defaultMaxDepth`.
+const MAX_DEPTH: usize = 1024;
 
 pub use self::cbor::{decode as decode_cbor, encode as encode_cbor};
 pub use self::inline::{LongCid, parse as parse_long_cid, stored_apart, take as take_cid};
@@ -77,24 +82,48 @@ impl Value {
 
     /// Resolves one path segment as a map key or list index.
     pub fn step(&self, segment: &str) -> Option<&Value> {
+        self.step_bytes(segment.as_bytes())
+    }
+
+    /// Like [`Value::step`], for a segment that may not be UTF-8.
+    pub fn step_bytes(&self, segment: &[u8]) -> Option<&Value> {
         match self {
-            Self::Map(entries) => {
-                entries.iter().find(|(key, _)| key == segment.as_bytes()).map(|(_, value)| value)
-            }
-            Self::List(items) => segment.parse::<usize>().ok().and_then(|at| items.get(at)),
+            Self::Map(entries) => entries.iter().find(|(key, _)| key == segment).map(|(_, value)| value),
+            Self::List(items) => items.get(std::str::from_utf8(segment).ok()?.parse::<usize>().ok()?),
             _ => None,
         }
     }
 
+    /// Visits this value and all values in it, in order and with their nesting depth, until `visit` fails.
+    fn walk(
+        &self,
+        depth: usize,
+        visit: &mut dyn FnMut(&Self, usize) -> Result<(), String>,
+    ) -> Result<(), String> {
+        visit(self, depth)?;
+        match self {
+            Self::List(items) => {
+                for item in items {
+                    item.walk(depth + 1, visit)?;
+                }
+            }
+            Self::Map(entries) => {
+                for (_, value) in entries {
+                    value.walk(depth + 1, visit)?;
+                }
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
     /// Visits all links in this value, in order.
     pub fn each_link(&self, visit: LinkVisitor<'_>) -> Result<(), String> {
-        match self {
+        self.walk(0, &mut |value, _| match value {
             Self::Link(cid) => visit(PbLink::unnamed(**cid, None)),
             Self::LongLink(cid, long) => visit(PbLink::unnamed(**cid, Some(long.clone()))),
-            Self::List(items) => items.iter().try_for_each(|item| item.each_link(visit)),
-            Self::Map(entries) => entries.iter().try_for_each(|(_, value)| value.each_link(visit)),
             _ => Ok(()),
-        }
+        })
     }
 }
 
@@ -104,24 +133,54 @@ pub fn each_link(cid: &Cid, block: &[u8], visit: LinkVisitor<'_>) -> Result<(), 
     match cid.codec() {
         RAW => Ok(()),
         DAG_PB => pb::each_link(block, visit).map(drop),
-        codec @ (DAG_CBOR | CBOR) => cbor::read(block, codec == DAG_CBOR, Sink::Links(visit)).map(drop),
+        codec @ (DAG_CBOR | CBOR) => {
+            let rules = Rules { has_links: codec == DAG_CBOR, is_strict: false };
+            cbor::read(block, rules, Sink::Links(visit)).map(drop)
+        }
         codec @ (DAG_JSON | JSON) => json::read(block, codec == DAG_JSON, Sink::Links(visit)).map(drop),
         _ => value(cid, block)?.each_link(visit),
     }
+}
+
+/// Like [`each_link`], but also fails if Kubo cannot decode the block. Every import checks its blocks with this.
+pub fn check(cid: &Cid, block: &[u8], visit: LinkVisitor<'_>) -> Result<(), String> {
+    match cid.codec() {
+        DAG_PB => pb::check_field_order(block).and_then(|()| each_link(cid, block, visit)),
+        codec @ (DAG_CBOR | CBOR) => {
+            let rules = Rules { has_links: codec == DAG_CBOR, is_strict: true };
+            cbor::read(block, rules, Sink::Links(visit)).map(drop)
+        }
+        codec => check_codec(codec).and_then(|()| each_link(cid, block, visit)),
+    }
+}
+
+/// Fails if Kubo has no decoder for a codec, and therefore cannot pin its blocks.
+pub fn check_codec(codec: u64) -> Result<(), String> {
+    match codec {
+        RAW | DAG_PB | DAG_CBOR | CBOR | DAG_JSON | JSON | DAG_JOSE | GIT_RAW => Ok(()),
+        _ => Err(no_decoder(codec)),
+    }
+}
+
+fn no_decoder(code: u64) -> String {
+    format!("no decoder registered for multicodec code {code} ({code:#x})")
 }
 
 /// Decodes a block with the codec of its CID.
 pub fn value(cid: &Cid, block: &[u8]) -> Result<Value, String> {
     match cid.codec() {
         RAW | LIBP2P_KEY => Ok(Value::Bytes(block.to_vec())),
-        DAG_PB => Ok(pb::Node::decode(block)?.into_value()),
+        DAG_PB => {
+            pb::check_field_order(block)?;
+            Ok(pb::Node::decode(block)?.into_value())
+        }
         DAG_CBOR => decode_cbor(block, true),
         CBOR => decode_cbor(block, false),
         DAG_JOSE => jose::decode(block),
         GIT_RAW => git::decode(block),
         DAG_JSON => decode_json(block, true),
         JSON => decode_json(block, false),
-        code => Err(format!("no decoder registered for multicodec code {code} ({code:#x})")),
+        code => Err(no_decoder(code)),
     }
 }
 
@@ -130,33 +189,43 @@ pub fn encode(codec: u64, value: &Value) -> Result<Vec<u8>, String> {
     match codec {
         RAW => match value {
             Value::Bytes(bytes) => Ok(bytes.clone()),
-            other => Err(format!(
-                "func called on wrong kind: \"AsBytes\" called on a {} node (kind: {}), but only makes sense on bytes",
-                other.kind(),
-                other.kind()
-            )),
+            other => Err(other.wrong_kind("AsBytes", other.kind(), "bytes")),
         },
         DAG_PB => pb::Node::from_value(value).map(|node| node.encode()),
         DAG_CBOR => Ok(encode_cbor(value)),
-        CBOR => match has_link(value) {
-            false => Ok(encode_cbor(value)),
-            true => Err("cannot encode link in cbor".into()),
-        },
+        CBOR => cbor::encode_plain(value),
         DAG_JOSE => jose::encode(value),
-        DAG_JSON => Ok(encode_json(value, true)),
-        JSON => match has_link(value) {
-            false => Ok(encode_json(value, false)),
-            true => Err("cannot marshal IPLD links to this codec".into()),
-        },
+        DAG_JSON | JSON => {
+            json::check_encodable(value, codec == DAG_JSON).map(|()| encode_json(value, codec == DAG_JSON))
+        }
         code => Err(format!("no encoder registered for multicodec code {code} ({code:#x})")),
     }
 }
 
-fn has_link(value: &Value) -> bool {
-    value.each_link(&mut |_| Err(String::new())).is_err()
+/// Like [`encode`], for a block that will be stored. The JSON decoders read only signed 64-bit integers, so the JSON
+/// codecs refuse a larger one.
+pub fn encode_block(codec: u64, value: &Value) -> Result<Vec<u8>, String> {
+    if matches!(codec, DAG_JSON | JSON) {
+        value.walk(0, &mut |value, _| match value {
+            Value::Int(number) if i64::try_from(*number).is_err() => {
+                Err("unsigned integer out of range of int64 type".into())
+            }
+            _ => Ok(()),
+        })?;
+    }
+    encode(codec, value)
 }
 
 impl Value {
+    /// Returns go-ipld-prime's error message for calling `method` on this value, whose Go type is `node`.
+    fn wrong_kind(&self, method: &str, node: &str, wanted: &str) -> String {
+        format!(
+            "func called on wrong kind: \"{method}\" called on a {node} node (kind: {}), but only makes sense \
+             on {wanted}",
+            self.kind()
+        )
+    }
+
     /// Returns the name of the value's kind in the IPLD data model.
     pub fn kind(&self) -> &'static str {
         match self {

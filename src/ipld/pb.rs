@@ -119,10 +119,56 @@ pub fn find_link(node: &[u8], is_wanted: impl Fn(&[u8]) -> bool) -> Result<Optio
     Ok(found)
 }
 
-/// Checks that a block is a valid dag-pb node.
-pub(super) fn check(node: &[u8]) -> Result<(), String> {
-    read(node, |link| Cid::try_from(link.hash).map(drop).map_err(|error| format!("invalid cid: {error}")))
-        .map(drop)
+/// Checks that the links of a node are consecutive, and that their fields are in order and not repeated. Other faults
+/// are left to [`read`].
+pub(super) fn check_field_order(node: &[u8]) -> Result<(), String> {
+    let (mut fields, mut has_links, mut previous) = (Fields::new(node), false, 0);
+    while let Ok(Some((number, field))) = fields.next() {
+        if let (2, Field::Bytes(link)) = (number, field) {
+            if has_links && previous == 1 {
+                return Err("protobuf: (PBNode) duplicate Links section".into());
+            }
+            has_links = true;
+            check_link_order(link)?;
+        }
+        previous = number;
+    }
+    Ok(())
+}
+
+fn check_link_order(link: &[u8]) -> Result<(), String> {
+    const NAMES: [&str; 4] = ["", "Hash", "Name", "Tsize"];
+    let (mut fields, mut previous) = (Fields::new(link), 0);
+    while let Ok(Some((number @ 1..=3, _))) = fields.next() {
+        let (name, before) = (NAMES[number as usize], NAMES[previous as usize]);
+        if number == previous {
+            return Err(format!("protobuf: (PBLink) duplicate {name} section"));
+        }
+        if number < previous {
+            return Err(format!("protobuf: (PBLink) invalid order, found {before} before {name}"));
+        }
+        previous = number;
+    }
+    Ok(())
+}
+
+/// Adds the fields that a decoded node and its links lack, as null. Kubo's `dag/get` prints them so.
+pub fn add_absent_fields(node: &mut Value) {
+    let add = |entries: &mut Vec<(Vec<u8>, Value)>, key: &[u8]| {
+        if entries.iter().all(|(known, _)| known != key) {
+            entries.push((key.to_vec(), Value::Null));
+        }
+    };
+    let Value::Map(entries) = node else { return };
+    entries.sort_by_key(|(key, _)| key != b"Links");
+    add(entries, b"Data");
+    let Some((_, Value::List(links))) = entries.first_mut() else { return };
+    for link in links {
+        if let Value::Map(entries) = link {
+            add(entries, b"Name");
+            add(entries, b"Tsize");
+        }
+    }
 }
 
 fn read_link(link: &[u8]) -> Result<RawLink<'_>, String> {
@@ -203,7 +249,7 @@ impl Node {
     /// Builds a node from its representation in the IPLD data model, sorting the links by name.
     pub(super) fn from_value(value: &Value) -> Result<Self, String> {
         let Value::Map(entries) = value else {
-            return Err("invalid DAG-PB form: a node is a map".into());
+            return Err(value.wrong_kind("AssignNode", "dagpb.PBNode", "map"));
         };
         let mut node = Self::default();
         for (key, value) in entries {
@@ -212,6 +258,8 @@ impl Node {
                 (b"Links", Value::List(links)) => {
                     node.links = links.iter().map(link_of).collect::<Result<_, _>>()?;
                 }
+                (b"Data", _) => return Err(value.wrong_kind("AsBytes", value.kind(), "bytes")),
+                (b"Links", _) => return Err(value.wrong_kind("AssignNode", "dagpb.PBLinks", "list")),
                 (key, _) => return Err(no_field(key, "PBNode")),
             }
         }
@@ -224,18 +272,27 @@ impl Node {
 }
 
 fn no_field(key: &[u8], of: &str) -> String {
-    format!("invalid key: {:?} is not a field in type {of}", String::from_utf8_lossy(key))
+    format!("invalid key for map dagpb.{of}: {:?}: no such field", String::from_utf8_lossy(key))
 }
 
 fn link_of(value: &Value) -> Result<PbLink, String> {
-    let Value::Map(entries) = value else { return Err("invalid DAG-PB form: a link is a map".into()) };
+    let Value::Map(entries) = value else {
+        return Err(value.wrong_kind("AssignNode", "dagpb.PBLink", "map"));
+    };
     let (mut cid, mut name, mut tsize, mut long_cid) = (None, None, None, None);
     for (key, value) in entries {
         match (key.as_slice(), value) {
             (b"Hash", Value::Link(link)) => cid = Some(**link),
             (b"Hash", Value::LongLink(link, long)) => (cid, long_cid) = (Some(**link), Some(long.clone())),
             (b"Name", Value::Text(text)) => name = Some(text.clone()),
-            (b"Tsize", Value::Int(size)) => tsize = u64::try_from(*size).ok(),
+            (b"Tsize", Value::Int(size)) => {
+                tsize = Some(
+                    u64::try_from(*size).map_err(|_| format!("Link has negative Tsize value [{size}]"))?,
+                );
+            }
+            (b"Hash", _) => return Err(value.wrong_kind("AsLink", value.kind(), "link")),
+            (b"Name", _) => return Err(value.wrong_kind("AsString", value.kind(), "string")),
+            (b"Tsize", _) => return Err(value.wrong_kind("AsInt", value.kind(), "int")),
             (key, _) => return Err(no_field(key, "PBLink")),
         }
     }

@@ -90,13 +90,13 @@ impl MapBuilder {
         self.keys.len()
     }
 
-    /// Returns the map's entries, or a duplicate key as the error.
+    /// Returns the map's entries. Fails if a key occurs twice.
     pub(super) fn finish(self) -> Result<Vec<(Vec<u8>, Value)>, String> {
         let Self { mut entries, key_bytes, mut keys } = self;
         let key = |range: &Range<u32>| &key_bytes[range.start as usize..range.end as usize];
         keys.sort_unstable_by_key(key);
         if let Some(pair) = keys.windows(2).find(|pair| key(&pair[0]) == key(&pair[1])) {
-            return Err(String::from_utf8_lossy(key(&pair[0])).into_owned());
+            return Err(format!("cannot repeat map key {:?}", String::from_utf8_lossy(key(&pair[0]))));
         }
         entries.shrink_to_fit();
         Ok(entries)
@@ -136,9 +136,7 @@ mod tests {
             let block = encode(codec, &decode_json(text, true).unwrap()).unwrap();
             assert_eq!(links(codec, &block).unwrap(), ["bafkqaaa", "bafkqaalb"]);
         }
-        for bad in
-            [r#"{"/":"bafkqaaa","a":1}"#, r#"{"/":{"bytes":"","a":1}}"#, r#"{"a":1,"b":1,"c":1,"c":2}"#]
-        {
+        for bad in [r#"{"/":"x"}"#, r#"{"/":{"bytes":"!"}}"#, r#"{"a":1,"b":1,"c":1,"c":2}"#] {
             let expected = decode_json(bad.as_bytes(), true).unwrap_err();
             assert_eq!(links(DAG_JSON, bad.as_bytes()), Err(expected));
         }

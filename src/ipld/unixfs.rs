@@ -83,7 +83,7 @@ impl UnixFs {
                 _ => {}
             }
         }
-        message.kind = kind.ok_or("proto: required field \"Type\" not set")?;
+        message.kind = kind.ok_or("proto: required field ipfs.boxo.ipld.unixfs.pb.Data.Type not set")?;
         Ok(message)
     }
 
