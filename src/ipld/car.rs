@@ -9,7 +9,7 @@ use cluster_compat::types::{Block, Cid};
 
 use super::hash::verify;
 use super::names::{IDENTITY, MIN_DIGEST_BYTES};
-use super::{DAG_CBOR, DAG_PB, RAW, Value, cbor, encode_cbor, pb};
+use super::{Value, cbor, check_codec, encode_cbor};
 
 /// Maximum size of a CAR header or section. Go: `go-car/util`.
 const MAX_SECTION_BYTES: u64 = 32 * 1024 * 1024;
@@ -79,15 +79,8 @@ pub fn check(section: Bytes) -> Result<Block, Error> {
         Some(found) => invalid(format!("mismatch in content integrity, name: {cid}, data: {found}")),
         None => Error::NotSupported(format!("the hash function of block {cid}")),
     })?;
-    match cid.codec() {
-        RAW => {}
-        DAG_PB => pb::check(&data).map_err(invalid)?,
-        DAG_CBOR => cbor::check(&data).map_err(invalid)?,
-        code => {
-            let text = format!("no decoder registered for multicodec code {code} ({code:#x})");
-            return Err(invalid(format!("could not choose a decoder: {text}")));
-        }
-    }
+    check_codec(cid.codec()).map_err(|cause| invalid(format!("could not choose a decoder: {cause}")))?;
+    super::check(&cid, &data, &mut |_| Ok(())).map_err(invalid)?;
     Ok(Block { cid, data, is_spare: false })
 }
 
@@ -300,7 +293,8 @@ mod tests {
         }
         for byte in 0..=255 {
             let _ = read_header(&[byte, 255, 255, 255, 255, 255, 255, 255, 255]);
-            let _ = pb::check(&[byte, 255, 255, 255, 255, 255, 255, 255, 255, 255, 255, 255]);
+            let node = [byte, 255, 255, 255, 255, 255, 255, 255, 255, 255, 255, 255];
+            let _ = crate::check(&Cid::new_v1(crate::DAG_PB, Default::default()), &node, &mut |_| Ok(()));
         }
     }
 }

@@ -13,7 +13,8 @@ use super::pb::{
 pub const MAX_MESSAGE_BYTES: usize = 4 << 20;
 
 /// Maximum size of a block: the message size limit minus an empty wantlist, the field headers and a four-byte CID
-/// prefix. Go peers have no other limit on blocks.
+/// prefix. Go peers have no other limit on blocks. A longer prefix lowers the limit; see
+/// [`max_block_bytes`](cluster_compat::types::max_block_bytes).
 pub const MAX_BLOCK_BYTES: usize = MAX_MESSAGE_BYTES - 18;
 
 /// Maximum length of a wanted CID that Go peers respond to.

@@ -23,6 +23,16 @@ pub fn parse_cid_bytes(text: &[u8]) -> Result<Cid, String> {
     cid_fast::parse(text).map_or_else(|| parse_general(text), Ok)
 }
 
+/// Returns the size of the largest block with this kind of CID that IPFS nodes can exchange. A Bitswap message has at
+/// most 4 MiB, and must also hold the version, codec, hash code and digest length of the CID.
+pub fn max_block_bytes(cid: &Cid) -> usize {
+    /// The empty wantlist, and the headers of the fields that hold the block and its CID prefix.
+    const FRAMING_BYTES: usize = 14;
+    // The prefix spells out the version and the codec even for CIDv0.
+    let prefix_bytes = Cid::new_v1(cid.codec(), *cid.hash()).encoded_len() - cid.hash().digest().len();
+    (4 << 20) - FRAMING_BYTES - prefix_bytes
+}
+
 /// The general CID parser, which accepts every encoding and produces the error messages.
 pub(super) fn parse_general(text: &[u8]) -> Result<Cid, String> {
     let invalid = |error: String| format!("invalid cid: {error}");

@@ -47,7 +47,7 @@ pub use self::addr::{Multiaddr, multiaddr_peer, multiaddr_text, parse_multiaddr}
 pub use self::audit::{AuditPeer, AuditRow};
 pub use self::base::Text;
 pub(crate) use self::cid::CidJson;
-pub use self::cid::{Cid, cid_text, parse_cid, parse_cid_bytes};
+pub use self::cid::{Cid, cid_text, max_block_bytes, parse_cid, parse_cid_bytes};
 pub use self::document::Document;
 pub use self::edit::PinEdit;
 pub use self::event::{Event, EventBatch, EventFilter, EventForm, EventKind};

@@ -40,6 +40,10 @@ pub(super) async fn read(
     let mut blocks = BlockWriter { sink, sizes, n_bytes: 0, n: 0 };
     let mut checking = VecDeque::with_capacity(MAX_CHECKING);
     while let Some(section) = sections.next().await? {
+        // An identity CID that is too long for `Cid` contains its block, so the links to it need no section.
+        if crate::take_cid(&mut &section[..]) == Ok(None) {
+            continue;
+        }
         if checking.len() == MAX_CHECKING {
             blocks.put_oldest(&mut checking).await?;
         }

@@ -12,7 +12,7 @@ use crate::builder::{LEAF_HEAD, LEAF_TAIL};
 const DEFAULT_SIZE: usize = 262_144;
 /// Maximum chunk size: 2 MiB minus 256 bytes for the headers of a leaf. Go: `boxo/chunker`.
 const MAX_SIZE: i64 = 2_096_896;
-/// Maximum block size. It also limits the file size for a chunker that never splits. Go: `boxo/chunker`.
+/// Maximum size of a file for a chunker that never splits. Go: `boxo/chunker`.
 const MAX_BLOCK_BYTES: usize = 2 * 1024 * 1024;
 /// Number of bytes between two progress events. Go: `adder/ipfsadd`.
 const PROGRESS_EVERY: u64 = 262_144;

@@ -5,15 +5,13 @@ use cluster_compat::types::{Block, Cid};
 use crate::unixfs::{Kind, UnixFs};
 use crate::{DAG_PB, Value, cbor, pb};
 
-/// Returns the links of a dag-pb node, stopping at the first decoding error. Blocks of other codecs yield no links.
-pub(super) fn dag_pb_links(block: &Block) -> Vec<Cid> {
+/// Returns the links of a block, stopping at the first decoding error.
+pub(super) fn links(block: &Block) -> Vec<Cid> {
     let mut links = Vec::new();
-    if block.cid.codec() == DAG_PB {
-        let _ = pb::read(&block.data, |link| {
-            links.extend(Cid::try_from(link.hash));
-            Ok(())
-        });
-    }
+    let _ = crate::each_link(&block.cid, &block.data, &mut |link| {
+        links.push(link.cid);
+        Ok(())
+    });
     links
 }
 

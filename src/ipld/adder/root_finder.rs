@@ -33,10 +33,11 @@ impl RootFinder {
         if self.has_overflowed && index.is_none() {
             return;
         }
-        for link in index.unwrap_or_else(|| decode::dag_pb_links(block)) {
+        let is_index = index.is_some();
+        for link in index.unwrap_or_else(|| decode::links(block)) {
             // The content blocks of a shard arrive before the index node that links to them. So of an index node's
             // links, only those to other index nodes can arrive later.
-            let may_arrive_later = block.cid.codec() != DAG_CBOR || link.codec() == DAG_CBOR;
+            let may_arrive_later = !is_index || link.codec() == DAG_CBOR;
             if self.candidates.remove(&link).is_none() && may_arrive_later {
                 self.awaited.insert(link);
             }
@@ -95,6 +96,20 @@ mod tests {
             let mut finder = RootFinder::default();
             order.into_iter().for_each(|block| finder.see(block));
             assert_eq!(finder.into_roots(), [root.cid, lone.cid]);
+        }
+    }
+
+    #[test]
+    fn links_of_every_codec_are_followed() {
+        let leaf = block(0x55, b"leaf");
+        for codec in [DAG_CBOR, crate::DAG_JSON] {
+            let value = crate::Value::List(vec![crate::Value::link(leaf.cid, None)]);
+            let root = block(codec, &crate::encode(codec, &value).unwrap());
+            for order in [[&leaf, &root], [&root, &leaf]] {
+                let mut finder = RootFinder::default();
+                order.into_iter().for_each(|block| finder.see(block));
+                assert_eq!(finder.into_roots(), [root.cid]);
+            }
         }
     }
 

@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
+use cluster_compat::api;
 use cluster_compat::types::{
-    AddParams, Block, Cid, Format, ImportEvent, ImportOptions, PeerId, PinMode, PinOptions,
+    AddParams, Block, Cid, Format, ImportEvent, ImportOptions, PeerId, PinMode, PinOptions, max_block_bytes,
 };
 use tokio::sync::mpsc;
 
@@ -63,10 +64,18 @@ impl Sink {
         }
     }
 
-    /// Sends a block, waiting if the queue to the destinations is full.
+    /// Sends a block, waiting if the queue to the destinations is full. Refuses a block that could never be replicated.
     pub(super) async fn put(&mut self, block: Block) -> Result<(), Error> {
         if !identifies_block(&block.cid, &block.data) {
             return Err(Error::NotSupported("hash identity for blocks of more than 64 bytes".into()));
+        }
+        let (size, limit) = (block.data.len(), max_block_bytes(&block.cid));
+        if size > limit && !matches!(self, Self::Discard) {
+            return Err(Error::Api(api::Error::bad_request(format!(
+                "block {} has {size} bytes, but IPFS nodes cannot exchange more than {limit} bytes in one block; \
+                 split the content into smaller blocks",
+                block.cid
+            ))));
         }
         match self {
             Self::Single(sink) => sink.put(block).await,

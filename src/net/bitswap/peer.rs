@@ -5,13 +5,13 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use base::task::Tasks;
-use cluster_compat::types::{Cid, PeerId};
+use cluster_compat::types::{Cid, PeerId, max_block_bytes};
 use futures::AsyncReadExt as _;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, error, warn};
-use wire::bitswap_pb::{Builder, Entry, MAX_BLOCK_BYTES, Message, Want};
+use wire::bitswap_pb::{Builder, Entry, Message, Want};
 
 use super::serve::{Item, Outcome, Wantlist};
 use super::{Blocks, Error, Network, PROTOCOLS, Stream, frames, prefix};
@@ -19,7 +19,8 @@ use super::{Blocks, Error, Network, PROTOCOLS, Stream, frames, prefix};
 /// Target size of the blocks in one response message. Further blocks go into the next message.
 const TARGET_MESSAGE_BYTES: usize = 512 << 10;
 
-/// A block that would grow a message beyond this size is deferred to the next message.
+/// A block that would grow a message beyond this size is deferred to the next message. A larger block therefore has a
+/// message to itself, and may fill it completely.
 const MAX_SHARED_BYTES: usize = 2 << 20;
 
 /// A WANT_HAVE for a block up to this size gets the block itself instead of a HAVE.
@@ -243,7 +244,7 @@ fn read(blocks: &dyn Blocks, items: &[Item]) -> Vec<(Item, Response)> {
         let response = if wants_block {
             match blocks.block(&item.cid) {
                 None => Response::DontHave,
-                Some(block) if block.len() > MAX_BLOCK_BYTES => {
+                Some(block) if block.len() > max_block_bytes(&item.cid) => {
                     warn!(target: "bitswap", cid = %item.cid, n_bytes = block.len(), "block too large to be sent");
                     Response::DontHave
                 }
@@ -450,5 +451,45 @@ pub(super) async fn send_wants(network: Network, peer: PeerId, outbox: Arc<Outbo
         }
         tokio::time::sleep(backoff).await;
         backoff = MAX_BACKOFF.min(backoff * 2);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use wire::bitswap_pb::MAX_MESSAGE_BYTES;
+
+    use super::*;
+
+    /// A block source in which every block has the maximum size plus this many bytes.
+    struct Largest(usize);
+
+    impl Blocks for Largest {
+        fn block(&self, cid: &Cid) -> Option<Vec<u8>> {
+            self.size(cid).map(|size| vec![0; size])
+        }
+
+        fn size(&self, cid: &Cid) -> Option<usize> {
+            Some(max_block_bytes(cid) + self.0)
+        }
+    }
+
+    #[test]
+    fn largest_block_fills_a_message_of_its_own() {
+        // CIDv0, and CIDv1 with codecs and hash codes of one, two and three bytes.
+        for prefix in ["1220", "01551220", "01a9021220", "0171a0e40220"] {
+            let cid = Cid::try_from([hex::decode(prefix).unwrap(), vec![7; 32]].concat()).unwrap();
+            let item = |want| Item { cid, want, wants_dont_have: true };
+            let (block, have) = (item(Want::Block), item(Want::Have));
+            let responses = |extra, items: &[Item]| -> Vec<(Cid, Response)> {
+                read(&Largest(extra), items)
+                    .into_iter()
+                    .map(|(item, response)| (item.cid, response))
+                    .collect()
+            };
+            // The length prefix of four bytes does not count towards the limit.
+            assert_eq!(encode(PROTOCOLS[0], &responses(0, &[block, have])).len(), MAX_MESSAGE_BYTES + 4);
+            assert!(matches!(responses(0, &[have, block])[..], [(_, Response::Have)]));
+            assert!(matches!(responses(1, &[block])[..], [(_, Response::DontHave)]));
+        }
     }
 }

@@ -77,8 +77,11 @@ pub struct Method {
     pub max_bytes: usize,
 }
 
-/// Default size limit of an RPC message. The largest regular messages are blocks of up to 2 MiB.
+/// Default size limit of an RPC message.
 const MAX_BYTES: usize = 4 << 20;
+
+/// Size limit of an RPC message that carries a block: the largest block that Bitswap can transfer, and its CID.
+const MAX_PUT_BYTES: usize = wire::bitswap_pb::MAX_BLOCK_BYTES + 1024;
 
 /// Size limit of an RPC message that carries a pin's name or metadata. It is far above our size limit for new pins,
 /// because Go peers accept pins of any size.
@@ -114,7 +117,10 @@ static METHODS: [Method; 31] = [
     with_pins(row(Call::Status, "PinTracker", "Status", Trusted, ROW)),
     with_pins(row(Call::StatusAll, "PinTracker", "StatusAll", Trusted, Streaming)),
     with_pins(row(Call::Recover, "PinTracker", "Recover", Trusted, ROW)),
-    row(Call::BlockStream, "IPFSConnector", "BlockStream", Trusted, Streaming),
+    Method {
+        max_bytes: MAX_PUT_BYTES,
+        ..row(Call::BlockStream, "IPFSConnector", "BlockStream", Trusted, Streaming)
+    },
     row(Call::RepoStat, "IPFSConnector", "RepoStat", Trusted, STAT),
     row(Call::SwarmPeers, "IPFSConnector", "SwarmPeers", Trusted, NIL),
     row(Call::LogPin, "Consensus", "LogPin", Trusted, EMPTY),

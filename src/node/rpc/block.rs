@@ -19,7 +19,7 @@ use super::super::source::{Source, compute};
 use super::super::{Core, Error, blocking};
 use super::pin::root_of;
 
-/// Size of the largest block that peers can exchange. Go: Kubo `cmdutils.SoftBlockLimit`.
+/// Size of the largest block that every Bitswap implementation must exchange. Go: Kubo `cmdutils.SoftBlockLimit`.
 const SOFT_LIMIT: usize = 2 << 20;
 /// Size of the largest block accepted even with `allow-big-block`. Clients must split larger data into chunks.
 pub(super) const HARD_LIMIT: usize = 64 << 20;

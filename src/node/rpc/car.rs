@@ -182,7 +182,7 @@ fn check(block: &Block, previous: Option<Cid>, allows_big: bool) -> Result<(), E
         return Err(Error::message(format!("import failed{context}: {message}")));
     }
     check_size(allows_big, block.data.len())
-        .and_then(|()| ipld::each_link(&block.cid, &block.data, &mut |_| Ok(())).map_err(Error::message))
+        .and_then(|()| ipld::check(&block.cid, &block.data, &mut |_| Ok(())).map_err(Error::message))
         .map_err(|cause| Error::message(format!("import failed at block \"{}\": {cause}", block.cid)))
 }
 

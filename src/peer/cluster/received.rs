@@ -12,7 +12,7 @@ use tokio::sync::mpsc;
 
 use super::ingest::Ingest;
 
-/// Number of received blocks that can be queued for the IPFS daemon. Each is at most 2 MiB.
+/// Number of received blocks that can be queued for the IPFS daemon. Each is at most 4 MiB.
 const QUEUE_BLOCKS: usize = 8;
 
 /// Writes a stream of blocks to the IPFS daemon, which verifies that each block matches its CID.

@@ -30,7 +30,14 @@ async fn car_imports_match_go() {
         // A CAR import ignores the chunker, hash and CID version, even if they are invalid.
         let params = AddParams { chunker: "foo".into(), hash: "nope".into(), cid_version: 9, ..car_params() };
         let (events, error) = add(params, upload("x.car", car), &host).await;
-        assert_eq!(error.map(|error| error.to_string()).as_deref(), case["error"].as_str(), "{line}");
+        let expected = match case["error"].as_str() {
+            // The Go implementation has no decoder for DAG-JSON. The block is not JSON, so it is refused here too.
+            Some(text) if text.ends_with("(0x129)") => {
+                Some("invalid char while expecting start of value: 0x68")
+            }
+            recorded => recorded,
+        };
+        assert_eq!(error.map(|error| error.to_string()).as_deref(), expected, "{line}");
         if let Some(cid) = case["cid"].as_str() {
             let [event] = &events[..] else { panic!("{events:?}") };
             assert_eq!(event.cid.unwrap().to_string(), cid, "{line}");
@@ -110,4 +117,40 @@ async fn tree_reimported_as_car_keeps_its_root_and_blocks() {
     assert_eq!(error, None);
     assert_eq!((events.len(), pinned(&again)), (1, vec![root]));
     assert_eq!(again.recorded().blocks, files.recorded().blocks);
+}
+
+/// Imports a CAR file with one block. Returns its CID, the pinned CIDs and the error.
+async fn import_block(codec: u64, data: &[u8]) -> (Cid, Vec<Cid>, Option<Error>) {
+    let cid = Cid::new_v1(codec, crate::hash::digest(0x12, 32, data).unwrap());
+    let host = Arc::new(FakeHost::new());
+    let file = car(cid, &[(cid, Bytes::copy_from_slice(data))]);
+    let (_, error) = add(car_params(), upload("x.car", file), &host).await;
+    (cid, pinned(&host), error)
+}
+
+#[tokio::test]
+async fn car_may_hold_every_codec_that_ipfs_can_pin() {
+    let blocks: [(u64, &[u8]); 6] = [
+        (crate::DAG_CBOR, b"\xa1\x63\x00\xe9\x07\x01"),
+        (crate::DAG_CBOR, b"\x9f\xc1\x01\xff"),
+        (crate::CBOR, b"\x01"),
+        (crate::DAG_JSON, br#"[{"/":"bafkqaaa"}]"#),
+        (crate::JSON, b"{}"),
+        (crate::GIT_RAW, b"blob 1\0a"),
+    ];
+    for (codec, data) in blocks {
+        let (cid, pins, error) = import_block(codec, data).await;
+        assert_eq!((pins, error), (vec![cid], None), "{codec:#x}");
+    }
+}
+
+#[tokio::test]
+async fn block_too_large_for_bitswap_is_refused() {
+    let limit = (4 << 20) - 18;
+    let (cid, pins, error) = import_block(crate::RAW, &vec![7; limit]).await;
+    assert_eq!((pins, error), (vec![cid], None));
+    let (cid, pins, error) = import_block(crate::RAW, &vec![7; limit + 1]).await;
+    let message = error.unwrap().to_string();
+    assert!(message.contains(&format!("block {cid} has 4194287 bytes")), "{message}");
+    assert!(message.contains("more than 4194286 bytes") && pins.is_empty(), "{message}");
 }
