@@ -5,30 +5,34 @@ use multibase::Base;
 use super::reply::Failure;
 use crate::types::Cid;
 
-/// Names of the supported multibase encodings for CIDs. Go: `go-multibase`.
-const BASES: [(&str, Base); 12] = [
+/// The multibase encodings of `go-multibase`, except `identity`, whose output is not text.
+const BASES: [(&str, Base); 20] = [
     ("base2", Base::Base2),
-    ("base8", Base::Base8),
-    ("base10", Base::Base10),
     ("base16", Base::Base16Lower),
     ("base16upper", Base::Base16Upper),
     ("base32", Base::Base32Lower),
     ("base32upper", Base::Base32Upper),
+    ("base32pad", Base::Base32PadLower),
+    ("base32padupper", Base::Base32PadUpper),
+    ("base32hex", Base::Base32HexLower),
+    ("base32hexupper", Base::Base32HexUpper),
+    ("base32hexpad", Base::Base32HexPadLower),
+    ("base32hexpadupper", Base::Base32HexPadUpper),
     ("base36", Base::Base36Lower),
     ("base36upper", Base::Base36Upper),
     ("base58btc", Base::Base58Btc),
+    ("base58flickr", Base::Base58Flickr),
     ("base64", Base::Base64),
+    ("base64pad", Base::Base64Pad),
     ("base64url", Base::Base64Url),
+    ("base64urlpad", Base::Base64UrlPad),
+    ("base256emoji", Base::Base256Emoji),
 ];
 
 /// Looks up a multibase encoding by its name or its prefix character.
 pub fn base(name: &str) -> Option<Base> {
-    let letter = || {
-        let mut chars = name.chars();
-        let only = chars.next()?;
-        chars.next().is_none().then_some(only).and_then(|code| Base::from_code(code).ok())
-    };
-    BASES.iter().find(|(known, _)| *known == name).map(|(_, base)| *base).or_else(letter)
+    let found = BASES.iter().find(|(known, base)| *known == name || name.chars().eq([base.code()]));
+    found.map(|(_, base)| *base)
 }
 
 /// Formats CIDs in the multibase encoding that the caller requested.
@@ -41,8 +45,8 @@ pub struct Encoder {
 impl Encoder {
     /// Returns an encoder that writes CIDs in the version and encoding of `cid`, which is the text of a CID.
     pub fn like(cid: &str) -> Self {
-        let base = cid.chars().next().and_then(|code| Base::from_code(code).ok());
-        Self { base: base.map(|base| (base, true)) }
+        let found = BASES.iter().find(|(_, base)| cid.starts_with(base.code()));
+        Self { base: found.map(|(_, base)| (*base, true)) }
     }
 
     /// Creates the encoder for the values of `cid-base`, which may be empty, and `upgrade-cidv0-in-output`.
@@ -72,6 +76,26 @@ impl Encoder {
                 let cid = Cid::new_v1(cid.codec(), *cid.hash());
                 multibase::encode(base, cid.to_bytes())
             }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::types::parse_cid;
+
+    #[test]
+    fn every_base_writes_cids_that_can_be_read_back() {
+        let cid = parse_cid("bafkreifzjut3te2nhyekklss27nh3k72ysco7y32koao5eei66wof36n5e").unwrap();
+        for (name, base) in BASES {
+            let text = Encoder::new(name, None).unwrap().text(&cid);
+            assert_eq!(parse_cid(&text), Ok(cid), "{name}");
+            assert_eq!(Encoder::new(&base.code().to_string(), None).unwrap().text(&cid), text);
+            assert_eq!(Encoder::like(&text).text(&cid), text);
+        }
+        for name in ["base8", "base10", "h", "R", "identity", "\0"] {
+            assert_eq!(base(name), None, "{name}");
         }
     }
 }
