@@ -55,6 +55,7 @@ compile_error!(
 pub mod access;
 pub mod api;
 pub mod backup;
+pub mod byte_text;
 pub mod client;
 pub mod config;
 pub mod file;

@@ -1,7 +1,7 @@
 //! The `resolve` and `config/show` commands.
 
+use cluster_compat::byte_text::query_escape;
 use cluster_compat::go::path::ContentPath;
-use cluster_compat::go::query::escape;
 use cluster_compat::go::quote::quote;
 use cluster_compat::types::{Cid, parse_cid};
 use serde_json::Value;
@@ -28,7 +28,7 @@ impl Client {
         if let (Some(root), 2) = (parsed.root, parsed.segments.len()) {
             return Ok(root);
         }
-        let request = format!("resolve?arg={}", escape(&parsed.to_string()));
+        let request = format!("resolve?arg={}", query_escape(&parsed.to_string()));
         let body = self.inner.daemon.call(&request, self.request_limit()).await?;
         let reply: ResolveReply<'_> = json::document(&body).map_err(|text| {
             error!(target: "ipfshttp", "could not unmarshal response: {text}");

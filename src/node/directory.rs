@@ -2,6 +2,7 @@
 
 use std::collections::HashSet;
 
+use cluster_compat::byte_text;
 use cluster_compat::types::Cid;
 use ipld::hamt::{Listed, Lookup};
 use ipld::pb::PbLink;
@@ -23,20 +24,21 @@ pub(super) enum Child {
     InFile,
 }
 
-/// Looks up a name in a directory, or among the links of any other dag-pb node.
+/// Looks up a name in a directory, or among the links of any other dag-pb node. The name has the form of
+/// [`byte_text`].
 pub(super) async fn child(source: &Source, mut cid: Cid, name: &str) -> Result<Child, Error> {
-    let mut lookup = Lookup::new(name.as_bytes());
+    let name = byte_text::to_bytes(name);
+    let mut lookup = Lookup::new(&name);
     let mut is_shard = false;
     loop {
-        let name = name.to_owned();
+        let name = name.clone();
         let step = source.decode(cid, move |block| {
             let data = pb::read(&block, |_| Ok(())).map_err(Error::message)?;
             let found = match UnixFs::decode(data.unwrap_or_default()) {
                 Ok(unixfs) if is_shard || unixfs.kind == Kind::Hamt => lookup.step(&block, unixfs.fanout),
                 Err(cause) if is_shard => Err(cause),
                 Ok(UnixFs { kind: Kind::File | Kind::Raw, .. }) => return Ok(None),
-                _ => pb::find_link(&block, |other| other == name.as_bytes())
-                    .map(|link| link.map(Listed::Entry)),
+                _ => pb::find_link(&block, |other| other == name).map(|link| link.map(Listed::Entry)),
             };
             Ok(Some((found.map_err(Error::message)?, lookup)))
         });
@@ -120,14 +122,14 @@ impl Entries {
         let mut all = LinkList::new();
         while let Some(link) = self.next().await? {
             let unsortable = |cause| Error::message(format!("{cause}; list it with `ls --stream`"));
-            all.push(&link, ()).map_err(unsortable)?;
+            all.push(&link, link.tsize).map_err(unsortable)?;
         }
         let n_bytes = MAX_LINK_BYTES - all.unused_bytes();
         let sorted = compute(n_bytes, move || {
             all.sort_by_name();
             Ok(all)
         });
-        Ok(sorted.await?.into_links().map(|link| link.map(|(link, ())| link)))
+        Ok(sorted.await?.into_sized_links())
     }
 
     /// Returns the names of the upcoming directory entries that are known without reading further shards.

@@ -21,19 +21,22 @@ mod format;
 mod headers;
 mod host;
 mod listing;
+mod media_type;
 mod pages;
 mod preview;
 mod ranges;
 mod record;
 mod redirects;
 mod response;
+mod sniff;
 mod tunnel;
 mod website;
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_compat::go::query::Query;
+use cluster_compat::byte_text;
+use cluster_compat::go::query::{Query, escape_path};
 use cluster_compat::http::conn::{Handler, PeerAddr, Request};
 use cluster_compat::http::mux;
 use cluster_compat::http::respond::{self, Body, Response};
@@ -45,7 +48,7 @@ use http::header::{
 use http::request::Parts;
 use http::{Method, StatusCode};
 use multibase::Base;
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, percent_encode};
 use tokio::sync::Semaphore;
 
 use self::format::{Format, accepts_html};
@@ -138,6 +141,11 @@ impl ContentRequest<'_> {
         }
     }
 
+    /// Returns the `filename` parameter, which is empty if it is absent.
+    fn filename(&self) -> String {
+        Query::parse_paths(self.raw_query).get("filename").to_owned()
+    }
+
     /// Returns the URL prefix for links to other content on this gateway.
     fn link_prefix(&self) -> String {
         match &self.origin {
@@ -181,17 +189,17 @@ impl Gateway {
         }
         let url_path = mux::decoded_path(&head.uri);
         let bad_request = |message: &str| GatewayError::new(StatusCode::BAD_REQUEST, message);
-        let url_path = std::str::from_utf8(&url_path).map_err(|_| bad_request("the path is not UTF-8"))?;
         let raw_query = head.uri.query().unwrap_or_default();
-        for (what, text, limit) in
-            [("path", url_path, path::MAX_PATH_BYTES), ("query", raw_query, MAX_QUERY_BYTES)]
+        for (what, len, limit) in
+            [("path", url_path.len(), path::MAX_PATH_BYTES), ("query", raw_query.len(), MAX_QUERY_BYTES)]
         {
-            if text.len() > limit {
-                let message = format!("the {what} has {} bytes, the limit is {limit}", text.len());
+            if len > limit {
+                let message = format!("the {what} has {len} bytes, the limit is {limit}");
                 return Err(GatewayError::new(StatusCode::URI_TOO_LONG, message));
             }
         }
-        let query = Query::parse(raw_query);
+        let url_path = byte_text::from_bytes(&url_path);
+        let (url_path, query) = (url_path.as_str(), Query::parse(raw_query));
         if let Some(location) = protocol_handler_path(url_path, &query)? {
             return redirect(StatusCode::MOVED_PERMANENTLY, &location);
         }
@@ -231,9 +239,8 @@ impl Gateway {
         if let Some(location) = request.location() {
             response_headers.insert(CONTENT_LOCATION, location);
         }
-        if let Ok(path) =
-            HeaderValue::from_str(&utf8_percent_encode(&request.text, PATH_HEADER_ESCAPES).to_string())
-        {
+        let path = percent_encode(&byte_text::to_bytes(&request.text), PATH_HEADER_ESCAPES).to_string();
+        if let Ok(path) = HeaderValue::try_from(path) {
             response_headers.insert(X_IPFS_PATH, path);
         }
         Ok(response)
@@ -244,7 +251,7 @@ impl Gateway {
         let is_offline = is_cached || self.core.config.no_fetch;
         let missing = || {
             let message =
-                format!("{} not in local datastore", cluster_compat::go::quote::quote(&request.text));
+                format!("{} not in local datastore", cluster_compat::go::quote::quote_name(&request.text));
             GatewayError::new(StatusCode::PRECONDITION_FAILED, message)
         };
         if request.format == Some(Format::Record) {
@@ -495,7 +502,7 @@ fn protocol_handler_path(url_path: &str, query: &Query) -> Result<Option<String>
         return Err(GatewayError::new(StatusCode::BAD_REQUEST, message));
     }
     let (path, query) = rest.split_once('?').map_or((rest, None), |(path, query)| (path, Some(query)));
-    let path = headers::escape(&percent_decode_str(path).decode_utf8_lossy());
+    let path = escape_path(&percent_decode_str(path).collect::<Vec<u8>>());
     let query = query.map_or_else(String::new, |query| format!("?{}", headers::escape(query)));
     Ok(Some(format!("/{scheme}/{}{query}", path.trim_start_matches('/'))))
 }

@@ -7,6 +7,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use cluster_compat::byte_text;
 use cluster_compat::types::{Block, Cid};
 use ipld::adder::DirectoryEntry;
 use ipld::names::hash_label;
@@ -184,9 +185,10 @@ impl Directory {
     }
 
     fn set(&mut self, name: &str, item: Option<Item>) {
-        self.entries.retain(|entry| entry.name != name.as_bytes());
+        let name = byte_text::to_bytes(name);
+        self.entries.retain(|entry| entry.name != name);
         if let Some(item) = item {
-            self.entries.push(DirectoryEntry { name: name.into(), cid: item.cid, tsize: item.tsize });
+            self.entries.push(DirectoryEntry { name, cid: item.cid, tsize: item.tsize });
         }
     }
 

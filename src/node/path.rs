@@ -1,10 +1,13 @@
 //! Resolves content paths to blocks. Error messages match boxo's.
+//!
+//! Names are bytes, so all paths and segments in this crate have the form of [`byte_text`].
 
 pub(super) mod text;
 
 use std::time::Duration;
 
-use cluster_compat::go::quote::quote;
+use cluster_compat::byte_text;
+use cluster_compat::go::quote::quote_name;
 use cluster_compat::rpc::encoder::Encoder;
 use cluster_compat::types::Cid;
 use ipld::{LongCid, Value};
@@ -40,7 +43,7 @@ impl Resolved {
         }
     }
 
-    /// Formats the result as an immutable content path.
+    /// Formats the result as an immutable content path, for display.
     pub(super) fn to_path(&self, encoder: Encoder) -> String {
         let cid = encoder.link(&self.cid, self.long_cid.as_deref());
         let mut text = format!("/{}/{cid}", self.namespace.as_str());
@@ -48,7 +51,7 @@ impl Resolved {
             text.push('/');
             text.push_str(segment);
         }
-        text
+        byte_text::printable(&text)
     }
 }
 
@@ -56,7 +59,7 @@ impl Resolved {
 pub(super) async fn follow(source: &Source, path: Path) -> Result<(Path, Option<Duration>), Error> {
     let Path::Mutable { name, segments } = path else { return Ok((path, None)) };
     let found = source.follow(&name).await?;
-    let mut text = found.path;
+    let mut text = byte_text::from_bytes(found.path.as_bytes());
     for segment in &segments {
         text.push('/');
         text.push_str(segment);
@@ -125,7 +128,7 @@ enum Step {
 }
 
 fn no_link(name: &str, cid: Cid) -> Error {
-    Error::NoPath(format!("no link named {} under {cid}", quote(name)))
+    Error::NoPath(format!("no link named {} under {cid}", quote_name(name)))
 }
 
 /// Builds the error for a path segment that cannot be resolved in a value. Messages match `go-ipld-prime`.
@@ -134,7 +137,7 @@ fn segment_error(current: &Value, segment: &str, cid: Cid) -> Error {
     match current {
         Value::List(_) if segment.parse::<i64>().is_err() => Error::NoPath(format!(
             "invalid segment for lookup on a list: {0}: strconv.ParseInt: parsing {0}: invalid syntax",
-            quote(segment)
+            quote_name(segment)
         )),
         Value::Map(_) | Value::List(_) => no_link(segment, cid),
         _ => wrong_kind(kind, kind),
@@ -153,7 +156,9 @@ fn resolve_in_block(cid: Cid, block: &[u8], segments: &[String]) -> Result<Step,
     let value = ipld::value(&cid, block).map_err(Error::message)?;
     let mut current = &value;
     for (at, segment) in segments.iter().enumerate() {
-        current = current.step(segment).ok_or_else(|| segment_error(current, segment, cid))?;
+        current = current
+            .step_bytes(&byte_text::to_bytes(segment))
+            .ok_or_else(|| segment_error(current, segment, cid))?;
         match current {
             Value::Link(next) => return Ok(Step::Link(**next, None, at + 1)),
             Value::LongLink(next, long) => return Ok(Step::Link(**next, Some(long.clone()), at + 1)),
@@ -168,8 +173,8 @@ pub(super) fn value_at<'a>(value: &'a Value, remainder: &[String]) -> Result<&'a
     let mut current = value;
     for segment in remainder {
         current = current
-            .step(segment)
-            .ok_or_else(|| Error::message(format!("no such path segment {}", quote(segment))))?;
+            .step_bytes(&byte_text::to_bytes(segment))
+            .ok_or_else(|| Error::message(format!("no such path segment {}", quote_name(segment))))?;
     }
     Ok(current)
 }

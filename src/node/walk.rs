@@ -129,6 +129,17 @@ impl<T> LinkList<T> {
     }
 }
 
+impl LinkList<u64> {
+    /// Consumes a list whose values are the cumulative sizes of its links, and yields the links with those sizes.
+    pub(super) fn into_sized_links(self) -> impl Iterator<Item = Result<PbLink, Error>> {
+        self.into_links().map(|item| {
+            let (mut link, tsize) = item?;
+            link.tsize = tsize;
+            Ok(link)
+        })
+    }
+}
+
 impl<T> Item<T> {
     fn cid<'a>(&self, bytes: &'a [u8]) -> &'a [u8] {
         &bytes[self.start as usize..self.name_start as usize]

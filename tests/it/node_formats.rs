@@ -121,3 +121,66 @@ async fn directory_with_inlined_files_can_be_pinned_and_read() {
     assert_eq!(block, dir.1);
     node.stop().await;
 }
+
+/// Sends an RPC request whose query is already percent-encoded, and returns the body of the response.
+async fn post(node: &LocalNode, command: &str, form: String) -> Vec<u8> {
+    let api = node.node.apis()[0].to_string();
+    let url = format!("http://127.0.0.1:{}/api/v0/{command}", api.rsplit('/').next().unwrap());
+    let request = reqwest::Client::new().post(url).header("content-type", "multipart/form-data; boundary=b");
+    let response = request.body(form).send().await.unwrap();
+    let (status, body) = (response.status(), response.bytes().await.unwrap());
+    assert_eq!(status, 200, "{command}: {body:?}");
+    body.to_vec()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn names_of_any_bytes_are_listed_linked_and_read() {
+    let node = LocalNode::start().await;
+    let call = async |command: String| post(&node, &command, String::new()).await;
+    // The names are percent-encoded, and each file contains its encoded name.
+    let names = ["%01%20%25E9", "%E8", "%E9", "%EF%BF%BD", "%F0%9F", "%F4%8F%BF%A9"];
+    let part = |name| format!("--b\r\nContent-Disposition: form-data; filename=\"{name}\"\r\n\r\n{name}\r\n");
+    let form = names.map(part).concat() + "--b--\r\n";
+    for (directory, options) in [("plain", ""), ("sharded", "&max-directory-links=2")] {
+        let added = post(&node, &format!("add?wrap-with-directory=true{options}"), form.clone()).await;
+        let last = serde_json::Deserializer::from_slice(&added).into_iter::<Value>().last().unwrap().unwrap();
+        let root = last["Hash"].as_str().unwrap();
+        let listed = node.rpc.call("ls", &[("arg", root)]).await;
+        assert_eq!(listed["Objects"][0]["Links"][4]["Name"], "\u{fffd}\u{fffd}", "{listed}");
+        let page = node.get(&format!("/ipfs/{root}/"), &[]).await.text().await.unwrap();
+        call(format!("files/cp?arg=/ipfs/{root}&arg=/{directory}")).await;
+        for name in names {
+            let path = format!("/ipfs/{root}/{name}");
+            assert!(page.contains(&format!("href=\"{path}\"")), "{page}");
+            assert_eq!(node.get(&path, &[]).await.text().await.unwrap(), name);
+            assert_eq!(call(format!("cat?arg={path}")).await, name.as_bytes());
+            call(format!("files/mv?arg=/{directory}/{name}&arg=/{directory}/%FF{name}")).await;
+            assert_eq!(call(format!("files/read?arg=/{directory}/%FF{name}")).await, name.as_bytes());
+        }
+        assert!(call(format!("get?arg={root}/%E9")).await.contains(&0xe9), "the archive must keep the name");
+    }
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn ls_lists_links_of_any_codec_and_reads_only_dag_pb_targets() {
+    let node = LocalNode::start().await;
+    let absent = block_with_cid(0x55, b"absent").0;
+    let document = block_with_cid(0x129, format!(r#"[{{"/":"{absent}"}}]"#).as_bytes());
+    let link = |cid: &Cid, rest: &[u8]| {
+        let fields = [&[0x0a][..], &section(&[], &cid.to_bytes()), rest].concat();
+        [vec![0x12], section(&[], &fields)].concat()
+    };
+    let links = [link(&absent, b"\x12\x01a\x18\x06"), link(&document.0, b"\x12\x01b\x18\x09")].concat();
+    let directory = block_with_cid(0x70, &[&links[..], b"\x0a\x02\x08\x01"].concat());
+    let file = car(&directory.0, &[directory.clone(), document.clone()]);
+    node.rpc.send("dag/import", &[("pin-roots", "false")], vec![file]).await;
+    // Each row has the UnixFS type and the size of an entry.
+    for (cid, expected) in [(document.0, vec![(2, 0)]), (directory.0, vec![(2, 6), (0, 0)])] {
+        let listed = node.rpc.call("ls", &[("arg", &cid.to_string()), ("offline", "true")]).await;
+        let rows = listed["Objects"][0]["Links"].as_array().unwrap().iter();
+        let rows = rows.map(|row| (row["Type"].as_u64().unwrap(), row["Size"].as_u64().unwrap()));
+        assert!(rows.eq(expected), "{listed}");
+    }
+    node.stop().await;
+}

@@ -12,6 +12,16 @@ impl Query {
     /// Parses a raw query string, without its `?`. Pairs with an unescaped `;` or an invalid `%` escape are dropped.
     /// Invalid UTF-8 bytes become U+FFFD.
     pub fn parse(raw: &str) -> Self {
+        Self::parse_with(raw, lossy)
+    }
+
+    /// Like [`Query::parse`], for values that are paths or file names. They get the form of
+    /// [`byte_text`](crate::byte_text).
+    pub fn parse_paths(raw: &str) -> Self {
+        Self::parse_with(raw, crate::byte_text::from_bytes)
+    }
+
+    fn parse_with(raw: &str, text: fn(&[u8]) -> String) -> Self {
         let mut query = Self::default();
         for pair in raw.split('&').filter(|pair| !pair.is_empty() && !pair.contains(';')) {
             let (key, value) = pair.split_once('=').unwrap_or((pair, ""));
@@ -19,16 +29,12 @@ impl Query {
             else {
                 continue;
             };
-            let (key, value) = (String::from_utf8(key), String::from_utf8(value));
-            let is_altered = key.is_err() || value.is_err();
-            let text = |text: Result<String, std::string::FromUtf8Error>| {
-                text.unwrap_or_else(|error| lossy(error.as_bytes()))
-            };
-            let key = text(key);
+            let is_altered = std::str::from_utf8(&key).is_err() || std::str::from_utf8(&value).is_err();
+            let key = text(&key);
             if is_altered {
                 query.lossy_keys.push(key.clone());
             }
-            query.pairs.push((key, text(value)));
+            query.pairs.push((key, text(&value)));
         }
         query
     }
@@ -115,6 +121,11 @@ pub fn escape_raw(bytes: &[u8]) -> String {
 /// Escapes one path segment, like Go's `url.PathEscape`.
 pub fn path_escape(text: &str) -> String {
     escape_bytes(text.as_bytes(), false)
+}
+
+/// Like [`path_escape`], for bytes that may not be UTF-8, such as file names.
+pub fn path_escape_raw(bytes: &[u8]) -> String {
+    escape_bytes(bytes, false)
 }
 
 /// Escapes a whole path as Go's `url.URL` prints it. Slashes are kept.

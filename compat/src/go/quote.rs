@@ -13,6 +13,20 @@ pub fn quote(text: &str) -> String {
     out
 }
 
+/// Like [`quote`], for a path or name in the form of [`byte_text`](crate::byte_text). Invalid bytes become `\xNN`.
+pub fn quote_name(text: &str) -> String {
+    let mut out = String::from('"');
+    for c in text.chars() {
+        match crate::byte_text::escaped_byte(c) {
+            // Writing to a `String` cannot fail.
+            Some(byte) => drop(write!(out, "\\x{byte:02x}")),
+            None => push_escaped(&mut out, c, '"'),
+        }
+    }
+    out.push('"');
+    out
+}
+
 /// Quotes `text` as Go's `time` package does, with control bytes and non-ASCII bytes written as `\xNN`.
 pub(crate) fn quote_bytes(text: &str) -> String {
     let mut out = String::with_capacity(text.len() + 2);

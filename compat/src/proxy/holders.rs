@@ -9,7 +9,7 @@ use serde::de::DeserializeOwned;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::api::{ClusterApi, DaemonResponse, Error, Items, Result};
-use crate::go::query::escape;
+use crate::byte_text::query_escape;
 use crate::go::time::Time;
 use crate::rpc::lines::documents;
 use crate::types::{Cid, PeerId, Pin, parse_cid};
@@ -130,7 +130,7 @@ impl<'a> Daemons<'a> {
     /// Resolves a content path, preferably on a daemon that has its root. Returns `None` if no daemon responds.
     async fn resolve(&self, path: &str, is_offline: bool) -> Option<Result<Cid>> {
         // Without `cid-base`, the daemon would convert the result to the CID version of the path's root.
-        let command = format!("resolve?arg={}&offline={is_offline}&cid-base=base58btc", escape(path));
+        let command = format!("resolve?arg={}&offline={is_offline}&cid-base=base58btc", query_escape(path));
         let holder = if is_offline { self.holder_of(path).await } else { None };
         let peer = match holder {
             Some(peer) => peer,

@@ -7,7 +7,7 @@ use serde_json::Value;
 use super::dispatch::Context;
 use super::probe::OwnCalls;
 use crate::api::MfsWrite;
-use crate::go::query::escape;
+use crate::byte_text::query_escape;
 use crate::go::quote::quote;
 use crate::types::Cid;
 
@@ -25,7 +25,7 @@ pub(super) async fn link(context: &Context, path: &str, roots: &[(String, Cid)])
 async fn link_all(daemon: &OwnCalls, path: &str, roots: &[(String, Cid)]) -> Result<(), String> {
     let is_directory = async |path: &str| {
         let stat = daemon
-            .call(&format!("files/stat?arg={}", escape(path)), TIMEOUT)
+            .call(&format!("files/stat?arg={}", query_escape(path)), TIMEOUT)
             .await
             .map_err(|cause| cause.to_string())?;
         Ok::<_, String>(serde_json::from_slice::<Value>(&stat).is_ok_and(|stat| stat["Type"] == "directory"))
@@ -56,7 +56,7 @@ async fn link_all(daemon: &OwnCalls, path: &str, roots: &[(String, Cid)]) -> Res
             }
         };
         if let Err(cause) =
-            daemon.call(&format!("files/cp?arg=/ipfs/{cid}&arg={}", escape(&target)), TIMEOUT).await
+            daemon.call(&format!("files/cp?arg=/ipfs/{cid}&arg={}", query_escape(&target)), TIMEOUT).await
         {
             let (cause, prefix) = (cause.to_string(), format!("cp: cannot put node in path {target}: "));
             return Err(format!(

@@ -10,6 +10,7 @@ use super::encoder::Encoder;
 use super::reply::Failure;
 use super::signature::{ArgKind, GLOBAL, Kind, Opt, Signature, Treatment};
 use crate::api::{self, EntryKind, Upload as _};
+use crate::byte_text;
 use crate::go::query::{Query, parse_switch};
 use crate::go::quote::quote;
 use crate::go::time::Duration as GoDuration;
@@ -19,9 +20,12 @@ use crate::http::multipart::Multipart;
 /// Maximum total size of the arguments read from a request body.
 const MAX_BODY_ARG: usize = 1 << 20;
 
+/// The only option whose value is a path, and therefore has the form of [`byte_text`].
+const PATH_OPTION: &str = "to-files";
+
 /// A parsed RPC request.
 pub struct Call {
-    /// The positional arguments.
+    /// The positional arguments, in the form of [`byte_text`], because they can be paths.
     pub args: Vec<String>,
     options: Vec<(&'static str, String)>,
     /// The request headers.
@@ -38,10 +42,13 @@ pub type Files = Multipart<RequestBody>;
 impl Call {
     /// Parses a request for a command. The error is the message for a 400 response.
     pub fn parse(signature: &Signature, arg: Option<&str>, request: Request) -> Result<Self, String> {
-        let query = Query::parse(request.uri().query().unwrap_or_default());
+        let raw_query = request.uri().query().unwrap_or_default();
+        let (mut query, paths) = (Query::parse(raw_query), Query::parse_paths(raw_query));
+        query.remove(PATH_OPTION);
+        paths.get_all(PATH_OPTION).for_each(|path| query.add(PATH_OPTION, path));
         let (head, body) = request.into_parts();
         let mut args: Vec<String> = arg.map(str::to_owned).into_iter().collect();
-        args.extend(query.get_all("arg").map(str::to_owned));
+        args.extend(paths.get_all("arg").map(str::to_owned));
         let options = options(signature, &query)?;
         let is_form = head
             .headers
@@ -153,7 +160,7 @@ impl Call {
         }
         let error_message = || format!("more than {MAX_BODY_ARG} bytes of arguments in the body");
         let text = content(&mut files, MAX_BODY_ARG, error_message).await?;
-        let text = String::from_utf8_lossy(&text);
+        let text = byte_text::from_bytes(&text);
         args.extend(text.lines().map(str::trim).filter(|line| !line.is_empty()).map(str::to_owned));
         Ok(args)
     }

@@ -71,7 +71,8 @@ enum FailureKind {
 impl Failure {
     /// Creates a failure with status 500, which Kubo uses for most errors.
     pub fn new(message: impl Into<String>) -> Self {
-        Self { message: message.into(), kind: FailureKind::Server }
+        // The message may quote a path from the arguments.
+        Self { message: crate::byte_text::printable(&message.into()), kind: FailureKind::Server }
     }
 
     /// Creates the failure for a malformed request.

@@ -128,7 +128,8 @@ pub(super) fn set_content_headers(
     disposition: Disposition,
     name: &str,
 ) {
-    let filename = request.query.get("filename");
+    let filename = request.filename();
+    let filename = filename.as_str();
     let name = if filename.is_empty() { name } else { filename };
     let headers = response.headers_mut();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static(format.content_type()));

@@ -133,17 +133,16 @@ async fn page(source: &Source, entry: &Entry, request: &ContentRequest<'_>) -> R
 
 /// Renders the table row of a directory entry. `directory_url` is the directory's URL, escaped for HTML.
 fn row(link: &PbLink, directory_url: &str, request: &ContentRequest<'_>) -> String {
-    let name = String::from_utf8_lossy(&link.name);
     let cid = link
         .long_cid
         .as_deref()
         .map_or_else(|| link.cid.to_string(), |long| multibase::encode(multibase::Base::Base32Lower, long));
     // The file name is escaped twice, as in Kubo's directory listings.
-    let filename = format!("?filename={}", query::escape(&headers::escape(&name)));
+    let filename = format!("?filename={}", query::escape(&query::escape_path(&link.name)));
     format!(
         "<tr><td><a href=\"{directory_url}{}\">{}</a></td><td>{}</td><td>{}</td></tr>\n",
-        pages::escape(&query::path_escape(&name)),
-        pages::escape(&name),
+        pages::escape(&query::path_escape_raw(&link.name)),
+        pages::escape(&query::lossy(&link.name)),
         pages::link(request, &cid, &filename, &abbreviate(&cid)),
         size::bytes(link.tsize)
     )

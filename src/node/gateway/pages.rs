@@ -6,7 +6,8 @@
 use std::fmt::Write as _;
 use std::sync::LazyLock;
 
-use cluster_compat::go::query::path_escape;
+use cluster_compat::byte_text;
+use cluster_compat::go::query::path_escape_raw;
 use cluster_compat::http::respond::{Body, Response};
 use http::StatusCode;
 use http::header::{CONTENT_SECURITY_POLICY, CONTENT_TYPE, HeaderValue, X_CONTENT_TYPE_OPTIONS};
@@ -52,7 +53,7 @@ pub(super) fn page(title: &str, body: &str) -> String {
         "<!DOCTYPE html>\n<html lang=\"en\">\n<head>\n<meta charset=\"utf-8\">\n\
          <meta name=\"viewport\" content=\"width=device-width, initial-scale=1\">\n<title>{}</title>\n\
          <style>\n{STYLE}</style>\n</head>\n<body>\n<main>\n{body}</main>\n</body>\n</html>\n",
-        escape(title)
+        escape(&byte_text::printable(title))
     )
 }
 
@@ -81,15 +82,16 @@ pub(super) fn breadcrumbs(request: &ContentRequest<'_>) -> String {
     // On a DNSLink website, URLs omit the namespace and the root of the content path.
     let mut href = if request.is_website() { String::new() } else { out.clone() };
     for (at, segment) in segments.enumerate() {
+        let label = escape(&byte_text::printable(segment));
         if out.len() > MAX_LINKED_BYTES {
-            write!(out, "/{}", escape(segment)).unwrap_or_default();
+            write!(out, "/{label}").unwrap_or_default();
             continue;
         }
         if at > 0 || !request.is_website() {
-            write!(href, "/{}", path_escape(segment)).unwrap_or_default();
+            write!(href, "/{}", path_escape_raw(&byte_text::to_bytes(segment))).unwrap_or_default();
         }
         let href = if href.is_empty() { "/" } else { &href };
-        write!(out, "/<a href=\"{gateway}{}\">{}</a>", escape(href), escape(segment)).unwrap_or_default();
+        write!(out, "/<a href=\"{gateway}{}\">{label}</a>", escape(href)).unwrap_or_default();
     }
     out
 }

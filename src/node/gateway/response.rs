@@ -57,7 +57,7 @@ impl GatewayError {
 
     /// Renders the error as an HTML page for browsers, or as a line of plain text for other clients.
     pub(super) fn into_response(self, accepts_html: bool) -> Response {
-        let Self { status, message, .. } = self;
+        let (status, message) = (self.status, cluster_compat::byte_text::printable(&self.message));
         if !accepts_html {
             return text_response(status, &message);
         }

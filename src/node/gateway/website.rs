@@ -1,12 +1,13 @@
 //! Applies `_redirects` rules to paths that do not exist. The rules apply only to websites, meaning content that is
 //! served on its own subdomain or DNSLink domain.
 
+use cluster_compat::byte_text;
 use cluster_compat::go::query::Query;
 use cluster_compat::http::respond::{Body, Response};
 use futures::TryStreamExt as _;
 use http::StatusCode;
 use http::header::{CONTENT_LENGTH, CONTENT_TYPE, ETAG, HeaderValue};
-use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
+use percent_encoding::{AsciiSet, CONTROLS, percent_encode};
 
 use super::redirects::{self, Rule};
 use super::response::{GatewayError, prefetched_body, redirect};
@@ -108,7 +109,7 @@ fn redirect_with_query(
         }
     }
     let status = StatusCode::from_u16(status).unwrap_or(StatusCode::MOVED_PERMANENTLY);
-    redirect(status, &utf8_percent_encode(&location, UNSAFE).to_string())
+    redirect(status, &percent_encode(&byte_text::to_bytes(&location), UNSAFE).to_string())
 }
 
 /// Serves the website's custom error page with the given status.

@@ -1,5 +1,6 @@
 //! Parses and formats content paths such as `/ipfs/CID/a/b`.
 
+use cluster_compat::byte_text;
 use cluster_compat::go::path::ContentPath;
 use cluster_compat::types::{Block, Cid, parse_cid};
 use ipld::LongCid;
@@ -62,8 +63,9 @@ impl std::fmt::Display for Path {
 
 /// Rejects a path that is too long or has too many segments.
 pub(crate) fn check_limits(text: &str) -> Result<(), Error> {
-    if text.len() > MAX_PATH_BYTES {
-        return Err(Error::BadPath(format!("of {} bytes: the limit is {MAX_PATH_BYTES} bytes", text.len())));
+    let n_bytes = byte_text::to_bytes(text).len();
+    if n_bytes > MAX_PATH_BYTES {
+        return Err(Error::BadPath(format!("of {n_bytes} bytes: the limit is {MAX_PATH_BYTES} bytes")));
     }
     let n_segments = text.split('/').filter(|segment| !segment.is_empty()).count();
     if n_segments > MAX_SEGMENTS {

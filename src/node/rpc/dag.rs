@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use cluster_compat::byte_text;
 use cluster_compat::rpc::call::Call;
 use cluster_compat::rpc::reply::{Failure, Reply};
 use cluster_compat::types::kubo::Link;
@@ -19,9 +20,17 @@ use super::super::{Core, Error, blocking, path};
 use super::block::{HARD_LIMIT, check_size, next_file};
 use super::refs::async_rows;
 
-/// Looks up a multicodec code by its name.
-fn codec(name: &str) -> Result<u64, Failure> {
-    names::codec_code(name).ok_or_else(|| Failure::new(format!("unknown multicodec: {name:?}")))
+/// Reads a multicodec that is given by its code, or by a name that `look_up` knows.
+fn multicodec(text: &str, look_up: fn(&str) -> Option<u64>) -> Result<u64, Failure> {
+    let code = match text.strip_prefix("0x") {
+        Some(digits) => u64::from_str_radix(digits, 16),
+        None => text.parse(),
+    };
+    code.ok().or_else(|| look_up(text)).ok_or_else(|| Failure::new(format!("unknown multicodec: {text:?}")))
+}
+
+fn codec(text: &str) -> Result<u64, Failure> {
+    multicodec(text, names::codec_code)
 }
 
 /// Handles the `dag/get` endpoint.
@@ -31,7 +40,10 @@ pub(super) async fn get(core: Arc<Core>, mut call: Call) -> Result<Reply, Failur
     let arg = call.take_args().await?.into_iter().next().unwrap_or_default();
     let resolved = path::resolve(&source, &path::parse(&arg)?).await?;
     let encoded = source.decode(resolved.cid, move |block| {
-        let value = ipld::value(&resolved.cid, &block).map_err(Error::message)?;
+        let mut value = ipld::value(&resolved.cid, &block).map_err(Error::message)?;
+        if resolved.cid.codec() == ipld::DAG_PB && codec != ipld::DAG_PB {
+            ipld::pb::add_absent_fields(&mut value);
+        }
         ipld::encode(codec, path::value_at(&value, &resolved.remainder)?).map_err(Error::message)
     });
     let encoded = encoded.await?;
@@ -51,8 +63,7 @@ pub(super) async fn put(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
         "" => "sha2-256",
         name => name,
     };
-    let hash = names::hash_code(hash_name)
-        .ok_or_else(|| Failure::new(format!("unknown multicodec: {hash_name:?}")))?;
+    let hash = multicodec(hash_name, names::hash_code)?;
     let (allows_big, pins) = (call.flag("allow-big-block"), call.flag("pin"));
     let lease = core.repo.leases().acquire(None);
     let source = core.source(true);
@@ -61,7 +72,7 @@ pub(super) async fn put(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
         let _lease = lease;
         while let Some(data) = next_file(&mut files, HARD_LIMIT).await? {
             let block = compute(data.len(), move || {
-                let block = ipld::encode(store, &decode(input, &data)?).map_err(Error::message)?;
+                let block = ipld::encode_block(store, &decode(input, &data)?).map_err(Error::message)?;
                 check_size(allows_big, block.len())?;
                 let digest = names::natural_length(hash, &block)
                     .and_then(|length| ipld::hash::digest(hash, length, &block))
@@ -88,7 +99,7 @@ pub(super) async fn put(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
 fn decode(codec: u64, data: &[u8]) -> Result<ipld::Value, Error> {
     // The decoder uses only the codec of the CID, so the hash can be a placeholder.
     let cid = Cid::new_v1(codec, multihash::Multihash::default());
-    ipld::value(&cid, data).map_err(Error::message)
+    ipld::check_codec(codec).and_then(|()| ipld::value(&cid, data)).map_err(Error::message)
 }
 
 #[derive(Serialize)]
@@ -104,7 +115,8 @@ pub(super) async fn resolve(core: Arc<Core>, mut call: Call) -> Result<Reply, Fa
     let source = core.source(call.is_offline());
     let arg = call.take_args().await?.into_iter().next().unwrap_or_default();
     let resolved = path::resolve(&source, &path::parse(&arg)?).await?;
-    let rem_path = resolved.remainder.iter().map(|segment| format!("/{segment}")).collect();
+    let rem_path =
+        resolved.remainder.iter().map(|segment| format!("/{}", byte_text::printable(segment))).collect();
     Ok(Reply::one(&Resolved { cid: Link { cid: resolved.cid_text() }, rem_path }))
 }
 

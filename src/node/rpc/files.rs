@@ -5,17 +5,20 @@ use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
+use cluster_compat::byte_text;
 use cluster_compat::go::json;
+use cluster_compat::go::query::lossy;
 use cluster_compat::go::time::Time;
 use cluster_compat::rpc::call::Call;
 use cluster_compat::rpc::encoder::Encoder;
 use cluster_compat::rpc::reply::{Failure, Reply, enclosed};
+use cluster_compat::types::Cid;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use futures::stream::BoxStream;
 use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use ipld::pb::PbLink;
-use ipld::{DAG_PB, RAW, pb};
+use ipld::{DAG_PB, RAW};
 use serde::Serialize;
 
 use super::super::directory::Entries;
@@ -101,7 +104,7 @@ pub(super) async fn get(core: Arc<Core>, mut call: Call) -> Result<Reply, Failur
     let is_gzipped = compresses;
     let arg = call.take_args().await?.into_iter().next().unwrap_or_default();
     let entry = entry(&source, &arg).await?;
-    let name = arg.trim_end_matches('/').rsplit('/').next().unwrap_or_default().to_owned();
+    let name = byte_text::to_bytes(arg.trim_end_matches('/').rsplit('/').next().unwrap_or_default());
     let size = entry.total;
     let pieces = if is_gzipped && !archives {
         if entry.kind != EntryKind::File {
@@ -110,7 +113,7 @@ pub(super) async fn get(core: Arc<Core>, mut call: Call) -> Result<Reply, Failur
         unixfs::bytes(source, entry.cid, 0..entry.size).boxed()
     } else {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |now| now.as_secs() as i64);
-        tar::pack(source, entry, name.into_bytes(), tar::Times { now, has_fractions: !archives }).boxed()
+        tar::pack(source, entry, name, tar::Times { now, has_fractions: !archives }).boxed()
     };
     let pieces = pieces.map(|piece| piece.map_err(Failure::from));
     if !is_gzipped {
@@ -183,14 +186,16 @@ pub(super) async fn ls(core: Arc<Core>, mut call: Call) -> Result<Reply, Failure
     let args = call.take_args().await?;
     if streams {
         let listings = stream::iter(args).flat_map(move |arg| {
-            let rows = rows_of(source.clone(), arg.clone(), false, resolves, encoder);
-            rows.map_ok(move |row| Listing { objects: vec![Object { hash: arg.clone(), links: vec![row] }] })
+            let hash = byte_text::printable(&arg);
+            let rows = rows_of(source.clone(), arg, false, resolves, encoder);
+            rows.map_ok(move |row| Listing { objects: vec![Object { hash: hash.clone(), links: vec![row] }] })
         });
         return Ok(Reply::many(listings));
     }
     let objects = stream::iter(args).enumerate().flat_map(move |(at, arg)| {
         let separator = if at > 0 { "," } else { "" };
-        let opening = format!(r#"{separator}{{"Hash":{},"Links":["#, json::to_string(&arg));
+        let opening =
+            format!(r#"{separator}{{"Hash":{},"Links":["#, json::to_string(&byte_text::printable(&arg)));
         let rows = rows_of(source.clone(), arg, true, resolves, encoder);
         enclosed(opening, rows.map_ok(|row| json::to_vec(&row)), "]}")
     });
@@ -208,7 +213,8 @@ fn rows_of(
 ) -> BoxStream<'static, Result<LsLink, Failure>> {
     let entries = async move {
         let links = links_of(&source, &path, sorts).await?;
-        Ok::<_, Error>(with_entries(source, links, resolves))
+        // As in Kubo, only dag-pb blocks are read.
+        Ok::<_, Error>(with_entries(source, links, move |cid| resolves && cid.codec() == DAG_PB))
     };
     let rows = stream::once(entries).try_flatten().map_ok(move |(link, entry)| row(&link, entry, encoder));
     rows.err_into().boxed()
@@ -217,41 +223,39 @@ fn rows_of(
 /// Stream of the links of a directory or file.
 pub(super) type Links = BoxStream<'static, Result<PbLink, Error>>;
 
-/// Streams the entries of a directory, or the unnamed links to the chunks of a file.
+/// Streams the entries of a directory, or the links of any other DAG node.
 async fn links_of(source: &Source, text: &str, sorts: bool) -> Result<Links, Error> {
     let cid = path::resolve(source, &path::parse(text)?).await?.cid;
-    Ok(match Entries::open(source, cid).await? {
+    let directory = if cid.codec() == DAG_PB { Entries::open(source, cid).await? } else { None };
+    Ok(match directory {
         Some(entries) if sorts => stream::iter(entries.sorted().await?).boxed(),
         Some(entries) => stream::try_unfold(entries, |mut entries| async move {
             Ok(entries.next().await?.map(|link| (link, entries)))
         })
         .boxed(),
-        None if cid.codec() == DAG_PB => {
-            let parts = source.decode(cid, move |block| {
-                let mut parts = LinkList::new();
-                pb::each_link(&block, |link| parts.push(&link, ())).map_err(Error::message)?;
-                if sorts {
-                    parts.sort_by_name();
-                }
-                Ok(parts)
-            });
-            stream::iter(parts.await?.into_links()).map_ok(|(link, ())| link).boxed()
-        }
         None => {
-            source.size(cid).await?;
-            stream::empty().boxed()
+            let links = source.decode(cid, move |block| {
+                let mut links = LinkList::new();
+                ipld::check(&cid, &block, &mut |link| links.push(&link, link.tsize))
+                    .map_err(Error::message)?;
+                if sorts {
+                    links.sort_by_name();
+                }
+                Ok(links)
+            });
+            stream::iter(links.await?.into_sized_links()).boxed()
         }
     })
 }
 
-/// Pairs each link with the UnixFS metadata of its target if `resolves` is set.
+/// Pairs each link with the UnixFS metadata of its target, if `is_resolved` selects its CID.
 pub(super) fn with_entries(
     source: Source,
     links: Links,
-    resolves: bool,
+    is_resolved: impl Fn(&Cid) -> bool + Send + 'static,
 ) -> BoxStream<'static, Result<(PbLink, Option<Entry>), Error>> {
     let resolve = move |link: Result<PbLink, Error>| {
-        let source = source.clone();
+        let (source, resolves) = (source.clone(), link.as_ref().is_ok_and(|link| is_resolved(&link.cid)));
         async move {
             let link = link?;
             tokio::task::coop::consume_budget().await;
@@ -264,7 +268,7 @@ pub(super) fn with_entries(
 
 fn row(link: &PbLink, entry: Option<Entry>, encoder: Encoder) -> LsLink {
     let mut row = LsLink {
-        name: String::from_utf8_lossy(&link.name).into_owned(),
+        name: lossy(&link.name),
         hash: encoder.link(&link.cid, link.long_cid.as_deref()),
         size: 0,
         kind: 0,
@@ -288,7 +292,7 @@ fn row(link: &PbLink, entry: Option<Entry>, encoder: Encoder) -> LsLink {
         EntryKind::Directory => row.kind = 1,
         EntryKind::Symlink(target) => {
             (row.kind, row.size) = (4, entry.size);
-            row.target = String::from_utf8_lossy(&target).into_owned();
+            row.target = lossy(&target);
         }
     }
     row

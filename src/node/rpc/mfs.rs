@@ -6,7 +6,9 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 use cluster_compat::api::{EntryKind as PartKind, Upload as _};
+use cluster_compat::byte_text;
 use cluster_compat::go::json;
+use cluster_compat::go::query::lossy;
 use cluster_compat::rpc::call::Call;
 use cluster_compat::rpc::reply::{Failure, Reply, enclosed};
 use cluster_compat::types::{AddParams, Block, Cid, Layout};
@@ -217,14 +219,14 @@ pub(super) async fn ls(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
         Some(entries) => stream::iter(entries.sorted().await?).boxed(),
         None => {
             let mut link = PbLink::unnamed(cid, None);
-            link.name = text.rsplit('/').next().unwrap_or_default().into();
+            link.name = byte_text::to_bytes(text.rsplit('/').next().unwrap_or_default());
             stream::iter([Ok(link)]).boxed()
         }
     };
     let Some(first) = links.next().await else { return Ok(Reply::One("{\"Entries\":null}\n".into())) };
-    let rows = with_entries(source, stream::iter([first]).chain(links).boxed(), is_long);
+    let rows = with_entries(source, stream::iter([first]).chain(links).boxed(), move |_| is_long);
     let rows = rows.map_ok(move |(link, entry)| {
-        let name = String::from_utf8_lossy(&link.name).into_owned();
+        let name = lossy(&link.name);
         let mut row = Row { name, kind: 0, size: 0, hash: String::new() };
         if let Some(entry) = entry {
             row.hash = encoder.link(&link.cid, link.long_cid.as_deref());
@@ -386,12 +388,12 @@ pub(super) async fn rm(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
         let path = match normalize_path(arg) {
             Ok(path) => path,
             Err(cause) => {
-                rows.push(Ok(format!("{arg} is not a valid path: {cause}")));
+                rows.push(Ok(byte_text::printable(&format!("{arg} is not a valid path: {cause}"))));
                 continue;
             }
         };
         if let Err(cause) = remove(&edit, &path, call.flag("recursive"), call.flag("force")).await {
-            rows.push(Ok(format!("{path}: {cause}")));
+            rows.push(Ok(byte_text::printable(&format!("{path}: {cause}"))));
         }
     }
     if rows.is_empty() {

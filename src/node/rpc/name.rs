@@ -161,7 +161,8 @@ pub(super) async fn publish(core: Arc<Core>, mut call: Call) -> Result<Reply, Fa
         let resolved = path::resolve(&source, &parsed).await?;
         source.block(resolved.cid).await?;
     }
-    let value = parsed.to_string();
+    let value = String::from_utf8(cluster_compat::byte_text::to_bytes(&parsed.to_string()))
+        .map_err(|_| Failure::new(format!("the path {arg} is not UTF-8; publish its CID instead")))?;
     let key = core.names.key_of(if key.is_empty() { SELF } else { &key }).await?;
     let name = encode_name(call.text("ipns-base"), &key.public().to_peer_id())?;
     let is_offline = call.is_offline();

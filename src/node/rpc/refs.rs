@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use cluster_compat::go::query::lossy;
 use cluster_compat::rpc::call::Call;
 use cluster_compat::rpc::encoder::Encoder;
 use cluster_compat::rpc::reply::{Failure, Reply};
@@ -127,7 +128,7 @@ impl Writer {
         }
         let text = self.format.replace("<src>", parent.text.as_deref().unwrap_or_default());
         let text = text.replace("<dst>", &self.text(link));
-        Ok(row(text.replace("<linkname>", &String::from_utf8_lossy(&link.name))))
+        Ok(row(text.replace("<linkname>", &lossy(&link.name))))
     }
 }
 
