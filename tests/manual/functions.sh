@@ -87,3 +87,9 @@ stop() {
         kill -s "${1:-TERM}" "${process#/proc/}" && retry test ! -e "$process" || return
     done
 }
+
+# configure JSON: merges JSON into this machine's service.json, as the reader would with an editor.
+configure() {
+    local file=$HOME/.ipfs-cluster/service.json merged
+    merged=$(jq ". * $1" "$file") && echo "$merged" >"$file"
+}

@@ -27,6 +27,9 @@ static JOB_NOTICE: LazyLock<Regex> = LazyLock::new(|| {
     Regex::new(r"(?m)^(\[[0-9]+\][+ -] .*|.*: line [0-9]+: +[0-9]+ (Killed|Terminated).*)$").unwrap()
 });
 
+/// Matches a progress bar, which some versions of Kubo draw even without a terminal.
+static PROGRESS_BAR: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"(?m)^.*\x1b\[2K\r|^\r.*$").unwrap());
+
 pub(crate) struct Lab {
     init: Child,
     /// The input of each machine's shell.
@@ -105,6 +108,7 @@ impl Lab {
     /// Reads a file of output as the reader would see it, with home directories under `/home`.
     pub(crate) fn read(&self, output: &Path) -> String {
         let text = String::from_utf8_lossy(&fs::read(output).unwrap_or_default()).into_owned();
+        let text = PROGRESS_BAR.replace_all(&text, "");
         JOB_NOTICE.replace_all(&text, "").replace(&format!("{}/home/", self.dir.path().display()), "/home/")
     }
 

@@ -12,7 +12,8 @@ pub(crate) const ELLIPSIS: &str = "...";
 
 /// Values that differ between runs and that a reader copies into later commands: peer IDs, invitations, access tokens,
 /// secrets and request IDs.
-const COPIED: [&str; 5] = [
+const COPIED: [&str; 6] = [
+    r"ipfsc_\w*…?",
     r"12D3Koo\w*(?:…\w*)?",
     r"join1_[\w-]*…?",
     r"eyJ[\w-]*(?:\.[\w-]+)*…?",
