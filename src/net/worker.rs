@@ -170,7 +170,7 @@ impl Worker {
             Cmd::FindProviders { key, found } => self.on_find_providers(&key, found),
             Cmd::PutValue { key, value, respond_to } => self.on_put_value(&key, &value, respond_to),
             Cmd::GetValues { key, found } => self.on_get_values(&key, found),
-            Cmd::Provide { key, respond_to } => self.on_provide(&key, respond_to),
+            Cmd::FindServers { scope, key, respond_to } => self.on_find_servers(scope, &key, respond_to),
         }
     }
 
@@ -189,6 +189,7 @@ impl Worker {
             SwarmEvent::Behaviour(BehaviourEvent::Lan(event)) => self.on_dht_event(Scope::Lan, event),
             SwarmEvent::Behaviour(BehaviourEvent::Autonat(event)) => self.on_autonat(event),
             SwarmEvent::Behaviour(BehaviourEvent::Upnp(event)) => self.on_upnp(event),
+            SwarmEvent::Behaviour(BehaviourEvent::Relay(event)) => self.reach.on_relay_service(&event),
             SwarmEvent::Behaviour(BehaviourEvent::RelayClient(event)) => self.on_relay_client(event),
             SwarmEvent::Behaviour(BehaviourEvent::Dcutr(event)) => self.on_hole_punched(event),
             SwarmEvent::ExternalAddrConfirmed { address } => self.on_confirmed(&address),
@@ -247,6 +248,7 @@ impl Worker {
         let addr = endpoint.get_remote_address();
         debug!(target: "swarm2", %peer, %addr, "connected");
         self.connections.opened(connection, peer, now);
+        self.reach.opened(connection, endpoint);
         self.probe_older_connections(peer, addr);
         self.seen.insert(connection, Remote { peer, addr: addr.clone(), is_dialled: endpoint.is_dialer() });
         self.shared.traffic.counts.connected(endpoint.is_dialer(), 1);
@@ -288,6 +290,7 @@ impl Worker {
 
     fn on_closed(&mut self, peer: PeerId, connection: ConnectionId, was_last: bool) {
         self.connections.closed(connection);
+        self.reach.closed(peer, connection, was_last);
         self.seen.remove(&connection);
         self.shared.contacts.closed(connection);
         if !was_last {

@@ -221,12 +221,14 @@ impl Worker {
         }
     }
 
-    /// Returns the excess connections to close. Connections with an active transfer or to a protected peer are exempt.
+    /// Returns the excess connections to close. Connections to a protected peer are exempt, and so are those that carry
+    /// an active transfer, a relay reservation or a relayed connection.
     fn excess(&self, now: Instant) -> Vec<ConnectionId> {
         if self.connections.len() <= self.config.marks.high {
             return Vec::new();
         }
         let mut protected = self.shared.protected.lock().clone();
+        protected.extend(self.reach.relay_peers());
         if let Some(members) = self.shared.members.get() {
             protected.extend(members());
         }

@@ -2,13 +2,15 @@
 //!
 //! Until AutoNAT confirms a public address, the WAN DHT stays in client mode and the relay service is disabled.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::io;
 
 use cluster_compat::types::{Multiaddr, PeerId};
 use libp2p::autonat::v1::NatStatus;
+use libp2p::core::ConnectedPoint;
 use libp2p::core::transport::ListenerId;
 use libp2p::multiaddr::Protocol;
+use libp2p::swarm::ConnectionId;
 use libp2p::{StreamProtocol, autonat, dcutr, kad, relay, upnp};
 use tracing::{debug, error, info};
 
@@ -39,6 +41,63 @@ pub(super) struct Reachability {
     relays: HashMap<PeerId, Multiaddr>,
     /// The relays on which this peer has requested a reservation, by the id of the listener that uses each relay.
     reservations: HashMap<ListenerId, PeerId>,
+    /// The relay of each relayed connection.
+    circuits: HashMap<ConnectionId, PeerId>,
+    /// The connected peers that hold a reservation on this peer's relay service.
+    relay_clients: HashSet<PeerId>,
+    /// The source and destination of each circuit through that service, which limits their number.
+    served_circuits: Vec<[PeerId; 2]>,
+}
+
+impl Reachability {
+    /// Returns the peers whose connections look idle but carry a reservation or a relayed connection.
+    pub(super) fn relay_peers(&self) -> impl Iterator<Item = PeerId> {
+        let relays = self.reservations.values().chain(self.circuits.values());
+        relays.chain(&self.relay_clients).chain(self.served_circuits.iter().flatten()).copied()
+    }
+
+    /// Records the relay of a new connection, if it has one.
+    pub(super) fn opened(&mut self, connection: ConnectionId, endpoint: &ConnectedPoint) {
+        let (ConnectedPoint::Dialer { address, .. } | ConnectedPoint::Listener { local_addr: address, .. }) =
+            endpoint;
+        let relay = address.iter().take_while(|part| *part != Protocol::P2pCircuit).last();
+        if let Some(Protocol::P2p(relay)) = relay
+            && addrs::is_relayed(address)
+        {
+            self.circuits.insert(connection, relay);
+        }
+    }
+
+    pub(super) fn closed(&mut self, peer: PeerId, connection: ConnectionId, was_last: bool) {
+        self.circuits.remove(&connection);
+        if was_last {
+            self.relay_clients.remove(&peer);
+            self.served_circuits.retain(|ends| !ends.contains(&peer));
+        }
+    }
+
+    /// Tracks the reservations and circuits of this peer's relay service. `ReservationClosed` is ignored, because it
+    /// does not say which of a client's connections has closed.
+    pub(super) fn on_relay_service(&mut self, event: &relay::Event) {
+        match *event {
+            relay::Event::ReservationReqAccepted { src_peer_id, .. } => {
+                self.relay_clients.insert(src_peer_id);
+            }
+            relay::Event::ReservationTimedOut { src_peer_id } => {
+                self.relay_clients.remove(&src_peer_id);
+            }
+            relay::Event::CircuitReqAccepted { src_peer_id, dst_peer_id } => {
+                self.served_circuits.push([src_peer_id, dst_peer_id]);
+            }
+            relay::Event::CircuitClosed { src_peer_id, dst_peer_id, .. } => {
+                let closed = [src_peer_id, dst_peer_id];
+                if let Some(at) = self.served_circuits.iter().position(|ends| *ends == closed) {
+                    self.served_circuits.swap_remove(at);
+                }
+            }
+            _ => {}
+        }
+    }
 }
 
 impl Worker {
