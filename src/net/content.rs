@@ -189,12 +189,6 @@ impl Network {
             .map_err(|_| Error::Stopped)?;
         Ok(values)
     }
-
-    /// Announces this peer as a provider of a block in both DHTs, and waits for the queries to finish.
-    pub async fn provide(&self, cid: &Cid) -> Result<(), Error> {
-        let (respond_to, answer) = oneshot::channel();
-        self.ask(Cmd::Provide { key: key(cid), respond_to }, answer).await?
-    }
 }
 
 #[cfg(test)]

@@ -18,10 +18,10 @@ use super::addrs::{self, Reach};
 use super::content::Records;
 
 /// Protocol id of the WAN DHT.
-const WAN_PROTOCOL: StreamProtocol = StreamProtocol::new("/ipfs/kad/1.0.0");
+const WAN_PROTOCOL: &str = "/ipfs/kad/1.0.0";
 
 /// Protocol id of the LAN DHT.
-const LAN_PROTOCOL: StreamProtocol = StreamProtocol::new("/ipfs/lan/kad/1.0.0");
+const LAN_PROTOCOL: &str = "/ipfs/lan/kad/1.0.0";
 
 /// Number of peers that one query contacts concurrently. Go: `alpha`.
 const PARALLELISM: NonZeroUsize = NonZeroUsize::new(10).unwrap();
@@ -43,7 +43,7 @@ pub(super) type Dht = kad::Behaviour<Records>;
 
 /// Selects one of the two DHTs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub(super) enum Scope {
+pub enum Scope {
     /// The DHT of the public internet.
     Wan,
     /// The DHT of private networks.
@@ -53,6 +53,10 @@ pub(super) enum Scope {
 impl Scope {
     /// Returns the protocol id of the DHT.
     pub(super) const fn protocol(self) -> StreamProtocol {
+        StreamProtocol::new(self.protocol_name())
+    }
+
+    pub(super) const fn protocol_name(self) -> &'static str {
         match self {
             Self::Wan => WAN_PROTOCOL,
             Self::Lan => LAN_PROTOCOL,

@@ -22,6 +22,7 @@
 
 mod addrs;
 mod admission;
+mod announce;
 pub mod answer;
 mod bandwidth;
 mod behaviour;
@@ -66,6 +67,7 @@ use libp2p::kad::RecordKey as Key;
 use parking_lot::{Mutex, MutexGuard, RwLock};
 use tokio::sync::{mpsc, oneshot, watch};
 use tracing::{error, warn};
+pub use wire::bitswap_pb::MAX_BLOCK_BYTES;
 
 pub use self::addrs::announced;
 pub use self::admission::{Admission, Permit, Quota, Trust};
@@ -75,6 +77,7 @@ pub use self::bitswap::{Blocks, Digest, Fetched, Stat};
 use self::contacts::Contacts;
 pub use self::contacts::{Connection, Contact, Identity};
 pub use self::content::Judge;
+pub use self::dht::Scope;
 pub use self::dnsaddr::resolve;
 use self::mdns::Mdns;
 use self::peerstore::Peerstore;
@@ -321,10 +324,11 @@ enum Cmd {
         key: Key,
         found: mpsc::Sender<Vec<u8>>,
     },
-    /// Announces this peer as a provider of a block.
-    Provide {
+    /// Looks up the closest servers of a key in one DHT.
+    FindServers {
+        scope: Scope,
         key: Key,
-        respond_to: oneshot::Sender<Result<(), Error>>,
+        respond_to: oneshot::Sender<Result<Vec<Contact>, Error>>,
     },
 }
 

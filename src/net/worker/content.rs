@@ -1,4 +1,4 @@
-//! Content routing queries: finds and publishes provider records and values in both DHTs concurrently.
+//! Content routing queries: finds providers, values and the closest servers of a key, and publishes values.
 
 use std::collections::{HashMap, HashSet};
 
@@ -13,11 +13,11 @@ use super::Worker;
 use crate::dht::{Dht, Scope};
 use crate::{Contact, Error, addrs, dht};
 
-/// Maximum number of concurrent DHT searches for providers, and separately for values. Further searches return no
-/// results.
+/// Maximum number of concurrent DHT searches for providers, and separately for values and for servers. Further searches
+/// return no results.
 const MAX_FINDS: usize = 128;
 
-/// Maximum number of concurrent announcements of provider records and values. Further announcements fail.
+/// Maximum number of concurrent announcements of values. Further announcements fail.
 const MAX_PROVIDES: usize = 64;
 
 /// Number of received values at which a search stops. Go: Kubo `name resolve`, `dht-record-count`.
@@ -34,7 +34,11 @@ pub(super) struct Content {
     finds: HashMap<u64, Find>,
     gets: HashMap<u64, Get>,
     provides: HashMap<u64, Provide>,
+    /// Lookups of the closest servers, each in one DHT only.
+    lookups: HashMap<(Scope, QueryId), ServersSender>,
 }
+
+type ServersSender = oneshot::Sender<Result<Vec<Contact>, Error>>;
 
 struct Get {
     found: mpsc::Sender<Vec<u8>>,
@@ -87,8 +91,27 @@ impl Worker {
         }
     }
 
-    pub(super) fn on_provide(&mut self, key: &Key, respond_to: oneshot::Sender<Result<(), Error>>) {
-        self.announce_content(respond_to, |dht| dht.start_providing(key.clone()));
+    pub(super) fn on_find_servers(&mut self, scope: Scope, key: &Key, respond_to: ServersSender) {
+        if !self.scopes().contains(&scope) {
+            let _ = respond_to.send(Err(Error::NoDhtPeers));
+        } else if self.content.lookups.len() >= MAX_FINDS {
+            let _ = respond_to.send(Err(Error::Busy));
+        } else {
+            let query = self.dht(scope).get_closest_peers(key.to_vec());
+            self.content.lookups.insert((scope, query), respond_to);
+        }
+    }
+
+    /// Passes the result of a query to the caller, if the query is a lookup of the closest servers.
+    pub(super) fn on_servers(&mut self, scope: Scope, id: QueryId, servers: &[kad::PeerInfo]) {
+        let Some(respond_to) = self.content.lookups.remove(&(scope, id)) else { return };
+        let contact = |server: &kad::PeerInfo| {
+            let claimed = server.addrs.iter().filter_map(|addr| addrs::claimed_by(&server.peer_id, addr));
+            let usable =
+                claimed.filter(|addr| dht::is_routable_addr(scope, self.config.is_loopback_only, addr));
+            Contact { peer: server.peer_id, addrs: usable.take(dht::MAX_ADDRS_PER_PEER).collect() }
+        };
+        let _ = respond_to.send(Ok(servers.iter().map(contact).collect()));
     }
 
     pub(super) fn on_put_value(

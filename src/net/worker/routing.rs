@@ -128,12 +128,12 @@ impl Worker {
                 return;
             }
             QueryResult::PutRecord(result) => return self.on_query_finished(scope, id, result.is_ok()),
-            QueryResult::StartProviding(result) => return self.on_query_finished(scope, id, result.is_ok()),
             _ => return,
         };
-        let Some(peer) = self.searches.queries.get(&(scope, id)).copied() else { return };
         let (Ok(kad::GetClosestPeersOk { peers, .. })
         | Err(kad::GetClosestPeersError::Timeout { peers, .. })) = result;
+        self.on_servers(scope, id, &peers);
+        let Some(peer) = self.searches.queries.get(&(scope, id)).copied() else { return };
         let found = peers.into_iter().filter(|found| found.peer_id == peer).flat_map(|found| found.addrs);
         {
             let now = Instant::now();

@@ -117,6 +117,65 @@ async fn unreachable_peer_does_not_relay() {
     assert!(!hidden.network.listen_addrs().iter().any(addrs::is_relayed));
 }
 
+/// Makes the connection manager close every connection that is not exempt, once there are more than `high`.
+fn trim_above(worker: &mut Worker, high: usize) {
+    worker.config.marks = Watermarks { high, low: 0, grace: Duration::ZERO };
+    worker.config.maintenance_every = Duration::from_millis(50);
+}
+
+/// Connects a new peer to `peer`, and waits until the connection manager of `peer` has closed that connection.
+async fn provoke_trimming(peer: &TestPeer, addr: &Multiaddr) {
+    let idle = start(|_| {}).await;
+    idle.network.add_addr(addr).unwrap();
+    // The connection may be closed before the dial reports it.
+    let _ = idle.network.dial(peer.network.local_peer()).await;
+    eventually("the idle connection is closed", async || idle.network.connected_peers().is_empty())
+        .await
+        .unwrap();
+}
+
+#[tokio::test]
+async fn neither_side_trims_the_connection_of_a_reservation() {
+    let relay = start(|worker| {
+        worker.set_public(true);
+        trim_above(worker, 1);
+    })
+    .await;
+    let hidden = start(|worker| {
+        worker.make_private();
+        trim_above(worker, 1);
+    })
+    .await;
+    let (relay_addr, hidden_addr) = (full_addr(&relay), full_addr(&hidden));
+    let (relay_peer, mut events) = (relay.network.local_peer(), hidden.network.peer_events());
+    hidden.network.connect(&relay_addr).await.unwrap();
+    let has_reservation = || hidden.network.listen_addrs().iter().any(is_through(relay_peer));
+    eventually("the peer announces an address at the relay", async || has_reservation()).await.unwrap();
+    for _ in 0..2 {
+        provoke_trimming(&hidden, &hidden_addr).await;
+        provoke_trimming(&relay, &relay_addr).await;
+    }
+    while let Ok(event) = events.try_recv() {
+        assert_ne!(event, PeerEvent::Disconnected(relay_peer));
+    }
+    assert!(has_reservation());
+}
+
+#[test]
+fn both_ends_and_the_relay_of_a_circuit_are_exempt_until_it_closes() {
+    let (relay, src_peer_id, dst_peer_id) = (PeerId::random(), PeerId::random(), PeerId::random());
+    let direct: Multiaddr = format!("/ip4/10.0.0.7/tcp/1/p2p/{relay}").parse().unwrap();
+    let inbound = |local_addr| ConnectedPoint::Listener { local_addr, send_back_addr: Multiaddr::empty() };
+    let (mut reach, connection) = (Reachability::default(), ConnectionId::new_unchecked(1));
+    reach.opened(ConnectionId::new_unchecked(0), &inbound(direct.clone()));
+    reach.opened(connection, &inbound(direct.with(Protocol::P2pCircuit)));
+    reach.on_relay_service(&relay::Event::CircuitReqAccepted { src_peer_id, dst_peer_id });
+    assert_eq!(reach.relay_peers().collect::<Vec<_>>(), [relay, src_peer_id, dst_peer_id]);
+    reach.closed(PeerId::random(), connection, true);
+    reach.on_relay_service(&relay::Event::CircuitClosed { src_peer_id, dst_peer_id, error: None });
+    assert_eq!(reach.relay_peers().count(), 0);
+}
+
 struct Everything;
 
 impl Blocks for Everything {
@@ -190,6 +249,46 @@ async fn start_open(change: impl FnOnce(&mut Worker)) -> TestPeer {
         tasks: Tasks::new(),
     };
     start_as(Plan::of_node(args), change).await
+}
+
+#[tokio::test]
+async fn a_server_stores_all_provider_records_of_one_stream() {
+    let (server, provider) = (start_open(|_| {}).await, start_open(|_| {}).await);
+    let cids: Vec<Cid> =
+        (0..1000_u32).map(|n| Cid::new_v1(0x55, Code::Sha2_256.digest(&n.to_be_bytes()))).collect();
+    let keys: Vec<Vec<u8>> = cids.iter().map(|cid| cid.hash().to_bytes()).collect();
+    assert!(matches!(provider.network.provide(&cids[0]).await, Err(Error::NoDhtPeers)));
+    provider.network.connect(&full_addr(&server)).await.unwrap();
+    eventually("the first record is confirmed", async || provider.network.provide(&cids[0]).await.is_ok())
+        .await
+        .unwrap();
+    let servers = provider.network.closest_servers(Scope::Lan, &keys[0]).await.unwrap();
+    provider
+        .network
+        .add_provider(Scope::Lan, &servers[0], keys[1..].iter().map(Vec::as_slice))
+        .await
+        .unwrap();
+    // The provider would name itself in a search, so it must be offline.
+    let provider_peer = provider.network.local_peer();
+    drop(provider);
+    eventually("the provider is offline", async || server.network.connected_peers().is_empty())
+        .await
+        .unwrap();
+    let reader = start_open(|_| {}).await;
+    reader.network.connect(&full_addr(&server)).await.unwrap();
+    for cid in [cids[0], cids[1], cids[999]] {
+        eventually("the provider is found", async || {
+            let mut found = reader.network.find_providers(&cid).await.unwrap();
+            while let Some(contact) = found.recv().await {
+                if contact.peer == provider_peer {
+                    return true;
+                }
+            }
+            false
+        })
+        .await
+        .unwrap();
+    }
 }
 
 #[tokio::test]
