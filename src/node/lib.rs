@@ -271,14 +271,19 @@ impl Node {
             bootstrap: peer_lists.get().bootstrap,
             mdns: config.mdns,
             blocks: Arc::new(repo.clone()),
-            announced: provide_strategy::content(&repo, config.provide_strategy, keypair.public().to_peer_id()),
+            announced: provide_strategy::content(
+                &repo,
+                config.provide_strategy,
+                keypair.public().to_peer_id(),
+            ),
             tasks: tasks.clone(),
         });
         let swarm = swarm.await.map_err(|cause| Error::Start(cause.to_string()))?;
         let to_repo = repo.clone();
         let fetcher = Fetcher::start(swarm.clone(), Arc::new(move |blocks| to_repo.put(blocks)), &tasks);
         let links = DnsLinks::new(&config.dnslinks);
-        let names = Names::new(&config.path(&dir), keypair.clone(), repo.clone(), swarm.clone(), links, &tasks);
+        let names =
+            Names::new(&config.path(&dir), keypair.clone(), repo.clone(), swarm.clone(), links, &tasks);
         tasks.spawn("names", names.clone().republish(tasks.token()));
         let peering = Peering::start(swarm.clone(), &peer_lists.get().peering, tasks.clone())?;
         let core = Arc::new(Core {

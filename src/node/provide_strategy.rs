@@ -1,13 +1,15 @@
 //! Selects the blocks that the node announces to the DHTs. Go: Kubo `config/provide.go`, `Provide.Strategy`.
 
 use std::collections::HashSet;
+use std::sync::Arc;
 
 use cluster_compat::config::ProvideStrategy;
-use cluster_compat::types::Cid;
+use cluster_compat::types::{Cid, PeerId};
 use ipld::unixfs::Kind;
 use tracing::warn;
 
 use super::lease::key;
+use super::providers::{Content, Listing};
 use super::repo::{PinKind, Repo};
 use super::walk::Fingerprint;
 use super::{Error, gc, unixfs};
@@ -15,23 +17,47 @@ use super::{Error, gc, unixfs};
 /// Number of CIDs that the traversal of DAGs to announce yields at a time.
 const PAGE: usize = 1024;
 
-/// Lists, page by page, all CIDs to announce to the DHTs under the configured strategy. Performs blocking I/O.
-pub(super) fn all(repo: &Repo, strategy: ProvideStrategy) -> Box<dyn Iterator<Item = Vec<Cid>> + Send> {
-    let pins = Pins { repo: repo.clone(), after: None };
-    let files = || strategy.has_files.then(|| repo.mfs_root().ok().flatten()).flatten();
+/// Iterator over pages of CIDs. It performs blocking I/O.
+type Pages = Box<dyn Iterator<Item = Vec<Cid>>>;
+
+/// Returns the content that the node with the ID `peer` provides under a strategy.
+pub(super) fn content(repo: &Repo, strategy: ProvideStrategy, peer: PeerId) -> Content {
+    let (dir, repo) = (repo.dir().to_owned(), repo.clone());
+    let list = move |listing: Listing| -> Box<dyn Iterator<Item = Cid>> {
+        let pages = match listing {
+            Listing::Roots => roots(&repo, strategy),
+            Listing::Blocks => blocks(&repo, strategy),
+            Listing::Below(roots) => descendants(&repo, strategy, roots),
+        };
+        Box::new(pages.flatten())
+    };
+    Content { list: Arc::new(list), dir, settings: format!("{peer} {strategy}") }
+}
+
+/// Lists the roots to announce. Other nodes usually search for roots, so these are announced first.
+fn roots(repo: &Repo, strategy: ProvideStrategy) -> Pages {
+    let has_pins = strategy.has_all || strategy.has_pinned || strategy.has_roots;
+    let pins = Pins { repo: repo.clone(), after: None }.take_while(move |_| has_pins);
+    let pins = pins.map(|page| page.into_iter().map(|(root, _)| root).collect::<Vec<Cid>>());
+    Box::new(pins.chain(files_root(repo, strategy).map(|root| vec![root])))
+}
+
+/// Returns the root of the mutable file system, if it is provided.
+fn files_root(repo: &Repo, strategy: ProvideStrategy) -> Option<Cid> {
+    (strategy.has_all || strategy.has_files).then(|| repo.mfs_root().ok().flatten()).flatten()
+}
+
+/// Lists the blocks to announce after the roots.
+fn blocks(repo: &Repo, strategy: ProvideStrategy) -> Pages {
     if strategy.has_all {
-        // Pin roots are announced first, because other nodes usually search for roots.
-        let roots = pins.map(|page| page.into_iter().map(|(root, _)| root).collect());
-        return Box::new(roots.chain(Blocks { repo: repo.clone(), after: None }));
+        return Box::new(Blocks { repo: repo.clone(), after: None });
     }
-    let (repo, has_pinned) = (repo.clone(), strategy.has_pinned);
-    let mut walk = Walk::new(repo, files(), strategy.is_by_entity);
-    if !has_pinned {
-        let has_roots = strategy.has_roots;
-        let roots = pins.map(|page| page.into_iter().map(|(root, _)| root).collect());
-        return Box::new(roots.take_while(move |_| has_roots).chain(walk));
+    let files = files_root(repo, strategy).into_iter().collect();
+    let mut walk = Walk::new(repo.clone(), files, strategy.is_by_entity);
+    if !strategy.has_pinned {
+        return Box::new(walk);
     }
-    let mut pins = pins;
+    let mut pins = Pins { repo: repo.clone(), after: None };
     Box::new(std::iter::from_fn(move || {
         loop {
             if let Some(page) = walk.next() {
@@ -47,14 +73,16 @@ pub(super) fn all(repo: &Repo, strategy: ProvideStrategy) -> Box<dyn Iterator<It
     }))
 }
 
-/// Returns pages of the CIDs to announce for a newly added DAG, in addition to its root. Performs blocking I/O.
-pub(super) fn descendants(
-    repo: &Repo,
-    strategy: ProvideStrategy,
-    root: Cid,
-) -> Box<dyn Iterator<Item = Vec<Cid>> + Send> {
-    let has_more = (strategy.has_all || strategy.has_pinned) && root.codec() != ipld::RAW;
-    Box::new(Walk::new(repo.clone(), has_more.then_some(root), strategy.is_by_entity))
+/// Lists the blocks to announce for newly added DAGs, without their roots.
+fn descendants(repo: &Repo, strategy: ProvideStrategy, roots: Vec<Cid>) -> Pages {
+    if !strategy.has_all && !strategy.has_pinned {
+        return Box::new(std::iter::empty());
+    }
+    let announced: HashSet<Cid> = roots.iter().copied().collect();
+    Box::new(Walk::new(repo.clone(), roots, strategy.is_by_entity).map(move |mut page| {
+        page.retain(|cid| !announced.contains(cid));
+        page
+    }))
 }
 
 /// Iterator over pages of the repository's pins.
@@ -109,8 +137,7 @@ struct Walk {
 }
 
 impl Walk {
-    fn new(repo: Repo, root: Option<Cid>, is_by_entity: bool) -> Self {
-        let todo = root.into_iter().collect();
+    fn new(repo: Repo, todo: Vec<Cid>, is_by_entity: bool) -> Self {
         Self { repo, todo, direct_pins: Vec::new(), seen: HashSet::new(), is_by_entity }
     }
 
@@ -147,7 +174,8 @@ impl Iterator for Walk {
         let mut page = std::mem::take(&mut self.direct_pins);
         while page.len() < PAGE {
             let Some(cid) = self.todo.pop() else { break };
-            if self.is_new(&cid) {
+            // The blocks below a direct pin or in the mutable file system may be missing.
+            if self.is_new(&cid) && matches!(self.repo.size(&cid), Ok(Some(_))) {
                 let links = self.links(&cid);
                 self.todo.extend(links.into_iter().rev());
                 page.push(cid);
@@ -191,10 +219,21 @@ mod tests {
             let strategy_of: ProvideStrategy = strategy.parse().unwrap();
             let mut expected: Vec<Vec<u8>> = expected.iter().map(|block| key(&block.cid)).collect();
             expected.sort();
-            assert_eq!(hashes(&mut *all(&repo, strategy_of)), expected, "{strategy}");
+            let mut all = roots(&repo, strategy_of).chain(super::blocks(&repo, strategy_of));
+            assert_eq!(hashes(&mut all), expected, "{strategy}");
             let is_complete = !matches!(strategy, "roots" | "mfs");
-            let n_new = hashes(&mut descendants(&repo, strategy_of, root.cid)).len();
-            assert_eq!(n_new, if is_complete { 3 } else { 0 }, "{strategy}");
+            let n_new = hashes(&mut descendants(&repo, strategy_of, vec![root.cid])).len();
+            assert_eq!(n_new, if is_complete { 2 } else { 0 }, "{strategy}");
         }
+    }
+
+    #[test]
+    fn missing_blocks_are_not_announced() {
+        let (_dir, repo) = repo();
+        let (stored, missing) = (block(b"stored"), block(b"missing"));
+        let root = node(&[stored.cid, missing.cid]);
+        repo.put(&[root.clone(), stored.clone()]).unwrap();
+        let listed: Vec<Cid> = descendants(&repo, "all".parse().unwrap(), vec![root.cid]).flatten().collect();
+        assert_eq!(listed, [stored.cid]);
     }
 }

@@ -1,0 +1,305 @@
+//! Announces sorted keys to one DHT, region by region. Go: go-libp2p-kad-dht `provider`.
+//!
+//! A region is a subtree of the keyspace with at least [`REPLICATION`] servers, so it contains the closest servers of
+//! all its keys. A few lookups find these servers, and each of them then gets all its records on one stream. The number
+//! of lookups therefore depends on the size of the DHT and not on the number of keys.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::time::Duration;
+
+use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
+use sha2::{Digest as _, Sha256};
+use tokio::time::{Instant, sleep, timeout_at};
+
+/// Number of servers that store each record, and that a lookup returns.
+pub(crate) const REPLICATION: usize = 20;
+
+/// Number of a lookup's closest results between which no server is assumed to be missing. Dead servers take up places
+/// in the responses, so the more distant results have gaps.
+const RELIABLE_RESULTS: usize = 10;
+
+/// Number of parts of a batch that are announced concurrently.
+pub(crate) const WORKERS: usize = 8;
+
+/// A region with at most this many keys is not explored, because one lookup per key is cheaper.
+const FEW_KEYS: usize = 4;
+
+/// Longest prefix that is explored. It suffices for half a million servers, and bounds the search for a lookup key.
+const MAX_PREFIX_BITS: u32 = 16;
+
+/// Maximum number of lookups for one region, which an attacker can fill with any number of servers.
+const MAX_LOOKUPS: usize = 24;
+
+/// Number of times that a key is sent before it counts as failed. Time spent offline uses up no attempt.
+const ATTEMPTS: usize = 3;
+
+/// Delay between attempts, and the longest delay between lookups while no server responds.
+const RETRY_DELAY: Duration = Duration::from_secs(10);
+
+/// Time that the servers of a region have in any case, and the additional time for each key.
+const SEND_TIMEOUT: Duration = Duration::from_secs(60);
+const SEND_TIMEOUT_PER_KEY: Duration = Duration::from_millis(100);
+
+/// Once half of a region's servers have finished, the others get this multiple of the time taken so far, plus
+/// [`STRAGGLER_GRACE`]. Unlike a minimum rate, this also suits a slow uplink.
+const STRAGGLER_FACTOR: u32 = 3;
+const STRAGGLER_GRACE: Duration = Duration::from_secs(10);
+
+/// The operations of a DHT that a sweep needs.
+pub(super) trait Dht: Send + Sync {
+    type Server: Send + Sync;
+
+    /// Looks up the closest responding servers of a key, each with its [`position`]. Returns none if offline.
+    fn closest(&self, key: &[u8]) -> impl Future<Output = Vec<(u64, Self::Server)>> + Send;
+
+    /// Sends provider records to a server. Returns whether the server has confirmed all of them.
+    fn send(&self, server: &Self::Server, keys: Records<'_>) -> impl Future<Output = bool> + Send;
+}
+
+/// Returns the first 64 bits of the Kademlia identifier of a multihash or a peer ID.
+pub(super) fn position(key: &[u8]) -> u64 {
+    Sha256::digest(key).first_chunk::<8>().map_or(0, |bytes| u64::from_be_bytes(*bytes))
+}
+
+/// A multihash to announce. Keys are ordered by their position in the keyspace.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Key {
+    pub(super) position: u64,
+    pub(super) multihash: Box<[u8]>,
+}
+
+impl Key {
+    pub(super) fn new(multihash: &[u8]) -> Self {
+        Self { position: position(multihash), multihash: multihash.into() }
+    }
+}
+
+/// Iterator over the multihashes of a region that one server stores.
+#[derive(Clone)]
+pub(super) struct Records<'a> {
+    /// The keys of the region, each with the distance to the farthest of its servers.
+    keys: std::slice::Iter<'a, (&'a Key, u64)>,
+    server: u64,
+}
+
+impl<'a> Iterator for Records<'a> {
+    type Item = &'a [u8];
+
+    fn next(&mut self) -> Option<&'a [u8]> {
+        let server = self.server;
+        self.keys.find(|(key, radius)| key.position ^ server <= *radius).map(|(key, _)| &*key.multihash)
+    }
+}
+
+/// The positions that share their first `n_bits` bits with `position`.
+#[derive(Clone, Copy)]
+struct Prefix {
+    position: u64,
+    n_bits: u32,
+}
+
+impl Prefix {
+    fn contains(self, position: u64) -> bool {
+        (self.position ^ position).leading_zeros() >= self.n_bits
+    }
+
+    /// Returns the other half of the parent prefix. `n_bits` must not be zero.
+    fn sibling(self) -> Self {
+        Self { position: self.position ^ (1 << (64 - self.n_bits)), ..self }
+    }
+
+    /// Returns how many of the sorted keys, from the first one on, have this prefix.
+    fn n_leading(self, keys: &[&Key]) -> usize {
+        keys.partition_point(|key| self.contains(key.position))
+    }
+
+    /// Finds a SHA2-256 multihash with this prefix by trial, because a lookup takes a key and not a position.
+    fn lookup_key(self) -> [u8; 34] {
+        let mut key = [0; 34];
+        key[..2].copy_from_slice(&[0x12, 32]);
+        for n in 0..u64::MAX {
+            key[2..10].copy_from_slice(&n.to_be_bytes());
+            if self.contains(position(&key)) {
+                break;
+            }
+        }
+        key
+    }
+}
+
+/// Totals of one kind of announcement since the node started.
+#[derive(Default)]
+pub(super) struct Counters {
+    /// Keys that at least one server has confirmed.
+    pub(super) n_announced: AtomicU64,
+    /// Keys that no server has confirmed in any attempt.
+    pub(super) n_failed: AtomicU64,
+    /// Confirmed records, of which a key has up to [`REPLICATION`].
+    pub(super) n_records: AtomicU64,
+    /// Workers that are running at the moment.
+    pub(super) n_workers: AtomicU64,
+}
+
+/// Announces keys to one DHT.
+pub(super) struct Sweeper<D> {
+    dht: D,
+    /// Whether the last lookup found a server.
+    is_online: AtomicBool,
+    /// Whether the last lookup found [`REPLICATION`] servers.
+    is_large: AtomicBool,
+}
+
+impl<D: Dht> Sweeper<D> {
+    pub(super) fn new(dht: D) -> Self {
+        Self { dht, is_online: AtomicBool::new(false), is_large: AtomicBool::new(false) }
+    }
+
+    pub(super) fn is_online(&self) -> bool {
+        self.is_online.load(Relaxed)
+    }
+
+    /// Waits until a server responds, unless one responded to the last lookup.
+    pub(super) async fn until_online(&self) {
+        if !self.is_online() {
+            let key = Prefix { position: 0, n_bits: 0 }.lookup_key();
+            self.look_up(&key, &mut BTreeMap::new()).await;
+        }
+    }
+
+    /// Announces sorted keys. Pauses while the node is offline.
+    pub(super) async fn announce(&self, keys: &[Key], counters: &Counters) {
+        let mut workers = Vec::new();
+        for part in keys.chunks(keys.len().div_ceil(WORKERS).max(1)) {
+            workers.push(self.announce_part(part, counters));
+        }
+        futures::future::join_all(workers).await;
+    }
+
+    async fn announce_part(&self, keys: &[Key], counters: &Counters) {
+        counters.n_workers.fetch_add(1, Relaxed);
+        let mut unconfirmed: Vec<&Key> = keys.iter().collect();
+        for attempt in 0..ATTEMPTS {
+            if attempt > 0 && !unconfirmed.is_empty() {
+                sleep(RETRY_DELAY).await;
+            }
+            let keys = std::mem::take(&mut unconfirmed);
+            let mut rest = &keys[..];
+            while let Some(first) = rest.first() {
+                let mut servers = BTreeMap::new();
+                let n_keys = self.explore(first, rest, &mut servers).await;
+                let (region, later) = rest.split_at(n_keys);
+                unconfirmed.extend(self.send(region, &servers, counters).await);
+                rest = later;
+            }
+        }
+        counters.n_failed.fetch_add(unconfirmed.len() as u64, Relaxed);
+        counters.n_workers.fetch_sub(1, Relaxed);
+    }
+
+    /// Finds the servers of the region of `first`, the first of `keys`. Returns how many keys these servers cover.
+    async fn explore(&self, first: &Key, keys: &[&Key], servers: &mut BTreeMap<u64, D::Server>) -> usize {
+        let mut region = self.look_up(&first.multihash, servers).await;
+        // A region is about four times as large as what one lookup covers.
+        let expected = Prefix { n_bits: region.n_bits.saturating_sub(2), ..region };
+        if region.n_bits > 0 && expected.n_leading(keys) <= FEW_KEYS {
+            return 1;
+        }
+        let mut n_lookups = 1;
+        while region.n_bits > 0 && servers.keys().filter(|at| region.contains(**at)).count() < REPLICATION {
+            let mut gaps = vec![region.sibling()];
+            while let Some(gap) = gaps.pop() {
+                if n_lookups == MAX_LOOKUPS {
+                    return region.n_leading(keys);
+                }
+                n_lookups += 1;
+                let covered = self.look_up(&gap.lookup_key(), servers).await;
+                gaps.extend(
+                    (gap.n_bits + 1..=covered.n_bits).map(|n_bits| Prefix { n_bits, ..covered }.sibling()),
+                );
+            }
+            region.n_bits -= 1;
+        }
+        region.n_leading(keys)
+    }
+
+    /// Adds the closest servers of a key to `servers`, and returns the prefix of the key in which no other server
+    /// exists. Repeats the lookup until a server responds.
+    async fn look_up(&self, key: &[u8], servers: &mut BTreeMap<u64, D::Server>) -> Prefix {
+        let (mut delay, mut was_short) = (RETRY_DELAY / 32, false);
+        loop {
+            let found = self.dht.closest(key).await;
+            self.is_online.store(!found.is_empty(), Relaxed);
+            if found.is_empty() {
+                sleep(delay).await;
+                delay = RETRY_DELAY.min(delay * 2);
+                continue;
+            }
+            // A short result means that the DHT has no more servers, or that the lookup was interrupted.
+            let is_full = found.len() >= REPLICATION;
+            if !is_full && !was_short && self.is_large.load(Relaxed) {
+                was_short = true;
+                sleep(RETRY_DELAY).await;
+                continue;
+            }
+            self.is_large.store(is_full, Relaxed);
+            let position = position(key);
+            let mut distances: Vec<u64> = found.iter().map(|(at, _)| at ^ position).collect();
+            distances.sort_unstable();
+            servers.extend(found);
+            let n_bits = if is_full { distances[RELIABLE_RESULTS - 1].leading_zeros() + 1 } else { 0 };
+            return Prefix { position, n_bits: n_bits.min(MAX_PREFIX_BITS) };
+        }
+    }
+
+    /// Sends each key to the closest of `servers`. Returns the keys that none of them has confirmed.
+    async fn send<'a>(
+        &self,
+        keys: &[&'a Key],
+        servers: &BTreeMap<u64, D::Server>,
+        counters: &Counters,
+    ) -> Vec<&'a Key> {
+        let keys = with_radii(keys, servers.keys().copied().collect());
+        let mut sends = FuturesUnordered::new();
+        for (at, server) in servers {
+            let records = Records { keys: keys.iter(), server: *at };
+            if records.clone().next().is_some() {
+                sends.push(async move { self.dht.send(server, records).await.then_some(*at) });
+            }
+        }
+        let (began, n_servers) = (Instant::now(), sends.len());
+        let n_keys = u32::try_from(keys.len()).unwrap_or(u32::MAX);
+        let mut deadline = began + SEND_TIMEOUT + SEND_TIMEOUT_PER_KEY * n_keys;
+        let mut confirmed = Vec::new();
+        while let Ok(Some(result)) = timeout_at(deadline, sends.next()).await {
+            confirmed.extend(result);
+            if !confirmed.is_empty() && sends.len() * 2 <= n_servers {
+                deadline =
+                    deadline.min(Instant::now() + began.elapsed() * STRAGGLER_FACTOR + STRAGGLER_GRACE);
+            }
+        }
+        let mut unconfirmed = Vec::new();
+        for (key, radius) in &keys {
+            let n_records = confirmed.iter().filter(|at| key.position ^ **at <= *radius).count();
+            counters.n_records.fetch_add(n_records as u64, Relaxed);
+            if n_records == 0 {
+                unconfirmed.push(*key);
+            }
+        }
+        counters.n_announced.fetch_add((keys.len() - unconfirmed.len()) as u64, Relaxed);
+        unconfirmed
+    }
+}
+
+/// Pairs each key with the distance within which it has [`REPLICATION`] of `servers`.
+fn with_radii<'a>(keys: &[&'a Key], mut servers: Vec<u64>) -> Vec<(&'a Key, u64)> {
+    let mut radius = |position: u64| {
+        if servers.len() <= REPLICATION {
+            return u64::MAX;
+        }
+        *servers.select_nth_unstable_by_key(REPLICATION - 1, |at| at ^ position).1 ^ position
+    };
+    keys.iter().map(|key| (*key, radius(key.position))).collect()
+}
