@@ -13,8 +13,8 @@ use futures::future::BoxFuture;
 
 use super::super::Core;
 use super::{
-    add, bitswap, block, car, config, dag, files, log, mfs, name, peers, pin, provide, refs, remote_pins, repo,
-    routing, swarm, system,
+    add, bitswap, block, car, config, dag, files, log, mfs, name, peers, pin, provide, refs, remote_pins,
+    repo, routing, swarm, system,
 };
 
 /// Handler function of an RPC endpoint.

@@ -21,9 +21,9 @@ const COMMANDS: [(Scope, &str); 4] = [
         Scope::Read,
         "bitswap/stat bitswap/wantlist block/get block/stat cat cid/base32 cid/bases cid/codecs cid/format cid/hashes \
          commands dag/export dag/get dag/resolve dag/stat files/ls files/read files/stat get id ls name/pubsub/state \
-         name/resolve pin/ls pin/verify refs repo/stat repo/version resolve routing/findpeer routing/findprovs \
-         routing/get stats/bitswap stats/bw stats/repo swarm/addrs swarm/addrs/listen swarm/addrs/local swarm/peers \
-         version",
+         name/resolve pin/ls pin/verify provide/stat refs repo/stat repo/version resolve routing/findpeer \
+         routing/findprovs routing/get stats/bitswap stats/bw stats/provide stats/repo stats/reprovide swarm/addrs \
+         swarm/addrs/listen swarm/addrs/local swarm/peers version",
     ),
     (Scope::Add, "add block/put dag/import dag/put pin/add"),
     (
@@ -36,8 +36,8 @@ const COMMANDS: [(Scope, &str); 4] = [
         "block/rm bootstrap bootstrap/add bootstrap/list bootstrap/rm bootstrap/rm/all config config/replace \
          config/show key/gen key/import key/list key/ls key/rename key/rm log/level log/ls log/tail pin/remote/add \
          pin/remote/ls pin/remote/rm pin/remote/service/add pin/remote/service/ls pin/remote/service/rm ping \
-         refs/local repo/gc repo/verify routing/put routing/reprovide shutdown swarm/connect swarm/disconnect \
-         swarm/peering/add swarm/peering/ls swarm/peering/rm",
+         provide/clear refs/local repo/gc repo/verify routing/put routing/reprovide shutdown swarm/connect \
+         swarm/disconnect swarm/peering/add swarm/peering/ls swarm/peering/rm",
     ),
 ];
 
