@@ -1,5 +1,5 @@
-//! Tests the recovery procedures for a corrupt database in `docs/storage.md`, and what the offline commands must not
-//! touch.
+//! Tests the recovery procedures for a corrupt database in `docs/how-to/backup.md`, and what the offline commands must
+//! not touch.
 
 mod faults;
 

@@ -1,4 +1,4 @@
-//! Tests the backup and recovery procedures of `docs/raft.md`, step by step.
+//! Tests the backup and recovery procedures of `docs/how-to/backup.md`, step by step.
 
 use test_support::{Peer, SECRET, eventually, service};
 
