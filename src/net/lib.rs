@@ -22,6 +22,7 @@
 
 mod addrs;
 mod admission;
+mod announce;
 pub mod answer;
 mod bandwidth;
 mod behaviour;
@@ -76,6 +77,7 @@ pub use self::bitswap::{Blocks, Digest, Fetched, Stat};
 use self::contacts::Contacts;
 pub use self::contacts::{Connection, Contact, Identity};
 pub use self::content::Judge;
+pub use self::dht::Scope;
 pub use self::dnsaddr::resolve;
 use self::mdns::Mdns;
 use self::peerstore::Peerstore;
@@ -322,10 +324,11 @@ enum Cmd {
         key: Key,
         found: mpsc::Sender<Vec<u8>>,
     },
-    /// Announces this peer as a provider of a block.
-    Provide {
+    /// Looks up the closest servers of a key in one DHT.
+    FindServers {
+        scope: Scope,
         key: Key,
-        respond_to: oneshot::Sender<Result<(), Error>>,
+        respond_to: oneshot::Sender<Result<Vec<Contact>, Error>>,
     },
 }
 
