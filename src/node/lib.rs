@@ -281,7 +281,8 @@ impl Node {
         });
         let swarm = swarm.await.map_err(|cause| Error::Start(cause.to_string()))?;
         let to_repo = repo.clone();
-        let searcher = Searcher::new(swarm.clone(), &config, secret.is_some()).map_err(Error::Start)?;
+        let effective = Embedded { bootstrap: peer_lists.get().bootstrap, ..config.clone() };
+        let searcher = Searcher::new(swarm.clone(), &effective, secret.is_some()).map_err(Error::Start)?;
         let fetcher =
             Fetcher::start(swarm.clone(), searcher, Arc::new(move |blocks| to_repo.put(blocks)), &tasks);
         let links = DnsLinks::new(&config.dnslinks);

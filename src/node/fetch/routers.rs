@@ -40,8 +40,8 @@ pub(crate) struct Found {
 pub(super) struct Router {
     /// The URL without its API path or a trailing slash. It may contain credentials.
     base: String,
-    /// The URL's scheme, host and port, for the log.
-    name: String,
+    /// The URL's scheme, host and port, which are safe to show.
+    pub(super) name: String,
     is_local: bool,
     /// Whether the last request failed. A failure is logged only once until the router recovers.
     is_failing: AtomicBool,
@@ -94,7 +94,7 @@ impl Router {
         if !self.is_failing.swap(true, Ordering::Relaxed) {
             let name = &self.name;
             warn!(
-                target: "routing",
+                target: "node",
                 "cannot ask the delegated router {name} for providers: {cause}. Check the network, or change \
                  ipfs_connector.embedded.delegated_routers"
             );
@@ -104,7 +104,7 @@ impl Router {
 
     fn succeeded(&self) {
         if self.is_failing.swap(false, Ordering::Relaxed) {
-            info!(target: "routing", "the delegated router {} responds again", self.name);
+            info!(target: "node", "the delegated router {} responds again", self.name);
         }
     }
 }

@@ -44,7 +44,7 @@ pub(crate) struct Searcher {
     routers: Vec<Arc<Router>>,
     /// The HTTP providers. It stays empty unless `uses_gateways` is set.
     pub(super) gateways: Gateways,
-    uses_gateways: bool,
+    pub(crate) uses_gateways: bool,
     searches: Semaphore,
 }
 
@@ -69,6 +69,11 @@ impl Searcher {
             http,
             searches: Semaphore::new(MAX_SEARCHES),
         })
+    }
+
+    /// Returns the URLs of the routers in use, without paths or credentials.
+    pub(crate) fn router_names(&self) -> Vec<&str> {
+        self.routers.iter().map(|router| router.name.as_str()).collect()
     }
 
     /// Yields the providers of a block from the DHTs and all routers as they are found, possibly more than once.

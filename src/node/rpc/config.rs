@@ -36,12 +36,12 @@ const UNSET: [(&str, &str); 6] = [
     ),
     (
         "{}",
-        "API.HTTPHeaders AutoNAT Bitswap DNS.Resolvers Gateway.HTTPHeaders HTTPRetrieval Internal Migration \
+        "API.HTTPHeaders AutoNAT Bitswap DNS.Resolvers Gateway.HTTPHeaders Internal Migration \
          Pinning.RemoteServices Provide.DHT Provider Reprovider Swarm.ConnMgr Swarm.RelayClient \
          Swarm.RelayService Swarm.ResourceMgr Swarm.Transports.Multiplexers Swarm.Transports.Network \
          Swarm.Transports.Security Version",
     ),
-    ("[]", "Addresses.AppendAnnounce Addresses.NoAnnounce Ipns.DelegatedPublishers Routing.DelegatedRouters"),
+    ("[]", "Addresses.AppendAnnounce Addresses.NoAnnounce Ipns.DelegatedPublishers"),
     (
         "false",
         "AutoConf.Enabled AutoTLS.Enabled Datastore.HashOnRead Experimental.FilestoreEnabled \
@@ -87,9 +87,11 @@ fn configuration(core: &Core, lists: &Lists) -> Value {
         ("Gateway.NoDNSLink", json!(config.no_dnslink)),
         ("Gateway.NoFetch", json!(config.no_fetch)),
         ("Gateway.PublicGateways", gateways),
+        ("HTTPRetrieval.Enabled", json!(core.fetcher.searcher.uses_gateways)),
         ("Identity.PeerID", json!(core.swarm.local_peer().to_base58())),
         ("Peering.Peers", if peering.is_empty() { Value::Null } else { json!(peering) }),
         ("Provide.Strategy", json!(config.provide_strategy.to_string())),
+        ("Routing.DelegatedRouters", json!(core.fetcher.searcher.router_names())),
         ("Routing.Type", json!("auto")),
     ];
     let unset = UNSET.into_iter().flat_map(|(text, keys)| {
