@@ -2,27 +2,30 @@
 //! CID.
 
 use std::collections::BTreeSet;
+use std::process::Command;
 
 use cluster_compat::testing::kubo::Rule;
 use serde_json::Value;
 use test_support::{Members, Peer, SECRET, cid, eventually};
 
-/// Initialises members with a replication factor of 2 to 3 and short intervals, so that they detect failures within
-/// seconds. A peer that stalls for less than two seconds still counts as online.
+/// Sets a replication factor of 2 to 3 and short intervals, so that member `n` detects failures within seconds. A peer
+/// that stalls for less than two seconds still counts as online.
+fn configure(config: &mut Value, n: usize, disable_repinning: bool) {
+    let cluster = &mut config["cluster"];
+    cluster["peername"] = format!("n{n}").into();
+    cluster["disable_repinning"] = disable_repinning.into();
+    cluster["monitor_ping_interval"] = "2s".into();
+    cluster["pin_recover_interval"] = "1s".into();
+    cluster["replication_factor_min"] = 2.into();
+    cluster["replication_factor_max"] = 3.into();
+    config["informer"]["disk"]["metric_ttl"] = "8s".into();
+    config["informer"]["tags"]["metric_ttl"] = "8s".into();
+}
+
+/// Initialises CRDT members with the settings of [`configure`].
 pub(crate) async fn init(n: usize, disable_repinning: bool) -> Members {
-    let make = |n, daemon: &_| {
-        Peer::init_member(daemon, SECRET, |config| {
-            let cluster = &mut config["cluster"];
-            cluster["peername"] = format!("n{n}").into();
-            cluster["disable_repinning"] = disable_repinning.into();
-            cluster["monitor_ping_interval"] = "2s".into();
-            cluster["pin_recover_interval"] = "1s".into();
-            cluster["replication_factor_min"] = 2.into();
-            cluster["replication_factor_max"] = 3.into();
-            config["informer"]["disk"]["metric_ttl"] = "8s".into();
-            config["informer"]["tags"]["metric_ttl"] = "8s".into();
-        })
-    };
+    let make =
+        |n, daemon: &_| Peer::init_member(daemon, SECRET, |config| configure(config, n, disable_repinning));
     Members::init(n, make).await
 }
 
@@ -98,6 +101,74 @@ async fn member_missing_after_a_full_restart_is_detected_and_replaced() {
     }
     let refused = members.peers[0].rest("DELETE", &format!("/peers/{}", members.ids[1])).await;
     assert_eq!(refused.status, 500, "{}", refused.text());
+}
+
+/// Waits until each of the given members reports a healthy cluster that consists of exactly those members.
+async fn wait_until_healthy(members: &Members, which: &[usize]) {
+    let ids: BTreeSet<&str> = which.iter().map(|n| members.ids[*n].as_str()).collect();
+    for at in which {
+        let mut summary = Value::Null;
+        let healthy = eventually("the cluster is healthy", async || {
+            summary = members.peers[*at].rest("GET", "/health/summary").await.documents().remove(0);
+            let peers = summary["peers"].as_array().into_iter().flatten();
+            let listed: BTreeSet<&str> = peers.filter_map(|peer| peer["id"].as_str()).collect();
+            summary["state"] == "healthy" && listed == ids
+        })
+        .await;
+        healthy.unwrap_or_else(|missing| panic!("{missing}: {summary}"));
+    }
+}
+
+/// Starts three of four members and removes one that has died. Then the fourth joins, and the removed one returns.
+async fn replace_a_dead_member(mut members: Members) {
+    for (peer, daemon) in members.peers.iter().zip(&members.daemons) {
+        daemon.set_repo(10, 1000);
+        peer.reconfigure(|config| config["cluster"]["repair"]["grace_period"] = "3s".into());
+    }
+    members.start_and_wait_for_metrics(&[0, 1, 2]).await;
+    wait_until_healthy(&members, &[0, 1, 2]).await;
+    members.peers[2].kill();
+    for peer in &members.peers[..2] {
+        let is_missing = async || peer.rest("GET", "/peers/missing").await.text().contains(&members.ids[2]);
+        eventually("the dead member is missing", is_missing).await.unwrap();
+    }
+    let target = format!("/peers/{}", members.ids[2]);
+    let is_removed = async || members.peers[1].rest("DELETE", &target).await.status == 204;
+    eventually("the dead member is removed", is_removed).await.unwrap();
+    wait_until_healthy(&members, &[0, 1]).await;
+
+    let target = format!("/pins/{}", cid(1));
+    let is_pinned = async || members.peers[0].rest("POST", &target).await.status == 200;
+    eventually("the two members accept a pin", is_pinned).await.unwrap();
+    let first = members.peers[0].addr();
+    members.peers[3].start_with(&["--bootstrap", &first]).await;
+    wait_for_three_replicas(&members, &[0, 1, 3], 1).await;
+
+    members.peers[2].start_with(&["--bootstrap", &first]).await;
+    wait_until_healthy(&members, &[0, 1, 2, 3]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn raft_cluster_is_healthy_and_refills_pins_after_a_removal() {
+    let make = |n, daemon: &_| Peer::init_raft(daemon, SECRET, |config| configure(config, n, false));
+    replace_a_dead_member(Members::init(4, make).await).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn crdt_cluster_is_healthy_and_refills_pins_after_a_removal() {
+    replace_a_dead_member(init(4, false).await).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn ctl_explains_a_refused_crdt_removal() {
+    let mut members = init(2, true).await;
+    members.peers[0].start().await;
+    let host = format!("/unix{}", members.peers[0].path("rest").display());
+    let mut ctl = Command::new(env!("CARGO_BIN_EXE_ipfs-cluster-ctl"));
+    ctl.env_remove("CLUSTER_CREDENTIALS").env_remove("CLUSTER_TOKEN");
+    let output = ctl.args(["--host", &host, "peers", "rm", &members.ids[1]]).output().unwrap();
+    assert!(String::from_utf8_lossy(&output.stdout).ends_with("cannot remove peers\n"), "{output:?}");
+    assert!(String::from_utf8_lossy(&output.stderr).contains("Stop the peer"), "{output:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

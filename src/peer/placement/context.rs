@@ -110,9 +110,7 @@ impl Context {
             view.refill_at = detector.refill_at();
             view.mass_failure =
                 detector.mass_failure(|peer| leaving.contains_key(peer) || maintained.contains(peer));
-            let grace = detector.base_grace();
-            view.unknown_peer.repair_at =
-                detector.unknown_missing_since().map(|at| (at + grace, at + grace * 2));
+            view.unknown_peer.repair_at = detector.unknown_due();
             let peers = detector.peers().chain(leaving.keys()).chain(&maintained);
             peers.map(|peer| (*peer, detector.due(peer))).collect()
         };

@@ -60,6 +60,8 @@ pub(super) struct FailureDetector {
     /// When an untrusted peer last failed or came back. Updates are rate-limited, because each one causes a scan of the
     /// pinset.
     untrusted_changed_at: Option<Uptime>,
+    /// When the consensus last removed a member. Its pins are due for repair from then on.
+    removed_at: Option<Uptime>,
     peers: BTreeMap<PeerId, Liveness>,
 }
 
@@ -75,6 +77,7 @@ impl FailureDetector {
             ticked_at: now,
             changed_at: now,
             untrusted_changed_at: None,
+            removed_at: None,
             peers: BTreeMap::new(),
         }
     }
@@ -85,8 +88,12 @@ impl FailureDetector {
     }
 
     /// Replaces the set of members. Peers that are not members are still tracked.
-    pub(super) fn set_members(&mut self, members: &[PeerId]) {
+    pub(super) fn set_members(&mut self, members: &[PeerId], now: Uptime) {
+        let n_before = self.peers.len();
         self.peers.retain(|peer, liveness| !liveness.is_member || members.contains(peer));
+        if self.peers.len() < n_before {
+            self.removed_at = Some(now);
+        }
         members.iter().for_each(|peer| self.add_member(*peer));
     }
 
@@ -177,7 +184,7 @@ impl FailureDetector {
 
     /// Returns the time from which a peer that has never sent a ping counts as offline. Returns `None` during this
     /// peer's first two ping intervals.
-    pub(super) fn unknown_missing_since(&self) -> Option<Uptime> {
+    fn unknown_missing_since(&self) -> Option<Uptime> {
         let is_missing = self.ticked_at - self.awake_since >= self.ping_every * PINGS_UNTIL_OFFLINE;
         is_missing.then_some(self.awake_since)
     }
@@ -188,6 +195,11 @@ impl FailureDetector {
         let since = self.missing_since(peer)?;
         let grace = self.grace(peer);
         Some((since + grace, since + grace * 2))
+    }
+
+    /// Like [`Self::due`], for a peer that has pins allocated to it but is otherwise unknown.
+    pub(super) fn unknown_due(&self) -> Option<(Uptime, Uptime)> {
+        self.unknown_missing_since().map(|since| (since + self.grace, since + self.grace * 2))
     }
 
     /// Returns how long a peer that is not flapping may be offline before its pins are repaired.
@@ -217,12 +229,14 @@ impl FailureDetector {
         self.changed_at.max(self.awake_since) + self.grace * 2
     }
 
-    /// Returns the first repair deadline after `at`. At such a deadline, the replicas on an offline peer are replaced,
-    /// or under-replicated pins get more peers.
+    /// Returns the first repair deadline after `at`. At such a deadline, the replicas on an offline, removed or unknown
+    /// peer are replaced, or under-replicated pins get more peers.
     pub(super) fn next_due(&self, at: Uptime) -> Option<Uptime> {
         let of_peers = self.peers.keys().filter_map(|peer| self.due(peer)).flat_map(|(a, b)| [a, b]);
         let of_untrusted = self.untrusted_changed_at.map(|at| at + self.grace * 2);
-        of_peers.chain([self.refill_at()]).chain(of_untrusted).filter(|due| *due > at).min()
+        let of_unknown = self.unknown_due().into_iter().flat_map(|(a, b)| [a, b]);
+        let others = [Some(self.refill_at()), of_untrusted, self.removed_at].into_iter().flatten();
+        of_peers.chain(of_unknown).chain(others).filter(|due| *due > at).min()
     }
 
     /// The mass-failure guard: detects that at least half of the members, or their IPFS daemons, failed within one
@@ -344,6 +358,19 @@ mod tests {
         assert_eq!(sim.due(2), Some((90 + 60, 90 + 120)));
         assert_eq!(sim.detector.mass_failure(|_| false), None);
         assert_eq!(sim.detector.missing().len(), 2);
+    }
+
+    #[test]
+    fn pins_of_unknown_and_removed_peers_have_deadlines() {
+        let mut sim = Simulation::new(3);
+        sim.run(40, &[0, 1, 2]);
+        assert_eq!(sim.detector.next_due(at(40)), Some(at(60)));
+        sim.run(300, &[0, 1, 2]);
+        sim.detector.set_members(&sim.peers, at(300));
+        assert_eq!(sim.detector.next_due(at(200)), None);
+        sim.detector.set_members(&sim.peers[..2], at(300));
+        assert_eq!(sim.detector.next_due(at(200)), Some(at(300)));
+        assert_eq!(sim.due(2), Some((60, 120)));
     }
 
     #[test]

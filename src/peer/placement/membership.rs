@@ -154,17 +154,18 @@ impl Membership {
     /// a member may have just joined.
     pub async fn refresh(&self) {
         let is_member = |peer: &PeerId| *peer == self.peer || self.consensus.is_trusted(peer);
-        let pings =
-            self.monitor.last_received(PING).into_iter().map(|(peer, at)| (peer, at, is_member(&peer)));
-        let pings: Vec<_> = pings.collect();
-        // Raft has explicit membership, so a peer can be a member without ever having sent a ping.
-        let named = if self.consensus.can_remove() { self.consensus.peers().await.ok() } else { None };
+        let explicit = self.explicit_members().await;
+        let mut pings = self.monitor.last_received(PING);
+        // The monitor keeps the last ping of a removed member, which must not make it a member again.
+        pings.retain(|(peer, _)| explicit.as_ref().is_none_or(|members| members.contains(peer)));
+        let pings: Vec<_> = pings.into_iter().map(|(peer, at)| (peer, at, is_member(&peer))).collect();
         let changes = {
             let mut detector = self.detector();
-            if let Some(named) = &named {
-                detector.set_members(named);
+            let now = self.uptime();
+            if let Some(members) = &explicit {
+                detector.set_members(members, now);
             }
-            detector.tick(self.uptime(), pings)
+            detector.tick(now, pings)
         };
         let came_online = changes.came_online.iter().map(|peer| (EventKind::PeerUp, peer));
         let went_offline = changes.went_offline.iter().map(|peer| (EventKind::PeerDown, peer));
@@ -177,6 +178,17 @@ impl Membership {
             Some(Member { peer: *peer, name: self.name_of(peer), seen_at })
         });
         self.registry.save(seen.collect()).await;
+    }
+
+    /// Returns this peer and the members of a consensus with explicit membership, such as Raft, in which a peer can be
+    /// a member without ever having sent a ping. `None` if pings decide, or if the membership is not loaded yet.
+    async fn explicit_members(&self) -> Option<Vec<PeerId>> {
+        if !self.consensus.can_remove() {
+            return None;
+        }
+        let mut members = self.consensus.peers().await.ok().filter(|members| !members.is_empty())?;
+        members.push(self.peer);
+        Some(members)
     }
 
     /// Records whether the IPFS daemon of a peer works.
