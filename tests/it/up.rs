@@ -230,6 +230,7 @@ async fn up_uses_the_daemon_that_kubo_names() {
     assert_eq!(config["api"]["ipfsproxy"]["node_multiaddress"], addr.as_str());
     let report = machine.command(&["doctor"]).output().unwrap();
     assert!(!String::from_utf8_lossy(&report.stderr).contains("node-socket"), "{report:?}");
+    assert!(machine.run(&["invite"], 0).contains("append --kubo"));
 
     let mut by_variable = Machine::new();
     by_variable.up(&[], &[("CLUSTER_IPFSHTTP_NODEMULTIADDRESS", addr.as_str())]).await;

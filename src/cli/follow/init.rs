@@ -52,9 +52,10 @@ fn write(follower: &Follower, flags: &Values, url: &str) -> Result<(), Failure> 
     let path = follower.service_json();
     config.save(&path).map_err(|cause| failure(cause, &format!("saving {}", path.display())))?;
     let name = &follower.name;
+    let reminder = if flags.bool("embedded") { "" } else { "(Remember to start your IPFS daemon before)\n" };
     print(&format!(
         "Configuration written to {}.\nCluster \"{name}\" follower peer initialized.\n\nYou can now use \"{NAME} \
-         {name} run\" to start a follower peer for this cluster.\n(Remember to start your IPFS daemon before)\n",
+         {name} run\" to start a follower peer for this cluster.\n{reminder}",
         path.display()
     ));
     Ok(())

@@ -58,13 +58,13 @@ pub(super) async fn run(context: &Context, run: &Run) -> Result<(), Failure> {
         swarm_key: swarm_key::find(&config.embedded, &config.folder).map_err(failed(OPERATION))?,
     };
     let token = invitation.to_token().map_err(failed(OPERATION))?;
-    print_error(&notes(&invitation));
+    print_error(&notes(&invitation, !config.embedded.present));
     print(&format!("{NAME} up --join {token}\n"));
     Ok(())
 }
 
 /// Returns what the user should know before passing the token on.
-fn notes(invitation: &Invitation) -> String {
+fn notes(invitation: &Invitation, uses_kubo: bool) -> String {
     let addrs: Vec<String> = invitation.addrs.iter().map(Multiaddr::to_string).collect();
     let mut notes = format!("The new peer will connect to {}. --address changes that.\n", addrs.join(", "));
     if invitation.addrs.iter().all(is_local) {
@@ -72,6 +72,9 @@ fn notes(invitation: &Invitation) -> String {
     }
     if invitation.swarm_key.is_none() {
         notes.push_str("Its embedded IPFS node will join the public IPFS network.\n");
+        if uses_kubo {
+            notes.push_str("To use Kubo like this peer, append --kubo /ip4/127.0.0.1/tcp/5001.\n");
+        }
     }
     if invitation.trusted_peers.is_some() {
         notes.push_str("Its own pins are ignored until you add its ID to trusted_peers on every member.\n");

@@ -35,6 +35,11 @@ impl Client {
         Self { network }
     }
 
+    /// Returns whether there is a connection to `peer`.
+    pub fn is_connected(&self, peer: &PeerId) -> bool {
+        self.network.connected_peers().contains(peer)
+    }
+
     fn method_for(&self, peer: &PeerId, call: Call) -> Method {
         let is_trusted = self.network.has_trusted_quota(peer);
         call.method().limited_to(if is_trusted { usize::MAX } else { MAX_UNTRUSTED_REPLY_BYTES })

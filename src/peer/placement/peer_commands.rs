@@ -65,7 +65,9 @@ impl PeerCommands {
             directive.since = existing.since;
         }
         self.issue(directive.clone()).await?;
-        let reason = match directive.mover != peer && self.context.membership.is_online(&peer) {
+        // A peer that has just died still counts as online, but its connection is closed.
+        let is_running = self.context.membership.is_online(&peer) && self.context.rpc.is_connected(&peer);
+        let reason = match directive.mover != peer && is_running {
             true => "it cannot drain itself: Go peers may give it new pins, which then move too".to_owned(),
             false => String::new(),
         };

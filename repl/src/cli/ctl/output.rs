@@ -82,6 +82,13 @@ const PLAIN_PORT_ERROR: &str = "server gave HTTP response to HTTPS client";
 const PLAIN_PORT_ADVICE: &str = "This port does not use TLS. Credentials imply --https; add --force-http to send them \
                                  unencrypted. Also remove --https or https:// if you gave them.";
 
+/// The error with which a CRDT peer refuses to remove a peer that is not offline.
+const NO_REMOVAL_ERROR: &str = "crdt consensus component cannot remove peers";
+
+/// The advice that follows [`NO_REMOVAL_ERROR`].
+const NO_REMOVAL_ADVICE: &str = "Stop the peer, and try again when \"peers ls\" shows it as missing (after 30 \
+                                 seconds by default). If it is not listed at all, nothing is left to remove.";
+
 /// Time without a new item after which the shell flushes its buffered output.
 const IDLE_FLUSH_DELAY: Duration = Duration::from_millis(120);
 
@@ -259,6 +266,9 @@ impl<'a> Output<'a> {
                 }
                 if message.ends_with(PLAIN_PORT_ERROR) {
                     print_error_line(PLAIN_PORT_ADVICE);
+                }
+                if message == NO_REMOVAL_ERROR {
+                    print_error_line(NO_REMOVAL_ADVICE);
                 }
                 if error.code == 0 { 1 } else { 2 }
             }
