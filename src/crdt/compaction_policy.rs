@@ -184,7 +184,7 @@ impl CompactionPolicy {
             if since.elapsed() < self.config.delay.to_std() || !self.is_history_long()? {
                 return Ok(());
             }
-            info!(target: "crdt", "all members are peers of this program: the history of the pinset ends from now on");
+            info!(target: "crdt", "history compaction is enabled, because all members are Rust peers");
             self.send(HistoryCmd::EnableCompaction).await;
         } else {
             self.send(HistoryCmd::Compact { n_kept: ROUNDS_KEPT }).await;

@@ -79,7 +79,7 @@ async fn migrate_and_compact(go: &OsString, daemons: &[FakeKubo; 2]) -> [Peer; 2
     unpin(&peers[0], 1).await;
     pin(&peers[0], 2, "renamed").await;
     repin(&peers[0], 5).await;
-    wait_for_log(&peers[0], "the history of the pinset ends").await;
+    wait_for_log(&peers[0], "history compaction is enabled").await;
     unpin(&peers[0], 3).await;
     pin(&peers[0], 4, "renamed").await;
     pin(&peers[0], 6, "new").await;
@@ -153,7 +153,7 @@ async fn superseded_versions_are_removed_and_a_new_member_joins() {
     assert!(peers[1].stop().await.success());
     peers[2].start_with(&["--bootstrap", &addr]).await;
     wait_for_pinset(&peers[2], &[(0, "often")]).await;
-    wait_for_log(&peers[2], "took the pinset").await;
+    wait_for_log(&peers[2], "installed the snapshot from").await;
     unpin(&peers[2], 0).await;
     wait_for_pinset(&peers[0], &[]).await;
 }

@@ -153,7 +153,7 @@ impl SnapshotClient {
             let n_missing = header.n_keys.saturating_sub(self.n_keys()?);
             let is_overdue = is_overdue || n_missing >= MIN_KEYS.max(header.n_keys / MISSING_DIVISOR);
             self.submit(InstallStep::CheckUseful { is_overdue }).await?;
-            info!(target: "crdt", "taking the pinset of {peer} as a whole: {} pins", header.n_keys);
+            info!(target: "crdt", "downloading a snapshot of the pinset from {peer}: {} pins", header.n_keys);
             self.transfer_rows(peer, header.n_keys).await?;
             self.submit(InstallStep::End { header, from: peer }).await
         };

@@ -24,7 +24,7 @@ impl Worker {
             && match self.install(&part.step) {
                 Ok(should_continue) => should_continue,
                 Err(cause) => {
-                    error!(target: "crdt", "error taking the pinset of another peer: {cause}");
+                    error!(target: "crdt", "error installing a snapshot from another peer: {cause}");
                     self.reload();
                     false
                 }
@@ -76,7 +76,7 @@ impl Worker {
         }
         if let (InstallStep::End { from, .. }, Some(progress)) = (part, &self.install_progress) {
             let (n_changed, took) = (progress.bulk.n_changed(), progress.since.elapsed());
-            info!(target: "crdt", "took the pinset of {from} as a whole: {n_changed} pins changed in {took:.1?}");
+            info!(target: "crdt", "installed the snapshot from {from}: {n_changed} pins changed in {took:.1?}");
         }
         Ok(true)
     }
