@@ -41,7 +41,8 @@ pub use self::mem::Mem;
 
 /// The recovery instructions that are appended to errors about a damaged database.
 const AFTER_DAMAGE: &str = "run `ipfs-cluster-service state cleanup`, which keeps the damaged files, and \
-    start with --bootstrap to get the pins from another peer; or restore a backup with `ipfs-cluster-service state import`";
+    start the peer while the others run (in Raft mode, a majority of the members) to get the pins from them; \
+    or restore a backup with `ipfs-cluster-service state import`";
 
 /// Whether a directory has a database. An unreadable directory counts as having one, so that opening it reports the
 /// error.
@@ -95,8 +96,8 @@ pub enum Error {
     },
     /// The directory holds the Raft log of a Go peer.
     #[error(
-        "{} holds the raft log of a Go peer, which is not read: export its pins with the Go program's `state \
-         export` on one peer, stop all of them, and `state import` the file with this one on each",
+        "{} holds the raft log of a Go peer, which is not read: migrate its pins with `state export` of the \
+         Go program and `state import` of ipfs-cluster-rs, as docs/how-to/migrate.md describes",
         folder.display()
     )]
     Original {

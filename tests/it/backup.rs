@@ -1,4 +1,4 @@
-//! Tests the procedures in the section "Backup" of `docs/operation.md`.
+//! Tests the procedures in `docs/how-to/backup.md`.
 
 use std::fs;
 use std::process::Output;

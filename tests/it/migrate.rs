@@ -1,4 +1,4 @@
-//! Tests migration from the Go implementation and back, as described in `docs/migration.md`. Skipped unless
+//! Tests migration from the Go implementation and back, as described in `docs/how-to/migrate.md`. Skipped unless
 //! `IPFS_CLUSTER_GO` is set.
 
 use std::collections::BTreeMap;

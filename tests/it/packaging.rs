@@ -189,7 +189,8 @@ fn debian_package_contains_binaries_unit_and_scripts() {
         "usr/share/bash-completion/completions/ipfs-cluster-ctl",
         "usr/share/man/man1/ipfs-cluster-follow.1.gz",
         "system/ipfs-cluster.service",
-        "migration.md",
+        "docs/how-to/migrate.md",
+        "docs/reference/commands/ctl.md",
     ] {
         assert!(contents.contains(path), "{path} is not in\n{contents}");
     }

@@ -1,4 +1,4 @@
-# docs/kubernetes.md explains how to install, scale and repair the cluster.
+# docs/how-to/kubernetes.md explains how to install, scale and repair the cluster.
 
 image:
   # Required: the repository to which you pushed the image of packaging/Dockerfile.
