@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use libp2p::swarm::NetworkBehaviour;
 use libp2p::swarm::behaviour::toggle::Toggle;
-use libp2p::{autonat, connection_limits, dcutr, gossipsub, identify, ping, relay, upnp};
+use libp2p::{autonat, connection_limits, dcutr, identify, ping, relay, upnp};
 
 use super::content::Records;
 use super::dht::{Dht, Scope};
@@ -35,7 +35,7 @@ pub(super) struct Behaviour {
     pub(super) limits: connection_limits::Behaviour,
     pub(super) identify: Identify,
     pub(super) ping: ping::Behaviour,
-    pub(super) gossip: Toggle<gossipsub::Behaviour>,
+    pub(super) gossip: Toggle<gossip::Gossip>,
     pub(super) wan: Dht,
     pub(super) lan: Dht,
     pub(super) autonat: autonat::v1::Behaviour,

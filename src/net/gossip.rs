@@ -1,10 +1,13 @@
 //! Gossipsub, configured to match the Go implementation. Go: `clusterhost.go`, `newPubSub` and `hashMsgID`.
 
+mod single_stream;
+
 use std::time::Duration;
 
 use libp2p::gossipsub::{self, ConfigBuilder, MessageAuthenticity, MessageId, TopicHash, ValidationMode};
 use libp2p::identity::Keypair;
 
+pub(super) use self::single_stream::Gossip;
 use super::plan::GossipSettings;
 use super::{Error, monitor};
 
@@ -37,7 +40,7 @@ const SEEN_TTL: Duration = Duration::from_secs(30 * 60);
 const MIN_MESH: usize = 3;
 
 /// Creates the gossipsub behaviour, which signs messages with `keypair`.
-pub(super) fn behaviour(keypair: &Keypair, settings: &GossipSettings) -> Result<gossipsub::Behaviour, Error> {
+pub(super) fn behaviour(keypair: &Keypair, settings: &GossipSettings) -> Result<Gossip, Error> {
     let invalid = |reason: String| Error::GossipSettings { reason };
     let degree = settings.degree_factor.clamp(1, 1000);
     let mut builder = ConfigBuilder::default();
@@ -90,6 +93,7 @@ pub(super) fn behaviour(keypair: &Keypair, settings: &GossipSettings) -> Result<
     }
     let config = builder.build().map_err(|e| invalid(e.to_string()))?;
     gossipsub::Behaviour::new(MessageAuthenticity::Signed(keypair.clone()), config)
+        .map(Gossip::new)
         .map_err(|e| invalid(e.to_owned()))
 }
 

@@ -1,6 +1,6 @@
 //! Detects dead connections to a peer that has come back, for example at a new address.
 //!
-//! Gossip uses all connections to a peer at once, so a dead one loses messages until it is closed.
+//! Gossip is sent on the oldest connection to a peer, so a dead one loses messages until it is closed.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -47,7 +47,8 @@ impl Worker {
     /// them only on the first connection, so a peer that restarted while that one lingered would never learn them.
     pub(super) fn resubscribe(&mut self, peer: PeerId, connection: ConnectionId, endpoint: &ConnectedPoint) {
         let Some(gossip) = self.swarm.behaviour_mut().gossip.as_mut() else { return };
-        gossip.on_swarm_event(FromSwarm::ConnectionEstablished(ConnectionEstablished {
+        // The event is not real, so it bypasses the wrapper that tracks connections.
+        (**gossip).on_swarm_event(FromSwarm::ConnectionEstablished(ConnectionEstablished {
             peer_id: peer,
             connection_id: connection,
             endpoint,
