@@ -504,7 +504,7 @@ impl Names {
     pub(super) async fn republish(self, stop: CancellationToken) {
         loop {
             let delay = self.republish_due().await.unwrap_or_else(|cause| {
-                warn!(target: "namesys", "cannot publish names again: {cause}");
+                warn!(target: "node", "cannot publish names again: {cause}");
                 RETRY_EVERY
             });
             tokio::select! {

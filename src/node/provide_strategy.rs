@@ -119,7 +119,7 @@ impl Iterator for Blocks {
 
 fn readable<T>(page: Result<Vec<T>, Error>) -> Vec<T> {
     page.unwrap_or_else(|cause| {
-        warn!(target: "provider", "cannot read what is to be announced: {cause}");
+        warn!(target: "node", "cannot read what is to be announced: {cause}");
         Vec::new()
     })
 }

@@ -150,7 +150,7 @@ impl Gateway {
         let mut block = Vec::new();
         while let Some(chunk) = response.chunk().await.map_err(|e| self.pause(MIN_PAUSE, &describe(e)))? {
             if block.len() + chunk.len() > MAX_BLOCK_BYTES {
-                warn!(target: "bitswap", %cid, "{} offers a block of more than {MAX_BLOCK_BYTES} bytes", self.url);
+                warn!(target: "node", %cid, "{} offers a block of more than {MAX_BLOCK_BYTES} bytes", self.url);
                 return Err(Miss::Absent);
             }
             block.extend_from_slice(&chunk);
@@ -163,7 +163,7 @@ impl Gateway {
     }
 
     fn pause(&self, duration: Duration, cause: &str) -> Miss {
-        debug!(target: "bitswap", "pausing requests to {} for {duration:?}: {cause}", self.url);
+        debug!(target: "node", "pausing requests to {} for {duration:?}: {cause}", self.url);
         let mut until = self.paused_until.lock();
         *until = (*until).max(Instant::now() + duration);
         Miss::Paused
@@ -171,7 +171,7 @@ impl Gateway {
 
     fn ban(&self, cid: Cid) -> Miss {
         if self.paused_until() <= Instant::now() + MAX_PAUSE {
-            warn!(target: "bitswap", %cid, "dropping the provider {} for an hour: it sent wrong bytes", self.url);
+            warn!(target: "node", %cid, "dropping the provider {} for an hour: it sent wrong bytes", self.url);
         }
         self.pause(BAN, "wrong bytes")
     }

@@ -127,7 +127,7 @@ impl Searcher {
         for addr in http_addrs.iter().take(MAX_HTTP_ADDRS).filter(|_| self.uses_gateways) {
             match self.gateways.at(addr, is_from_local_router) {
                 None => {
-                    debug!(target: "bitswap", %peer, %cid, "the provider's address {addr} is not allowed")
+                    debug!(target: "node", %peer, %cid, "the provider's address {addr} is not allowed")
                 }
                 Some(gateway) if seen.insert(addr.clone()) => {
                     attempts.push(
@@ -143,7 +143,7 @@ impl Searcher {
                 let dialled =
                     tokio::time::timeout(DIAL_TIMEOUT, self.swarm.dial(&Contact { peer, addrs })).await;
                 if let Ok(Err(cause)) = dialled {
-                    debug!(target: "bitswap", %peer, %cid, "cannot reach the provider: {cause}");
+                    debug!(target: "node", %peer, %cid, "cannot reach the provider: {cause}");
                 }
                 None
             }));

@@ -297,7 +297,7 @@ impl<D: Dht> Provider<D> {
         if timeout_at(deadline, &mut work).await.is_err() {
             self.state.lock().is_late = true;
             warn!(
-                target: "provider", dht,
+                target: "node", dht,
                 "announcing all content takes more than {} hours, so other nodes may stop finding it; \
                  check the network connection, or set ipfs_connector.embedded.provide_strategy to announce less",
                 INTERVAL.as_secs() / 3600
@@ -308,7 +308,7 @@ impl<D: Dht> Provider<D> {
         match self.of_rounds.n_failed.load(Relaxed) - failed_before {
             0 => debug!(target: "provider", dht, "all content is announced"),
             n => {
-                warn!(target: "provider", dht, "no DHT server accepted {n} keys; they wait for the next round")
+                warn!(target: "node", dht, "no DHT server accepted {n} keys; they wait for the next round")
             }
         }
     }
@@ -318,7 +318,7 @@ impl<D: Dht> Provider<D> {
         while phase.next_bucket < N_BUCKETS {
             if let Err(cause) = self.try_sweep(&listing, &mut phase, counters).await {
                 let dir = self.content.dir.display();
-                warn!(target: "provider", "cannot sort the keys to announce in {dir}: {cause}; check the free space");
+                warn!(target: "node", "cannot sort the keys to announce in {dir}: {cause}; check the free space");
                 sleep(DISK_RETRY_DELAY).await;
             }
         }
@@ -386,7 +386,7 @@ impl<D: Dht> Provider<D> {
         let (saved, path) = (Saved { settings: self.content.settings.clone(), round, is_clean }, self.path());
         let written = async { tokio::fs::write(&path, serde_json::to_vec(&saved)?).await };
         if let Err(cause) = written.await {
-            warn!(target: "provider", "cannot save the progress of announcements in {}: {cause}", path.display());
+            warn!(target: "node", "cannot save the progress of announcements in {}: {cause}", path.display());
         }
     }
 }
