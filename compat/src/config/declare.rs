@@ -20,7 +20,7 @@ use std::path::{Path, PathBuf};
 
 use super::authorizations::Authorizations;
 use super::section::{Table, addr_texts, parse_addr, parse_addrs, set_duration};
-use super::value::{Map, Nested, Size, StringOrList, Value};
+use super::value::{Map, Nested, Optional, Size, StringOrList, Value};
 use crate::go::time::Duration;
 use crate::types::Multiaddr;
 
@@ -68,6 +68,24 @@ pub(super) struct Plain;
 
 /// A codec that uses the file's value unless it is empty, zero or false, in which case the current value stays.
 pub(super) struct NonEmpty;
+
+/// A codec that uses the file's value if the key is present, even if that value is empty or false.
+pub(super) struct IfPresent;
+
+impl<T: Value + Default + Clone + fmt::Debug + PartialEq> Codec<T> for IfPresent {
+    type Stored = Optional<T>;
+
+    fn store(&self, value: &T, _include_defaults: bool) -> Optional<T> {
+        Optional(Some(value.clone()))
+    }
+
+    fn apply(&self, stored: Optional<T>, value: &mut T, _at: KeyLocation<'_>) -> Result<(), String> {
+        if let Some(stored) = stored.0 {
+            *value = stored;
+        }
+        Ok(())
+    }
+}
 
 macro_rules! identity_codecs {
     ($($type:ty),*) => {

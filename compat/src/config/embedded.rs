@@ -6,7 +6,9 @@ use std::path::{Path, PathBuf};
 use reqwest::Url;
 
 use super::datastore::resolve_data_path;
-use super::declare::{AddrList, Addrs, Codec, KeyLocation, NonEmpty, Plain, TableMapping as _, section};
+use super::declare::{
+    AddrList, Addrs, Codec, IfPresent, KeyLocation, NonEmpty, Plain, TableMapping as _, section,
+};
 use super::gateways::{self, Gateways, PublicGateway, PublicGateways};
 use super::hosts::is_local;
 use super::provide::ProvideStrategy;
@@ -68,9 +70,9 @@ section! {
         /// Whether to discover IPFS nodes in the local network by mDNS. Default true.
         pub mdns: bool = true => "MDNS" Plain;
         /// URLs of the `/routing/v1` servers that are asked for providers, in addition to the DHTs. Default `auto`.
-        pub delegated_routers: Vec<String> = vec![AUTO.to_owned()] => "DelegatedRouters" Plain unless_default;
+        pub delegated_routers: Vec<String> = vec![AUTO.to_owned()] => "DelegatedRouters" IfPresent unless_default;
         /// Whether to fetch blocks from providers that are HTTP gateways. Default true.
-        pub http_retrieval: bool = true => "HTTPRetrieval" Plain unless_default;
+        pub http_retrieval: bool = true => "HTTPRetrieval" IfPresent unless_default;
         /// Which content the node announces to the DHTs. Default `all`.
         pub provide_strategy: ProvideStrategy = ProvideStrategy::default()
             => "ProvideStrategy" Strategy unless_default;

@@ -445,6 +445,34 @@ impl<T: Table + Default> Value for Nested<T> {
 pub(super) struct Nested<T>(pub(super) T);
 
 /// Reads and writes a nested JSON object that the configuration file may omit.
+/// A value that can be absent, so that a missing key differs from `false` or an empty list.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub(super) struct Optional<T>(pub(super) Option<T>);
+
+impl<T: Value + Default> Value for Optional<T> {
+    fn read(&mut self, json: &Json<'_>, table: &str, path: &str) -> Result<(), String> {
+        match json.kind {
+            Kind::Null => Ok(()),
+            _ => self.0.get_or_insert_default().read(json, table, path),
+        }
+    }
+
+    fn read_env(&mut self, name: &str, key: &Key, env: &Env) -> Result<(), String> {
+        env.get(name).map_or(Ok(()), |_| self.0.get_or_insert_default().read_env(name, key, env))
+    }
+
+    fn write(&mut self, out: &mut Writer, display: bool) {
+        match &mut self.0 {
+            Some(value) => value.write(out, display),
+            None => out.plain("null"),
+        }
+    }
+
+    fn is_empty(&self) -> bool {
+        self.0.is_none()
+    }
+}
+
 impl<T: Table + Default> Value for Option<Nested<T>> {
     fn read(&mut self, json: &Json<'_>, table: &str, path: &str) -> Result<(), String> {
         match json.kind {
