@@ -31,7 +31,7 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore};
 use tokio::time::Instant;
 
-use self::gateways::Gateway;
+use self::gateways::{Gateway, Miss};
 pub(super) use self::search::Searcher;
 use self::writer::{StoreBlocks, WriteQueue};
 use super::Error;
@@ -221,14 +221,19 @@ impl Session {
         missing: &Notify,
     ) -> (Bytes, Arc<Gateway>) {
         let gateways = &self.fetcher.searcher.gateways;
+        let mut own = first;
         match first {
             None => missing.notified().await,
-            Some(gateway) => match gateways.ask(gateway, cid).await {
-                Ok(block) => return (block, Arc::clone(gateway)),
-                Err(_) => missing.notify_one(),
-            },
+            Some(gateway) => {
+                match gateways.ask(gateway, cid).await {
+                    Ok(block) => return (block, Arc::clone(gateway)),
+                    Err(Miss::Absent) => own = None,
+                    Err(Miss::Paused) => {}
+                }
+                missing.notify_one();
+            }
         }
-        gateways.ask_recent(cid).await
+        gateways.ask_recent(cid, own).await
     }
 
     /// Searches for providers of a block, with backoff, while the session is stalled. Returns only if a search gets the

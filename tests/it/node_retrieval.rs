@@ -152,10 +152,10 @@ async fn content_is_pinned_over_http_despite_broken_routers_and_providers() {
     let (source, cid, content) = source().await;
     let silent = Server::start(|_| std::future::pending()).await;
     let broken = Server::start(async |_| ("200 OK".to_owned(), b"<html>".to_vec())).await;
-    let throttled = Server::gateway(&source, |n_earlier, response| {
-        if n_earlier % 20 == 7 {
-            *response = ("429 Too Many Requests\r\nRetry-After: 1".to_owned(), Vec::new());
-        }
+    let throttled = Server::gateway(&source, |n_earlier, response| match n_earlier % 20 {
+        7 => *response = ("429 Too Many Requests\r\nRetry-After: 1".to_owned(), Vec::new()),
+        9 => *response = ("200 OK\r\nContent-Type: text/html".to_owned(), b"Back soon".to_vec()),
+        _ => {}
     })
     .await;
     let router = Server::router(&cid, &[silent.addr(), broken.addr(), throttled.addr()]).await;

@@ -5,6 +5,7 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -15,7 +16,7 @@ use parking_lot::Mutex;
 use reqwest::{StatusCode, Url, header};
 use tokio::sync::{Semaphore, watch};
 use tokio::time::Instant;
-use tracing::{debug, warn};
+use tracing::{info, warn};
 
 use super::super::source::compute;
 use super::http::{HttpClient, describe, has_private_ip};
@@ -55,6 +56,8 @@ pub(super) struct Gateway {
     requests: Semaphore,
     /// No request is sent before this time. The lock is never held across an await.
     paused_until: Mutex<Instant>,
+    /// Whether a failure has been logged since the gateway's last block.
+    is_failing: AtomicBool,
 }
 
 /// The reason why a gateway did not deliver a block.
@@ -81,22 +84,26 @@ impl Gateways {
         }
         let gateway = known.entry(url).or_insert_with_key(|url| {
             let (requests, paused_until) = (Semaphore::new(MAX_REQUESTS), Mutex::new(Instant::now()));
-            Arc::new(Gateway { url: url.clone(), requests, paused_until })
+            Arc::new(Gateway { url: url.clone(), requests, paused_until, is_failing: AtomicBool::new(false) })
         });
         Some(Arc::clone(gateway))
     }
 
-    /// Asks the gateways that have recently sent blocks, one at a time, and then those that send blocks later. Returns
-    /// only with the block.
-    pub(super) async fn ask_recent(&self, cid: Cid) -> (Bytes, Arc<Gateway>) {
+    /// Asks `own` and the gateways that have recently sent blocks, one at a time, and then those that send blocks later.
+    /// Returns only with the block.
+    pub(super) async fn ask_recent(&self, cid: Cid, own: Option<&Arc<Gateway>>) -> (Bytes, Arc<Gateway>) {
         let (mut recent, mut lacking) = (self.recent.subscribe(), Vec::<String>::new());
         loop {
-            let next = (recent.borrow_and_update().iter())
-                .filter(|(gateway, at)| at.elapsed() < RECENT_FOR && !lacking.contains(&gateway.url))
-                .map(|(gateway, _)| {
-                    (Arc::clone(gateway), gateway.paused_until().duration_since(Instant::now()))
-                })
-                .min_by_key(|(_, pause)| *pause);
+            let next = {
+                let recent = recent.borrow_and_update();
+                let others =
+                    recent.iter().filter(|(_, at)| at.elapsed() < RECENT_FOR).map(|(gateway, _)| gateway);
+                (own.into_iter().chain(others).filter(|gateway| !lacking.contains(&gateway.url)))
+                    .map(|gateway| {
+                        (Arc::clone(gateway), gateway.paused_until().duration_since(Instant::now()))
+                    })
+                    .min_by_key(|(_, pause)| *pause)
+            };
             match next {
                 Some((gateway, Duration::ZERO)) => match self.ask(&gateway, cid).await {
                     Ok(block) => return (block, gateway),
@@ -117,10 +124,7 @@ impl Gateways {
             return Err(Miss::Paused);
         }
         let block = gateway.download(&self.http, cid).await?;
-        let data = block.clone();
-        if !compute(data.len(), move || Ok(ipld::hash::verify(&cid, &data).is_ok())).await.unwrap_or(false) {
-            return Err(gateway.ban(cid));
-        }
+        gateway.is_failing.store(false, Ordering::Relaxed);
         self.recent.send_if_modified(|recent| {
             let is_new =
                 !recent.iter().any(|(other, at)| other.url == gateway.url && at.elapsed() < RECENT_FOR);
@@ -134,19 +138,23 @@ impl Gateways {
 }
 
 impl Gateway {
+    /// Requests a block and verifies it.
     async fn download(&self, http: &HttpClient, cid: Cid) -> Result<Bytes, Miss> {
         let url = format!("{}/ipfs/{cid}?format=raw", self.url);
         let response = http.get(&url, "application/vnd.ipld.raw").await;
         let mut response = response.map_err(|cause| self.pause(MIN_PAUSE, &cause))?;
         let status = response.status();
-        if status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS {
-            let seconds = response.headers().get(header::RETRY_AFTER);
-            let seconds = seconds.and_then(|value| value.to_str().ok()?.parse().ok()).unwrap_or(0);
-            return Err(self.pause(Duration::from_secs(seconds).clamp(MIN_PAUSE, MAX_PAUSE), status.as_str()));
-        }
-        if status != StatusCode::OK {
+        let header = |name| response.headers().get(name).and_then(|value| value.to_str().ok());
+        if status.is_client_error() && status != StatusCode::TOO_MANY_REQUESTS {
             return Err(Miss::Absent);
         }
+        if status != StatusCode::OK {
+            let asked = Duration::from_secs(
+                header(header::RETRY_AFTER).and_then(|text| text.parse().ok()).unwrap_or(0),
+            );
+            return Err(self.pause(asked.clamp(MIN_PAUSE, MAX_PAUSE), &format!("it responded with {status}")));
+        }
+        let is_page = header(header::CONTENT_TYPE).is_some_and(|kind| kind.starts_with("text/html"));
         let mut block = Vec::new();
         while let Some(chunk) = response.chunk().await.map_err(|e| self.pause(MIN_PAUSE, &describe(e)))? {
             if block.len() + chunk.len() > MAX_BLOCK_BYTES {
@@ -155,7 +163,14 @@ impl Gateway {
             }
             block.extend_from_slice(&chunk);
         }
-        Ok(block.into())
+        let block = Bytes::from(block);
+        let data = block.clone();
+        match compute(data.len(), move || Ok(ipld::hash::verify(&cid, &data).is_ok())).await {
+            Ok(true) => Ok(block),
+            // A maintenance page is an outage, not a forgery.
+            _ if is_page => Err(self.pause(MIN_PAUSE, "it sent a web page instead of a block")),
+            _ => Err(self.ban(cid)),
+        }
     }
 
     fn paused_until(&self) -> Instant {
@@ -163,7 +178,9 @@ impl Gateway {
     }
 
     fn pause(&self, duration: Duration, cause: &str) -> Miss {
-        debug!(target: "node", "pausing requests to {} for {duration:?}: {cause}", self.url);
+        if !self.is_failing.swap(true, Ordering::Relaxed) {
+            info!(target: "node", "pausing requests to the provider {} for {duration:?}: {cause}", self.url);
+        }
         let mut until = self.paused_until.lock();
         *until = (*until).max(Instant::now() + duration);
         Miss::Paused
@@ -173,6 +190,7 @@ impl Gateway {
         if self.paused_until() <= Instant::now() + MAX_PAUSE {
             warn!(target: "node", %cid, "dropping the provider {} for an hour: it sent wrong bytes", self.url);
         }
+        self.is_failing.store(true, Ordering::Relaxed);
         self.pause(BAN, "wrong bytes")
     }
 }

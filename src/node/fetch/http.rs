@@ -32,8 +32,13 @@ impl HttpClient {
             true => self.secure.get_or_init(|| build(Client::builder())),
             false => self.plain.get_or_init(|| build(Client::builder().no_proxy().tls_certs_only([]))),
         };
-        let request = client.as_ref().map_err(String::clone)?.get(url).header(header::ACCEPT, accept);
-        request.send().await.map_err(describe)
+        let client = client.as_ref().map_err(String::clone)?;
+        let send = || client.get(url).header(header::ACCEPT, accept).send();
+        match send().await {
+            // The server may have closed an idle connection just as it was reused.
+            Err(cause) if !cause.is_connect() && !cause.is_timeout() => send().await.map_err(describe),
+            outcome => outcome.map_err(describe),
+        }
     }
 }
 
