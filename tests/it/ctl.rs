@@ -80,6 +80,22 @@ async fn ctl_reports_an_offline_daemon_on_stderr_only() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn unknown_pin_name_is_explained_before_the_error() {
+    let daemon = FakeKubo::start().await.unwrap();
+    let mut peer = Peer::init(&daemon, |_| {});
+    peer.start().await;
+    for name in ["status", "why", "recover"] {
+        let (code, stdout, stderr) = ctl(&peer, &[name, "film"]);
+        assert_eq!((code, stdout.as_str()), (Some(1), ""), "{name}");
+        assert!(stderr.starts_with("no pin has the name \"film\"\nerror parsing cid: "), "{name}: {stderr}");
+    }
+    let (code, _, stderr) = ctl(&peer, &["pin", "rm", "film"]);
+    assert_eq!(code, Some(1));
+    assert!(stderr.contains("does not take a name") && stderr.contains("invalid path"), "{stderr}");
+    assert!(peer.stop().await.success());
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn query_flags_with_a_cid_are_ignored_with_a_warning() {
     let daemon = FakeKubo::start().await.unwrap();
     let mut peer = Peer::init(&daemon, |_| {});

@@ -15,7 +15,8 @@ const MAX_LISTED: usize = 5;
 /// Returns the arguments of a command, with pin names and abbreviated CIDs replaced by full CIDs. `pin rm` and `pin
 /// update` accept abbreviated CIDs but not names.
 ///
-/// An argument that matches no pin is left unchanged, so that the command rejects it as the Go implementation does.
+/// An argument that matches no pin gets a note. It is left unchanged, so that the command rejects it as the Go
+/// implementation does.
 pub(super) async fn resolve_pins(
     client: &RestClient,
     run: &Run,
@@ -35,7 +36,8 @@ pub(super) async fn resolve_pins(
             continue;
         }
         match matching_pins(client, &text).await.as_deref() {
-            Ok([]) => {}
+            Ok([]) if text.contains('…') => output.note(&format!("no pinned CID matches {text:?}")),
+            Ok([]) => output.note(&format!("no pin has the name {text:?}")),
             Ok([cid]) => *arg = cid.to_string().into(),
             Ok(several) => return Err(Failure::new("finding the pin", ambiguous(&text, several))),
             Err(error) => output.note(&format!("cannot look up a pin named {text:?}: {error}")),

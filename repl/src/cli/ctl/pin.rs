@@ -51,7 +51,12 @@ pub(super) async fn add(request: &Request<'_>, output: &mut Output<'_>) -> Resul
 
 /// Runs the `pin rm` command.
 pub(super) async fn rm(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
-    let path = path(&request.arg(0))?;
+    let text = request.arg(0);
+    let path = path(&text).inspect_err(|_| {
+        if !text.is_empty() && !text.contains(['/', '…']) {
+            output.note("\"pin rm\" does not take a name; \"pin ls NAME\" shows the CID of a pin");
+        }
+    })?;
     let pin = request.client.unpin_path(&path).await?;
     finish_write(request, output, &pin, TrackerStatus::UNPINNED).await
 }
