@@ -16,7 +16,7 @@ export function remedy(status, error) {
   if (holds('connection refused', 'no such file or directory', 'connect:')) return 'The IPFS daemon does not respond. Start it, and the pins are retried automatically.';
   if (holds('queue is full')) return 'The pin queue is full. Wait, or raise max_pin_queue_size.';
   if (holds('context canceled', 'deadline exceeded', 'timed out', 'no peer')) {
-    return 'No reachable IPFS node has the content. Start a node that has it, or add the files again. To stop retrying, unpin it.';
+    return 'No reachable IPFS node has the content. Start a node that has it, or add the files again with “ipfs-cluster-ctl add --no-pin”. To stop retrying, unpin it.';
   }
   return '';
 }

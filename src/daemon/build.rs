@@ -392,8 +392,9 @@ async fn open_store(args: &RunArgs) -> Result<Db, Error> {
     let is_new = !store::exists(&data::path(config));
     // The Go datastores hold CRDT state, which is irrelevant to a Raft peer.
     let found = if is_raft { None } else { data::go_data(config, folder) };
+    let has_peers = found.is_some() && knows_peers(args);
     if is_new
-        && !knows_peers(args)
+        && !has_peers
         && !start_empty
         && let Some(found) = &found
     {
@@ -412,11 +413,16 @@ async fn open_store(args: &RunArgs) -> Result<Db, Error> {
     if let Some(found) = found
         && db.len(Table::Values).map_err(Error::step("opening datastore"))? == 0
     {
-        warn!(
-            target: "service",
-            "the pinset is empty. {}; otherwise the pins are fetched from the other peers of the cluster",
-            data::migration_advice(&found)
-        );
+        if has_peers {
+            warn!(
+                target: "service",
+                "the pinset is empty until it is fetched from the other peers, which needs no import. {} holds the \
+                 pins of a Go peer, which are not read; migrate them only if no other peer has the pinset",
+                found.display()
+            );
+        } else {
+            warn!(target: "service", "the pinset is empty. {}", data::migration_advice(&found));
+        }
     }
     Ok(db)
 }

@@ -151,6 +151,7 @@ async fn crdt_member_migrates_in_place_and_back() {
     moves.start().await;
     wait_for_pins(&moves, 20).await;
     assert!(!moves.logged("holds the pins of a Go peer, which are not read").is_empty());
+    assert!(!moves.logged("fetched from the other peers, which needs no import").is_empty());
     assert_eq!(moves.rest("POST", &format!("/pins/{}?name=ours", cid(100))).await.status, 200);
     wait_for_pins(&stays, 21).await;
     assert!(moves.stop().await.success(), "{}", moves.log());

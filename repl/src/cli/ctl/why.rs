@@ -335,7 +335,7 @@ fn remedy(peer: &WhyPeer, cid: &str, has_replica: bool, view: &View) -> String {
             let alternative = if has_replica {
                 format!("run repin {cid} in the shell to allocate the pin to another peer")
             } else {
-                "add the content again, because no reachable peer has a copy".to_owned()
+                "add the content again with add --no-pin, because no reachable peer has a copy".to_owned()
             };
             format!("the peer is offline{seen}. Start it, or {alternative}")
         }
@@ -349,8 +349,8 @@ fn remedy(peer: &WhyPeer, cid: &str, has_replica: bool, view: &View) -> String {
             format!("its pin queue is full; wait, or raise max_pin_queue_size; {next}")
         }
         _ if mentions(&["context canceled", "deadline exceeded", "timed out", "no peer"]) => format!(
-            "no reachable IPFS node has the content. Start a peer that has it, or add the files again; {next}. \
-             To retry now, run recover {cid}. To remove the pin, run pin rm {cid}"
+            "no reachable IPFS node has the content. Start a peer that has it, or add the files again with \
+             add --no-pin; {next}. To retry now, run recover {cid}. To remove the pin, run pin rm {cid}"
         ),
         TrackerStatus::CLUSTER_ERROR => {
             "the peer does not respond; peers shows whether it is online".to_owned()

@@ -156,7 +156,7 @@ fn enumerate(items: &[String]) -> String {
     }
 }
 
-/// Says why the affected pins lack replicas.
+/// Says what is wrong with the peers of the affected pins.
 fn cause(facts: &Facts, affected: &Affected) -> String {
     let describe = |(n, peer): (usize, &PeerId)| {
         if n >= MAX_NAMED {
@@ -183,7 +183,8 @@ fn cluster_problems(facts: &Facts, replicas: &Replicas) -> Vec<HealthProblem> {
             problems.push(HealthProblem { pins, examples, ..problem(kind, severity, message, command) });
         }
     };
-    let what = format!("no available replica because {}", cause(facts, unavailable));
+    // An offline peer may never have had the content, so its state is not presented as the cause.
+    let what = format!("no available replica ({})", cause(facts, unavailable));
     let explain = unavailable.examples.first().map_or_else(|| "audit".to_owned(), |cid| format!("why {cid}"));
     of_pins(ProblemKind::PinsUnavailable, Severity::Critical, unavailable, what, &explain);
     let what = format!("too few replicas because {}", cause(facts, under_replicated));

@@ -115,7 +115,7 @@ fn lost_peer_makes_pins_unavailable_or_under_replicated() {
     facts.members[1].is_online = false;
     let lost = summary(&facts);
     assert_eq!(lost.state, HealthState::DataUnavailable);
-    assert_eq!(lost.problems[0].message, "1 pin has no available replica because n1 is offline.");
+    assert_eq!(lost.problems[0].message, "1 pin has no available replica (n1 is offline).");
     assert_eq!(lost.problems[0].examples, [pins[0].cid]);
     assert_eq!(lost.n_pins_with(ProblemKind::PinsUnderReplicated), 2);
 

@@ -76,8 +76,8 @@ chosen    by freespace; these are the current metrics, because the original ones
           are not stored (* was chosen)
           freespace: alpha* 2.0 GiB, gamma 1.0 GiB
 next      beta: no reachable IPFS node has the content. Start a peer that has
-          it, or add the files again; the next try is in 12 m. To retry now, run
-          recover $_. To remove the pin, run pin rm $_
+          it, or add the files again with add --no-pin; the next try is in 12 m.
+          To retry now, run recover $_. To remove the pin, run pin rm $_
 ";
     assert_eq!(page(&why(true, &peers), &view()), expected);
 }
@@ -87,7 +87,9 @@ fn repin_is_not_suggested_without_a_replica() {
     let offline = peer(0, "a", r#""allocated":true,"status":"cluster_error""#);
     assert_eq!(
         advice(&why(true, &[offline]), &view()),
-        ["a: the peer is offline. Start it, or add the content again, because no reachable peer has a copy"]
+        [
+            "a: the peer is offline. Start it, or add the content again with add --no-pin, because no reachable peer has a copy"
+        ]
     );
 }
 
