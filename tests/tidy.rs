@@ -130,11 +130,12 @@ fn sources_have_no_placeholders_or_ignored_tests() {
 }
 
 #[test]
-fn only_the_disk_store_and_the_allocator_allow_unsafe() {
+fn only_the_listed_files_allow_unsafe() {
     let word = concat!("unsafe", "_code");
     let found: Vec<String> = all_rust_files()
         .iter()
         .filter(|path| !path.ends_with("src/store/disk.rs") && !path.ends_with("src/store/disk/space.rs"))
+        .filter(|path| !path.ends_with("src/net/worker/udp_buffers.rs"))
         .filter(|path| !path.ends_with("src/bin/heap.rs") && !path.ends_with("tests/tidy.rs"))
         .filter(|path| fs::read_to_string(path).unwrap().contains(word))
         .map(|path| path.display().to_string())

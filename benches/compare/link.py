@@ -13,8 +13,7 @@ from daemons import Lab, run
 
 NEAR_IP, FAR_IP = "10.0.0.1", "10.0.0.2"
 ONE_WAY_SECONDS = 0.025
-# Large packets keep the relay's own CPU time small. QUIC sends small packets anyway.
-MTU = 65000
+MTU = 1500
 # From linux/if_tun.h.
 TUNSETIFF, IFF_TUN, IFF_NO_PI = 0x400454CA, 0x0001, 0x1000
 

@@ -9,6 +9,7 @@ mod routing;
 #[cfg(test)]
 mod tests;
 mod topics;
+mod udp_buffers;
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;

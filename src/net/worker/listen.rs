@@ -9,9 +9,9 @@ use futures::{FutureExt as _, StreamExt as _};
 use libp2p::swarm::SwarmEvent;
 use tracing::{debug, error, info, warn};
 
-use super::Worker;
+use super::{Worker, udp_buffers};
 use crate::peerstore::RECENT_TTL;
-use crate::ports::check_free;
+use crate::ports::{check_free, port};
 use crate::{Error, addrs};
 
 /// Timeout for all listeners to report their first address.
@@ -86,6 +86,11 @@ impl Worker {
         // A wildcard listener reports one address per interface. Handle those that are already queued.
         while let Some(event) = self.swarm.select_next_some().now_or_never() {
             self.on_swarm_event(event);
+        }
+        let quic_ports: Vec<u16> =
+            self.listening.iter().filter(|addr| addrs::is_quic(addr)).filter_map(port).collect();
+        if !quic_ports.is_empty() {
+            udp_buffers::enlarge(&quic_ports);
         }
         Ok(())
     }
