@@ -342,6 +342,10 @@ fn remedy(peer: &WhyPeer, cid: &str, has_replica: bool, view: &View) -> String {
         TrackerStatus::UNEXPECTEDLY_UNPINNED => {
             format!("the IPFS daemon has lost it; recover {cid} pins it again")
         }
+        // A Raft peer stays a member while it is down. The refused connection is to the peer, not to its daemon.
+        TrackerStatus::CLUSTER_ERROR if mentions(&["failed to dial"]) => {
+            "the peer cannot be reached. Start it, or run peers replace if it is lost".to_owned()
+        }
         _ if mentions(&["connection refused", "no such file or directory", "connect:"]) => {
             format!("the IPFS daemon does not respond. Start it; {next}. To retry now, run recover {cid}")
         }

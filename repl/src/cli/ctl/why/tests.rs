@@ -113,6 +113,10 @@ fn advice_depends_on_the_peer_status() {
             "b: the IPFS daemon does not respond. Start it; the pin will be retried. To retry now, run recover $_",
         ),
         (
+            format!(r#"{here}"status":"cluster_error","error":"failed to dial b: connection refused""#),
+            "b: the peer cannot be reached. Start it, or run peers replace if it is lost",
+        ),
+        (
             r#""allocated":true,"status":"cluster_error","last_seen":"2026-05-03T09:00:00Z""#.to_owned(),
             "b: the peer is offline, last seen 1 h ago. Start it, or run repin $_ in the shell to allocate the pin to another peer",
         ),
