@@ -256,6 +256,24 @@ async fn gzip_responses_are_decompressed() {
 }
 
 #[tokio::test]
+async fn response_that_closes_its_connection_reaches_a_busy_task() {
+    let (kubo, client) = fake().await;
+    kubo.set_rules(vec![Rule::reply("files/stat", "200 OK", r#"{"CumulativeSize":7}"#)]);
+    let cid = cid(ALPHA);
+    // Tokio allows a task 128 operations in one poll. A task with many requests can use them up at any point.
+    for n_used in 110..128 {
+        let mut size = std::pin::pin!(client.size_of(&cid));
+        let size = std::future::poll_fn(|cx| {
+            for _ in 0..n_used {
+                let _ = std::pin::pin!(tokio::task::coop::consume_budget()).poll(cx);
+            }
+            size.as_mut().poll(cx)
+        });
+        assert_eq!(size.await.unwrap(), 7, "{n_used}");
+    }
+}
+
+#[tokio::test]
 async fn connections_are_reused() {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = format!("/ip4/127.0.0.1/tcp/{}", listener.local_addr().unwrap().port());

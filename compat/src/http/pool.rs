@@ -199,7 +199,8 @@ impl<B: Outgoing> Link<B> {
     pub(super) async fn try_send(mut self, request: Request<B>) -> Result<Response<Reply<B>>, SendError<B>> {
         let http = &mut *self.http;
         http.has_received.store(false, Ordering::Relaxed);
-        let mut response = std::pin::pin!(http.sender.try_send_request(request));
+        // If the task has used up its Tokio budget, a response that has arrived would look pending, and so look lost.
+        let mut response = std::pin::pin!(tokio::task::unconstrained(http.sender.try_send_request(request)));
         let (connection, has_ended) = (&mut http.connection, &mut http.has_ended);
         let mut cause = None;
         let outcome = std::future::poll_fn(|cx| {
