@@ -11,7 +11,6 @@
 //! the key too, because Go peers also encrypt them with it.
 
 use std::future::Future;
-use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -27,9 +26,7 @@ use libp2p::identity::Keypair;
 use libp2p::pnet::{PnetConfig, PnetError, PreSharedKey};
 use libp2p::tcp::tokio::TcpStream;
 use libp2p::{PeerId, Transport, noise, quic, relay, tcp, tls, websocket, yamux};
-use multistream_select::{
-    Negotiated, NegotiationError, ProtocolError, Version, dialer_select_proto, listener_select_proto,
-};
+use multistream_select::{Negotiated, NegotiationError, Version, dialer_select_proto, listener_select_proto};
 use socket2::{SockRef, TcpKeepalive};
 
 use super::Error;
@@ -193,8 +190,6 @@ enum HandshakeError {
     /// The security negotiation received garbage or timed out, which suggests a different cluster secret.
     #[error("{0}")]
     SecretMismatch(&'static str),
-    #[error("the dialer has closed the connection")]
-    Abandoned,
     #[error("no security protocol in common")]
     NoSecurity,
     #[error("the {protocol} handshake failed: {reason}")]
@@ -254,13 +249,6 @@ impl Handshake {
         let (protocol, socket) = match within(deadline, negotiate(role, socket, SECURITY)).await {
             Ok(Ok(agreed)) => agreed,
             Ok(Err(NegotiationError::Failed)) => return Err(HandshakeError::NoSecurity),
-            // A peer that dials several addresses at once closes the other connections when one succeeds.
-            Ok(Err(NegotiationError::ProtocolError(ProtocolError::IoError(e))))
-                if endpoint.is_listener()
-                    && matches!(e.kind(), io::ErrorKind::BrokenPipe | io::ErrorKind::ConnectionReset) =>
-            {
-                return Err(HandshakeError::Abandoned);
-            }
             Ok(Err(NegotiationError::ProtocolError(_))) | Err(_) => return Err(refusal),
         };
         let security = protocol;
@@ -334,68 +322,4 @@ async fn within<T>(
     work: impl Future<Output = T>,
 ) -> Result<T, HandshakeError> {
     tokio::time::timeout_at(deadline, work).await.map_err(|_| HandshakeError::TooSlow)
-}
-
-#[cfg(test)]
-mod tests {
-    use std::pin::Pin;
-    use std::task::{Context, Poll};
-
-    use libp2p::Multiaddr;
-
-    use super::*;
-
-    /// A socket whose remote end has sent some bytes and then reset the connection.
-    struct Reset(&'static [u8]);
-
-    impl AsyncRead for Reset {
-        fn poll_read(
-            mut self: Pin<&mut Self>,
-            _: &mut Context<'_>,
-            buf: &mut [u8],
-        ) -> Poll<io::Result<usize>> {
-            if self.0.is_empty() {
-                return Poll::Ready(Err(io::ErrorKind::ConnectionReset.into()));
-            }
-            Poll::Ready(io::Read::read(&mut self.0, buf))
-        }
-    }
-
-    impl AsyncWrite for Reset {
-        fn poll_write(self: Pin<&mut Self>, _: &mut Context<'_>, _: &[u8]) -> Poll<io::Result<usize>> {
-            Poll::Ready(Err(io::ErrorKind::BrokenPipe.into()))
-        }
-
-        fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
-            Poll::Ready(Ok(()))
-        }
-
-        fn poll_close(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
-            Poll::Ready(Ok(()))
-        }
-    }
-
-    /// Accepts a connection that is reset after the bytes `sent`, and returns the error.
-    async fn accept(sent: &'static [u8]) -> Option<HandshakeError> {
-        let keypair = Keypair::generate_ed25519();
-        let handshake = Handshake {
-            secret: None,
-            noise: noise::Config::new(&keypair).unwrap(),
-            tls: tls::Config::new(&keypair).unwrap(),
-            muxer: yamux::Config::default(),
-            dial_timeout: ACCEPT_TIMEOUT,
-            traffic: Arc::new(Traffic::new(std::time::Instant::now())),
-            mismatch_log: None,
-        };
-        let endpoint =
-            ConnectedPoint::Listener { local_addr: Multiaddr::empty(), send_back_addr: Multiaddr::empty() };
-        handshake.run(erased(Reset(sent)), endpoint).await.err()
-    }
-
-    #[tokio::test]
-    async fn abandoned_dial_is_not_a_secret_mismatch() {
-        assert!(matches!(accept(b"").await, Some(HandshakeError::Abandoned)));
-        assert!(matches!(accept(b"\x13/multistream/1.0.0\n").await, Some(HandshakeError::Abandoned)));
-        assert!(matches!(accept(b"\xff\xff\xff").await, Some(HandshakeError::SecretMismatch(_))));
-    }
 }
