@@ -19,7 +19,7 @@ use crate::output::{ELLIPSIS, Expected, Values};
 use crate::page::{Action, Mode, Program};
 
 /// How long the output of a `retry` or `background` block may take to appear.
-const PATIENCE: Duration = Duration::from_secs(90);
+const TIMEOUT: Duration = Duration::from_secs(90);
 
 const PROGRAMS: [&str; 4] = [
     env!("CARGO_BIN_EXE_ipfs-cluster-service"),
@@ -33,12 +33,12 @@ struct Reader {
     lab: Lab,
     machine: String,
     values: Values,
-    patience: Duration,
+    timeout: Duration,
 }
 
 impl Reader {
     /// Returns `None`, and records the test as skipped, if this system cannot simulate machines.
-    fn new(patience: Duration) -> Option<Self> {
+    fn new(timeout: Duration) -> Option<Self> {
         let needs = "the examples of the manual need namespaces, util-linux, ip, curl and jq";
         let lab = Lab::new().inspect_err(|cause| skip(format_args!("{needs} ({cause})"))).ok()?;
         for program in PROGRAMS.map(Path::new) {
@@ -46,7 +46,7 @@ impl Reader {
             let other = env::var_os("MANUAL_BIN_DIR").map(|dir| Path::new(&dir).join(name));
             lab.install(name, other.as_deref().unwrap_or(program));
         }
-        Some(Self { lab, machine: "node1".to_owned(), values: Values::default(), patience })
+        Some(Self { lab, machine: "node1".to_owned(), values: Values::default(), timeout })
     }
 
     /// Follows a page up to its first failure. The error begins with a line number.
@@ -124,7 +124,7 @@ impl Reader {
                 }
                 return Ok(());
             }
-            if !(mode.retry || mode.background) || start.elapsed() > self.patience {
+            if !(mode.retry || mode.background) || start.elapsed() > self.timeout {
                 let shown =
                     if expected.is_anything() { "(exit code 0)".to_owned() } else { shown.join("\n") };
                 return Err(format!("--- expected\n{shown}\n--- actual\n{output}"));
@@ -163,14 +163,14 @@ fn pages(root: &Path) -> Vec<String> {
 fn examples_print_what_the_manual_shows() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let filter = env::var("MANUAL_PAGE").unwrap_or_default();
-    let patience =
-        env::var("MANUAL_PATIENCE").map_or(PATIENCE, |text| Duration::from_secs(text.parse().unwrap()));
+    let timeout =
+        env::var("MANUAL_TIMEOUT").map_or(TIMEOUT, |text| Duration::from_secs(text.parse().unwrap()));
     let mut pages = pages(root);
     pages.retain(|page| page.contains(&filter));
     assert!(!pages.is_empty(), "MANUAL_PAGE={filter} matches no page");
 
     let follow = |page: &str| {
-        let (mut reader, start) = (Reader::new(patience)?, Instant::now());
+        let (mut reader, start) = (Reader::new(timeout)?, Instant::now());
         let failure = reader.follow(&fs::read_to_string(root.join(page)).unwrap()).err();
         eprintln!("{page}: {:.0?}", start.elapsed());
         failure.map(|failure| format!("{}=== {page}:{failure}", reader.lab.logs()))
