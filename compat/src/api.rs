@@ -263,6 +263,11 @@ pub trait ClusterApi: Send + Sync + 'static {
     async fn check_ready(&self) -> Result<()> {
         Err(Error::internal("this peer does not report its readiness"))
     }
+    /// Makes a CRDT peer that has never received the pinset from another member treat its own pinset as complete. Does
+    /// nothing on a peer that is synchronised.
+    async fn assume_synced(&self) -> Result<()> {
+        Err(Error::internal("assuming that the pinset is complete is not offered by this peer"))
+    }
     /// Returns the state of the Raft log, or [`Error::not_raft`] if the cluster does not use Raft.
     async fn raft_health(&self) -> Result<RaftHealth> {
         Err(Error::not_raft())

@@ -195,7 +195,8 @@ fn all_calls(data: &[u8]) {
     let _ = (status::decode(data, from), status::decode_filter(data));
     let _ = (daemon::decode_head(data), daemon::decode_fetch(data), daemon::decode_progress(data));
     let _ = (directives::decode_exchange(data), edit::decode_request(data), edit::decode_response(data));
-    let _ = edit::decode_upper(data);
+    let _ = (edit::decode_upper(data), wire::health::decode(data), wire::replicas::decode(data, 1));
+    let _ = (wire::replicas::decode_request(data), wire::replicas::decode_position(data));
     let _ = (moves::decode_request(data), moves::decode_progress(data, from));
     let _ = add::decode(&Bytes::copy_from_slice(data));
 }

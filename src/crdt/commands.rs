@@ -3,7 +3,7 @@
 use cluster_compat::types::{Cid, PeerId};
 use state::consensus;
 use state::consensus::Error;
-use tokio::sync::oneshot;
+use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 use wire::{key, pin_pb};
 
@@ -102,5 +102,35 @@ pub(super) fn respond(
             drop(respond_to.send(result.map(|()| replaced)));
         }
         Cmd::BatchAge(_) | Cmd::History(_) | Cmd::Stop => {}
+    }
+}
+
+/// Sends [`Cmd::BatchAge`] to the worker thread whenever the pending batch of writes reaches its maximum age.
+pub(super) async fn watch_age(mut due: watch::Receiver<Option<Instant>>, commands: mpsc::Sender<Cmd>) {
+    loop {
+        let at = *due.borrow_and_update();
+        let is_due = async {
+            match at {
+                Some(at) => tokio::time::sleep_until(at).await,
+                None => std::future::pending().await,
+            }
+        };
+        tokio::select! {
+            changed = due.changed() => {
+                if changed.is_err() {
+                    return;
+                }
+            }
+            () = is_due => {
+                if let Some(at) = at
+                    && commands.send(Cmd::BatchAge(at)).await.is_err()
+                {
+                    return;
+                }
+                if due.changed().await.is_err() {
+                    return;
+                }
+            }
+        }
     }
 }

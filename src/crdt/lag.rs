@@ -1,12 +1,17 @@
-//! Tells the readiness probe whether this replica lags behind the others.
+//! Tells whether this replica lags behind the others, and waits for it to catch up.
 //!
 //! DAG nodes that no peer serves do not count as lag. Every member may lack the same nodes, and all members would then
 //! be unready together.
 
 use std::time::Duration;
 
+use cluster_compat::types::{Cid, PeerId};
+use store::{Db, blocks, kv};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
+
+use super::core;
+use super::inbox::Inbox;
 
 /// Time for connected peers to announce their heads to a new subscriber, and to repeat that once.
 const HEADS_DELAY: Duration = Duration::from_secs(3);
@@ -16,6 +21,9 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A running replica lags if it has been fetching for this long without a break.
 const MAX_FETCH_TIME: Duration = Duration::from_secs(10);
+
+/// Shortest and longest pause between two checks of whether some heads have been merged.
+const MERGE_POLL_BOUNDS: [Duration; 2] = [Duration::from_millis(5), Duration::from_millis(250)];
 
 /// The time since which a condition has held, or `None` if it does not hold.
 pub(super) type Since = watch::Receiver<Option<Instant>>;
@@ -36,6 +44,30 @@ pub(super) async fn wait_for_initial_sync(mut walking: Since, mut fetching: Sinc
     sleep(HEADS_DELAY).await;
     // The waits fail only if the worker thread has stopped.
     let _ = timeout(STALL_TIMEOUT, walking.wait_for(Option::is_none)).await;
+    let _ = fetching.wait_for(Option::is_none).await;
+}
+
+/// Treats `heads` as an announcement of `source`, and waits until they and their ancestors have been merged.
+pub(super) async fn merge_heads(
+    db: &Db,
+    inbox: &Inbox,
+    mut fetching: Since,
+    source: Option<PeerId>,
+    heads: &[Cid],
+) {
+    let is_merged =
+        |head: &Cid| kv::read(db, |view| core::is_merged(&blocks::key(head), view)).unwrap_or(false);
+    let mut missing: Vec<Cid> = heads.iter().copied().filter(|head| !is_merged(head)).collect();
+    if !missing.is_empty() {
+        inbox.put(&missing, source.as_slice());
+    }
+    let [mut pause, max_pause] = MERGE_POLL_BOUNDS;
+    while !missing.is_empty() {
+        sleep(pause).await;
+        pause = max_pause.min(pause * 2);
+        missing.retain(|head| !is_merged(head));
+    }
+    // The wait fails only if the worker thread has stopped.
     let _ = fetching.wait_for(Option::is_none).await;
 }
 

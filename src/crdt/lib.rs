@@ -72,7 +72,7 @@ use tracing::{error, info};
 use wire::{crdt_pb, key, pin_pb};
 
 use self::announce::Announcer;
-use self::commands::{Cmd, OwnedReplacement};
+use self::commands::{Cmd, OwnedReplacement, watch_age};
 use self::compaction_policy::{AnnouncedHeads, CompactionPolicy};
 use self::fetch::{Arrival, Fetcher, LocalDag as _};
 use self::inbox::Inbox;
@@ -80,6 +80,7 @@ use self::node_stream::BlockServer;
 use self::replication::{RecentHeads, Replication};
 use self::snapshot::client::SnapshotClient;
 use self::snapshot::digests::Digests;
+pub use self::transaction::Committed;
 use self::trust::Trust;
 use self::unfetched::UnfetchedHeads;
 pub use self::view::SetReads;
@@ -144,6 +145,7 @@ pub struct Crdt {
     walking: watch::Receiver<Option<Instant>>,
     /// The time since which missing DAG nodes or a snapshot have been downloading, or `None` if nothing is.
     fetching: lag::Since,
+    inbox: Arc<Inbox>,
     stopped: watch::Receiver<bool>,
 }
 
@@ -158,6 +160,7 @@ impl Crdt {
     /// Loads the replica from the database, and starts the worker thread and the replication tasks.
     pub fn start(args: CrdtArgs) -> Result<Arc<Self>, Error> {
         let CrdtArgs { config, peer, db, network, members, events, tasks, trusted } = args;
+        store::sync_state::init(&db)?;
         let trust =
             Arc::new(Trust::new(peer, config.trust_all, config.trusted_peers.iter().copied().chain(trusted)));
         if let Some(network) = &network {
@@ -261,7 +264,7 @@ impl Crdt {
                 heads: heads.clone(),
                 n_created,
                 gossip,
-                inbox,
+                inbox: Arc::clone(&inbox),
                 unfetched: Arc::clone(&unfetched),
                 repair,
                 subscribers: subscribers.clone(),
@@ -285,6 +288,7 @@ impl Crdt {
             subscribers,
             walking,
             fetching,
+            inbox,
             stopped,
         }))
     }
@@ -383,6 +387,14 @@ impl Consensus for Crdt {
         tokio::time::timeout(CATCH_UP_TIMEOUT, walking.wait_for(Option::is_none))
             .await
             .is_ok_and(|idle| idle.is_ok())
+    }
+
+    fn dag_heads(&self) -> Option<Vec<Cid>> {
+        Some(self.heads())
+    }
+
+    async fn merge_heads(&self, source: Option<PeerId>, heads: &[Cid]) {
+        lag::merge_heads(&self.db, &self.inbox, self.fetching.clone(), source, heads).await;
     }
 
     async fn wait_for_initial_sync(&self) {
@@ -554,35 +566,5 @@ fn on_stored(network: Option<Network>) -> OnStored {
     match network {
         Some(network) => Arc::new(move |cids| network.blocks_stored(cids)),
         None => Arc::new(|_| {}),
-    }
-}
-
-/// Sends [`Cmd::BatchAge`] to the worker thread whenever the pending batch of writes reaches its maximum age.
-async fn watch_age(mut due: watch::Receiver<Option<Instant>>, commands: mpsc::Sender<Cmd>) {
-    loop {
-        let at = *due.borrow_and_update();
-        let is_due = async {
-            match at {
-                Some(at) => tokio::time::sleep_until(at).await,
-                None => std::future::pending().await,
-            }
-        };
-        tokio::select! {
-            changed = due.changed() => {
-                if changed.is_err() {
-                    return;
-                }
-            }
-            () = is_due => {
-                if let Some(at) = at
-                    && commands.send(Cmd::BatchAge(at)).await.is_err()
-                {
-                    return;
-                }
-                if due.changed().await.is_err() {
-                    return;
-                }
-            }
-        }
     }
 }

@@ -9,7 +9,7 @@ pub use state::consensus::Overrides;
 use state::consensus::import::{MAX_WRITE_BYTES, message};
 use state::consensus::{Error, import};
 use state::{Sorted, index};
-use store::{Kv, KvWrite, Reads, Table, blocks, kv, members, move_requests};
+use store::{Kv, KvWrite, Reads, Table, blocks, kv, members, move_requests, sync_state};
 use wire::crdt_pb;
 
 use super::core::{self, Event, State};
@@ -29,6 +29,7 @@ pub fn import<E: std::fmt::Display>(
     let mut state = kv::write(kv, |transaction| {
         core::clean(transaction)?;
         index::clear(transaction)?;
+        sync_state::set(transaction, true)?;
         State::load(transaction.as_read()).map_err(message)
     })?;
     while !kv::write(kv, |transaction| write_next_pins(&mut state, &mut sorted, transaction))? {}
@@ -78,6 +79,7 @@ pub fn clean(kv: &(impl Kv + ?Sized)) -> Result<(), Error> {
         members::clean(transaction)?;
         move_requests::clean(transaction)?;
         store::tokens::clean(transaction)?;
+        sync_state::set(transaction, false)?;
         index::clear(transaction)?;
         core::clean(transaction)
     })?)

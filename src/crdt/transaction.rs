@@ -1,15 +1,18 @@
 //! Applies the effects of the CRDT core in a write transaction, and collects what must be published after the commit.
 
 use cluster_compat::types::Cid;
+use state::consensus::PinsetEvent;
 use state::index;
 use store::{KvWrite, Table, outbox};
 use tracing::{debug, info};
+use wire::key;
 
 use super::core::{self, Change, Effects, Event, Row, State, Write};
+use super::events::{reallocated, to_event};
 
 /// The results of a transaction, which are published once the transaction is durable.
 #[derive(Default)]
-pub(super) struct Committed {
+pub struct Committed {
     pub(super) changes: Vec<Change>,
     /// DAG nodes that the transaction created or merged.
     pub(super) stored: Vec<Cid>,
@@ -32,7 +35,7 @@ pub(super) struct Committed {
 impl Committed {
     /// Passes an event to the CRDT state machine, applies the resulting writes, and collects what must be published
     /// after the commit. Returns the remaining effects for the caller to handle.
-    pub(super) fn handle(
+    pub fn handle(
         &mut self,
         state: &mut State,
         event: Event<'_>,
@@ -47,6 +50,16 @@ impl Committed {
         self.maintenance.add(&effects);
         self.unsettled.append(&mut effects.unsettled);
         Ok(effects)
+    }
+
+    /// Returns the events that report the transaction's changes, in order.
+    pub fn into_events(self) -> impl Iterator<Item = PinsetEvent> {
+        let changes = self.changes.into_iter().flat_map(move |change| {
+            let reallocated = reallocated(&change);
+            to_event(change, !self.is_from_snapshot).into_iter().chain(reallocated)
+        });
+        let unsettled = self.unsettled.into_iter().filter_map(|key| key::to_cid(key.as_bytes()));
+        changes.chain(unsettled.map(PinsetEvent::Unsettled))
     }
 }
 

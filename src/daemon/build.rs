@@ -17,7 +17,7 @@ use cluster_compat::rest::Rest;
 use cluster_compat::types::Multiaddr;
 use net::{Network, NetworkArgs, rpc};
 use node::Node;
-use peer::cluster::{Cluster, ClusterArgs, DaemonSeen, Stage};
+use peer::cluster::{Cluster, Contacts, DaemonSeen, PeerArgs, Stage};
 use peer::informer::{Informer, QueueSize};
 use peer::tokens::{Tokens, TokensArgs};
 use raft::Raft;
@@ -161,14 +161,18 @@ pub(super) async fn build(mut args: RunArgs) -> Result<RunningPeer, Error> {
         return Err(Error::step("starting cluster")("no informers are passed"));
     }
     let jobs = Tasks::new();
-    let cluster = Cluster::start(ClusterArgs {
+    let contacts = Contacts {
+        bootstrap: args.bootstrap.clone(),
+        rebroadcast_interval: config.crdt.rebroadcast_interval.to_std(),
+    };
+    let peer_args = PeerArgs {
         config: config.cluster.clone(),
         allocate_by: config.balanced.allocate_by.clone(),
         connect_swarms_delay: config.ipfshttp.connect_swarms_delay.to_std(),
-        db: db.clone(),
+        db: Arc::new(db.clone()),
         consensus: Arc::clone(&consensus),
         events,
-        network: network.clone(),
+        network: Arc::new(network.clone()),
         ipfs,
         tracker: tracker.clone(),
         monitor,
@@ -179,7 +183,8 @@ pub(super) async fn build(mut args: RunArgs) -> Result<RunningPeer, Error> {
         calls,
         closed: rpc::closed_calls(args.follows, config.cluster.follower_mode),
         tasks: jobs.clone(),
-    });
+    };
+    let cluster = Cluster::start_with(peer_args, contacts);
     let sources = metrics::Sources {
         db: db.clone(),
         network: network.clone(),

@@ -21,7 +21,8 @@ use tokio::sync::oneshot;
 use tracing::{debug, warn};
 
 use super::json::{self, Documents, Text};
-use super::request::{Deferred, EarlyResponse, Limit, Reply};
+use super::reply::Reply;
+use super::request::{Deferred, EarlyResponse, Limit};
 use super::upload::Outgoing;
 use super::{Client, Error};
 

@@ -116,6 +116,7 @@ impl Client {
         let has_lock = || progress.has_begun.load(Ordering::Relaxed);
         metrics::PIN_ADD.inc();
         let pinned = tokio::select! {
+            biased;
             pinned = self.signal_contention(self.follow_pin(&path, LOCAL_TIMEOUT, &progress), has_lock) => pinned,
             missing = self.missing_block(cid), if depth != 0 => Err(missing),
         };

@@ -11,7 +11,8 @@ use futures::stream::{self, BoxStream};
 use tracing::{error, warn};
 
 use super::json::{self, Documents, Text};
-use super::request::{Limit, Reply};
+use super::reply::Reply;
+use super::request::Limit;
 use super::upload::Outgoing;
 use super::{Cause, Client, Error, Inner, IpfsPinStatus};
 

@@ -1,9 +1,8 @@
 //! The HTTP layer of a call: rate limiting, redirects, status handling and streaming of the response.
 
 use std::future::Future;
-use std::pin::Pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::task::Poll;
 
 use base::observe::http::TRACEPARENT;
@@ -14,39 +13,29 @@ use cluster_compat::http::dial::Endpoint;
 use cluster_compat::proxy::MERGES_PINS;
 use futures::future::BoxFuture;
 use http::header::{
-    ACCEPT_ENCODING, AUTHORIZATION, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, EXPECT, HOST, LOCATION,
+    ACCEPT_ENCODING, AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE, EXPECT, HOST, LOCATION,
     PROXY_AUTHORIZATION, SERVER, TRANSFER_ENCODING, USER_AGENT,
 };
 use http::{HeaderValue, Method, Request, Response, Uri};
-use hyper::body::Body as _;
+
 use tokio::time::Instant;
 use tracing::{debug, error};
 
 use super::http_proxy::HttpProxy;
-use super::inflate::Inflate;
-use super::json::{self, Text};
+use super::reply::{Body, Reply};
 use super::throttle::{PAUSE, Throttle};
 use super::traced::Traced;
 use super::upload::Outgoing;
-use super::{Cause, Error};
+use super::{Cause, Error, InProcessDaemon};
 
 /// Maximum number of redirects to follow. Go: `net/http`, `defaultCheckRedirect`.
 const MAX_REDIRECTS: usize = 10;
 
-/// Maximum number of bytes that are read from the body of an error response.
-const MAX_ERROR_BYTES: usize = 64 * 1024;
-
 /// Maximum size of a response that is buffered in memory. The largest real ones are blocks and peer lists.
 const MAX_REPLY_BYTES: usize = 64 << 20;
 
-/// Number of response body frames that may be read without waiting before the deadline is checked again.
-const FRAMES_PER_DEADLINE_CHECK: u32 = 32;
-
 /// Prefix of the `Server` header that a cluster's IPFS proxy sends. Go: `ipfsproxy.go`, `setHeaders`.
 const PROXY: &[u8] = b"ipfs-cluster/ipfsproxy/";
-
-/// The HTTP trailer in which Kubo reports a failure after the first byte of output.
-const STREAM_ERROR: &str = "x-stream-error";
 
 /// Go's default user agent. Kubo would reject the user agent of a browser or of another Kubo version.
 const AGENT: HeaderValue = HeaderValue::from_static("Go-http-client/1.1");
@@ -66,7 +55,7 @@ impl Limit {
         Self { at: Instant::now().checked_add(span), cause: Cause::DeadlineExceeded }
     }
 
-    fn is_expired(self) -> bool {
+    pub(super) fn is_expired(self) -> bool {
         self.at.is_some_and(|at| at <= Instant::now())
     }
 
@@ -79,13 +68,6 @@ impl Limit {
     }
 }
 
-json::object! {
-    /// The JSON body of an error response.
-    ErrorReply {
-        message: Text<'a> = "Message",
-    }
-}
-
 /// An HTTP response whose body has not been read yet.
 type RawResponse = Response<client::Reply<Outgoing>>;
 
@@ -95,6 +77,8 @@ pub(super) struct Daemon {
     /// Connections to the daemon, or to the HTTP proxy if there is one.
     server: Client<Outgoing>,
     proxy: Option<HttpProxy>,
+    /// Takes the place of `server` in a simulation.
+    pub(super) in_process: OnceLock<Arc<dyn InProcessDaemon>>,
     is_unix: bool,
     /// The scheme and host of request URLs, as Go prints them in errors.
     origin: String,
@@ -151,7 +135,19 @@ impl Daemon {
         }
         let server = Client::with_bodies(proxy.as_ref().map_or(address, |proxy| proxy.endpoint.clone()));
         let (throttle, [is_cluster, merges_pins]) = (Throttle::new(PAUSE), [false; 2].map(AtomicBool::new));
-        Ok(Self { server, proxy, is_unix, origin, host, authorization, throttle, is_cluster, merges_pins })
+        let in_process = OnceLock::new();
+        Ok(Self {
+            server,
+            proxy,
+            in_process,
+            is_unix,
+            origin,
+            host,
+            authorization,
+            throttle,
+            is_cluster,
+            merges_pins,
+        })
     }
 
     /// Whether the last request got a response.
@@ -234,6 +230,12 @@ impl Daemon {
         mut body: Outgoing,
         in_flight: &mut InFlight<'_>,
     ) -> Result<Reply, Error> {
+        if let Some(daemon) = self.in_process.get() {
+            let (status, body) = daemon.run(path).await.map_err(|cause| self.unreachable(path, cause))?;
+            in_flight.has_response = true;
+            self.throttle.on_response();
+            return Ok(Reply::new(path, status, http::HeaderMap::new(), Body::InProcess(body)));
+        }
         let uri = format!("/api/v0/{path}");
         let uri =
             Uri::try_from(uri).map_err(|e| Error::Reply(format!("{path} is not part of a URL: {e}")))?;
@@ -253,8 +255,6 @@ impl Daemon {
     }
 
     fn reply(&self, path: &str, response: RawResponse) -> Reply {
-        let encoding = response.headers().get(CONTENT_ENCODING);
-        let is_compressed = encoding.is_some_and(|name| name.as_bytes().eq_ignore_ascii_case(b"gzip"));
         if path.starts_with("pin/ls?stream=true") {
             let server = response.headers().get(SERVER);
             let is_cluster = server.is_some_and(|name| name.as_bytes().starts_with(PROXY));
@@ -262,17 +262,7 @@ impl Daemon {
             self.merges_pins.store(response.headers().contains_key(MERGES_PINS), Ordering::Relaxed);
         }
         let (head, body) = response.into_parts();
-        Reply {
-            path: path.to_owned(),
-            status: head.status.as_u16(),
-            headers: head.headers,
-            body: Some(body),
-            inflate: is_compressed.then(|| Box::new(Inflate::new())),
-            n_frames: 0,
-            trailer_error: None,
-            traced: None,
-            limit: Limit::NONE,
-        }
+        Reply::new(path, head.status.as_u16(), head.headers, Body::Http(body))
     }
 
     /// Starts a request on a dedicated connection, with a body that is supplied later. Redirects are not followed.
@@ -447,144 +437,5 @@ impl Deferred {
     /// Waits for the final response. The body must have been supplied.
     pub(super) async fn reply(self) -> Result<Reply, Error> {
         self.exchange.await
-    }
-}
-
-/// A response whose body is read in chunks. Dropping it aborts the request.
-#[derive(Debug)]
-pub(super) struct Reply {
-    path: String,
-    status: u16,
-    pub(super) headers: http::HeaderMap,
-    /// The unread body. `None` after its end, or if the rest was discarded.
-    body: Option<client::Reply<Outgoing>>,
-    /// The gzip decoder, while a compressed body is being read.
-    inflate: Option<Box<Inflate>>,
-    /// Number of body frames read so far.
-    n_frames: u32,
-    /// The error message from the `X-Stream-Error` trailer.
-    trailer_error: Option<String>,
-    /// The span and counters of the request, if tracing is enabled.
-    traced: Option<Box<Traced>>,
-    /// The deadline for reading the body. Callers extend it when they see progress.
-    pub(super) limit: Limit,
-}
-
-impl Reply {
-    /// Returns this response if its status is 200, and otherwise converts it to an error.
-    pub(super) async fn error_for_status(self) -> Result<Self, Error> {
-        match self.status {
-            200 => Ok(self),
-            _ => Err(self.into_error().await),
-        }
-    }
-
-    /// Returns the next decompressed chunk of the body, or `None` at its end. A failure in the trailer becomes an
-    /// error.
-    pub(super) async fn chunk(&mut self) -> Result<Option<Bytes>, Error> {
-        // The gzip decoder is taken out of `self` and put back only if it produces data. An error or the end of the
-        // body therefore drops it.
-        let Some(mut inflate) = self.inflate.take() else { return self.frame().await };
-        loop {
-            let chunk = inflate.next().map_err(Error::Reply)?;
-            if !chunk.is_empty() {
-                self.inflate = Some(inflate);
-                return Ok(Some(chunk));
-            }
-            match self.frame().await? {
-                Some(compressed) => inflate.feed(compressed),
-                None => {
-                    let rest = inflate.finish().map_err(Error::Reply)?;
-                    return Ok(Some(rest).filter(|rest| !rest.is_empty()));
-                }
-            }
-        }
-    }
-
-    /// Returns the next chunk of the body without decompressing it.
-    async fn frame(&mut self) -> Result<Option<Bytes>, Error> {
-        loop {
-            let Some(body) = self.body.as_mut() else { return Ok(None) };
-            let mut body = Pin::new(body);
-            // A frame that is already available needs no timer. The deadline is still checked every few frames, in case
-            // the daemon never stops sending.
-            let frame = match std::future::poll_fn(|cx| Poll::Ready(body.as_mut().poll_frame(cx))).await {
-                Poll::Ready(frame) => {
-                    self.n_frames = self.n_frames.wrapping_add(1);
-                    if self.n_frames.is_multiple_of(FRAMES_PER_DEADLINE_CHECK) && self.limit.is_expired() {
-                        return Err(self.limit.cause.into());
-                    }
-                    frame
-                }
-                Poll::Pending => {
-                    self.limit.enforce(std::future::poll_fn(|cx| body.as_mut().poll_frame(cx))).await?
-                }
-            };
-            match frame {
-                Some(Ok(frame)) => match frame.into_data() {
-                    Ok(chunk) if chunk.is_empty() => {}
-                    Ok(chunk) => {
-                        if let Some(traced) = &mut self.traced {
-                            traced.received(chunk.len());
-                        }
-                        return Ok(Some(chunk));
-                    }
-                    Err(frame) => {
-                        let trailer = frame.trailers_ref().and_then(|trailers| trailers.get(STREAM_ERROR));
-                        self.trailer_error =
-                            trailer.map(|text| String::from_utf8_lossy(text.as_bytes()).into_owned());
-                    }
-                },
-                Some(Err(cause)) => {
-                    self.body = None;
-                    return Err(Error::Reply(cause.to_string()));
-                }
-                None => {
-                    self.body = None;
-                    return match self.trailer_error.take() {
-                        Some(message) if !message.is_empty() => Err(self.failure(message)),
-                        _ => Ok(None),
-                    };
-                }
-            }
-        }
-    }
-
-    /// Reads the rest of the body, so that the connection can be reused and a failure in the trailer is noticed.
-    pub(super) async fn finish(&mut self) -> Result<(), Error> {
-        let mut n_bytes = 0;
-        while let Some(chunk) = self.chunk().await? {
-            n_bytes += chunk.len();
-            if n_bytes > MAX_ERROR_BYTES {
-                self.body = None;
-            }
-        }
-        Ok(())
-    }
-
-    /// Builds the error for a failure that the daemon reported after status 200.
-    pub(super) fn failure(&self, message: String) -> Error {
-        Error::Daemon { path: self.path.clone(), status: self.status, message }
-    }
-
-    /// Reads the body of a response whose status is not 200, and converts it to an error.
-    async fn into_error(mut self) -> Error {
-        let mut body = Vec::new();
-        let is_complete = loop {
-            match self.chunk().await {
-                Ok(Some(chunk)) => body.extend_from_slice(&chunk),
-                Ok(None) => break true,
-                Err(_) => break false,
-            }
-            if body.len() > MAX_ERROR_BYTES {
-                body.truncate(MAX_ERROR_BYTES);
-                break false;
-            }
-        };
-        let Self { path, status, .. } = self;
-        if is_complete && let Ok(reply) = json::document::<ErrorReply<'_>>(&body) {
-            return Error::Daemon { path, status, message: reply.message.0.into_owned() };
-        }
-        Error::Refused { path, status, body: String::from_utf8_lossy(&body).into_owned() }
     }
 }

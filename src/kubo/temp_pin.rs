@@ -177,7 +177,7 @@ impl TempPins {
     /// Writes the database rows of several temporary pins in one transaction. `None` deletes a row.
     async fn write(&self, values: Vec<(Cid, Option<Vec<u8>>)>) -> Result<(), Error> {
         let Some(db) = self.db.get().cloned() else { return Ok(()) };
-        let written = tokio::task::spawn_blocking(move || {
+        let written = base::task::spawn_blocking(move || {
             store::kv::write(&*db, |rows| {
                 values.iter().try_for_each(|(root, value)| {
                     let key = [KEY_PREFIX, &root.to_bytes()].concat();

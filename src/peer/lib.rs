@@ -7,5 +7,6 @@
 pub mod allocator;
 pub mod cluster;
 pub mod informer;
+pub mod pinset_sync;
 pub mod placement;
 pub mod tokens;

@@ -8,7 +8,6 @@ use cluster_compat::types::{Cid, MAX_PAGE_PINS, Page, Pin, PinQuery, PinType, Pi
 use futures::stream::{self, BoxStream, StreamExt, TryStreamExt as _};
 use store::kv::read;
 use store::{Reads, Table};
-use tokio::task::JoinHandle;
 use tracing::{error, warn};
 use wire::{key, pin_pb};
 
@@ -190,8 +189,9 @@ impl Pinset {
 
     /// Streams all pins in key order, in pages. The next page is prefetched on a blocking thread.
     pub fn pages(&self) -> BoxStream<'static, Result<Vec<Pin>, Error>> {
-        let pages =
-            stream::unfold(Some((self.clone(), None::<JoinHandle<PageRead>>)), |reading| async move {
+        let pages = stream::unfold(
+            Some((self.clone(), None::<base::task::Blocking<PageRead>>)),
+            |reading| async move {
                 let (pinset, ahead) = reading?;
                 let ahead = ahead.unwrap_or_else(|| pinset.read_ahead(None));
                 match ahead.await {
@@ -203,7 +203,8 @@ impl Pinset {
                     Ok(Err(cause)) => Some((Err(cause), None)),
                     Err(cause) => Some((Err(Error::Aborted(cause.to_string())), None)),
                 }
-            });
+            },
+        );
         pages.boxed()
     }
 
@@ -216,7 +217,7 @@ impl Pinset {
             async move {
                 let Some(query) = query else { return Ok(None) };
                 let (page_query, finder) = (query.clone(), pinset.clone());
-                let found = tokio::task::spawn_blocking(move || finder.find(&page_query)).await;
+                let found = base::task::spawn_blocking(move || finder.find(&page_query)).await;
                 let Some(page) = found.map_err(|cause| Error::Aborted(cause.to_string()))?? else {
                     return Ok(Some((pinset.scan_for(query), None)));
                 };
@@ -236,9 +237,9 @@ impl Pinset {
         self.pages().map_ok(matching).boxed()
     }
 
-    fn read_ahead(&self, after: Option<Cursor>) -> JoinHandle<PageRead> {
+    fn read_ahead(&self, after: Option<Cursor>) -> base::task::Blocking<PageRead> {
         let pinset = self.clone();
-        tokio::task::spawn_blocking(move || pinset.page(after, PAGE_PINS))
+        base::task::spawn_blocking(move || pinset.page(after, PAGE_PINS))
     }
 }
 

@@ -1,6 +1,7 @@
 //! The transactional key-value interface, and the list of tables.
 
 use std::ops::ControlFlow;
+use std::path::Path;
 
 use super::Error;
 
@@ -168,6 +169,15 @@ pub trait Kv: Reads {
     /// Runs `job` once in a write transaction. After [`Outcome::Commit`], the writes are durable when this returns.
     /// Prefer [`write()`], which returns the job's result.
     fn with_transaction(&self, job: &mut dyn FnMut(&mut dyn KvWrite) -> Outcome) -> Result<(), Error>;
+}
+
+/// A key-value store with the disk that it is on.
+pub trait Storage: Kv {
+    /// Returns whether there is no space left for new rows. Performs blocking I/O.
+    fn is_full(&self) -> Result<bool, Error>;
+
+    /// Returns a directory for temporary files on the same disk.
+    fn scratch_directory(&self) -> &Path;
 }
 
 /// Runs `job` on a snapshot of the tables and returns its result.

@@ -29,6 +29,7 @@ pub mod released;
 mod rows;
 #[cfg(test)]
 pub(crate) mod suite;
+pub mod sync_state;
 pub mod tokens;
 pub mod wal;
 
@@ -36,7 +37,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 pub use self::disk::{Db, FORMAT, Staged};
-pub use self::kv::{Kv, KvRead, KvWrite, Outcome, Reads, Table, Visit};
+pub use self::kv::{Kv, KvRead, KvWrite, Outcome, Reads, Storage, Table, Visit};
 pub use self::mem::Mem;
 
 /// The recovery instructions that are appended to errors about a damaged database.

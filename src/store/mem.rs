@@ -21,7 +21,13 @@ impl Mem {
     }
 }
 
-#[derive(Default)]
+impl Clone for Mem {
+    fn clone(&self) -> Self {
+        Self { tables: RwLock::new(self.tables.read().clone()) }
+    }
+}
+
+#[derive(Default, Clone)]
 struct Tables {
     rows: [BTreeMap<Vec<u8>, Vec<u8>>; Table::ALL.len()],
     /// Number of write transactions started so far.

@@ -54,6 +54,14 @@ pub const TRACKER_RECONCILE_CURSOR: &[u8] = b"tracker audit";
 /// pinset started (`i64`), then the pinset key to resume after, if any.
 pub const TRACKER_SCRUB_ROUND: &[u8] = b"tracker round";
 
+/// Tracker: the peer id of the IPFS daemon that has confirmed this peer's replicas.
+pub const TRACKER_DAEMON: &[u8] = b"tracker daemon";
+/// Tracker: where this database's own history begins. Value: the time of its first start in Unix seconds (`i64`), then
+/// the number (`u64`) of the transaction that ended its first synchronisation.
+pub const TRACKER_HISTORY_START: &[u8] = b"tracker history";
+/// Tracker: key prefix, followed by the pinset key of a pin that the IPFS daemon has lost and has not pinned again.
+/// Value: empty.
+pub const TRACKER_LOST_PREFIX: &[u8] = b"lost/";
 /// Kubo client: key prefix, followed by the CID of a temporary pin, which protects uploaded blocks from garbage
 /// collection. Value: the concatenated CIDs of the pins that must exist before it is removed. If the list starts with
 /// the temporary pin's own CID, another peer submits those pins.
@@ -61,6 +69,8 @@ pub const TEMP_PIN_PREFIX: &[u8] = b"keeper/";
 
 // The following keys belong to the CRDT.
 
+/// [`crate::sync_state`]: one byte, which is 1 if this replica knows the pinset and 0 if it has never synchronised.
+pub const CRDT_SYNCED: &[u8] = b"crdt/synced";
 /// CRDT: present while a branch of the DAG is known to be incomplete. Value: `unfinished` if
 /// [`Table::Unfinished`](crate::Table::Unfinished) lists the missing nodes, and otherwise empty.
 pub const CRDT_DIRTY: &[u8] = b"crdt/dirty";

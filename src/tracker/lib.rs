@@ -20,12 +20,14 @@
 //! - `queue` and `retry`: priority scheduling, preemption of pins without a provider, and exponential backoff.
 //! - `spill` and `remotes`: backpressure. Work that does not fit into the table waits in the outbox.
 //! - `handover`: the rule for removing a replica of a pin that is allocated to other peers.
+//! - `replicas` and `daemon_watch`: which replicas this peer confirms, and when it withdraws its confirmations.
 //! - `reconcile` and `scrub`: background searches for pins that the daemon has lost, and for damaged blocks.
 //!
 //! The design is described in `docs/design/tracker.md`.
 
 mod aborted;
 mod activity;
+mod daemon_watch;
 mod failing;
 mod fingerprints;
 mod handover;
@@ -41,6 +43,7 @@ mod reconcile;
 mod recover;
 mod released;
 mod remotes;
+mod replicas;
 mod retry;
 mod scrub;
 mod spill;
@@ -59,12 +62,13 @@ use cluster_compat::go::time::{Duration, Time};
 use cluster_compat::types::{Cid, Multiaddr, PeerId, Pin, PinInfo, PinInfoShort, PinType, TrackerStatus};
 use parking_lot::{Mutex, MutexGuard};
 use state::Pinset;
-use store::Kv;
+use store::{Kv, KvWrite};
 use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, error, info};
 use wire::pin_pb;
 
+use self::daemon_watch::DaemonWatch;
 pub use self::failing::{Failing, FailureCursor};
 pub use self::handover::ReplicaCheck;
 use self::handover::RetainedReplicas;
@@ -72,6 +76,8 @@ use self::operation::{Kind, OpId, Operation, Resumed};
 use self::ops::{Change, Lane, Limits, Ops, Outcome};
 use self::outbox::Outbox;
 use self::protect::Lookups;
+use self::replicas::HistoryStart;
+pub use self::replicas::UnconfirmedPins;
 pub use self::retry::Cause;
 use self::retry::{NOT_TRIED_BACKOFF, RetryPolicy};
 use self::scrub::Pace;
@@ -174,8 +180,7 @@ struct Shared {
     pins_drained: Notify,
     /// Notified to start a background search of the pinset for pins that the daemon has lost.
     reconcile_requested: Notify,
-    /// Whether the tracker has found an allocated pin missing from the IPFS daemon since `recover_all` last compared the
-    /// whole pinset with the daemon.
+    /// Whether a confirmed pin was found missing from the IPFS daemon since the whole pinset was compared with it.
     has_seen_loss: AtomicBool,
     /// Wakes the retry task after a failure, whose retry may be due before all others.
     next_retry_changed: Notify,
@@ -189,6 +194,8 @@ struct Shared {
     replica_check: OnceLock<Arc<dyn ReplicaCheck>>,
     replica_retained: Notify,
     aborted_pins: aborted::AbortedPins,
+    daemon_watch: DaemonWatch,
+    history_start: Mutex<HistoryStart>,
     /// Notified when the IPFS daemon is no longer unpinning a replica that other peers have taken over.
     released: Notify,
     tasks: Tasks,
@@ -203,6 +210,8 @@ struct State {
     /// The CIDs that the IPFS daemon is currently unpinning because other peers have taken over their replicas.
     releasing: HashSet<Cid>,
     lookups: Lookups,
+    /// The CID of the last pin that was queued, unless it already had unfinished work.
+    was_idle: Option<Cid>,
 }
 
 /// A handle to a running daemon request.
@@ -245,6 +254,8 @@ impl Tracker {
             ipfs: args.ipfs,
             pinset: args.pinset,
             outbox: Arc::new(Outbox::new(Arc::clone(&args.kv))),
+            daemon_watch: DaemonWatch::load(&*args.kv),
+            history_start: Mutex::new(HistoryStart::load(&*args.kv)),
             kv: args.kv,
             ipfs_id: args.ipfs_id,
             sync_lock: Mutex::new(()),
@@ -255,6 +266,7 @@ impl Tracker {
                 retained: RetainedReplicas::default(),
                 releasing: HashSet::new(),
                 lookups: Lookups::default(),
+                was_idle: None,
             }),
             n_held: AtomicUsize::new(0),
             pins_wait: Notify::new(),
@@ -288,6 +300,7 @@ impl Tracker {
         args.tasks.spawn("tracker remotes", remotes::run(Arc::clone(&shared), args.tasks.token()));
         args.tasks.spawn("tracker waiting", spill::run(Arc::clone(&shared), args.tasks.token()));
         args.tasks.spawn_until_stopped("tracker aborted pins", aborted::run(Arc::clone(&shared)));
+        args.tasks.spawn_until_stopped("tracker daemon watch", daemon_watch::run(Arc::clone(&shared)));
         let rechecking = Arc::clone(&shared);
         args.tasks
             .spawn_until_stopped("tracker handover", async move { rechecking.recheck_retained().await });
@@ -296,7 +309,7 @@ impl Tracker {
             let (resuming, stop) = (Arc::clone(&shared), args.tasks.token());
             args.tasks.spawn("tracker resume", async move {
                 // The blocking task is cancelled if the runtime is shutting down.
-                let _ = tokio::task::spawn_blocking(move || resuming.resume(&stop)).await;
+                let _ = base::task::spawn_blocking(move || resuming.resume(&stop)).await;
             });
         }
         Self { shared }
@@ -363,6 +376,16 @@ impl Shared {
 
     fn sync_lock(&self) -> MutexGuard<'_, ()> {
         self.sync_lock.lock()
+    }
+
+    /// Runs a write transaction on a blocking thread.
+    async fn write<R: Send + 'static>(
+        &self,
+        job: impl FnOnce(&mut dyn KvWrite) -> Result<R, store::Error> + Send + 'static,
+    ) -> Result<R, state::Error> {
+        let kv = Arc::clone(&self.kv);
+        let written = base::task::spawn_blocking(move || store::kv::write(&*kv, job)).await;
+        Ok(written.map_err(|cause| state::Error::Aborted(cause.to_string()))??)
     }
 
     /// Loads the work that an earlier run left in the outbox. Performs blocking I/O.
@@ -451,6 +474,8 @@ impl Shared {
         if kind == Kind::Unpin {
             state.lookups.invalidate(&cid);
         }
+        state.was_idle =
+            (kind == Kind::Pin && state.ops.get(&cid).is_none() && !state.spill.has_spilled).then_some(cid);
         let Change { aborted, outcome } = state.ops.add(kind, Arc::new(pin), noted_by, Time::now());
         if let Some(running) = aborted.and_then(|id| state.running.remove(&id)) {
             running.abort.cancel();

@@ -101,6 +101,9 @@ pub(super) struct Operation {
     pub(super) n_yields: u32,
     /// Whether the daemon has the pin but lacks some of its blocks. `pin/add` alone would not fetch them.
     pub(super) is_damaged: bool,
+    /// Set if the replica was confirmed before the pin was rewritten. The value is the number of times that all
+    /// confirmations had been withdrawn by then.
+    pub(super) confirmed_in: Option<u64>,
 }
 
 impl Operation {

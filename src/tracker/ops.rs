@@ -179,12 +179,13 @@ impl Ops {
         let before = before.filter(|before| before.kind == kind);
         let n_attempts = before.as_ref().map_or(0, |before| before.n_attempts);
         let is_damaged = before.as_ref().is_some_and(|before| before.is_damaged);
+        let confirmed_in = before.as_ref().and_then(|before| before.confirmed_in);
         // A new change to the pinset resets the retry backoff, but a manual retry (`noted_by` is `None`) does not.
         let retry_state = before.and_then(|before| before.retry_state).filter(|_| noted_by.is_none());
 
         let mut operation = self.operation(kind, pin, n_attempts, retry_state, now);
         operation.noted_by = noted_by.or(row_before);
-        operation.is_damaged = is_damaged;
+        (operation.is_damaged, operation.confirmed_in) = (is_damaged, confirmed_in);
         let id = self.next_id();
         let outcome = match self.queue.push(operation.slot, id) {
             Ok(()) => Outcome::Queued(Lane::of(kind)),
@@ -257,6 +258,7 @@ impl Ops {
             retry_state,
             n_yields: 0,
             is_damaged: false,
+            confirmed_in: None,
         }
     }
 
@@ -431,6 +433,13 @@ impl Ops {
             self.finished.insert(pin.pin.cid);
         }
         Finished::Done { noted_by: done.and_then(|done| done.noted_by) }
+    }
+
+    /// Records that the replica of a CID was confirmed before its current pin operation began.
+    pub(super) fn keep_confirmation(&mut self, cid: &Cid, n_withdrawals: u64) {
+        if let Some(operation) = self.by_cid.get(cid).and_then(|id| self.by_id.get_mut(id)) {
+            operation.confirmed_in = Some(n_withdrawals);
+        }
     }
 
     /// Returns the id of a CID's operation.

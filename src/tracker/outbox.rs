@@ -2,8 +2,11 @@
 //!
 //! Outcomes are batched into one transaction (group commit), so that a burst of pins does not cost one sync each. If
 //! the peer crashes before a batch is written, it repeats those operations, which are idempotent.
+//!
+//! A pin that the daemon has lost gets a row too, and a mark that outlives the row if the pin is rewritten. The mark
+//! tells its download from a first one.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,8 +14,8 @@ use std::time::Duration;
 use cluster_compat::types::Cid;
 use parking_lot::{Mutex, MutexGuard};
 use store::outbox::Row;
-use store::{Error, Kv, Table, kv, orphan_candidates, outbox};
-use tokio::sync::Notify;
+use store::{Error, Kv, KvWrite, Table, kv, meta, orphan_candidates, outbox};
+use tokio::sync::{Notify, Semaphore};
 use tokio_util::sync::CancellationToken;
 use tracing::error;
 use wire::key;
@@ -30,7 +33,7 @@ const PAGE_ROWS: usize = 512;
 type Rows = (Vec<(Vec<u8>, Cid, Row)>, Option<Vec<u8>>);
 
 /// A pending change to an outbox row.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 enum Outcome {
     /// The IPFS daemon has applied a pinset change, so its outbox row can be deleted. The value is the id of the
     /// transaction that made the change.
@@ -42,17 +45,90 @@ enum Outcome {
     Unpinned(Option<u64>),
 }
 
+/// The changes that have not been written to the database, by pinset key.
+#[derive(Default, Clone)]
+struct Unwritten {
+    /// The latest result of each operation.
+    outcomes: HashMap<String, Outcome>,
+    /// The pins that the daemon has lost since their last success.
+    lost: HashSet<String>,
+}
+
+impl Unwritten {
+    fn apply(&self, t: &mut dyn KvWrite) -> Result<(), Error> {
+        for (key, outcome) in &self.outcomes {
+            let key = key.as_bytes();
+            match outcome {
+                Outcome::Ack(noted_by) => ack(t, key, Some(*noted_by))?,
+                Outcome::Update(row) => outbox::update(t, key, row)?,
+                Outcome::Unpinned(noted_by) => {
+                    orphan_candidates::remove(t, key)?;
+                    ack(t, key, *noted_by)?;
+                }
+            }
+        }
+        for key in self.lost.iter().map(String::as_bytes) {
+            if t.has(Table::Meta, meta::TRACKER_DAEMON)? {
+                t.put(Table::Meta, &lost_key(key), b"")?;
+            }
+            if !t.has(Table::Pending, key)? {
+                outbox::update(t, key, &Row { noted_by: 0, failure: None })?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Deletes the mark of a lost pin, and its outbox row if that has the given version.
+fn ack(t: &mut dyn KvWrite, key: &[u8], noted_by: Option<u64>) -> Result<(), Error> {
+    t.delete(Table::Meta, &lost_key(key))?;
+    noted_by.map_or(Ok(()), |noted_by| outbox::ack(t, key, noted_by))
+}
+
+fn lost_key(key: &[u8]) -> Vec<u8> {
+    [meta::TRACKER_LOST_PREFIX, key].concat()
+}
+
 pub(super) struct Outbox {
     kv: Arc<dyn Kv>,
-    /// The latest operation result per outbox key that has not been written to the database. The lock is never held
-    /// across an await or a database write.
-    outcomes: Mutex<HashMap<String, Outcome>>,
+    /// The lock is never held across an await or a database write.
+    unwritten: Mutex<Unwritten>,
+    /// Keeps the batches in order.
+    writing: Semaphore,
     added: Notify,
 }
 
 impl Outbox {
     pub(super) fn new(kv: Arc<dyn Kv>) -> Self {
-        Self { kv, outcomes: Mutex::default(), added: Notify::new() }
+        Self { kv, unwritten: Mutex::default(), writing: Semaphore::new(1), added: Notify::new() }
+    }
+
+    /// Returns the outbox row of a CID, unless the daemon has applied its change.
+    pub(super) fn open_row(&self, cid: &Cid) -> Result<Option<Row>, Error> {
+        // An outcome is forgotten after it has been written, so it must be read before the row.
+        let acked = match self.lock().outcomes.get(&key::of_cid(cid)) {
+            Some(Outcome::Ack(noted_by) | Outcome::Unpinned(Some(noted_by))) => Some(*noted_by),
+            _ => None,
+        };
+        Ok(self.get(cid)?.filter(|row| Some(row.noted_by) != acked))
+    }
+
+    /// Schedules a row and a mark for a pin that the daemon lacks although no change of it is pending. Until a daemon has
+    /// confirmed this peer's replicas for the first time, nothing can have been lost, and the pin gets only the row.
+    pub(super) fn mark_lost(&self, cid: &Cid) {
+        self.lock().lost.insert(key::of_cid(cid));
+        self.added.notify_one();
+    }
+
+    /// Returns whether the daemon has lost a pin and has not pinned it again.
+    pub(super) fn is_lost(&self, cid: &Cid) -> Result<bool, Error> {
+        let key = key::of_cid(cid);
+        let mark = if self.lock().lost.contains(&key) {
+            meta::TRACKER_DAEMON.to_vec()
+        } else {
+            lost_key(key.as_bytes())
+        };
+        kv::read(&*self.kv, |view| view.has(Table::Meta, &mark))
     }
 
     /// Reads the outbox row of a CID. This is a point lookup that takes microseconds.
@@ -75,7 +151,7 @@ impl Outbox {
     /// Returns whether an update or deletion of a CID's outbox row, at version `noted_by`, is waiting to be written to
     /// disk.
     pub(super) fn has_pending_outcome(&self, cid: &Cid, noted_by: u64) -> bool {
-        self.lock().get(&key::of_cid(cid)).is_some_and(|outcome| match outcome {
+        self.lock().outcomes.get(&key::of_cid(cid)).is_some_and(|outcome| match outcome {
             Outcome::Ack(by) | Outcome::Unpinned(Some(by)) | Outcome::Update(Row { noted_by: by, .. }) => {
                 *by == noted_by
             }
@@ -120,7 +196,7 @@ impl Outbox {
         kv::write(&*self.kv, |t| {
             rows.iter().try_for_each(|(key, noted_by)| {
                 orphan_candidates::remove(t, key)?;
-                outbox::ack(t, key, *noted_by)
+                ack(t, key, Some(*noted_by))
             })
         })
     }
@@ -146,55 +222,53 @@ impl Outbox {
     }
 
     fn add(&self, cid: &Cid, outcome: Outcome) {
-        self.lock().insert(key::of_cid(cid), outcome);
+        let (key, mut unwritten) = (key::of_cid(cid), self.lock());
+        if !matches!(outcome, Outcome::Update(_)) {
+            unwritten.lost.remove(&key);
+        }
+        // A lost pin that was restored at once must not displace the acknowledgement of its first download.
+        if outcome != Outcome::Ack(0) || !matches!(unwritten.outcomes.get(&key), Some(Outcome::Ack(_))) {
+            unwritten.outcomes.insert(key, outcome);
+        }
         self.added.notify_one();
     }
 
-    fn lock(&self) -> MutexGuard<'_, HashMap<String, Outcome>> {
-        self.outcomes.lock()
+    fn lock(&self) -> MutexGuard<'_, Unwritten> {
+        self.unwritten.lock()
     }
 
     /// Writes operation results to the outbox in batches until `stop` is cancelled, and then flushes the remainder.
     pub(super) async fn run(self: Arc<Self>, stop: CancellationToken) {
         while stop.run_until_cancelled(self.added.notified()).await.is_some() {
             stop.run_until_cancelled(tokio::time::sleep(BATCH_WINDOW)).await;
-            if !Arc::clone(&self).write().await {
+            if self.flush().await.is_err() {
+                self.added.notify_one();
                 stop.run_until_cancelled(tokio::time::sleep(STORE_PAUSE)).await;
             }
         }
-        self.write().await;
+        // A failure has been logged, and the operations are repeated after the restart.
+        let _ = self.flush().await;
     }
 
-    /// Writes the collected operation results to the outbox in one transaction. Returns false if the write failed.
-    async fn write(self: Arc<Self>) -> bool {
-        let outcomes = std::mem::take(&mut *self.lock());
-        if outcomes.is_empty() {
-            return true;
+    /// Writes the collected changes in one transaction. They stay in memory until that has succeeded.
+    pub(super) async fn flush(&self) -> Result<(), Error> {
+        let _writing = self.writing.acquire().await;
+        let (kv, batch) = (Arc::clone(&self.kv), self.lock().clone());
+        let n_changes = batch.outcomes.len() + batch.lost.len();
+        if n_changes == 0 {
+            return Ok(());
         }
-        let written = tokio::task::spawn_blocking(move || {
-            let written = kv::write(&*self.kv, |t| {
-                outcomes.iter().try_for_each(|(key, outcome)| match outcome {
-                    Outcome::Ack(noted_by) => outbox::ack(t, key.as_bytes(), *noted_by),
-                    Outcome::Update(row) => outbox::update(t, key.as_bytes(), row),
-                    Outcome::Unpinned(noted_by) => {
-                        orphan_candidates::remove(t, key.as_bytes())?;
-                        noted_by.map_or(Ok(()), |noted_by| outbox::ack(t, key.as_bytes(), noted_by))
-                    }
-                })
-            });
-            if let Err(cause) = &written {
-                error!(target: "pintracker", "writing down the state of {} operations: {cause}", outcomes.len());
-                let mut later = self.lock();
-                for (key, outcome) in outcomes {
-                    // An operation result that arrived during the failed database write is newer, so it is not
-                    // overwritten.
-                    later.entry(key).or_insert(outcome);
-                }
-                self.added.notify_one();
-            }
-            written.is_ok()
-        });
+        let written = base::task::spawn_blocking(move || kv::write(&*kv, |t| batch.apply(t)).map(|()| batch));
         // The blocking task is cancelled if the runtime is shutting down.
-        written.await.unwrap_or(false)
+        let batch =
+            written.await.map_err(|cause| Error::Database(cause.to_string()))?.inspect_err(|cause| {
+                error!(target: "pintracker", "writing down the state of {n_changes} operations: {cause}");
+            })?;
+        let mut unwritten = self.lock();
+        unwritten.outcomes.retain(|key, outcome| batch.outcomes.get(key) != Some(outcome));
+        unwritten.lost.retain(|key| !batch.lost.contains(key));
+        unwritten.outcomes.shrink_to_fit();
+        unwritten.lost.shrink_to_fit();
+        Ok(())
     }
 }

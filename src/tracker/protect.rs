@@ -124,7 +124,7 @@ impl Tracker {
     /// to other peers, the daemon keeps the content only until those peers have it.
     pub async fn resync(&self, cid: Cid) {
         let tracker = self.clone();
-        let enqueued = tokio::task::spawn_blocking(move || {
+        let enqueued = base::task::spawn_blocking(move || {
             tracker.shared.outbox.enqueue(&cid).map(|()| tracker.sync(&cid))
         });
         if let Ok(Err(cause)) = enqueued.await {

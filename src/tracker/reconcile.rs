@@ -62,14 +62,38 @@ pub(super) async fn run(shared: Arc<Shared>, stop: CancellationToken) {
 /// Reconciles the whole pinset with one listing of the daemon's pins.
 pub(super) async fn compare_with_listing(shared: &Arc<Shared>) -> Result<(), Error> {
     tokio::time::sleep(LISTING_DELAY).await;
-    let tracker = Tracker { shared: Arc::clone(shared) };
-    let (mut lost, mut n_lost) = (tracker.status_all(TrackerStatus::UNEXPECTEDLY_UNPINNED), 0);
-    while let Some(pin) = lost.next().await.transpose()? {
-        tracker.retry(&pin.cid, pin.short.status).await?;
-        n_lost += 1;
-    }
+    let n_lost = requeue_all_lost(shared).await?;
     info!(target: "pintracker", "compared the pinset with the daemon: {n_lost} pins were lost");
     Ok(())
+}
+
+/// Queues the pins that a listing of the daemon lacks, and returns their number. Those that do not fit into the queues
+/// wait in the outbox.
+pub(super) async fn requeue_all_lost(shared: &Arc<Shared>) -> Result<u64, Error> {
+    let tracker = Tracker { shared: Arc::clone(shared) };
+    let (mut n_lost, mut has_spilled) = (0, false);
+    let requeued = async {
+        let mut lost = tracker.status_all(TrackerStatus::UNEXPECTEDLY_UNPINNED);
+        while let Some(pin) = lost.next().await.transpose()? {
+            n_lost += 1;
+            if shared.lock().ops.n_queued_pins() < shared.reload_target() {
+                tracker.retry(&pin.cid, pin.short.status).await?;
+            } else {
+                shared.on_lost(&pin.cid);
+                has_spilled = true;
+            }
+        }
+        Ok::<_, Error>(())
+    };
+    let requeued = requeued.await;
+    if has_spilled {
+        let flushed = shared.outbox.flush().await;
+        tracker.sync_pending();
+        flushed.map_err(state::Error::from)?;
+    }
+    requeued?;
+    shared.has_seen_loss.store(false, Ordering::Relaxed);
+    Ok(n_lost)
 }
 
 /// Reconciles the pinset from the saved cursor to its end.
@@ -103,14 +127,11 @@ pub(super) async fn round(shared: &Arc<Shared>) -> Result<(), Error> {
 /// Persists the position that reconciliation has reached in the pinset. `None` deletes it, which marks the pass as
 /// complete.
 async fn save(shared: &Arc<Shared>, cursor: Option<Cursor>) {
-    let kv = Arc::clone(&shared.kv);
-    let saved = tokio::task::spawn_blocking(move || {
-        kv::write(&*kv, |t| match &cursor {
-            Some(cursor) => t.put(Table::Meta, CURSOR_KEY, cursor.as_bytes()),
-            None => t.delete(Table::Meta, CURSOR_KEY).map(drop),
-        })
+    let saved = shared.write(move |t| match &cursor {
+        Some(cursor) => t.put(Table::Meta, CURSOR_KEY, cursor.as_bytes()),
+        None => t.delete(Table::Meta, CURSOR_KEY).map(drop),
     });
-    if let Ok(Err(cause)) = saved.await {
+    if let Err(cause) = saved.await {
         warn!(target: "pintracker", "noting how far the comparison with the daemon is: {cause}");
     }
 }
@@ -132,20 +153,12 @@ impl Tracker {
         Ok(lost.len())
     }
 
-    /// Returns whether the daemon may have lost pins: a loss was seen recently, or a sample of the pinset cannot be
-    /// confirmed, for example because the daemon's repository was wiped.
-    pub(super) async fn suspects_losses(&self) -> bool {
-        let sample = async { self.lost_among(&scrub::page(&self.shared, None, N_PER_PAGE).await?.0).await };
-        self.shared.has_seen_loss.load(Ordering::Relaxed) || !sample.await.is_ok_and(|lost| lost.is_empty())
-    }
-
-    async fn lost_among(&self, pins: &[Pin]) -> Result<Vec<Cid>, Error> {
+    /// Returns the confirmed pins among `pins` that the daemon lacks.
+    pub(super) async fn lost_among(&self, pins: &[Pin]) -> Result<Vec<Cid>, Error> {
         let shared = &self.shared;
         let mut lost = Vec::new();
-        let needs_check =
-            |pin: &&Pin| shared.status_by_pin(pin).is_none() && shared.lock().ops.get(&pin.cid).is_none();
         let (direct, recursive): (Vec<&Pin>, Vec<&Pin>) =
-            pins.iter().filter(needs_check).partition(|pin| pin.max_depth == 0);
+            pins.iter().filter(|pin| shared.is_confirmed(pin)).partition(|pin| pin.max_depth == 0);
         for (pins, depth) in [(direct, 0), (recursive, -1)] {
             let cids: Vec<Cid> = pins.iter().map(|pin| pin.cid).collect();
             if shared.ipfs.holds_all(&cids, depth).await.map_err(Error::Listing)? {

@@ -50,7 +50,7 @@ impl Tracker {
         // daemon.
         let (tracker, has_failures) = (self.clone(), self.counts().errors > 0);
         let lost = stream::once(async move {
-            if has_failures && !tracker.suspects_losses().await {
+            if has_failures && matches!(tracker.suspects_losses().await, Ok(false)) {
                 tracker.shared.reconcile_requested.notify_one();
                 return stream::empty().boxed();
             }
@@ -148,6 +148,9 @@ impl Tracker {
             TrackerStatus::UNPIN_ERROR => (Kind::Unpin, Pin::new(*cid)),
             _ => return Ok(Retried::Healthy),
         };
+        if status == TrackerStatus::UNEXPECTEDLY_UNPINNED {
+            self.shared.on_lost(cid);
+        }
         let word = if kind == Kind::Pin { "pin" } else { "unpin" };
         info!(target: "pintracker", "Restarting {word} operation for {cid}");
         let queued = self.shared.submit(kind, pin, None, |operation| me.operation_info(operation))?;

@@ -75,7 +75,7 @@ impl Shared {
         loop {
             self.wait_for_remotes().await;
             let (shared, held) = (Arc::clone(self), Arc::clone(&held));
-            let page = tokio::task::spawn_blocking(move || shared.drain_page(after.as_deref(), &held));
+            let page = base::task::spawn_blocking(move || shared.drain_page(after.as_deref(), &held));
             match page.await {
                 Ok(Ok(Some(last))) => after = Some(last),
                 Ok(Ok(None)) => break,

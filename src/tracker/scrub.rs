@@ -10,7 +10,7 @@ use cluster_compat::config;
 use cluster_compat::go::time::Time;
 use cluster_compat::types::{Cid, Pin, PinType};
 use kubo::Verified;
-use rand::RngExt as _;
+
 use state::Cursor;
 use store::{Table, kv};
 use tokio::time::Instant;
@@ -162,7 +162,7 @@ pub(super) async fn page(
     limit: usize,
 ) -> Result<(Vec<Pin>, Option<Cursor>), state::Error> {
     let pinset = shared.pinset.clone();
-    let page = tokio::task::spawn_blocking(move || pinset.page(after, limit)).await;
+    let page = base::task::spawn_blocking(move || pinset.page(after, limit)).await;
     page.unwrap_or_else(|cause| Err(state::Error::Aborted(cause.to_string())))
 }
 
@@ -170,7 +170,7 @@ pub(super) async fn page(
 async fn save(shared: &Arc<Shared>, round: Round) -> Round {
     let (kv, row) = (Arc::clone(&shared.kv), round.encode());
     let saved =
-        tokio::task::spawn_blocking(move || kv::write(&*kv, |t| t.put(Table::Meta, ROUND_KEY, &row))).await;
+        base::task::spawn_blocking(move || kv::write(&*kv, |t| t.put(Table::Meta, ROUND_KEY, &row))).await;
     if let Ok(Err(cause)) = saved {
         warn!(target: "pintracker", "noting how far the check of pins is: {cause}");
     }
@@ -203,7 +203,7 @@ impl Shared {
         match self.pinset.get(&cid) {
             Ok(Some(pin)) if !pin.is_remote(&self.peer) => {
                 error!(target: "pintracker", %cid, "blocks of a pin are missing or damaged: {message}");
-                let jitter = rand::rng().random_range(0.0..1.0);
+                let jitter = base::task::jitter();
                 let mut state = self.lock();
                 if state.ops.damaged(Arc::new(pin), message, Time::now(), jitter)
                     && let Some(operation) = state.ops.get(&cid)

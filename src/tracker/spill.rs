@@ -134,7 +134,7 @@ impl Shared {
         loop {
             self.wait_for_capacity().await;
             let shared = Arc::clone(self);
-            let page = tokio::task::spawn_blocking(move || shared.reload_page(after.as_deref()));
+            let page = base::task::spawn_blocking(move || shared.reload_page(after.as_deref()));
             match page.await {
                 Ok(Ok(Some(last))) => after = Some(last),
                 Ok(Ok(None)) => break,

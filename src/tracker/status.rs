@@ -61,11 +61,7 @@ impl Tracker {
             _ => None,
         });
         let recursive: Vec<Cid> = recursive.collect();
-        // If the daemon is the IPFS proxy of another cluster, each pin needs its own query. `is_cluster` is checked
-        // again after the request, because the response may be the first to show that.
-        let are_held = !shared.ipfs.is_cluster()
-            && matches!(shared.ipfs.holds_all(&recursive, -1).await, Ok(true))
-            && !shared.ipfs.is_cluster();
+        let are_held = shared.holds_all(&recursive).await;
         let statuses = local.into_iter().map(|local| match local {
             LocalStatus::Status(info) => future::ready(info).left_future(),
             LocalStatus::Pin(pin) if are_held && pin.max_depth != 0 => {

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use base::task::Tasks;
 use cluster_compat::go::time::{Duration, Time};
 use cluster_compat::types::{Pin, Retention, TrackerStatus};
-use rand::RngExt as _;
+
 use store::outbox::Row;
 use tokio::time::Instant;
 use tracing::{debug, info};
@@ -68,6 +68,7 @@ impl Shared {
             let pause = next_at.map_or(MAX_SLEEP.0, |at| at.unix_nanos() - now.unix_nanos());
             let pause = Duration(pause.clamp(0, MAX_SLEEP.0)).to_std();
             tokio::select! {
+                biased;
                 () = tokio::time::sleep(pause) => {}
                 () = self.next_retry_changed.notified() => {}
             }
@@ -259,8 +260,10 @@ impl Worker {
 
     fn on_done(&self, job: &Job, failure: Option<Failure>, run: &Run) {
         let is_unreachable = failure.as_ref().is_some_and(|failure| failure.cause == Cause::NotTried);
+        let has_tried =
+            failure.as_ref().is_some_and(|failure| matches!(failure.cause, Cause::Stalled | Cause::Refused));
         self.shared.is_daemon_unreachable.store(is_unreachable, Ordering::Relaxed);
-        let jitter = rand::rng().random_range(0.0..1.0);
+        let jitter = base::task::jitter();
         let mut state = self.shared.lock();
         state.running.remove(&job.id);
         if job.kind == Kind::Remote {
@@ -273,7 +276,8 @@ impl Worker {
         match state.ops.finish(job.id, failure, Time::now(), jitter) {
             Finished::Done { noted_by } => {
                 match noted_by {
-                    Some(noted_by) if job.kind == Kind::Pin => self.shared.outbox.ack(cid, noted_by),
+                    // A lost pin is queued before it has its row, which has version 0.
+                    _ if job.kind == Kind::Pin => self.shared.outbox.ack(cid, noted_by.unwrap_or(0)),
                     Some(_) if self.shared.aborted_pins.contains(cid) => {}
                     Some(noted_by) => self.shared.outbox.ack_unpin(cid, noted_by),
                     None => {}
@@ -294,6 +298,9 @@ impl Worker {
                 if let Some(operation) = state.ops.get(cid) {
                     self.shared.report(operation);
                     self.shared.outbox.update(cid, operation.to_row());
+                    if operation.confirmed_in.is_some() && has_tried {
+                        self.shared.outbox.mark_lost(cid);
+                    }
                 }
                 self.shared.on_failure(state);
             }

@@ -1,14 +1,17 @@
 //! The reply of `Cluster.Health`, a peer's report about itself for the health summary. Only Rust peers have this call.
 
-use cluster_compat::types::{Cid, IpfsRepoStat};
+use cluster_compat::types::{Cid, IpfsRepoStat, Replica};
 
 use super::Error;
 use super::msgpack::{Reader, Writer};
+use super::replicas::{number_of, read_cids, read_replica, write_cids};
 
-const KEYS: [&str; 9] = ["n", "b", "d", "u", "t", "x", "f", "e", "p"];
+const KEYS: [&str; 12] = ["n", "b", "d", "u", "t", "x", "f", "e", "p", "c", "g", "s"];
 
-/// Maximum number of CIDs in each list of a report.
+/// Maximum number of failing operations in a report.
 pub const MAX_LISTED: usize = 1000;
+/// Maximum number of unconfirmed replicas in a report.
+pub const MAX_UNCONFIRMED: usize = 10_000;
 
 /// Maximum number of characters in each text of a decoded report.
 const MAX_TEXT_CHARS: usize = 300;
@@ -30,8 +33,22 @@ pub struct Report {
     pub failing: Vec<Cid>,
     /// The error of the most recent of the listed failures.
     pub last_error: String,
-    /// Up to [`MAX_LISTED`] pins that are queued or being fetched.
-    pub pending: Vec<Cid>,
+    /// Up to [`MAX_UNCONFIRMED`] pins that are allocated to the peer and that it has not confirmed. `None` in the report
+    /// of an older peer.
+    pub unconfirmed: Option<Vec<Unconfirmed>>,
+    /// The reason why the peer does not confirm its other pins either. Empty if it confirms them.
+    pub gap: String,
+    /// Whether the peer's own database has no space left.
+    pub is_database_full: bool,
+}
+
+/// An allocated pin whose replica a peer has not confirmed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Unconfirmed {
+    pub cid: Cid,
+    pub replica: Replica,
+    /// Whether an attempt to fetch the content has failed.
+    pub has_failed: bool,
 }
 
 /// Encodes the reply of `Cluster.Health`.
@@ -45,10 +62,21 @@ pub fn encode(report: &Report) -> Vec<u8> {
         record.uint("t", report.repo.storage_max);
         record.uint("x", report.n_failing);
         record.text("e", &report.last_error);
-        for (key, cids) in [("f", &report.failing), ("p", &report.pending)] {
-            let list = record.field(key);
-            list.list(cids.len());
-            cids.iter().for_each(|cid| list.cid(cid));
+        record.text("g", &report.gap);
+        record.bool("s", report.is_database_full);
+        write_cids(record.field("f"), &report.failing);
+        if let Some(unconfirmed) = &report.unconfirmed {
+            // Older peers read this list of queued and running pins.
+            let pending = unconfirmed.iter().filter(|pin| !pin.has_failed).map(|pin| pin.cid);
+            write_cids(record.field("p"), &pending.take(MAX_LISTED).collect::<Vec<_>>());
+            let list = record.field("c");
+            list.list(unconfirmed.len());
+            for pin in unconfirmed {
+                list.list(3);
+                list.cid(&pin.cid);
+                list.uint(number_of(pin.replica));
+                list.bool(pin.has_failed);
+            }
         }
         record.end();
     })
@@ -56,7 +84,7 @@ pub fn encode(report: &Report) -> Vec<u8> {
 
 /// Decodes the reply of `Cluster.Health`. Long lists and texts are truncated.
 pub fn decode(data: &[u8]) -> Result<Report, Error> {
-    let mut report = Report::default();
+    let (mut report, mut unconfirmed) = (Report::default(), None);
     Reader::new(data).record(&KEYS, |r, index| {
         match KEYS[index] {
             "n" => report.name = read_text(r)?,
@@ -65,12 +93,22 @@ pub fn decode(data: &[u8]) -> Result<Report, Error> {
             "u" => report.repo.repo_size = r.uint()?,
             "t" => report.repo.storage_max = r.uint()?,
             "x" => report.n_failing = r.uint()?,
-            "f" => report.failing = read_cids(r)?,
+            "f" => report.failing = read_cids(r, MAX_LISTED)?,
             "e" => report.last_error = read_text(r)?,
-            _ => report.pending = read_cids(r)?,
+            "c" => unconfirmed = Some(read_unconfirmed(r)?),
+            "g" => report.gap = read_text(r)?,
+            "s" => report.is_database_full = r.bool()?,
+            _ => r.skip()?,
         }
         Ok(())
     })?;
+    if let Some(unconfirmed) = &mut unconfirmed
+        && unconfirmed.len() > MAX_UNCONFIRMED
+    {
+        unconfirmed.truncate(MAX_UNCONFIRMED);
+        report.gap = format!("it lists more than {MAX_UNCONFIRMED} unconfirmed pins");
+    }
+    report.unconfirmed = unconfirmed;
     Ok(report)
 }
 
@@ -78,16 +116,26 @@ fn read_text(reader: &mut Reader<'_>) -> Result<String, Error> {
     Ok(reader.text()?.chars().take(MAX_TEXT_CHARS).collect())
 }
 
-fn read_cids(reader: &mut Reader<'_>) -> Result<Vec<Cid>, Error> {
-    let mut cids = Vec::new();
+/// Reads the unconfirmed replicas, and keeps one more than a report may have.
+fn read_unconfirmed(reader: &mut Reader<'_>) -> Result<Vec<Unconfirmed>, Error> {
+    let mut pins = Vec::new();
     reader.list(|r| {
-        let cid = r.cid()?.ok_or(Error::RowWithoutCid)?;
-        if cids.len() < MAX_LISTED {
-            cids.push(cid);
+        let (mut cid, mut replica, mut has_failed) = (None, Replica::Unknown, false);
+        r.record(&["c", "r", "f"], |r, index| {
+            match index {
+                0 => cid = r.cid()?,
+                1 => replica = read_replica(r)?,
+                _ => has_failed = r.bool()?,
+            }
+            Ok(())
+        })?;
+        let cid = cid.ok_or(Error::RowWithoutCid)?;
+        if pins.len() <= MAX_UNCONFIRMED {
+            pins.push(Unconfirmed { cid, replica, has_failed });
         }
         Ok(())
     })?;
-    Ok(cids)
+    Ok(pins)
 }
 
 #[cfg(test)]
@@ -99,6 +147,7 @@ mod tests {
     #[test]
     fn reports_survive_a_round_trip_and_long_lists_are_truncated() {
         let cid = parse_cid("QmZULkCELmmk5XNfCgTnCyFgAVxBRBXyDHGGMVoLFLiXEN").unwrap();
+        let lost = Unconfirmed { cid, replica: Replica::Lost, has_failed: true };
         let report = Report {
             name: "a".into(),
             build: "b".into(),
@@ -107,10 +156,14 @@ mod tests {
             n_failing: 7,
             failing: vec![cid],
             last_error: "no space".into(),
-            pending: vec![cid; MAX_LISTED],
+            unconfirmed: Some(vec![lost; MAX_UNCONFIRMED]),
+            gap: String::new(),
+            is_database_full: true,
         };
         assert_eq!(decode(&encode(&Report::default())).unwrap(), Report::default());
-        let long = Report { pending: vec![cid; MAX_LISTED + 1], ..report.clone() };
-        assert_eq!(decode(&encode(&long)).unwrap(), report);
+        assert_eq!(decode(&encode(&report)).unwrap(), report);
+        let long = Report { unconfirmed: Some(vec![lost; MAX_UNCONFIRMED + 5]), ..report.clone() };
+        let cut = decode(&encode(&long)).unwrap();
+        assert!(cut.unconfirmed == report.unconfirmed && !cut.gap.is_empty());
     }
 }

@@ -27,6 +27,7 @@ pub mod orphan;
 pub mod pb;
 pub mod pin;
 pub mod pin_pb;
+pub mod replicas;
 pub mod status;
 pub mod tokens;
 pub mod why;

@@ -34,6 +34,10 @@ impl Time {
 
     /// Returns the current time, with the offset of the local time zone.
     pub fn now() -> Self {
+        #[cfg(feature = "testing")]
+        if let Some(simulated) = crate::testing::clock::now() {
+            return simulated;
+        }
         let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         Self::from_unix(since.as_secs() as i64, since.subsec_nanos()).local()
     }

@@ -1,6 +1,7 @@
 //! Test support for this and other crates: fake clusters and daemons, golden replay and small helpers.
 
 pub mod chance;
+pub mod clock;
 pub mod cluster;
 mod commands;
 pub mod events;

@@ -6,14 +6,10 @@ use super::misc::or_default;
 use super::peer::deserialize_some_peer;
 use super::why::{read_cid, write_cid, write_peer};
 use super::{
-    Cid, GlobalPinInfo, MissingPeer, PeerId, Pin, PinInfoShort, PinType, Retention, TrackerStatus,
+    Cid, GlobalPinInfo, MissingPeer, PeerId, Pin, PinInfoShort, PinType, Replica, Retention, TrackerStatus,
     parse_peer_id,
 };
 use crate::go::time::Time;
-
-/// Statuses of a peer that still holds a replica that it should remove.
-const STILL_HELD: TrackerStatus =
-    TrackerStatus(TrackerStatus::UNPIN_ERROR.0 | TrackerStatus::UNPIN_QUEUED.0 | TrackerStatus::UNPINNING.0);
 
 /// The audit result for one pin.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -117,16 +113,14 @@ impl AuditRow {
         let (mut n_allocated, mut n_unwanted) = (0, 0);
         for (id, short) in info.peer_map.iter() {
             let Ok(peer) = parse_peer_id(id) else { continue };
+            let replica = Replica::of(short);
             if !pin.is_remote(&peer) {
                 n_allocated += 1;
-                if short.status == TrackerStatus::PINNED {
+                if replica.counts() {
                     row.held += 1;
                     continue;
                 }
-            } else if short.status == TrackerStatus::PINNED
-                || short.status.0 & STILL_HELD.0 != 0
-                || short.retained.is_some()
-            {
+            } else if matches!(replica, Replica::Confirmed | Replica::Retained) {
                 n_unwanted += 1;
             } else {
                 continue;
@@ -153,7 +147,7 @@ impl AuditRow {
         // Only ordinary pins are exempt once they have expired. A shard stays required for as long as the root pin of
         // its sharded content exists.
         if pin.pin_type != PinType::Data || !pin.is_expired_at(now) {
-            row.missing = n_allocated.clamp(row.min, row.max).saturating_sub(row.held);
+            row.missing = Replica::n_needed(n_allocated, row.min, row.max).saturating_sub(row.held);
             row.surplus = row.held.saturating_sub(row.max) + n_unwanted;
         }
         row.held += n_unwanted;

@@ -133,7 +133,7 @@ pub enum ProblemKind {
     PeerOffline,
     /// A member's IPFS daemon does not respond.
     DaemonDown,
-    /// A member's IPFS repository is full or nearly full.
+    /// A member's IPFS repository is full or nearly full, or its database is full.
     DiskFull,
     /// The Raft cluster has no leader.
     QuorumLost,
@@ -147,6 +147,8 @@ pub enum ProblemKind {
     RebalanceRunning,
     /// Pins have no replica yet, because their peers are still fetching the content.
     PinsFetching,
+    /// No peer has ever had the content of some pins, and fetching it has failed.
+    PinsNeverStored,
     /// A kind that only a newer peer knows.
     #[default]
     #[serde(other)]
@@ -155,7 +157,7 @@ pub enum ProblemKind {
 
 impl ProblemKind {
     /// All kinds that a peer reports.
-    pub const ALL: [Self; 13] = [
+    pub const ALL: [Self; 14] = [
         Self::PinsUnavailable,
         Self::PinsUnderReplicated,
         Self::PinsFailing,
@@ -169,6 +171,7 @@ impl ProblemKind {
         Self::DrainRunning,
         Self::RebalanceRunning,
         Self::PinsFetching,
+        Self::PinsNeverStored,
     ];
 
     /// Returns the kind's name in JSON and in metrics.
@@ -187,6 +190,7 @@ impl ProblemKind {
             Self::DrainRunning => "drain_running",
             Self::RebalanceRunning => "rebalance_running",
             Self::PinsFetching => "pins_fetching",
+            Self::PinsNeverStored => "pins_never_stored",
             Self::Other => "other",
         }
     }

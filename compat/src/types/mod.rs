@@ -33,6 +33,7 @@ mod peer;
 mod pin;
 mod query;
 mod raft;
+mod replica;
 mod retention;
 mod status;
 mod token;
@@ -74,6 +75,7 @@ pub use self::query::{
     sorted_text, sorted_time,
 };
 pub use self::raft::{RaftHealth, RaftMember};
+pub use self::replica::Replica;
 pub use self::retention::Retention;
 pub use self::status::TrackerStatus;
 pub use self::token::{

@@ -26,7 +26,7 @@ pub struct Drain {
     /// Time at which the drain started.
     #[serde(default, deserialize_with = "or_default")]
     pub since: Time,
-    /// Number of pins that still have to move. `None` until they have been counted.
+    /// Number of pins that still need the drained peer. `None` until they have been counted.
     #[serde(default)]
     pub left: Option<u64>,
     /// Number of the drained peer's remaining pins that cannot be moved to another peer at present.

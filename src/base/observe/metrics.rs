@@ -197,7 +197,7 @@ pub static TRACE_SPANS_DROPPED: Counter = Counter::new();
 pub static TRACE_SPANS_SENT: Counter = Counter::new();
 
 /// Metrics of incoming RPC calls, indexed by method. The array has spare slots for future methods.
-pub static RPC: [RpcCounts; 32] = [const { RpcCounts::new() }; 32];
+pub static RPC: [RpcCounts; 48] = [const { RpcCounts::new() }; 48];
 
 /// Metrics of the completed calls of one RPC method.
 #[derive(Debug)]

@@ -11,9 +11,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll, Wake, Waker};
 
 use futures::future::BoxFuture;
-use rand::SeedableRng as _;
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom as _;
+use rand::{RngExt as _, SeedableRng as _};
 
 thread_local! {
     /// The random generator that shuffles task wake-ups. It is set only while a simulation runs on this thread.
@@ -40,8 +40,18 @@ impl Drop for SeededWakeOrder {
     }
 }
 
+/// Returns whether a simulation runs on this thread.
+pub(super) fn is_seeded() -> bool {
+    ORDER.with_borrow(Option::is_some)
+}
+
+/// Draws a number below 1 from the seeded generator, if a simulation runs on this thread.
+pub(super) fn seeded_fraction() -> Option<f64> {
+    ORDER.with_borrow_mut(|order| order.as_mut().map(|rng| rng.random()))
+}
+
 /// Orders the wake-ups of a task if a simulation runs on this thread. Otherwise returns the task unchanged.
-pub(super) fn apply(future: BoxFuture<'static, ()>) -> BoxFuture<'static, ()> {
+pub fn apply(future: BoxFuture<'static, ()>) -> BoxFuture<'static, ()> {
     if ORDER.with_borrow(Option::is_none) { future } else { Box::pin(Ordered::new(future)) }
 }
 

@@ -17,11 +17,10 @@ use tokio::runtime::Handle;
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::time::Instant;
 use tracing::{error, info};
-use wire::key;
 
 use super::commands::{Cmd, HistoryCmd, OwnedReplacement, respond};
 use super::core::{self, Event, State};
-use super::events::{reallocated, to_event};
+
 use super::fetch::Arrival;
 use super::inbox::Inbox;
 use super::lag;
@@ -425,18 +424,8 @@ impl Worker {
         if !done.made.is_empty() {
             self.n_created.send_modify(|n_created| *n_created += done.made.len());
         }
-        for change in done.changes {
-            let reallocated = reallocated(&change);
-            for event in to_event(change, !done.is_from_snapshot).into_iter().chain(reallocated) {
-                if self.events.blocking_send(event).is_err() {
-                    return;
-                }
-            }
-        }
-        for key in done.unsettled {
-            if let Some(cid) = key::to_cid(key.as_bytes())
-                && self.events.blocking_send(PinsetEvent::Unsettled(cid)).is_err()
-            {
+        for event in done.into_events() {
+            if self.events.blocking_send(event).is_err() {
                 return;
             }
         }

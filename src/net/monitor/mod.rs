@@ -37,6 +37,7 @@ use self::clock::{Clock, Verdict};
 use self::peers::Peers;
 pub(crate) use self::publish::TOPIC;
 use self::window::{Window, is_discarded};
+use crate::SharedNetwork;
 
 /// Name of the heartbeat metric. A peer with a valid ping counts as a member. Go: `monitor/metrics`, `cluster.go`.
 pub const PING: &str = "ping";
@@ -82,7 +83,7 @@ pub struct Monitor {
 
 struct Shared {
     peer: PeerId,
-    network: Option<crate::Network>,
+    network: Option<SharedNetwork>,
     alerts: mpsc::Sender<Alert>,
     members: Option<Members>,
     /// Locked by every query, incoming metric and check. The lock is never held across an await.
@@ -101,10 +102,16 @@ struct State {
 
 impl Monitor {
     /// Subscribes to the metrics topic and starts the periodic expiry checks.
-    pub fn start(args: MonitorArgs) -> Result<Self, Error> {
+    pub fn start(mut args: MonitorArgs) -> Result<Self, Error> {
+        let network = args.network.take().map(|network| Arc::new(network) as SharedNetwork);
+        Self::start_on(network, args)
+    }
+
+    /// Like [`Monitor::start`], but gossips on `network` in place of the swarm in `args`.
+    pub fn start_on(network: Option<SharedNetwork>, args: MonitorArgs) -> Result<Self, Error> {
         let shared = Arc::new(Shared {
             peer: args.peer,
-            network: args.network,
+            network,
             alerts: args.alerts,
             members: args.members,
             state: Mutex::default(),

@@ -1,5 +1,6 @@
 //! The RPC client, which calls methods of other peers.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use base::observe::trace::Kind;
@@ -14,8 +15,8 @@ use wire::call::{Response, ServiceId};
 
 use super::codec::Incoming;
 use super::methods::{Call, Method};
-use super::{Error, MAX_HEAD_BYTES, PROTOCOL, TYPE_AUTHORIZATION, traced};
-use crate::Network;
+use super::{Error, MAX_HEAD_BYTES, TYPE_AUTHORIZATION, traced};
+use crate::{Network, SharedNetwork};
 
 /// The replies of a streaming call. The stream ends after an error. Dropping it cancels the call.
 pub type Replies = BoxStream<'static, Result<Bytes, Error>>;
@@ -26,12 +27,17 @@ const MAX_UNTRUSTED_REPLY_BYTES: usize = 5 << 20;
 /// A cloneable RPC client.
 #[derive(Clone)]
 pub struct Client {
-    network: Network,
+    network: SharedNetwork,
 }
 
 impl Client {
     /// Creates a client that opens its streams on `network`.
-    pub const fn new(network: Network) -> Self {
+    pub fn new(network: Network) -> Self {
+        Self::on(Arc::new(network))
+    }
+
+    /// Like [`Client::new`], for any kind of network.
+    pub const fn on(network: SharedNetwork) -> Self {
         Self { network }
     }
 
@@ -56,7 +62,7 @@ impl Client {
         let mut span = traced::span(Kind::Client, call.method(), &peer);
         let called = async {
             let stream = open(&self.network, peer).await?;
-            unary(stream.compat(), &self.method_for(&peer, call), &argument).await
+            unary(stream, &self.method_for(&peer, call), &argument).await
         };
         let reply = match limit {
             None => called.await,
@@ -75,7 +81,7 @@ impl Client {
         let is_traced = span.context().is_some();
         let opened = async move {
             match open(&network, peer).await {
-                Ok(stream) => streaming(stream.compat(), &method, arguments),
+                Ok(stream) => streaming(stream, &method, arguments),
                 Err(cause) => stream::iter([Err(cause)]).boxed(),
             }
         };
@@ -97,9 +103,9 @@ fn service_id(method: &Method) -> ServiceId {
 }
 
 /// Opens the stream for one call.
-async fn open(network: &Network, peer: PeerId) -> Result<crate::Stream, Error> {
-    match network.open(peer, &[PROTOCOL]).await {
-        Ok((stream, _)) => Ok(stream),
+async fn open(network: &SharedNetwork, peer: PeerId) -> Result<Box<dyn RpcStream>, Error> {
+    match network.open_rpc(peer).await {
+        Ok(stream) => Ok(stream),
         Err(crate::Error::Dial { .. }) if network.addrs_of(&[peer]).is_empty() => Err(Error::Unknown),
         Err(cause) => Err(cause.into()),
     }
@@ -179,7 +185,7 @@ struct Streaming<S> {
     unsent: Option<std::io::Error>,
 }
 
-pub(super) fn streaming<S: Duplex>(
+pub(super) fn streaming<S: RpcStream>(
     stream: S,
     method: &Method,
     mut arguments: BoxStream<'static, Bytes>,
@@ -205,7 +211,7 @@ pub(super) fn streaming<S: Duplex>(
     stream::unfold(Some(state), |state| async move { state?.next().await }).boxed()
 }
 
-impl<S: Duplex> Streaming<S> {
+impl<S: RpcStream> Streaming<S> {
     /// Returns the next reply, together with the call state if more replies may follow.
     async fn next(mut self) -> Option<(Result<Bytes, Error>, Option<Self>)> {
         loop {
@@ -245,14 +251,26 @@ impl<S: Duplex> Streaming<S> {
     }
 }
 
-/// A bidirectional stream that can tell a lost connection from a normal EOF.
-pub(super) trait Duplex: AsyncRead + AsyncWrite + Unpin + Send + 'static {
+/// The stream of one call. It can tell a lost connection from a normal EOF.
+pub trait RpcStream: AsyncRead + AsyncWrite + Unpin + Send + 'static {
     /// Whether the stream ended because its connection was lost.
-    fn is_cut(&mut self) -> impl Future<Output = bool> + Send;
+    fn is_cut(&mut self) -> BoxFuture<'_, bool>;
 }
 
-impl Duplex for Compat<crate::Stream> {
-    async fn is_cut(&mut self) -> bool {
-        self.get_mut().is_cut().await
+impl RpcStream for Compat<crate::Stream> {
+    fn is_cut(&mut self) -> BoxFuture<'_, bool> {
+        self.get_mut().is_cut().boxed()
+    }
+}
+
+impl RpcStream for Box<dyn RpcStream> {
+    fn is_cut(&mut self) -> BoxFuture<'_, bool> {
+        (**self).is_cut()
+    }
+}
+
+impl From<crate::Stream> for Box<dyn RpcStream> {
+    fn from(stream: crate::Stream) -> Self {
+        Box::new(stream.compat())
     }
 }

@@ -58,6 +58,8 @@ pub enum Call {
     FetchAndPin,
     PinForUpper,
     Health,
+    Replicas,
+    Heads,
 }
 
 /// The description of one RPC method.
@@ -104,7 +106,7 @@ const STAT: Kind = Kind::Unary { zero: b"\x81\xa1s\x00" };
 use Kind::Streaming;
 use Policy::{Open, Trusted};
 
-static METHODS: [Method; 31] = [
+static METHODS: [Method; 33] = [
     row(Call::Id, "Cluster", "ID", Open, EMPTY),
     row(Call::IdStream, "Cluster", "IDStream", Open, Streaming),
     row(Call::Version, "Cluster", "Version", Open, EMPTY),
@@ -142,6 +144,9 @@ static METHODS: [Method; 31] = [
     row(Call::FetchAndPin, "Cluster", "FetchAndPin", Trusted, Streaming),
     with_pins(row(Call::PinForUpper, "Cluster", "PinForUpper", Trusted, EMPTY)),
     row(Call::Health, "Cluster", "Health", Trusted, EMPTY),
+    row(Call::Replicas, "PinTracker", "Replicas", Trusted, NIL),
+    // A follower needs the heads too, and gossip shows them to every peer anyway.
+    row(Call::Heads, "Cluster", "Heads", Open, EMPTY),
 ];
 
 /// Methods that a Go peer calls only on itself. Remote calls to them get an authorization error.

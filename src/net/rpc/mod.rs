@@ -25,7 +25,7 @@ mod traced;
 
 use std::time::Duration;
 
-pub use self::client::{Client, Replies};
+pub use self::client::{Client, Replies, RpcStream};
 pub use self::methods::{Call, closed_calls, method_names};
 pub use self::server::{Arguments, Failure, Handler, Outcome, Outcomes, Server};
 

@@ -6,6 +6,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use base::task::wake_order;
 use bytes::{BufMut as _, Bytes};
 use cluster_compat::types::PeerId;
 use futures::StreamExt as _;
@@ -13,7 +14,7 @@ use futures::stream::{self, BoxStream};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, ReadHalf, WriteHalf};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
-use tokio_util::compat::FuturesAsyncReadCompatExt as _;
+
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, error};
 use wire::call::{Response, ServiceId};
@@ -21,7 +22,7 @@ use wire::call::{Response, ServiceId};
 use super::codec::{self, Incoming};
 use super::methods::{self, Call, Kind, Lookup, Method, Policy};
 use super::traced::Served;
-use super::{MAX_HEAD_BYTES, TYPE_AUTHORIZATION, TYPE_SERVER};
+use super::{MAX_HEAD_BYTES, RpcStream, TYPE_AUTHORIZATION, TYPE_SERVER};
 use crate::{Admission, Quota};
 
 /// Quotas of concurrent calls. Further calls wait, bounded by the network's stream limits.
@@ -105,7 +106,16 @@ impl Server {
 
     /// Serves inbound streams until `stop` is cancelled, then waits briefly for running calls.
     pub async fn run(self, streams: mpsc::Receiver<(PeerId, crate::Stream)>, stop: CancellationToken) {
-        self.serve(streams, crate::Stream::compat, stop).await;
+        self.run_on(streams, stop).await;
+    }
+
+    /// Like [`Server::run`], for the streams of any kind of network.
+    pub async fn run_on<T: Into<Box<dyn RpcStream>>>(
+        self,
+        streams: mpsc::Receiver<(PeerId, T)>,
+        stop: CancellationToken,
+    ) {
+        self.serve(streams, T::into, stop).await;
     }
 
     pub(super) async fn serve<T, S>(
@@ -125,7 +135,8 @@ impl Server {
                 stream = streams.recv() => {
                     let Some((peer, stream)) = stream else { break };
                     let (handler, admission) = (Arc::clone(&self.handler), Arc::clone(&self.admission));
-                    calls.spawn(admit_and_serve(open(stream), peer, handler, admission));
+                    let call = admit_and_serve(open(stream), peer, handler, admission);
+                    calls.spawn(wake_order::apply(Box::pin(call)));
                 }
             }
         }

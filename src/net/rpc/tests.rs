@@ -24,9 +24,9 @@ const LIMIT: Duration = Duration::from_secs(20);
 
 const IPFS_DOWN: &str = "could not get pinset from IPFS: Post \"http://127.0.0.1:1/api/v0/pin/ls?stream=true&type=recursive\": dial tcp 127.0.0.1:1: connect: connection refused";
 
-impl client::Duplex for DuplexStream {
-    async fn is_cut(&mut self) -> bool {
-        false
+impl client::RpcStream for DuplexStream {
+    fn is_cut(&mut self) -> futures::future::BoxFuture<'_, bool> {
+        Box::pin(std::future::ready(false))
     }
 }
 
@@ -415,9 +415,9 @@ fn of(data: Vec<u8>) -> impl AsyncRead + AsyncWrite + Unpin + Send + 'static {
     tokio::io::join(std::io::Cursor::new(data), tokio::io::sink())
 }
 
-impl<R: AsyncRead + Unpin + Send + 'static> client::Duplex for tokio::io::Join<R, tokio::io::Sink> {
-    async fn is_cut(&mut self) -> bool {
-        false
+impl<R: AsyncRead + Unpin + Send + 'static> client::RpcStream for tokio::io::Join<R, tokio::io::Sink> {
+    fn is_cut(&mut self) -> futures::future::BoxFuture<'_, bool> {
+        Box::pin(std::future::ready(false))
     }
 }
 

@@ -16,7 +16,7 @@ use futures::{StreamExt as _, stream};
 use ipld::adder;
 use ipld::adder::{Batch, Error, Host, import_with};
 use kubo::AwaitedPins;
-use net::{Network, rpc};
+use net::{SharedNetwork, rpc};
 use state::Pinset;
 use state::consensus::Consensus;
 use tokio::sync::{Notify, mpsc, oneshot};
@@ -39,7 +39,7 @@ use super::writer::{PinWriter, Source, check_size};
 pub(super) struct Uploads {
     peer: PeerId,
     consensus: Arc<dyn Consensus>,
-    network: Network,
+    network: SharedNetwork,
     ipfs: kubo::Client,
     tracker: Tracker,
     memory: Memory,

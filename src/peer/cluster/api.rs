@@ -215,6 +215,10 @@ impl ClusterApi for Cluster {
         self.inner.readiness.probe().await.map_err(Error::internal)
     }
 
+    async fn assume_synced(&self) -> Result<()> {
+        self.inner.sync.assume_synced().await
+    }
+
     async fn raft_health(&self) -> Result<RaftHealth> {
         let mut health = self.inner.consensus.health(true).await.ok_or_else(Error::not_raft)?;
         for member in &mut health.members {

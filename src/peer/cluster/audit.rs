@@ -1,4 +1,4 @@
-//! Replication audits: which pins have too few or too many replicas, and which would have too few if a peer stopped.
+//! Replication audits: which pins have too few or too many replicas.
 
 use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
@@ -23,7 +23,7 @@ use super::reader::PinReader;
 use super::refuse_follower;
 use super::sharded::ShardedPins;
 use super::status::StatusQueries;
-use crate::placement::{ClusterView, Placement};
+use crate::placement::Placement;
 
 /// Maximum number of pins for which one audit tracks replicas on unallocated peers. Each takes about 150 bytes.
 const MAX_STRAYS: usize = 1_000_000;
@@ -31,14 +31,6 @@ const MAX_STRAYS: usize = 1_000_000;
 /// An audit has a time budget for waiting on untrusted members. Each status request for a direct pin adds this much to
 /// the budget.
 const TIME_PER_DIRECT_PIN: std::time::Duration = std::time::Duration::from_millis(100);
-
-/// Statuses in which a peer is known not to have the content.
-const WITHOUT_CONTENT: TrackerStatus = TrackerStatus(
-    TrackerStatus::PIN_QUEUED.0
-        | TrackerStatus::PINNING.0
-        | TrackerStatus::PIN_ERROR.0
-        | TrackerStatus::UNEXPECTEDLY_UNPINNED.0,
-);
 
 /// The state of one running check of the pins' replica counts.
 struct Audit {
@@ -176,7 +168,7 @@ impl Auditor {
     }
 
     /// Lists every pin of the pinset with its status on all members.
-    pub(super) fn pins_with_statuses(self: &Arc<Self>) -> Items<(Pin, GlobalPinInfo)> {
+    fn pins_with_statuses(self: &Arc<Self>) -> Items<(Pin, GlobalPinInfo)> {
         // A failure of the local listing must end the stream with an error, or the result would look like a smaller
         // pinset.
         let failure = Arc::new(OnceLock::new());
@@ -243,10 +235,7 @@ impl Auditor {
     }
 
     pub(super) fn pins_at_risk(self: &Arc<Self>, peer: PeerId) -> Items<PinAtRisk> {
-        let view = self.placement.view();
-        self.pins_with_statuses()
-            .try_filter_map(move |(pin, info)| future::ok(at_risk(&pin, &info, &peer, &view)))
-            .boxed()
+        self.placement.pins_at_risk(peer)
     }
 }
 
@@ -259,27 +248,4 @@ fn keep_own_replica(pin: &mut Pin, own: PeerId) {
     pin.allocations = Some(if is_own { vec![own] } else { Vec::new() });
     pin.options.replication_factor_min = i64::from(is_own);
     pin.options.replication_factor_max = i64::from(is_own);
-}
-
-/// Returns the pin if it would fall below its minimum number of replicas without `stopping`. Replicas on peers in
-/// maintenance are not counted, because those peers may be stopped at any moment.
-fn at_risk(pin: &Pin, info: &GlobalPinInfo, stopping: &PeerId, view: &ClusterView) -> Option<PinAtRisk> {
-    let has_expired = pin.pin_type == PinType::Data && pin.is_expired_at(Time::now());
-    let may_hold = match info.peer_map.get(&stopping.to_string()) {
-        Some(short) if short.retained.is_some() => true,
-        Some(short) if short.status.0 & WITHOUT_CONTENT.0 != 0 => false,
-        _ => !pin.is_remote(stopping),
-    };
-    if !may_hold || has_expired || pin.pin_type == PinType::Meta {
-        return None;
-    }
-    let holders = info.peer_map.iter().filter(|(_, short)| short.status == TrackerStatus::PINNED);
-    let is_counted = |peer: &PeerId| {
-        peer != stopping
-            && !view.is_in_maintenance(peer)
-            && (view.is_trusted(peer) || !view.is_trusted(stopping))
-    };
-    let remaining = holders.filter_map(|(id, _)| parse_peer_id(id).ok()).filter(is_counted).count() as u64;
-    let min = u64::try_from(pin.options.replication_factor_min).unwrap_or(1).max(1);
-    (remaining < min).then(|| PinAtRisk { cid: pin.cid, name: pin.options.name.clone(), min, remaining })
 }

@@ -19,6 +19,7 @@ use tokio::sync::mpsc;
 
 use super::handles::Handles;
 use super::{internal_error, with_memory};
+use crate::pinset_sync::PinsetSync;
 
 /// Maximum number of concurrent backups. Each uses a thread and may keep a copy of the pinset on disk.
 const MAX_BACKUPS: u64 = 4;
@@ -36,6 +37,7 @@ const BATCH_BYTES: usize = 256 << 10;
 pub(super) struct Backups {
     peer: PeerId,
     consensus: Arc<dyn Consensus>,
+    sync: Arc<PinsetSync>,
     list_memory: Memory,
     /// Limits the number of concurrent backups to [`MAX_BACKUPS`].
     slots: Memory,
@@ -48,6 +50,7 @@ impl Backups {
         Arc::new(Self {
             peer: handles.peer,
             consensus: Arc::clone(&handles.consensus),
+            sync: Arc::clone(&handles.sync),
             list_memory: handles.list_memory.clone(),
             slots: Memory::new(MAX_BACKUPS * BACKUP_BYTES),
             scratch,
@@ -63,9 +66,16 @@ impl Backups {
     }
 
     async fn start_backup(self: Arc<Self>) -> Items<Line> {
-        let confirmed = tokio::time::timeout(CONFIRM_TIMEOUT, self.consensus.prepare_backup()).await;
+        if let Err(cause) = self.sync.require() {
+            return stream::iter([Err(cause)]).boxed();
+        }
+        let confirm = async {
+            let (caught_up, prepared) = (self.sync.catch_up().await, self.consensus.prepare_backup().await);
+            prepared.map_err(|cause| cause.to_string()).and(caught_up.map_err(|cause| cause.message))
+        };
+        let confirmed = tokio::time::timeout(CONFIRM_TIMEOUT, confirm).await;
         let unconfirmed = match confirmed {
-            Ok(confirmed) => confirmed.err().map(|cause| cause.to_string()),
+            Ok(confirmed) => confirmed.err(),
             Err(_) => {
                 Some(format!("no confirmation from the cluster within {} s", CONFIRM_TIMEOUT.as_secs()))
             }

@@ -4,7 +4,7 @@
 //! the known addresses and at those that other members know, and logs the members that stay unreachable.
 
 use std::cmp::Reverse;
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,9 +15,9 @@ use cluster_compat::types::{Multiaddr, PeerId, multiaddr_peer};
 use futures::future::{AbortHandle, abortable};
 use futures::stream::FuturesUnordered;
 use futures::{StreamExt as _, stream};
-use net::Network;
+use net::SharedNetwork;
 use net::monitor::{Monitor, PING};
-use rand::seq::IndexedRandom as _;
+
 use state::consensus::Consensus;
 use tokio::sync::Notify;
 use tokio::time::{Instant, MissedTickBehavior};
@@ -64,7 +64,7 @@ pub(super) struct Connector {
     peer: PeerId,
     config: Arc<config::Cluster>,
     consensus: Arc<dyn Consensus>,
-    network: Network,
+    network: SharedNetwork,
     monitor: Monitor,
     tasks: Tasks,
     connect_daemons: Arc<Notify>,
@@ -127,10 +127,11 @@ impl Connector {
         let mut ticks = tokio::time::interval(RECONCILE_EVERY);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut attempts = FuturesUnordered::new();
-        let mut dialling: HashMap<PeerId, (AbortHandle, Instant)> = HashMap::new();
+        let mut dialling: BTreeMap<PeerId, (AbortHandle, Instant)> = BTreeMap::new();
         let mut reached: HashSet<PeerId> = HashSet::new();
         loop {
             tokio::select! {
+                biased;
                 _ = ticks.tick() => {}
                 Some(_) = attempts.next() => continue,
             }
@@ -144,7 +145,7 @@ impl Connector {
                 self.connect_daemons.notify_one();
             }
             let missing = self.missing(members, &connected);
-            for (peer, (attempt, since)) in dialling.extract_if(|peer, _| !missing.contains(peer)) {
+            for (peer, (attempt, since)) in dialling.extract_if(.., |peer, _| !missing.contains(peer)) {
                 attempt.abort();
                 if connected.contains(&peer) && since.elapsed() >= WARN_AFTER {
                     info!(target: "cluster", "member {peer} is reachable again");
@@ -192,7 +193,7 @@ impl Connector {
             }
             let mut sources = self.network.connected_peers();
             sources.retain(|source| self.consensus.is_trusted(source));
-            let source = sources.choose(&mut rand::rng()).copied();
+            let source = sources.get((base::task::jitter() * sources.len() as f64) as usize).copied();
             if let Some(source) = source {
                 // The dial goes ahead even if the other member is slow.
                 let learned = self.learn_addresses(source, |member| *member == peer);

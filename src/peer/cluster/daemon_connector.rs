@@ -10,7 +10,7 @@ use cluster_compat::types::{Multiaddr, PeerId};
 use futures::stream::FuturesUnordered;
 use futures::{StreamExt as _, stream};
 use libp2p::multiaddr::Protocol;
-use net::Network;
+use net::SharedNetwork;
 use parking_lot::Mutex;
 use state::consensus::Consensus;
 use tokio::sync::Notify;
@@ -43,7 +43,7 @@ pub(super) struct DaemonConnector {
     peer: PeerId,
     connect_swarms_delay: Duration,
     consensus: Arc<dyn Consensus>,
-    network: Network,
+    network: SharedNetwork,
     ipfs: kubo::Client,
     tasks: Tasks,
     connect_daemons: Arc<Notify>,

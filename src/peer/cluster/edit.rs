@@ -11,7 +11,7 @@ use cluster_compat::api::{Error, Result};
 use cluster_compat::config;
 use cluster_compat::types::{Cid, PeerId, Pin, PinEdit, PinType};
 use net::rpc::Call;
-use net::{Network, rpc};
+use net::{SharedNetwork, rpc};
 use state::consensus::{Consensus, Replacement};
 use tracing::{debug, info};
 use wire::edit::{EditRequest, Edited};
@@ -39,7 +39,7 @@ pub(super) struct PinEditor {
     peer: PeerId,
     config: Arc<config::Cluster>,
     consensus: Arc<dyn Consensus>,
-    network: Network,
+    network: SharedNetwork,
     placement: Placement,
     members: Arc<MemberClient>,
     reader: Arc<PinReader>,

@@ -72,6 +72,7 @@ impl EventDispatcher {
                             tracker.sync(&cid);
                         }
                         Some(PinsetEvent::Reallocated { cid, before, now }) => {
+                            tracker.on_reallocated(&cid, &before);
                             this.feed.record(Event::reallocated(cid, before, now));
                         }
                         Some(PinsetEvent::Unsettled(cid)) => this.conflicts.insert(cid),

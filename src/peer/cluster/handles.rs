@@ -8,7 +8,7 @@ use base::task::Tasks;
 use cluster_compat::config;
 use cluster_compat::types::PeerId;
 use net::monitor::Monitor;
-use net::{Network, rpc};
+use net::{SharedNetwork, rpc};
 use state::consensus::Consensus;
 use tokio::sync::Notify;
 use tracker::Tracker;
@@ -16,6 +16,7 @@ use tracker::Tracker;
 use super::DaemonSeen;
 use super::callers::Authors;
 use super::feed::Feed;
+use crate::pinset_sync::PinsetSync;
 use crate::placement::Placement;
 
 /// Settings and shared handles from which each component's constructor clones what it needs.
@@ -25,12 +26,13 @@ pub(super) struct Handles {
     pub(super) allocate_by: Vec<String>,
     pub(super) connect_swarms_delay: Duration,
     pub(super) consensus: Arc<dyn Consensus>,
-    pub(super) network: Network,
+    pub(super) network: SharedNetwork,
     pub(super) rpc: rpc::Client,
     pub(super) ipfs: kubo::Client,
     pub(super) tracker: Tracker,
     pub(super) monitor: Monitor,
     pub(super) placement: Placement,
+    pub(super) sync: Arc<PinsetSync>,
     pub(super) feed: Feed,
     pub(super) authors: Arc<Authors>,
     /// Notified when the local daemon should be connected to the members' daemons now, because content must move.

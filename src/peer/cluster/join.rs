@@ -7,7 +7,7 @@ use base::task::Tasks;
 use cluster_compat::api::Result;
 use cluster_compat::config;
 use cluster_compat::types::{Multiaddr, PeerId, multiaddr_peer};
-use net::Network;
+use net::SharedNetwork;
 use net::monitor::{Monitor, PING};
 use net::rpc::Call;
 use state::consensus::Consensus;
@@ -37,7 +37,7 @@ pub(super) struct Joiner {
     peer: PeerId,
     config: Arc<config::Cluster>,
     consensus: Arc<dyn Consensus>,
-    network: Network,
+    network: SharedNetwork,
     monitor: Monitor,
     tasks: Tasks,
     members: Arc<MemberClient>,

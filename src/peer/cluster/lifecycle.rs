@@ -20,6 +20,7 @@ use super::pinset_watch::PinsetWatch;
 use super::publisher::MetricPublisher;
 use super::temp_pins::TempPinReleaser;
 use super::{End, Stage, VERSION};
+use crate::pinset_sync::PinsetSync;
 use crate::placement::Placement;
 
 /// Number of known peers to connect to at startup. Go: `cluster.go`, `bootstrapCount`.
@@ -51,6 +52,7 @@ pub(super) struct Lifecycle {
     consensus: Arc<dyn Consensus>,
     ipfs: kubo::Client,
     placement: Placement,
+    sync: Arc<PinsetSync>,
     tasks: Tasks,
     publisher: Arc<MetricPublisher>,
     directory: Arc<PeerDirectory>,
@@ -78,6 +80,7 @@ impl Lifecycle {
             consensus: Arc::clone(&handles.consensus),
             ipfs: handles.ipfs.clone(),
             placement: handles.placement.clone(),
+            sync: Arc::clone(&handles.sync),
             tasks: handles.tasks.clone(),
             publisher: Arc::clone(publisher),
             directory: Arc::clone(directory),
@@ -117,6 +120,8 @@ impl Lifecycle {
         if !self.wait_for_consensus().await {
             return;
         }
+        let sync = Arc::clone(&self.sync);
+        self.tasks.spawn_until_stopped("first synchronisation", async move { sync.run().await });
         let members = self.consensus.peers().await.unwrap_or_default();
         info!(target: "cluster", "Cluster Peers (without including ourselves):");
         let others: Vec<&PeerId> = members.iter().filter(|peer| **peer != self.peer).collect();

@@ -16,7 +16,7 @@ use cluster_compat::config;
 use cluster_compat::go::query::escape;
 use cluster_compat::types::{Cid, Owner, Pin, PinOptions, PinQuery, parse_cid};
 use serde::Deserialize;
-use store::{Db, Table, meta};
+use store::{Kv, Table, meta};
 use tokio::sync::{Notify, Semaphore};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{debug, warn};
@@ -45,7 +45,7 @@ const FIRST_REPLICA_TIMEOUT: Duration = Duration::from_secs(30);
 /// Keeps the MFS root pinned in the cluster.
 pub(super) struct MfsReplicator {
     config: Arc<config::Cluster>,
-    db: Db,
+    db: Arc<dyn Kv>,
     ipfs: kubo::Client,
     placement: Placement,
     tasks: Tasks,
@@ -89,7 +89,7 @@ struct Listing {
 impl MfsReplicator {
     pub(super) fn new(
         handles: &Handles,
-        db: Db,
+        db: Arc<dyn Kv>,
         reader: &Arc<PinReader>,
         allocator: &Arc<PinAllocator>,
         owners: &Arc<PinOwners>,
@@ -295,14 +295,14 @@ impl MfsReplicator {
         let daemon = self.ipfs.id().await.map_err(internal_error)?.id;
         let daemon = daemon.ok_or_else(|| Error::internal("the IPFS daemon reports no ID"))?;
         let db = self.db.clone();
-        let incarnation = tokio::task::spawn_blocking(move || {
-            let stored = store::kv::read(&db, |view| {
+        let incarnation = base::task::spawn_blocking(move || {
+            let stored = store::kv::read(&*db, |view| {
                 let bytes = view.get(Table::Meta, meta::MFS_INCARNATION)?;
                 Ok::<_, store::Error>(bytes.and_then(|bytes| bytes.try_into().ok()).map(u32::from_be_bytes))
             })?;
             let number = stored.filter(|_| !renews).unwrap_or_else(rand::random);
             if stored != Some(number) {
-                store::kv::write(&db, |rows| {
+                store::kv::write(&*db, |rows| {
                     rows.put(Table::Meta, meta::MFS_INCARNATION, &number.to_be_bytes())
                 })?;
             }

@@ -10,6 +10,7 @@
 //! | --- | --- | --- |
 //! | `Feed` | event log | Records cluster events and streams them to subscribers. |
 //! | `Conflicts` | unresolved conflicts | Resolves conflicts between repairs and concurrent user writes. |
+//! | `PinsetSync` | whether the pinset is known | Synchronises a new or cleaned peer, and catches up on demand. |
 //! | `MemberClient` | none | Sends requests to members, with timeouts and limits for untrusted ones. |
 //! | `PinReader` | none | Reads the pinset, with or without a read barrier. |
 //! | `MetricPublisher` | informers | Publishes this peer's pings and metrics. |
@@ -112,15 +113,17 @@ use cluster_compat::api::{Error, Items};
 use cluster_compat::config;
 use cluster_compat::types::{Alert, Cid, Multiaddr, PeerId, Token};
 use net::monitor::Monitor;
-use net::{Network, rpc};
+use net::rpc::RpcStream;
+use net::{Network, SharedNetwork, rpc};
 use parking_lot::Mutex;
 use state::consensus::{Consensus, PinsetEvent};
-use store::Db;
+use store::{Db, Storage};
 use tokio::sync::mpsc;
 use tracker::Tracker;
 
 use self::wiring::Components;
 use crate::informer::Informer;
+pub use crate::pinset_sync::Contacts;
 use crate::tokens::Tokens;
 
 /// The version reported by `/version`, `id` and the `Server` header. Clients and other peers compare it with their own.
@@ -156,8 +159,11 @@ pub enum Stage {
     Ready,
 }
 
+/// The arguments of a peer with any kind of database and network, whose RPC streams have the type `S`.
+pub type PeerArgs<S> = ClusterArgs<Arc<dyn Storage>, SharedNetwork, S>;
+
 /// The configuration and dependencies of a peer.
-pub struct ClusterArgs {
+pub struct ClusterArgs<D = Db, N = Network, S = net::Stream> {
     /// The `cluster` section of the configuration.
     pub config: config::Cluster,
     /// Names of the metrics used for allocation, from `allocator.balanced.allocate_by`.
@@ -165,13 +171,13 @@ pub struct ClusterArgs {
     /// Delay after startup before the IPFS daemon is connected to the members' daemons. Zero disables this.
     pub connect_swarms_delay: std::time::Duration,
     /// The peer's database, which stores the known members and the event log.
-    pub db: Db,
+    pub db: D,
     /// The consensus that replicates the pinset.
     pub consensus: Arc<dyn Consensus>,
     /// Changes of the pinset, in the order they were applied.
     pub events: mpsc::Receiver<PinsetEvent>,
     /// The libp2p network that connects the cluster peers.
-    pub network: Network,
+    pub network: N,
     /// The client of this peer's IPFS daemon.
     pub ipfs: kubo::Client,
     /// The tracker that applies the pinset to this peer's IPFS daemon.
@@ -187,7 +193,7 @@ pub struct ClusterArgs {
     /// The memory budget for uploads and list responses.
     pub memory: Memory,
     /// Incoming RPC streams from other peers.
-    pub calls: mpsc::Receiver<(PeerId, net::Stream)>,
+    pub calls: mpsc::Receiver<(PeerId, S)>,
     /// RPC methods that no other peer may call, even a trusted one, in addition to the methods that are never served.
     pub closed: &'static [rpc::Call],
     /// The task group in which the peer's background tasks run.
@@ -224,7 +230,34 @@ pub struct Cluster {
 impl Cluster {
     /// Starts a peer. It serves calls immediately and becomes ready in the background.
     pub fn start(args: ClusterArgs) -> Self {
-        Self { inner: Arc::new(Components::start(args)), caller: None }
+        let args = PeerArgs {
+            db: Arc::new(args.db),
+            network: Arc::new(args.network),
+            config: args.config,
+            allocate_by: args.allocate_by,
+            connect_swarms_delay: args.connect_swarms_delay,
+            consensus: args.consensus,
+            events: args.events,
+            ipfs: args.ipfs,
+            tracker: args.tracker,
+            monitor: args.monitor,
+            alerts: args.alerts,
+            informers: args.informers,
+            daemon_seen: args.daemon_seen,
+            memory: args.memory,
+            calls: args.calls,
+            closed: args.closed,
+            tasks: args.tasks,
+        };
+        Self::start_with(args, Contacts::default())
+    }
+
+    /// Like [`Cluster::start`], with any kind of database and network.
+    pub fn start_with<S: Into<Box<dyn RpcStream>> + Send + 'static>(
+        args: PeerArgs<S>,
+        contacts: Contacts,
+    ) -> Self {
+        Self { inner: Arc::new(Components::start(args, contacts)), caller: None }
     }
 
     /// Joins a cluster through each of the addresses in turn, in the background. Failures are logged. They are retried

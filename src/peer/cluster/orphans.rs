@@ -17,6 +17,7 @@ use super::handles::Handles;
 use super::members::{MAX_CONCURRENT_REQUESTS, MemberClient};
 use super::reader::PinReader;
 use super::refuse_follower;
+use crate::pinset_sync::PinsetSync;
 use crate::placement::Placement;
 
 /// Lists and removes orphans (daemon pins that the pinset does not allocate to their peer) on this peer and on other
@@ -26,6 +27,7 @@ pub(super) struct Orphans {
     config: Arc<config::Cluster>,
     tracker: Tracker,
     placement: Placement,
+    sync: Arc<PinsetSync>,
     members: Arc<MemberClient>,
     reader: Arc<PinReader>,
 }
@@ -37,6 +39,7 @@ impl Orphans {
             config: Arc::clone(&handles.config),
             tracker: handles.tracker.clone(),
             placement: handles.placement.clone(),
+            sync: Arc::clone(&handles.sync),
             members: Arc::clone(members),
             reader: Arc::clone(reader),
         })
@@ -46,7 +49,7 @@ impl Orphans {
     /// is set. If `wanted` asks for removal, those that the cluster itself pinned are unpinned.
     pub(super) fn orphans_of_members(self: &Arc<Self>, wanted: Wanted, local: bool) -> Items<Orphan> {
         if wanted.removes
-            && let Err(cause) = refuse_follower(&self.config)
+            && let Err(cause) = refuse_follower(&self.config).and_then(|()| self.sync.require())
         {
             return stream::iter([Err(cause)]).boxed();
         }
@@ -77,6 +80,7 @@ impl Orphans {
         let rows = async move {
             if wanted.removes {
                 this.reader.read_barrier().await.map_err(|cause| cause.message)?;
+                this.sync.catch_up().await.map_err(|cause| cause.message)?;
             }
             Ok::<_, String>(this.tracker.orphans(wanted).map_err(|cause| cause.to_string()))
         };

@@ -8,7 +8,7 @@ use cluster_compat::config;
 use cluster_compat::types::{ConnectGraph, Id, IpfsId, Multiaddr, PeerId};
 use futures::{StreamExt as _, stream};
 use net::rpc::{Call, NOTHING};
-use net::{Network, rpc};
+use net::{SharedNetwork, rpc};
 use state::consensus::Consensus;
 use tokio::time::Instant;
 use tracing::{debug, error, info, warn};
@@ -33,7 +33,7 @@ pub(super) struct PeerDirectory {
     peer: PeerId,
     config: Arc<config::Cluster>,
     consensus: Arc<dyn Consensus>,
-    network: Network,
+    network: SharedNetwork,
     rpc: rpc::Client,
     ipfs: kubo::Client,
     members: Arc<MemberClient>,

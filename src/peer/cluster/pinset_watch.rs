@@ -72,6 +72,7 @@ impl PinsetWatch {
                     () = stop.cancelled() => return,
                     () = tokio::time::sleep_until(recover_at) => {
                         tokio::select! {
+                            biased;
                             () = stop.cancelled() => return,
                             () = this.recover_lost_now() => {}
                         }
@@ -81,6 +82,7 @@ impl PinsetWatch {
                     }
                     () = tokio::time::sleep_until(sync_at) => {
                         tokio::select! {
+                            biased;
                             () = stop.cancelled() => return,
                             () = this.expiry.unpin_expired() => {}
                         }

@@ -11,6 +11,7 @@ use libp2p::multiaddr::Protocol;
 use net::monitor::Monitor;
 use serde::Serialize;
 use tokio::sync::watch;
+use tracker::Tracker;
 
 use super::DaemonSeen;
 use super::allocate::PING;
@@ -38,6 +39,7 @@ pub(super) struct MetricPublisher {
     peer: PeerId,
     config: Arc<config::Cluster>,
     ipfs: kubo::Client,
+    tracker: Tracker,
     monitor: Monitor,
     placement: Placement,
     daemon_seen: DaemonSeen,
@@ -53,6 +55,7 @@ impl MetricPublisher {
             peer: handles.peer,
             config: Arc::clone(&handles.config),
             ipfs: handles.ipfs.clone(),
+            tracker: handles.tracker.clone(),
             monitor: handles.monitor.clone(),
             placement: handles.placement.clone(),
             daemon_seen: handles.daemon_seen.clone(),
@@ -70,7 +73,9 @@ impl MetricPublisher {
     /// Publishes this peer's heartbeat, which includes the identity of its IPFS daemon. While the daemon does not
     /// respond, its last known identity is repeated.
     pub(super) async fn ping(&self) {
-        if let Ok(daemon) = self.ipfs.id().await
+        let daemon = self.ipfs.id().await;
+        self.tracker.on_daemon_id(daemon.as_ref().ok().and_then(|daemon| daemon.id));
+        if let Ok(daemon) = daemon
             && let Some(id) = daemon.id
         {
             let shown = daemon.addresses.unwrap_or_default().into_iter().filter(may_be_announced).collect();

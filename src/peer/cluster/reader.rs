@@ -75,7 +75,7 @@ impl PinReader {
     /// Returns one page of a query's results from the index, or `None` if the index is not available yet.
     async fn indexed(&self, query: &PinQuery) -> Result<Option<Page<Pin>>> {
         let (pinset, query) = (self.consensus.pinset(), query.clone());
-        let found = tokio::task::spawn_blocking(move || pinset.find(&query)).await;
+        let found = base::task::spawn_blocking(move || pinset.find(&query)).await;
         found.map_err(|cause| Error::internal(cause.to_string()))?.map_err(|cause| match cause {
             state::Error::Query(cause) => Error::bad_request(cause),
             cause => internal_error(cause),

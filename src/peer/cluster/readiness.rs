@@ -10,14 +10,16 @@ use std::time::Duration;
 use base::task::Tasks;
 use parking_lot::Mutex;
 use state::consensus::Consensus;
-use store::Db;
+use store::Storage;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
+use tracker::Tracker;
 
 use super::Stage;
 use super::handles::Handles;
 use super::join::Joiner;
 use super::lifecycle::Lifecycle;
+use crate::pinset_sync::PinsetSync;
 
 /// Time limit for the consensus, the database and the IPFS daemon, which are checked concurrently.
 const CHECK_TIMEOUT: Duration = Duration::from_millis(1500);
@@ -30,6 +32,7 @@ const JOIN_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 const NOT_JOINED: &str = "the peer has not joined its cluster yet";
 const CATCHING_UP: &str = "the peer is catching up with the pinset";
+const NEVER_SYNCED: &str = "the peer has not received the pinset from another member yet";
 const NO_LEADER: &str = "the peer knows no Raft leader with a quorum";
 const NO_DAEMON: &str = "the IPFS daemon does not respond";
 const DATABASE_FULL: &str = "the database is full";
@@ -50,7 +53,9 @@ struct Check {
 pub(super) struct Readiness {
     consensus: Arc<dyn Consensus>,
     ipfs: kubo::Client,
-    db: Db,
+    tracker: Tracker,
+    sync: Arc<PinsetSync>,
+    db: Arc<dyn Storage>,
     tasks: Tasks,
     joiner: Arc<Joiner>,
     lifecycle: Arc<Lifecycle>,
@@ -62,13 +67,15 @@ pub(super) struct Readiness {
 impl Readiness {
     pub(super) fn new(
         handles: &Handles,
-        db: Db,
+        db: Arc<dyn Storage>,
         joiner: &Arc<Joiner>,
         lifecycle: &Arc<Lifecycle>,
     ) -> Arc<Self> {
         Arc::new(Self {
             consensus: Arc::clone(&handles.consensus),
             ipfs: handles.ipfs.clone(),
+            tracker: handles.tracker.clone(),
+            sync: Arc::clone(&handles.sync),
             db,
             tasks: handles.tasks.clone(),
             joiner: Arc::clone(joiner),
@@ -88,7 +95,8 @@ impl Readiness {
             while this.joiner.is_joining() {
                 tokio::time::sleep(JOIN_POLL_INTERVAL).await;
             }
-            this.consensus.wait_for_initial_sync().await;
+            tokio::join!(this.consensus.wait_for_initial_sync(), this.sync.synced());
+            this.tracker.on_initial_sync().await;
             this.has_synced.store(true, Ordering::Relaxed);
         });
     }
@@ -111,6 +119,7 @@ impl Readiness {
             Stage::Joining => Err(NOT_JOINED),
             Stage::Daemon => Err(NO_DAEMON),
             Stage::Ready if self.joiner.is_joining() => Err(NOT_JOINED),
+            Stage::Ready if !self.sync.is_synced() => Err(NEVER_SYNCED),
             Stage::Ready if !self.has_synced.load(Ordering::Relaxed) => Err(CATCHING_UP),
             Stage::Ready => Ok(()),
         }
@@ -138,7 +147,7 @@ impl Readiness {
 
     async fn check_database(&self) -> Verdict {
         let db = self.db.clone();
-        match timeout(CHECK_TIMEOUT, tokio::task::spawn_blocking(move || db.is_full())).await {
+        match timeout(CHECK_TIMEOUT, base::task::spawn_blocking(move || db.is_full())).await {
             Ok(Ok(Ok(false))) => Ok(()),
             Ok(Ok(Ok(true))) => Err(DATABASE_FULL),
             _ => Err(NO_DATABASE),

@@ -7,7 +7,7 @@ use cluster_compat::api::{Error, Result};
 use cluster_compat::config;
 use cluster_compat::types::PeerId;
 use futures::{StreamExt as _, TryStreamExt as _, future, stream};
-use net::Network;
+use net::SharedNetwork;
 use net::monitor::Monitor;
 use net::rpc::Call;
 use state::consensus::Consensus;
@@ -25,7 +25,7 @@ pub(super) struct PeerRemoval {
     peer: PeerId,
     config: Arc<config::Cluster>,
     consensus: Arc<dyn Consensus>,
-    network: Network,
+    network: SharedNetwork,
     monitor: Monitor,
     placement: Placement,
     members: Arc<MemberClient>,

@@ -6,7 +6,7 @@ use async_trait::async_trait;
 use base::task::Tasks;
 use bytes::Bytes;
 use cluster_compat::config;
-use cluster_compat::types::{Cid, PeerId, PinInfo, TrackerStatus, Version};
+use cluster_compat::types::{Cid, PeerId, PinInfo, Replica, TrackerStatus, Version};
 use futures::stream::BoxStream;
 use futures::{FutureExt as _, StreamExt as _, TryFutureExt as _, stream};
 use net::rpc::{Arguments, Call, Failure, Handler, Outcome, Outcomes};
@@ -27,6 +27,7 @@ use super::repos::Repos;
 use super::status::StatusQueries;
 use super::upper_pins::UpperPins;
 use super::{VERSION, refuse_follower};
+use crate::pinset_sync::PinsetSync;
 use crate::placement::Placement;
 
 /// The reply of a method without a result: an empty MessagePack map.
@@ -42,6 +43,7 @@ pub(super) struct RpcHandler {
     pub(super) ipfs: kubo::Client,
     pub(super) tracker: Tracker,
     pub(super) placement: Placement,
+    pub(super) sync: Arc<PinsetSync>,
     pub(super) tasks: Tasks,
     pub(super) editor: Arc<PinEditor>,
     pub(super) daemons: Arc<Daemons>,
@@ -109,8 +111,16 @@ impl Handler for RpcHandler {
                 Ok(wire::activity::encode(&self.tracker.activity().await))
             }
             Call::Health => {
+                let heads = wire::replicas::decode_position(&argument)?.heads;
+                Ok(wire::health::encode(&self.health.report_after(&heads).await))
+            }
+            Call::Replicas => {
+                let cids = wire::replicas::decode_request(&argument)?;
+                Ok(wire::replicas::encode(&self.tracker.replicas(&cids).await))
+            }
+            Call::Heads => {
                 no_argument(&argument)?;
-                Ok(wire::health::encode(&self.health.own_report().await))
+                Ok(wire::replicas::encode_position(&self.sync.position()))
             }
             Call::Recover => {
                 let row = self.tracker.recover(&cid(&argument)?).await.map_err(method)?;
@@ -165,8 +175,8 @@ impl Handler for RpcHandler {
                 Ok(wire::edit::encode_response(written.map_err(method)?.as_ref()))
             }
             Call::Holds => {
-                let status = self.tracker.status(&cid(&argument)?).await.short.status;
-                Ok(Writer::one(|out| out.bool(status == TrackerStatus::PINNED)))
+                let replica = Replica::of(&self.tracker.status(&cid(&argument)?).await.short);
+                Ok(Writer::one(|out| out.bool(replica.counts())))
             }
             Call::AddPeer => {
                 self.consensus.add_peer(peer(&argument)?).await.map_err(method)?;

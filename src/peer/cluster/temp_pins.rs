@@ -9,12 +9,14 @@ use tracker::Tracker;
 
 use super::handles::Handles;
 use super::reader::PinReader;
+use crate::pinset_sync::PinsetSync;
 
 /// Releases temporary pins that are no longer needed.
 pub(super) struct TempPinReleaser {
     peer: PeerId,
     ipfs: kubo::Client,
     tracker: Tracker,
+    sync: Arc<PinsetSync>,
     tasks: Tasks,
     reader: Arc<PinReader>,
 }
@@ -25,6 +27,7 @@ impl TempPinReleaser {
             peer: handles.peer,
             ipfs: handles.ipfs.clone(),
             tracker: handles.tracker.clone(),
+            sync: Arc::clone(&handles.sync),
             tasks: handles.tasks.clone(),
             reader: Arc::clone(reader),
         })
@@ -59,7 +62,8 @@ impl TempPinReleaser {
                 _ => return true,
             }
         }
-        has_absent_pins && temp_pin.is_submitted
+        // A peer that does not know the pinset cannot tell an abandoned upload from a pin that it has yet to hear of.
+        has_absent_pins && (temp_pin.is_submitted || !self.sync.is_synced())
     }
 
     async fn needs_protection(&self, pin: &Pin) -> bool {

@@ -6,7 +6,8 @@ use base::memory::Memory;
 use cluster_compat::config;
 use cluster_compat::types::{Multiaddr, PeerId};
 use net::monitor::Monitor;
-use net::{Network, rpc};
+use net::rpc::RpcStream;
+use net::{SharedNetwork, rpc};
 use state::consensus::Consensus;
 
 use super::add::Uploads;
@@ -46,7 +47,8 @@ use super::status::StatusQueries;
 use super::temp_pins::TempPinReleaser;
 use super::upper_pins::UpperPins;
 use super::writer::PinWriter;
-use super::{ClusterArgs, LIST_BYTES, MAX_LISTS};
+use super::{Contacts, LIST_BYTES, MAX_LISTS, PeerArgs};
+use crate::pinset_sync::PinsetSync;
 use crate::placement::{Placement, PlacementArgs};
 use crate::tokens::Tokens;
 
@@ -55,9 +57,10 @@ pub(super) struct Components {
     pub(super) peer: PeerId,
     pub(super) config: Arc<config::Cluster>,
     pub(super) consensus: Arc<dyn Consensus>,
-    pub(super) network: Network,
+    pub(super) network: SharedNetwork,
     pub(super) monitor: Monitor,
     pub(super) placement: Placement,
+    pub(super) sync: Arc<PinsetSync>,
     pub(super) feed: Feed,
     pub(super) list_memory: Memory,
     pub(super) members: Arc<MemberClient>,
@@ -90,11 +93,21 @@ pub(super) struct Components {
 }
 
 impl Components {
-    pub(super) fn start(args: ClusterArgs) -> Self {
+    pub(super) fn start<S: Into<Box<dyn RpcStream>> + Send + 'static>(
+        args: PeerArgs<S>,
+        contacts: Contacts,
+    ) -> Self {
         let peer = args.network.local_peer();
-        let feed = Feed::start(Arc::new(args.db.clone()), &args.tasks);
-        let (rpc, events) = (rpc::Client::new(args.network.clone()), feed.clone());
-        let scratch = args.db.folder().to_owned();
+        let feed = Feed::start(args.db.clone(), &args.tasks);
+        let (rpc, events) = (rpc::Client::on(args.network.clone()), feed.clone());
+        let scratch = args.db.scratch_directory().to_owned();
+        let sync = PinsetSync::new(
+            &args.config,
+            contacts,
+            Arc::clone(&args.consensus),
+            Arc::clone(&args.network),
+            args.db.clone(),
+        );
         let placement = Placement::new(PlacementArgs {
             config: args.config.clone(),
             allocate_by: args.allocate_by.clone(),
@@ -103,6 +116,7 @@ impl Components {
             consensus: Arc::clone(&args.consensus),
             monitor: args.monitor.clone(),
             rpc: rpc.clone(),
+            sync: Arc::clone(&sync),
             ipfs: args.ipfs.clone(),
             tracker: args.tracker.clone(),
             events: Arc::new(move |event| events.record(event)),
@@ -121,6 +135,7 @@ impl Components {
             tracker: args.tracker,
             monitor: args.monitor,
             placement,
+            sync,
             feed,
             authors: Arc::default(),
             connect_daemons: Arc::default(),
@@ -168,8 +183,8 @@ impl Components {
             &daemon_connector,
             &temp_pins,
         );
-        let readiness = Readiness::new(&handles, args.db, &joiner, &lifecycle);
-        let health = Health::new(&handles, &members, &readiness);
+        let readiness = Readiness::new(&handles, Arc::clone(&args.db), &joiner, &lifecycle);
+        let health = Health::new(&handles, args.db, &members, &readiness);
         let alerts = Alerts::new(&handles, &members);
         let dispatcher = EventDispatcher::new(&handles, conflicts.clone(), &health);
         let backups = Backups::new(&handles, scratch);
@@ -180,6 +195,7 @@ impl Components {
             ipfs: handles.ipfs.clone(),
             tracker: handles.tracker.clone(),
             placement: handles.placement.clone(),
+            sync: Arc::clone(&handles.sync),
             tasks: handles.tasks.clone(),
             editor: Arc::clone(&editor),
             daemons: Arc::clone(&daemons),
@@ -203,7 +219,7 @@ impl Components {
         lifecycle.spawn_ready();
         readiness.spawn_initial_sync();
         let server = rpc::Server::new(Arc::new(rpc_handler));
-        handles.tasks.spawn("calls of peers", server.run(args.calls, handles.tasks.token()));
+        handles.tasks.spawn("calls of peers", server.run_on(args.calls, handles.tasks.token()));
 
         Self {
             peer,
@@ -212,6 +228,7 @@ impl Components {
             network: handles.network,
             monitor: handles.monitor,
             placement: handles.placement,
+            sync: handles.sync,
             feed: handles.feed,
             list_memory: handles.list_memory,
             members,

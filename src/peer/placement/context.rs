@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use cluster_compat::config;
 use cluster_compat::go::time::Time;
-use cluster_compat::types::{Cid, IpfsRepoStat, PeerId, Pin, PinInfoShort, PinType};
+use cluster_compat::types::{Cid, IpfsRepoStat, PeerId, Pin, PinType, Replica};
 use futures::future::join_all;
 use net::monitor::Monitor;
 use net::rpc;
@@ -16,13 +16,15 @@ use state::consensus::Consensus;
 use tokio::sync::Notify;
 use tracker::Tracker;
 use wire::directives::DirectiveKind;
+use wire::replicas::Evidence;
 
 use super::directives::Directives;
 use super::membership::Membership;
 use super::moves::Moves;
-use super::probe::{Probe, STATUS_TIMEOUT};
+use super::probe::{BATCH_TIMEOUT, Probe, STATUS_TIMEOUT};
 use super::reports::Reports;
 use super::view::{ClusterView, PeerView};
+use crate::pinset_sync::PinsetSync;
 
 /// How long a cached [`ClusterView`] is reused.
 const VIEW_LIFETIME: Duration = Duration::from_millis(200);
@@ -44,6 +46,7 @@ pub(super) struct Context {
     pub(super) consensus: Arc<dyn Consensus>,
     pub(super) monitor: Monitor,
     pub(super) rpc: rpc::Client,
+    pub(super) sync: Arc<PinsetSync>,
     pub(super) ipfs: kubo::Client,
     pub(super) tracker: Tracker,
     pub(super) membership: Arc<Membership>,
@@ -140,19 +143,24 @@ impl Context {
         view
     }
 
-    /// Queries the status of a CID on each of `peers`. An error says why that peer's status is unknown.
-    pub(super) async fn statuses(&self, cid: &Cid, peers: &[PeerId]) -> Vec<Result<PinInfoShort, String>> {
-        let statuses = peers.iter().copied().map(|peer| async move {
-            if !self.membership.is_online(&peer) {
-                return Err("the peer or its IPFS daemon is offline".to_owned());
-            }
-            if peer != self.peer {
-                return self.probe.status(peer, cid).await.map_err(|cause| cause.to_string());
-            }
-            let own = tokio::time::timeout(STATUS_TIMEOUT, self.tracker.status(cid)).await;
-            own.map(|info| info.short).map_err(|cause| cause.to_string())
-        });
-        join_all(statuses.collect::<Vec<_>>()).await
+    /// Asks one peer about its replicas of a few dozen CIDs at most. The result has one entry per CID.
+    pub(super) async fn replicas_on(&self, peer: PeerId, cids: &[Cid]) -> Vec<Evidence> {
+        let unknown = |cause: &str| vec![Evidence::unknown(cause); cids.len()];
+        if cids.is_empty() || !self.membership.is_online(&peer) {
+            return unknown("the peer or its IPFS daemon is offline");
+        }
+        if peer != self.peer {
+            return self.probe.replicas(peer, cids).await;
+        }
+        let limit = if cids.len() > 1 { BATCH_TIMEOUT } else { STATUS_TIMEOUT };
+        let own = tokio::time::timeout(limit, self.tracker.replicas(cids)).await;
+        own.unwrap_or_else(|_| unknown("the IPFS daemon does not respond"))
+    }
+
+    /// Asks each of `peers` about its replica of a CID.
+    pub(super) async fn replicas_of(&self, cid: &Cid, peers: &[PeerId]) -> Vec<Evidence> {
+        let replicas = peers.iter().map(|peer| self.replicas_on(*peer, std::slice::from_ref(cid)));
+        join_all(replicas.collect::<Vec<_>>()).await.into_iter().flatten().collect()
     }
 
     /// Returns how many replicas a member still keeps although their pins are allocated to other peers.
@@ -166,9 +174,9 @@ impl Context {
         // An untrusted peer could falsely claim to keep unallocated replicas, and then delay the check of every pin by
         // responding slowly.
         peers.retain(|peer| counts_untrusted(&self.config) || self.consensus.is_trusted(peer));
-        let statuses = self.statuses(cid, &peers).await;
+        let replicas = self.replicas_of(cid, &peers).await;
         self.tracker.retained(cid).is_some()
-            || statuses.iter().flatten().any(|short| short.retained.is_some())
+            || replicas.iter().any(|evidence| evidence.replica == Replica::Retained)
     }
 
     /// Queries the size and the storage limit of a peer's IPFS repository.

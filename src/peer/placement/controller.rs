@@ -9,23 +9,28 @@ use std::time::Duration;
 use base::observe::metrics;
 use base::task::Tasks;
 use cluster_compat::go::time::Time;
-use cluster_compat::types::{Cid, PeerId, Pin, PinInfoShort, TrackerStatus};
+use cluster_compat::types::{Cid, PeerId, Pin, Replica, TrackerStatus};
 use parking_lot::Mutex;
 use state::consensus::Replacement;
 use store::move_requests::Move;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::time::{Instant, sleep};
 use tracing::{debug, info, warn};
+use wire::replicas::Evidence;
 
 use super::context::Context;
 use super::failed_targets::FailedTargets;
 use super::plan::{Health, Obstacle, Replication, Situation, Step, has_expired, without};
 use super::rate_limit::RateLimit;
+use super::view::PeerView;
 use super::writer::Writer;
 
-/// Maximum number of pins that are reconciled concurrently for each source of work: repair, moves and user writes.
+/// Maximum number of pins that are being worked on for each [`Lane`]. Pins that wait for a download do not count.
 pub(super) const WINDOW: usize = 1024;
-
+/// Maximum number of pins that wait for a copy from another peer. Further pins keep their slots, which stops new copies.
+const MAX_WAITING: usize = 8192;
+/// Maximum number of pins that wait for content that no peer has. Further ones are left to a later scan.
+const MAX_WAITING_WITHOUT_SOURCE: usize = 256;
 /// Maximum number of pins whose replica statuses are queried concurrently.
 const MAX_PROBES: usize = 32;
 
@@ -53,6 +58,19 @@ pub(super) enum Lane {
     Moves,
     /// Pins that a user has just changed.
     User,
+    /// Pins that are allocated to a drained peer.
+    Drain,
+}
+
+/// The capacity that the reconciliation of one pin occupies.
+#[derive(Default)]
+struct Slot {
+    /// A permit of the pin's lane, or of one of the pools of waiting pins.
+    permit: Option<OwnedSemaphorePermit>,
+    /// `None` until the pin waits, and then whether some peer has its content.
+    has_source: Option<bool>,
+    /// Receives the reason if the pin is blocked before it first waits.
+    blocked: Option<oneshot::Sender<String>>,
 }
 
 /// Reconciles pins. It is the only component that changes the allocations of existing pins without a user's write.
@@ -63,7 +81,9 @@ pub(super) struct Controller {
     rate_limit: RateLimit,
     failed_targets: FailedTargets,
     probes: Semaphore,
-    windows: [Arc<Semaphore>; 3],
+    windows: [Arc<Semaphore>; 4],
+    waiting: Arc<Semaphore>,
+    waiting_without_source: Arc<Semaphore>,
     /// The pins that a background task is reconciling, and whether each was submitted again meanwhile. The lock is
     /// never held across an await.
     running: Mutex<HashMap<Cid, bool>>,
@@ -80,6 +100,8 @@ struct Attempt {
     n_adds: u32,
     /// Whether the rate limiter has already allowed the next write that adds peers to the pin.
     is_admitted: bool,
+    /// Whether a peer had the content when the replicas were last checked.
+    has_source: bool,
     /// Why the most recently failed peer did not get the content.
     failure: Option<String>,
     /// The last error that an allocated peer reported, formatted for appending to a message. It is saved because
@@ -94,31 +116,28 @@ impl Attempt {
             added: Vec::new(),
             n_adds: 0,
             is_admitted: false,
+            has_source: false,
             failure: None,
             last_error: String::new(),
         }
     }
 
-    /// Converts the pin status that a peer reports to the health of its replica. Failures of a peer that was just
-    /// allocated are ignored for a grace period.
-    fn health(
-        &self,
-        peer: &PeerId,
-        status: &Result<PinInfoShort, String>,
-        is_online: bool,
-        grace: Duration,
-    ) -> Health {
+    /// Decides what to expect of an allocated peer's replica. Failures of a peer that was just allocated are ignored for a
+    /// grace period.
+    fn health(&self, peer: &PeerId, evidence: &Evidence, view: &PeerView, grace: Duration) -> Health {
         let is_late = self.since.elapsed() >= grace * GRACES_UNTIL_LATE;
         let is_new = self.added.contains(peer) && self.since.elapsed() < grace;
-        match status.as_ref().map(|short| (short.status, short.attempt_count)) {
-            Ok((TrackerStatus::PINNED, _)) => Health::Pinned,
+        match (evidence.status, evidence.n_attempts) {
+            _ if evidence.replica.counts() => Health::Pinned,
             _ if is_new => Health::Fetching,
+            // A drained peer is not waited for, because it would only have to pass the content on.
+            _ if view.is_leaving && evidence.is_stalled => Health::Failed,
             // The attempt count includes the running attempt, which has not failed yet.
-            Ok((TrackerStatus::PINNING, n)) if n > MAX_ATTEMPTS => Health::Failed,
-            Ok((TrackerStatus::PIN_QUEUED | TrackerStatus::PIN_ERROR, MAX_ATTEMPTS..)) => Health::Failed,
-            Ok((TrackerStatus::PINNING | TrackerStatus::PIN_QUEUED, _)) => Health::Fetching,
-            _ if is_online && !is_late => Health::Fetching,
-            Ok((TrackerStatus::PIN_ERROR, _)) => Health::Failed,
+            (TrackerStatus::PINNING, n) if n > MAX_ATTEMPTS => Health::Failed,
+            (TrackerStatus::PIN_QUEUED | TrackerStatus::PIN_ERROR, MAX_ATTEMPTS..) => Health::Failed,
+            (TrackerStatus::PINNING | TrackerStatus::PIN_QUEUED, _) => Health::Fetching,
+            _ if view.is_online() && !is_late => Health::Fetching,
+            (TrackerStatus::PIN_ERROR, _) => Health::Failed,
             _ => Health::Unknown,
         }
     }
@@ -140,6 +159,8 @@ impl Controller {
             failed_targets: FailedTargets::default(),
             probes: Semaphore::new(MAX_PROBES),
             windows: std::array::from_fn(|_| Arc::new(Semaphore::new(WINDOW))),
+            waiting: Arc::new(Semaphore::new(MAX_WAITING)),
+            waiting_without_source: Arc::new(Semaphore::new(MAX_WAITING_WITHOUT_SOURCE)),
             running: Mutex::default(),
             has_blocked_pins: AtomicBool::new(false),
             context,
@@ -147,34 +168,43 @@ impl Controller {
         })
     }
 
-    /// Reconciles a pin in the background. Waits first if the concurrency limit of `lane` is reached (backpressure).
-    pub(super) async fn submit(self: &Arc<Self>, cid: Cid, lane: Lane) {
-        if let Ok(slot) = Arc::clone(&self.windows[lane as usize]).acquire_owned().await {
-            self.spawn(cid, slot);
-        }
+    /// Reconciles a pin in the background. Waits first if the concurrency limit of `lane` is reached (backpressure). The
+    /// receiver gets the reason if the pin is blocked, and is closed if the pin is done or waits for a download.
+    pub(super) async fn submit(self: &Arc<Self>, cid: Cid, lane: Lane) -> oneshot::Receiver<String> {
+        let permit = Arc::clone(&self.windows[lane as usize]).acquire_owned().await.ok();
+        let (blocked, reason) = oneshot::channel();
+        self.spawn(cid, Slot { permit, has_source: None, blocked: Some(blocked) });
+        reason
+    }
+
+    /// Returns whether any pin is being reconciled in the background.
+    pub(super) fn is_busy(&self) -> bool {
+        !self.running.lock().is_empty()
     }
 
     /// Reconciles a pin in the background, unless the concurrency limit is reached. In that case a later scan of the
     /// pinset finds the pin.
     pub(super) fn try_submit(self: &Arc<Self>, cid: Cid, lane: Lane) {
         match Arc::clone(&self.windows[lane as usize]).try_acquire_owned() {
-            Ok(slot) => self.spawn(cid, slot),
+            Ok(permit) => self.spawn(cid, Slot { permit: Some(permit), ..Slot::default() }),
             Err(_) => self.has_blocked_pins.store(true, Ordering::Relaxed),
         }
     }
 
-    fn spawn(self: &Arc<Self>, cid: Cid, slot: OwnedSemaphorePermit) {
+    fn spawn(self: &Arc<Self>, cid: Cid, mut slot: Slot) {
         match self.running.lock().entry(cid) {
             Entry::Occupied(mut is_resubmitted) => return *is_resubmitted.get_mut() = true,
             Entry::Vacant(entry) => entry.insert(false),
         };
         let controller = Arc::clone(self);
         self.tasks.spawn_until_stopped("placing a pin", async move {
-            let _slot = slot;
             loop {
-                if let Err(reason) = controller.reconcile(cid).await {
+                if let Err(reason) = controller.reconcile_in(cid, &mut slot).await {
                     debug!(target: "cluster", "{cid} keeps its allocations for now: {reason}");
                     controller.has_blocked_pins.store(true, Ordering::Relaxed);
+                    if let Some(blocked) = slot.blocked.take() {
+                        let _ = blocked.send(reason);
+                    }
                 }
                 let mut running = controller.running.lock();
                 if running.remove(&cid) != Some(true) {
@@ -188,6 +218,27 @@ impl Controller {
     /// Changes the allocations of a pin step by step until they need no further change. An error says why the pin
     /// cannot be reconciled at present.
     pub(super) async fn reconcile(&self, cid: Cid) -> Result<(), String> {
+        self.reconcile_in(cid, &mut Slot::default()).await
+    }
+
+    /// Exchanges the slot of a pin that waits for a download, so that it holds up no other pin. Fails if too many pins
+    /// already wait for content that no peer has.
+    async fn begin_waiting(&self, slot: &mut Slot, has_source: bool) -> Result<(), Obstacle> {
+        if slot.permit.is_some() && slot.has_source != Some(has_source) {
+            slot.permit = match has_source {
+                true => Arc::clone(&self.waiting).acquire_owned().await.ok(),
+                false => Some(
+                    Arc::clone(&self.waiting_without_source)
+                        .try_acquire_owned()
+                        .map_err(|_| Obstacle::NoSource)?,
+                ),
+            };
+            (slot.has_source, slot.blocked) = (Some(has_source), None);
+        }
+        Ok(())
+    }
+
+    async fn reconcile_in(&self, cid: Cid, slot: &mut Slot) -> Result<(), String> {
         let context = &*self.context;
         let repairs = context.is_repair_enabled() && !context.config.repair.dry_run;
         let mut attempt = Attempt::new();
@@ -195,7 +246,10 @@ impl Controller {
             let move_request = context.moves.of(&cid).map_err(|cause| cause.to_string())?;
             let read = context.consensus.pinset().stored(&cid).map_err(|cause| cause.to_string())?;
             let step = match &read {
-                Some(read) => self.next_step(&read.pin, move_request.as_ref(), repairs, &mut attempt).await,
+                // The step is boxed, so that a waiting pin does not keep its memory.
+                Some(read) => {
+                    Box::pin(self.next_step(&read.pin, move_request.as_ref(), repairs, &mut attempt)).await
+                }
                 None => Step::Done,
             };
             if let Some(move_request) = move_request.clone()
@@ -212,13 +266,16 @@ impl Controller {
                     Step::Blocked(obstacle) if move_request.is_none() => {
                         return Err(attempt.explain(obstacle));
                     }
-                    _ => attempt.pause().await,
+                    _ => {}
                 }
+                let has_source = attempt.has_source || move_request.is_some();
+                self.begin_waiting(slot, has_source).await.map_err(|obstacle| attempt.explain(obstacle))?;
+                attempt.pause().await;
                 continue;
             };
             if matches!(step, Step::Add(_)) && !attempt.is_admitted {
                 attempt.is_admitted = true;
-                if self.wait_for_rate_limit(&read.pin).await > MIN_PAUSE {
+                if Box::pin(self.wait_for_rate_limit(&read.pin)).await > MIN_PAUSE {
                     // The cluster may have changed while the rate limit delayed this step, so the step is planned
                     // again.
                     continue;
@@ -257,25 +314,29 @@ impl Controller {
         attempt: &mut Attempt,
     ) -> Step {
         let Some(Replication { peers, .. }) = Replication::of(pin) else { return Step::Done };
-        let statuses = {
+        let replicas = {
             let _probe = self.probes.acquire().await;
-            self.context.statuses(&pin.cid, peers).await
+            self.context.replicas_of(&pin.cid, peers).await
         };
         let (view, grace) = (self.context.view(), self.grace());
         // If a peer that this controller added to the pin is no longer allocated, another member has given up on that
         // peer. Record the peer as having failed to fetch the pin.
         without(&attempt.added, peers).into_iter().for_each(|peer| self.failed_targets.insert(pin.cid, peer));
-        let mut healths = HashMap::new();
-        for (peer, status) in peers.iter().zip(statuses) {
-            let health = attempt.health(peer, &status, view.peer(peer).is_online(), grace);
+        let (mut healths, mut lost) = (HashMap::new(), Vec::new());
+        for (peer, evidence) in peers.iter().zip(replicas) {
+            let health = attempt.health(peer, &evidence, view.peer(peer), grace);
             healths.insert(*peer, health);
-            if let Some(short) = status.as_ref().ok().filter(|short| !short.error.is_empty()) {
-                attempt.last_error = format!("; {peer} reported: {}", short.error);
+            lost.extend((evidence.replica == Replica::Lost).then_some(*peer));
+            let Evidence { replica, status, error, .. } = evidence;
+            if replica != Replica::Unknown && !error.is_empty() {
+                attempt.last_error = format!("; {peer} reported: {error}");
             }
-            if let (Health::Failed, Ok(short)) = (health, status) {
+            if health == Health::Failed {
                 self.failed_targets.insert(pin.cid, *peer);
-                if !short.error.is_empty() || attempt.failure.is_none() {
-                    let cause = if short.error.is_empty() { short.status.to_string() } else { short.error };
+                if replica == Replica::Lost {
+                    attempt.failure = Some(format!("{peer} has lost the content"));
+                } else if !error.is_empty() || attempt.failure.is_none() {
+                    let cause = if error.is_empty() { status.to_string() } else { error };
                     attempt.failure = Some(format!("{peer} does not get the content: {cause}"));
                 }
             }
@@ -283,8 +344,10 @@ impl Controller {
         let has = |wanted: Health| healths.values().any(|health| *health == wanted);
         let is_retained =
             has(Health::Failed) && !has(Health::Pinned) && self.context.is_retained_anywhere(&pin.cid).await;
+        attempt.has_source = is_retained || has(Health::Pinned);
         let situation = Situation {
             is_retained,
+            lost: &lost,
             pin,
             view: &view,
             health: &|peer| healths.get(peer).copied().unwrap_or(Health::Unknown),

@@ -4,6 +4,7 @@
 //! online. The others catch up by anti-entropy: members publish a digest, and exchange all directives if it differs.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use blake2::digest::consts::U8;
@@ -12,7 +13,7 @@ use cluster_compat::types::PeerId;
 use net::rpc;
 use net::rpc::Call;
 use parking_lot::Mutex;
-use store::{Db, KvRead, kv, move_requests};
+use store::{Kv, KvRead, kv, move_requests};
 use tokio::sync::{Semaphore, watch};
 use tracing::error;
 use wire::directives as messages;
@@ -31,7 +32,7 @@ type Registers = BTreeMap<(PeerId, DirectiveKind), Directive>;
 
 /// This peer's copy of the directives: the replicated records of which peers are drained or in maintenance.
 pub(super) struct Directives {
-    db: Db,
+    db: Arc<dyn Kv>,
     /// In-memory copy of the stored drain and maintenance records. The lock is never held across an await.
     registers: Mutex<Registers>,
     /// Serialises changes, so that the disk and the memory agree.
@@ -42,8 +43,8 @@ pub(super) struct Directives {
 impl Directives {
     /// Loads the drain and maintenance records from the database, including drains in the older format. Performs
     /// blocking I/O.
-    pub(super) fn load(db: Db, peer: PeerId) -> Self {
-        let stored = kv::read(&db, |view| read(view, peer)).unwrap_or_else(|cause| {
+    pub(super) fn load(db: Arc<dyn Kv>, peer: PeerId) -> Self {
+        let stored = kv::read(&*db, |view| read(view, peer)).unwrap_or_else(|cause| {
             error!(target: "cluster", "reading which peers are drained or in maintenance: {cause}");
             Vec::new()
         });
@@ -194,10 +195,9 @@ mod tests {
 
     #[tokio::test]
     async fn drains_in_the_older_format_are_converted_and_can_be_revoked() {
-        let directory = tempfile::tempdir().unwrap();
-        let db = Db::open(directory.path(), 1 << 24).unwrap();
+        let db: Arc<dyn Kv> = Arc::new(store::Mem::new());
         let [own, drained, successor, undrained] = std::array::from_fn(|_| PeerId::random());
-        kv::write(&db, |t| {
+        kv::write(&*db, |t| {
             move_requests::put_drain(
                 t,
                 &move_requests::Drain { peer: drained, to: Some(successor), since: 7 },

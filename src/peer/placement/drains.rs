@@ -1,4 +1,6 @@
-//! Drains: feeds the pins of drained peers to the controller, and tracks the progress.
+//! Drains: feeds the pins of drained peers to the controller, and measures the progress.
+//!
+//! Every Rust peer that may write moves its share of the pins. One of them, the coordinator, also counts what is left.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -6,8 +8,8 @@ use std::time::Duration;
 
 use base::task::Tasks;
 use cluster_compat::go::time::Time;
-use cluster_compat::types::{Cid, Drain, PeerId, Pin, PinQuery, PinType};
-use futures::{Stream, StreamExt as _, TryStreamExt as _, future, stream};
+use cluster_compat::types::{Cid, Drain, PeerId, Pin, PinQuery};
+use futures::{StreamExt as _, TryStreamExt as _, future, stream};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
@@ -15,40 +17,59 @@ use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 use wire::directives::{Directive, DirectiveKind};
 
+use super::closest::rank;
 use super::context::Context;
-use super::controller::{Controller, WINDOW};
+use super::controller::{Controller, Lane, WINDOW};
+use super::coverage::{Stranded, count_everywhere, stranded};
 use super::plan::Replication;
+use super::reports::Share;
 
 /// Maximum time between two attempts to move the remaining pins off a drained peer.
 const PASS_EVERY: Duration = Duration::from_secs(3600);
-
 /// Maximum pause between two passes over a drained peer's pins. The pause lets newly allocated pins accumulate for the
 /// next pass.
 const MAX_PASS_PAUSE: Duration = Duration::from_secs(10);
+/// How long a peer waits for the others to announce their shares of a new drain.
+const SHARING_DELAY: Duration = Duration::from_millis(300);
+/// How long a drain command waits for an exact count of what is left.
+const FIRST_COUNT_TIMEOUT: Duration = Duration::from_secs(3);
+/// Shortest pause between two counts of what is left.
+const MIN_COUNT_PAUSE: Duration = Duration::from_millis(250);
+/// After a count, the coordinator pauses for at least this multiple of the time that it took.
+const COUNT_IDLE_FACTOR: u32 = 10;
 
-/// The state of a drain (moving all pins off a peer) that this peer carries out.
+/// Maximum length of the reason in a share's report.
+const MAX_REASON_CHARS: usize = 400;
+
+/// This peer's part in a drain (moving all pins off a peer).
+#[derive(Default)]
 struct ActiveDrain {
+    /// What this peer has counted as the coordinator.
     progress: Mutex<Progress>,
-    /// Notified when the drain needs another pass over the peer's pins.
-    changed: Notify,
+    /// How many pins of this peer's share are stuck, and why.
+    stuck: Mutex<(u64, String)>,
+    /// The other members that move a share of the pins.
+    helpers: Mutex<Vec<PeerId>>,
+    pass_due: Notify,
+    count_due: Notify,
     stop: CancellationToken,
 }
 
-#[derive(Debug, Clone, Default)]
-struct Progress {
-    /// Number of pins still allocated to the drained peer; `None` until they have been counted.
-    left: Option<u64>,
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(super) struct Progress {
+    /// Number of pins that still need the drained peer; `None` until they have been counted.
+    pub(super) left: Option<u64>,
     stuck: u64,
-    everywhere: u64,
+    pub(super) everywhere: u64,
     reason: String,
 }
 
-/// Lists the drains of the cluster, and runs the drains for which this peer moves the pins.
+/// Lists the drains of the cluster, and does this peer's part in them.
 pub(super) struct Drains {
     context: Arc<Context>,
     controller: Arc<Controller>,
     tasks: Tasks,
-    /// The drains that this peer runs, by drained peer. The lock is never held across an await.
+    /// The drains by drained peer. No lock is held across an await.
     active: Mutex<BTreeMap<PeerId, Arc<ActiveDrain>>>,
 }
 
@@ -57,7 +78,7 @@ impl Drains {
         Self { context, controller, tasks, active: Mutex::default() }
     }
 
-    /// Returns the member that moves the pins off a drained peer: the one named in the drain record if it is online,
+    /// Returns the coordinator of a drain: the member named in the drain record if it is online,
     /// else the one that received the drain command, else the Rust peer with the lowest id.
     fn mover(&self, directive: &Directive) -> PeerId {
         let context = &self.context;
@@ -70,34 +91,54 @@ impl Drains {
 
     /// Starts and stops this peer's drain tasks to match the replicated drain records and the set of online members.
     pub(super) fn sync(self: &Arc<Self>) {
-        let mut directives = self.context.directives.active(DirectiveKind::Drain);
-        directives.retain(|directive| self.mover(directive) == self.context.peer);
+        let context = &self.context;
+        let mut directives = context.directives.active(DirectiveKind::Drain);
+        directives.retain(|directive| !context.config.follower_mode || self.mover(directive) == context.peer);
         let mut active = self.active.lock();
         for (_, ended) in active.extract_if(.., |peer, _| !directives.iter().any(|d| d.peer == *peer)) {
             ended.stop.cancel();
         }
         for Directive { peer, .. } in directives {
-            active.entry(peer).or_insert_with(|| {
-                let drain = ActiveDrain {
-                    progress: Mutex::default(),
-                    changed: Notify::new(),
-                    stop: CancellationToken::new(),
-                };
-                let (drains, drain) = (Arc::clone(self), Arc::new(drain));
+            let drain = active.entry(peer).or_insert_with(|| {
+                let (drains, drain) = (Arc::clone(self), Arc::<ActiveDrain>::default());
                 let running = Arc::clone(&drain);
                 self.tasks.spawn_until_stopped("draining a peer", async move {
-                    running.stop.run_until_cancelled(drains.run(peer, &running)).await;
+                    let work =
+                        future::join(drains.move_share(peer, &running), drains.coordinate(peer, &running));
+                    running.stop.run_until_cancelled(work).await;
                 });
                 drain
             });
+            let helpers = self.helpers(&peer);
+            if std::mem::replace(&mut *drain.helpers.lock(), helpers.clone()) != helpers {
+                drain.pass_due.notify_one();
+            }
         }
     }
 
-    /// Triggers another pass of each drain whose peer holds `pin`. If `pin` is `None`, triggers a pass of every drain.
+    /// Returns the other live members that have announced a share of a drain.
+    fn helpers(&self, peer: &PeerId) -> Vec<PeerId> {
+        let senders = self.context.reports.shares(peer).into_iter().map(|(sender, _)| sender);
+        senders.filter(|sender| self.context.membership.detector().is_alive(sender)).collect()
+    }
+
+    /// Returns this peer's shares of the drains, for its report.
+    pub(super) fn shares(&self) -> Vec<Share> {
+        let share = |(peer, drain): (&PeerId, &Arc<ActiveDrain>)| {
+            let (stuck, reason) = drain.stuck.lock().clone();
+            Share { id: peer.to_string(), stuck, reason: reason.chars().take(MAX_REASON_CHARS).collect() }
+        };
+        self.active.lock().iter().map(share).collect()
+    }
+
+    /// Tells the drains that a pin has been written. `None` means that any pin may have changed.
     pub(super) fn wake(&self, pin: Option<&Pin>) {
         for (peer, drain) in self.active.lock().iter() {
             if pin.is_none_or(|pin| is_on(pin, peer)) {
-                drain.changed.notify_one();
+                drain.pass_due.notify_one();
+            }
+            if pin.is_none_or(|pin| !pin.is_remote(peer)) {
+                drain.count_due.notify_one();
             }
         }
     }
@@ -120,8 +161,7 @@ impl Drains {
         drain
     }
 
-    /// Returns all drains, sorted by peer. The count of remaining pins covers only pins that are still allocated to the
-    /// drained peer. It excludes replicas that the peer keeps until other peers have fetched them.
+    /// Returns all drains, sorted by peer. The count of remaining pins excludes retained replicas.
     pub(super) fn allocations_left(&self) -> Vec<Drain> {
         let directives = self.context.directives.active(DirectiveKind::Drain);
         let mut drains: Vec<Drain> = directives.iter().map(|directive| self.describe(directive)).collect();
@@ -131,11 +171,15 @@ impl Drains {
         drains
     }
 
-    /// Describes a drain, with the progress that this peer has measured or that the member moving the pins has
-    /// reported.
+    /// Describes a drain, with the progress that this peer has measured or that the coordinator has reported.
     pub(super) fn describe(&self, directive: &Directive) -> Drain {
         let (id, moved_by) = (directive.peer, self.mover(directive));
-        let own = self.active.lock().get(&id).map(|drain| drain.progress.lock().clone());
+        let own = self
+            .active
+            .lock()
+            .get(&id)
+            .filter(|_| moved_by == self.context.peer)
+            .map(|drain| drain.progress.lock().clone());
         let reported = || {
             let Drain { left, stuck, everywhere, reason, .. } = self.context.reports.drain(&moved_by, &id)?;
             Some(Progress { left, stuck, everywhere, reason })
@@ -146,95 +190,149 @@ impl Drains {
         Drain { id, peername, to: directive.successor, moved_by, since, left, stuck, everywhere, reason }
     }
 
-    async fn run(&self, peer: PeerId, drain: &ActiveDrain) {
-        let mut counted_at = None::<Instant>;
+    /// Moves this peer's share of the pins, again and again.
+    async fn move_share(&self, peer: PeerId, drain: &ActiveDrain) {
+        sleep(SHARING_DELAY).await;
         loop {
             let started = Instant::now();
-            // Counting the pins that are allocated to every peer reads the whole pinset, so it is done only
-            // occasionally.
-            if counted_at.is_none_or(|at| at.elapsed() >= PASS_EVERY)
-                && let Ok(n_everywhere) = self.count_everywhere().await
-            {
-                drain.progress.lock().everywhere = n_everywhere;
-                counted_at = Some(started);
-            }
-            let n_left = self.pass(peer, drain).await.unwrap_or_else(|cause| {
+            let has_pins = self.pass(peer, drain).await.unwrap_or_else(|cause| {
                 warn!(target: "cluster", "moving the pins of {peer}: {cause}");
-                1
+                true
             });
             // Each pass reads all pins of the drained peer, so pause to let newly allocated pins accumulate for the
             // next pass.
-            sleep((started.elapsed() * 4).min(MAX_PASS_PAUSE)).await;
+            sleep((started.elapsed() * 4).clamp(SHARING_DELAY, MAX_PASS_PAUSE)).await;
             let grace = self.context.membership.detector().base_grace();
-            let _ = timeout(if n_left == 0 { PASS_EVERY } else { grace }, drain.changed.notified()).await;
+            let _ = timeout(if has_pins { grace } else { PASS_EVERY }, drain.pass_due.notified()).await;
         }
     }
 
-    /// Tries once to move every pin off a peer. Returns the number of pins that remain.
-    async fn pass(&self, peer: PeerId, drain: &ActiveDrain) -> Result<u64, state::Error> {
-        let n_pins = self.count(peer).await?;
-        if drain.progress.lock().left.replace(n_pins).is_none_or(|left| left < n_pins) && n_pins > 0 {
-            info!(target: "cluster", "{n_pins} pins are to move out of {peer}");
-        }
-        let (mut n_stuck, mut results) = (0, std::pin::pin!(self.move_all(peer)));
-        while let Some(result) = results.try_next().await? {
-            let mut progress = drain.progress.lock();
-            match result {
-                Ok(()) => progress.left = progress.left.map(|left| left.saturating_sub(1)),
-                Err(reason) => {
+    /// Submits this peer's share of the pins, those without a source last. Returns whether any pin is still allocated to
+    /// the drained peer.
+    async fn pass(&self, peer: PeerId, drain: &ActiveDrain) -> Result<bool, state::Error> {
+        let (context, mut has_pins, mut n_stuck) = (&self.context, false, 0);
+        let submit = |cid: Cid| async move {
+            if context.view().is_in_maintenance(&peer) {
+                return Ok(Some("the peer is in maintenance".to_owned()));
+            }
+            Ok(self.controller.submit(cid, Lane::Drain).await.await.ok())
+        };
+        for with_source in [true, false] {
+            let select = |page: Vec<Pin>| {
+                has_pins |= !page.is_empty();
+                let (view, helpers) = (context.fresh_view(), self.helpers(&peer));
+                let has_source = |pin: &Pin| Replication::of(pin).is_some_and(|r| r.n_sources(&view) > 0);
+                let own = page.iter().filter(|pin| {
+                    has_source(pin) == with_source && rank(&pin.cid, &context.peer, &helpers) == 0
+                });
+                stream::iter(own.map(|pin| Ok::<_, state::Error>(pin.cid)).collect::<Vec<_>>())
+            };
+            let results =
+                self.pins_on(peer).map_ok(select).try_flatten().map_ok(submit).try_buffer_unordered(WINDOW);
+            let mut results = std::pin::pin!(results);
+            while let Some(result) = results.try_next().await? {
+                if let Some(reason) = result {
                     n_stuck += 1;
-                    (progress.stuck, progress.reason) = (progress.stuck.max(n_stuck), reason);
+                    let mut stuck = drain.stuck.lock();
+                    *stuck = (stuck.0.max(n_stuck), reason);
                 }
             }
         }
-        let n_left = self.count(peer).await?;
-        let mut progress = drain.progress.lock();
-        (progress.left, progress.stuck) = (Some(n_left), n_stuck.min(n_left));
-        if progress.stuck == 0 {
-            progress.reason.clear();
-        }
-        Ok(n_left)
+        drain.stuck.lock().0 = n_stuck;
+        context.report_due.notify_one();
+        drain.count_due.notify_one();
+        Ok(has_pins)
     }
 
-    /// Reconciles all pins of a peer. Yields one result per pin, with the reason if the pin could not be moved.
-    pub(super) fn move_all(
-        &self,
-        peer: PeerId,
-    ) -> impl Stream<Item = Result<Result<(), String>, state::Error>> + Send + '_ {
-        let reconcile = move |cid: Cid| async move {
-            if self.context.view().is_in_maintenance(&peer) {
-                return Ok(Err("the peer is in maintenance".to_owned()));
+    /// Counts what is left, for as long as this peer is the coordinator. A finished drain is counted again every ping
+    /// interval, because the remaining peers can lose content.
+    async fn coordinate(&self, peer: PeerId, drain: &ActiveDrain) {
+        let context = &self.context;
+        let (max_pause, mut pause) = (context.config.monitor_ping_interval.to_std(), MIN_COUNT_PAUSE);
+        loop {
+            let (started, before) = (Instant::now(), drain.progress.lock().clone());
+            let directive = context.directives.get(&peer, DirectiveKind::Drain);
+            let mut progress = Progress::default();
+            if directive.is_some_and(|directive| self.mover(&directive) == context.peer) {
+                progress = self.count(peer, before.left != Some(0)).await;
             }
-            Ok(self.controller.reconcile(cid).await)
+            if let Some(n_pins) = progress.left.filter(|left| before.left.unwrap_or(0) == 0 && *left > 0) {
+                info!(target: "cluster", "{n_pins} pins are to move out of {peer}");
+            }
+            pause = if progress == before { max_pause.min(pause * 2) } else { MIN_COUNT_PAUSE };
+            *drain.progress.lock() = progress;
+            sleep((started.elapsed() * COUNT_IDLE_FACTOR).max(MIN_COUNT_PAUSE)).await;
+            if timeout(pause, drain.count_due.notified()).await.is_ok() {
+                pause = MIN_COUNT_PAUSE;
+            }
+        }
+    }
+
+    /// Counts the pins that still need a drained peer. With `is_cautious`, a result of zero must hold for the latest pinset
+    /// of the other members too.
+    async fn count(&self, peer: PeerId, is_cautious: bool) -> Progress {
+        let counted = async {
+            let progress = self.count_once(peer).await.map_err(|cause| cause.to_string())?;
+            if progress.left != Some(0) || !is_cautious {
+                return Ok(progress);
+            }
+            self.context.sync.catch_up().await.map_err(|cause| cause.message)?;
+            self.context.consensus.refresh().await;
+            self.count_once(peer).await.map_err(|cause| cause.to_string())
         };
-        self.pins_on(peer).map_ok(reconcile).try_buffer_unordered(WINDOW)
+        counted.await.unwrap_or_else(|reason| Progress { reason, ..Progress::default() })
     }
 
-    /// Counts the pins that are explicitly allocated to a peer and can therefore be moved off it.
-    pub(super) async fn count(&self, peer: PeerId) -> Result<u64, state::Error> {
-        self.pins_on(peer).try_fold(0, |n, _| future::ok(n + 1)).await
+    async fn count_once(&self, peer: PeerId) -> Result<Progress, state::Error> {
+        let n_allocated = self.count_allocated(peer).await?;
+        let Stranded { n_everywhere, n_left, n_stuck, mut reason } = stranded(&self.context, peer).await?;
+        let own = self.active.lock().get(&peer).map(|drain| drain.stuck.lock().clone());
+        let others =
+            self.context.reports.shares(&peer).into_iter().map(|(_, share)| (share.stuck, share.reason));
+        let mut n_blocked: u64 = 0;
+        for (n_pins, cause) in others.chain(own).filter(|(n_pins, _)| *n_pins > 0 && n_allocated > 0) {
+            (n_blocked, reason) = (n_blocked.saturating_add(n_pins), cause);
+        }
+        let stuck = n_blocked.min(n_allocated) + n_stuck;
+        Ok(Progress { left: Some(n_allocated + n_left), stuck, everywhere: n_everywhere, reason })
     }
 
-    /// Counts the pins that are allocated to every peer (replication factor -1).
-    pub(super) async fn count_everywhere(&self) -> Result<u64, state::Error> {
-        let count = |page: Vec<Pin>| {
-            page.iter().filter(|pin| pin.is_pin_everywhere() && pin.pin_type != PinType::Meta).count()
-        };
-        self.context
-            .consensus
-            .pinset()
-            .pages()
-            .try_fold(0, |n, page| future::ok(n + count(page) as u64))
-            .await
+    /// Counts the pins that need a peer which is about to be drained. If the members take long to report on the pins for every
+    /// peer, all of those count.
+    pub(super) async fn first_count(&self, peer: PeerId) -> Result<Progress, state::Error> {
+        if let Ok(progress) = timeout(FIRST_COUNT_TIMEOUT, self.count(peer, true)).await {
+            return Ok(progress);
+        }
+        let everywhere = count_everywhere(&self.context).await?;
+        let left = Some(self.count_allocated(peer).await? + everywhere).filter(|left| *left > 0);
+        Ok(Progress { left, everywhere, ..Progress::default() })
     }
 
-    fn pins_on(&self, peer: PeerId) -> stream::BoxStream<'static, Result<Cid, state::Error>> {
+    async fn count_allocated(&self, peer: PeerId) -> Result<u64, state::Error> {
+        self.pins_on(peer).try_fold(0, |n, page| future::ok(n + page.len() as u64)).await
+    }
+
+    /// Reconciles all pins of a peer, and waits until each has moved or is blocked.
+    pub(super) async fn move_all(&self, peer: PeerId) -> Result<(), state::Error> {
+        let cids = self.pins_on(peer).map_ok(|page| stream::iter(page).map(|pin| Ok(pin.cid))).try_flatten();
+        cids.try_for_each_concurrent(WINDOW, |cid| async move {
+            // The caller checks afterwards what has stayed behind.
+            let _ = self.controller.reconcile(cid).await;
+            Ok(())
+        })
+        .await
+    }
+
+    /// Streams the pins that are explicitly allocated to a peer and can therefore be moved off it.
+    fn pins_on(&self, peer: PeerId) -> stream::BoxStream<'static, Result<Vec<Pin>, state::Error>> {
         let pages =
             self.context.consensus.pinset().pages_of(PinQuery { peer: Some(peer), ..PinQuery::default() });
-        let cids = move |page: Vec<Pin>| {
-            page.iter().filter(|pin| is_on(pin, &peer)).map(|pin| Ok(pin.cid)).collect::<Vec<_>>()
-        };
-        pages.map_ok(move |page| stream::iter(cids(page))).try_flatten().boxed()
+        pages
+            .map_ok(move |mut page| {
+                page.retain(|pin| is_on(pin, &peer));
+                page
+            })
+            .boxed()
     }
 }
 

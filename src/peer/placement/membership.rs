@@ -11,7 +11,7 @@ use net::monitor::{Monitor, PING};
 use parking_lot::{Mutex, MutexGuard};
 use serde::Deserialize;
 use state::consensus::Consensus;
-use store::Db;
+use store::Kv;
 use store::members::Member;
 use tokio::time::Instant;
 use tracing::{error, info, warn};
@@ -19,7 +19,7 @@ use tracing::{error, info, warn};
 use super::failure_detector::{FailureDetector, Uptime};
 use super::registry::MemberRegistry;
 
-/// Before a peer repairs a pin, it waits this many ping intervals for each peer whose id is closer to the CID.
+/// Before a peer repairs a pin, it waits this many ping intervals for each peer that ranks before it.
 const PINGS_PER_TURN: u32 = 2;
 
 /// A callback that receives a `peer_up` or `peer_down` event when a member comes online or goes offline.
@@ -43,7 +43,7 @@ impl Membership {
     pub(super) fn new(
         config: &config::Cluster,
         peer: PeerId,
-        db: Db,
+        db: Arc<dyn Kv>,
         consensus: Arc<dyn Consensus>,
         monitor: Monitor,
         events: EventSink,
@@ -66,8 +66,7 @@ impl Membership {
         self.started.elapsed()
     }
 
-    /// Returns the delay that staggers work on a pin: a peer waits this long for each peer whose id is closer to the
-    /// CID before it acts itself.
+    /// Returns the delay that staggers work on a pin: a peer waits this long for each peer that ranks before it.
     pub fn turn(&self) -> Duration {
         self.ping_every * PINGS_PER_TURN
     }

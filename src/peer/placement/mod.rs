@@ -17,6 +17,7 @@ mod closest;
 mod conditions;
 mod context;
 mod controller;
+mod coverage;
 mod directives;
 mod drains;
 mod failed_targets;
@@ -49,11 +50,11 @@ pub use self::view::ClusterView;
 
 /// Runs a write transaction on a blocking thread.
 async fn write_store<R: Send + 'static>(
-    db: &store::Db,
+    db: &std::sync::Arc<dyn store::Kv>,
     job: impl FnOnce(&mut dyn store::KvWrite) -> Result<R, store::Error> + Send + 'static,
 ) -> Result<R, store::Error> {
     let db = db.clone();
-    let written = tokio::task::spawn_blocking(move || store::kv::write(&db, job)).await;
+    let written = base::task::spawn_blocking(move || store::kv::write(&*db, job)).await;
     written.unwrap_or_else(|cause| Err(store::Error::Database(cause.to_string())))
 }
 

@@ -73,6 +73,7 @@ impl MoveCommands {
             health: &|_| Health::Fetching,
             failed_targets: &[],
             is_retained: false,
+            lost: &[],
             repairs: false,
         };
         if let Step::Blocked(obstacle) = { situation }.plan_move(&move_request) {

@@ -2,10 +2,12 @@
 //!
 //! A move stays on disk until it is done, has failed or is cancelled, so it continues after a restart.
 
+use std::sync::Arc;
+
 use cluster_compat::types::Cid;
 use parking_lot::Mutex;
 use store::move_requests::Move;
-use store::{Db, kv, move_requests};
+use store::{Kv, kv, move_requests};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 use tracing::{error, warn};
@@ -29,7 +31,7 @@ pub(super) struct MoveCounts {
 
 /// The unfinished moves of this peer. No lock is held across an await.
 pub(super) struct Moves {
-    db: Db,
+    db: Arc<dyn Kv>,
     counts: Mutex<MoveCounts>,
     /// Cancelled to stop a `rebalance` command that is still planning moves.
     planning: Mutex<CancellationToken>,
@@ -39,8 +41,8 @@ pub(super) struct Moves {
 
 impl Moves {
     /// Counts the unfinished moves on disk. Performs blocking I/O.
-    pub(super) fn load(db: Db) -> Self {
-        let left = kv::read(&db, move_requests::n_moves).unwrap_or_else(|cause| {
+    pub(super) fn load(db: Arc<dyn Kv>) -> Self {
+        let left = kv::read(&*db, move_requests::n_moves).unwrap_or_else(|cause| {
             error!(target: "cluster", "reading which pins are to move: {cause}");
             0
         });
@@ -54,12 +56,12 @@ impl Moves {
 
     /// Returns the unfinished move of a pin, if any.
     pub(super) fn of(&self, cid: &Cid) -> Result<Option<Move>, store::Error> {
-        kv::read(&self.db, |view| move_requests::move_of(view, cid))
+        kv::read(&*self.db, |view| move_requests::move_of(view, cid))
     }
 
     /// Returns up to `limit` unfinished moves, starting after the move of the CID `after`.
     pub(super) fn page(&self, after: Option<&Cid>, limit: usize) -> Result<Vec<Move>, store::Error> {
-        kv::read(&self.db, |view| move_requests::moves(view, after, limit))
+        kv::read(&*self.db, |view| move_requests::moves(view, after, limit))
     }
 
     /// Starts a move command. The returned token is cancelled if the operator cancels all moves while the command is

@@ -6,7 +6,7 @@ use std::time::Duration;
 use cluster_compat::api::{Error, Result};
 use cluster_compat::go::time::Time;
 use cluster_compat::types::{Drain, Maintenance, PeerId};
-use futures::TryStreamExt as _;
+
 use futures::future::join_all;
 use net::rpc::Call;
 use tracing::{info, warn};
@@ -14,7 +14,7 @@ use wire::directives::{Directive, DirectiveKind, Exchange};
 use wire::moves::DrainOrder;
 
 use super::context::{COMMAND_TIMEOUT, Context};
-use super::drains::Drains;
+use super::drains::{Drains, Progress};
 use super::failed;
 use super::scanner::Scanner;
 
@@ -46,7 +46,7 @@ impl PeerCommands {
         }
     }
 
-    /// Drains a peer. The drained peer moves its pins itself if it can; otherwise this peer moves them.
+    /// Drains a peer. The drained peer coordinates the drain itself if it can; otherwise this peer does.
     pub async fn drain(&self, peer: &str, to: Option<&str>) -> Result<Drain> {
         let movers = self.sync_directives().await;
         let peer = self.context.membership.member_named(peer).await?;
@@ -55,8 +55,7 @@ impl PeerCommands {
             None => None,
         };
         self.check_drain(peer, successor)?;
-        let left = Some(self.drains.count(peer).await.map_err(failed)?);
-        let everywhere = self.drains.count_everywhere().await.map_err(failed)?;
+        let Progress { left, everywhere, .. } = self.drains.first_count(peer).await.map_err(failed)?;
         let mut directive = Directive { successor, ..self.directive(peer, DirectiveKind::Drain, true) };
         if movers.contains(&peer) {
             directive.mover = peer;
@@ -180,8 +179,7 @@ impl PeerCommands {
     /// Moves the pins of a member that is about to be removed, for `EVACUATION_TIMEOUT` at most.
     pub async fn evacuate(&self, peer: PeerId) {
         let _leaving = Leaving::begin(&self.context, peer);
-        let moved = self.drains.move_all(peer).try_for_each(|_| std::future::ready(Ok(())));
-        match tokio::time::timeout(EVACUATION_TIMEOUT, moved).await {
+        match tokio::time::timeout(EVACUATION_TIMEOUT, self.drains.move_all(peer)).await {
             Ok(Ok(())) => {}
             Ok(Err(cause)) => warn!(target: "cluster", "moving the pins of {peer}: {cause}"),
             Err(_) => {

@@ -42,6 +42,8 @@ pub(super) enum Obstacle {
     Unconfirmed,
     #[error("other members are moving pins")]
     OthersMoving,
+    #[error("no peer has the content")]
+    NoSource,
 }
 
 /// The controller's next action for a pin.
@@ -85,6 +87,11 @@ impl<'a> Replication<'a> {
         self.peers.iter().filter(|peer| view.peer(peer).is_online()).count()
     }
 
+    /// Counts the online peers among the established replicas, from which a new replica can be copied.
+    pub(super) fn n_sources(&self, view: &ClusterView) -> usize {
+        self.peers.iter().take(self.max).filter(|peer| view.peer(peer).is_online()).count()
+    }
+
     /// Returns the time at which the replica on an offline peer is due for replacement. Peers in maintenance are never
     /// replaced.
     fn lost_at(&self, peer: &PeerId, view: &ClusterView) -> Option<Uptime> {
@@ -115,6 +122,8 @@ pub(super) struct Situation<'a> {
     pub(super) health: &'a dyn Fn(&PeerId) -> Health,
     /// Peers that have recently failed to get this content.
     pub(super) failed_targets: &'a [PeerId],
+    /// Allocated peers that have had the content and have lost it.
+    pub(super) lost: &'a [PeerId],
     /// Whether a peer that the pin is not allocated to still keeps a replica.
     pub(super) is_retained: bool,
     /// Whether automatic repair is enabled.
@@ -296,7 +305,8 @@ impl Situation<'_> {
             return Step::Blocked(Obstacle::NoCandidate);
         }
         let release = Step::Release(without(peers, &dropped));
-        let has_nothing = |peer: &PeerId| self.is(peer, Health::Failed);
+        // A peer that has lost the content stays allocated, or the pin would look like one that nobody ever had.
+        let has_nothing = |peer: &PeerId| self.is(peer, Health::Failed) && !self.lost.contains(peer);
         let may_have_content =
             |peer: &PeerId| matches!((self.health)(peer), Health::Pinned | Health::Unknown);
         if !selected.is_empty() && dropped.iter().all(has_nothing) && !peers.iter().any(may_have_content) {

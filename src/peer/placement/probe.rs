@@ -5,8 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use cluster_compat::types::{Cid, PeerId, PinInfoShort, TrackerStatus};
+use cluster_compat::types::{Cid, PeerId, PinInfoShort, Replica};
 use futures::future::join_all;
+use futures::{StreamExt as _, stream};
 use net::rpc;
 use net::rpc::Call;
 use parking_lot::Mutex;
@@ -14,33 +15,74 @@ use state::consensus::Consensus;
 use tokio::time::Instant;
 use tracker::ReplicaCheck;
 use wire::msgpack::{Reader, Writer};
+use wire::replicas::Evidence;
 
 use super::membership::Membership;
 
 /// Timeout for a peer to report the status of a pin.
 pub(super) const STATUS_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Requests the status of single pins from other peers.
+/// Timeout for a peer to report on several pins at once.
+pub(super) const BATCH_TIMEOUT: Duration = Duration::from_secs(20);
+/// How long a peer that lacks `PinTracker.Replicas` is asked for statuses instead, before that call is tried again.
+const FALLBACK_FOR: Duration = Duration::from_secs(60);
+/// Maximum number of concurrent status requests that replace one such call.
+const MAX_CONCURRENT_STATUSES: usize = 8;
+
+/// Asks other peers about their replicas of given pins.
 pub(super) struct Probe {
     rpc: rpc::Client,
     membership: Arc<Membership>,
     /// When a request to each peer last timed out. The peer is then skipped for [`STATUS_TIMEOUT`], so that it does not
     /// slow down every pin.
     timed_out_at: Mutex<HashMap<PeerId, Instant>>,
+    /// When each peer last rejected `PinTracker.Replicas`.
+    rejected_at: Mutex<HashMap<PeerId, Instant>>,
 }
 
 impl Probe {
     pub(super) fn new(rpc: rpc::Client, membership: Arc<Membership>) -> Self {
-        Self { rpc, membership, timed_out_at: Mutex::default() }
+        Self { rpc, membership, timed_out_at: Mutex::default(), rejected_at: Mutex::default() }
     }
 
-    /// Queries the status of a CID on another peer. Fails immediately if that peer has stopped sending pings.
-    pub(super) async fn status(&self, peer: PeerId, cid: &Cid) -> Result<PinInfoShort, rpc::Error> {
-        let reply = self.call(peer, Call::Status, cid).await?;
+    /// Asks another peer about its replicas of a few dozen CIDs at most. The result has one entry per CID.
+    pub(super) async fn replicas(&self, peer: PeerId, cids: &[Cid]) -> Vec<Evidence> {
+        if self.rejected_at.lock().get(&peer).is_none_or(|at| at.elapsed() >= FALLBACK_FOR) {
+            let limit = if cids.len() > 1 { BATCH_TIMEOUT } else { STATUS_TIMEOUT };
+            let reply = self.call(peer, Call::Replicas, wire::replicas::encode_request(cids), limit).await;
+            match reply.and_then(|reply| Ok(wire::replicas::decode(&reply, cids.len())?)) {
+                Ok(replicas) => return replicas,
+                Err(rpc::Error::Server(_)) => {
+                    let mut rejected_at = self.rejected_at.lock();
+                    rejected_at.retain(|_, at| at.elapsed() < FALLBACK_FOR);
+                    rejected_at.insert(peer, Instant::now());
+                }
+                Err(cause) => return vec![Evidence::unknown(cause); cids.len()],
+            }
+        }
+        let statuses = stream::iter(cids.to_vec()).map(|cid| async move {
+            self.status(peer, &cid).await.map_or_else(Evidence::unknown, Evidence::from)
+        });
+        statuses.buffered(MAX_CONCURRENT_STATUSES).collect().await
+    }
+
+    async fn status(&self, peer: PeerId, cid: &Cid) -> Result<PinInfoShort, rpc::Error> {
+        let reply = self.call_about(peer, Call::Status, cid).await?;
         Ok(wire::status::decode(&reply, peer)?.short)
     }
 
-    async fn call(&self, peer: PeerId, call: Call, cid: &Cid) -> Result<bytes::Bytes, rpc::Error> {
+    async fn call_about(&self, peer: PeerId, call: Call, cid: &Cid) -> Result<bytes::Bytes, rpc::Error> {
+        self.call(peer, call, Writer::one(|out| out.cid(cid)), STATUS_TIMEOUT).await
+    }
+
+    /// Calls a peer. Fails immediately if it has stopped sending pings, or if a call to it has just timed out.
+    async fn call(
+        &self,
+        peer: PeerId,
+        call: Call,
+        argument: Vec<u8>,
+        limit: Duration,
+    ) -> Result<bytes::Bytes, rpc::Error> {
         if self.membership.is_missing(&peer) {
             return Err(rpc::Error::Gone);
         }
@@ -51,7 +93,7 @@ impl Probe {
                 return Err(rpc::Error::Deadline(STATUS_TIMEOUT));
             }
         }
-        let reply = self.rpc.call(peer, call, Writer::one(|out| out.cid(cid)), Some(STATUS_TIMEOUT)).await;
+        let reply = self.rpc.call(peer, call, argument, Some(limit)).await;
         if matches!(reply, Err(rpc::Error::Deadline(_))) {
             self.timed_out_at.lock().insert(peer, Instant::now());
         }
@@ -61,10 +103,10 @@ impl Probe {
     /// Returns whether a peer confirms that it has pinned a CID.
     async fn confirms(&self, peer: PeerId, cid: &Cid) -> bool {
         match self.status(peer, cid).await {
-            Ok(short) => short.status == TrackerStatus::PINNED,
+            Ok(short) => Replica::of(&short).counts(),
             // A peer that does not trust this one refuses `Status`, but still reveals through `Holds` whether it has
             // the pin.
-            Err(rpc::Error::Authorization(_)) => match self.call(peer, Call::Holds, cid).await {
+            Err(rpc::Error::Authorization(_)) => match self.call_about(peer, Call::Holds, cid).await {
                 Ok(reply) => Reader::new(&reply).bool().unwrap_or(false),
                 // Go peers do not implement the `Holds` call. They are assumed to have the pin, because otherwise an
                 // untrusted peer could never remove its own replica.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use cluster_compat::types::PeerId;
 use parking_lot::{Mutex, MutexGuard};
 use store::members::Member;
-use store::{Db, kv, members};
+use store::{Kv, kv, members};
 use tracing::error;
 
 /// Maximum number of stored members. Once it is reached, new members are not stored.
@@ -14,13 +14,13 @@ const MAX_MEMBERS: usize = 10_000;
 
 /// The persistent list of known members.
 pub(super) struct MemberRegistry {
-    db: Db,
+    db: Arc<dyn Kv>,
     /// In-memory copy of the stored members. The lock is never held across an await.
     members: Arc<Mutex<BTreeMap<PeerId, Member>>>,
 }
 
 impl MemberRegistry {
-    pub(super) fn new(db: Db) -> Self {
+    pub(super) fn new(db: Arc<dyn Kv>) -> Self {
         Self { db, members: Arc::default() }
     }
 
@@ -30,7 +30,7 @@ impl MemberRegistry {
 
     /// Loads the members from disk and returns their ids.
     pub(super) fn load(&self) -> Result<Vec<PeerId>, store::Error> {
-        let read = kv::read(&self.db, members::all)?;
+        let read = kv::read(&*self.db, members::all)?;
         let peers = read.iter().map(|member| member.peer).collect();
         self.members().extend(read.into_iter().map(|member| (member.peer, member)));
         Ok(peers)
@@ -89,8 +89,7 @@ mod tests {
 
     #[tokio::test]
     async fn members_are_remembered_until_they_are_forgotten() {
-        let directory = tempfile::tempdir().unwrap();
-        let db = Db::open(directory.path(), 1 << 24).unwrap();
+        let db: Arc<dyn Kv> = Arc::new(store::Mem::new());
         let member = |name: &str| Member { peer: PeerId::random(), name: name.into(), seen_at: 7 };
         let (one, other) = (member("one"), member("zwei ü"));
         let registry = MemberRegistry::new(db.clone());
@@ -99,7 +98,7 @@ mod tests {
         let again = MemberRegistry::new(db.clone());
         assert_eq!(again.load().unwrap(), [other.peer]);
         assert_eq!(again.all()[&other.peer], other);
-        kv::write(&db, members::clean).unwrap();
+        kv::write(&*db, members::clean).unwrap();
         assert!(MemberRegistry::new(db).load().unwrap().is_empty());
     }
 }

@@ -25,7 +25,7 @@ const MAX_DRAINS: usize = 64;
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Report {
-    /// The progress of the drains whose pins the sender moves.
+    /// The progress of the drains that the sender coordinates.
     pub(super) drains: Vec<Drain>,
     /// Number of moves that the sender has not finished.
     pub(super) moves: u64,
@@ -35,6 +35,23 @@ pub(super) struct Report {
     pub(super) can_write: bool,
     /// Number of replicas that the sender retains although they are allocated to other peers.
     pub(super) retained: u64,
+    /// The drains of which the sender moves its share of the pins.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) shares: Vec<Share>,
+    /// Whether the sender is working on its share of the repairs, so that no other peer should take it over.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) repairing: bool,
+}
+
+/// The state of one member's share of a drain.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Share {
+    /// The id of the drained peer, as text.
+    pub(super) id: String,
+    /// Number of pins that could not be moved in the last attempt, and the reason for one of them.
+    pub(super) stuck: u64,
+    pub(super) reason: String,
 }
 
 impl Report {
@@ -72,6 +89,7 @@ impl Reports {
             return;
         };
         report.drains.truncate(MAX_DRAINS);
+        report.shares.truncate(MAX_DRAINS);
         if published.as_ref().is_some_and(|(last, at)| *last == report && at.elapsed() < self.ping_every) {
             return;
         }
@@ -106,6 +124,13 @@ impl Reports {
     /// Returns the members whose reports satisfy a condition, sorted by id.
     pub(super) fn senders(&self, is_wanted: impl Fn(&Report) -> bool) -> Vec<PeerId> {
         self.received.lock().iter().filter(|(_, report)| is_wanted(report)).map(|(peer, _)| *peer).collect()
+    }
+
+    /// Returns the other members' shares of the drain of `peer`.
+    pub(super) fn shares(&self, peer: &PeerId) -> Vec<(PeerId, Share)> {
+        let (received, id) = (self.received.lock(), peer.to_string());
+        let share = |report: &Report| report.shares.iter().find(|share| share.id == id).cloned();
+        received.iter().filter_map(|(sender, report)| Some((*sender, share(report)?))).collect()
     }
 
     /// Returns the number of moves that other members have not finished.

@@ -1,10 +1,10 @@
 //! Finds the pins whose allocations need an automatic change: those with lost, failed or surplus replicas.
 //!
 //! The scanner compares the pinset with the working peers, so it also finds replicas that were lost while no peer was
-//! running. In CRDT mode the peer closest to a CID acts first, and the others after staggered delays. In Raft mode the
-//! leader acts.
+//! running. Each pin has an order of peers. The first one repairs it, and a later one takes over after a delay, unless an
+//! earlier one reports that it is still working.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -12,13 +12,14 @@ use std::time::Duration;
 use base::observe::metrics;
 use cluster_compat::go::time::Time;
 use cluster_compat::types::{Cid, PeerId, Pin};
-use futures::StreamExt as _;
+use futures::stream::BoxStream;
+use futures::{StreamExt as _, TryStreamExt as _};
 use parking_lot::Mutex;
 use tokio::time::sleep;
 use tracing::{error, info, warn};
 use tracker::FailureCursor;
 
-use super::closest::n_closer;
+use super::closest::rank;
 use super::context::Context;
 use super::controller::{Controller, Lane, MAX_ATTEMPTS};
 use super::failure_detector::{MassFailure, Uptime};
@@ -28,10 +29,6 @@ use super::view::ClusterView;
 
 /// Longest time without a scan of the pinset.
 const SCAN_EVERY: Duration = Duration::from_secs(3600);
-
-/// Maximum number of pins that one scan collects for repair. If more need it, the scan keeps those with the fewest
-/// replicas, and another scan follows.
-const MAX_FOUND: usize = 50_000;
 
 /// Number of pinset pages that a scan reads before it is throttled. Scans are throttled only if repair is off.
 const PAGES_AT_ONCE: u32 = 40;
@@ -51,30 +48,33 @@ const FAILURES_PER_PING: usize = 32;
 /// Pause before retrying after a database error.
 const FAILURE_PAUSE: Duration = Duration::from_secs(10);
 
-/// The pins that a scan of the pinset has found to be due for repair.
-#[derive(Default)]
-struct Findings {
-    /// Pins that are due for repair, grouped by their number of online replicas.
-    due: BTreeMap<usize, Vec<Cid>>,
-    n_due: usize,
-    is_truncated: bool,
-    /// The earliest future time at which one of the scanned pins will need repair.
-    next_at: Option<Uptime>,
+/// The order in which pins are repaired. Each urgency takes one pass over the pinset.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Urgency {
+    LastReplica,
+    BelowMinimum,
+    BelowMaximum,
+    /// No established replica is online, so the content may be nowhere.
+    NoSource,
 }
 
-impl Findings {
-    fn add(&mut self, n_online: usize, cid: Cid) {
-        self.due.entry(n_online).or_default().push(cid);
-        if self.n_due < MAX_FOUND {
-            self.n_due += 1;
-        } else if let Some(mut least_urgent) = self.due.last_entry() {
-            self.is_truncated = true;
-            least_urgent.get_mut().pop();
-            if least_urgent.get().is_empty() {
-                least_urgent.remove();
-            }
+impl Urgency {
+    fn of(replication: &Replication<'_>, view: &ClusterView) -> Self {
+        match replication.n_sources(view) {
+            0 => Self::NoSource,
+            1 => Self::LastReplica,
+            n_sources if n_sources < replication.min => Self::BelowMinimum,
+            _ => Self::BelowMaximum,
         }
     }
+}
+
+/// The peers among which the pins are divided, at one moment.
+struct Crew {
+    view: Arc<ClusterView>,
+    live: Vec<PeerId>,
+    /// The other live members that are working on their shares.
+    busy: Vec<PeerId>,
 }
 
 /// Feeds the placement controller with pins: from scans of the pinset, from this peer's failed pin operations, and from
@@ -86,11 +86,25 @@ pub(super) struct Scanner {
     /// lock is never held across an await.
     watched: Mutex<BTreeMap<Cid, Uptime>>,
     is_scan_wanted: AtomicBool,
+    /// Whether a scan has found pins and has not submitted all of them yet.
+    has_backlog: AtomicBool,
 }
 
 impl Scanner {
     pub(super) fn new(context: Arc<Context>, controller: Arc<Controller>) -> Self {
-        Self { context, controller, watched: Mutex::default(), is_scan_wanted: AtomicBool::new(true) }
+        Self {
+            context,
+            controller,
+            watched: Mutex::default(),
+            is_scan_wanted: AtomicBool::new(true),
+            has_backlog: AtomicBool::new(false),
+        }
+    }
+
+    /// Returns whether this peer is working on its share of the repairs.
+    pub(super) fn is_repairing(&self) -> bool {
+        let repairs = self.context.is_repair_enabled() && !self.context.config.repair.dry_run;
+        repairs && (self.has_backlog.load(Ordering::Relaxed) || self.controller.is_busy())
     }
 
     /// Asks for a scan of the whole pinset.
@@ -127,9 +141,8 @@ impl Scanner {
                 log_guard(view.mass_failure.as_ref());
             }
             was_guarded = view.mass_failure.is_some();
-            if was_guarded || context.consensus.may_replace() == Some(false) {
-                // The scan request stays pending, so a scan runs as soon as this peer becomes leader or a partition is
-                // no longer suspected.
+            if was_guarded {
+                // The scan request stays pending, so a scan runs as soon as a partition is no longer suspected.
                 self.request_scan();
                 continue;
             }
@@ -152,43 +165,104 @@ impl Scanner {
             let had_blocked_pins = self.controller.has_blocked_pins.swap(false, Ordering::Relaxed);
             backoff = if had_blocked_pins { SCAN_EVERY.min(backoff * 2) } else { grace };
             scanned_at = view.now;
-            next_at = self.scan(&view).await.unwrap_or_else(|cause| {
+            let scanned = self.scan(view.now).await;
+            self.has_backlog.store(false, Ordering::Relaxed);
+            next_at = scanned.unwrap_or_else(|cause| {
                 warn!(target: "cluster", "looking for pins to repair: {cause}");
                 Some(view.now + membership.turn())
             });
         }
     }
 
-    /// Passes the pins that need repair to the controller, those with the fewest replicas first. Returns when the next
-    /// scan is needed.
-    async fn scan(&self, view: &ClusterView) -> Result<Option<Uptime>, state::Error> {
-        let (live, now) = (self.context.membership.live_members(), Time::now());
-        let (mut findings, mut n_below_min, mut n_below_max) = (Findings::default(), 0, 0);
-        let (mut pages, mut n_pages) = (self.context.consensus.pinset().pages(), 0);
-        while let Some(page) = pages.next().await {
-            n_pages += 1;
-            if n_pages > PAGES_AT_ONCE && !self.context.is_repair_enabled() {
-                sleep((PAGE_PAUSE * n_pages).min(MAX_PAGE_PAUSE)).await;
+    /// Passes the pins that need repair to the controller, the most urgent first. Returns when the next scan is needed. The
+    /// scan ends early if more urgent pins may have appeared since it `began`.
+    async fn scan(&self, began: Uptime) -> Result<Option<Uptime>, state::Error> {
+        let (urgencies, next_at) = self.survey().await?;
+        for urgency in urgencies {
+            let mut pages = self.pages();
+            while let Some(page) = pages.try_next().await? {
+                let crew = self.crew();
+                let (changed_at, due_at) = {
+                    let detector = self.context.membership.detector();
+                    (detector.changed_at(), detector.next_due(began))
+                };
+                let has_deadline_passed =
+                    [due_at, next_at].into_iter().flatten().any(|at| at <= crew.view.now);
+                if crew.view.mass_failure.is_some()
+                    || changed_at > began
+                    || urgency == Urgency::NoSource && has_deadline_passed
+                {
+                    return Ok(Some(crew.view.now));
+                }
+                for pin in &page {
+                    if Replication::of(pin)
+                        .is_some_and(|replication| Urgency::of(&replication, &crew.view) == urgency)
+                        && self.turn_at(pin, &crew).is_some_and(|at| at <= crew.view.now)
+                    {
+                        self.submit(pin.cid).await;
+                    }
+                }
             }
-            for pin in page?.iter().filter(|pin| !has_expired(pin, now)) {
+        }
+        Ok(next_at)
+    }
+
+    /// Returns the urgencies of the pins that this peer should repair now, and the earliest time at which it should repair
+    /// another.
+    async fn survey(&self) -> Result<(BTreeSet<Urgency>, Option<Uptime>), state::Error> {
+        let (crew, mut pages) = (self.crew(), self.pages());
+        let (mut urgencies, mut next_at, mut n_below_min, mut n_below_max) = (BTreeSet::new(), None, 0, 0);
+        while let Some(page) = pages.try_next().await? {
+            for pin in &page {
                 let Some(replication) = Replication::of(pin) else { continue };
-                let n_online = replication.n_online(view);
+                let n_online = replication.n_online(&crew.view);
                 n_below_min += i64::from(n_online < replication.min);
                 n_below_max += i64::from(n_online < replication.max);
-                let Some(due_at) = self.due_at(&replication, view) else { continue };
-                match due_at + self.delay(&pin.cid, &live) {
-                    at if at <= view.now => findings.add(n_online, pin.cid),
-                    at => findings.next_at = Some(findings.next_at.map_or(at, |next| next.min(at))),
+                match self.turn_at(pin, &crew) {
+                    Some(at) if at <= crew.view.now => {
+                        urgencies.insert(Urgency::of(&replication, &crew.view));
+                        self.has_backlog.store(true, Ordering::Relaxed);
+                    }
+                    at => next_at = next_at.into_iter().chain(at).min(),
                 }
             }
         }
         metrics::PINS_UNDER_REPLICATED.set(n_below_min);
         metrics::PINS_TO_REFILL.set(n_below_max);
-        for cid in findings.due.into_values().flatten() {
-            self.submit(cid).await;
+        Ok((urgencies, next_at))
+    }
+
+    /// Streams the pins that have not expired. If repair is off, nothing is urgent, and the stream is throttled.
+    fn pages(&self) -> BoxStream<'static, Result<Vec<Pin>, state::Error>> {
+        let is_throttled = !self.context.is_repair_enabled();
+        let pages = self.context.consensus.pinset().pages().zip(futures::stream::iter(1_u32..));
+        let pages = pages.then(move |(page, n_pages)| async move {
+            if is_throttled && n_pages > PAGES_AT_ONCE {
+                sleep((PAGE_PAUSE * n_pages).min(MAX_PAGE_PAUSE)).await;
+            }
+            let (mut page, now) = (page?, Time::now());
+            page.retain(|pin| !has_expired(pin, now));
+            Ok(page)
+        });
+        pages.boxed()
+    }
+
+    fn crew(&self) -> Crew {
+        let (view, live) = (self.context.view(), self.context.membership.live_members());
+        let mut busy = self.context.reports.senders(|report| report.repairing);
+        busy.retain(|peer| live.contains(peer));
+        Crew { view, live, busy }
+    }
+
+    /// Returns the time from which this peer should change a pin's allocations. Returns `None` if they need no change, or if
+    /// a peer that ranks before this one is working. In the second case a later scan checks the result.
+    fn turn_at(&self, pin: &Pin, crew: &Crew) -> Option<Uptime> {
+        let due_at = self.due_at(&Replication::of(pin)?, &crew.view)?;
+        if rank(&pin.cid, &self.context.peer, &crew.busy) > 0 {
+            self.controller.has_blocked_pins.store(true, Ordering::Relaxed);
+            return None;
         }
-        let again_at = findings.is_truncated.then(|| view.now + self.context.membership.turn());
-        Ok(findings.next_at.into_iter().chain(again_at).min())
+        Some(due_at + self.delay(&pin.cid, &crew.live))
     }
 
     /// Returns the time from which a pin's allocations need a change, if any. Surplus replicas on drained peers are
@@ -207,20 +281,17 @@ impl Scanner {
         (has_target || peers.len() > max).then_some(due_at)
     }
 
-    /// Returns how long this peer waits before it repairs a pin, so that peers whose ids are closer to the CID act
-    /// first. Zero in Raft mode.
+    /// Returns how long this peer leaves a pin to the peers that rank before it. A Raft leader waits one turn at most.
     fn delay(&self, cid: &Cid, live: &[PeerId]) -> Duration {
-        match self.context.consensus.may_replace() {
-            Some(_) => Duration::ZERO,
-            None => self.context.membership.turn() * n_closer(cid, &self.context.peer, live),
-        }
+        let max_turns = if self.context.consensus.may_replace() == Some(true) { 1 } else { u32::MAX };
+        self.context.membership.turn() * rank(cid, &self.context.peer, live).min(max_turns)
     }
 
     async fn submit(&self, cid: Cid) {
         if self.context.is_repair_enabled() && self.context.config.repair.dry_run {
             self.controller.log_dry_run(cid).await;
         }
-        self.controller.submit(cid, Lane::Repair).await;
+        drop(self.controller.submit(cid, Lane::Repair).await);
     }
 
     /// Once per ping interval, checks the pins that were recently allocated to too many peers or to offline peers, and
@@ -237,18 +308,18 @@ impl Scanner {
     }
 
     async fn check_watched(&self) {
-        let (context, view) = (&self.context, self.context.view());
-        if context.consensus.may_replace() == Some(false) {
-            return self.watched.lock().clear();
-        }
-        let (live, turn) = (context.membership.live_members(), context.membership.turn());
-        let is_due = |cid: &Cid, at: &mut Uptime| *at + turn + self.delay(cid, &live) <= view.now;
+        let (context, crew) = (&self.context, self.crew());
+        let turn = context.membership.turn();
+        let is_due = |cid: &Cid, at: &mut Uptime| *at + turn + self.delay(cid, &crew.live) <= crew.view.now;
         let due: Vec<Cid> = self.watched.lock().extract_if(.., is_due).map(|(cid, _)| cid).collect();
         for cid in due {
             let Ok(Some(pin)) = context.consensus.pinset().get(&cid) else { continue };
-            let due_at = Replication::of(&pin).and_then(|replication| self.due_at(&replication, &view));
-            if due_at.is_some_and(|at| at <= view.now) {
-                self.submit(cid).await;
+            match self.turn_at(&pin, &crew) {
+                Some(at) if at > crew.view.now => {
+                    self.controller.has_blocked_pins.store(true, Ordering::Relaxed)
+                }
+                Some(_) => self.submit(cid).await,
+                None => {}
             }
         }
     }
@@ -284,7 +355,7 @@ impl Scanner {
                 Ok(page) => {
                     after = page.last().map(|move_request| move_request.cid);
                     for move_request in page {
-                        self.controller.submit(move_request.cid, Lane::Moves).await;
+                        drop(self.controller.submit(move_request.cid, Lane::Moves).await);
                     }
                     if after.is_none() {
                         moves.added.notified().await;

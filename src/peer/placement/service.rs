@@ -4,13 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::task::Tasks;
+use cluster_compat::api::Items;
 use cluster_compat::config;
-use cluster_compat::types::{Cid, PeerId, Pin, TrackerStatus};
+use cluster_compat::types::{Cid, PeerId, Pin, PinAtRisk, Replica};
 use net::monitor::Monitor;
 use net::rpc;
 use parking_lot::Mutex;
 use state::consensus::Consensus;
-use store::Db;
+use store::Kv;
 use tokio::sync::{Notify, watch};
 use tracker::Tracker;
 
@@ -29,6 +30,7 @@ use super::probe::{HandoverCheck, Probe};
 use super::reports::{Report, Reports};
 use super::scanner::Scanner;
 use super::view::ClusterView;
+use crate::pinset_sync::PinsetSync;
 
 /// Number of ticks of the periodic placement jobs per ping interval. `MAX_TICK` caps the time between two ticks.
 const TICKS_PER_PING: u32 = 4;
@@ -43,13 +45,15 @@ pub struct PlacementArgs {
     /// Id of this peer.
     pub peer: PeerId,
     /// The database that stores drain and maintenance records, replica moves and known members.
-    pub db: Db,
+    pub db: Arc<dyn Kv>,
     /// The consensus component, through which the pinset is read and written.
     pub consensus: Arc<dyn Consensus>,
     /// The monitor, which has the metrics of all peers.
     pub monitor: Monitor,
     /// Client for RPC calls to other peers.
     pub rpc: rpc::Client,
+    /// Tells whether this peer knows the pinset.
+    pub sync: Arc<PinsetSync>,
     /// Client of this peer's IPFS daemon.
     pub ipfs: kubo::Client,
     /// The pin tracker, which knows the status of this peer's replicas.
@@ -83,6 +87,7 @@ impl Placement {
             consensus,
             monitor,
             rpc,
+            sync,
             ipfs,
             tracker,
             events,
@@ -110,6 +115,7 @@ impl Placement {
             consensus,
             monitor,
             rpc,
+            sync,
             ipfs,
             tracker,
             membership,
@@ -198,11 +204,12 @@ impl Placement {
             digest: Some(context.directives.digest()),
             can_write: !context.config.follower_mode,
             retained: context.tracker.n_retained(),
+            shares: self.drains.shares(),
+            repairing: self.scanner.is_repairing(),
         };
         let has_directives = context.directives.all().iter().any(|directive| directive.is_active);
-        context
-            .reports
-            .publish((has_directives || report.moves > 0 || report.retained > 0).then_some(report));
+        let has_news = has_directives || report.moves > 0 || report.retained > 0 || report.repairing;
+        context.reports.publish(has_news.then_some(report));
     }
 
     /// Returns the commands for drains, maintenance and the removal of peers.
@@ -248,14 +255,19 @@ impl Placement {
     /// Asks `peers` whether they have the content of a pin.
     pub async fn holders_among(&self, cid: &Cid, peers: &[PeerId]) -> Holders {
         let mut holders = Holders { pinned: Vec::new(), unknown: Vec::new(), view: self.view() };
-        for (peer, status) in peers.iter().zip(self.context.statuses(cid, peers).await) {
-            match status.map(|short| short.status) {
-                Ok(TrackerStatus::PINNED) => holders.pinned.push(*peer),
-                Ok(TrackerStatus::PIN_QUEUED | TrackerStatus::PINNING | TrackerStatus::PIN_ERROR) => {}
+        for (peer, evidence) in peers.iter().zip(self.context.replicas_of(cid, peers).await) {
+            match evidence.replica {
+                Replica::Confirmed => holders.pinned.push(*peer),
+                Replica::Pending | Replica::Missing => {}
                 _ => holders.unknown.push(*peer),
             }
         }
         holders
+    }
+
+    /// Lists the pins that would have fewer replicas than their minimum if `peer` stopped.
+    pub fn pins_at_risk(&self, peer: PeerId) -> Items<PinAtRisk> {
+        super::coverage::pins_at_risk(Arc::clone(&self.context), peer)
     }
 
     /// Notifies placement that any member has written a pin. `None` means that many pins may have changed.

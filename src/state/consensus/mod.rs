@@ -98,6 +98,17 @@ pub trait Consensus: Send + Sync + 'static {
     async fn is_caught_up(&self) -> bool {
         self.read_barrier().await.is_ok()
     }
+    /// Returns the heads of this replica's DAG, or `None` if the consensus has a single log instead.
+    fn dag_heads(&self) -> Option<Vec<Cid>> {
+        None
+    }
+
+    /// Waits until this replica has the changes up to `heads`, which a trusted peer has sent. Missing changes are
+    /// fetched, from `source` first. The caller must set a time limit.
+    async fn merge_heads(&self, source: Option<PeerId>, heads: &[Cid]) {
+        let _ = (source, heads);
+    }
+
     /// Waits until a peer that has just started or joined has received the changes that it missed. The default returns
     /// at once, for a consensus whose [`Consensus::ready`] already waits for them.
     async fn wait_for_initial_sync(&self) {}

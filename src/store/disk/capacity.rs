@@ -22,6 +22,16 @@ impl Db {
     }
 }
 
+impl crate::Storage for Db {
+    fn is_full(&self) -> Result<bool, Error> {
+        Self::is_full(self)
+    }
+
+    fn scratch_directory(&self) -> &std::path::Path {
+        self.folder()
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -1,9 +1,10 @@
 //! Counts and summaries of the operation table.
 
 use cluster_compat::go::time::Time;
-use cluster_compat::types::Waiting;
+use cluster_compat::types::{Cid, Waiting};
 
 use super::super::Counts;
+use super::super::operation::Kind;
 use super::super::queue::{PIN_PRIORITIES, Priority};
 use super::Ops;
 
@@ -36,6 +37,14 @@ impl Ops {
     /// Returns the number of operations for other peers' pins, including failed ones.
     pub(in super::super) fn n_remotes(&self) -> usize {
         self.index.n_remotes()
+    }
+
+    /// Returns the CIDs of up to `limit` pin operations, those that have failed first.
+    pub(in super::super) fn pins(&self, limit: usize) -> Vec<Cid> {
+        let failing = self.failing(0, usize::MAX).map(|(operation, _)| operation);
+        let others = self.by_id.values().filter(|operation| operation.retry_state.is_none());
+        let pins = failing.chain(others).filter(|operation| operation.kind == Kind::Pin);
+        pins.take(limit).map(|operation| operation.pin.cid).collect()
     }
 
     /// Returns the queue lengths for the activity report.

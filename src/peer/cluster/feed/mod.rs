@@ -186,8 +186,7 @@ impl Inner {
             Lookup::NotInMemory => {}
         }
         let inner = Arc::clone(self);
-        let read =
-            tokio::task::spawn_blocking(move || kv::read(&*inner.kv, |view| events::next(view, after)));
+        let read = base::task::spawn_blocking(move || kv::read(&*inner.kv, |view| events::next(view, after)));
         let chunk = match read.await {
             Ok(Ok(Some(chunk))) if chunk.after <= after => chunk,
             Ok(Ok(_)) | Err(_) => return Next::Lost,
@@ -239,7 +238,7 @@ impl Inner {
 
     /// Writes the published events to disk. Returns `false` if the write failed.
     async fn write(self: Arc<Self>) -> bool {
-        let written = tokio::task::spawn_blocking(move || {
+        let written = base::task::spawn_blocking(move || {
             let appended = self.append();
             appended
                 .inspect_err(|cause| error!(target: "cluster", "writing the log of events: {cause}"))

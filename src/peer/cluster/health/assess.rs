@@ -6,12 +6,12 @@ use cluster_compat::go::size;
 use cluster_compat::go::time::{self, Time};
 use cluster_compat::types::{
     Drain, HealthPeer, HealthProblem, HealthState, HealthSummary, MAX_HEALTH_EXAMPLES, PeerId, ProblemKind,
-    Severity,
+    Replica, Severity,
 };
-use wire::health::{MAX_LISTED, Report};
+use wire::health::Report;
 
 use super::census::Counts;
-use super::replicas::{Affected, CouldSpread, Replicas};
+use super::replicas::{Affected, CouldSpread, Holder, Replicas};
 use super::reports::Outcome;
 use crate::placement::RepairState;
 
@@ -37,6 +37,8 @@ pub(super) struct Facts {
     pub(super) has_waited_for_pings: bool,
     /// The reason why this peer has not finished starting.
     pub(super) not_ready: Option<&'static str>,
+    /// Set if this peer does not know the pinset, to a sentence that says what to do.
+    pub(super) never_synced: Option<String>,
     pub(super) lacks_leader: bool,
     pub(super) repair: RepairState,
     pub(super) n_moves: u64,
@@ -71,6 +73,15 @@ impl Member {
     /// Returns whether the member's replicas can be read, as far as is known.
     pub(super) fn works(&self) -> bool {
         self.is_online && self.is_daemon_up() != Some(false)
+    }
+
+    /// Returns the state of the member's replicas that its report does not list.
+    pub(super) fn unlisted_replicas(&self) -> Replica {
+        match self.report() {
+            _ if !self.works() => Replica::Lost,
+            Some(report) if report.gap.is_empty() => Replica::Confirmed,
+            _ => Replica::Unknown,
+        }
     }
 
     fn label(&self) -> String {
@@ -115,7 +126,9 @@ pub(super) fn assess(facts: &Facts, could_spread: CouldSpread<'_>) -> HealthSumm
     problems.sort_by_key(|problem| (problem.severity, problem.kind));
     members.retain(|member| member.is_trusted || replicas.n_allocated.contains_key(&member.id));
     let notes = notes(facts, &members, &replicas);
-    let state = if replicas.unavailable.n_pins > 0 {
+    let state = if facts.never_synced.is_some() {
+        HealthState::Unknown
+    } else if replicas.unavailable.n_pins > 0 {
         HealthState::DataUnavailable
     } else if problems.iter().any(|problem| problem.severity != Severity::Info) {
         HealthState::Degraded
@@ -158,7 +171,7 @@ fn enumerate(items: &[String]) -> String {
 
 /// Says what is wrong with the peers of the affected pins.
 fn cause(facts: &Facts, affected: &Affected) -> String {
-    let describe = |(n, peer): (usize, &PeerId)| {
+    let describe = |(n, (peer, holder)): (usize, (&PeerId, &Holder))| {
         if n >= MAX_NAMED {
             return String::new();
         }
@@ -166,7 +179,11 @@ fn cause(facts: &Facts, affected: &Affected) -> String {
             None => format!("{peer} is not a member"),
             Some(member) if !member.is_online => format!("{} is offline", member.label()),
             Some(member) if !member.works() => format!("the IPFS daemon of {} is down", member.label()),
-            Some(member) => format!("pinning fails on {}", member.label()),
+            Some(member) if holder.replica == Replica::Lost => {
+                format!("the IPFS daemon of {} has lost content", member.label())
+            }
+            Some(member) if holder.has_failed => format!("pinning fails on {}", member.label()),
+            Some(member) => format!("{} is still fetching", member.label()),
         }
     };
     let causes: Vec<String> = affected.peers.iter().enumerate().map(describe).collect();
@@ -174,7 +191,7 @@ fn cause(facts: &Facts, affected: &Affected) -> String {
 }
 
 fn cluster_problems(facts: &Facts, replicas: &Replicas) -> Vec<HealthProblem> {
-    let Replicas { unavailable, under_replicated, in_one_zone, fetching, .. } = replicas;
+    let Replicas { unavailable, under_replicated, in_one_zone, fetching, never_stored, .. } = replicas;
     let mut problems = Vec::new();
     let mut of_pins = |kind, severity, affected: &Affected, what: String, command: &str| {
         if affected.n_pins > 0 {
@@ -185,8 +202,12 @@ fn cluster_problems(facts: &Facts, replicas: &Replicas) -> Vec<HealthProblem> {
     };
     // An offline peer may never have had the content, so its state is not presented as the cause.
     let what = format!("no available replica ({})", cause(facts, unavailable));
-    let explain = unavailable.examples.first().map_or_else(|| "audit".to_owned(), |cid| format!("why {cid}"));
-    of_pins(ProblemKind::PinsUnavailable, Severity::Critical, unavailable, what, &explain);
+    let explain = |affected: &Affected| {
+        affected.examples.first().map_or_else(|| "audit".to_owned(), |cid| format!("why {cid}"))
+    };
+    of_pins(ProblemKind::PinsUnavailable, Severity::Critical, unavailable, what, &explain(unavailable));
+    let what = "never been stored, because no peer could fetch the content".to_owned();
+    of_pins(ProblemKind::PinsNeverStored, Severity::Warning, never_stored, what, &explain(never_stored));
     let what = format!("too few replicas because {}", cause(facts, under_replicated));
     of_pins(ProblemKind::PinsUnderReplicated, Severity::Warning, under_replicated, what, "audit");
     let what = "replicas in the same failure domain, although another domain could hold one".to_owned();
@@ -262,6 +283,13 @@ fn member_problems(member: &Member, pins: Option<u64>) -> Vec<HealthProblem> {
         let message = format!("The IPFS repository of {name} is {state}: {used} of {total} are used.");
         problems.push(problem(ProblemKind::DiskFull, Severity::Warning, message, "rebalance --dry-run"));
     }
+    if member.report().is_some_and(|report| report.is_database_full) {
+        let message = format!(
+            "The database of {name} is full, so the peer cannot record new pins. Free space on its disk, or raise \
+             datastore.lmdb.map_size_bytes."
+        );
+        problems.push(problem(ProblemKind::DiskFull, Severity::Warning, message, "peers ls"));
+    }
     if let Some(skew) = member.clock_skew.filter(|_| member.is_online) {
         let direction = if skew.0 < 0 { "behind" } else { "ahead of" };
         let seconds = skew.0.unsigned_abs() / 1_000_000_000;
@@ -290,7 +318,9 @@ fn member_problems(member: &Member, pins: Option<u64>) -> Vec<HealthProblem> {
 /// Says what the summary may have missed. `members` are the members that the cluster relies on.
 fn notes(facts: &Facts, members: &[&Member], replicas: &Replicas) -> Vec<String> {
     let mut notes = Vec::new();
-    if let Some(reason) = facts.not_ready {
+    if let Some(advice) = &facts.never_synced {
+        notes.push(format!("The pinset is unknown: {advice}."));
+    } else if let Some(reason) = facts.not_ready {
         notes.push(format!("This peer is not ready: {reason}."));
     }
     if !facts.counts.covers_pinset {
@@ -311,36 +341,30 @@ fn notes(facts: &Facts, members: &[&Member], replicas: &Replicas) -> Vec<String>
     if !facts.has_waited_for_pings && replicas.n_allocated.keys().any(is_unknown) {
         notes.push("This peer has just started and has not heard from all allocated peers yet.".to_owned());
     }
-    let has_losses = replicas.unavailable.n_pins + replicas.under_replicated.n_pins > 0;
-    let (mut silent, mut unlisted, mut truncated) = (Vec::new(), Vec::new(), Vec::new());
+    if replicas.n_unconfirmed > 0 {
+        let unconfirmed = counted(replicas.n_unconfirmed, "older pin has", "older pins have");
+        notes.push(format!(
+            "{unconfirmed} no confirmed replica, and the allocated peers are still looking for the content."
+        ));
+    }
+    let (mut silent, mut partial) = (Vec::new(), Vec::new());
     for member in members.iter().filter(|member| member.works()) {
+        let explained = |cause: &str| format!("{} ({})", member.label(), cause.replace('\n', " "));
         match &member.report {
-            Err(cause) => silent.push(format!("{} ({})", member.label(), cause.replace('\n', " "))),
-            Ok(reported) if reported.omits_pins => unlisted.push(member.label()),
-            Ok(reported) => {
-                let report = &reported.report;
-                if report.n_failing > MAX_LISTED as u64 || (has_losses && report.pending.len() >= MAX_LISTED)
-                {
-                    truncated.push(member.label());
-                }
-            }
+            Err(cause) => silent.push(explained(cause)),
+            Ok(reported) if !reported.report.gap.is_empty() => partial.push(explained(&reported.report.gap)),
+            Ok(_) => {}
         }
     }
     if !silent.is_empty() {
         notes.push(format!("The daemon, disk and failing pins of {} are unknown.", enumerate(&silent)));
     }
-    if !unlisted.is_empty() {
+    if !partial.is_empty() {
         notes.push(format!(
-            "The failing pins of {} are unknown, because Go peers and older peers are not asked about a large pinset. \
-             Run ipfs-cluster-ctl audit to check them.",
-            enumerate(&unlisted)
-        ));
-    }
-    if !truncated.is_empty() {
-        notes.push(format!(
-            "Only {MAX_LISTED} of the failing or queued pins of {} were checked, so more pins may lack replicas.",
-            enumerate(&truncated)
-        ));
+"The replicas of {} are not confirmed, so more pins may lack replicas. Run ipfs-cluster-ctl audit to check \
+             them.",
+enumerate(&partial)
+));
     }
     notes
 }

@@ -1,41 +1,51 @@
 //! Keeps the census of the pinset up to date in the background, but only while somebody asks for the health summary.
+//!
+//! One task scans the pinset once, and then reads only the pins that are written.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use base::task::Tasks;
+use base::task::{Tasks, spawn_blocking};
 use cluster_compat::go::time::Time;
 use cluster_compat::types::Cid;
 use parking_lot::Mutex;
-use state::{Cursor, Pinset};
+use state::Pinset;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tracing::warn;
 
-use super::census::{Census, Counts, KeyRange, PAGE_PINS, Tally};
+use super::census::{Allocation, Census, Counts};
 use super::{COLD_WAIT, WARM_WAIT};
 
 /// The census is dropped if nobody has asked for it for this long.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(600);
-
-/// Interval between passes over the changed ranges if no request arrives.
+/// Interval between passes over the written pins if no request arrives.
 const PASS_INTERVAL: Duration = Duration::from_secs(10);
-
-/// Minimum interval between two passes, so that frequent requests cannot keep a core busy.
-const MIN_PASS_INTERVAL: Duration = Duration::from_millis(100);
-
-/// Number of ranges that a pass counts before it is throttled.
-const RANGES_AT_ONCE: u32 = 64;
-
-/// A throttled pass sleeps for this multiple of the time that each range took.
+/// Number of pins that a scan reads at a time.
+const PAGE_PINS: usize = 512;
+/// Number of pages that a scan reads before it is throttled.
+const PAGES_AT_ONCE: u32 = 64;
+/// A throttled scan sleeps for this multiple of the time that each page took.
 const IDLE_FACTOR: u32 = 3;
-
+/// A scan that only finds examples waits for this multiple of the duration of the last scan.
+const RESCAN_FACTOR: u32 = 100;
+/// Number of written pins at which a pass starts without a request.
+const EAGER_WRITES: usize = 1024;
+/// Maximum number of written pins that wait for a pass. Above it, the pinset is counted from the start.
+const MAX_WRITES: usize = 100_000;
 /// Largest pinset whose first scan a request waits for.
 const MAX_AWAITED_PINS: u64 = 20_000;
 
 /// A census that is in use.
 struct Active {
     census: Census,
+    /// The pins that were written or removed since they were counted.
+    written: HashSet<Cid>,
+    /// Whether the pinset may have pins that are neither counted nor in `written`.
+    needs_scan: bool,
+    /// The time of the oldest write that the census may lack.
+    stale_since: Option<Instant>,
     started_at: Instant,
     requested_at: Instant,
 }
@@ -56,13 +66,20 @@ impl PinCounter {
         Arc::new(Self { pinset, tasks, active, requested, pass_ended: watch::channel(()).0 })
     }
 
-    /// Records that a pin has changed. `None` means that any pin may have changed.
+    /// Records that a pin has changed. `None` means that any number of pins have been added.
     pub(super) fn on_change(&self, cid: Option<&Cid>) {
-        self.with_census(|census| census.mark(cid, Instant::now()));
+        self.with_active(|active| {
+            active.stale_since.get_or_insert_with(Instant::now);
+            active.needs_scan |= cid.is_none();
+            active.written.extend(cid.filter(|_| active.written.len() < MAX_WRITES));
+            if active.written.len() == EAGER_WRITES {
+                self.requested.notify_one();
+            }
+        });
     }
 
-    fn with_census<R>(&self, work: impl FnOnce(&mut Census) -> R) -> Option<R> {
-        self.active.lock().as_mut().map(|active| work(&mut active.census))
+    fn with_active<R>(&self, work: impl FnOnce(&mut Active) -> R) -> Option<R> {
+        self.active.lock().as_mut().map(work)
     }
 
     /// Starts counting if necessary, and waits briefly for the counts to become current.
@@ -73,31 +90,35 @@ impl PinCounter {
             let mut active = self.active.lock();
             let active = active.get_or_insert_with(|| {
                 self.tasks.spawn_until_stopped("health census", Arc::clone(self).run());
-                Active { census: Census::new(now), started_at: now, requested_at: now }
+                let (census, written, stale_since) = (Census::default(), HashSet::new(), Some(now));
+                Active { census, written, needs_scan: true, stale_since, started_at: now, requested_at: now }
             });
             active.requested_at = now;
-            if active.census.is_current() {
+            if active.stale_since.is_none() {
                 return;
             }
-            let is_cold = is_small && !active.census.covers_pinset();
+            let is_cold = is_small && !active.census.covers_pinset;
             (now + WARM_WAIT).max(if is_cold { active.started_at + COLD_WAIT } else { now })
         };
         self.requested.notify_one();
         let _ = timeout_at(deadline, pass_ended.changed()).await;
     }
 
-    pub(super) fn counts(&self) -> Counts {
-        self.with_census(|census| census.counts()).unwrap_or_default()
+    /// Returns the counts, and how far they lag behind the pinset.
+    pub(super) fn counts(&self) -> (Counts, Duration) {
+        let age = |active: &Active| active.stale_since.map(|since| since.elapsed()).unwrap_or_default();
+        self.with_active(|active| (active.census.counts(), age(active))).unwrap_or_default()
     }
 
     async fn run(self: Arc<Self>) {
+        let mut rescan_at = Instant::now();
         loop {
-            if let Err(cause) = self.run_pass().await {
+            if let Err(cause) = self.run_pass(&mut rescan_at).await {
                 warn!(target: "cluster", "counting pins for the health summary: {cause}");
+                self.with_active(|active| (active.census, active.needs_scan) = (Census::default(), true));
                 sleep(PASS_INTERVAL).await;
             }
             self.pass_ended.send_replace(());
-            sleep(MIN_PASS_INTERVAL).await;
             let _ = timeout(PASS_INTERVAL, self.requested.notified()).await;
             let unused = self.active.lock().take_if(|active| active.requested_at.elapsed() > IDLE_TIMEOUT);
             if unused.is_some() {
@@ -106,26 +127,72 @@ impl PinCounter {
         }
     }
 
-    async fn run_pass(&self) -> Result<(), state::Error> {
-        self.with_census(Census::begin_pass);
-        let mut n_ranges = 0;
-        while let Some(range) = self.with_census(|census| census.next_range()).flatten() {
-            let (pinset, began) = (self.pinset.clone(), Instant::now());
-            let tally = tokio::task::spawn_blocking(move || count(&pinset, range)).await;
-            let tally = tally.map_err(|cause| state::Error::Aborted(cause.to_string()))??;
-            self.with_census(|census| census.apply(tally));
-            n_ranges += 1;
-            if n_ranges > RANGES_AT_ONCE {
+    async fn run_pass(self: &Arc<Self>, rescan_at: &mut Instant) -> Result<(), state::Error> {
+        let began = Instant::now();
+        self.count_writes().await?;
+        let is_due = self.with_active(|active| {
+            std::mem::take(&mut active.needs_scan) || began >= *rescan_at && active.census.wants_scan()
+        });
+        if is_due == Some(true) {
+            self.scan().await?;
+            *rescan_at = Instant::now() + PASS_INTERVAL.max(began.elapsed() * RESCAN_FACTOR);
+        }
+        self.with_active(|active| {
+            active.census.covers_pinset |= is_due == Some(true) && !active.needs_scan;
+            active.stale_since = (active.needs_scan || !active.written.is_empty()).then_some(began);
+        });
+        Ok(())
+    }
+
+    async fn scan(self: &Arc<Self>) -> Result<(), state::Error> {
+        let (mut after, mut n_pages) = (None, 0);
+        loop {
+            let began = Instant::now();
+            after = self
+                .read(move |counter| {
+                    let (page, next) = counter.pinset.page(after, PAGE_PINS)?;
+                    let now = Time::now();
+                    counter.with_active(|active| {
+                        page.iter().for_each(|pin| active.census.set(pin.cid, Allocation::of(pin, now)));
+                    });
+                    Ok(next)
+                })
+                .await?;
+            self.count_writes().await?;
+            n_pages += 1;
+            if after.is_none() {
+                return Ok(());
+            } else if n_pages > PAGES_AT_ONCE {
                 sleep((began.elapsed() * IDLE_FACTOR).min(PASS_INTERVAL)).await;
             }
         }
+    }
+
+    /// Moves each written pin to the group that it belongs to now.
+    async fn count_writes(self: &Arc<Self>) -> Result<(), state::Error> {
+        let written = self.with_active(|active| std::mem::take(&mut active.written)).unwrap_or_default();
+        if written.len() >= MAX_WRITES {
+            self.with_active(|active| (active.census, active.needs_scan) = (Census::default(), true));
+        } else if !written.is_empty() {
+            self.read(move |counter| {
+                let now = Time::now();
+                written.into_iter().try_for_each(|cid| {
+                    let allocation = counter.pinset.get(&cid)?.and_then(|pin| Allocation::of(&pin, now));
+                    counter.with_active(|active| active.census.set(cid, allocation));
+                    Ok(())
+                })
+            })
+            .await?;
+        }
         Ok(())
     }
-}
 
-/// Counts the pins of one range. Performs blocking I/O.
-fn count(pinset: &Pinset, range: KeyRange) -> Result<Tally, state::Error> {
-    let after = (!range.start.is_empty()).then(|| Cursor::from_bytes(range.start.clone().into_bytes()));
-    let (page, _) = pinset.page(after, PAGE_PINS)?;
-    Ok(range.tally(&page, Time::now()))
+    async fn read<R: Send + 'static>(
+        self: &Arc<Self>,
+        job: impl FnOnce(&Self) -> Result<R, state::Error> + Send + 'static,
+    ) -> Result<R, state::Error> {
+        let counter = Arc::clone(self);
+        let read = spawn_blocking(move || job(&counter)).await;
+        read.map_err(|cause| state::Error::Aborted(cause.to_string()))?
+    }
 }

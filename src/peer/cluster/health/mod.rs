@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   pinset events ─► counter ─► census (pins per allocation) ─┐
-//!   members ───────► reports (daemons, disks, failing pins) ──┼─► replicas ─► assess ─► HealthSummary
+//!   members ───────► reports (daemons, disks, confirmations) ─┼─► replicas ─► assess ─► HealthSummary
 //!   placement, consensus, monitor (who is online, quorum) ────┘
 //! ```
 //!
@@ -17,7 +17,7 @@ mod reports;
 #[cfg(test)]
 mod tests;
 
-use std::collections::HashSet;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -26,6 +26,7 @@ use cluster_compat::go::time::Time;
 use cluster_compat::types::{Cid, HealthSummary, PeerId};
 use net::monitor::Monitor;
 use state::consensus::Consensus;
+use store::Storage;
 use wire::health::Report;
 
 use self::assess::{Facts, Member, assess};
@@ -35,6 +36,7 @@ use super::handles::Handles;
 use super::internal_error;
 use super::members::MemberClient;
 use super::readiness::Readiness;
+use crate::pinset_sync::PinsetSync;
 use crate::placement::Placement;
 
 /// How long a request waits for a count or a report if there is no recent one.
@@ -53,6 +55,7 @@ pub(super) struct Health {
     consensus: Arc<dyn Consensus>,
     monitor: Monitor,
     placement: Placement,
+    sync: Arc<PinsetSync>,
     readiness: Arc<Readiness>,
     counter: Arc<PinCounter>,
     reports: Arc<Reports>,
@@ -61,6 +64,7 @@ pub(super) struct Health {
 impl Health {
     pub(super) fn new(
         handles: &Handles,
+        db: Arc<dyn Storage>,
         members: &Arc<MemberClient>,
         readiness: &Arc<Readiness>,
     ) -> Arc<Self> {
@@ -70,9 +74,10 @@ impl Health {
             consensus: Arc::clone(&handles.consensus),
             monitor: handles.monitor.clone(),
             placement: handles.placement.clone(),
+            sync: Arc::clone(&handles.sync),
             readiness: Arc::clone(readiness),
             counter: PinCounter::new(handles.consensus.pinset(), handles.tasks.clone()),
-            reports: Reports::new(handles, members),
+            reports: Reports::new(handles, db, members),
         })
     }
 
@@ -82,9 +87,9 @@ impl Health {
         self.reports.on_change();
     }
 
-    /// Returns this peer's report for another member's summary.
-    pub(super) async fn own_report(&self) -> Report {
-        self.reports.own().await
+    /// Returns this peer's report for another member's summary, whose pinset has the given heads.
+    pub(super) async fn report_after(&self, heads: &[Cid]) -> Report {
+        self.reports.own(heads).await
     }
 
     /// Returns the cluster's health. Waits at most [`COLD_WAIT`] for counts and for other members.
@@ -95,13 +100,13 @@ impl Health {
             tokio::join!(self.counter.refresh(), self.reports.refresh(&asked), self.consensus.health(false));
         let lacks_leader = raft.is_some_and(|raft| raft.leader.is_none());
         let this = Arc::clone(self);
-        let summary = tokio::task::spawn_blocking(move || this.evaluate(&asked, lacks_leader));
+        let summary = base::task::spawn_blocking(move || this.evaluate(&asked, lacks_leader));
         summary.await.map_err(internal_error)?
     }
 
     /// Returns the online peers whose reports are wanted. A follower asks only itself, because the others refuse it.
-    fn peers_to_ask(&self) -> HashSet<PeerId> {
-        let mut peers = HashSet::from([self.peer]);
+    fn peers_to_ask(&self) -> BTreeSet<PeerId> {
+        let mut peers = BTreeSet::from([self.peer]);
         if !self.is_follower {
             let membership = self.placement.membership();
             let online =
@@ -114,9 +119,9 @@ impl Health {
     }
 
     /// Gathers the facts and assesses them. Performs blocking I/O.
-    fn evaluate(&self, asked: &HashSet<PeerId>, lacks_leader: bool) -> Result<HealthSummary> {
+    fn evaluate(&self, asked: &BTreeSet<PeerId>, lacks_leader: bool) -> Result<HealthSummary> {
         let (membership, conditions) = (self.placement.membership(), self.placement.conditions());
-        let (drains, counts) = (self.placement.peers().drains(), self.counter.counts());
+        let (drains, (counts, counts_age)) = (self.placement.peers().drains(), self.counter.counts());
         let member = |id: PeerId| {
             let report = match asked.contains(&id) {
                 true => self.reports.latest(&id),
@@ -146,11 +151,12 @@ impl Health {
         let facts = Facts {
             now: Time::now(),
             n_pins: self.consensus.pinset().len().map_err(internal_error)?,
-            counts_age: counts.stale_since.map(|since| since.elapsed()).unwrap_or_default(),
+            counts_age,
             counts,
             members: ids.into_iter().map(member).collect(),
             has_waited_for_pings: conditions.has_waited_for_pings,
             not_ready: self.readiness.check_startup().err(),
+            never_synced: self.sync.require().err().map(|cause| cause.message),
             lacks_leader,
             repair: conditions.repair,
             n_moves: conditions.n_moves,

@@ -1,11 +1,12 @@
-//! Decides which pins are unavailable or under-replicated, from the pin counts and the state of the members.
+//! Decides which pins are unavailable or under-replicated, from the pin counts and the members' reports.
 //!
-//! The number of replicas that a pin needs is the same as in `audit`. Unlike `audit`, this module does not report a pin
-//! as under-replicated if its only missing replicas are still being fetched for the first time.
+//! A member confirms all pins that are allocated to it except those that its report lists. A member without a complete
+//! report confirms nothing. A pin needs as many replicas as in `audit`, but a first download that is still running does
+//! not make it under-replicated.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, HashMap};
 
-use cluster_compat::types::{Cid, MAX_HEALTH_EXAMPLES, PeerId};
+use cluster_compat::types::{Cid, MAX_HEALTH_EXAMPLES, PeerId, Replica};
 
 use super::assess::Facts;
 use super::census::Allocation;
@@ -13,20 +14,37 @@ use super::census::Allocation;
 /// Tells whether replicas on the given peers could be spread over more failure domains.
 pub(super) type CouldSpread<'a> = &'a dyn Fn(&[PeerId]) -> bool;
 
+/// The replica of a pin on one of its allocated peers. A peer that cannot be reached has lost it for the time being.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Holder {
+    pub(super) replica: Replica,
+    pub(super) has_failed: bool,
+    is_drained: bool,
+}
+
+impl Holder {
+    /// Returns whether the replica should exist by now, and is known not to.
+    fn is_overdue(self) -> bool {
+        self.has_failed || matches!(self.replica, Replica::Lost | Replica::Missing)
+    }
+}
+
 /// The pins that have one kind of problem.
 #[derive(Debug, Default)]
 pub(super) struct Affected {
     pub(super) n_pins: u64,
     pub(super) examples: Vec<Cid>,
-    /// The allocated peers that do not provide their replicas of these pins.
-    pub(super) peers: BTreeSet<PeerId>,
+    /// The allocated peers that do not provide their replicas of these pins, each with one such replica.
+    pub(super) peers: BTreeMap<PeerId, Holder>,
 }
 
 impl Affected {
-    fn add(&mut self, n_pins: u64, examples: &[Cid], peers: &[PeerId]) {
+    fn add(&mut self, n_pins: u64, examples: &[Cid], holders: &[(PeerId, Holder)]) {
         self.n_pins += n_pins;
         self.examples.extend(examples.iter().take(MAX_HEALTH_EXAMPLES - self.examples.len()));
-        self.peers.extend(peers);
+        let is_alone = !holders.iter().any(|(_, holder)| holder.replica.counts() && !holder.is_drained);
+        let is_cause = |holder: &Holder| holder.is_overdue() || is_alone && holder.replica.is_lacking();
+        self.peers.extend(holders.iter().copied().filter(|(_, holder)| is_cause(holder)));
     }
 }
 
@@ -36,8 +54,12 @@ pub(super) struct Replicas {
     pub(super) unavailable: Affected,
     pub(super) under_replicated: Affected,
     pub(super) in_one_zone: Affected,
-    /// The pins that have lost no replica, but have none yet.
+    /// The pins whose first download is running.
     pub(super) fetching: Affected,
+    /// The pins whose first download has failed.
+    pub(super) never_stored: Affected,
+    /// Number of pins without a confirmed replica that are older than their peers' records, and are being fetched.
+    pub(super) n_unconfirmed: u64,
     /// Number of pins that name each peer in their allocations.
     pub(super) n_allocated: HashMap<PeerId, u64>,
     /// Number of pins that every member holds.
@@ -46,80 +68,93 @@ pub(super) struct Replicas {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Verdict {
+    /// Nothing is known to be wrong. A note names the peers whose replicas are unknown.
     Sufficient,
     Fetching,
+    NeverStored,
+    Unconfirmed,
     UnderReplicated,
     Unavailable,
 }
 
-/// Judges a pin of which `n_lost` replicas are offline or have failed, and `n_pending` are still being fetched.
-fn judge(allocation: &Allocation, n_peers: usize, n_lost: usize, n_pending: usize) -> Verdict {
+fn judge(allocation: &Allocation, holders: &[(PeerId, Holder)]) -> Verdict {
+    let count = |matches: fn(Holder) -> bool| holders.iter().filter(|(_, holder)| matches(*holder)).count();
     let n_needed = match allocation {
-        Allocation::Everywhere => n_peers,
-        Allocation::Peers { min, max, .. } => n_peers.min(*max).max(*min),
+        Allocation::Everywhere => holders.len(),
+        Allocation::Peers { min, max, .. } => Replica::n_needed(holders.len(), *min, *max),
     };
-    let n_held = n_peers.saturating_sub(n_lost + n_pending);
-    if n_held == 0 && n_lost == 0 && n_pending > 0 && n_peers >= n_needed {
-        Verdict::Fetching
-    } else if n_held >= n_needed || (n_lost == 0 && n_peers >= n_needed) {
-        Verdict::Sufficient
-    } else if n_held == 0 && (n_lost > 0 || n_peers == 0) {
-        Verdict::Unavailable
-    } else {
-        Verdict::UnderReplicated
+    let n_held = count(|holder| holder.replica.counts());
+    let n_unknown = count(|holder| holder.replica == Replica::Unknown);
+    let (has_failed, has_enough_peers) = (count(|holder| holder.has_failed) > 0, holders.len() >= n_needed);
+    if n_held + n_unknown == 0 {
+        // A peer that has never had the content testifies that the others did not have it either, unless they say so.
+        let is_new = count(|holder| holder.replica == Replica::Pending) > 0;
+        return match (is_new, has_failed) {
+            _ if holders.is_empty() || count(|holder| holder.replica == Replica::Lost) > 0 => {
+                Verdict::Unavailable
+            }
+            (true, true) => Verdict::NeverStored,
+            (true, false) if has_enough_peers => Verdict::Fetching,
+            (true, false) => Verdict::UnderReplicated,
+            (false, true) => Verdict::Unavailable,
+            (false, false) => Verdict::Unconfirmed,
+        };
     }
+    // No drain replaces the replicas of a pin for every peer, so the members that stay must have their own.
+    let is_stranded = *allocation == Allocation::Everywhere
+        && count(|holder| !holder.is_drained && !holder.replica.is_lacking()) == 0;
+    let is_short = n_held + n_unknown < n_needed && (count(Holder::is_overdue) > 0 || !has_enough_peers);
+    if is_short || is_stranded { Verdict::UnderReplicated } else { Verdict::Sufficient }
 }
 
-/// The replicas of one pin that working peers have reported not to have.
+/// The members that have listed one pin as unconfirmed.
 struct Exception<'a> {
     allocation: &'a Allocation,
-    failed: Vec<PeerId>,
-    n_pending: usize,
+    listed: Vec<(PeerId, Replica, bool)>,
 }
 
 impl Replicas {
     pub(super) fn of(facts: &Facts, could_spread: CouldSpread<'_>) -> Self {
-        let works: HashMap<PeerId, bool> =
-            facts.members.iter().map(|member| (member.id, member.works())).collect();
+        let holder = |replica, is_drained| Holder { replica, has_failed: false, is_drained };
+        let members = facts
+            .members
+            .iter()
+            .map(|member| (member.id, holder(member.unlisted_replicas(), member.drain.is_some())));
+        let members: HashMap<PeerId, Holder> = members.collect();
+        let stranger =
+            holder(if facts.has_waited_for_pings { Replica::Lost } else { Replica::Unknown }, false);
         // Anybody can become an untrusted peer, so a pin for every peer needs replicas on the trusted ones only.
         let trusted: Vec<PeerId> =
             facts.members.iter().filter(|member| member.is_trusted).map(|member| member.id).collect();
-        let lost_of = |allocation: &Allocation| -> (usize, Vec<PeerId>) {
+        let holders_of = |allocation: &Allocation| -> Vec<(PeerId, Holder)> {
             let peers = match allocation {
                 Allocation::Everywhere => &trusted,
                 Allocation::Peers { peers, .. } => peers,
             };
-            let is_lost = |peer: &PeerId| !works.get(peer).copied().unwrap_or(!facts.has_waited_for_pings);
-            (peers.len(), peers.iter().copied().filter(is_lost).collect())
+            peers.iter().map(|peer| (*peer, members.get(peer).copied().unwrap_or(stranger))).collect()
         };
 
         let mut replicas = Self::default();
-        // Pins whose verdict differs from that of their group are counted one by one, and then left out of the group.
-        let mut singled_out = HashMap::<&Allocation, Vec<Cid>>::new();
-        for (cid, Exception { allocation, failed, n_pending }) in exceptions(facts) {
-            let (n_peers, mut lost) = lost_of(allocation);
-            let of_group = judge(allocation, n_peers, lost.len(), 0);
-            lost.extend(failed);
-            let verdict = judge(allocation, n_peers, lost.len(), n_pending);
-            if verdict != of_group {
-                replicas.record(verdict, 1, &[cid], &lost);
-                singled_out.entry(allocation).or_default().push(cid);
+        let exceptions = exceptions(facts);
+        // The listed pins are judged one by one, and then left out of their groups.
+        let mut n_listed = HashMap::<&Allocation, u64>::new();
+        for (cid, Exception { allocation, listed }) in &exceptions {
+            let mut holders = holders_of(allocation);
+            for (peer, holder) in &mut holders {
+                if let Some((_, replica, has_failed)) = listed.iter().find(|(lister, ..)| lister == peer) {
+                    (holder.replica, holder.has_failed) = (*replica, *has_failed);
+                }
             }
+            replicas.record(allocation, &holders, 1, &[*cid]);
+            *n_listed.entry(allocation).or_default() += 1;
         }
         for group in &facts.counts.groups {
             let allocation: &Allocation = &group.allocation;
-            let (n_peers, lost) = lost_of(allocation);
-            let verdict = judge(allocation, n_peers, lost.len(), 0);
-            if verdict != Verdict::Sufficient {
-                let left_out = singled_out.get(allocation).map(Vec::as_slice).unwrap_or_default();
+            let n_others = group.n_pins.saturating_sub(n_listed.get(allocation).copied().unwrap_or(0));
+            if n_others > 0 {
                 let examples: Vec<Cid> =
-                    group.examples.iter().copied().filter(|cid| !left_out.contains(cid)).collect();
-                replicas.record(
-                    verdict,
-                    group.n_pins.saturating_sub(left_out.len() as u64),
-                    &examples,
-                    &lost,
-                );
+                    group.examples.iter().copied().filter(|cid| !exceptions.contains_key(cid)).collect();
+                replicas.record(allocation, &holders_of(allocation), n_others, &examples);
             }
             let Allocation::Peers { peers, max, .. } = allocation else {
                 replicas.n_everywhere += group.n_pins;
@@ -135,36 +170,34 @@ impl Replicas {
         replicas
     }
 
-    fn record(&mut self, verdict: Verdict, n_pins: u64, examples: &[Cid], lost: &[PeerId]) {
-        match verdict {
-            Verdict::Unavailable if n_pins > 0 => self.unavailable.add(n_pins, examples, lost),
-            Verdict::UnderReplicated if n_pins > 0 => self.under_replicated.add(n_pins, examples, lost),
-            Verdict::Fetching => self.fetching.add(n_pins, examples, lost),
-            _ => {}
-        }
+    fn record(
+        &mut self,
+        allocation: &Allocation,
+        holders: &[(PeerId, Holder)],
+        n_pins: u64,
+        examples: &[Cid],
+    ) {
+        let affected = match judge(allocation, holders) {
+            Verdict::Sufficient => return,
+            Verdict::Unconfirmed => return self.n_unconfirmed += n_pins,
+            Verdict::Fetching => &mut self.fetching,
+            Verdict::NeverStored => &mut self.never_stored,
+            Verdict::UnderReplicated => &mut self.under_replicated,
+            Verdict::Unavailable => &mut self.unavailable,
+        };
+        affected.add(n_pins, examples, holders);
     }
 }
 
-/// Merges the absent replicas in the reports of the working members by CID.
-fn exceptions(facts: &Facts) -> HashMap<Cid, Exception<'_>> {
-    let mut exceptions = HashMap::new();
+/// Merges the unconfirmed replicas in the reports of the working members by CID.
+fn exceptions(facts: &Facts) -> BTreeMap<Cid, Exception<'_>> {
+    let mut exceptions = BTreeMap::new();
     for member in facts.members.iter().filter(|member| member.works()) {
         let Ok(report) = &member.report else { continue };
-        for absent in &report.absent {
-            let allocation = &absent.allocation;
-            if *allocation == Allocation::Everywhere && !member.is_trusted {
-                continue;
-            }
-            let exception = exceptions.entry(absent.cid).or_insert_with(|| Exception {
-                allocation,
-                failed: Vec::new(),
-                n_pending: 0,
-            });
-            if absent.has_failed {
-                exception.failed.push(member.id);
-            } else {
-                exception.n_pending += 1;
-            }
+        for (pin, allocation) in &report.unconfirmed {
+            let exception =
+                exceptions.entry(pin.cid).or_insert_with(|| Exception { allocation, listed: Vec::new() });
+            exception.listed.push((member.id, pin.replica, pin.has_failed));
         }
     }
     exceptions

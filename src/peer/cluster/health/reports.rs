@@ -1,28 +1,32 @@
-//! Collects the members' reports about their daemons, disks and failing pins.
+//! Collects the members' reports about their daemons, disks, failing pins and unconfirmed replicas.
 //!
 //! Members are asked only when the health summary is requested. Each is asked in a task of its own, so a member that
 //! does not respond holds up neither the others nor the response.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use base::task::Tasks;
-use cluster_compat::go::time::Time;
-use cluster_compat::types::{Cid, PeerId, TrackerStatus};
-use futures::{StreamExt as _, future};
+use cluster_compat::go::time::{self, Time};
+use cluster_compat::types::{Cid, PeerId, Replica, TrackerStatus};
+use futures::StreamExt as _;
 use net::rpc::{self, Call, NOTHING};
 use parking_lot::Mutex;
 use state::Pinset;
+use state::consensus::Consensus;
+use store::Storage;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout, timeout_at};
 use tracker::{FailureCursor, Tracker};
-use wire::health::{MAX_LISTED, Report};
+use wire::health::{MAX_LISTED, MAX_UNCONFIRMED, Report, Unconfirmed};
+use wire::replicas::{Position, encode_position};
 
 use super::census::Allocation;
 use super::{COLD_WAIT, WARM_WAIT};
 use crate::cluster::handles::Handles;
 use crate::cluster::members::MemberClient;
+use crate::pinset_sync::PinsetSync;
 
 /// A report is reused for this long, or for one ping interval if that is shorter.
 const MAX_REUSE: Duration = Duration::from_secs(5);
@@ -39,31 +43,25 @@ const DAEMON_TIMEOUT: Duration = Duration::from_secs(8);
 /// Timeout for a member's report. It exceeds [`DAEMON_TIMEOUT`], so that a frozen daemon is not taken for a frozen peer.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(12);
 
-/// Largest pinset for which a Go peer is asked for its failed pins, because it reads the whole pinset to list them.
+/// How long a peer waits for the changes that the caller has and that it lacks.
+const MERGE_TIMEOUT: Duration = Duration::from_secs(2);
+/// Largest pinset for which a Go peer or an older peer is asked for the pins that it lacks, because it reads the whole
+/// pinset to list them.
 const MAX_PINS_FOR_GO_PEERS: u64 = 10_000;
-
-/// The statuses of a pin that a peer is still working on.
-const PENDING: TrackerStatus = TrackerStatus(TrackerStatus::PIN_QUEUED.0 | TrackerStatus::PINNING.0);
-
+/// Such a peer does not say whether a download is its first. It is taken to be one if the pin is younger than this.
+const MAX_FIRST_DOWNLOAD_AGE: time::Duration = time::Duration::from_mins(1);
 /// The statuses of a pin or unpin that has failed.
-const FAILED: TrackerStatus = TrackerStatus(TrackerStatus::PIN_ERROR.0 | TrackerStatus::UNPIN_ERROR.0);
-
-/// A replica that an allocated peer has reported not to have.
-#[derive(Debug, Clone)]
-pub(super) struct AbsentReplica {
-    pub(super) cid: Cid,
-    pub(super) allocation: Allocation,
-    /// Whether the peer has failed to pin the content. Otherwise it has not finished its first attempt.
-    pub(super) has_failed: bool,
-}
+const FAILED: TrackerStatus = TrackerStatus::PIN_ERROR.union(TrackerStatus::UNPIN_ERROR);
+/// The other statuses of an allocated pin that is not confirmed.
+const UNCONFIRMED: TrackerStatus =
+    TrackerStatus::PIN_QUEUED.union(TrackerStatus::PINNING).union(TrackerStatus::UNEXPECTEDLY_UNPINNED);
 
 /// A member's report, and what it means for the pins in the local pinset.
 #[derive(Debug, Default)]
 pub(super) struct MemberReport {
     pub(super) report: Report,
-    pub(super) absent: Vec<AbsentReplica>,
-    /// Whether the member was not asked for its failing pins.
-    pub(super) omits_pins: bool,
+    /// The unconfirmed replicas of pins that the local pinset allocates to the member.
+    pub(super) unconfirmed: Vec<(Unconfirmed, Allocation)>,
 }
 
 /// A report, or the reason why there is none.
@@ -83,6 +81,9 @@ pub(super) struct Reports {
     peer: PeerId,
     name: String,
     reuse_for: Duration,
+    consensus: Arc<dyn Consensus>,
+    sync: Arc<PinsetSync>,
+    db: Arc<dyn Storage>,
     pinset: Pinset,
     ipfs: kubo::Client,
     tracker: Tracker,
@@ -96,11 +97,14 @@ pub(super) struct Reports {
 }
 
 impl Reports {
-    pub(super) fn new(handles: &Handles, members: &Arc<MemberClient>) -> Arc<Self> {
+    pub(super) fn new(handles: &Handles, db: Arc<dyn Storage>, members: &Arc<MemberClient>) -> Arc<Self> {
         Arc::new(Self {
             peer: handles.peer,
             name: handles.config.peername.clone(),
             reuse_for: handles.config.monitor_ping_interval.to_std().min(MAX_REUSE),
+            consensus: Arc::clone(&handles.consensus),
+            sync: Arc::clone(&handles.sync),
+            db,
             pinset: handles.consensus.pinset(),
             ipfs: handles.ipfs.clone(),
             tracker: handles.tracker.clone(),
@@ -118,20 +122,38 @@ impl Reports {
         *self.written_at.lock() = Some(Instant::now());
     }
 
-    /// Builds this peer's report.
-    pub(super) async fn own(&self) -> Report {
+    /// Builds this peer's report for a member whose pinset has the given heads.
+    pub(super) async fn own(&self, heads: &[Cid]) -> Report {
         let mut report = Report {
             name: self.name.clone(),
             build: cluster_compat::build().to_owned(),
             ..Report::default()
         };
-        match timeout(DAEMON_TIMEOUT, self.ipfs.repo_stat()).await {
-            Ok(Ok(repo)) => report.repo = repo,
+        let db = Arc::clone(&self.db);
+        let is_full = base::task::spawn_blocking(move || db.is_full());
+        // A peer that has not heard of a pin cannot list it as unconfirmed.
+        let caught_up = timeout(MERGE_TIMEOUT, async {
+            self.consensus.merge_heads(None, heads).await;
+            self.consensus.refresh().await;
+        });
+        let is_behind = caught_up.await.is_err();
+        let of_daemon =
+            async { Ok::<_, kubo::Error>((self.ipfs.repo_stat().await?, self.tracker.unconfirmed().await)) };
+        report.unconfirmed = Some(Vec::new());
+        match timeout(DAEMON_TIMEOUT, of_daemon).await {
+            Ok(Ok((repo, Ok(listed)))) => {
+                (report.repo, report.unconfirmed, report.gap) = (repo, Some(listed.pins), listed.gap)
+            }
+            Ok(Ok((repo, Err(cause)))) => (report.repo, report.gap) = (repo, shortened(&cause.to_string())),
             Ok(Err(cause)) => report.daemon_error = cause.to_string(),
             Err(_) => report.daemon_error = format!("no response within {DAEMON_TIMEOUT:?}"),
         }
-        let pending = self.tracker.status_all(PENDING).take(MAX_LISTED);
-        report.pending = pending.filter_map(|row| future::ready(row.ok().map(|row| row.cid))).collect().await;
+        if !self.sync.is_synced() {
+            report.gap = "it has not received the pinset".to_owned();
+        } else if is_behind {
+            report.gap = "its pinset lags behind".to_owned();
+        }
+        report.is_database_full = matches!(is_full.await, Ok(Ok(true)));
         let mut failing = self.tracker.failing_after(FailureCursor::default(), MAX_LISTED);
         let n_unlisted = match failing.len() {
             MAX_LISTED => self.tracker.n_failing().saturating_sub(MAX_LISTED),
@@ -145,7 +167,7 @@ impl Reports {
     }
 
     /// Asks those of `peers` whose reports are due, waits briefly for them, and forgets all other peers.
-    pub(super) async fn refresh(self: &Arc<Self>, peers: &HashSet<PeerId>) {
+    pub(super) async fn refresh(self: &Arc<Self>, peers: &BTreeSet<PeerId>) {
         let mut arrived = self.arrived.subscribe();
         self.start_requests(peers);
         while let Some(deadline) = self.wait_deadline() {
@@ -153,7 +175,7 @@ impl Reports {
         }
     }
 
-    fn start_requests(self: &Arc<Self>, peers: &HashSet<PeerId>) {
+    fn start_requests(self: &Arc<Self>, peers: &BTreeSet<PeerId>) {
         let replicated_at = self.written_at.lock().map(|at| at + REPLICATION_DELAY);
         let (mut slots, now) = (self.slots.lock(), Instant::now());
         slots.retain(|peer, slot| peers.contains(peer) || slot.awaited_until.is_some());
@@ -196,57 +218,79 @@ impl Reports {
     }
 
     async fn request(&self, peer: PeerId) -> Outcome {
-        let (report, omits_pins) = if peer == self.peer {
-            (self.own().await, false)
+        let mut report = if peer == self.peer {
+            self.own(&[]).await
         } else {
             self.request_remote(peer).await.map_err(|cause| cause.to_string())?
         };
-        let pinset = self.pinset.clone();
-        let resolved = tokio::task::spawn_blocking(move || {
-            let absent = absent_replicas(&pinset, &peer, &report).map_err(|cause| cause.to_string())?;
-            Ok::<_, String>(Arc::new(MemberReport { report, absent, omits_pins }))
-        });
-        resolved.await.map_err(|cause| cause.to_string())?
+        let (pinset, listed) = (self.pinset.clone(), report.unconfirmed.take().unwrap_or_default());
+        let resolved = base::task::spawn_blocking(move || with_allocations(&pinset, &peer, listed)).await;
+        let unconfirmed = resolved.map_err(|cause| cause.to_string())?.map_err(|cause| cause.to_string())?;
+        Ok(Arc::new(MemberReport { report, unconfirmed }))
     }
 
-    /// Returns another member's report, and whether it omits the failing pins.
-    async fn request_remote(&self, peer: PeerId) -> Result<(Report, bool), rpc::Error> {
-        match self.members.request(peer, Call::Health, NOTHING, Some(REPORT_TIMEOUT)).await {
-            Ok(reply) => return Ok((wire::health::decode(&reply)?, false)),
-            // Go peers and older Rust peers lack the call, so their report is assembled from other calls.
-            Err(rpc::Error::Server(_)) => {}
-            Err(cause) => return Err(cause),
-        }
-        let mut report = Report::default();
-        match self.members.request(peer, Call::RepoStat, NOTHING, Some(REPORT_TIMEOUT)).await {
-            Ok(reply) => report.repo = wire::gc::decode_stat(&reply)?,
-            Err(rpc::Error::Method(cause)) => {
-                return Ok((Report { daemon_error: shortened(&cause), ..report }, false));
+    /// Returns another member's report. What a Go peer or an older peer does not report is assembled from other calls.
+    async fn request_remote(&self, peer: PeerId) -> Result<Report, rpc::Error> {
+        let heads = encode_position(&Position {
+            heads: self.consensus.dag_heads().unwrap_or_default(),
+            ..Position::default()
+        });
+        let mut report = match self.members.request(peer, Call::Health, &heads, Some(REPORT_TIMEOUT)).await {
+            Ok(reply) => wire::health::decode(&reply)?,
+            Err(rpc::Error::Server(_)) => {
+                match self.members.request(peer, Call::RepoStat, NOTHING, Some(REPORT_TIMEOUT)).await {
+                    Ok(reply) => Report { repo: wire::gc::decode_stat(&reply)?, ..Report::default() },
+                    Err(rpc::Error::Method(cause)) => {
+                        Report { daemon_error: shortened(&cause), ..Report::default() }
+                    }
+                    Err(cause) => return Err(cause),
+                }
             }
             Err(cause) => return Err(cause),
+        };
+        if report.unconfirmed.is_some() || !report.daemon_error.is_empty() {
+            return Ok(report);
         }
-        if !self.pinset.len().is_ok_and(|n_pins| n_pins <= MAX_PINS_FOR_GO_PEERS) {
-            return Ok((report, true));
+        if self.pinset.len().is_ok_and(|n_pins| n_pins <= MAX_PINS_FOR_GO_PEERS) {
+            self.add_statuses(peer, &mut report).await?;
+        } else {
+            report.gap = "Go peers and older peers are not asked about a large pinset".to_owned();
         }
-        let filter = wire::status::encode_filter(TrackerStatus(FAILED.0 | PENDING.0));
+        Ok(report)
+    }
+
+    /// Fills in the failing and unconfirmed pins of a report from the member's statuses.
+    async fn add_statuses(&self, peer: PeerId, report: &mut Report) -> Result<(), rpc::Error> {
+        let (mut unconfirmed, mut failing, now) = (Vec::new(), Vec::new(), Time::now());
+        let filter = wire::status::encode_filter(FAILED.union(UNCONFIRMED));
         let mut rows = self.members.request_list(peer, Call::StatusAll, vec![filter]);
         while let Some(reply) = rows.next().await {
             let row = wire::status::decode(&reply?, peer)?;
-            let is_retry = row.short.attempt_count > 1;
-            let cids = if row.short.status.0 & FAILED.0 != 0 || is_retry {
-                report.n_failing += 1;
-                &mut report.failing
-            } else {
-                &mut report.pending
+            let has_failed = row.short.status.0 & FAILED.0 != 0 || row.short.attempt_count > 1;
+            let is_direct = || matches!(self.pinset.get(&row.cid), Ok(Some(pin)) if pin.max_depth == 0);
+            let replica = match Replica::of(&row.short) {
+                // A Go peer lists every direct pin as lost.
+                Replica::Lost if report.build.is_empty() && is_direct() => continue,
+                Replica::Missing if now < row.created.add(MAX_FIRST_DOWNLOAD_AGE) => Replica::Pending,
+                replica => replica,
             };
-            if cids.len() < MAX_LISTED {
-                cids.push(row.cid);
+            if unconfirmed.len() == MAX_UNCONFIRMED {
+                report.gap = format!("it has more than {MAX_UNCONFIRMED} unfinished pins");
+                break;
             }
-            if !row.short.error.is_empty() {
-                report.last_error = shortened(&row.short.error);
+            unconfirmed.push(Unconfirmed { cid: row.cid, replica, has_failed });
+            if has_failed {
+                failing.push(row.cid);
+                if !row.short.error.is_empty() {
+                    report.last_error = shortened(&row.short.error);
+                }
             }
         }
-        Ok((report, false))
+        if report.build.is_empty() {
+            (report.n_failing, report.failing) = (failing.len() as u64, failing);
+        }
+        report.unconfirmed = Some(unconfirmed);
+        Ok(())
     }
 }
 
@@ -254,19 +298,17 @@ fn shortened(error: &str) -> String {
     cluster_compat::types::excerpt(error).into_owned()
 }
 
-/// Looks up the reported CIDs that are allocated to `peer`. Performs blocking I/O.
-fn absent_replicas(
+/// Keeps the listed pins that are allocated to `peer`, and adds their allocations. Performs blocking I/O.
+fn with_allocations(
     pinset: &Pinset,
     peer: &PeerId,
-    report: &Report,
-) -> Result<Vec<AbsentReplica>, state::Error> {
-    let (mut absent, mut seen, now) = (Vec::new(), HashSet::new(), Time::now());
-    for (cids, has_failed) in [(&report.failing, true), (&report.pending, false)] {
-        for cid in cids.iter().copied().filter(|cid| seen.insert(*cid)) {
-            let pin = pinset.get(&cid)?.filter(|pin| !pin.is_remote(peer));
-            let allocation = pin.and_then(|pin| Allocation::of(&pin, now));
-            absent.extend(allocation.map(|allocation| AbsentReplica { cid, allocation, has_failed }));
-        }
+    listed: Vec<Unconfirmed>,
+) -> Result<Vec<(Unconfirmed, Allocation)>, state::Error> {
+    let (mut unconfirmed, mut seen, now) = (Vec::new(), HashSet::new(), Time::now());
+    for listed in listed.into_iter().filter(|listed| listed.replica.is_lacking() && seen.insert(listed.cid)) {
+        let pin = pinset.get(&listed.cid)?.filter(|pin| !pin.is_remote(peer));
+        unconfirmed
+            .extend(pin.and_then(|pin| Allocation::of(&pin, now)).map(|allocation| (listed, allocation)));
     }
-    Ok(absent)
+    Ok(unconfirmed)
 }

@@ -1,21 +1,17 @@
 //! Tests of the census and of the rules that turn facts into problems.
 
-use std::collections::BTreeMap;
-use std::ops::Bound;
 use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_compat::go::time::{self, Time};
-use cluster_compat::types::{Cid, HealthState, HealthSummary, IpfsRepoStat, PeerId, Pin, ProblemKind};
-use tokio::time::Instant;
-use wire::health::Report;
-use wire::key;
+use cluster_compat::types::{
+    Cid, HealthState, HealthSummary, IpfsRepoStat, PeerId, Pin, ProblemKind, Replica,
+};
+use wire::health::{Report, Unconfirmed};
 
 use super::assess::{Facts, Member, assess};
-use super::census::{Allocation, Census, PAGE_PINS};
-use super::reports::{AbsentReplica, MemberReport};
-
-type Pins = BTreeMap<String, Pin>;
+use super::census::{Allocation, Census};
+use super::reports::MemberReport;
 
 fn pin(n: u32, replicas: i64, peers: &[PeerId]) -> Pin {
     let mut pin = Pin::new(Cid::new_v1(0x55, multihash::Multihash::wrap(0, &n.to_le_bytes()).unwrap()));
@@ -24,26 +20,14 @@ fn pin(n: u32, replicas: i64, peers: &[PeerId]) -> Pin {
     pin
 }
 
-fn by_key(pins: impl IntoIterator<Item = Pin>) -> Pins {
-    pins.into_iter().map(|pin| (key::of_cid(&pin.cid), pin)).collect()
-}
-
-/// Runs one pass, and returns the number of ranges that it read.
-fn run_pass(census: &mut Census, pins: &Pins) -> usize {
-    census.begin_pass();
-    let mut n_ranges = 0;
-    while let Some(range) = census.next_range() {
-        let later = pins.range((Bound::Excluded(range.start.clone()), Bound::Unbounded));
-        let page: Vec<Pin> = later.take(PAGE_PINS).map(|(_, pin)| pin.clone()).collect();
-        census.apply(range.tally(&page, Time::now()));
-        n_ranges += 1;
-    }
-    n_ranges
+fn count(census: &mut Census, pins: &[Pin]) {
+    pins.iter().for_each(|pin| census.set(pin.cid, Allocation::of(pin, Time::now())));
 }
 
 fn facts(peers: &[PeerId], pins: &[Pin]) -> Facts {
-    let mut census = Census::new(Instant::now());
-    run_pass(&mut census, &by_key(pins.iter().cloned()));
+    let mut census = Census::default();
+    count(&mut census, pins);
+    census.covers_pinset = true;
     let member = |(n, id): (usize, &PeerId)| Member {
         id: *id,
         name: format!("n{n}"),
@@ -59,11 +43,11 @@ fn facts(peers: &[PeerId], pins: &[Pin]) -> Facts {
     Facts { counts: census.counts(), members, has_waited_for_pings: true, ..Facts::default() }
 }
 
-fn lack(member: &mut Member, pin: &Pin, has_failed: bool) {
+fn lack(member: &mut Member, pin: &Pin, replica: Replica, has_failed: bool) {
     let allocation = Allocation::of(pin, Time::now()).unwrap();
     let report = Report { n_failing: has_failed.into(), ..Report::default() };
-    let absent = vec![AbsentReplica { cid: pin.cid, allocation, has_failed }];
-    member.report = Ok(Arc::new(MemberReport { report, absent, omits_pins: false }));
+    let unconfirmed = vec![(Unconfirmed { cid: pin.cid, replica, has_failed }, allocation)];
+    member.report = Ok(Arc::new(MemberReport { report, unconfirmed }));
 }
 
 fn summary(facts: &Facts) -> HealthSummary {
@@ -75,35 +59,23 @@ fn kinds(facts: &Facts) -> Vec<ProblemKind> {
 }
 
 #[test]
-fn census_follows_writes_by_reading_only_their_ranges() {
+fn census_moves_each_written_pin_between_groups() {
     let (a, b) = (PeerId::random(), PeerId::random());
-    let (mut pins, mut census) = (by_key((0..3000).map(|n| pin(n, 1, &[a]))), Census::new(Instant::now()));
-    let sizes = |census: &Census| {
-        let mut sizes: Vec<u64> = census.counts().groups.iter().map(|group| group.n_pins).collect();
-        sizes.sort_unstable();
-        sizes
-    };
-    assert!(!census.covers_pinset());
-    assert!(run_pass(&mut census, &pins) > 5 && census.covers_pinset());
-    assert_eq!(sizes(&census), [3000]);
-
-    let example = census.counts().groups[0].examples[0];
-    pins.remove(&key::of_cid(&example));
-    census.mark(Some(&example), Instant::now());
-    assert!(census.counts().stale_since.is_some());
-    assert_eq!(run_pass(&mut census, &pins), 1);
-    assert!(!census.counts().groups[0].examples.contains(&example));
-    assert_eq!(sizes(&census), [2999]);
-
-    for (key, pin) in by_key((1000..6000).map(|n| pin(n, 1, &[b]))) {
-        census.mark(Some(&pin.cid), Instant::now());
-        pins.insert(key, pin);
+    let pins = |numbers: std::ops::Range<u32>, peer| numbers.map(|n| pin(n, 1, &[peer])).collect::<Vec<_>>();
+    let sizes = |census: &Census| census.counts().groups.iter().map(|group| group.n_pins).collect::<Vec<_>>();
+    let mut census = Census::default();
+    for _ in 0..2 {
+        count(&mut census, &pins(0..30_000, a));
     }
-    run_pass(&mut census, &pins);
-    assert_eq!(sizes(&census), [pins.len() as u64 - 5000, 5000]);
-    census.mark(None, Instant::now());
-    run_pass(&mut census, &Pins::new());
-    assert!(sizes(&census).is_empty() && census.is_current());
+    assert_eq!(sizes(&census), [30_000]);
+
+    count(&mut census, &pins(0..1000, b));
+    assert_eq!(sizes(&census), [29_000, 1000]);
+    assert!(census.wants_scan(), "all examples of the first group have moved");
+
+    pins(500..30_001, a).iter().for_each(|pin| census.set(pin.cid, None));
+    assert_eq!(sizes(&census), [500]);
+    assert!(!census.wants_scan());
 }
 
 #[test]
@@ -120,26 +92,37 @@ fn lost_peer_makes_pins_unavailable_or_under_replicated() {
     assert_eq!(lost.n_pins_with(ProblemKind::PinsUnderReplicated), 2);
 
     // A replacement that is still fetching the content is not a replica.
-    lack(&mut facts.members[0], &pins[4], false);
+    lack(&mut facts.members[0], &pins[4], Replica::Pending, false);
     assert_eq!(summary(&facts).n_pins_with(ProblemKind::PinsUnavailable), 2);
 }
 
 #[test]
-fn failing_replica_is_lost_and_a_first_fetch_is_not() {
+fn pin_without_a_replica_is_judged_by_its_history() {
+    use {HealthState as State, ProblemKind as Kind};
     let a = PeerId::random();
     let pins = [pin(0, 1, &[a]), pin(1, 1, &[a])];
-    let mut facts = facts(&[a], &pins);
-    lack(&mut facts.members[0], &pins[0], false);
-    assert_eq!(summary(&facts).state, HealthState::Healthy);
-    assert_eq!(kinds(&facts), [ProblemKind::PinsFetching]);
-    lack(&mut facts.members[0], &pins[0], true);
-    assert_eq!(kinds(&facts), [ProblemKind::PinsUnavailable, ProblemKind::PinsFailing]);
-    assert_eq!(summary(&facts).n_pins_with(ProblemKind::PinsUnavailable), 1);
+    for (replica, has_failed, state, expected) in [
+        (Replica::Pending, false, State::Healthy, &[Kind::PinsFetching][..]),
+        (Replica::Pending, true, State::Degraded, &[Kind::PinsFailing, Kind::PinsNeverStored]),
+        (Replica::Missing, false, State::Unknown, &[]),
+        (Replica::Missing, true, State::DataUnavailable, &[Kind::PinsUnavailable, Kind::PinsFailing]),
+        (Replica::Lost, false, State::DataUnavailable, &[Kind::PinsUnavailable]),
+    ] {
+        let mut facts = facts(&[a], &pins);
+        lack(&mut facts.members[0], &pins[0], replica, has_failed);
+        assert_eq!((summary(&facts).state, &kinds(&facts)[..]), (state, expected), "{replica:?}");
+        assert!(summary(&facts).problems.iter().all(|problem| problem.pins == Some(1)));
+    }
 }
 
 #[test]
 fn incomplete_or_old_facts_are_never_healthy() {
-    let changes: [fn(&mut Facts); 5] = [
+    let changes: [fn(&mut Facts); 7] = [
+        |facts| facts.never_synced = Some("wait".into()),
+        |facts| {
+            let report = Report { gap: "its list is cut".into(), ..Report::default() };
+            facts.members[0].report = Ok(Arc::new(MemberReport { report, ..MemberReport::default() }));
+        },
         |facts| facts.counts.covers_pinset = false,
         |facts| facts.counts.n_unchecked = 1,
         |facts| facts.counts_age = Duration::from_secs(60),

@@ -69,6 +69,7 @@ impl World {
             failed_targets: &self.failed_targets,
             repairs: self.repairs,
             is_retained: false,
+            lost: &[],
         }
         .plan()
     }
@@ -170,6 +171,7 @@ fn move_keeps_its_source_if_the_minimum_was_raised_meanwhile() {
         failed_targets: &[],
         repairs: true,
         is_retained: false,
+        lost: &[],
     };
     assert_eq!(situation.plan_move(&Move { cid: pin.cid, from, to, n_peers: 1, max: Some(2) }), Step::Done);
 }

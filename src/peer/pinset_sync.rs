@@ -1,0 +1,349 @@
+//! Whether this peer knows the pinset. An empty database is no evidence of an empty pinset.
+//!
+//! A CRDT peer whose state is new or was cleaned, and that has been told of other members, is *never synchronised* until
+//! one of these happens:
+//! - It has merged the heads of a trusted peer that knows the pinset.
+//! - All peers that it or they have been told of respond, none of them knows the pinset, and it has merged whatever they
+//!   have. That is how a new cluster starts.
+//! - The operator imports a pinset, or declares the current one complete.
+//!
+//! Go peers and older Rust peers cannot be asked for their heads. They list their pins instead.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use cluster_compat::api::{Error, Result};
+use cluster_compat::config;
+use cluster_compat::types::{Multiaddr, PeerId, Replica, TrackerStatus, multiaddr_peer, parse_multiaddr};
+use futures::{StreamExt as _, TryStreamExt as _, future, stream};
+use net::SharedNetwork;
+use net::rpc::{self, Call, NOTHING};
+use parking_lot::Mutex;
+use state::consensus::Consensus;
+use store::{Kv, kv, sync_state};
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, timeout};
+use tracing::{error, info, warn};
+use wire::replicas::{Position, decode_position};
+
+/// Timeout for a peer to send its heads.
+const HEADS_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a peer waits for another's changes before it gives up or asks again.
+const MERGE_TIMEOUT: Duration = Duration::from_secs(10);
+/// Timeout for a peer without `Cluster.Heads` to list its pins.
+const LISTING_TIMEOUT: Duration = Duration::from_secs(120);
+/// Number of pins of such a peer that must be in the local pinset.
+const MAX_COMPARED_PINS: usize = 10_000;
+/// Shortest and longest pause between two rounds of questions.
+const PAUSE_BOUNDS: [Duration; 2] = [Duration::from_millis(100), Duration::from_secs(10)];
+/// A Go peer that has any pins announces its heads within this many rebroadcast intervals.
+const REBROADCASTS_UNTIL_EMPTY: u32 = 3;
+/// Maximum number of peers that are asked concurrently, and that are awaited.
+const MAX_CONCURRENT: usize = 32;
+const MAX_AWAITED: usize = 4096;
+/// Time after which a waiting peer logs whom it waits for.
+const WARN_AFTER: Duration = Duration::from_secs(20);
+/// Maximum number of peers that a message names.
+const MAX_NAMED: usize = 3;
+
+/// What a starting peer has been told about its cluster, apart from its configuration and its peerstore.
+#[derive(Debug, Clone, Default)]
+pub struct Contacts {
+    /// The addresses of `--bootstrap`.
+    pub bootstrap: Vec<Multiaddr>,
+    /// The interval at which Go peers repeat their announcements.
+    pub rebroadcast_interval: Duration,
+}
+
+/// What one peer's response means for this peer.
+#[derive(Debug, PartialEq, Eq)]
+enum Answer {
+    /// The peer knows the pinset, and this peer now has it too.
+    Synced,
+    /// The peer knows the pinset, but did not serve all of its history.
+    Partial,
+    /// The peer has nothing that this one lacks, but does not know the pinset either. It waits for these peers.
+    Exhausted(Vec<PeerId>),
+    /// The peer has not responded, or has changes that have not been merged.
+    Open,
+}
+
+/// Finds out whether this peer knows the pinset, and brings it up to date before somebody acts on it.
+pub struct PinsetSync {
+    peer: PeerId,
+    consensus: Arc<dyn Consensus>,
+    network: SharedNetwork,
+    rpc: rpc::Client,
+    db: Arc<dyn Kv>,
+    /// The peers that this one was told of when it started.
+    told_of: BTreeSet<PeerId>,
+    /// Whether it was also given an address without a peer id, such as a `/dnsaddr`.
+    has_unnamed: bool,
+    max_silence: Duration,
+    is_synced: watch::Sender<bool>,
+    /// The peers that the last round got no sufficient answer from. No lock is held across an await.
+    unanswered: Mutex<BTreeSet<PeerId>>,
+    /// When each peer that can only announce its heads was first reached.
+    listening_since: Mutex<BTreeMap<PeerId, Instant>>,
+}
+
+impl PinsetSync {
+    /// Reads the stored state. Performs blocking I/O.
+    pub(crate) fn new(
+        config: &config::Cluster,
+        contacts: Contacts,
+        consensus: Arc<dyn Consensus>,
+        network: SharedNetwork,
+        db: Arc<dyn Kv>,
+    ) -> Arc<Self> {
+        let peer = network.local_peer();
+        let cached = network.peerstore_lines().into_iter().filter_map(|line| parse_multiaddr(&line).ok());
+        let addrs = cached.chain(contacts.bootstrap).chain(config.peer_addresses.iter().cloned());
+        let ids: Vec<Option<PeerId>> = addrs.map(|addr| multiaddr_peer(&addr)).collect();
+        let told_of: BTreeSet<PeerId> = ids.iter().flatten().copied().filter(|id| *id != peer).collect();
+        let has_unnamed = ids.contains(&None);
+        let is_synced = match consensus.dag_heads() {
+            // A Raft member that has no pins knows that there are none once its consensus is ready.
+            None => consensus.pinset().is_empty().is_ok_and(|is_empty| !is_empty),
+            Some(_) => load(&*db, told_of.is_empty() && !has_unnamed).unwrap_or_else(|cause| {
+                error!(target: "cluster", "reading whether this peer has received the pinset: {cause}");
+                false
+            }),
+        };
+        Arc::new(Self {
+            peer,
+            rpc: rpc::Client::on(Arc::clone(&network)),
+            unanswered: Mutex::new(told_of.clone()),
+            listening_since: Mutex::default(),
+            max_silence: contacts.rebroadcast_interval * REBROADCASTS_UNTIL_EMPTY,
+            is_synced: watch::Sender::new(is_synced),
+            consensus,
+            network,
+            db,
+            told_of,
+            has_unnamed,
+        })
+    }
+
+    /// Returns whether this peer knows the pinset.
+    pub fn is_synced(&self) -> bool {
+        *self.is_synced.borrow()
+    }
+
+    /// Waits until this peer knows the pinset.
+    pub(crate) async fn synced(&self) {
+        // The wait cannot fail, because `self` keeps the sender alive.
+        let _ = self.is_synced.subscribe().wait_for(|is_synced| *is_synced).await;
+    }
+
+    /// Fails if this peer does not know the pinset. The error says what to do.
+    pub(crate) fn require(&self) -> Result<()> {
+        if self.is_synced() {
+            return Ok(());
+        }
+        if self.consensus.dag_heads().is_none() {
+            return Err(Error::internal(
+                "this peer has not received the pinset, because it has not joined its cluster",
+            ));
+        }
+        let unanswered = self.unanswered.lock();
+        let named: Vec<String> = unanswered.iter().take(MAX_NAMED).map(PeerId::to_string).collect();
+        let awaited = match unanswered.len().saturating_sub(MAX_NAMED) {
+            _ if named.is_empty() => "another member".to_owned(),
+            0 => named.join(", "),
+            n_more => format!("{} and {n_more} more", named.join(", ")),
+        };
+        Err(Error::internal(format!(
+            "this peer has not received the pinset since its state was created or cleaned, and is waiting for \
+             {awaited}. Start a trusted member that has the pinset. If there is none, run `ipfs-cluster-ctl health \
+             assume-synced`"
+        )))
+    }
+
+    /// Returns this peer's position for another peer.
+    pub(crate) fn position(&self) -> Position {
+        let is_synced = self.is_synced();
+        let awaited = if is_synced { Vec::new() } else { self.told_of.iter().copied().collect() };
+        Position { is_synced, heads: self.consensus.dag_heads().unwrap_or_default(), awaited }
+    }
+
+    /// Takes the operator's word that this peer's pinset is complete.
+    pub(crate) async fn assume_synced(&self) -> Result<()> {
+        if self.consensus.dag_heads().is_none() {
+            return self.require();
+        }
+        if !self.is_synced() {
+            warn!(target: "cluster", "an operator has declared the pinset of this peer complete");
+        }
+        self.mark_synced().await
+    }
+
+    async fn mark_synced(&self) -> Result<()> {
+        if !self.is_synced() && self.consensus.dag_heads().is_some() {
+            let db = Arc::clone(&self.db);
+            let written =
+                base::task::spawn_blocking(move || kv::write(&*db, |t| sync_state::set(t, true))).await;
+            let written = written.map_err(|cause| Error::internal(cause.to_string()))?;
+            written.map_err(|cause| Error::internal(cause.to_string()))?;
+        }
+        self.is_synced.send_replace(true);
+        Ok(())
+    }
+
+    /// Fails unless this peer knows the pinset and has the latest changes of the trusted peers that it is connected to.
+    /// A Raft member needs a read barrier for the latter.
+    pub(crate) async fn catch_up(&self) -> Result<()> {
+        self.require()?;
+        if self.consensus.dag_heads().is_none() {
+            return Ok(());
+        }
+        let merges = stream::iter(self.trusted_neighbours()).map(|peer| async move {
+            // A peer that cannot be asked has no changes to offer.
+            let Ok(position) = self.position_of(peer).await else { return Ok(()) };
+            timeout(MERGE_TIMEOUT, self.consensus.merge_heads(Some(peer), &position.heads)).await.map_err(
+                |_| {
+                    Error::internal(format!(
+                        "this peer is still fetching the changes of {peer}; try again later"
+                    ))
+                },
+            )
+        });
+        merges.buffer_unordered(MAX_CONCURRENT).try_collect().await
+    }
+
+    /// Asks the other peers until this one knows the pinset. Call this once the consensus is ready.
+    pub(crate) async fn run(&self) {
+        let (began, mut has_warned, mut partial) = (Instant::now(), false, BTreeSet::new());
+        while let Err(waiting) = self.require() {
+            if self.consensus.dag_heads().is_none() || self.round(&mut partial).await {
+                match self.mark_synced().await {
+                    Ok(()) if has_warned => {
+                        return info!(target: "cluster", "this peer has received the pinset");
+                    }
+                    Ok(()) => return,
+                    Err(cause) => {
+                        error!(target: "cluster", "recording the first synchronisation: {}", cause.message)
+                    }
+                }
+            }
+            if began.elapsed() >= WARN_AFTER && !std::mem::replace(&mut has_warned, true) {
+                warn!(target: "cluster", "{}", waiting.message);
+            }
+            sleep((began.elapsed() / 8).clamp(PAUSE_BOUNDS[0], PAUSE_BOUNDS[1])).await;
+        }
+    }
+
+    /// Asks every peer once, and returns whether this peer now knows the pinset. `partial` collects the peers that did
+    /// not serve all of their history. If such a peer responds again, it did not fail halfway, and nobody has the rest.
+    async fn round(&self, partial: &mut BTreeSet<PeerId>) -> bool {
+        let was_partial = std::mem::take(partial);
+        let mut asked: BTreeSet<PeerId> =
+            self.told_of.iter().copied().chain(self.trusted_neighbours()).collect();
+        let (mut wave, mut unanswered): (Vec<PeerId>, _) = (asked.iter().copied().collect(), BTreeSet::new());
+        // Connected peers respond first, and one of them may be enough.
+        wave.sort_by_cached_key(|peer| !self.rpc.is_connected(peer));
+        while !wave.is_empty() {
+            let answers = stream::iter(std::mem::take(&mut wave))
+                .map(|peer| async move { (peer, self.ask(peer).await) });
+            let mut answers = answers.buffer_unordered(MAX_CONCURRENT);
+            while let Some((peer, answer)) = answers.next().await {
+                match answer {
+                    Answer::Synced => return true,
+                    Answer::Partial if was_partial.contains(&peer) => return true,
+                    Answer::Partial => _ = (partial.insert(peer), unanswered.insert(peer)),
+                    Answer::Open => _ = unanswered.insert(peer),
+                    Answer::Exhausted(awaited) => {
+                        let is_new = |other: &PeerId| {
+                            *other != self.peer && asked.len() < MAX_AWAITED && asked.insert(*other)
+                        };
+                        wave.extend(awaited.into_iter().filter(is_new));
+                    }
+                }
+            }
+        }
+        let is_complete = unanswered.is_empty() && !(self.has_unnamed && asked.is_empty());
+        *self.unanswered.lock() = unanswered;
+        is_complete
+    }
+
+    async fn ask(&self, peer: PeerId) -> Answer {
+        let Position { is_synced, heads, awaited } = match self.position_of(peer).await {
+            Ok(position) => position,
+            Err(rpc::Error::Server(_)) => return self.compare_pins(peer).await,
+            Err(_) => return Answer::Open,
+        };
+        if !self.consensus.is_trusted(&peer) {
+            let own = self.consensus.dag_heads().unwrap_or_default();
+            let has_more = heads.iter().any(|head| !own.contains(head));
+            return if has_more { Answer::Open } else { Answer::Exhausted(Vec::new()) };
+        }
+        if timeout(MERGE_TIMEOUT, self.consensus.merge_heads(Some(peer), &heads)).await.is_err() {
+            return Answer::Open;
+        }
+        match (self.consensus.is_caught_up().await, is_synced) {
+            (true, true) => Answer::Synced,
+            (false, true) => Answer::Partial,
+            (true, false) => Answer::Exhausted(awaited),
+            (false, false) => Answer::Open,
+        }
+    }
+
+    /// Judges a peer that lacks `Cluster.Heads`. Such a peer is taken to know the pinset if it has any pins.
+    async fn compare_pins(&self, peer: PeerId) -> Answer {
+        let pinset = self.consensus.pinset();
+        let filter = wire::status::encode_filter(TrackerStatus::UNDEFINED);
+        let replies = self.rpc.stream(peer, Call::StatusAll, stream::iter([filter.into()]).boxed());
+        let rows =
+            replies.and_then(|reply| future::ready(wire::status::decode(&reply, peer).map_err(Into::into)));
+        let compared = async {
+            let (mut rows, mut n_pins) = (rows.take(MAX_COMPARED_PINS), 0);
+            while let Some(row) = rows.try_next().await? {
+                let is_unpin = Replica::of(&row.short) == Replica::Retained && row.short.retained.is_none();
+                if !is_unpin && !pinset.contains(&row.cid).is_ok_and(|has_pin| has_pin) {
+                    return Ok(None);
+                }
+                n_pins += usize::from(!is_unpin);
+            }
+            Ok::<_, rpc::Error>(Some(n_pins))
+        };
+        let has_pins = match timeout(LISTING_TIMEOUT, compared).await {
+            Ok(Ok(Some(n_pins))) => n_pins > 0,
+            // A peer that does not trust this one only announces its heads, and announces nothing if it has none.
+            Ok(Err(rpc::Error::Authorization(_))) => {
+                let since = *self.listening_since.lock().entry(peer).or_insert_with(Instant::now);
+                let has_pins = pinset.is_empty().is_ok_and(|is_empty| !is_empty);
+                if !has_pins && since.elapsed() < self.max_silence {
+                    return Answer::Open;
+                }
+                has_pins
+            }
+            _ => return Answer::Open,
+        };
+        match has_pins && self.consensus.is_trusted(&peer) {
+            true if self.consensus.is_caught_up().await => Answer::Synced,
+            true => Answer::Partial,
+            false => Answer::Exhausted(Vec::new()),
+        }
+    }
+
+    async fn position_of(&self, peer: PeerId) -> Result<Position, rpc::Error> {
+        let reply = self.rpc.call(peer, Call::Heads, NOTHING.to_vec(), Some(HEADS_TIMEOUT)).await?;
+        Ok(decode_position(&reply)?)
+    }
+
+    fn trusted_neighbours(&self) -> Vec<PeerId> {
+        let mut peers = self.network.connected_peers();
+        peers.retain(|peer| self.consensus.is_trusted(peer) && self.network.speaks(peer, rpc::PROTOCOL));
+        peers
+    }
+}
+
+/// Returns the stored state. A peer that has been told of nobody founds a cluster, whose pinset it knows.
+fn load(db: &dyn Kv, is_alone: bool) -> Result<bool, store::Error> {
+    let is_synced = kv::read(db, sync_state::is_synced)?;
+    if is_alone && !is_synced {
+        kv::write(db, |t| sync_state::set(t, true))?;
+    }
+    Ok(is_synced || is_alone)
+}

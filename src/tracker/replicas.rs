@@ -1,0 +1,350 @@
+//! What this peer can say about its own replicas.
+//!
+//! An allocated pin is confirmed once the daemon has pinned it, which deletes its outbox row. So the unconfirmed pins can
+//! be listed without asking the daemon about each pin. A question about given CIDs is always put to the daemon.
+
+use std::collections::HashSet;
+use std::sync::atomic::Ordering;
+
+use cluster_compat::go::time::{Duration, Time};
+use cluster_compat::types::{Cid, PeerId, Pin, Replica, TrackerStatus};
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use store::{Kv, Table, kv, meta};
+use tracing::warn;
+use wire::health::{MAX_UNCONFIRMED, Unconfirmed};
+use wire::replicas::Evidence;
+
+use super::operation::{Kind, Operation, Phase};
+use super::retry::Cause;
+use super::{Error, Shared, State, Tracker, UNEXPECTEDLY_UNPINNED};
+
+/// A daemon that has some content needs less than this to say so, or to report the first block.
+const FIRST_BLOCK_TIMEOUT: Duration = Duration::from_secs(5);
+/// Maximum number of outbox rows that are read for one list of unconfirmed pins.
+const MAX_SCANNED_ROWS: usize = 200_000;
+/// Maximum number of concurrent requests to the daemon for one question.
+const MAX_CONCURRENT_QUERIES: usize = 8;
+/// The statuses in which a nested cluster has accepted a pin but lacks its content.
+const UNFINISHED: TrackerStatus =
+    TrackerStatus::PIN_QUEUED.union(TrackerStatus::PINNING).union(TrackerStatus::PIN_ERROR);
+
+/// Where the history of this database begins. The peer cannot tell who had the pins that it inherited from before then.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct HistoryStart {
+    /// The time of the first start, in Unix seconds.
+    at: i64,
+    /// The transaction that ended the first synchronisation, if that has ended.
+    synced_by: Option<u64>,
+}
+
+impl HistoryStart {
+    /// Performs blocking I/O.
+    pub(super) fn load(db: &dyn Kv) -> Self {
+        let parse = |row: &[u8]| {
+            let (at, synced_by) = row.split_first_chunk()?;
+            let synced_by = Some(u64::from_be_bytes(synced_by.try_into().ok()?));
+            Some(Self { at: i64::from_be_bytes(*at), synced_by })
+        };
+        let stored = kv::read(db, |view| {
+            Ok::<_, store::Error>(view.get(Table::Meta, meta::TRACKER_HISTORY_START)?.and_then(parse))
+        });
+        // Without the row, every pin that exists now counts as inherited, which claims the least.
+        stored.ok().flatten().unwrap_or(Self { at: Time::now().unix(), synced_by: None })
+    }
+
+    fn has_inherited(self, pin: &Pin, noted_by: u64) -> bool {
+        pin.timestamp.unix() < self.at && self.synced_by.is_none_or(|synced_by| noted_by <= synced_by)
+    }
+}
+
+/// The allocated pins that a peer has not confirmed.
+#[derive(Debug, Default)]
+pub struct UnconfirmedPins {
+    pub pins: Vec<Unconfirmed>,
+    /// The reason why the other allocated pins are not confirmed either. Empty if they are.
+    pub gap: String,
+}
+
+/// What the tracker knows about a CID before it asks the daemon.
+struct Lookup {
+    cid: Cid,
+    question: Question,
+    /// The evidence if the daemon lacks the pin, or is not asked.
+    otherwise: Evidence,
+}
+
+#[derive(PartialEq, Eq)]
+enum Question {
+    None,
+    /// Whether the daemon still has a confirmed pin of this depth.
+    Confirmed(i64),
+    /// Whether the daemon already has an unconfirmed pin of this depth.
+    Unconfirmed(i64),
+    /// Whether the daemon still has a pin that is not allocated to this peer.
+    Retained,
+}
+
+impl Tracker {
+    /// Records that this peer has received the pinset. Pins that are allocated to it from now on are first downloads.
+    pub async fn on_initial_sync(&self) {
+        let HistoryStart { at, synced_by: None } = *self.shared.history_start.lock() else { return };
+        let written = self.shared.write(move |t| {
+            let row = [at.to_be_bytes(), t.number().to_be_bytes()].concat();
+            t.put(Table::Meta, meta::TRACKER_HISTORY_START, &row).map(|()| t.number())
+        });
+        match written.await {
+            Ok(number) => self.shared.history_start.lock().synced_by = Some(number),
+            Err(cause) => warn!(target: "pintracker", "recording the first synchronisation: {cause}"),
+        }
+    }
+
+    /// Follows [`Tracker::sync_written`] if the write changed the allocations from `before`, where no peers mean all. A
+    /// confirmed replica stays confirmed while the daemon is asked about it again.
+    pub fn on_reallocated(&self, cid: &Cid, before: &[PeerId]) {
+        let n_withdrawals = self.shared.daemon_watch.withdrawals().n_begun;
+        let was_allocated = before.is_empty() || before.contains(&self.shared.peer);
+        let mut state = self.shared.lock();
+        if state.was_idle.take() == Some(*cid) && was_allocated {
+            state.ops.keep_confirmation(cid, n_withdrawals);
+        }
+    }
+
+    /// Returns the state of this peer's replicas of up to a few dozen CIDs, in order.
+    pub async fn replicas(&self, cids: &[Cid]) -> Vec<Evidence> {
+        let shared = &self.shared;
+        let failed =
+            |cid, cause| Lookup { cid, question: Question::None, otherwise: Evidence::unknown(cause) };
+        let lookups: Vec<Lookup> = cids
+            .iter()
+            .map(|cid| shared.look_up_replica(*cid).unwrap_or_else(|cause| failed(*cid, cause)))
+            .collect();
+        let is_batched =
+            |lookup: &Lookup| matches!(lookup.question, Question::Confirmed(depth) if depth != 0);
+        let batch: Vec<Cid> =
+            lookups.iter().filter(|lookup| is_batched(lookup)).map(|lookup| lookup.cid).collect();
+        let holds_batch = batch.len() > 1 && shared.holds_all(&batch).await;
+        let replicas = stream::iter(lookups).map(|lookup| async move {
+            match holds_batch && is_batched(&lookup) {
+                true => Evidence::new(Replica::Confirmed, TrackerStatus::PINNED),
+                false => shared.ask_daemon(lookup).await.unwrap_or_else(Evidence::unknown),
+            }
+        });
+        replicas.buffered(MAX_CONCURRENT_QUERIES).collect().await
+    }
+
+    /// Lists the allocated pins that this peer has not confirmed. It first checks that the daemon is the one that gave
+    /// the other confirmations.
+    pub async fn unconfirmed(&self) -> Result<UnconfirmedPins, Error> {
+        self.check_daemon().await?;
+        let (shared, before) = (self.shared.clone(), self.shared.daemon_watch.withdrawals());
+        let listed = base::task::spawn_blocking(move || shared.list_unconfirmed()).await;
+        let (mut pins, is_complete) = listed.map_err(|cause| state::Error::Aborted(cause.to_string()))??;
+        if self.shared.ipfs.is_cluster() {
+            let listed: HashSet<Cid> = pins.iter().map(|pin| pin.cid).collect();
+            let mut below = self.status_all(UNFINISHED).take(MAX_UNCONFIRMED + 1);
+            while let Some(info) = below.try_next().await? {
+                let has_failed = info.short.status == TrackerStatus::PIN_ERROR;
+                let replica = if has_failed { Replica::Missing } else { Replica::Pending };
+                pins.extend((!listed.contains(&info.cid)).then_some(Unconfirmed {
+                    cid: info.cid,
+                    replica,
+                    has_failed,
+                }));
+            }
+        }
+        let gap = if before.is_active() || self.shared.daemon_watch.withdrawals().n_begun != before.n_begun {
+            "its IPFS daemon is being checked for lost pins".to_owned()
+        } else if !is_complete || pins.len() > MAX_UNCONFIRMED {
+            format!("it has more than {MAX_UNCONFIRMED} unfinished pins")
+        } else {
+            String::new()
+        };
+        pins.truncate(MAX_UNCONFIRMED);
+        Ok(UnconfirmedPins { pins, gap })
+    }
+}
+
+impl Shared {
+    /// Returns whether a pin is allocated to this peer, and the daemon has confirmed its latest version.
+    pub(super) fn is_confirmed(&self, pin: &Pin) -> bool {
+        self.status_by_pin(pin).is_none() && self.is_idle(&pin.cid)
+    }
+
+    fn is_idle(&self, cid: &Cid) -> bool {
+        let has_operation = self.lock().ops.get(cid).is_some();
+        !has_operation && matches!(self.outbox.open_row(cid), Ok(None))
+    }
+
+    /// Withdraws the confirmation of a pin that the daemon lacks, if it has one.
+    pub(super) fn on_lost(&self, cid: &Cid) {
+        if self.is_idle(cid) {
+            self.outbox.mark_lost(cid);
+        }
+    }
+
+    /// Returns whether one request shows that the daemon pins all of `cids` recursively.
+    pub(super) async fn holds_all(&self, cids: &[Cid]) -> bool {
+        // If the daemon is the IPFS proxy of another cluster, each pin needs its own query. `is_cluster` is checked
+        // again after the request, because the response may be the first to show that.
+        !self.ipfs.is_cluster()
+            && matches!(self.ipfs.holds_all(cids, -1).await, Ok(true))
+            && !self.ipfs.is_cluster()
+    }
+
+    /// Describes an allocated pin that is not confirmed, and whose outbox row has the version `noted_by`.
+    fn lacking(
+        &self,
+        pin: &Pin,
+        noted_by: u64,
+        progress: Option<&Progress>,
+    ) -> Result<Replica, state::Error> {
+        Ok(if progress.is_some_and(|progress| progress.is_damaged) || self.outbox.is_lost(&pin.cid)? {
+            Replica::Lost
+        } else if progress.is_some_and(|progress| progress.confirmed_in.is_some())
+            || noted_by == 0
+            || self.history_start.lock().has_inherited(pin, noted_by)
+        {
+            Replica::Missing
+        } else {
+            Replica::Pending
+        })
+    }
+
+    fn look_up_replica(&self, cid: Cid) -> Result<Lookup, state::Error> {
+        let pin = self.pinset.get(&cid)?;
+        let (progress, is_releasing, has_operation) = {
+            let state = self.lock();
+            (Progress::of(&state, &cid), state.releasing.contains(&cid), state.ops.get(&cid).is_some())
+        };
+        let row = self.outbox.open_row(&cid)?;
+        let is_idle = !has_operation && row.is_none();
+        let (question, otherwise) = match pin {
+            Some(pin) if self.status_by_pin(&pin).is_none() && is_idle => {
+                let lost = Evidence::new(Replica::Lost, TrackerStatus::UNEXPECTEDLY_UNPINNED);
+                (Question::Confirmed(pin.max_depth), Evidence { error: UNEXPECTEDLY_UNPINNED.into(), ..lost })
+            }
+            Some(pin) if self.status_by_pin(&pin).is_none() => {
+                let replica = self.lacking(&pin, row.map_or(0, |row| row.noted_by), progress.as_ref())?;
+                let is_damaged = progress.as_ref().is_some_and(|progress| progress.is_damaged);
+                let evidence = match progress {
+                    Some(Progress { status, n_attempts, is_stalled, error, .. }) => {
+                        Evidence { replica, status, n_attempts, is_stalled, error }
+                    }
+                    None => Evidence::new(replica, TrackerStatus::PIN_QUEUED),
+                };
+                (if is_damaged { Question::None } else { Question::Unconfirmed(pin.max_depth) }, evidence)
+            }
+            pin => {
+                let status = pin.and_then(|pin| self.status_by_pin(&pin)).unwrap_or(TrackerStatus::UNPINNED);
+                let question = if is_idle { Question::None } else { Question::Retained };
+                (question, Evidence::new(Replica::Unallocated, status))
+            }
+        };
+        // A pin that the daemon is dropping must not be confirmed, although the daemon may still list it.
+        Ok(Lookup { cid, question: if is_releasing { Question::None } else { question }, otherwise })
+    }
+
+    async fn ask_daemon(&self, Lookup { cid, question, otherwise }: Lookup) -> Result<Evidence, kubo::Error> {
+        let depth = match question {
+            Question::Retained if self.ipfs.has_pin(&cid).await? => {
+                return Ok(Evidence { replica: Replica::Retained, ..otherwise });
+            }
+            Question::None | Question::Retained => return Ok(otherwise),
+            Question::Confirmed(depth) | Question::Unconfirmed(depth) => depth,
+        };
+        let (held, error) = self.ipfs.pin_state(&cid, if depth == 0 { 0 } else { -1 }).await?;
+        Ok(match held.to_tracker_status() {
+            TrackerStatus::PINNED => Evidence::new(Replica::Confirmed, TrackerStatus::PINNED),
+            _ if question == Question::Unconfirmed(depth) => otherwise,
+            TrackerStatus::UNPINNED => {
+                self.has_seen_loss.store(true, Ordering::Relaxed);
+                otherwise
+            }
+            status if status.0 & UNFINISHED.0 != 0 => {
+                Evidence { error, ..Evidence::new(Replica::Missing, status) }
+            }
+            _ => Evidence::unknown(error),
+        })
+    }
+
+    /// Returns the unconfirmed pins, and whether those are all. Performs blocking I/O.
+    fn list_unconfirmed(&self) -> Result<(Vec<Unconfirmed>, bool), state::Error> {
+        // A lost pin is in the table before it has a row. Failed pins come first, in case the list is cut.
+        let mut cids = self.lock().ops.pins(MAX_UNCONFIRMED + 1);
+        let mut is_complete = cids.len() <= MAX_UNCONFIRMED;
+        let (mut pins, mut seen) = (Vec::new(), HashSet::new());
+        let (mut after, mut has_rows) = (None, true);
+        loop {
+            for cid in cids.into_iter().filter(|cid| seen.insert(*cid)) {
+                pins.extend(self.describe_unconfirmed(cid)?);
+            }
+            is_complete &= pins.len() <= MAX_UNCONFIRMED && seen.len() <= MAX_SCANNED_ROWS;
+            if !is_complete || !has_rows {
+                return Ok((pins, is_complete));
+            }
+            (cids, after) = self.outbox.page(after.as_deref())?;
+            has_rows = after.is_some();
+        }
+    }
+
+    fn describe_unconfirmed(&self, cid: Cid) -> Result<Option<Unconfirmed>, state::Error> {
+        let Some(pin) = self.pinset.get(&cid)?.filter(|pin| self.status_by_pin(pin).is_none()) else {
+            return Ok(None);
+        };
+        let progress = Progress::of(&self.lock(), &cid);
+        let row = self.outbox.open_row(&cid)?;
+        let has_failed = match &progress {
+            None if row.is_none() => return Ok(None),
+            None => row.as_ref().is_some_and(|row| row.failure.is_some()),
+            Some(progress) => progress.has_failed,
+        };
+        let replica = self.lacking(&pin, row.map_or(0, |row| row.noted_by), progress.as_ref())?;
+        let is_stalled = progress.as_ref().is_some_and(|progress| progress.is_stalled);
+        let n_withdrawals = self.daemon_watch.withdrawals().n_begun;
+        let stands =
+            |progress: Progress| progress.confirmed_in == Some(n_withdrawals) && !progress.has_fetched;
+        if replica != Replica::Lost && !has_failed && !is_stalled && progress.is_some_and(stands) {
+            return Ok(None);
+        }
+        // Preempted pins can go without a failure for hours, which must not hide that their content has no source.
+        let timeout = Duration(i64::try_from(self.ipfs.pin_timeout().as_nanos()).unwrap_or(i64::MAX));
+        let is_overdue =
+            replica != Replica::Pending || timeout.0 > 0 && pin.timestamp.add(timeout) < Time::now();
+        Ok(Some(Unconfirmed { cid, replica, has_failed: has_failed || is_stalled && is_overdue }))
+    }
+}
+
+/// The state of a pin operation at one moment.
+struct Progress {
+    status: TrackerStatus,
+    n_attempts: u64,
+    error: String,
+    is_damaged: bool,
+    confirmed_in: Option<u64>,
+    has_failed: bool,
+    /// Whether the daemon is downloading blocks, so it did not have the pin.
+    has_fetched: bool,
+    /// Whether the daemon has looked for the content without finding any.
+    is_stalled: bool,
+}
+
+impl Progress {
+    fn of(state: &State, cid: &Cid) -> Option<Self> {
+        let operation: &Operation = state.ops.get(cid).filter(|operation| operation.kind == Kind::Pin)?;
+        let running = state.ops.id(cid).and_then(|id| state.running.get(&id));
+        let has_fetched = running.is_some_and(|running| running.progress.has_begun.load(Ordering::Relaxed));
+        let is_late = operation.phase == Phase::InProgress
+            && operation.changed_at.add(FIRST_BLOCK_TIMEOUT) < Time::now();
+        let has_tried = operation.retry_state.as_ref().is_some_and(|retry| retry.cause != Cause::NotTried);
+        Some(Self {
+            status: operation.status(),
+            n_attempts: operation.n_attempts,
+            error: operation.error().to_owned(),
+            is_damaged: operation.is_damaged,
+            confirmed_in: operation.confirmed_in,
+            has_failed: operation.retry_state.is_some(),
+            has_fetched,
+            is_stalled: !has_fetched && (has_tried || operation.n_yields > 0 || is_late),
+        })
+    }
+}

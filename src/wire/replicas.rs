@@ -1,0 +1,208 @@
+//! The messages of `PinTracker.Replicas` and `Cluster.Heads`. Only Rust peers have these calls.
+
+use cluster_compat::types::{Cid, PeerId, PinInfoShort, Replica, TrackerStatus};
+
+use super::Error;
+use super::msgpack::{Reader, Writer};
+
+/// Maximum number of CIDs in one `PinTracker.Replicas` call.
+pub const MAX_ASKED: usize = 64;
+/// Maximum number of heads, and of peers, that are read from one message.
+const MAX_HEADS: usize = 4096;
+/// Maximum number of characters of an error that are sent.
+const MAX_ERROR_CHARS: usize = 1024;
+/// The states of a replica, by their number on the wire. New states go last.
+const REPLICAS: [Replica; 7] = [
+    Replica::Unknown,
+    Replica::Confirmed,
+    Replica::Retained,
+    Replica::Pending,
+    Replica::Missing,
+    Replica::Lost,
+    Replica::Unallocated,
+];
+
+/// What a peer says about its replica of one pin.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Evidence {
+    pub replica: Replica,
+    /// The status of the pin on that peer.
+    pub status: TrackerStatus,
+    /// Number of attempts to fetch the content, including a running one.
+    pub n_attempts: u64,
+    /// Whether the peer has tried to fetch the content and has got nowhere.
+    pub is_stalled: bool,
+    /// Why the last attempt failed, or why the state of the replica is unknown.
+    pub error: String,
+}
+
+impl Evidence {
+    pub const fn new(replica: Replica, status: TrackerStatus) -> Self {
+        Self { replica, status, n_attempts: 0, is_stalled: false, error: String::new() }
+    }
+
+    /// Stands in for the response of a peer that gave none.
+    pub fn unknown(cause: impl ToString) -> Self {
+        Self { error: cause.to_string(), ..Self::new(Replica::Unknown, TrackerStatus::CLUSTER_ERROR) }
+    }
+}
+
+/// Reads the status of a peer that lacks `PinTracker.Replicas`.
+impl From<PinInfoShort> for Evidence {
+    fn from(short: PinInfoShort) -> Self {
+        let evidence = Self::new(Replica::of(&short), short.status);
+        Self { n_attempts: short.attempt_count, error: short.error, ..evidence }
+    }
+}
+
+/// A peer's position in the history of a CRDT pinset.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Position {
+    /// Whether the peer knows the pinset.
+    pub is_synced: bool,
+    /// The heads of the peer's DAG.
+    pub heads: Vec<Cid>,
+    /// Until the peer knows the pinset, the peers that it has been told of.
+    pub awaited: Vec<PeerId>,
+}
+
+pub(crate) fn number_of(replica: Replica) -> u64 {
+    REPLICAS.iter().position(|known| *known == replica).unwrap_or(0) as u64
+}
+
+/// Reads the state of a replica. A state that only a newer peer knows is unknown.
+pub(crate) fn read_replica(reader: &mut Reader<'_>) -> Result<Replica, Error> {
+    let known = usize::try_from(reader.uint()?).ok().and_then(|number| REPLICAS.get(number));
+    Ok(known.copied().unwrap_or(Replica::Unknown))
+}
+
+pub(crate) fn write_cids(out: &mut Writer, cids: &[Cid]) {
+    out.list(cids.len());
+    cids.iter().for_each(|cid| out.cid(cid));
+}
+
+/// Reads a list of CIDs, and keeps the first `max`.
+pub(crate) fn read_cids(reader: &mut Reader<'_>, max: usize) -> Result<Vec<Cid>, Error> {
+    let mut cids = Vec::new();
+    reader.list(|r| {
+        let cid = r.cid()?.ok_or(Error::RowWithoutCid)?;
+        if cids.len() < max {
+            cids.push(cid);
+        }
+        Ok(())
+    })?;
+    Ok(cids)
+}
+
+/// Encodes the argument of `PinTracker.Replicas`.
+pub fn encode_request(cids: &[Cid]) -> Vec<u8> {
+    Writer::one(|out| write_cids(out, cids))
+}
+
+/// Decodes the argument of `PinTracker.Replicas`.
+pub fn decode_request(data: &[u8]) -> Result<Vec<Cid>, Error> {
+    let mut reader = Reader::new(data);
+    let cids = read_cids(&mut reader, MAX_ASKED + 1)?;
+    if cids.len() > MAX_ASKED {
+        return Err(reader.invalid(format!("a list of more than {MAX_ASKED} CIDs")));
+    }
+    Ok(cids)
+}
+
+/// Encodes the reply of `PinTracker.Replicas`.
+pub fn encode(replicas: &[Evidence]) -> Vec<u8> {
+    Writer::one(|out| {
+        out.list(replicas.len());
+        for evidence in replicas {
+            let mut record = out.record();
+            record.uint("r", number_of(evidence.replica));
+            record.uint("s", evidence.status.0);
+            record.uint("a", evidence.n_attempts);
+            record.bool("x", evidence.is_stalled);
+            record.text("e", &evidence.error.chars().take(MAX_ERROR_CHARS).collect::<String>());
+            record.end();
+        }
+    })
+}
+
+/// Decodes the reply of `PinTracker.Replicas` to a question about `n_asked` CIDs.
+pub fn decode(data: &[u8], n_asked: usize) -> Result<Vec<Evidence>, Error> {
+    const KEYS: [&str; 5] = ["r", "s", "a", "x", "e"];
+    let (mut reader, mut replicas) = (Reader::new(data), Vec::new());
+    reader.list(|r| {
+        let mut evidence = Evidence::new(Replica::Unknown, TrackerStatus::UNDEFINED);
+        r.record(&KEYS, |r, index| {
+            match KEYS[index] {
+                "r" => evidence.replica = read_replica(r)?,
+                "s" => evidence.status = TrackerStatus(r.uint()?),
+                "a" => evidence.n_attempts = r.uint()?,
+                "x" => evidence.is_stalled = r.bool()?,
+                _ => evidence.error = r.text()?,
+            }
+            Ok(())
+        })?;
+        if replicas.len() <= n_asked {
+            replicas.push(evidence);
+        }
+        Ok(())
+    })?;
+    if replicas.len() != n_asked {
+        return Err(reader.invalid(format!("the reply does not have {n_asked} replicas")));
+    }
+    Ok(replicas)
+}
+
+/// Encodes the reply of `Cluster.Heads`, which is also the argument of `Cluster.Health`.
+pub fn encode_position(position: &Position) -> Vec<u8> {
+    Writer::one(|out| {
+        let mut record = out.record();
+        record.bool("s", position.is_synced);
+        write_cids(record.field("h"), &position.heads);
+        record.field("w").peers(&position.awaited);
+        record.end();
+    })
+}
+
+/// Decodes a position. Long lists are truncated.
+pub fn decode_position(data: &[u8]) -> Result<Position, Error> {
+    const KEYS: [&str; 3] = ["s", "h", "w"];
+    let mut position = Position::default();
+    Reader::new(data).record(&KEYS, |r, index| {
+        match KEYS[index] {
+            "s" => position.is_synced = r.bool()?,
+            "h" => position.heads = read_cids(r, MAX_HEADS)?,
+            _ => position.awaited = r.peers()?.into_iter().flatten().take(MAX_HEADS).collect(),
+        }
+        Ok(())
+    })?;
+    Ok(position)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::crdt_pb::node_cid;
+
+    #[test]
+    fn every_state_survives_a_round_trip() {
+        let evidence = |replica| Evidence {
+            n_attempts: 2,
+            is_stalled: true,
+            error: "no".into(),
+            ..Evidence::new(replica, TrackerStatus::PIN_ERROR)
+        };
+        let replicas = REPLICAS.map(evidence);
+        assert_eq!(decode(&encode(&replicas), replicas.len()).unwrap(), replicas);
+        let position =
+            Position { is_synced: true, heads: vec![node_cid(b"a")], awaited: vec![PeerId::random()] };
+        assert_eq!(decode_position(&encode_position(&position)).unwrap(), position);
+    }
+
+    #[test]
+    fn lists_of_the_wrong_length_are_errors() {
+        let two = encode(&[Evidence::unknown("a"), Evidence::unknown("b")]);
+        assert!(decode(&two, 1).is_err() && decode(&two, 3).is_err());
+        assert!(decode_request(&encode_request(&[node_cid(b"a"); MAX_ASKED])).is_ok());
+        assert!(decode_request(&encode_request(&[node_cid(b"a"); MAX_ASKED + 1])).is_err());
+    }
+}
