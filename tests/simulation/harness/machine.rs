@@ -1,0 +1,109 @@
+//! Builds a peer from the bottom up, as the daemon does, on a simulated disk, network and IPFS daemon.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use base::memory::Memory;
+use base::task::Tasks;
+use cluster_compat::config::Config;
+use cluster_compat::types::PeerId;
+use kubo::InProcessDaemon;
+use net::monitor::{ALERTS_CAPACITY, Monitor, MonitorArgs, PING};
+use net::{SharedNetwork, rpc};
+use peer::cluster::{Cluster, Contacts, DaemonSeen, PeerArgs};
+use peer::informer::{Informer, QueueSize};
+use state::consensus::Consensus as _;
+use tokio::sync::mpsc;
+use tracker::{Tracker, TrackerArgs};
+
+use super::Disk;
+use super::consensus::Replica;
+use super::network::Switch;
+
+/// Capacity of the channel that carries pinset changes to the peer, as in the daemon.
+const PINSET_EVENTS: usize = 1024;
+
+/// What a machine keeps across restarts of its peer.
+pub(super) struct Machine {
+    pub(super) config: Config,
+    pub(super) disk: Disk,
+    pub(super) peerstore: BTreeSet<PeerId>,
+    pub(super) process: Option<Process>,
+}
+
+/// A running peer.
+pub(super) struct Process {
+    pub(super) cluster: Cluster,
+    pub(super) tasks: Tasks,
+}
+
+impl Process {
+    pub(super) fn start(
+        peer: PeerId,
+        machine: &Machine,
+        switch: &Arc<Switch>,
+        daemon: Arc<dyn InProcessDaemon>,
+    ) -> Self {
+        let (Machine { config, disk, peerstore, .. }, tasks) = (machine, Tasks::new());
+        let (port, calls) = switch.plug(peer, peerstore.clone(), disk.clone());
+        let network: SharedNetwork = Arc::new(port.clone());
+        let ipfs = kubo::Client::in_process((&*config.ipfshttp).into(), daemon).unwrap();
+        let ((alerts_tx, alerts), (events_tx, events)) =
+            (mpsc::channel(ALERTS_CAPACITY), mpsc::channel(PINSET_EVENTS));
+        let monitor_args = MonitorArgs {
+            config: config.pubsubmon.value.clone(),
+            peer,
+            network: None,
+            alerts: alerts_tx,
+            members: None,
+            tasks: tasks.clone(),
+        };
+        let monitor = Monitor::start_on(Some(Arc::clone(&network)), monitor_args).unwrap();
+        let pings = monitor.clone();
+        let members =
+            Box::new(move || pings.latest_valid(PING).into_iter().filter_map(|ping| ping.peer).collect());
+        let consensus = Replica::start(&config.crdt, disk.clone(), port, members, events_tx, &tasks);
+
+        let daemon_seen = DaemonSeen::default();
+        let seen = daemon_seen.clone();
+        let tracker = Tracker::start(TrackerArgs {
+            config: config.stateless.value.clone(),
+            verify: config.verify.value.clone(),
+            max_retry_pause: config.cluster.pin_recover_interval,
+            memory_bytes: 0,
+            peer,
+            peername: config.cluster.peername.clone(),
+            ipfs: ipfs.clone(),
+            pinset: consensus.pinset(),
+            kv: Arc::new(disk.clone()),
+            ipfs_id: Arc::new(move || seen.get()),
+            tasks: tasks.clone(),
+        });
+        let queue = tracker.clone();
+        let queue_size: QueueSize = Arc::new(move || queue.pin_queue_size());
+        let args = PeerArgs {
+            config: config.cluster.clone(),
+            allocate_by: config.balanced.allocate_by.clone(),
+            connect_swarms_delay: config.ipfshttp.connect_swarms_delay.to_std(),
+            db: Arc::new(disk.clone()),
+            informers: Informer::configured(config, &ipfs, &queue_size),
+            memory: Memory::new(0),
+            closed: rpc::closed_calls(false, config.cluster.follower_mode),
+            tasks: tasks.clone(),
+            consensus,
+            events,
+            network,
+            ipfs,
+            tracker,
+            monitor,
+            alerts,
+            daemon_seen,
+            calls,
+        };
+        let contacts = Contacts {
+            bootstrap: Vec::new(),
+            rebroadcast_interval: config.crdt.rebroadcast_interval.to_std(),
+        };
+        Self { cluster: Cluster::start_with(args, contacts), tasks }
+    }
+}

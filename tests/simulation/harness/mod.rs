@@ -1,0 +1,213 @@
+//! The simulated world: machines with a disk, an IPFS daemon and a cluster peer, on a network that can be partitioned.
+
+mod consensus;
+mod daemon;
+mod disk;
+mod machine;
+mod network;
+mod operator;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use base::task::Tasks;
+use base::task::wake_order::{Ordered, SeededWakeOrder};
+use cluster_compat::config::{self, Config};
+use cluster_compat::go::time::Time;
+use cluster_compat::testing::clock::SimulatedClock;
+use cluster_compat::types::{Multiaddr, PeerId};
+use futures::FutureExt as _;
+use peer::cluster::Cluster;
+use tokio::time::{Instant, sleep};
+use tracing_subscriber::EnvFilter;
+use tracing_subscriber::fmt::format::Writer;
+
+pub(crate) use self::daemon::{Content, Ipfs, Repo};
+pub(crate) use self::disk::Disk;
+use self::machine::{Machine, Process};
+use self::network::Switch;
+pub(crate) use self::operator::{on, replicas};
+
+pub(crate) const fn secs(n: u64) -> Duration {
+    Duration::from_secs(n)
+}
+
+pub(crate) const fn mins(n: u64) -> Duration {
+    Duration::from_mins(n)
+}
+
+/// Runs a simulation on this thread. The same seed gives the same order of events. `SIM_LOG` is a filter for the peers'
+/// log, such as `info`.
+pub(crate) fn simulate<T>(seed: u64, scenario: impl Future<Output = T>) -> T {
+    let clock: fn(&mut Writer<'_>) -> std::fmt::Result = |out| write!(out, "{}", Time::now());
+    let log = std::env::var("SIM_LOG").map(|filter| {
+        let log = tracing_subscriber::fmt().with_env_filter(EnvFilter::new(filter)).with_timer(clock);
+        tracing::subscriber::set_default(log.with_ansi(false).with_test_writer().finish())
+    });
+    let runtime =
+        tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
+    let _order = SeededWakeOrder::new(seed);
+    let result = runtime.block_on(async {
+        let _clock = SimulatedClock::start();
+        Ordered::new(scenario).await
+    });
+    drop(log);
+    result
+}
+
+/// Returns a peer id that depends only on its arguments.
+fn peer_id(kind: u8, n: usize) -> PeerId {
+    let digest = wire::crdt_pb::node_cid(&[&[kind][..], &n.to_be_bytes()].concat());
+    PeerId::from_multihash(multihash::Multihash::wrap(0x12, digest.hash().digest()).unwrap()).unwrap()
+}
+
+fn address_of(peer: &PeerId) -> Multiaddr {
+    format!("/dns4/machine/tcp/9096/p2p/{peer}").parse().unwrap()
+}
+
+/// A cluster and everything around it. Machines are numbered from 0, and the peer on machine 2 is named `n2`.
+pub(crate) struct Sim {
+    pub(crate) ids: Vec<PeerId>,
+    pub(crate) ipfs: Ipfs,
+    machines: Vec<Machine>,
+    switch: Arc<Switch>,
+}
+
+impl Sim {
+    /// Creates machines whose peers know each other's addresses. They have the default configuration, except that repair
+    /// is on. Their daemons run, but their peers do not.
+    pub(crate) fn new(n_machines: usize) -> Self {
+        let ids: Vec<PeerId> = (0..n_machines).map(|n| peer_id(0, n)).collect();
+        let machine = |n: usize| {
+            let mut config = Config::defaults(config::Consensus::Crdt, config::Engine::Lmdb, "/".as_ref());
+            config.cluster.peername = format!("n{n}");
+            config.cluster.disable_repinning = false;
+            Machine { config, disk: Disk::default(), peerstore: ids.iter().copied().collect(), process: None }
+        };
+        let (machines, switch) = ((0..n_machines).map(machine).collect(), Switch::new(Tasks::new()));
+        Self { ipfs: Ipfs::new(n_machines), machines, switch, ids }
+    }
+
+    /// Creates and starts a cluster.
+    pub(crate) async fn started(n_machines: usize) -> Self {
+        Self::started_with(n_machines, |_, _| {}).await
+    }
+
+    /// Like [`Sim::started`], but changes each machine's configuration first.
+    pub(crate) async fn started_with(n_machines: usize, configure: impl Fn(usize, &mut Config)) -> Self {
+        let mut sim = Self::new(n_machines);
+        (0..n_machines).for_each(|n| configure(n, sim.config(n)));
+        sim.start_all(&(0..n_machines).collect::<Vec<_>>()).await;
+        sim
+    }
+
+    /// Returns the configuration that a machine's peer reads at its next start.
+    pub(crate) fn config(&mut self, at: usize) -> &mut Config {
+        &mut self.machines[at].config
+    }
+
+    /// Replaces the peers whose addresses a machine's peer knows at its next start.
+    pub(crate) fn tell(&mut self, at: usize, others: &[usize]) {
+        self.machines[at].peerstore = others.iter().map(|n| self.ids[*n]).collect();
+    }
+
+    /// Starts a machine's daemon and peer, unless they are running.
+    pub(crate) fn start(&mut self, at: usize) {
+        self.ipfs.start(at);
+        if self.machines[at].process.is_none() {
+            let process = Process::start(self.ids[at], &self.machines[at], &self.switch, self.ipfs.api(at));
+            self.machines[at].process = Some(process);
+        }
+    }
+
+    /// Starts machines, and gives their peers time to exchange metrics.
+    pub(crate) async fn start_all(&mut self, which: &[usize]) {
+        which.iter().for_each(|at| self.start(*at));
+        sleep(secs(20)).await;
+    }
+
+    /// Kills a machine's peer. Only what it has committed stays on its disk.
+    pub(crate) async fn kill_peer(&mut self, at: usize) {
+        self.check_tasks();
+        let machine = &mut self.machines[at];
+        let Some(process) = machine.process.take() else { return };
+        let survivor = machine.disk.image();
+        let lost = std::mem::replace(&mut machine.disk, survivor);
+        machine.peerstore = self.switch.unplug(&self.ids[at]);
+        process.tasks.stop();
+        process.tasks.join(Duration::ZERO).await;
+        lost.erase();
+    }
+
+    /// Cuts a machine's power.
+    pub(crate) async fn crash(&mut self, at: usize) {
+        self.ipfs.stop(at);
+        self.kill_peer(at).await;
+    }
+
+    pub(crate) fn disk(&self, at: usize) -> &Disk {
+        &self.machines[at].disk
+    }
+
+    /// Kills a machine's peer, and replaces its database.
+    pub(crate) async fn replace_disk(&mut self, at: usize, disk: Disk) {
+        self.kill_peer(at).await;
+        self.machines[at].disk = disk;
+    }
+
+    /// Kills a machine's peer, and replaces its database as `state cleanup` does.
+    pub(crate) async fn clean_state(&mut self, at: usize) {
+        self.kill_peer(at).await;
+        let (old, new) = (self.disk(at), Disk::default());
+        store::orphan_candidates::carry_over(old, &crdt::SetReads(old.clone()), &new).unwrap();
+        self.machines[at].disk = new;
+    }
+
+    /// Separates some machines from all others. An empty list heals the network.
+    pub(crate) fn partition(&self, side: &[usize]) {
+        self.switch.partition(side.iter().map(|n| self.ids[*n]).collect());
+        self.ipfs.partition(side);
+    }
+
+    pub(crate) fn is_running(&self, at: usize) -> bool {
+        self.machines[at].process.is_some()
+    }
+
+    /// Returns the API of a running peer.
+    pub(crate) fn peer(&self, at: usize) -> &Cluster {
+        &self.machines[at].process.as_ref().expect("the peer must be running").cluster
+    }
+
+    /// Waits until a condition holds, and returns how long that took. Panics with `what` after `limit`.
+    pub(crate) async fn until(
+        &self,
+        what: &str,
+        limit: Duration,
+        mut holds: impl AsyncFnMut() -> bool,
+    ) -> Duration {
+        let began = Instant::now();
+        while !holds().await {
+            self.check_tasks();
+            assert!(began.elapsed() < limit, "not within {limit:?}: {what}");
+            sleep((began.elapsed() / 20).clamp(Duration::from_millis(200), secs(15))).await;
+        }
+        began.elapsed()
+    }
+
+    /// Panics if a task of a peer has panicked.
+    pub(crate) fn check_tasks(&self) {
+        for process in self.machines.iter().filter_map(|machine| machine.process.as_ref()) {
+            assert_eq!(process.tasks.panicked().now_or_never(), None, "a task has panicked");
+        }
+    }
+}
+
+impl Drop for Sim {
+    fn drop(&mut self) {
+        if !std::thread::panicking() {
+            self.check_tasks();
+        }
+        // The components of a peer refer to each other, so dropping them would not free the databases.
+        self.machines.iter().for_each(|machine| machine.disk.erase());
+    }
+}

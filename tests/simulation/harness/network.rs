@@ -1,0 +1,354 @@
+//! An in-memory network with latency and partitions.
+//!
+//! A connection exists once one peer has dialled another, and is cut by a crash or a partition. Gossip reaches every peer
+//! that a path of connections leads to. RPC calls run the real client and server over in-memory streams.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::net::IpAddr;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use async_trait::async_trait;
+use base::task::{Tasks, jitter};
+use cluster_compat::types::{Bandwidths, Cid, Multiaddr, PeerId, multiaddr_peer};
+use futures::FutureExt as _;
+use futures::future::{self, BoxFuture};
+use net::rpc::{self, RpcStream};
+use net::{ClusterNetwork, Error, Message, Validator};
+use parking_lot::Mutex;
+use tokio::io::{AsyncRead, AsyncWrite, DuplexStream, ReadBuf};
+use tokio::sync::{mpsc, watch};
+use tokio::time::sleep;
+use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
+
+use super::{Disk, address_of};
+
+/// How long it takes to find out that a peer cannot be reached.
+const DIAL_TIMEOUT: Duration = Duration::from_secs(3);
+/// Capacity of a subscriber's queue, as in the swarm. A full queue drops messages.
+const MAX_MESSAGES: usize = 1024;
+/// Number of bytes that a stream buffers in each direction.
+const STREAM_BYTES: usize = 64 << 10;
+
+/// Waits for as long as a message is under way.
+pub(super) async fn latency() {
+    sleep(Duration::from_millis(1) + Duration::from_millis(20).mul_f64(jitter())).await;
+}
+
+struct Subscription {
+    validator: Validator,
+    messages: mpsc::Sender<Message>,
+}
+
+/// A running peer, as the network sees it.
+struct Host {
+    calls: mpsc::Sender<(PeerId, Box<dyn RpcStream>)>,
+    topics: BTreeMap<String, Subscription>,
+    /// The connections, each with the token that cuts it.
+    links: BTreeMap<PeerId, CancellationToken>,
+    n_links: watch::Sender<usize>,
+    known: BTreeSet<PeerId>,
+    disk: Disk,
+    unplugged: CancellationToken,
+}
+
+#[derive(Default)]
+struct Wiring {
+    hosts: BTreeMap<PeerId, Host>,
+    /// The peers on the far side of the partition.
+    apart: BTreeSet<PeerId>,
+}
+
+impl Wiring {
+    /// Returns the connection between two peers, and opens it if that is possible.
+    fn connect(&mut self, a: PeerId, b: PeerId) -> Option<CancellationToken> {
+        if let Some(link) = self.hosts.get(&a)?.links.get(&b) {
+            return Some(link.clone());
+        }
+        if a == b || !self.hosts.contains_key(&b) || self.apart.contains(&a) != self.apart.contains(&b) {
+            return None;
+        }
+        let link = CancellationToken::new();
+        for (from, to) in [(a, b), (b, a)] {
+            let host = self.hosts.get_mut(&from)?;
+            host.links.insert(to, link.clone());
+            host.known.insert(to);
+            host.n_links.send_replace(host.links.len());
+        }
+        Some(link)
+    }
+
+    fn cut(&mut self, is_cut: impl Fn(&PeerId, &PeerId) -> bool) {
+        for (peer, host) in &mut self.hosts {
+            if host
+                .links
+                .extract_if(.., |other, _| is_cut(peer, other))
+                .map(|(_, link)| link.cancel())
+                .count()
+                > 0
+            {
+                host.n_links.send_replace(host.links.len());
+            }
+        }
+    }
+
+    /// Returns the other hosts that a path of connections leads to.
+    fn reach(&self, from: &PeerId) -> Vec<&Host> {
+        let (mut seen, mut next, mut hosts) = (BTreeSet::from([from]), vec![from], Vec::new());
+        while let Some(host) =
+            next.pop().filter(|_| seen.len() < self.hosts.len()).and_then(|peer| self.hosts.get(peer))
+        {
+            for other in host.links.keys().filter(|other| seen.insert(*other)) {
+                next.push(other);
+                hosts.push(&self.hosts[other]);
+            }
+        }
+        hosts
+    }
+}
+
+/// The network that all machines are plugged into.
+pub(super) struct Switch {
+    wiring: Mutex<Wiring>,
+    /// Carries the gossip messages that are under way.
+    tasks: Tasks,
+}
+
+impl Switch {
+    pub(super) fn new(tasks: Tasks) -> Arc<Self> {
+        Arc::new(Self { wiring: Mutex::default(), tasks })
+    }
+
+    /// Attaches a starting peer. Returns its end of the network and its incoming calls.
+    pub(super) fn plug(
+        self: &Arc<Self>,
+        peer: PeerId,
+        mut known: BTreeSet<PeerId>,
+        disk: Disk,
+    ) -> (Port, mpsc::Receiver<(PeerId, Box<dyn RpcStream>)>) {
+        let ((calls, incoming), unplugged) = (mpsc::channel(rpc::MAX_WAITING), CancellationToken::new());
+        known.remove(&peer);
+        let (topics, links, n_links) = (BTreeMap::new(), BTreeMap::new(), watch::Sender::new(0));
+        let host = Host { calls, topics, links, n_links, known, disk, unplugged: unplugged.clone() };
+        self.wiring.lock().hosts.insert(peer, host);
+        (Port { peer, switch: Arc::clone(self), unplugged }, incoming)
+    }
+
+    /// Detaches a peer, and returns the peers whose addresses it knew.
+    pub(super) fn unplug(&self, peer: &PeerId) -> BTreeSet<PeerId> {
+        let mut wiring = self.wiring.lock();
+        wiring.cut(|a, b| a == peer || b == peer);
+        let host = wiring.hosts.remove(peer).unwrap();
+        host.unplugged.cancel();
+        host.known
+    }
+
+    pub(super) fn partition(&self, apart: BTreeSet<PeerId>) {
+        let mut wiring = self.wiring.lock();
+        wiring.cut(|a, b| apart.contains(a) != apart.contains(b));
+        wiring.apart = apart;
+    }
+}
+
+/// One peer's end of the network. It does nothing once that peer has been killed.
+#[derive(Clone)]
+pub(super) struct Port {
+    peer: PeerId,
+    switch: Arc<Switch>,
+    unplugged: CancellationToken,
+}
+
+impl Port {
+    fn with_host<R: Default>(&self, job: impl FnOnce(&mut Host) -> R) -> R {
+        let mut wiring = self.switch.wiring.lock();
+        wiring
+            .hosts
+            .get_mut(&self.peer)
+            .filter(|_| !self.unplugged.is_cancelled())
+            .map(job)
+            .unwrap_or_default()
+    }
+
+    async fn link(&self, peer: PeerId) -> Result<CancellationToken, Error> {
+        latency().await;
+        let link =
+            (!self.unplugged.is_cancelled()).then(|| self.switch.wiring.lock().connect(self.peer, peer));
+        if let Some(link) = link.flatten() {
+            return Ok(link);
+        }
+        sleep(DIAL_TIMEOUT).await;
+        Err(Error::Dial { peer, reason: "no route to host".into() })
+    }
+
+    /// Returns a block of the CRDT's DAG from any peer that this one is connected to.
+    pub(super) fn fetch_block(&self, cid: &Cid) -> Option<Vec<u8>> {
+        let wiring = self.switch.wiring.lock();
+        let mut others = wiring.hosts.get(&self.peer)?.links.keys().map(|other| &wiring.hosts[other]);
+        others.find_map(|host| store::blocks::load(&host.disk, cid).unwrap())
+    }
+}
+
+#[async_trait]
+impl ClusterNetwork for Port {
+    fn local_peer(&self) -> PeerId {
+        self.peer
+    }
+
+    fn listen_addrs(&self) -> Vec<Multiaddr> {
+        Vec::new()
+    }
+
+    fn addrs_of(&self, peers: &[PeerId]) -> Vec<Multiaddr> {
+        self.with_host(|host| peers.iter().filter(|peer| host.known.contains(peer)).map(address_of).collect())
+    }
+
+    fn ips_of(&self, _: &PeerId) -> BTreeSet<IpAddr> {
+        BTreeSet::new()
+    }
+
+    fn peerstore_lines(&self) -> Vec<String> {
+        self.with_host(|host| host.known.iter().map(|peer| address_of(peer).to_string()).collect())
+    }
+
+    fn learn_addr(&self, addr: &Multiaddr) -> Result<PeerId, Error> {
+        let peer = multiaddr_peer(addr).ok_or_else(|| Error::NoPeerId { addr: addr.clone() })?;
+        self.with_host(|host| host.known.extend((peer != self.peer).then_some(peer)));
+        Ok(peer)
+    }
+
+    async fn import_addr(&self, addr: &Multiaddr) -> Result<PeerId, Error> {
+        self.learn_addr(addr)
+    }
+
+    fn forget(&self, peer: &PeerId) {
+        self.with_host(|host| host.known.remove(peer));
+    }
+
+    fn connected_peers(&self) -> Vec<PeerId> {
+        self.with_host(|host| host.links.keys().copied().collect())
+    }
+
+    async fn bootstrap(&self, wanted: usize) -> Result<Vec<PeerId>, Error> {
+        latency().await;
+        let (known, mut connected) = (self.with_host(|host| host.known.clone()), self.connected_peers());
+        let (n_before, mut wiring) = (connected.len(), self.switch.wiring.lock());
+        for peer in known {
+            if connected.len() < wanted
+                && !connected.contains(&peer)
+                && wiring.connect(self.peer, peer).is_some()
+            {
+                connected.push(peer);
+            }
+        }
+        Ok(connected.split_off(n_before))
+    }
+
+    async fn dial(&self, peer: PeerId) -> Result<(), Error> {
+        self.link(peer).await.map(drop)
+    }
+
+    fn speaks(&self, peer: &PeerId, _: &str) -> bool {
+        self.with_host(|host| host.links.contains_key(peer))
+    }
+
+    fn has_trusted_quota(&self, _: &PeerId) -> bool {
+        true
+    }
+
+    fn bandwidth(&self) -> Bandwidths {
+        Bandwidths::default()
+    }
+
+    fn subscribe(&self, topic: &str, validator: Validator) -> Result<mpsc::Receiver<Message>, Error> {
+        let (messages, received) = mpsc::channel(MAX_MESSAGES);
+        self.with_host(|host| host.topics.insert(topic.to_owned(), Subscription { validator, messages }));
+        Ok(received)
+    }
+
+    fn publish(&self, topic: &str, data: Vec<u8>) {
+        let (Self { peer, switch, unplugged }, topic) = (self.clone(), topic.to_owned());
+        self.switch.tasks.spawn("gossip", async move {
+            // The delay is constant, so that the messages of one peer arrive in order.
+            sleep(Duration::from_millis(10)).await;
+            let wiring = switch.wiring.lock();
+            let hosts = wiring.reach(&peer).into_iter().filter(|_| !unplugged.is_cancelled());
+            for subscription in hosts.filter_map(|host| host.topics.get(&topic)) {
+                if (subscription.validator)(&peer, &data) {
+                    let _ = subscription.messages.try_send(Message {
+                        source: peer,
+                        from: peer,
+                        data: data.clone(),
+                    });
+                }
+            }
+        });
+    }
+
+    fn subscribers(&self, _: &str) -> Option<watch::Receiver<usize>> {
+        self.with_host(|host| Some(host.n_links.subscribe()))
+    }
+
+    async fn open_rpc(&self, peer: PeerId) -> Result<Box<dyn RpcStream>, Error> {
+        let link = self.link(peer).await?;
+        let end = |bytes| {
+            Box::new(Stream { bytes, link: link.clone(), cut: Box::pin(link.clone().cancelled_owned()) })
+        };
+        let (own, theirs) = tokio::io::duplex(STREAM_BYTES);
+        let calls = self.switch.wiring.lock().hosts[&peer].calls.clone();
+        calls.send((self.peer, end(theirs))).await.map_err(|_| Error::Stopped)?;
+        Ok(end(own))
+    }
+}
+
+/// One end of a stream, which fails when its connection is cut.
+struct Stream {
+    bytes: DuplexStream,
+    link: CancellationToken,
+    cut: Pin<Box<WaitForCancellationFutureOwned>>,
+}
+
+impl Stream {
+    fn poll<T>(
+        &mut self,
+        cx: &mut Context<'_>,
+        io: impl FnOnce(Pin<&mut DuplexStream>, &mut Context<'_>) -> Poll<io::Result<T>>,
+    ) -> Poll<io::Result<T>> {
+        match self.cut.poll_unpin(cx) {
+            Poll::Ready(()) => Poll::Ready(Err(io::ErrorKind::ConnectionReset.into())),
+            Poll::Pending => io(Pin::new(&mut self.bytes), cx),
+        }
+    }
+}
+
+impl AsyncRead for Stream {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        self.poll(cx, |bytes, cx| bytes.poll_read(cx, buf))
+    }
+}
+
+impl AsyncWrite for Stream {
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
+        self.poll(cx, |bytes, cx| bytes.poll_write(cx, buf))
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.bytes).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.bytes).poll_shutdown(cx)
+    }
+}
+
+impl RpcStream for Stream {
+    fn is_cut(&mut self) -> BoxFuture<'_, bool> {
+        future::ready(self.link.is_cancelled()).boxed()
+    }
+}

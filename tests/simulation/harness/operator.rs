@@ -1,0 +1,116 @@
+//! The commands and questions of an operator, which go through `ClusterApi`.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use cluster_compat::api::{ClusterApi as _, Result};
+use cluster_compat::types::{Drain, HealthState, HealthSummary, Pin, PinAtRisk, PinOptions};
+use futures::TryStreamExt as _;
+
+use super::{Content, Sim, mins, peer_id};
+
+/// Returns the options of a pin with the given replication factors.
+pub(crate) fn replicas(min: i64, max: i64) -> PinOptions {
+    PinOptions { replication_factor_min: min, replication_factor_max: max, ..PinOptions::default() }
+}
+
+/// Returns the options that allocate a pin to exactly the given machines.
+pub(crate) fn on(machines: &[usize]) -> PinOptions {
+    let user_allocations = Some(machines.iter().map(|n| peer_id(0, *n)).collect());
+    PinOptions { user_allocations, ..replicas(machines.len() as i64, machines.len() as i64) }
+}
+
+impl Sim {
+    /// Pins content through a peer, without giving it to any daemon.
+    pub(crate) async fn pin(&self, via: usize, content: &Content, options: PinOptions) -> Result<Pin> {
+        self.peer(via).pin(Pin::with_options(content.cid, options)).await
+    }
+
+    /// Gives the numbered DAGs to a machine's daemon and pins them through its peer. Waits until exactly the allocated
+    /// peers hold them.
+    pub(crate) async fn store(&self, via: usize, numbers: Range<usize>, options: PinOptions) -> Vec<Content> {
+        let contents: Vec<Content> = numbers.map(Content::new).collect();
+        let mut holders = Vec::new();
+        for content in &contents {
+            self.ipfs.put(via, content);
+            self.pin(via, content, options.clone()).await.unwrap();
+            let running = (0..self.ids.len()).filter(|at| self.is_running(*at));
+            holders.push(
+                Some(self.allocations(via, content))
+                    .filter(|peers| !peers.is_empty())
+                    .unwrap_or(running.collect()),
+            );
+        }
+        let is_stored = async || {
+            contents.iter().zip(&holders).all(|(content, holders)| self.ipfs.holders(content) == *holders)
+        };
+        self.until("the allocated peers hold the content", mins(10), is_stored).await;
+        // The peers record their confirmations in batches.
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        contents
+    }
+
+    /// Returns the machines that a pin is allocated to in one machine's database, in ascending order.
+    pub(crate) fn allocations(&self, at: usize, content: &Content) -> Vec<usize> {
+        let pin = self.disk(at).pinset().get(&content.cid).unwrap();
+        let peers = pin.and_then(|pin| pin.allocations).unwrap_or_default();
+        (0..self.ids.len()).filter(|n| peers.contains(&self.ids[*n])).collect()
+    }
+
+    /// Waits until each pin is allocated to exactly the given machines, and their daemons hold it.
+    pub(crate) async fn until_on(
+        &self,
+        contents: &[Content],
+        machines: &[usize],
+        limit: Duration,
+    ) -> Duration {
+        let is_there = |content: &Content| {
+            let holders = self.ipfs.holders(content);
+            machines.iter().all(|at| holders.contains(at))
+                && self.allocations(machines[0], content) == machines
+        };
+        self.until(&format!("the pins are on {machines:?}"), limit, async || contents.iter().all(is_there))
+            .await
+    }
+
+    pub(crate) async fn health(&self, via: usize) -> HealthSummary {
+        self.peer(via).health_summary().await.unwrap()
+    }
+
+    /// Waits until a peer's health summary has the given state, and returns it.
+    pub(crate) async fn until_health(
+        &self,
+        via: usize,
+        state: HealthState,
+        limit: Duration,
+    ) -> HealthSummary {
+        let began = tokio::time::Instant::now();
+        loop {
+            let summary = self.health(via).await;
+            if summary.state == state {
+                return summary;
+            }
+            assert!(began.elapsed() < limit, "not {state} within {limit:?}: {summary:#?}");
+            tokio::time::sleep((began.elapsed() / 10).max(Duration::from_secs(1))).await;
+        }
+    }
+
+    /// Runs `safe-to-stop` for a machine's peer.
+    pub(crate) async fn at_risk(&self, via: usize, of: usize) -> Result<Vec<PinAtRisk>> {
+        self.peer(via).safe_to_stop(self.ids[of].to_string()).try_collect().await
+    }
+
+    pub(crate) async fn drain(&self, via: usize, of: usize) -> Result<Drain> {
+        self.peer(via).drain(&self.ids[of].to_string(), None).await
+    }
+
+    /// Returns what a peer says about the drain of a machine's peer.
+    pub(crate) async fn drain_of(&self, via: usize, of: usize) -> Option<Drain> {
+        self.peer(via).drains().await.unwrap().into_iter().find(|drain| drain.id == self.ids[of])
+    }
+
+    /// Returns whether a peer says that no pin is left on a drained machine.
+    pub(crate) async fn is_drained(&self, via: usize, of: usize) -> bool {
+        self.drain_of(via, of).await.is_some_and(|drain| drain.left == Some(0))
+    }
+}

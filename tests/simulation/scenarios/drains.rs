@@ -1,0 +1,85 @@
+//! A drain is finished, and a peer is safe to stop, only when the remaining peers hold the content.
+
+use cluster_compat::api::ClusterApi as _;
+use cluster_compat::types::{HealthState, ProblemKind};
+use futures::StreamExt as _;
+use tokio::time::sleep;
+
+use crate::harness::{Content, Sim, mins, on, replicas, secs, simulate};
+
+#[test]
+fn replaced_machines_are_needed_until_the_new_ones_have_fetched() {
+    simulate(0, async {
+        let mut sim = Sim::new(4);
+        (0..4).for_each(|at| sim.tell(at, &[0]));
+        sim.start_all(&[0, 1]).await;
+        let contents = sim.store(0, 0..5, replicas(-1, -1)).await;
+        for at in [2, 3] {
+            sim.ipfs.set_block_time(at, secs(100));
+        }
+        sim.start_all(&[2, 3]).await;
+        for old in [0, 1] {
+            assert_eq!(sim.drain(2, old).await.unwrap().left, Some(5));
+        }
+        sleep(secs(30)).await;
+        for old in [0, 1] {
+            assert_eq!(sim.drain_of(3, old).await.unwrap().left, Some(5));
+            assert_eq!(sim.at_risk(3, old).await.unwrap().len(), 5);
+        }
+        assert_eq!(sim.health(3).await.n_pins_with(ProblemKind::PinsUnderReplicated), 5);
+
+        sim.until("both drains are finished", mins(10), async || {
+            sim.is_drained(3, 0).await && sim.is_drained(3, 1).await
+        })
+        .await;
+        assert!(contents.iter().all(|content| sim.ipfs.holders(content) == [0, 1, 2, 3]));
+        assert_eq!(sim.at_risk(3, 0).await.unwrap(), []);
+
+        sim.ipfs.wipe(2, false);
+        sim.until("the drain is unfinished again", secs(20), async || !sim.is_drained(3, 0).await).await;
+    });
+}
+
+#[test]
+fn pin_that_nobody_ever_had_holds_up_no_drain() {
+    for options in [on(&[1]), replicas(-1, -1)] {
+        simulate(0, async {
+            let sim = Sim::started(3).await;
+            for n in 0..30 {
+                sim.pin(0, &Content::new(n), options.clone()).await.unwrap();
+            }
+            sim.drain(0, 1).await.unwrap();
+            sim.until("the drain is finished", secs(60), async || sim.is_drained(0, 1).await).await;
+            assert_eq!(sim.at_risk(0, 1).await.unwrap(), []);
+            let summary = sim.until_health(0, HealthState::Degraded, mins(3)).await;
+            assert!(summary.n_pins_with(ProblemKind::PinsNeverStored) > 0, "{summary:#?}");
+        });
+    }
+}
+
+#[test]
+fn drain_does_not_hide_that_content_was_lost() {
+    simulate(0, async {
+        let sim = Sim::started(3).await;
+        sim.store(1, 0..1, on(&[1])).await;
+        sim.ipfs.wipe(1, false);
+        sim.drain(0, 1).await.unwrap();
+        sleep(mins(30)).await;
+        let drain = sim.drain_of(0, 1).await.unwrap();
+        assert_eq!((drain.left, drain.stuck), (Some(1), 1));
+        assert_eq!(sim.health(0).await.state, HealthState::DataUnavailable);
+    });
+}
+
+#[test]
+fn peer_that_only_retains_the_content_is_not_safe_to_stop() {
+    simulate(0, async {
+        let sim = Sim::started(2).await;
+        let content = Content::new(0);
+        sim.ipfs.set_refusal(1, Some("no space left on device"));
+        sim.ipfs.put(0, &content);
+        sim.pin(0, &content, on(&[1])).await.unwrap();
+        assert_eq!(sim.at_risk(1, 0).await.unwrap().len(), 1);
+        assert!(sim.peer(1).safe_to_stop("nobody".into()).next().await.unwrap().is_err());
+    });
+}

@@ -1,0 +1,6 @@
+//! Scripted situations, each with the result that an operator expects.
+
+mod drains;
+mod evidence;
+mod first_sync;
+mod scale;
