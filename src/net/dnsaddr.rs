@@ -8,17 +8,17 @@ use std::future::Ready;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use cluster_compat::types::{Multiaddr, PeerId};
 use libp2p::core::transport::{DialOpts, ListenerId, PortUse, TransportError, TransportEvent};
 use libp2p::core::{Endpoint, Transport};
 use parking_lot::Mutex;
-use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 use tracing::{error, info};
 
 use super::dialer::with_resolver;
+use super::peerstore::RECENT_TTL;
 use super::{Cmd, Error, Network, addrs};
 
 /// Timeout for resolving one address. Go: `pstoremgr`, `DNSTimeout`.
@@ -31,7 +31,7 @@ const RETRY_EVERY: Duration = Duration::from_secs(30);
 const MAX_ADDRS: usize = 64;
 
 /// Resolves `names` and reports their peers to the swarm. Retries each name until it yields at least one peer.
-pub(super) async fn import(mut names: Vec<Multiaddr>, found: mpsc::Sender<Cmd>, stop: CancellationToken) {
+pub(super) async fn import(mut names: Vec<Multiaddr>, network: Network, stop: CancellationToken) {
     loop {
         let mut unresolved = Vec::new();
         for name in names {
@@ -47,7 +47,15 @@ pub(super) async fn import(mut names: Vec<Multiaddr>, found: mpsc::Sender<Cmd>, 
             }
             info!(target: "pstoremgr", "{name} stands for {} addresses", peers.len());
             for (peer, addr) in peers {
-                if found.send(Cmd::Found { peer, addrs: vec![addr] }).await.is_err() {
+                // The name was configured, so its peers are saved before their first handshake.
+                network.shared.peerstore().import(
+                    peer,
+                    addr.clone(),
+                    Some(RECENT_TTL),
+                    Some(0),
+                    Instant::now(),
+                );
+                if network.commands.send(Cmd::Found { peer, addrs: vec![addr] }).await.is_err() {
                     return;
                 }
             }

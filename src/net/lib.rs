@@ -422,7 +422,7 @@ impl Network {
         bitswap::start(&network, of_bitswap, &tasks)?;
         worker.listen().await?;
         if !dnsaddrs.is_empty() {
-            let import = dnsaddr::import(dnsaddrs, network.commands.clone(), stop.clone());
+            let import = dnsaddr::import(dnsaddrs, network.clone(), stop.clone());
             tasks.spawn("dnsaddr", import);
         }
         if let Some(service) = discovery {
@@ -487,12 +487,10 @@ impl Network {
         let _ = self.shared.members.set(members);
     }
 
-    /// Returns the lines of the peerstore file: the addresses of all known peers, sorted by dial priority.
+    /// Returns the lines of the peerstore file: the addresses of the peers that were configured or have completed a
+    /// handshake, sorted by dial priority. Peers that were only discovered are left out.
     pub fn peerstore_lines(&self) -> Vec<String> {
-        let now = Instant::now();
-        let store = self.shared.peerstore();
-        let peers = store.by_priority(now);
-        store.full_addrs(&peers, now).iter().map(ToString::to_string).collect()
+        self.shared.peerstore().saved_addrs(Instant::now()).iter().map(ToString::to_string).collect()
     }
 
     /// Dials known peers by priority until `wanted` are connected or none is left. Returns the newly connected peers.
@@ -569,11 +567,7 @@ impl Network {
             return Err(Error::NoPeerId { addr: addr.clone() });
         };
         if peer != self.local_peer {
-            let mut store = self.shared.peerstore();
-            store.add(peer, addr, ttl, Instant::now());
-            if let Some(priority) = priority {
-                store.set_priority(peer, priority);
-            }
+            self.shared.peerstore().import(peer, addr, ttl, priority, Instant::now());
         }
         Ok(peer)
     }

@@ -2,6 +2,9 @@
 //!
 //! The time is passed as an argument. The store is bounded, so a peer that invents addresses uses a fixed amount of
 //! memory.
+//!
+//! mDNS also reports the peers of other clusters. A peer is therefore saved to the peerstore file only if it was
+//! configured or has completed a handshake. Discovery keeps its addresses valid, but does not keep it in the file.
 
 use std::cmp::Ordering;
 use std::collections::HashMap;
@@ -40,11 +43,24 @@ struct PeerRecord {
     /// Dial priority. Peers with lower values are dialled first.
     priority: u32,
     is_connected: bool,
+    /// Until when the peer is saved to the peerstore file although it is not connected.
+    saved_until: Option<Instant>,
 }
 
 impl PeerRecord {
     fn is_valid(&self, until: Option<Instant>, now: Instant) -> bool {
         self.is_connected || until.is_none_or(|until| until > now)
+    }
+
+    /// Whether the peer belongs in the peerstore file. Only configured addresses have no expiry.
+    fn is_saved(&self, now: Instant) -> bool {
+        self.is_connected
+            || self.saved_until.is_some_and(|until| until > now)
+            || self.addrs.iter().any(|(_, until)| until.is_none())
+    }
+
+    fn save_until(&mut self, until: Instant) {
+        self.saved_until = self.saved_until.max(Some(until));
     }
 }
 
@@ -79,6 +95,25 @@ impl Peerstore {
         }
     }
 
+    /// Like [`Peerstore::add`], for an address that was not discovered. If it comes from the configuration or the
+    /// peerstore file, it has a `priority`, and its peer is saved for `ttl`. Otherwise that time is only renewed for a
+    /// peer that is saved already, such as an offline member that is being dialled.
+    pub(super) fn import(
+        &mut self,
+        peer: PeerId,
+        addr: Multiaddr,
+        ttl: Option<Duration>,
+        priority: Option<u32>,
+        now: Instant,
+    ) {
+        self.add(peer, addr, ttl, now);
+        let Some(known) = self.peers.get_mut(&peer) else { return };
+        known.priority = priority.unwrap_or(known.priority);
+        if let Some(ttl) = ttl.filter(|_| priority.is_some() || known.is_saved(now)) {
+            known.save_until(now + ttl);
+        }
+    }
+
     /// Evicts the disconnected peer whose addresses expire first. Returns false if no peer can be evicted.
     fn evict_peer(&mut self) -> bool {
         let until = |known: &PeerRecord| known.addrs.iter().map(|(_, until)| *until).max_by(last);
@@ -99,6 +134,7 @@ impl Peerstore {
     pub(super) fn set_connected(&mut self, peer: &PeerId, is_connected: bool, now: Instant) {
         let Some(known) = self.peers.get_mut(peer) else { return };
         if known.is_connected && !is_connected {
+            known.save_until(now + RECENT_TTL);
             for until in known.addrs.iter_mut().filter_map(|(_, until)| until.as_mut()) {
                 *until = (*until).max(now + RECENT_TTL);
             }
@@ -110,6 +146,7 @@ impl Peerstore {
     pub(super) fn forget(&mut self, peer: &PeerId) {
         if let Some(known) = self.peers.get_mut(peer) {
             known.addrs.clear();
+            known.saved_until = None;
         }
     }
 
@@ -143,6 +180,13 @@ impl Peerstore {
             .collect();
         peers.sort_by(|a, b| a.0.cmp(&b.0).then_with(|| a.1.to_bytes().cmp(&b.1.to_bytes())));
         peers.into_iter().map(|(_, peer)| peer).collect()
+    }
+
+    /// Returns the addresses that belong in the peerstore file, ordered as by [`Peerstore::full_addrs`].
+    pub(super) fn saved_addrs(&self, now: Instant) -> Vec<Multiaddr> {
+        let mut peers = self.by_priority(now);
+        peers.retain(|peer| self.peers.get(peer).is_some_and(|known| known.is_saved(now)));
+        self.full_addrs(&peers, now)
     }
 
     /// Returns the addresses of `peers` with the `/p2p` suffix, ordered by peer priority. If a peer has DNS addresses,
@@ -258,5 +302,32 @@ mod tests {
         store.add(other, new.clone(), Some(RECENT_TTL), now + RECENT_TTL / 2);
         assert_eq!(store.addrs(&other, now).len(), MAX_ADDRS_PER_PEER);
         assert!(store.addrs(&other, now).contains(&new));
+    }
+
+    #[test]
+    fn discovered_peer_is_saved_only_after_a_handshake() {
+        let (peer, now) = (PeerId::random(), Instant::now());
+        let mut store = Peerstore::default();
+        store.add(peer, addr("/ip4/10.0.0.1/tcp/1"), Some(RECENT_TTL), now);
+        store.import(peer, addr("/ip4/10.0.0.1/tcp/1"), Some(RECENT_TTL), None, now);
+        assert_eq!((store.by_priority(now), store.saved_addrs(now)), (vec![peer], vec![]));
+        store.set_connected(&peer, true, now);
+        store.set_connected(&peer, false, now);
+        assert_eq!(store.saved_addrs(now).len(), 1);
+    }
+
+    #[test]
+    fn discovery_does_not_keep_a_peer_in_the_file() {
+        let ([neighbour, member, configured], now) = ([(); 3].map(|()| PeerId::random()), Instant::now());
+        let (mut store, address) = (Peerstore::default(), addr("/ip4/10.0.0.1/tcp/1"));
+        store.import(neighbour, address.clone(), Some(FILE_TTL), Some(1), now);
+        store.import(member, address.clone(), Some(FILE_TTL), Some(2), now);
+        store.import(configured, address.clone(), None, None, now);
+        assert_eq!(store.saved_addrs(now).len(), 3);
+        let (soon, later) = (now + (FILE_TTL - RECENT_TTL / 2), now + FILE_TTL);
+        store.add(neighbour, address.clone(), Some(RECENT_TTL), soon);
+        store.import(member, address, Some(RECENT_TTL), None, soon);
+        assert_eq!(store.by_priority(later).len(), 3);
+        assert_eq!(store.saved_addrs(later), store.full_addrs(&[configured, member], later));
     }
 }

@@ -325,3 +325,17 @@ async fn busy_and_protected_kubo_connections_are_not_trimmed() {
             .unwrap();
     }
 }
+
+#[tokio::test]
+async fn discovered_peer_with_another_secret_is_not_saved() {
+    let (own, member, neighbour) = (start(|_| {}).await, start(|_| {}).await, TestPeer::start().await);
+    for found in [&neighbour, &member] {
+        let found = Cmd::Found { peer: found.id(), addrs: found.network.listen_addrs() };
+        own.network.command(found).unwrap();
+    }
+    eventually("the member is connected", async || own.network.connected_peers() == [member.id()])
+        .await
+        .unwrap();
+    assert_eq!(own.network.known_peers().len(), 2);
+    assert_eq!(own.network.peerstore_lines(), [full_addr(&member).to_string()]);
+}
