@@ -1,5 +1,6 @@
 //! Access to a stopped peer's pinset for the `state` commands, without a network or an IPFS daemon.
 
+use std::collections::BTreeSet;
 use std::io::{Read, Write};
 use std::path::Path;
 use std::sync::Arc;
@@ -99,10 +100,42 @@ pub fn import(
     if config.consensus() != Some(Consensus::Raft) {
         return import_crdt(config, reader, overrides);
     }
-    // If the old Raft state lists no members, this peer and the peers in the peerstore file become the members.
+    let directory = raft_folder(config);
+    let members = if directory.members()?.is_some() { Vec::new() } else { initial_members(config, peer) };
+    raft::offline::import(&directory, &members, state::import(reader), overrides)
+}
+
+/// Returns the members of an imported Raft cluster if the old state lists none: `peer` and the peers in the peerstore
+/// file. That file can list peers of other clusters, so a former member takes only those that it knows otherwise.
+fn initial_members(config: &config::Config, peer: PeerId) -> Vec<PeerId> {
     let addrs = peerstore::read(&config.peerstore_path()).unwrap_or_default();
-    let members: Vec<PeerId> = addrs.iter().filter_map(multiaddr_peer).chain([peer]).collect();
-    raft::offline::import(&raft_folder(config), &members, state::import(reader), overrides)
+    let mut members: BTreeSet<PeerId> = addrs.iter().filter_map(multiaddr_peer).collect();
+    members.remove(&peer);
+    if raft::recorded_members(&config.folder).is_some() {
+        let named = named_peers(config);
+        for stranger in members.extract_if(.., |saved| !named.contains(saved)) {
+            tracing::warn!(
+                target: "service",
+                "{stranger} is in {}, but was not a member and does not become one. To add it, start it with --bootstrap",
+                config.peerstore_path().display()
+            );
+        }
+    }
+    members.into_iter().chain([peer]).collect()
+}
+
+/// Returns the peers that the configuration or the Raft member file names. Performs blocking I/O.
+pub(crate) fn named_peers(config: &config::Config) -> BTreeSet<PeerId> {
+    let mut peers: BTreeSet<PeerId> =
+        config.cluster.peer_addresses.iter().filter_map(multiaddr_peer).collect();
+    peers.extend(config.crdt.trusted_peers.iter().chain(&config.raft.init_peerset));
+    peers.extend(raft::recorded_members(&config.folder).unwrap_or_default());
+    peers
+}
+
+/// Returns whether the peer has a database. Without one it has never run.
+pub(crate) fn has_database(config: &config::Config) -> bool {
+    store::exists(&data::path(config))
 }
 
 /// Replaces the pinset of a stopped CRDT peer with pins read as JSON. See [`import`].
@@ -185,12 +218,31 @@ mod tests {
         }
     }
 
-    fn round_trip(consensus: Consensus) {
+    fn init(consensus: Consensus) -> (tempfile::TempDir, config::Config) {
         let folder = tempfile::tempdir().unwrap();
         let env = config::Env::default();
-        let config = config::Config::init(consensus, config::Engine::Lmdb, folder.path(), &env);
-        let mut config = config.unwrap();
+        let mut config = config::Config::init(consensus, config::Engine::Lmdb, folder.path(), &env).unwrap();
         config.datastore.lmdb.value.map_size_bytes = 1 << 28;
+        (folder, config)
+    }
+
+    #[test]
+    fn raft_import_leaves_out_saved_peers_that_were_never_members() {
+        let (folder, mut config) = init(Consensus::Raft);
+        let [own, member, configured, neighbour] = [(); 4].map(|()| PeerId::random());
+        config.raft.value.init_peerset = vec![configured];
+        let lines = [member, configured, neighbour].map(|peer| format!("/ip4/10.0.0.1/tcp/1/p2p/{peer}"));
+        peerstore::write(&config.peerstore_path(), &lines).unwrap();
+        assert_eq!(initial_members(&config, own).len(), 4, "a new peer has only the peerstore file");
+        let record = format!(r#"{{"cluster":"00","generation":1,"members":["{own}","{member}"]}}"#);
+        std::fs::write(folder.path().join("raft-member.json"), record).unwrap();
+        import(&config, own, std::io::empty(), &Overrides::default()).unwrap();
+        let others = raft::offline::other_members(&raft_folder(&config), own);
+        assert_eq!(BTreeSet::from_iter(others), BTreeSet::from([member, configured]));
+    }
+
+    fn round_trip(consensus: Consensus) {
+        let (_folder, config) = init(consensus);
         let peer = PeerId::random();
         let import = |lines: &[u8]| import(&config, peer, lines, &Overrides::default());
         let export = || {

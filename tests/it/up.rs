@@ -314,6 +314,14 @@ async fn doctor_tells_a_wrong_secret_from_a_closed_port_and_a_wrong_id() {
         assert!(report.contains(" is stopped") && report.contains(expected), "{report}");
         assert!(!report.contains(secret), "{report}");
     }
+    // A peer that has run may have saved the address of a peer in another cluster.
+    let neighbour = Machine::new();
+    neighbour.run(&["init", "--embedded"], 0);
+    neighbour.run(&["state", "cleanup", "--force"], 0);
+    let saved = format!("{}/p2p/{id}\n", on_loopback(running.swarm_port));
+    std::fs::write(neighbour.dir.path().join("peerstore"), saved).unwrap();
+    let report = neighbour.run(&["doctor"], 0);
+    assert!(report.contains("may belong to another cluster") && !report.contains("Give both"), "{report}");
 }
 
 #[test]

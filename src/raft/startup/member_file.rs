@@ -87,6 +87,12 @@ impl MemberRecord {
     }
 }
 
+/// Returns the members of the cluster that the peer last belonged to, or `None` if it has no readable member file.
+/// Performs blocking I/O.
+pub fn recorded_members(config_directory: &Path) -> Option<Vec<PeerId>> {
+    MemberRecord::read(&config_directory.join(NAME)).ok().flatten().map(|record| record.members)
+}
+
 /// Keeps `raft-member.json`, the peer's record of its cluster, up to date.
 pub(crate) struct Recorder {
     path: PathBuf,

@@ -35,6 +35,7 @@ use tracing::{info, warn};
 
 use self::advice::Advisor;
 use self::decision::{Decision, Facts, Intent, State, decide};
+pub use self::member_file::recorded_members;
 use self::member_file::{MemberRecord, Recorder};
 use self::responder::{Responder, Source};
 use self::stored::Summary;

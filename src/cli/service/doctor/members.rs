@@ -12,6 +12,7 @@ use libp2p::multiaddr::Protocol;
 
 use super::probe::{Obstacle, probe};
 use super::{Finding, Report, daemons, dialable};
+use crate::daemon::offline;
 
 /// Number of members that are probed at the same time.
 pub(super) const MAX_CONCURRENT_MEMBERS: usize = 16;
@@ -35,6 +36,15 @@ struct View {
     members: BTreeSet<PeerId>,
     /// The latest ping of each member, unless it has expired.
     pings: Vec<Metric>,
+}
+
+/// What is known about another peer before it is probed.
+struct Evidence {
+    /// Whether it has a current ping, if that is known.
+    is_heard: Option<bool>,
+    is_member: bool,
+    /// Whether only the peerstore file names it, and the user did not necessarily put it there.
+    is_only_saved: bool,
 }
 
 /// Checks every peer that the peerstore file, the configuration or the running peer knows.
@@ -91,11 +101,15 @@ pub(super) async fn check(config: &Config, own_id: PeerId, is_running: bool, rep
     } else if members.is_empty() {
         report.add([Finding::ok("members", "the peer knows no other members")]);
     }
+    let (named, has_run) = (offline::named_peers(config), offline::has_database(config));
     let checks = members.iter().map(|(peer, addrs)| {
         let is_heard = view.as_ref().map(|view| view.pings.iter().any(|ping| ping.peer == Some(*peer)));
+        let is_listed = view.as_ref().is_some_and(|view| view.members.contains(peer));
         // A stopped peer has no list of members, so every peer that it will dial counts as one.
-        let is_member = !is_running || view.as_ref().is_some_and(|view| view.members.contains(peer));
-        member(config, own_id, *peer, addrs, is_heard, is_member)
+        let is_member = !is_running || is_listed;
+        // The peerstore file of a peer that has run can list peers of other clusters, which mDNS has found.
+        let is_only_saved = has_run && !is_listed && !named.contains(peer);
+        member(config, own_id, *peer, addrs, Evidence { is_heard, is_member, is_only_saved })
     });
     let mut findings = futures::stream::iter(checks).buffered(MAX_CONCURRENT_MEMBERS);
     while let Some(finding) = findings.next().await {
@@ -155,19 +169,19 @@ async fn probe_other(
     (!is_own).then_some(outcome)
 }
 
-/// Probes all addresses of a peer at once. `is_heard` says whether it has a current ping, if that is known.
+/// Probes all addresses of a peer at once.
 async fn member(
     config: &Config,
     own_id: PeerId,
     peer: PeerId,
     addrs: &BTreeSet<Multiaddr>,
-    is_heard: Option<bool>,
-    is_member: bool,
+    Evidence { is_heard, is_member, is_only_saved }: Evidence,
 ) -> Finding {
     let probes = addrs.iter().take(MAX_ADDRS);
     let mut probes: FuturesUnordered<_> =
         probes.map(|addr| async move { (addr, probe_other(config, own_id, peer, addr).await) }).collect();
     let (mut lines, mut fixes) = (BTreeSet::new(), BTreeSet::new());
+    let mut has_other_secret = false;
     while let Some((addr, outcome)) = probes.next().await {
         let Some(outcome) = outcome else { continue };
         match outcome {
@@ -182,6 +196,7 @@ async fn member(
             }
             Ok(()) => return Finding::ok("member", format!("{peer} is reachable at {addr}")),
             Err(obstacle) => {
+                has_other_secret |= matches!(obstacle, Obstacle::WrongSecret);
                 lines.insert(format!("{addr}: {obstacle}"));
                 fixes.insert(obstacle.fix());
             }
@@ -192,7 +207,17 @@ async fn member(
         fixes.insert("Start that peer, or add its address to cluster.peer_addresses.");
     }
     let (details, fix) = (Vec::from_iter(lines).join("\n"), Vec::from_iter(fixes).join(" "));
-    if !is_member {
+    if is_only_saved && has_other_secret {
+        let text = format!(
+            "{peer} is known only from saved addresses, and may belong to another cluster\n{details}"
+        );
+        let fix = format!(
+            "If it belongs to another cluster, change no secret: stop this peer, and delete its lines from {}. If it \
+             should be a member, correct the secret of the peer that has the wrong one.",
+            config.peerstore_path().display()
+        );
+        Finding::warning("member", text, fix)
+    } else if !is_member {
         let text = format!("{peer} is unreachable, and is known only from saved addresses\n{details}");
         Finding::warning("member", text, format!("If that peer was removed, nothing is needed. {fix}"))
     } else if is_heard == Some(true) {
