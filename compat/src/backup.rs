@@ -8,6 +8,10 @@
 //!
 //! The checksum covers every byte before the trailer. Every line, including the trailer, ends with a line feed.
 
+use std::fs::File;
+use std::io::Read as _;
+use std::path::Path;
+
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use sha2::{Digest as _, Sha256};
@@ -23,6 +27,9 @@ const TRAILER: &[u8] = b"{\"end_of_backup\":";
 
 /// Version of the backup format.
 const VERSION: u64 = 1;
+
+/// Upper bound of the size of a backup without pins.
+const MAX_EMPTY_BYTES: u64 = 64 << 10;
 
 /// One line of a backup, verbatim and without the line feed.
 #[derive(Debug, Serialize, Deserialize)]
@@ -182,7 +189,58 @@ impl Verifier {
     }
 }
 
+/// Returns whether pins could be lost if an empty pinset replaced the file at `path`. That is so for every regular file
+/// that is neither empty nor a complete backup without pins. Performs blocking I/O.
+pub fn may_hold_pins(path: &Path) -> bool {
+    let Some(n_bytes) = path.metadata().ok().filter(|file| file.is_file()).map(|file| file.len()) else {
+        return false;
+    };
+    let mut bytes = Vec::new();
+    if n_bytes > MAX_EMPTY_BYTES
+        || File::open(path).and_then(|file| file.take(MAX_EMPTY_BYTES).read_to_end(&mut bytes)).is_err()
+    {
+        return n_bytes > 0;
+    }
+    let (text, mut verifier) = (bytes.trim_ascii(), Verifier::default());
+    let has_no_pins = text.split(|byte| *byte == b'\n').all(|line| matches!(verifier.check(line), Ok(false)));
+    !(text.is_empty() || has_no_pins && verifier.finish().is_ok())
+}
+
 fn parse<'a, T: Deserialize<'a>>(line: &'a [u8], which: &str) -> Result<T, Error> {
     serde_json::from_slice(line)
         .map_err(|cause| Error::Damaged(format!("its {which} line cannot be read: {cause}")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn backup_of(pins: &[Pin]) -> Vec<u8> {
+        let (mut encoder, header) = Encoder::begin(PeerId::random(), Time::now(), String::new()).unwrap();
+        let mut lines = vec![header];
+        lines.extend(pins.iter().map(|pin| encoder.pin(pin).unwrap()));
+        lines.push(encoder.finish().unwrap());
+        lines.iter().flat_map(|line| [line.as_bytes(), b"\n"].concat()).collect()
+    }
+
+    #[test]
+    fn only_empty_files_and_complete_empty_backups_hold_no_pins() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("pins.backup");
+        assert!(!may_hold_pins(&path) && !may_hold_pins(directory.path()));
+        let pin = Pin::new("QmP63DkAFEnDYNjDYBpyNDfttu1fvUw99x1brscPzpqmmq".parse().unwrap());
+        let empty = backup_of(&[]);
+        let header = empty.split(|byte| *byte == b'\n').next().unwrap().to_vec();
+        for (content, expected) in [
+            (Vec::new(), false),
+            (empty, false),
+            (header, true),
+            (backup_of(&[pin]), true),
+            (b"{\"cid\":\"x\"}\n".to_vec(), true),
+            (vec![b'x'; 1 << 17], true),
+        ] {
+            std::fs::write(&path, &content).unwrap();
+            assert_eq!(may_hold_pins(&path), expected, "{} bytes", content.len());
+        }
+    }
 }

@@ -73,6 +73,11 @@ impl Offline {
         state::export(&self.pinset(), out)
     }
 
+    /// Returns whether an export would have no pins.
+    pub(crate) fn is_empty(&self) -> Result<bool, state::Error> {
+        is_empty(&*self.db, &self.pinset)
+    }
+
     /// Returns the heads, the height and the dirty flag of the CRDT DAG.
     pub fn info(&self) -> Result<Info, consensus::Error> {
         offline::info(&*self.db)
@@ -87,6 +92,13 @@ impl Offline {
     pub fn dot(&self, out: impl Write) -> Result<(), consensus::Error> {
         offline::dot(&*self.db, out)
     }
+}
+
+/// Returns whether the pinset in `db` has no pins, counting the writes that a crash left uncommitted.
+fn is_empty(db: &dyn Kv, pinset: &Pinset) -> Result<bool, state::Error> {
+    offline::replay(db).map_err(|cause| store::Error::Database(cause.to_string()))?;
+    let (pins, next) = pinset.page(None, 1)?;
+    Ok(pins.is_empty() && next.is_none())
 }
 
 /// Replaces the pinset of a stopped peer with pins read as JSON, and returns the number of pins read. The replacement

@@ -192,6 +192,7 @@ async fn failed_backup_keeps_the_previous_file() {
         ("404 Not Found", "{\"code\":404,\"message\":\"not found\"}\n", "does not offer backups"),
         ("200 OK", "{\"ipfs_cluster_backup\":1}\n{}\n", "incomplete"),
         ("200 OK", "{}\n", "first line"),
+        ("500 Internal Server Error", "{\"code\":500,\"message\":\"not now\"}\n", "not now"),
     ] {
         let serve = async {
             let (mut stream, mut head) = (BufReader::new(listener.accept().await.unwrap().0), String::new());
@@ -200,13 +201,42 @@ async fn failed_backup_keeps_the_previous_file() {
             stream.write_all(response.as_bytes()).await.unwrap();
         };
         let ((), output) = tokio::join!(serve, ctl_backup(&host, file.to_str().unwrap()));
+        // ctl prints the peer's own errors on standard output.
+        let message = if status.starts_with("500") { &output.stdout } else { &output.stderr };
         assert!(
-            !output.status.success() && String::from_utf8_lossy(&output.stderr).contains(expected),
+            !output.status.success() && String::from_utf8_lossy(message).contains(expected),
             "{output:?}"
         );
         assert_eq!(fs::read_to_string(&file).unwrap(), "earlier");
         assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 1);
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn empty_pinset_replaces_a_file_only_on_request() {
+    let daemon = FakeKubo::start().await.unwrap();
+    let mut peer = peer_of("lmdb", &daemon, |_| {});
+    let (host, file) = (format!("/unix{}", peer.path("rest").display()), pins_file(&peer, "earlier", 1));
+    let check = |command: &dyn Fn(&[&str]) -> Output| {
+        let refused = command(&[]);
+        let message = String::from_utf8_lossy(&refused.stderr);
+        assert!(
+            !refused.status.success() && message.contains(&file) && message.contains("--allow-empty"),
+            "{message}"
+        );
+        assert_eq!(names(&fs::read_to_string(&file).unwrap()), ["earlier 0"]);
+        succeeded(command(&["--allow-empty"]));
+        assert!(names(&fs::read_to_string(&file).unwrap()).is_empty());
+        // Regular backups of an empty cluster need no flag.
+        succeeded(command(&[]));
+    };
+    check(&|flags| peer.service(&[&["state", "export", "-f", &file], flags].concat()));
+    pins_file(&peer, "earlier", 1);
+    peer.start().await;
+    check(&|flags| {
+        let mut ctl = std::process::Command::new(env!("CARGO_BIN_EXE_ipfs-cluster-ctl"));
+        ctl.args(["--host", &host, "backup"]).args(flags).arg(&file).output().unwrap()
+    });
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -92,7 +92,8 @@ not start with only an \"lmdb\" section.
 
 pub(super) const EXPORT: &str = "
 Writes the pinset of this peer as JSON, one pin per line, to standard output or
-to a file: for backups and for moving pins to another peer.
+to a file: for backups and for moving pins to another peer. If the pinset is
+empty, a file that may hold pins is replaced only with --allow-empty.
 ";
 
 pub(super) const IMPORT: &str = "

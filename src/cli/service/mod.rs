@@ -339,7 +339,10 @@ fn state_commands() -> Command {
                 name: "export",
                 usage: "save the state to a JSON file",
                 description: help::EXPORT,
-                flags: vec![Flag::string("file, f", "writes to an output file", "")],
+                flags: vec![
+                    Flag::string("file, f", "writes to an output file", ""),
+                    Flag::bool("allow-empty", "replaces the file even if the pinset is empty"),
+                ],
                 ..Command::default()
             },
             Command {

@@ -4,6 +4,7 @@ use std::fs::File;
 use std::io::{BufRead, BufWriter, Read, Write};
 use std::path::{Path, PathBuf};
 
+use cluster_compat::backup::may_hold_pins;
 use cluster_compat::config::{Config, Consensus, go_error};
 use cluster_compat::types::{PeerId, parse_peer_id};
 use state::consensus::Overrides;
@@ -26,6 +27,15 @@ pub(super) async fn export(context: &Context, run: &Run) -> Result<(), Failure> 
         // export.
         let peer = open(&config)?;
         let file = run.flags.string("file");
+        if !run.flags.bool("allow-empty")
+            && may_hold_pins(Path::new(file))
+            && peer.is_empty().map_err(failed(operation))?
+        {
+            let cause = format!(
+                "the pinset is empty, so {file} was not replaced; choose another file, or use --allow-empty"
+            );
+            return Err(Failure::new(operation, cause));
+        }
         let n_pins = peer.export(output(file)?).map_err(failed(operation))?;
         sync_output(Path::new(file)).map_err(failed(operation))?;
         tracing::info!(target: "service", n_pins, "state successfully exported");

@@ -3,7 +3,7 @@
 use std::io::Write as _;
 use std::path::Path;
 
-use cluster_compat::backup::Verifier;
+use cluster_compat::backup::{Verifier, may_hold_pins};
 use cluster_compat::file::AtomicFile;
 use cluster_compat::go::system::error_text;
 use futures::StreamExt as _;
@@ -11,7 +11,7 @@ use futures::StreamExt as _;
 use super::output::{Failure, Output};
 use super::request::Request;
 use crate::cli::declare::command;
-use crate::cli::table::Command;
+use crate::cli::table::{Command, Flag};
 
 const ERROR_CONTEXT: &str = "making the backup";
 
@@ -26,14 +26,15 @@ pub(super) fn backup_command() -> Command {
         "Save the pinset to a file",
         "
 Saves the pinset of the contacted peer, as it was at one point in time, while the peer
-keeps running. An existing file is replaced only by a complete backup.
+keeps running. An existing file is replaced only by a complete backup. If the pinset is
+empty, a file that may hold pins is replaced only with --allow-empty.
 
 If the peer cannot confirm that it has every acknowledged change, for example without
 a Raft quorum, the backup is saved with a warning on standard error.
 
 Restore it with \"ipfs-cluster-service state import <file>\".
 ",
-        vec![],
+        vec![Flag::bool("allow-empty", "replace the file even if the pinset is empty")],
     )
 }
 
@@ -56,6 +57,13 @@ pub(super) async fn backup(request: &Request<'_>, output: &mut Output<'_>) -> Re
         file.write_all(line.as_bytes()).and_then(|()| file.write_all(b"\n")).map_err(unwritable)?;
     }
     let summary = verifier.finish().map_err(|cause| Failure::new(ERROR_CONTEXT, cause))?;
+    if summary.n_pins == 0 && !request.flags.bool("allow-empty") && may_hold_pins(path) {
+        let cause = format!(
+            "the pinset is empty, so {} was not replaced; choose another file, or use --allow-empty",
+            path.display()
+        );
+        return Err(Failure::new(ERROR_CONTEXT, cause));
+    }
     file.commit().map_err(unwritable)?;
     if !summary.warning.is_empty() {
         output.note(&format!("Warning: {}", cluster_compat::text::one_line(&summary.warning)));
