@@ -17,8 +17,16 @@ use store::{Db, Kv, Mem, Staged, Table, backups, orphan_candidates};
 
 use super::data;
 
-/// Maximum number of corrupt CRDT databases that are kept as backups.
-const DAMAGED_BACKUPS: usize = 6;
+/// Maximum number of replaced CRDT databases that are kept as backups. It equals Raft's default.
+const CRDT_BACKUPS: usize = 6;
+
+/// What becomes of an intact CRDT database that is replaced.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum OldState {
+    /// It is kept as a backup, unless it has no pins.
+    Keep,
+    Delete,
+}
 
 /// The database of a stopped peer. The caller must hold the lock of the configuration directory.
 pub struct Offline {
@@ -102,7 +110,8 @@ fn is_empty(db: &dyn Kv, pinset: &Pinset) -> Result<bool, state::Error> {
 }
 
 /// Replaces the pinset of a stopped peer with pins read as JSON, and returns the number of pins read. The replacement
-/// is atomic: the new pinset is built separately and installed only when it is complete.
+/// is atomic: the new pinset is built separately and installed only when it is complete. The old state is kept as a
+/// backup.
 pub fn import(
     config: &config::Config,
     peer: PeerId,
@@ -156,14 +165,16 @@ pub(crate) fn import_crdt(
     reader: impl Read,
     overrides: &Overrides,
 ) -> Result<u64, consensus::Error> {
-    rebuild(config, |next, scratch| offline::import(next, state::import(reader), overrides, scratch))
+    rebuild(config, OldState::Keep, |next, scratch| {
+        offline::import(next, state::import(reader), overrides, scratch)
+    })
 }
 
 /// Deletes the pinset of a stopped peer and frees its disk space. In Raft mode the old state is kept as a backup.
 pub fn clean(config: &config::Config) -> Result<(), consensus::Error> {
     match config.consensus() {
         Some(Consensus::Raft) => raft::offline::clean(&raft_folder(config)),
-        _ => rebuild(config, |_, _| Ok(())),
+        _ => rebuild(config, OldState::Delete, |_, _| Ok(())),
     }
 }
 
@@ -172,6 +183,7 @@ pub fn clean(config: &config::Config) -> Result<(), consensus::Error> {
 /// database is moved to a backup, and nothing is copied from it.
 fn rebuild<R>(
     config: &config::Config,
+    old_state: OldState,
     job: impl FnOnce(&Db, &Path) -> Result<R, consensus::Error>,
 ) -> Result<R, consensus::Error> {
     if let Some(found) = data::go_data(config, &config.folder) {
@@ -183,31 +195,39 @@ fn rebuild<R>(
         );
     }
     let path = data::path(config);
+    let failed = |cause| consensus::Error::Message(format!("{}: {cause}", path.display()));
+    let directory = DataDirectory::crdt(&path).map_err(failed)?;
     let old = store::exists(&path).then(|| data::check(config, Scope::All).and_then(|()| data::open(config)));
     let db = match old {
         Some(Ok(db)) => db,
         Some(Err(cause)) if !cause.is_damage() => return Err(cause.into()),
         Some(Err(_)) | None => {
-            let failed = |cause| consensus::Error::Message(format!("{}: {cause}", path.display()));
-            let directory = DataDirectory::crdt(&path).map_err(failed)?;
             let (staged, output) = Staged::build(&path, config.datastore.lmdb.map_size_bytes, job)?;
             if let Some(Err(damage)) = old {
                 tracing::warn!(target: "service", "setting a damaged state aside: {damage}");
-                directory.back_up(DAMAGED_BACKUPS).map_err(failed)?;
+                directory.back_up(CRDT_BACKUPS).map_err(failed)?;
             }
             directory.install(staged)?;
             return Ok(output);
         }
     };
     let rows = kubo::temp_pin_rows(&db)?;
-    db.rebuild(|old, next, scratch| {
+    // An empty state must not push a useful backup out of the rotation.
+    let needs_backup = old_state == OldState::Keep
+        && !is_empty(&db, &Pinset::new(Arc::new(SetReads(db.clone())))).unwrap_or(false);
+    let (staged, output) = db.stage_replacement(|old, next, scratch| {
         let output = job(next, scratch)?;
         orphan_candidates::carry_over(old, &SetReads(old.clone()), next)?;
         store::kv::write(next, |transaction| {
             rows.iter().try_for_each(|(key, value)| transaction.put(Table::Meta, key, value))
         })?;
-        Ok(output)
-    })
+        Ok::<_, consensus::Error>(output)
+    })?;
+    if needs_backup {
+        directory.back_up(CRDT_BACKUPS).map_err(failed)?;
+    }
+    directory.install(staged)?;
+    Ok(output)
 }
 
 /// Returns the location and the backup settings of the Raft data directory.
@@ -270,6 +290,7 @@ mod tests {
         assert_eq!(export(), "");
         import(before.as_bytes()).unwrap();
         assert_eq!(export(), before);
+        assert!(!config.folder.join("lmdb.old.0").exists(), "a state without pins is not kept");
         assert!(import(&b"{}"[..]).is_err());
         assert_eq!(
             Offline::open(&config).unwrap().pinset().page(None, 9).unwrap().0.len(),

@@ -1,4 +1,5 @@
 //! Replaces or removes the state in a data directory, and keeps the old state as `raft.old.0`, `raft.old.1` and so on.
+//! The backups of a CRDT peer are `lmdb.old.0` and so on.
 //!
 //! The backup is complete and durable before the state changes, and the state changes with one rename or one unlink. A
 //! crash therefore leaves either the whole old state or the whole new one. Files that are not part of a state, such as
@@ -103,8 +104,9 @@ impl DataDirectory {
         remove_path(&partial)?;
         let result = link_or_copy_all(&self.path, &partial, self.files).and_then(|()| {
             // If an interrupted attempt already backed up this state, replace that backup instead of rotating out an
-            // older one.
-            if self.files.iter().take(2).any(|name| is_same_file(&self.path.join(name), &newest.join(name))) {
+            // older one. The write-ahead log does not identify a state, because a crash can leave it to the next one.
+            let mut identifying = self.files.iter().filter(|name| [DATA_FILE, GO_RAFT_LOG].contains(name));
+            if identifying.any(|name| is_same_file(&self.path.join(name), &newest.join(name))) {
                 remove_path(&newest)?;
             }
             rotate(base, keep.max(1))?;
@@ -208,5 +210,20 @@ mod tests {
         assert_eq!(names(&dir), ["lost+found"]);
         assert_eq!(names(&backup), ["raft.db", "snapshots"]);
         assert_eq!(fs::read_to_string(backup.join("snapshots/1/state.bin")).unwrap(), "pins");
+    }
+
+    #[test]
+    fn leftover_log_does_not_cost_the_newest_backup() {
+        let temp = tempfile::tempdir().unwrap();
+        let dir = temp.path().join("lmdb");
+        fs::create_dir(&dir).unwrap();
+        fs::write(dir.join(wal::FILE), "").unwrap();
+        for state in ["first", "second"] {
+            // Simulate an import that was interrupted after the rename and before the log was removed.
+            fs::write(dir.join("new"), state).unwrap();
+            fs::rename(dir.join("new"), dir.join(DATA_FILE)).unwrap();
+            DataDirectory::crdt(&dir).unwrap().back_up(3).unwrap();
+        }
+        assert_eq!(fs::read_to_string(temp.path().join("lmdb.old.1/data.mdb")).unwrap(), "first");
     }
 }

@@ -182,6 +182,16 @@ impl Db {
         self,
         job: impl FnOnce(&Self, &Self, &Path) -> Result<R, E>,
     ) -> Result<R, E> {
+        let (staged, result) = self.stage_replacement(job)?;
+        staged.commit()?;
+        Ok(result)
+    }
+
+    /// Like [`Db::rebuild`], but leaves the installation to the caller, who can first back up the closed database.
+    pub fn stage_replacement<R, E: From<Error>>(
+        self,
+        job: impl FnOnce(&Self, &Self, &Path) -> Result<R, E>,
+    ) -> Result<(Staged, R), E> {
         let (dir, map_size_bytes) = (self.inner.dir.clone(), self.inner.map_size_bytes);
         let old = self.into_last()?;
         let (staged, result) = Staged::build(&dir, map_size_bytes, |db, scratch| {
@@ -190,8 +200,7 @@ impl Db {
             Ok::<_, E>(result)
         })?;
         drop(old);
-        staged.commit()?;
-        Ok(result)
+        Ok((staged, result))
     }
 
     /// Returns this handle, or an error if the database has other handles.

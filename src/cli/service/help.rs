@@ -99,7 +99,8 @@ empty, a file that may hold pins is replaced only with --allow-empty.
 pub(super) const IMPORT: &str = "
 Replaces the pinset of this peer with the pins in a file that \"export\" wrote.
 Without a file, it reads standard input. The input is a sequence or a JSON list
-of pins. All of it is read and checked before the old pinset is changed.
+of pins. All of it is read and checked before the old pinset is changed. The
+old state is kept as lmdb.old.0, or as raft.old.0 in Raft mode.
 ";
 
 pub(super) const CLEANUP: &str = "

@@ -23,10 +23,11 @@ fn fault_library(directory: &Path) -> PathBuf {
     library
 }
 
-/// Returns the names of the pins in a backup directory of a Raft peer.
+/// Returns the names of the pins in a backup directory.
 fn pins_in_backup(peer: &Peer, backup: &str) -> Vec<String> {
     let mut export = service(&peer.path(""), &["state", "export"]);
-    names(&succeeded(export.env("CLUSTER_RAFT_DATAFOLDER", peer.path(backup)).output().unwrap()))
+    export.envs(["CLUSTER_RAFT_DATAFOLDER", "CLUSTER_LMDB_FOLDER"].map(|name| (name, peer.path(backup))));
+    names(&succeeded(export.output().unwrap()))
 }
 
 #[tokio::test]
@@ -56,8 +57,8 @@ async fn crash_at_any_step_leaves_the_old_or_the_new_state() {
                 continue;
             }
             assert_eq!(after, new, "{mode} {args:?}, step {step}");
-            if mode == "raft" {
-                assert_eq!(pins_in_backup(&peer, "raft.old.0"), old, "{args:?}, step {step}");
+            if mode == "raft" || is_import {
+                assert_eq!(pins_in_backup(&peer, &format!("{mode}.old.0")), old, "{args:?}, step {step}");
             }
             if !is_killed {
                 succeeded(output);
