@@ -139,3 +139,24 @@ async fn member_that_trusts_no_peer_is_omitted_from_statuses() {
     let list = two.peers[0].rest("GET", "/pins").await.documents();
     assert_eq!(list[0]["peer_map"].as_object().unwrap().len(), 1);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn join_stops_at_the_first_working_peer_and_remembers_the_others() {
+    let mut members = Members::init(4, |_, daemon| Peer::init_member(daemon, SECRET, tolerate_stalls)).await;
+    for peer in &mut members.peers[..2] {
+        peer.start().await;
+    }
+    let addrs: Vec<String> = members.peers[..3].iter().map(Peer::addr).collect();
+    let joiner = &mut members.peers[3];
+    joiner.start_with(&["--bootstrap", &addrs.join(",")]).await;
+    let knows_both = async || {
+        let peers = joiner.rest("GET", "/peers").await.text();
+        !joiner.logged("'s cluster").is_empty() && members.ids[..2].iter().all(|id| peers.contains(id))
+    };
+    eventually("the peer has joined, and is connected to both running peers", knows_both).await.unwrap();
+    joiner.stop().await;
+    assert_eq!(joiner.logged("'s cluster").len(), 1, "{}", joiner.log());
+    assert!(joiner.logged(&format!("bootstrap to {} failed", addrs[2])).is_empty(), "{}", joiner.log());
+    let saved = std::fs::read_to_string(joiner.path("peerstore")).unwrap();
+    assert!(addrs.iter().all(|addr| saved.contains(addr)), "{saved}");
+}

@@ -74,7 +74,7 @@ impl Joiner {
         })
     }
 
-    /// Starts the task that joins through each address in turn. It retries until this peer has joined a cluster.
+    /// Starts the task that joins through the first address that works. It retries until this peer has joined a cluster.
     pub(super) fn join_in_background(self: &Arc<Self>, mut addrs: Vec<Multiaddr>) {
         addrs.iter().for_each(|addr| info!(target: "service", "Bootstrapping to {addr}"));
         addrs.retain(|addr| multiaddr_peer(addr) != Some(self.peer));
@@ -101,12 +101,26 @@ impl Joiner {
         self.monitor.latest_valid(PING).iter().all(|ping| ping.peer == Some(self.peer))
     }
 
-    /// Tries every address, and returns whether this peer is now a member. Failures in `logged` are not logged again.
+    /// Tries the addresses in turn until one works, and returns whether this peer is now a member. Failures in `logged`
+    /// are not logged again.
     async fn join_once(self: &Arc<Self>, addrs: &[Multiaddr], logged: &mut Vec<String>) -> bool {
         let mut has_joined = false;
-        for addr in addrs {
+        // All addresses are remembered, including those that are never tried. `join` reports the unusable ones.
+        let peers = futures::future::join_all(addrs.iter().map(|addr| self.network.import_addr(addr))).await;
+        for (n, (addr, peer)) in addrs.iter().zip(peers).enumerate() {
             match self.join(addr).await.map_err(|cause| format!("bootstrap to {addr} failed: {cause}")) {
-                Ok(()) => has_joined = true,
+                // A `/dnsaddr` name can stand for this peer itself, which must not end the search.
+                Ok(()) if peer.is_ok_and(|peer| peer == self.peer) => has_joined = true,
+                Ok(()) => {
+                    if n + 1 < addrs.len() {
+                        // If peers start together, this one may not know the others yet.
+                        let connector = Arc::clone(&self.connector);
+                        self.tasks.spawn_until_stopped("dial bootstrap peers", async move {
+                            connector.connect_to_known_peers(connector.low_water()).await
+                        });
+                    }
+                    return true;
+                }
                 Err(failure) if logged.len() < MAX_LOGGED && !logged.contains(&failure) => {
                     error!(target: "service", "{failure}");
                     logged.push(failure);
