@@ -54,10 +54,21 @@ impl Client {
         Ok(IpfsRepoStat { repo_size: reply.repo_size, storage_max: reply.storage_max })
     }
 
-    /// Returns the cumulative size of a DAG in bytes, as recorded in its root block.
+    /// Returns the cumulative size of a DAG in bytes, as recorded in its root block. The daemon downloads that block if
+    /// it lacks it.
     pub async fn size_of(&self, cid: &Cid) -> Result<u64, Error> {
-        let body =
-            self.inner.daemon.call(&format!("files/stat?arg=/ipfs/{cid}"), self.request_limit()).await?;
+        self.cumulative_size(&format!("files/stat?arg=/ipfs/{cid}")).await
+    }
+
+    /// Like [`Client::size_of`], but fails if the daemon lacks the root block.
+    pub async fn stored_size_of(&self, cid: &Cid) -> Result<u64, Error> {
+        // A nested cluster may keep the block on another one of its daemons than the contacted one.
+        let offline = if self.is_cluster() { "" } else { "&offline=true" };
+        self.cumulative_size(&format!("files/stat?arg=/ipfs/{cid}{offline}")).await
+    }
+
+    async fn cumulative_size(&self, command: &str) -> Result<u64, Error> {
+        let body = self.inner.daemon.call(command, self.request_limit()).await?;
         let reply: FileStatReply<'_> = json::document(&body).map_err(Error::Reply)?;
         Ok(reply.size)
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use cluster_compat::api::{FetchLimits, FetchProgress};
-use cluster_compat::types::{PeerId, Pin};
+use cluster_compat::types::{Cid, PeerId, Pin};
 
 use super::msgpack::{Reader, Writer};
 use super::{Error, pin};
@@ -25,6 +25,17 @@ pub struct FetchRequest {
     pub upper_cluster: Option<PeerId>,
     /// The limits on fetching the content.
     pub limits: FetchLimits,
+}
+
+/// Returns the command of `IPFSConnector.Query` that asks for the size of a DAG whose root block the daemon has.
+pub fn size_query(cid: &Cid) -> String {
+    format!("files/stat?arg=/ipfs/{cid}&offline=true")
+}
+
+/// Returns the CID in a command that [`size_query`] has made, and `None` for any other command.
+pub fn parse_size_query(command: &str) -> Option<Cid> {
+    let cid = command.strip_prefix("files/stat?arg=/ipfs/")?.strip_suffix("&offline=true")?;
+    cluster_compat::types::parse_cid(cid).ok()
 }
 
 /// Encodes the argument of `IPFSConnector.Query`, or a reply after the first.
@@ -134,6 +145,19 @@ mod tests {
             let sent = FetchRequest { pin: Pin::new(cid), upper_cluster: Some(PeerId::random()), limits };
             let read = decode_fetch(&encode_fetch(&sent)).unwrap();
             assert_eq!((read.pin.cid, read.upper_cluster, read.limits), (cid, sent.upper_cluster, limits));
+        }
+    }
+
+    #[test]
+    fn size_query_admits_no_other_path_or_option() {
+        let cid = parse_cid("QmV4STRyo1dygxGhZcr877TQ1M9AZuXhfm6HrXjxW1TYNP").unwrap();
+        assert_eq!(parse_size_query(&size_query(&cid)), Some(cid));
+        for rest in [
+            "/&offline=true".to_owned(),
+            format!("/ipfs/{cid}"),
+            format!("/ipfs/{cid}&with-local=true&offline=true"),
+        ] {
+            assert_eq!(parse_size_query(&format!("files/stat?arg={rest}")), None, "{rest}");
         }
     }
 }

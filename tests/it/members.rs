@@ -1,5 +1,6 @@
 //! Tests cluster-wide responses of several Rust peers, also when a member stops responding.
 
+use cluster_compat::testing::kubo::Rule;
 use rustix::process::{Pid, Signal};
 use serde_json::Value;
 use test_support::{Members, Peer, SECRET, cid, eventually, send, tolerate_stalls, with_file};
@@ -159,4 +160,42 @@ async fn join_stops_at_the_first_working_peer_and_remembers_the_others() {
     assert!(joiner.logged(&format!("bootstrap to {} failed", addrs[2])).is_empty(), "{}", joiner.log());
     let saved = std::fs::read_to_string(joiner.path("peerstore")).unwrap();
     assert!(addrs.iter().all(|addr| saved.contains(addr)), "{saved}");
+}
+
+/// Plans a rebalance through the first of two members, with two pins on the second, and returns the first one's
+/// `files/stat` requests.
+async fn size_requests_of_a_rebalance(members: &Members) -> Vec<String> {
+    members.wait_for_metrics(1, &[0, 1]).await;
+    for n in 0..2 {
+        let target = format!("/pins/{}?replication=1&user-allocations={}", cid(n), members.ids[1]);
+        assert_eq!(members.peers[1].rest("POST", &target).await.status, 200);
+    }
+    members.wait_for_metrics(0, &[0, 1]).await;
+    eventually("the first member has the pinset", async || members.pins(0).await.len() == 2).await.unwrap();
+    for (daemon, used) in members.daemons.iter().zip([0, 2000]) {
+        daemon.set_repo(used, 1_000_000);
+        daemon.set_rules(vec![Rule::reply("files/stat.*/ipfs/", "200 OK", r#"{"CumulativeSize":1000}"#)]);
+    }
+    let planned = members.peers[0].rest("POST", "/peers/rebalance?dry-run=true").await;
+    assert!(planned.text().contains(r#""bytes":1000"#), "{}", planned.text());
+    members.daemons[0].saw("files/stat?arg=/ipfs/")
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn size_of_a_pin_is_asked_of_its_holder() {
+    let members = two(&[], |_, _| {}).await;
+    assert_eq!(size_requests_of_a_rebalance(&members).await, [""; 0]);
+    let asked = members.daemons[1].saw("files/stat?arg=/ipfs/");
+    assert!(asked.len() == 2 && asked.iter().all(|line| line.contains("offline=true")), "{asked:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn root_block_is_fetched_if_its_holder_refuses_to_report_the_size() {
+    let trust_nobody = |n, config: &mut Value| {
+        if n == 1 {
+            config["consensus"]["crdt"]["trusted_peers"] = Value::Array(Vec::new());
+        }
+    };
+    let members = two(&["--no-trust"], trust_nobody).await;
+    assert_eq!(size_requests_of_a_rebalance(&members).await.len(), 2);
 }

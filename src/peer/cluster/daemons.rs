@@ -130,6 +130,19 @@ impl Daemons {
     }
 
     async fn query_own(&self, command: &str) -> Result<DaemonResponse> {
+        // This is the only form of `files/stat` that is allowed, because others could read the daemon's MFS.
+        if let Some(cid) = wire::daemon::parse_size_query(command) {
+            return match self.ipfs.stored_size_of(&cid).await {
+                Ok(size) => {
+                    let json = Bytes::from(format!("{{\"CumulativeSize\":{size}}}\n"));
+                    Ok(DaemonResponse::Output {
+                        headers: HeaderMap::new(),
+                        body: stream::iter([Ok(json)]).boxed(),
+                    })
+                }
+                Err(cause) => Ok(DaemonResponse::Failure(daemon_error(cause).message)),
+            };
+        }
         let name = command.split_once('?').map_or(command, |(name, _)| name);
         if !COMMANDS.contains(&name) && command != IMPORT_SETTINGS {
             return Err(Error::bad_request(format!(

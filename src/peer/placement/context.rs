@@ -195,10 +195,7 @@ impl Context {
         if pin.pin_type == PinType::Shard {
             return Ok(pin.options.shard_size);
         }
-        match tokio::time::timeout(STAT_TIMEOUT, self.ipfs.size_of(&pin.cid)).await {
-            Ok(size) => size.map_err(|cause| cause.to_string()),
-            Err(_) => Err(format!("the IPFS daemon did not report its size within {STAT_TIMEOUT:?}")),
-        }
+        super::sizes::size_of(self, pin, STAT_TIMEOUT).await
     }
 
     /// Probes the IPFS daemons of the peers whose metrics have expired. This distinguishes a failed daemon from a full

@@ -36,6 +36,7 @@ mod registry;
 mod reports;
 mod scanner;
 mod service;
+mod sizes;
 mod view;
 mod writer;
 
