@@ -719,6 +719,11 @@ paths:
       operationId: safeToStop
       tags: [peers]
       summary: The pins that would fall below their minimum if a peer stopped now
+      parameters:
+        - name: allow-shortfall
+          in: query
+          description: Whether to leave out the pins that keep at least one replica and lack only one to their minimum
+          schema: { type: string, enum: ["true", "false"] }
       responses:
         "200":
           description: One document for each pin. It is not safe to stop the peer.

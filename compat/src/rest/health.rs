@@ -3,10 +3,9 @@
 use http::StatusCode;
 use serde::Serialize;
 
-use super::error::{Failure, document, unlogged_document};
+use super::error::{document, unlogged_document};
 use super::{Answer, Call};
 use crate::api::ErrorKind;
-use crate::go::quote::quote;
 use crate::go::time::Time;
 use crate::http::respond;
 use crate::types::{HealthSummary, Summary};
@@ -80,16 +79,7 @@ struct SummaryDocument {
 
 /// Handles `GET /health/audit`: compares each pin's actual replicas with the required ones.
 pub(super) async fn audit(call: Call) -> Answer {
-    let include_healthy = match call.query.get("all") {
-        "" | "false" => false,
-        "true" => true,
-        other => {
-            return Err(Failure::bad_request(format!(
-                "parameter all is neither true nor false: {}",
-                quote(other)
-            )));
-        }
-    };
+    let include_healthy = call.flag("all")?;
     Ok(respond::stream(call.api.audit(include_healthy), document).await)
 }
 

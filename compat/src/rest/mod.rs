@@ -33,6 +33,7 @@ use crate::access::{Caller, Permission};
 use crate::api::ClusterApi;
 use crate::config::HttpApi;
 use crate::go::query::Query;
+use crate::go::quote::quote;
 use crate::http::conn::{Layer, Request};
 use crate::http::log::Facility;
 use crate::http::mux::Params;
@@ -57,6 +58,18 @@ impl Call {
     /// Returns whether only this peer is queried. As in Go, this requires exactly `local=true`.
     fn is_local(&self) -> bool {
         self.query.get("local") == "true"
+    }
+
+    /// Returns a boolean parameter, which is false if it is missing.
+    fn flag(&self, name: &str) -> Result<bool, Failure> {
+        match self.query.get(name) {
+            "" | "false" => Ok(false),
+            "true" => Ok(true),
+            other => Err(Failure::bad_request(format!(
+                "parameter {name} is neither true nor false: {}",
+                quote(other)
+            ))),
+        }
     }
 }
 

@@ -1,5 +1,6 @@
 //! Handlers that move replicas between peers (drain, move, rebalance), and for maintenance mode.
 
+use futures::{StreamExt as _, TryStreamExt as _, future};
 use http::StatusCode;
 
 use super::error::{Failure, document};
@@ -37,14 +38,7 @@ pub(super) async fn move_pin(call: Call) -> Answer {
 
 /// Handles `POST /peers/rebalance`: moves replicas from fuller peers to emptier ones.
 pub(super) async fn rebalance(call: Call) -> Answer {
-    let is_dry_run = match call.query.get("dry-run") {
-        "" | "false" => false,
-        "true" => true,
-        other => {
-            let text = format!("parameter dry-run is neither true nor false: {}", quote(other));
-            return Err(Failure::bad_request(text));
-        }
-    };
+    let is_dry_run = call.flag("dry-run")?;
     let max_bytes = non_empty(call.query.get("max-bytes")).map(|text| {
         let refused = || format!("parameter max-bytes is not a number of bytes: {}", quote(text));
         text.parse().map_err(|_| Failure::bad_request(refused()))
@@ -75,7 +69,10 @@ pub(super) async fn maintenance(call: Call) -> Answer {
 
 /// Handles `GET /peers/{peer}/safe-to-stop`: lists the pins that would have too few replicas if the peer stopped.
 pub(super) async fn safe_to_stop(call: Call) -> Answer {
-    Ok(respond::stream(call.api.safe_to_stop(call.params.get("peer").to_owned()), document).await)
+    let allows_shortfall = call.flag("allow-shortfall")?;
+    let pins = call.api.safe_to_stop(call.params.get("peer").to_owned());
+    let pins = pins.try_filter(move |pin| future::ready(!(allows_shortfall && pin.is_tolerable_shortfall())));
+    Ok(respond::stream(pins.boxed(), document).await)
 }
 
 /// Returns a parameter's value, or `None` if it is empty.

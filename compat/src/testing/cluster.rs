@@ -20,8 +20,8 @@ use crate::go::time::Time;
 use crate::types::{
     Activity, AddParams, AddedOutput, Alert, AuditRow, Bandwidths, Cid, ConnectGraph, Drain, GlobalPinInfo,
     GlobalRepoGc, HealthSummary, Id, ImportEvent, ImportOptions, IpfsId, IpfsRepoStat, Metric, Multiaddr,
-    Orphan, PeerId, Pin, PinInfo, PinInfoShort, PinMode, PinMove, PinOptions, PinTypes, RepoGc, Summary,
-    TrackerStatus, Version, Why, parse_cid, parse_multiaddr, parse_peer_id,
+    Orphan, PeerId, Pin, PinAtRisk, PinInfo, PinInfoShort, PinMode, PinMove, PinOptions, PinTypes, RepoGc,
+    Summary, TrackerStatus, Version, Why, parse_cid, parse_multiaddr, parse_peer_id,
 };
 
 /// Id of the cluster peer in the recorded fixtures.
@@ -62,6 +62,8 @@ struct State {
     drains: Vec<Drain>,
     /// Pin moves that `rebalance` returns.
     moves: Vec<PinMove>,
+    /// The rows that `safe_to_stop` returns for any peer.
+    pins_at_risk: Vec<PinAtRisk>,
     failures: HashMap<String, Error>,
     /// Errors that a streaming method returns after its last item, by method name.
     late_failures: HashMap<String, Error>,
@@ -461,6 +463,10 @@ impl ClusterApi for FakeCluster {
 
     async fn drains(&self) -> Result<Vec<Drain>> {
         Ok(self.begin_call("drains")?.drains.clone())
+    }
+
+    fn safe_to_stop(&self, _: String) -> Items<PinAtRisk> {
+        self.items("safe_to_stop", |state| state.pins_at_risk.clone())
     }
 
     async fn move_pin(&self, cid: Cid, to: &str, from: Option<&str>) -> Result<PinMove> {

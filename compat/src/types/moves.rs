@@ -118,6 +118,14 @@ pub struct PinAtRisk {
     pub remaining: u64,
 }
 
+impl PinAtRisk {
+    /// Returns whether the pin keeps at least one replica, and lacks at most one to its minimum. An operator can accept
+    /// that for a while: otherwise no peer could ever stop if a pin's minimum equals its maximum.
+    pub fn is_tolerable_shortfall(&self) -> bool {
+        self.remaining >= self.min.saturating_sub(1).max(1)
+    }
+}
+
 fn write_some_peer<S: Serializer>(peer: &Option<PeerId>, serializer: S) -> Result<S::Ok, S::Error> {
     PeerJson(peer.as_ref()).serialize(serializer)
 }

@@ -3,8 +3,8 @@
 use super::FakeCluster;
 use crate::api::Error;
 use crate::types::{
-    Alert, Bandwidths, Cid, GlobalPinInfo, HealthSummary, Id, IpfsRepoStat, Metric, Orphan, Pin, PinMove,
-    Summary, Why,
+    Alert, Bandwidths, Cid, GlobalPinInfo, HealthSummary, Id, IpfsRepoStat, Metric, Orphan, Pin, PinAtRisk,
+    PinMove, Summary, Why,
 };
 
 impl FakeCluster {
@@ -50,6 +50,11 @@ impl FakeCluster {
     /// Sets the pin moves that [`ClusterApi::rebalance`](crate::api::ClusterApi::rebalance) returns.
     pub fn set_moves(&self, moves: Vec<PinMove>) {
         self.lock().moves = moves;
+    }
+
+    /// Sets the rows that [`ClusterApi::safe_to_stop`](crate::api::ClusterApi::safe_to_stop) returns.
+    pub fn set_pins_at_risk(&self, pins: Vec<PinAtRisk>) {
+        self.lock().pins_at_risk = pins;
     }
 
     /// Makes an IPFS path resolve to a CID.

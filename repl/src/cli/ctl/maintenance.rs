@@ -2,7 +2,7 @@
 
 use cluster_compat::go::time::Time;
 use cluster_compat::types::{Maintenance, PinAtRisk};
-use futures::StreamExt as _;
+use futures::{TryStreamExt as _, future};
 
 use super::format::{Lines, Text, put_line};
 use super::moves::peer;
@@ -11,7 +11,7 @@ use super::request::Request;
 use crate::answer::{Cell, Rows};
 use crate::cli::declare::command;
 use crate::cli::exit;
-use crate::cli::table::Command;
+use crate::cli::table::{Command, Flag};
 
 /// Exit code if a peer is not safe to stop. `audit` uses the same code for missing replicas.
 const NOT_SAFE: u8 = 4;
@@ -39,9 +39,15 @@ Peers can be given by name or id.
 The exit code is 0 if there are none, and 4 if there are some. Replicas on peers that
 are offline or in maintenance do not count.
 
+A pin whose minimum equals its maximum has no spare replica. With --allow-shortfall, a
+pin may fall one replica below its minimum, but must keep at least one.
+
 Peers can be given by name or id.
 ",
-            vec![],
+            vec![Flag::bool(
+                "allow-shortfall",
+                "accept that pins lack one replica while the peer is stopped",
+            )],
         ),
     ]
 }
@@ -66,13 +72,26 @@ pub(super) async fn safe_to_stop(request: &Request<'_>, output: &mut Output<'_>)
     if request.args.len() > 1 {
         return Err(Failure::new("", "peers safe-to-stop takes one peer at a time"));
     }
-    let (peer, mut n_pins) = (peer(request, 0)?, 0_u64);
-    output.stream(request.client.safe_to_stop(&peer).inspect(|pin| n_pins += u64::from(pin.is_ok()))).await?;
+    let (peer, allows_shortfall) = (peer(request, 0)?, request.flags.bool("allow-shortfall"));
+    let (mut n_pins, mut are_all_tolerable) = (0_u64, true);
+    // The pins are filtered here, because older peers ignore the REST parameter.
+    let at_risk = request.client.safe_to_stop(&peer).try_filter(|pin| {
+        let is_listed = !(allows_shortfall && pin.is_tolerable_shortfall());
+        n_pins += u64::from(is_listed);
+        are_all_tolerable &= pin.is_tolerable_shortfall();
+        future::ready(is_listed)
+    });
+    output.stream(at_risk).await?;
     let pins = match n_pins {
         0 => return output.print_summary(&format!("{peer} is safe to stop")),
         1 => "1 pin would fall below its minimum".to_owned(),
         n => format!("{n} pins would fall below their minimum"),
     };
+    if are_all_tolerable {
+        output.note(
+            "No pin would lack more than one replica or lose its last. --allow-shortfall accepts that.",
+        );
+    }
     Err(Failure::Line(
         exit::Failure::new(&format!("checking whether {peer} can stop"), pins).with_code(NOT_SAFE),
     ))

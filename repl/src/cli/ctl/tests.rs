@@ -11,7 +11,7 @@ use cluster_compat::http::listen::Listener;
 use cluster_compat::rest::Rest;
 use cluster_compat::testing::cluster::{FakeCluster, PEER};
 use cluster_compat::text::is_control;
-use cluster_compat::types::{Event, EventKind, Id, Metric, Orphan, Pin, PinMove, parse_cid};
+use cluster_compat::types::{Event, EventKind, Id, Metric, Orphan, Pin, PinAtRisk, PinMove, parse_cid};
 use tokio_util::sync::CancellationToken;
 
 use super::output::Output;
@@ -374,4 +374,17 @@ async fn text_from_users_and_peers_cannot_control_the_terminal_or_forge_a_line()
     }
     let (_, json) = ctl(&host, &["--enc", "json", "pin", "ls", CID]).await;
     assert_eq!(serde_json::from_str::<serde_json::Value>(&json).unwrap()["name"], TEXT);
+}
+
+#[tokio::test]
+async fn shortfall_of_one_replica_can_be_accepted_but_not_the_loss_of_the_last() {
+    let cluster = FakeCluster::new();
+    let (host, _guard) = serve(&cluster).await;
+    for (min, remaining, code) in [(2, 1, 0), (3, 2, 0), (3, 1, 4), (2, 0, 4), (1, 0, 4)] {
+        let cid = parse_cid(CID).unwrap();
+        cluster.set_pins_at_risk(vec![PinAtRisk { cid, name: String::new(), min, remaining }]);
+        assert_eq!(ctl(&host, &["peers", "safe-to-stop", OTHER]).await.0, 4);
+        let (actual, text) = ctl(&host, &["peers", "safe-to-stop", "--allow-shortfall", OTHER]).await;
+        assert_eq!((actual, text.contains(CID)), (code, code == 4), "{remaining} of {min}: {text}");
+    }
 }
