@@ -199,3 +199,31 @@ async fn root_block_is_fetched_if_its_holder_refuses_to_report_the_size() {
     let members = two(&["--no-trust"], trust_nobody).await;
     assert_eq!(size_requests_of_a_rebalance(&members).await.len(), 2);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn removal_of_an_offline_member_warns_about_its_last_replicas() {
+    let mut members = two(&[], |_, config| config["cluster"]["monitor_ping_interval"] = "1s".into()).await;
+    for (n, replicas) in [1, 1, 2].into_iter().enumerate() {
+        let target = format!("/pins/{}?replication={replicas}&user-allocations={}", cid(n), members.ids[1]);
+        members.wait_for_metrics(0, &[0, 1]).await;
+        assert_eq!(members.peers[0].rest("POST", &target).await.status, 200);
+    }
+    members.peers[1].kill();
+    let (peer, id) = (&members.peers[0], &members.ids[1]);
+    let is_offline = async || peer.rest("GET", "/peers/missing").await.text().contains(id);
+    eventually("the member is offline", is_offline).await.unwrap();
+    for (query, n_pins) in [("", 3), ("?allow-shortfall=true", 2)] {
+        let rows = peer.rest("GET", &format!("/peers/{id}/safe-to-stop{query}")).await;
+        assert_eq!(rows.documents().len(), n_pins, "{}", rows.text());
+    }
+    let refused = peer.rest("GET", &format!("/peers/{id}/safe-to-stop?allow-shortfall=yes")).await;
+    assert!(refused.status == 400 && refused.text().contains("yes"), "{}", refused.text());
+
+    let host = format!("/unix{}", peer.path("rest").display());
+    let mut ctl = tokio::process::Command::new(env!("CARGO_BIN_EXE_ipfs-cluster-ctl"));
+    let output = ctl.args(["--host", &host, "peers", "rm", id]).output().await.unwrap();
+    assert!(output.status.success() && output.stdout.is_empty(), "{output:?}");
+    let warning = "may have the last replica of 2 pins, for example baf";
+    assert!(String::from_utf8_lossy(&output.stderr).contains(warning), "{output:?}");
+    eventually("the peer logs the warning", async || peer.logged(warning).len() == 1).await.unwrap();
+}

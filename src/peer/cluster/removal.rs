@@ -2,7 +2,9 @@
 //! to other peers first.
 
 use std::sync::Arc;
+use std::time::Duration;
 
+use base::task::Tasks;
 use cluster_compat::api::{Error, Result};
 use cluster_compat::config;
 use cluster_compat::types::PeerId;
@@ -11,6 +13,7 @@ use net::SharedNetwork;
 use net::monitor::Monitor;
 use net::rpc::Call;
 use state::consensus::Consensus;
+use tokio::sync::oneshot;
 use tracing::{debug, info, warn};
 use wire::msgpack::Writer;
 
@@ -20,6 +23,9 @@ use super::internal_error;
 use super::members::{MAX_CONCURRENT_REQUESTS, MemberClient, REQUEST_TIMEOUT};
 use crate::placement::Placement;
 
+/// How long a removal waits for the count of last replicas, which then continues in the background.
+const COUNT_TIMEOUT: Duration = Duration::from_secs(1);
+
 /// Removes members from the cluster.
 pub(super) struct PeerRemoval {
     peer: PeerId,
@@ -28,6 +34,7 @@ pub(super) struct PeerRemoval {
     network: SharedNetwork,
     monitor: Monitor,
     placement: Placement,
+    tasks: Tasks,
     members: Arc<MemberClient>,
     auditor: Arc<Auditor>,
 }
@@ -41,6 +48,7 @@ impl PeerRemoval {
             network: handles.network.clone(),
             monitor: handles.monitor.clone(),
             placement: handles.placement.clone(),
+            tasks: handles.tasks.clone(),
             members: Arc::clone(members),
             auditor: Arc::clone(auditor),
         })
@@ -50,6 +58,7 @@ impl PeerRemoval {
     /// offline member can be removed, and all peers are told to forget it.
     pub(super) async fn peer_rm(&self, peer: PeerId) -> Result<()> {
         if !self.consensus.can_remove() && self.placement.membership().is_missing(&peer) {
+            self.warn_about_last_replicas(peer).await;
             self.forget_member(&peer).await;
             // Notify all connected peers, not only the known members, because a member whose ping is late must also
             // forget the removed peer.
@@ -97,6 +106,31 @@ impl PeerRemoval {
         self.monitor.forget_peer(peer);
         self.network.forget(peer);
         self.placement.peers().forget(*peer).await;
+    }
+
+    /// Logs how many pins no other peer holds than an offline member that is about to be removed.
+    async fn warn_about_last_replicas(&self, peer: PeerId) {
+        let only_there = self.auditor.pins_at_risk(peer).try_filter(|pin| future::ready(pin.remaining == 0));
+        let counted = only_there.try_fold((0_u64, None), |(n_pins, example), pin| {
+            future::ok((n_pins + 1, example.or(Some(pin.cid))))
+        });
+        let (done, finished) = oneshot::channel();
+        self.tasks.spawn_until_stopped("count last replicas", async move {
+            match counted.await {
+                Ok((_, None)) => {}
+                Ok((n_pins, Some(example))) => warn!(
+                    target: "cluster",
+                    "the removed peer {peer} may have the last replica of {n_pins} {}, for example {example}; keep its \
+                     IPFS repository",
+                    if n_pins == 1 { "pin" } else { "pins" }
+                ),
+                Err(cause) => {
+                    warn!(target: "cluster", "cannot check whether the removed peer {peer} has the last replica of a pin: {cause}");
+                }
+            }
+            let _ = done.send(());
+        });
+        let _ = tokio::time::timeout(COUNT_TIMEOUT, finished).await;
     }
 
     /// Fails if an online member that is about to be removed still has the only replica of a pin.

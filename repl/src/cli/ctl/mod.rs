@@ -60,7 +60,7 @@ pub async fn run_command(client: RestClient, run: &Run, output: &mut Output<'_>)
     match run.path[..] {
         ["id"] => peers::id(&request, output).await,
         ["peers" | "member", "ls"] => peers::ls(&request, output).await,
-        ["peers", "rm"] => peers::rm(&request).await,
+        ["peers", "rm"] => peers::rm(&request, output).await,
         ["version"] => peers::version(&request, output).await,
         ["add"] => add::add(&request, output).await,
         ["pin", "add"] => pin::add(&request, output).await,
