@@ -471,6 +471,16 @@ paths:
       responses:
         "204": { $ref: "#/components/responses/Nothing" }
         "503": { description: The peer is not ready, content: { application/json: { schema: { $ref: "#/components/schemas/Error" } } } }
+  /health/assume-synced:
+    post:
+      operationId: assumeSynced
+      tags: [health]
+      summary: Makes a CRDT peer that has never received the pinset from another member treat its own pinset as complete
+      responses:
+        "204": { $ref: "#/components/responses/Nothing" }
+        "401": { $ref: "#/components/responses/Unauthorized" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "500": { $ref: "#/components/responses/Failed" }
   /health/graph:
     get:
       operationId: graph

@@ -214,6 +214,13 @@ impl RestClient {
         self.optional::<serde::de::IgnoredAny>(Method::GET, "/health/ready", Payload::None).await.map(drop)
     }
 
+    /// Makes a peer that has never received the pinset treat its own as complete (`POST /health/assume-synced`).
+    pub async fn assume_synced(&self) -> Result<()> {
+        self.optional::<serde::de::IgnoredAny>(Method::POST, "/health/assume-synced", Payload::None)
+            .await
+            .map(drop)
+    }
+
     /// Returns the state of the Raft log (`GET /health/raft`).
     pub async fn raft_health(&self) -> Result<RaftHealth> {
         self.document(Method::GET, "/health/raft").await

@@ -129,6 +129,10 @@ impl ClusterApi for RestClient {
         Ok(RestClient::check_ready(self).await?)
     }
 
+    async fn assume_synced(&self) -> Result<()> {
+        Ok(RestClient::assume_synced(self).await?)
+    }
+
     async fn raft_health(&self) -> Result<RaftHealth> {
         Ok(RestClient::raft_health(self).await?)
     }

@@ -25,6 +25,12 @@ pub(super) async fn ready(call: Call) -> Answer {
     Ok(respond::document(status, unlogged_document(status, &reason.message)))
 }
 
+/// Handles `POST /health/assume-synced`: makes a peer that has never received the pinset treat its own as complete.
+pub(super) async fn assume_synced(call: Call) -> Answer {
+    call.api.assume_synced().await?;
+    Ok(respond::empty_json(StatusCode::NO_CONTENT))
+}
+
 /// Handles `GET /health/graph`: returns the connections among cluster peers and among their IPFS daemons.
 pub(super) async fn graph(call: Call) -> Answer {
     Ok(respond::json(StatusCode::OK, &call.api.connect_graph().await?))

@@ -130,10 +130,11 @@ enum Endpoint {
     Backup,
     RestoreMfs,
     Ready,
+    AssumeSynced,
 }
 
 /// All routes. Their order determines whether an unmatched request gets 404 or 405.
-const ROUTES: [(&str, &str, Endpoint); 56] = [
+const ROUTES: [(&str, &str, Endpoint); 57] = [
     ("GET", "/id", Endpoint::Id),
     ("GET", "/version", Endpoint::Version),
     ("GET", "/peers", Endpoint::Peers),
@@ -191,6 +192,7 @@ const ROUTES: [(&str, &str, Endpoint); 56] = [
     ("GET", "/backup", Endpoint::Backup),
     ("POST", "/ipfs/mfs/restore", Endpoint::RestoreMfs),
     ("GET", "/health/ready", Endpoint::Ready),
+    ("POST", "/health/assume-synced", Endpoint::AssumeSynced),
 ];
 
 impl Endpoint {
@@ -207,9 +209,8 @@ impl Endpoint {
             Add | Pin | PinPath => Scope::Add,
             Unpin | UnpinPath | Edit | Recover | RecoverAll | Move => Scope::Write,
             PeerAdd | PeerRemove | RepoGc | RemoveOrphans | Drain | Undrain | Rebalance | CancelMoves
-            | BeginMaintenance | EndMaintenance | Token | Tokens | CreateToken | RevokeToken | RestoreMfs => {
-                Scope::Admin
-            }
+            | BeginMaintenance | EndMaintenance | Token | Tokens | CreateToken | RevokeToken | RestoreMfs
+            | AssumeSynced => Scope::Admin,
         })
     }
 
@@ -242,6 +243,7 @@ impl Endpoint {
             }
             Self::Health => health::alive(call).boxed(),
             Self::Ready => health::ready(call).boxed(),
+            Self::AssumeSynced => health::assume_synced(call).boxed(),
             Self::Raft => health::raft(call).boxed(),
             Self::Why => status::why(call).boxed(),
             Self::Fetching => status::fetching(call).boxed(),

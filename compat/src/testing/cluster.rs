@@ -469,6 +469,10 @@ impl ClusterApi for FakeCluster {
         self.items("safe_to_stop", |state| state.pins_at_risk.clone())
     }
 
+    async fn assume_synced(&self) -> Result<()> {
+        self.begin_call("assume_synced").map(drop)
+    }
+
     async fn move_pin(&self, cid: Cid, to: &str, from: Option<&str>) -> Result<PinMove> {
         let (to, from) = (self.resolve_peer(to)?, from.map(|from| self.resolve_peer(from)).transpose()?);
         let mut state = self.begin_call("move_pin")?;

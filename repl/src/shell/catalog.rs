@@ -224,6 +224,7 @@ pub(crate) fn writes(path: &[&str]) -> bool {
             | ["moves", "cancel"]
             | ["token", "create" | "revoke"]
             | ["rebalance"]
+            | ["health", "assume-synced"]
             | ["ipfs", "gc" | "restore-mfs"]
     )
 }

@@ -66,6 +66,7 @@ fn question(run: &Run, names: &Names) -> Option<String> {
             let name = name.map(|name| format!("{name}, ")).unwrap_or_default();
             Some(format!("Remove the peer {name}{peer} from the cluster"))
         }
+        ["health", "assume-synced"] => Some("Treat the pinset of the contacted peer as complete".to_owned()),
         ["ipfs", "gc"] => Some(format!("Delete all unpinned content from the IPFS repository of {whose}")),
         _ => None,
     }

@@ -545,6 +545,21 @@ has applied, and how many of the leader's entries each member has not confirmed.
 ",
             vec![],
         ),
+        command(
+            "assume-synced",
+            "",
+            "Make a new or cleaned peer treat its pinset as complete",
+            "
+A CRDT peer whose state is new or was cleaned, and that knows of other members, waits
+until it has received the pinset from a trusted peer. Until then it is not ready, and
+refuses \"orphans rm\", \"peers safe-to-stop\" and \"backup\".
+
+This command ends the wait of the contacted peer. Use it only if those members will
+never return: afterwards \"orphans rm\" can unpin content that only their pinset lists.
+It does nothing on a peer that is synchronised.
+",
+            vec![],
+        ),
     ]
 }
 

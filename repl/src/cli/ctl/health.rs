@@ -1,4 +1,4 @@
-//! The `health` commands (connectivity graph, metrics, alerts, bandwidth, Raft state) and `ipfs gc`.
+//! The `health` commands (connectivity graph, metrics, alerts, bandwidth, Raft state, `assume-synced`) and `ipfs gc`.
 
 use std::io::Write as _;
 
@@ -39,6 +39,25 @@ pub(super) async fn bandwidth(request: &Request<'_>, output: &mut Output<'_>) ->
 /// Runs the `health raft` command.
 pub(super) async fn raft(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
     output.show(&request.client.raft_health().await?)
+}
+
+/// Runs the `health assume-synced` command.
+pub(super) async fn assume_synced(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
+    if !request.args.is_empty() {
+        let cause = format!(
+            "health assume-synced takes no argument, but got {:?}; choose the peer with --host",
+            request.arg(0)
+        );
+        return Err(Failure::new("", cause));
+    }
+    request.client.assume_synced().await.map_err(|error| match error.code {
+        404 => Failure::new(
+            "",
+            "this peer runs the Go implementation or an older release, which lacks assume-synced",
+        ),
+        _ => error.into(),
+    })?;
+    output.print_summary("The peer treats its pinset as complete")
 }
 
 /// Runs the `ipfs gc` command.

@@ -77,6 +77,7 @@ pub async fn run_command(client: RestClient, run: &Run, output: &mut Output<'_>)
         ["health", "bandwidth"] => health::bandwidth(&request, output).await,
         ["health", "summary"] => summary::summary(&request, output).await,
         ["health", "raft"] => health::raft(&request, output).await,
+        ["health", "assume-synced"] => health::assume_synced(&request, output).await,
         ["ipfs", "gc"] => health::gc(&request, output).await,
         ["ipfs", "restore-mfs"] => mfs::restore(&request, output).await,
         ["audit"] => audit::audit(&request, output).await,
@@ -205,7 +206,7 @@ fn hex_secret(text: &str) -> Result<Vec<u8>, String> {
 /// Returns whether the Go implementation lacks the command or subcommand `name`.
 pub(crate) fn is_extension(name: &str) -> bool {
     let session = ["sync", "member", "completion", "man", "why", "shell", "events", "token", "summary"];
-    let repair = ["raft", "audit", "edit", "activity", "orphans", "backup", "restore-mfs"];
+    let repair = ["raft", "audit", "edit", "activity", "orphans", "backup", "restore-mfs", "assume-synced"];
     session.contains(&name) || repair.contains(&name) || moves::NAMES.contains(&name)
 }
 

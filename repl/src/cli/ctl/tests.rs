@@ -388,3 +388,13 @@ async fn shortfall_of_one_replica_can_be_accepted_but_not_the_loss_of_the_last()
         assert_eq!((actual, text.contains(CID)), (code, code == 4), "{remaining} of {min}: {text}");
     }
 }
+
+#[tokio::test]
+async fn assume_synced_reaches_the_contacted_peer_and_takes_no_argument() {
+    let cluster = FakeCluster::new();
+    let (host, _guard) = serve(&cluster).await;
+    assert_eq!(ctl(&host, &["health", "assume-synced", OTHER]).await.0, 1);
+    assert!(cluster.calls().is_empty());
+    assert_eq!(ctl(&host, &["health", "assume-synced"]).await.0, 0);
+    assert_eq!(cluster.calls(), ["assume_synced"]);
+}
