@@ -25,25 +25,44 @@ impl Chance {
     }
 }
 
-/// Runs a simulation once for each seed in `0..n`, in parallel on all cores.
+/// Runs a simulation once for each seed in `0..n`, in parallel on all cores. A failure prints how to replay its seed.
 ///
-/// Two environment variables, prefixed with `name`, control the run: `NAME_HISTORIES` overrides `n`, and `NAME_SEED`
-/// selects a single seed.
+/// Three environment variables, prefixed with `name`, control the run: `NAME_HISTORIES` overrides `n`, `NAME_FROM` sets
+/// the first seed, and `NAME_SEED` selects a single seed.
 pub fn histories(name: &str, n: u64, run: impl Fn(u64) + Sync) {
     let number = |what: &str| {
         let variable = format!("{name}_{what}");
         let text = std::env::var(&variable).ok()?;
-        Some(text.parse().unwrap_or_else(|_| panic!("{variable} is no number: {text:?}")))
+        Some(text.parse::<u64>().unwrap_or_else(|_| panic!("{variable} is not a number: {text:?}")))
+    };
+    let run = |seed| {
+        let _hint = ReplayHint { name, seed };
+        run(seed);
     };
     if let Some(seed) = number("SEED") {
         return run(seed);
     }
-    let n = number("HISTORIES").unwrap_or(n);
+    let first = number("FROM").unwrap_or(0);
+    let seeds = first..first.saturating_add(number("HISTORIES").unwrap_or(n));
     let n_threads = std::thread::available_parallelism().map_or(1, usize::from);
     std::thread::scope(|scope| {
-        for first in 0..n_threads {
-            let run = &run;
-            scope.spawn(move || (first as u64..n).step_by(n_threads).for_each(run));
+        for offset in 0..n_threads {
+            let (seeds, run) = (seeds.clone(), &run);
+            scope.spawn(move || seeds.skip(offset).step_by(n_threads).for_each(run));
         }
     });
+}
+
+/// Prints the environment variable that replays a seed, if it is dropped by a panic.
+struct ReplayHint<'a> {
+    name: &'a str,
+    seed: u64,
+}
+
+impl Drop for ReplayHint<'_> {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            eprintln!("to replay this history, run the test with {}_SEED={}", self.name, self.seed);
+        }
+    }
 }
