@@ -83,6 +83,7 @@ use self::peer_lists::PeerLists;
 use self::peering::Peering;
 use self::repo::{Pin, PinKind, Repo};
 use self::rpc::Access;
+pub use self::rpc::rpc_signatures;
 use self::source::Source;
 use self::swarm::{Swarm, SwarmArgs};
 

@@ -73,12 +73,15 @@ mod raft_quorum;
 mod raw_http;
 mod readiness;
 mod recovery;
+#[cfg(all(target_pointer_width = "64", target_endian = "little"))]
+mod released_data;
 mod repair;
 mod repair_scale;
 mod restart;
 mod reverse_proxy;
 mod rolling_migration;
 mod rpc_fairness;
+mod rpc_options;
 mod scripted_peer;
 mod sharded;
 mod shell;

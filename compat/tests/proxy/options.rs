@@ -1,26 +1,24 @@
-//! Walks Kubo's command tree, and checks that the proxy forwards, honours or refuses each option.
-
-use std::path::Path;
+//! Walks Kubo's command tree, and checks that the proxy forwards or declares each option. `tests/it/rpc_options.rs`
+//! checks that the declared options have an effect.
 
 use cluster_compat::config;
 use cluster_compat::rpc::commands;
-use cluster_compat::rpc::signature::{GLOBAL, Opt, Signature, Treatment};
+use cluster_compat::rpc::signature::{GLOBAL, Signature};
 use cluster_compat::testing::kubo_commands;
 use cluster_compat::types::parse_multiaddr;
 
 use crate::harness::{ALPHA, Served, header, kubo, post, text};
 
-/// The commands that the proxy runs itself, and the source files that read their options in the default mode and in
-/// `kubo` mode. The proxy forwards a command for which a mode has no files.
-const INTERCEPTED: [(Signature, &[&str], &[&str]); 8] = [
-    (commands::ADD, &["add", "provide", "../rpc/add"], &["add", "provide", "../rpc/add"]),
-    (commands::PIN_ADD, &["pin", "provide"], &["kubo_mode/pin", "kubo_mode/mod", "provide"]),
-    (commands::PIN_RM, &["pin"], &["kubo_mode/pin"]),
-    (commands::PIN_LS, &["pin"], &["kubo_mode/ls", "kubo_mode/mod"]),
-    (commands::PIN_UPDATE, &["update", "provide"], &["kubo_mode/pin", "provide"]),
-    (commands::PIN_VERIFY, &[], &["kubo_mode/verify"]),
-    (commands::REPO_STAT, &["repo"], &["kubo_mode/repo"]),
-    (commands::REPO_GC, &["repo", "dispatch"], &["kubo_mode/repo"]),
+/// The commands that the proxy runs itself. In the default mode, it forwards `pin/verify`.
+const INTERCEPTED: [Signature; 8] = [
+    commands::ADD,
+    commands::PIN_ADD,
+    commands::PIN_RM,
+    commands::PIN_LS,
+    commands::PIN_UPDATE,
+    commands::PIN_VERIFY,
+    commands::REPO_STAT,
+    commands::REPO_GC,
 ];
 
 /// Returns a value for an option with which the proxy does not rewrite the request.
@@ -38,20 +36,15 @@ async fn serve(mode: &str, daemon: &str) -> Served {
 }
 
 #[tokio::test]
-async fn every_option_of_kubo_is_forwarded_honoured_or_refused() {
-    let source = |file: &&str| {
-        std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("src/proxy/{file}.rs")))
-            .unwrap()
-    };
-    let mut ignored = Vec::new();
+async fn every_option_of_kubo_is_forwarded_or_declared() {
+    let mut undeclared = Vec::new();
     for mode in ["", "kubo"] {
         let kubo = kubo().await;
         let server = serve(mode, kubo.multiaddr()).await;
         for command in kubo_commands() {
-            let intercepted = INTERCEPTED.iter().find(|(signature, ..)| signature.path == command.path);
-            let handler = intercepted
-                .map(|(signature, default, kubo)| (signature, if mode.is_empty() { default } else { kubo }));
-            let Some((signature, files)) = handler.filter(|(_, files)| !files.is_empty()) else {
+            let intercepted = INTERCEPTED.iter().find(|signature| signature.path == command.path);
+            let Some(signature) = intercepted.filter(|_| mode == "kubo" || command.path != "pin/verify")
+            else {
                 let names = command.options.iter().map(|names| names[0]);
                 let query: Vec<String> = names.map(|name| format!("{name}={}", value_of(name))).collect();
                 let target = format!("/api/v0/{}?{}", command.path, query.join("&"));
@@ -63,24 +56,14 @@ async fn every_option_of_kubo_is_forwarded_honoured_or_refused() {
                 );
                 continue;
             };
-            let code: String = files.iter().map(source).collect();
             for names in &command.options {
-                let is_declared = |options: &[_]| options.iter().any(|option: &Opt| option.names == names);
-                let own = signature.options.iter().find(|option| option.names == names);
-                // In the default mode, `pin/add` responds at once, so there is no progress to report.
-                let is_moot = mode.is_empty() && (command.path, names[0]) == ("pin/add", "progress");
-                let is_treated = own.is_some_and(|option| {
-                    option.treatment != Treatment::Handled
-                        || is_moot
-                        || code.contains(&format!("\"{}\"", names[0]))
-                });
-                if !is_treated && !is_declared(GLOBAL) {
-                    ignored.push(format!("{mode:?} {} {names:?}", command.path));
+                if !signature.options.iter().chain(GLOBAL).any(|option| option.names == names) {
+                    undeclared.push(format!("{mode:?} {} {names:?}", command.path));
                 }
             }
         }
     }
-    assert!(ignored.is_empty(), "honour or refuse these options: {ignored:#?}");
+    assert!(undeclared.is_empty(), "declare these options: {undeclared:#?}");
 }
 
 #[tokio::test]

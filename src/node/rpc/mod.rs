@@ -50,6 +50,7 @@ use http::header::{
 };
 use http::{Method, StatusCode};
 
+pub use self::table::rpc_signatures;
 use super::Core;
 
 impl From<super::Error> for Failure {

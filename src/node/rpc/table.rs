@@ -24,9 +24,6 @@ type Run = fn(Arc<Core>, Call) -> BoxFuture<'static, Result<Reply, Failure>>;
 pub(super) struct Endpoint {
     pub(super) signature: Signature,
     pub(super) run: Run,
-    /// The handler's path, for the test that checks which options it reads.
-    #[cfg(test)]
-    pub(super) handler: &'static str,
 }
 
 impl Endpoint {
@@ -84,12 +81,7 @@ macro_rules! endpoint {
         endpoint!(Signature { path: $path, args: &[$($arg),*], options: &[$($option),*] }, $run)
     };
     ($signature:expr, $run:path) => {
-        Endpoint {
-            signature: $signature,
-            run: |core, call| $run(core, call).boxed(),
-            #[cfg(test)]
-            handler: stringify!($run),
-        }
+        Endpoint { signature: $signature, run: |core, call| $run(core, call).boxed() }
     };
 }
 
@@ -404,6 +396,11 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
         system::version
     ),
 ];
+
+/// Returns the signatures of all RPC commands that the node implements.
+pub fn rpc_signatures() -> impl Iterator<Item = &'static Signature> {
+    ENDPOINTS.iter().map(|endpoint| &endpoint.signature)
+}
 
 /// Finds the endpoint for a URL path. An extra last segment is returned as the endpoint's first argument.
 pub(super) fn find(path: &str) -> Option<(&'static Endpoint, Option<&str>)> {
