@@ -1,0 +1,61 @@
+# Runs the seeded simulations and fault tests with seeds that no earlier run has used. CI always uses the same seeds.
+name: Fresh seeds
+
+on:
+  schedule:
+    - cron: "17 3 * * *"
+  workflow_dispatch:
+    inputs:
+      seed:
+        description: The first seed, to repeat an earlier run. By default it is random.
+
+permissions:
+  contents: read
+
+jobs:
+  seeds:
+    name: ${{ matrix.name }}
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          - name: cluster
+            command: CLUSTER_FROM=$SEED CLUSTER_HISTORIES=500 cargo test --release -p cluster_simulation
+          - name: crdt
+            command: SIM_FROM=$SEED SIM_HISTORIES=5000 cargo test --release -p cluster_crdt --lib sim
+          - name: raft
+            command: RAFT_SEED=$SEED RAFT_HISTORIES=1000 cargo test --release -p cluster_raft --lib sim
+          - name: placement
+            command: PLACEMENT_FROM=$SEED PLACEMENT_HISTORIES=5000 cargo test --release -p cluster_peer --lib placement
+          - name: store
+            command: STORE_FROM=$SEED STORE_HISTORIES=200 cargo test --release -p cluster_store --lib bursts
+          - name: index
+            command: INDEX_FROM=$SEED INDEX_HISTORIES=100 cargo test --release -p cluster_state --lib index
+          - name: decoders
+            command: FUZZ_SEED=$SEED FUZZ_SECONDS=20 cargo test --release --test hostile
+          - name: chaos
+            command: CHAOS_SEED=$SEED CHAOS_SECONDS=600 cargo test --release --test it chaos
+          - name: raft lifecycle
+            command: LIFECYCLE_SEED=$SEED LIFECYCLE_STEPS=40 cargo test --release --test it raft_lifecycle::seeded
+          - name: kills
+            command: RESTART_PINS=50000 RAFT_KILL_SECONDS=300 NODE_KILL_ROUNDS=50 cargo test --release --test it -- kill crashes
+    env:
+      # The simulations rely on the assertions of the code that they run.
+      CARGO_PROFILE_RELEASE_DEBUG_ASSERTIONS: "true"
+      CARGO_PROFILE_RELEASE_OVERFLOW_CHECKS: "true"
+    steps:
+      - uses: actions/checkout@v4
+      - name: Install Rust
+        run: |
+          rustup toolchain install 1.95.0 --profile minimal
+          rustup default 1.95.0
+      - name: Run with fresh seeds
+        env:
+          COMMAND: ${{ matrix.command }}
+          SEED: ${{ inputs.seed }}
+        run: |
+          export SEED=${SEED:-$((SRANDOM + 1000000))}
+          echo "${COMMAND//\$SEED/$SEED}" | tee -a "$GITHUB_STEP_SUMMARY"
+          bash -c "$COMMAND"
