@@ -26,8 +26,8 @@ const SKIP_IF_UNSUPPORTED: Duration = Duration::from_secs(600);
 /// How long a pin of local content may run before the daemon is asked whether it has the whole DAG.
 const CHECK_DAG_AFTER: Duration = Duration::from_secs(1);
 
-/// The start of Kubo's error message for a missing block in offline mode.
-const NOT_LOCAL: &str = "block was not found locally";
+/// The error messages of an offline `refs` for a missing block. Kubo 0.40 sends the second for a block below the root.
+const NOT_LOCAL: [&str; 2] = ["block was not found locally", "failed to fetch all nodes"];
 
 /// The error message if the daemon does not begin to pin local blocks in time.
 const BUSY: &str = "the IPFS daemon cannot pin while it collects garbage or waits to; try again later";
@@ -133,10 +133,9 @@ impl Client {
     /// download such a block or wait for it.
     async fn missing_block(&self, root: &Cid) -> Error {
         tokio::time::sleep(CHECK_DAG_AFTER).await;
+        let is_not_local = |message: &str| NOT_LOCAL.iter().any(|text| message.contains(text));
         match Box::pin(self.read_dag(root, "&offline=true")).await {
-            Err(cause) if matches!(&cause, Error::Daemon { message, .. } if message.contains(NOT_LOCAL)) => {
-                cause
-            }
+            Err(cause) if matches!(&cause, Error::Daemon { message, .. } if is_not_local(message)) => cause,
             _ => std::future::pending().await,
         }
     }

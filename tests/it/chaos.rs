@@ -1,6 +1,6 @@
 //! A black-box chaos test with real content: no acknowledged content is ever lost.
 //!
-//! Three to five peers run with embedded nodes, or with Kubo if `KUBO_BIN` is set. A random seed selects the requests
+//! Three to five peers run with embedded nodes, or with Kubo if `KUBO_TESTS=all`. A random seed selects the requests
 //! and the faults, and the IPFS daemons run garbage collection continuously. The checks inspect the daemons directly
 //! and never rely on the statuses that the cluster reports.
 //!

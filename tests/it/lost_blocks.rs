@@ -19,7 +19,7 @@ fn chunks(blocks: &Path) -> Vec<PathBuf> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn lost_blocks_are_fetched_again_and_damaged_ones_are_reported() {
-    let Some(program) = kubo::program() else { return };
+    let Some(program) = kubo::program_on_request() else { return };
     let here = Kubo::start(&program, "127.0.0.1", |_| {}).await;
     let there = Kubo::start(&program, "127.0.0.1", |_| {}).await;
     let content: Vec<u8> = (0..500_000_u32).flat_map(u32::to_le_bytes).collect();

@@ -125,7 +125,7 @@ async fn compare(from: &Rpc, to: &Rpc, roots: &[String]) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn random_dags_transfer_intact_in_both_directions() {
-    let Some(program) = kubo::program() else { return };
+    let Some(program) = kubo::program_on_request() else { return };
     let n_dags = number("NODE_DAGS", 100);
     let seed = number("NODE_SEED", 8);
     println!("seed {seed}");
@@ -148,7 +148,7 @@ async fn random_dags_transfer_intact_in_both_directions() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn large_file_transfers_in_both_directions() {
-    let Some(program) = kubo::program() else { return };
+    let Some(program) = kubo::program_on_request() else { return };
     let n_bytes = number("NODE_FILE_MIB", 64) << 20;
     let kubo = Kubo::start(&program, "127.0.0.1", |_| {}).await;
     let other = Kubo::start(&program, "127.0.0.1", |_| {}).await;
@@ -185,7 +185,7 @@ async fn large_file_transfers_in_both_directions() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn request_for_an_unavailable_block_times_out_and_clears_the_wantlist() {
-    let Some(program) = kubo::program() else { return };
+    let Some(program) = kubo::program_on_request() else { return };
     let (kubo, embedded) =
         (Kubo::start(&program, "127.0.0.1", |_| {}).await, EmbeddedNode::start("127.0.0.1").await);
     embedded.rpc.call("swarm/connect", &[("arg", &kubo.addr("/tcp/").to_string())]).await;
@@ -296,7 +296,7 @@ async fn lying_peer_is_disconnected_and_stalled_peer_is_bypassed() {
 
 /// Starts a DHT of four Kubo daemons and an embedded node connected to one of them. Returns `None` if skipped.
 async fn dht() -> Option<(Vec<Kubo>, EmbeddedNode, String)> {
-    let program = kubo::program()?;
+    let program = kubo::program_on_request()?;
     let Ok(ip) = std::env::var("PRIVATE_IP") else {
         skip("PRIVATE_IP does not name an address in a private network");
         return None;

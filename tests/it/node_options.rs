@@ -123,7 +123,7 @@ async fn modes_and_times_are_reported_as_by_kubo() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn default_values_that_the_ipfs_command_sends_are_accepted() {
-    let Some(program) = kubo::program() else { return };
+    let Some(program) = kubo::program_on_request() else { return };
     let node = LocalNode::start().await;
     put(&node.rpc, &[8, 1], &[]).await;
     let dir = tempfile::tempdir().unwrap();

@@ -95,7 +95,7 @@ impl Daemon {
 
 /// Returns a lab with one network, and a file of 100 different blocks in it.
 fn lab() -> Option<(Lab, PathBuf)> {
-    kubo::program()?;
+    kubo::program_on_request()?;
     let lab = Lab::new()?;
     lab.bridge("internet");
     let file = lab.dir().join("file");

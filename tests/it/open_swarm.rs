@@ -89,7 +89,7 @@ fn raw(data: &[u8]) -> Cid {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn blocks_are_exchanged_over_tcp_and_quic_whichever_side_dials() {
-    let Some(program) = kubo::program() else { return };
+    let Some(program) = kubo::program_on_request() else { return };
     let kubo = Kubo::start(&program, "127.0.0.1", |_| {}).await;
     for transport in ["/tcp/", "/quic-v1"] {
         for rust_dials in [true, false] {
@@ -136,7 +136,7 @@ async fn blocks_are_exchanged_over_tcp_and_quic_whichever_side_dials() {
 /// Fetches `NODE_BLOCKS` (default 2000) small blocks, with 1024 requests in flight.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn many_small_blocks_are_fetched_over_one_connection() {
-    let Some(program) = kubo::program() else { return };
+    let Some(program) = kubo::program_on_request() else { return };
     let n_blocks: usize = std::env::var("NODE_BLOCKS").ok().and_then(|n| n.parse().ok()).unwrap_or(2000);
     let kubo = Kubo::start(&program, "127.0.0.1", |_| {}).await;
     let block = |n: usize| format!("small block {n:0200}").into_bytes();

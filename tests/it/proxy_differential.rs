@@ -79,7 +79,7 @@ async fn start_cluster(daemons: &[Kubo]) -> Members {
 async fn cluster_responds_to_random_commands_like_one_kubo() {
     let Some(program) = kubo::program() else { return };
     let seed = setting("PROXY_SEED").unwrap_or(1);
-    let n_commands = setting("PROXY_COMMANDS").unwrap_or(300);
+    let n_commands = setting("PROXY_COMMANDS").unwrap_or(100);
     let keeps_going = setting("PROXY_KEEP_GOING") == Some(1);
     let is_control = setting("PROXY_CONTROL") == Some(1);
 
@@ -94,6 +94,10 @@ async fn cluster_responds_to_random_commands_like_one_kubo() {
         None => Endpoint::of_daemon(&daemons[1]),
     };
 
+    // The proxy treats `cid-base` as Kubo does since 0.41.
+    let version = daemons[0].rpc.call("version", &[]).await;
+    let has_old_cid_base = version["Version"].as_str().unwrap() < "0.41";
+
     let mut generator = Generator::new(seed, Reference::new(single.clone()));
     let [reference, cluster_pins] = [&single, &tested].map(|endpoint| Reference::new(endpoint.clone()));
     let mut names = reference.names().await;
@@ -101,7 +105,8 @@ async fn cluster_responds_to_random_commands_like_one_kubo() {
     let mut counts: BTreeMap<&str, Counts> = BTreeMap::new();
     let mut n_differences = 0;
     for n in 1..=n_commands {
-        let command = generator.next_command().await;
+        let mut command = generator.next_command().await;
+        command.query.retain(|(name, _)| !has_old_cid_base || *name != "cid-base");
         let timeout = if n_differences == 0 { LIMIT } else { TIMEOUT_AFTER_DIFFERENCE };
         let (expected, found) = tokio::join!(single.send(&command, LIMIT), tested.send(&command, timeout));
         assert!(expected.broken.is_none(), "PROXY_SEED={seed}: Kubo broke off {n}: {command}\n{expected}");

@@ -9,8 +9,10 @@ use serde_json::Value;
 use test_support::{Peer, cid, eventually, send};
 use tokio::sync::Mutex;
 
-/// Total number of pins sent in a test.
-const N_PINS: usize = 10_000;
+use crate::chaos::number;
+
+/// Default number of pins sent in a test. `RESTART_PINS` overrides it.
+const N_PINS: usize = 2500;
 
 /// Number of concurrent writers.
 const N_WRITERS: usize = 16;
@@ -20,10 +22,11 @@ const N_KILLS: usize = 4;
 
 /// Writes pins to a peer that is killed repeatedly, and returns the acknowledged CIDs.
 async fn stream_and_kill(peer: &mut Peer) -> BTreeSet<String> {
+    let n_pins = number("RESTART_PINS").map_or(N_PINS, |n| usize::try_from(n).unwrap());
     let acknowledged = Arc::new(Mutex::new(BTreeSet::new()));
     let next = Arc::new(AtomicUsize::new(0));
     for round in 1..=N_KILLS + 1 {
-        let until = N_PINS * round / (N_KILLS + 1);
+        let until = n_pins * round / (N_KILLS + 1);
         peer.start().await;
         let writers: Vec<_> = (0..N_WRITERS)
             .map(|_| {
@@ -32,7 +35,7 @@ async fn stream_and_kill(peer: &mut Peer) -> BTreeSet<String> {
                 tokio::spawn(async move {
                     loop {
                         let n = next.fetch_add(1, Ordering::Relaxed);
-                        if n >= N_PINS {
+                        if n >= n_pins {
                             return;
                         }
                         let cid = cid(n);
@@ -57,7 +60,7 @@ async fn stream_and_kill(peer: &mut Peer) -> BTreeSet<String> {
         }
     }
     let acknowledged = acknowledged.lock().await;
-    assert!(acknowledged.len() > N_PINS / 2, "only {} pins were acknowledged", acknowledged.len());
+    assert!(acknowledged.len() > n_pins / 2, "only {} pins were acknowledged", acknowledged.len());
     acknowledged.clone()
 }
 

@@ -12,7 +12,7 @@ use std::sync::Mutex;
 use std::time::{Duration, Instant};
 use std::{env, fs, thread};
 
-use cluster_compat::testing::skip;
+use cluster_compat::testing::{program_of, skip};
 
 use crate::lab::Lab;
 use crate::output::{ELLIPSIS, Expected, Values};
@@ -59,12 +59,12 @@ impl Reader {
                     self.export_go_programs(go_programs.as_deref())
                 }
                 Action::Needs(Program::Kubo) => {
-                    let Some(kubo) = program_in(&["MANUAL_KUBO_BIN", "KUBO_BIN"]) else { break };
+                    let Some(kubo) = program_in("KUBO_BIN") else { break };
                     self.lab.install("ipfs", &kubo);
                     Ok(())
                 }
                 Action::Needs(Program::Go) => {
-                    let Some(path) = program_in(&["IPFS_CLUSTER_GO"]) else { break };
+                    let Some(path) = program_in("IPFS_CLUSTER_GO") else { break };
                     go_programs = Some(if path.is_dir() { path } else { path.parent().unwrap().to_owned() });
                     self.export_go_programs(go_programs.as_deref())
                 }
@@ -137,13 +137,9 @@ impl Reader {
     }
 }
 
-/// Returns the path in the first of these variables that is set, or records the test as skipped.
-fn program_in(variables: &[&str]) -> Option<PathBuf> {
-    let path = variables.iter().find_map(env::var_os);
-    if path.is_none() {
-        skip(format_args!("{} is not set", variables.join(" or ")));
-    }
-    path.map(|path| fs::canonicalize(path).unwrap())
+/// Returns the absolute path in an environment variable, or records the test as skipped.
+fn program_in(variable: &str) -> Option<PathBuf> {
+    program_of(variable).map(|path| fs::canonicalize(path).unwrap())
 }
 
 /// Returns the paths of the pages with examples, relative to `root`.

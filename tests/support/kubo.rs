@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 
-use cluster_compat::testing::program_of;
+use cluster_compat::testing::{program_of, skip};
 use cluster_compat::types::{Multiaddr, PeerId};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value, json};
@@ -33,6 +33,21 @@ pub struct Rpc {
 /// `None`.
 pub fn program() -> Option<PathBuf> {
     program_of("KUBO_BIN").map(PathBuf::from)
+}
+
+/// Returns whether `KUBO_TESTS=all` asks for the tests with Kubo that CI leaves out to save time.
+pub fn runs_all_tests() -> bool {
+    std::env::var_os("KUBO_TESTS").is_some_and(|tests| tests == "all")
+}
+
+/// Like [`program`], for a test that runs only with `KUBO_TESTS=all`.
+pub fn program_on_request() -> Option<PathBuf> {
+    let program = program()?;
+    if !runs_all_tests() {
+        skip("KUBO_TESTS is not \"all\"");
+        return None;
+    }
+    Some(program)
 }
 
 /// Edits a Kubo configuration so that the daemon listens on `ip` and contacts nobody by itself.

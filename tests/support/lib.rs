@@ -9,10 +9,10 @@ pub mod hosts;
 pub mod kubo;
 mod members;
 mod peer;
-pub mod recipes;
 pub mod replay;
 
 pub use cluster_compat::testing::wait::{eventually, eventually_within};
+pub use test_recipes as recipes;
 
 pub use self::members::Members;
 pub use self::peer::{

@@ -7,8 +7,11 @@ use tokio::time::Instant;
 /// Default time that a test waits for a future or a condition. It is long enough for a heavily loaded machine.
 pub const LIMIT: Duration = Duration::from_secs(120);
 
-/// Interval between two checks of a polled condition.
-const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// Minimum pause between two checks of a polled condition.
+const MIN_PAUSE: Duration = Duration::from_millis(20);
+
+/// Maximum pause between two checks of a polled condition.
+const MAX_PAUSE: Duration = Duration::from_millis(200);
 
 /// Awaits `future`. If it takes longer than [`LIMIT`], panics with a message that includes `what`.
 pub async fn within<T>(what: &str, future: impl Future<Output = T>) -> T {
@@ -27,12 +30,15 @@ pub async fn eventually_within(
     mut holds: impl AsyncFnMut() -> bool,
 ) -> Result<(), String> {
     let deadline = Instant::now() + limit;
-    let mut ticks = tokio::time::interval(POLL_INTERVAL);
-    while !holds().await {
+    loop {
+        let began = Instant::now();
+        if holds().await {
+            return Ok(());
+        }
         if Instant::now() > deadline {
             return Err(format!("never within {limit:?}: {what}"));
         }
-        ticks.tick().await;
+        // A slow check is repeated less often, or it would take the CPU from the work that it waits for.
+        tokio::time::sleep((began.elapsed() * 8).clamp(MIN_PAUSE, MAX_PAUSE)).await;
     }
-    Ok(())
 }

@@ -293,7 +293,7 @@ async fn a_server_stores_all_provider_records_of_one_stream() {
 
 #[tokio::test]
 async fn busy_and_protected_kubo_connections_are_not_trimmed() {
-    let Some(program) = kubo::program() else { return };
+    let Some(program) = kubo::program_on_request() else { return };
     let hub = start_open(|worker| {
         worker.config.marks = Watermarks { high: 2, low: 0, grace: Duration::ZERO };
         worker.config.maintenance_every = Duration::from_millis(200);

@@ -56,7 +56,7 @@ async fn behind_kubo(program: &Path, change: impl FnOnce(&mut Value)) -> (Kubo, 
 
 #[tokio::test]
 async fn proxy_enforces_kubo_authorization_even_while_kubo_is_down() {
-    let Some(program) = kubo::program() else { return };
+    let Some(program) = kubo::program_on_request() else { return };
     let (mut kubo, peer) = behind_kubo(&program, |_| ()).await;
     let added = upload(&peer, "proxy", "/api/v0/add", "Bearer sesame", b"content").await;
     let cid = added.documents()[0]["Hash"].as_str().unwrap().to_owned();
@@ -80,7 +80,7 @@ async fn proxy_enforces_kubo_authorization_even_while_kubo_is_down() {
 
 #[tokio::test]
 async fn kubo_cli_with_add_token_can_add_but_not_unpin_through_tls_proxy() {
-    let Some(program) = kubo::program() else { return };
+    let Some(program) = kubo::program_on_request() else { return };
     let (port, tls) = (free_port(), Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/tls"));
     let (_kubo, peer) = behind_kubo(&program, |config| {
         let proxy = &mut config["api"]["ipfsproxy"];

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use reqwest::{Client, RequestBuilder};
 use serde_json::{Value, json};
-use test_support::kubo::Kubo;
+use test_support::kubo::{self, Kubo};
 use test_support::{Members, Peer, SECRET, eventually, free_port};
 use tokio::sync::Mutex;
 
@@ -113,7 +113,7 @@ impl Machines {
             true => Peer::init_raft(unused_daemon, SECRET, |config| configure(config, n)),
             false => Peer::init_member(unused_daemon, SECRET, |config| configure(config, n)),
         });
-        let kubo_program = std::env::var_os("KUBO_BIN").map(PathBuf::from);
+        let kubo_program = kubo::runs_all_tests().then(kubo::program).flatten();
         let mut machines = Self { members: members.await, kubos: Vec::new(), kubo_program };
         machines.members.exchange_addresses();
         let mut endpoints = Vec::new();

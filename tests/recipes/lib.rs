@@ -1,4 +1,7 @@
 //! Generates deterministic test uploads. Each line of `fixtures/add/*.jsonl` is a test case that describes one upload.
+//!
+//! This is a crate of its own because it is optimised in debug builds, which would be slow for all of `test_support`.
+#![allow(clippy::unwrap_used, clippy::expect_used, reason = "a failure in a helper should fail the test")]
 
 use std::collections::HashMap;
 use std::path::Path;
