@@ -136,6 +136,7 @@ impl Tasks {
                 tx.send(None).await
             };
             tokio::select! {
+                biased;
                 _ = forward => {}
                 () = tx.closed() => {}
             }

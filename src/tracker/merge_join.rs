@@ -15,7 +15,7 @@
 //! fails. For a long listing, the daemon's first pins are emitted immediately, because the two inputs may take a while
 //! to meet. Those pins are skipped when the pinset reaches them.
 
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 use std::time::Duration;
 
 use cluster_compat::types::{Cid, Pin, TrackerStatus};
@@ -56,7 +56,7 @@ pub(super) struct MergeJoin {
     held: Fingerprints,
     /// Peak number of pins that the daemon had listed and the pinset scan had not reached yet.
     n_held_max: usize,
-    waiting: HashSet<Cid>,
+    waiting: BTreeSet<Cid>,
     /// CIDs from the pinset that were waiting for the daemon to list them, and that it has now listed.
     found: Vec<Cid>,
     /// When to start reading the pinset even if the daemon's listing has not ended.
@@ -90,7 +90,7 @@ impl MergeJoin {
             pages: Some(shared.pinset.pages()),
             held: Fingerprints::with_capacity(n_held),
             n_held_max: 0,
-            waiting: HashSet::new(),
+            waiting: BTreeSet::new(),
             found: Vec::new(),
             join_at: Instant::now() + JOIN_DELAY,
             is_joining: false,

@@ -182,6 +182,18 @@ impl Shared {
         }
     }
 
+    /// Marks a pin as lost that was confirmed before its pending operation, and that the daemon lacks. Returns whether there
+    /// is such an operation.
+    fn withdraw_confirmation(&self, cid: &Cid) -> bool {
+        // The lock keeps the operation from finishing before the mark is set, which would leave the mark behind.
+        let state = self.lock();
+        let was_confirmed = state.ops.get(cid).is_some_and(|operation| operation.confirmed_in.is_some());
+        if was_confirmed {
+            self.outbox.mark_lost(cid);
+        }
+        was_confirmed
+    }
+
     /// Returns whether one request shows that the daemon pins all of `cids` recursively.
     pub(super) async fn holds_all(&self, cids: &[Cid]) -> bool {
         // If the daemon is the IPFS proxy of another cluster, each pin needs its own query. `is_cluster` is checked
@@ -255,6 +267,9 @@ impl Shared {
         let (held, error) = self.ipfs.pin_state(&cid, if depth == 0 { 0 } else { -1 }).await?;
         Ok(match held.to_tracker_status() {
             TrackerStatus::PINNED => Evidence::new(Replica::Confirmed, TrackerStatus::PINNED),
+            TrackerStatus::UNPINNED if self.withdraw_confirmation(&cid) => {
+                Evidence { replica: Replica::Lost, ..otherwise }
+            }
             _ if question == Question::Unconfirmed(depth) => otherwise,
             TrackerStatus::UNPINNED => {
                 self.has_seen_loss.store(true, Ordering::Relaxed);

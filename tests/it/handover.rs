@@ -115,20 +115,6 @@ async fn replica_on_an_untrusted_peer_counts_only_if_configured() {
     eventually("the trusted replica is released", async || !holds(&members.daemons[0], 0)).await.unwrap();
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn audit_counts_a_replica_on_an_unallocated_peer() {
-    let members = start_connected(2).await;
-    pin(&members.peers[0], 0, &on(&members, &[0])).await;
-    members.daemons[1].wait_for(&format!("arg={}&type=direct", cid(0)), 1).await;
-    members.daemons[1].set_pinned(&cid(0).to_string(), "recursive");
-    eventually("the surplus is counted", async || {
-        let rows = members.peers[0].rest("GET", "/health/audit").await.documents();
-        rows.len() == 1 && rows[0]["held"] == 2 && rows[0]["surplus"] == 1
-    })
-    .await
-    .unwrap();
-}
-
 /// This test needs Go peers, so it is skipped unless `IPFS_CLUSTER_GO` is set.
 #[tokio::test(flavor = "multi_thread")]
 async fn add_allocated_to_go_peers_is_retained_until_they_pin_it() {

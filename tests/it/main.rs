@@ -21,6 +21,7 @@ mod ctl;
 mod edits;
 mod events;
 mod first_start;
+mod first_sync;
 mod follow;
 mod fresh_member;
 mod gc_races;

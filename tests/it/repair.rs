@@ -1,10 +1,8 @@
-//! Tests that lost replicas are replaced even if no peer saw the loss, and that repair never resurrects an unpinned
-//! CID.
+//! Tests repair across a restart of all processes, and with Raft. The other scenarios are in `tests/simulation`.
 
 use std::collections::BTreeSet;
 use std::process::Command;
 
-use cluster_compat::testing::kubo::Rule;
 use serde_json::Value;
 use test_support::{Members, Peer, SECRET, cid, eventually};
 
@@ -29,7 +27,7 @@ pub(crate) async fn init(n: usize, disable_repinning: bool) -> Members {
     Members::init(n, make).await
 }
 
-pub(crate) async fn start(n: usize, disable_repinning: bool) -> Members {
+async fn start(n: usize, disable_repinning: bool) -> Members {
     let mut members = init(n, disable_repinning).await;
     members.start_and_wait_for_metrics(&(0..n).collect::<Vec<_>>()).await;
     members
@@ -120,7 +118,10 @@ async fn wait_until_healthy(members: &Members, which: &[usize]) {
 }
 
 /// Starts three of four members and removes one that has died. Then the fourth joins, and the removed one returns.
-async fn replace_a_dead_member(mut members: Members) {
+#[tokio::test(flavor = "multi_thread")]
+async fn raft_cluster_is_healthy_and_refills_pins_after_a_removal() {
+    let make = |n, daemon: &_| Peer::init_raft(daemon, SECRET, |config| configure(config, n, false));
+    let mut members = Members::init(4, make).await;
     for (peer, daemon) in members.peers.iter().zip(&members.daemons) {
         daemon.set_repo(10, 1000);
         peer.reconfigure(|config| config["cluster"]["repair"]["grace_period"] = "3s".into());
@@ -149,17 +150,6 @@ async fn replace_a_dead_member(mut members: Members) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn raft_cluster_is_healthy_and_refills_pins_after_a_removal() {
-    let make = |n, daemon: &_| Peer::init_raft(daemon, SECRET, |config| configure(config, n, false));
-    replace_a_dead_member(Members::init(4, make).await).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn crdt_cluster_is_healthy_and_refills_pins_after_a_removal() {
-    replace_a_dead_member(init(4, false).await).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn ctl_explains_a_refused_crdt_removal() {
     let mut members = init(2, true).await;
     members.peers[0].start().await;
@@ -169,96 +159,4 @@ async fn ctl_explains_a_refused_crdt_removal() {
     let output = ctl.args(["--host", &host, "peers", "rm", &members.ids[1]]).output().unwrap();
     assert!(String::from_utf8_lossy(&output.stdout).ends_with("cannot remove peers\n"), "{output:?}");
     assert!(String::from_utf8_lossy(&output.stderr).contains("Stop the peer"), "{output:?}");
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn unpin_during_repair_is_not_undone() {
-    let mut members = start(4, false).await;
-    for n in 0..200 {
-        assert_eq!(members.peers[0].rest("POST", &format!("/pins/{}", cid(n))).await.status, 200);
-    }
-    wait_for_three_replicas(&members, &[0, 1, 2, 3], 200).await;
-    members.peers[3].kill();
-    eventually("the repair has begun", async || {
-        members.peers[..3].iter().any(|peer| !peer.logged("repinned").is_empty())
-    })
-    .await
-    .unwrap();
-    for n in 0..150 {
-        assert_eq!(members.peers[n % 3].rest("DELETE", &format!("/pins/{}", cid(n))).await.status, 200);
-    }
-    wait_for_three_replicas(&members, &[0, 1, 2], 50).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn replicas_move_off_a_peer_whose_daemon_is_down() {
-    let mut members = start(4, false).await;
-    for n in 0..20 {
-        assert_eq!(members.peers[0].rest("POST", &format!("/pins/{}", cid(n))).await.status, 200);
-    }
-    wait_for_three_replicas(&members, &[0, 1, 2, 3], 20).await;
-    // Stop only the daemon; its cluster peer continues to ping.
-    members.daemons.remove(3).stop().await;
-    wait_for_three_replicas(&members, &[0, 1, 2], 20).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn failed_replica_moves_only_if_another_peer_has_the_content() {
-    let members = start(4, false).await;
-    let refusal = r#"{"Message":"no space left on device","Code":0,"Type":"error"}"#;
-    members.daemons[1].set_rules(vec![Rule::reply("/api/v0/pin/add", "500 Internal Server Error", refusal)]);
-    let target = |n: usize, peers: &[usize]| {
-        let peers: Vec<&str> = peers.iter().map(|n| members.ids[*n].as_str()).collect();
-        let n_peers = peers.len();
-        format!("/pins/{}?replication={n_peers}&user-allocations={}", cid(n), peers.join(","))
-    };
-    for target in [target(1, &[0, 1]), target(2, &[1])] {
-        assert_eq!(members.peers[0].rest("POST", &target).await.status, 200);
-    }
-    eventually("the copy is on another peer, and the content that no peer has stays", async || {
-        let pins = members.pins(0).await;
-        let of = |n: usize| {
-            let pin = pins.iter().find(|pin| pin["cid"] == cid(n).to_string()).unwrap();
-            pin["allocations"].to_string()
-        };
-        of(1).contains(&members.ids[0]) && !of(1).contains(&members.ids[1]) && of(2).contains(&members.ids[1])
-    })
-    .await
-    .unwrap();
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn audit_names_the_members_that_lack_replicas() {
-    let mut members = start(3, true).await;
-    for n in 0..3 {
-        assert_eq!(members.peers[0].rest("POST", &format!("/pins/{}?name=n{n}", cid(n))).await.status, 200);
-    }
-    eventually("every pin has its copies", async || {
-        let rows = members.peers[0].rest("GET", "/health/audit?all=true").await.documents();
-        rows.len() == 3 && rows.iter().all(|row| row["held"] == 3 && row["missing"] == 0)
-    })
-    .await
-    .unwrap();
-    assert_eq!(members.peers[0].rest("GET", "/health/audit").await.status, 204);
-
-    members.peers[2].stop().await;
-    eventually("the offline member is named in every row", async || {
-        let rows = members.peers[0].rest("GET", "/health/audit").await.documents();
-        let names_it = |row: &Value| {
-            let peer = &row["peers"][0];
-            peer["peer"] == members.ids[2].as_str() && peer["missing_since"].is_string()
-        };
-        rows.len() == 3 && rows.iter().all(|row| row["held"] == 2 && row["missing"] == 1 && names_it(row))
-    })
-    .await
-    .unwrap();
-
-    // Every pin must still be listed when no daemon responds.
-    members.daemons.clear();
-    eventually("no copy is known", async || {
-        let rows = members.peers[0].rest("GET", "/health/audit").await.documents();
-        rows.len() == 3 && rows.iter().all(|row| row["held"] == 0 && row["missing"] == 3)
-    })
-    .await
-    .unwrap();
 }

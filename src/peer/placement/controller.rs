@@ -31,6 +31,8 @@ pub(super) const WINDOW: usize = 1024;
 const MAX_WAITING: usize = 8192;
 /// Maximum number of pins that wait for content that no peer has. Further ones are left to a later scan.
 const MAX_WAITING_WITHOUT_SOURCE: usize = 256;
+/// How long pins without a source wait for the others. Their downloads stall, so on each target they must be queued last.
+pub(super) const NO_SOURCE_DELAY: Duration = Duration::from_secs(3);
 /// Maximum number of pins whose replica statuses are queried concurrently.
 const MAX_PROBES: usize = 32;
 

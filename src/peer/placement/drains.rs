@@ -19,7 +19,7 @@ use wire::directives::{Directive, DirectiveKind};
 
 use super::closest::rank;
 use super::context::Context;
-use super::controller::{Controller, Lane, WINDOW};
+use super::controller::{Controller, Lane, NO_SOURCE_DELAY, WINDOW};
 use super::coverage::{Stranded, count_everywhere, stranded};
 use super::plan::Replication;
 use super::reports::Share;
@@ -217,11 +217,18 @@ impl Drains {
             }
             Ok(self.controller.submit(cid, Lane::Drain).await.await.ok())
         };
+        let mut lacks_sources = false;
         for with_source in [true, false] {
+            match (with_source, lacks_sources) {
+                (true, _) => {}
+                (false, true) => sleep(NO_SOURCE_DELAY).await,
+                (false, false) => break,
+            }
             let select = |page: Vec<Pin>| {
                 has_pins |= !page.is_empty();
                 let (view, helpers) = (context.fresh_view(), self.helpers(&peer));
                 let has_source = |pin: &Pin| Replication::of(pin).is_some_and(|r| r.n_sources(&view) > 0);
+                lacks_sources |= !page.iter().all(has_source);
                 let own = page.iter().filter(|pin| {
                     has_source(pin) == with_source && rank(&pin.cid, &context.peer, &helpers) == 0
                 });

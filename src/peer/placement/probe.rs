@@ -50,8 +50,11 @@ impl Probe {
         if self.rejected_at.lock().get(&peer).is_none_or(|at| at.elapsed() >= FALLBACK_FOR) {
             let limit = if cids.len() > 1 { BATCH_TIMEOUT } else { STATUS_TIMEOUT };
             let reply = self.call(peer, Call::Replicas, wire::replicas::encode_request(cids), limit).await;
-            match reply.and_then(|reply| Ok(wire::replicas::decode(&reply, cids.len())?)) {
-                Ok(replicas) => return replicas,
+            match reply {
+                Ok(reply) => {
+                    let replicas = wire::replicas::decode(&reply, cids.len());
+                    return replicas.unwrap_or_else(|cause| vec![Evidence::unknown(cause); cids.len()]);
+                }
                 Err(rpc::Error::Server(_)) => {
                     let mut rejected_at = self.rejected_at.lock();
                     rejected_at.retain(|_, at| at.elapsed() < FALLBACK_FOR);

@@ -21,7 +21,7 @@ use tracker::FailureCursor;
 
 use super::closest::rank;
 use super::context::Context;
-use super::controller::{Controller, Lane, MAX_ATTEMPTS};
+use super::controller::{Controller, Lane, MAX_ATTEMPTS, NO_SOURCE_DELAY};
 use super::failure_detector::{MassFailure, Uptime};
 use super::moves::PAGE;
 use super::plan::{Replication, has_expired};
@@ -257,7 +257,10 @@ impl Scanner {
     /// Returns the time from which this peer should change a pin's allocations. Returns `None` if they need no change, or if
     /// a peer that ranks before this one is working. In the second case a later scan checks the result.
     fn turn_at(&self, pin: &Pin, crew: &Crew) -> Option<Uptime> {
-        let due_at = self.due_at(&Replication::of(pin)?, &crew.view)?;
+        let replication = Replication::of(pin)?;
+        let head_start =
+            if replication.n_sources(&crew.view) == 0 { NO_SOURCE_DELAY } else { Duration::ZERO };
+        let due_at = self.due_at(&replication, &crew.view)? + head_start;
         if rank(&pin.cid, &self.context.peer, &crew.busy) > 0 {
             self.controller.has_blocked_pins.store(true, Ordering::Relaxed);
             return None;

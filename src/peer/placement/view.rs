@@ -1,6 +1,6 @@
 //! A snapshot of what this peer knows about all peers. It is the input for planning.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 
 use cluster_compat::types::{Cid, Metric, PeerId};
 
@@ -43,7 +43,7 @@ impl PeerView {
 #[derive(Debug, Default)]
 pub struct ClusterView {
     pub(super) now: Uptime,
-    pub(super) peers: HashMap<PeerId, PeerView>,
+    pub(super) peers: BTreeMap<PeerId, PeerView>,
     /// The state assumed for a peer that appears in allocations but is otherwise unknown.
     pub(super) unknown_peer: PeerView,
     /// The valid metrics for each name in `allocate_by`.

@@ -149,7 +149,7 @@ async fn recovering_failed_pins_of_a_large_pinset_lists_the_daemon_only_on_a_sig
 async fn sample_detects_wiped_daemon() {
     let lab = lab().await;
     lab.pinset.put_all((0..100).map(pin));
-    assert!(lab.tracker.suspects_losses().await);
+    assert!(lab.tracker.suspects_losses().await.unwrap());
 }
 
 #[tokio::test]

@@ -28,6 +28,9 @@ const BLOCK_BYTES: u64 = 500;
 /// Interval at which a download looks for a daemon that has its next block.
 const SEARCH_EVERY: Duration = Duration::from_secs(3);
 
+/// The argument of [`Ipfs::set_refusal`] for a daemon whose disk is full.
+pub(crate) const NO_SPACE: Option<&str> = Some("no space left on device");
+
 type Response = Result<(u16, InProcessBody), String>;
 
 /// A DAG of [`BLOCKS_PER_DAG`] blocks.
@@ -162,6 +165,11 @@ impl Ipfs {
         self.with(at, |daemon| daemon.block_time = time);
     }
 
+    /// Sets the storage limit that a daemon reports. Each DAG takes 1,000 bytes.
+    pub(crate) fn set_storage_max(&self, at: usize, n_bytes: u64) {
+        self.with(at, |daemon| daemon.storage_max = n_bytes);
+    }
+
     /// Makes a daemon refuse new pins with an error, or accept them again.
     pub(crate) fn set_refusal(&self, at: usize, error: Option<&'static str>) {
         self.with(at, |daemon| daemon.refusal = error);
@@ -170,6 +178,12 @@ impl Ipfs {
     /// Stores all blocks of a DAG without pinning it.
     pub(crate) fn put(&self, at: usize, content: &Content) {
         self.with(at, |daemon| daemon.repo.blocks.insert(Arc::clone(&content.text), BLOCKS_PER_DAG));
+    }
+
+    /// Stores and pins a DAG behind the peer's back.
+    pub(crate) fn pin(&self, at: usize, content: &Content) {
+        self.put(at, content);
+        self.with(at, |daemon| daemon.repo.pins.insert(Arc::clone(&content.text), true));
     }
 
     /// Removes a pin behind the peer's back.
@@ -241,6 +255,7 @@ impl InProcessDaemon for Api {
         let dag = args.first().map_or("", |arg| arg.trim_start_matches("/ipfs/"));
         let mut world = self.ipfs.0.lock();
         (self.at, command, Time::now().unix_nanos()).hash(&mut world.trace);
+        tracing::debug!(target: "daemon", "n{}: {command}", self.at);
         let n_blocks = world.daemons[self.at].n_blocks(dag);
         let response = match (name, &mut world.daemons[self.at]) {
             (_, daemon) if daemon.run.is_cancelled() => Err("connect: connection refused".to_owned()),

@@ -22,7 +22,7 @@ use tokio::time::{Instant, sleep};
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::fmt::format::Writer;
 
-pub(crate) use self::daemon::{Content, Ipfs, Repo};
+pub(crate) use self::daemon::{Content, Ipfs, NO_SPACE, Repo};
 pub(crate) use self::disk::Disk;
 use self::machine::{Machine, Process};
 use self::network::Switch;
@@ -91,6 +91,11 @@ impl Sim {
     /// Creates and starts a cluster.
     pub(crate) async fn started(n_machines: usize) -> Self {
         Self::started_with(n_machines, |_, _| {}).await
+    }
+
+    /// Like [`Sim::started`], but repair is off, as after `init`.
+    pub(crate) async fn started_without_repair(n_machines: usize) -> Self {
+        Self::started_with(n_machines, |_, config| config.cluster.disable_repinning = true).await
     }
 
     /// Like [`Sim::started`], but changes each machine's configuration first.

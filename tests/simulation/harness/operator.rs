@@ -4,7 +4,9 @@ use std::ops::Range;
 use std::time::Duration;
 
 use cluster_compat::api::{ClusterApi as _, Result};
-use cluster_compat::types::{Drain, HealthState, HealthSummary, Pin, PinAtRisk, PinOptions};
+use cluster_compat::types::{
+    AuditRow, Drain, HealthState, HealthSummary, Pin, PinAtRisk, PinOptions, ProblemKind,
+};
 use futures::TryStreamExt as _;
 
 use super::{Content, Sim, mins, peer_id};
@@ -75,6 +77,25 @@ impl Sim {
 
     pub(crate) async fn health(&self, via: usize) -> HealthSummary {
         self.peer(via).health_summary().await.unwrap()
+    }
+
+    /// Returns the kinds of the problems in a peer's health summary.
+    pub(crate) async fn problems(&self, via: usize) -> Vec<ProblemKind> {
+        self.health(via).await.problems.iter().map(|problem| problem.kind).collect()
+    }
+
+    pub(crate) async fn audit(&self, via: usize) -> Vec<AuditRow> {
+        self.peer(via).audit(false).try_collect().await.unwrap()
+    }
+
+    /// Waits until some peers list a machine's peer as offline.
+    pub(crate) async fn until_missing(&self, observers: &[usize], of: usize) {
+        for via in observers {
+            let is_missing = async || {
+                self.peer(*via).missing_peers().await.unwrap().iter().any(|peer| peer.id == self.ids[of])
+            };
+            self.until("the peer is offline", mins(1), is_missing).await;
+        }
     }
 
     /// Waits until a peer's health summary has the given state, and returns it.

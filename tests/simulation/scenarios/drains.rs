@@ -5,7 +5,7 @@ use cluster_compat::types::{HealthState, ProblemKind};
 use futures::StreamExt as _;
 use tokio::time::sleep;
 
-use crate::harness::{Content, Sim, mins, on, replicas, secs, simulate};
+use crate::harness::{Content, NO_SPACE, Sim, mins, on, replicas, secs, simulate};
 
 #[test]
 fn replaced_machines_are_needed_until_the_new_ones_have_fetched() {
@@ -76,7 +76,7 @@ fn peer_that_only_retains_the_content_is_not_safe_to_stop() {
     simulate(0, async {
         let sim = Sim::started(2).await;
         let content = Content::new(0);
-        sim.ipfs.set_refusal(1, Some("no space left on device"));
+        sim.ipfs.set_refusal(1, NO_SPACE);
         sim.ipfs.put(0, &content);
         sim.pin(0, &content, on(&[1])).await.unwrap();
         assert_eq!(sim.at_risk(1, 0).await.unwrap().len(), 1);

@@ -3,4 +3,7 @@
 mod drains;
 mod evidence;
 mod first_sync;
+mod handover;
+mod moves;
+mod repair;
 mod scale;

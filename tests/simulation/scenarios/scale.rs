@@ -34,7 +34,8 @@ fn pins_that_wait_for_a_slow_daemon_do_not_hold_up_others() {
         (1..4).for_each(|at| sim.ipfs.set_block_time(at, secs(100)));
 
         sim.crash(4).await;
-        sleep(secs(90)).await;
+        // The peers that rank before it have their turns first.
+        sleep(mins(3)).await;
         let has_replacement = |n| sim.allocations(0, &Content::new(n)).len() == 3;
         assert!((0..1100).all(has_replacement));
     });
@@ -42,7 +43,7 @@ fn pins_that_wait_for_a_slow_daemon_do_not_hold_up_others() {
 
 /// Returns how long `n_workers` of five peers take to replace the replicas of a sixth, from the first replacement on.
 fn time_to_replace(n_workers: usize, is_drain: bool) -> Duration {
-    const N_PINS: usize = 600;
+    const N_PINS: usize = 300;
     simulate(0, async {
         let mut sim = Sim::started_with(6, |at, config| {
             // The rate is scaled down with the pinset, so that the work outlasts the turns of all peers.
