@@ -451,7 +451,7 @@ impl Consensus for Raft {
         self.proposals.client.replace(&replacements).await
     }
 
-    /// Only the leader replaces pins, so that two members never repair the same pin.
+    /// The leader is the first to take over the repairs of a member that does nothing.
     fn may_replace(&self) -> Option<bool> {
         Some(self.local.leader() == Some(self.local.peer))
     }

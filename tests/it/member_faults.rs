@@ -35,6 +35,8 @@ impl Fixture {
             change(config);
         });
         rust.start().await;
+        // Otherwise the peer would keep asking the scripted members for their pins.
+        assert_eq!(rust.rest("POST", "/health/assume-synced").await.status, 204);
         let (rust_id, _) = rust.id_and_addr().await;
         for member in members {
             member.grafted(&rust_id).await;
@@ -115,8 +117,12 @@ async fn clock_skew_is_logged_once_and_tolerated() {
 async fn faulty_members_affect_only_their_own_rows_within_the_timeout() {
     let kinds = ["hangs", "floods", "nonsense", "cut", "refuses"];
     let mut members = Vec::new();
-    for kind in kinds {
-        let Some(mut member) = ScriptedPeer::start(&[]).await else { return };
+    for _ in kinds {
+        let Some(member) = ScriptedPeer::start(&[]).await else { return };
+        members.push(member);
+    }
+    let fixture = Fixture::start(&members, |_| {}).await;
+    for (member, kind) in members.iter_mut().zip(kinds) {
         for (service, method) in [
             ("Cluster", "IDStream"),
             ("Cluster", "Peers"),
@@ -140,9 +146,7 @@ async fn faulty_members_affect_only_their_own_rows_within_the_timeout() {
             };
             member.run(&format!("answer {method} {rule}")).await;
         }
-        members.push(member);
     }
-    let fixture = Fixture::start(&members, |_| {}).await;
     let pin = format!("/pins/{}", cid(1));
     assert_eq!(fixture.rust.rest("POST", &format!("{pin}?name=n")).await.status, 200);
     for member in &mut members {

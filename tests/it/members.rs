@@ -162,9 +162,9 @@ async fn join_stops_at_the_first_working_peer_and_remembers_the_others() {
     assert!(addrs.iter().all(|addr| saved.contains(addr)), "{saved}");
 }
 
-/// Plans a rebalance through the first of two members, with two pins on the second, and returns the first one's
-/// `files/stat` requests.
-async fn size_requests_of_a_rebalance(members: &Members) -> Vec<String> {
+/// Plans a rebalance through the first of two members, with two pins on the second, and returns the plan and the
+/// first one's `files/stat` requests.
+async fn plan_rebalance(members: &Members) -> (String, Vec<String>) {
     members.wait_for_metrics(1, &[0, 1]).await;
     for n in 0..2 {
         let target = format!("/pins/{}?replication=1&user-allocations={}", cid(n), members.ids[1]);
@@ -177,14 +177,15 @@ async fn size_requests_of_a_rebalance(members: &Members) -> Vec<String> {
         daemon.set_rules(vec![Rule::reply("files/stat.*/ipfs/", "200 OK", r#"{"CumulativeSize":1000}"#)]);
     }
     let planned = members.peers[0].rest("POST", "/peers/rebalance?dry-run=true").await;
-    assert!(planned.text().contains(r#""bytes":1000"#), "{}", planned.text());
-    members.daemons[0].saw("files/stat?arg=/ipfs/")
+    assert!(planned.status < 300, "{}", planned.text());
+    (planned.text(), members.daemons[0].saw("files/stat?arg=/ipfs/"))
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn size_of_a_pin_is_asked_of_its_holder() {
     let members = two(&[], |_, _| {}).await;
-    assert_eq!(size_requests_of_a_rebalance(&members).await, [""; 0]);
+    let (plan, requests) = plan_rebalance(&members).await;
+    assert!(plan.contains(r#""bytes":1000"#) && requests.is_empty(), "{plan} {requests:?}");
     let asked = members.daemons[1].saw("files/stat?arg=/ipfs/");
     assert!(asked.len() == 2 && asked.iter().all(|line| line.contains("offline=true")), "{asked:?}");
 }
@@ -197,7 +198,7 @@ async fn root_block_is_fetched_if_its_holder_refuses_to_report_the_size() {
         }
     };
     let members = two(&["--no-trust"], trust_nobody).await;
-    assert_eq!(size_requests_of_a_rebalance(&members).await.len(), 2);
+    assert_eq!(plan_rebalance(&members).await.1.len(), 2);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -90,7 +90,8 @@ async fn write_and_stop(mut peer: Peer) {
 
 /// Checks that the stored events include those of the pins with the given names, in this order.
 async fn assert_events(peer: &Peer, pins: &[&str]) {
-    let request = peer.client("rest").get("http://peer/events?type=pinned").header("Last-Event-ID", "1");
+    let after = parse(&read(peer, "event.json"))["id"].to_string().replace('"', "");
+    let request = peer.client("rest").get(format!("http://peer/events?type=pinned&after={after}"));
     let (mut response, mut events, mut at) = (request.send().await.unwrap(), String::new(), 0);
     for name in pins {
         let wanted = format!("\"name\":\"{name}\"");

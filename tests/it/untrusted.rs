@@ -87,6 +87,9 @@ async fn follower_does_not_reveal_its_private_pins() {
     members.daemons[2].set_pinned(&private, "recursive");
     members.start_and_wait_for_metrics(&[0, 2]).await;
     let (operator, follower) = (&members.peers[0], &members.peers[2]);
+    for peer in [operator, follower] {
+        assert_eq!(peer.rest("POST", "/health/assume-synced").await.status, 204);
+    }
     assert_eq!(operator.rest("GET", "/ipfs/orphans").await.text(), "");
     assert_eq!(operator.rest("DELETE", &format!("/ipfs/orphans/{private}")).await.text(), "");
     let held = async |peer: &Peer| {

@@ -129,8 +129,10 @@ impl<'a> Daemons<'a> {
 
     /// Resolves a content path, preferably on a daemon that has its root. Returns `None` if no daemon responds.
     async fn resolve(&self, path: &str, is_offline: bool) -> Option<Result<Cid>> {
-        // Without `cid-base`, the daemon would convert the result to the CID version of the path's root.
-        let command = format!("resolve?arg={}&offline={is_offline}&cid-base=base58btc", query_escape(path));
+        // Without `cid-base`, the daemon would convert the result to the CID version of the path's root. With it, Kubo 0.40
+        // converts to version 1 unless it is told not to.
+        let options = format!("offline={is_offline}&cid-base=base58btc&upgrade-cidv0-in-output=false");
+        let command = format!("resolve?arg={}&{options}", query_escape(path));
         let holder = if is_offline { self.holder_of(path).await } else { None };
         let peer = match holder {
             Some(peer) => peer,

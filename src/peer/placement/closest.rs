@@ -1,4 +1,5 @@
-//! Ranks peers by their distance to a CID, so that only one acts on a pin at a time. Go: `util.go`, `distanceChecker`.
+//! Ranks peers for a CID, so that only one acts on a pin at a time. [`n_closer`] follows Go's `distanceChecker` in
+//! `util.go`, and `rank` divides repairs and drains evenly.
 
 use blake2::digest::consts::U32;
 use blake2::{Blake2b, Digest as _};

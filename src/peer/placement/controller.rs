@@ -19,7 +19,7 @@ use tracing::{debug, info, warn};
 use wire::replicas::Evidence;
 
 use super::context::Context;
-use super::failed_targets::FailedTargets;
+use super::failed_targets::{AVOIDED_FOR, FailedTargets, LAST_RESORT_AFTER};
 use super::plan::{Health, Obstacle, Replication, Situation, Step, has_expired, without};
 use super::rate_limit::RateLimit;
 use super::view::PeerView;
@@ -353,10 +353,22 @@ impl Controller {
             pin,
             view: &view,
             health: &|peer| healths.get(peer).copied().unwrap_or(Health::Unknown),
-            failed_targets: &self.failed_targets.of(&pin.cid),
+            failed_targets: &self.failed_targets.of(&pin.cid, AVOIDED_FOR),
             repairs: repairs && !has_expired(pin, Time::now()),
         };
-        move_request.map_or_else(|| situation.plan(), |move_request| situation.plan_move(move_request))
+        match move_request.map_or_else(|| situation.plan(), |move_request| situation.plan_move(move_request))
+        {
+            Step::Blocked(Obstacle::NoCandidate) | Step::Done
+                if move_request.is_none() && attempt.has_source =>
+            {
+                Situation {
+                    failed_targets: &self.failed_targets.of(&pin.cid, LAST_RESORT_AFTER),
+                    ..situation
+                }
+                .plan()
+            }
+            step => step,
+        }
     }
 
     /// Returns the result of a replica move if the planned `step` ends the move without a pinset write. A move that

@@ -8,7 +8,9 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 /// How long a peer that failed to fetch a pin is not chosen for that pin again.
-const AVOIDED_FOR: Duration = Duration::from_secs(3600);
+pub(super) const AVOIDED_FOR: Duration = Duration::from_mins(60);
+/// The same if no other peer is left. The failure may have been the fault of the source or of the network.
+pub(super) const LAST_RESORT_AFTER: Duration = Duration::from_mins(5);
 
 /// Maximum number of pins for which failed peers are remembered. Above this limit some failures are forgotten early, so
 /// those peers may be chosen again sooner.
@@ -29,9 +31,10 @@ impl FailedTargets {
         targets.push((peer, Instant::now()));
     }
 
-    pub(super) fn of(&self, cid: &Cid) -> Vec<PeerId> {
+    /// Returns the peers that have failed less than `max_age` ago.
+    pub(super) fn of(&self, cid: &Cid, max_age: Duration) -> Vec<PeerId> {
         let by_cid = self.0.lock();
         let targets = by_cid.get(cid).into_iter().flatten();
-        targets.filter(|(_, at)| at.elapsed() < AVOIDED_FOR).map(|(peer, _)| *peer).collect()
+        targets.filter(|(_, at)| at.elapsed() < max_age).map(|(peer, _)| *peer).collect()
     }
 }

@@ -84,6 +84,20 @@ fn repair_skips_peers_that_cannot_fetch() {
 }
 
 #[test]
+fn only_candidate_is_tried_again_after_it_has_failed() {
+    simulate(0, async {
+        let mut sim = Sim::started(3).await;
+        let contents = sim.store(0, 0..1, on(&[0, 2])).await;
+        sim.ipfs.set_refusal(1, NO_SPACE);
+        sim.crash(2).await;
+        sleep(mins(6)).await;
+        assert_eq!(sim.allocations(0, &contents[0]), [0, 2]);
+        sim.ipfs.set_refusal(1, None);
+        sim.until_on(&contents, &[0, 1], mins(15)).await;
+    });
+}
+
+#[test]
 fn offline_holder_stays_allocated_until_its_replacement_has_the_content() {
     simulate(0, async {
         let mut sim = Sim::started_without_repair(2).await;

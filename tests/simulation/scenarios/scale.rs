@@ -29,13 +29,13 @@ fn hopeless_pins_do_not_hold_up_those_with_a_source() {
 fn pins_that_wait_for_a_slow_daemon_do_not_hold_up_others() {
     simulate(0, async {
         // Only one peer repairs, and it has more slow pins than slots.
-        let mut sim = Sim::started_with(5, |at, config| config.cluster.disable_repinning = at != 0).await;
-        sim.store(4, 0..1100, on(&[0, 4])).await;
-        (1..4).for_each(|at| sim.ipfs.set_block_time(at, secs(100)));
+        let mut sim = Sim::started_with(3, |at, config| config.cluster.disable_repinning = at != 0).await;
+        sim.store(2, 0..1100, on(&[0, 2])).await;
+        sim.ipfs.set_block_time(1, secs(100));
 
-        sim.crash(4).await;
-        // The peers that rank before it have their turns first.
-        sleep(mins(3)).await;
+        sim.crash(2).await;
+        // The grace period passes, and then the other peer's turn.
+        sleep(secs(100)).await;
         let has_replacement = |n| sim.allocations(0, &Content::new(n)).len() == 3;
         assert!((0..1100).all(has_replacement));
     });

@@ -200,9 +200,8 @@ fn no_history_loses_content_and_every_history_converges() {
             }
             if round == 80 {
                 (w.view.peers, broken) = (
-                    w.view
-                        .peers
-                        .drain()
+                    std::mem::take(&mut w.view.peers)
+                        .into_iter()
                         .map(|(id, peer)| {
                             (
                                 id,
