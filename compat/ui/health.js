@@ -22,7 +22,6 @@ const VIEWS = {
   pins_under_replicated: ['#/replicas', 'Show all affected pins'],
   pins_in_one_zone: ['#/replicas', 'Show all affected pins'],
   pins_failing: ['#/errors', 'Show the failed pins'],
-  pins_never_stored: ['#/errors', 'Show the failed pins'],
   pins_fetching: ['#/pins?state=queued%2Cpinning', 'Show the pins being fetched'],
   peer_offline: ['#/replicas', 'Check the replicas'],
   daemon_down: ['#/replicas', 'Check the replicas'],

@@ -109,7 +109,7 @@ async fn lost_replicas_and_full_disks_are_reported_everywhere_and_cleared() {
         let pinned = async || cluster.members.peers[0].rest("POST", &target).await.status == 200;
         eventually("the pin is accepted", pinned).await.unwrap();
     }
-    cluster.expect("degraded", 5, &["pins_failing", "pins_never_stored"]).await;
+    cluster.expect("degraded", 5, &["pins_failing", "pins_fetching"]).await;
     cluster.members.daemons[1].faults().failing.clear();
     cluster.members.peers[1].rest("POST", &format!("/pins/{only}/recover?local=true")).await;
     cluster.members.daemons[1].set_repo(950, 1000);

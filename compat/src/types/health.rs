@@ -145,10 +145,8 @@ pub enum ProblemKind {
     DrainRunning,
     /// Replicas are moving because of `rebalance` or `pin move`.
     RebalanceRunning,
-    /// Pins have no replica yet, because their peers are still fetching the content.
+    /// Pins have no replica yet, because their peers are still fetching the content. It is a warning if that has failed.
     PinsFetching,
-    /// No peer has ever had the content of some pins, and fetching it has failed.
-    PinsNeverStored,
     /// A kind that only a newer peer knows.
     #[default]
     #[serde(other)]
@@ -157,7 +155,7 @@ pub enum ProblemKind {
 
 impl ProblemKind {
     /// All kinds that a peer reports.
-    pub const ALL: [Self; 14] = [
+    pub const ALL: [Self; 13] = [
         Self::PinsUnavailable,
         Self::PinsUnderReplicated,
         Self::PinsFailing,
@@ -171,7 +169,6 @@ impl ProblemKind {
         Self::DrainRunning,
         Self::RebalanceRunning,
         Self::PinsFetching,
-        Self::PinsNeverStored,
     ];
 
     /// Returns the kind's name in JSON and in metrics.
@@ -190,7 +187,7 @@ impl ProblemKind {
             Self::DrainRunning => "drain_running",
             Self::RebalanceRunning => "rebalance_running",
             Self::PinsFetching => "pins_fetching",
-            Self::PinsNeverStored => "pins_never_stored",
+
             Self::Other => "other",
         }
     }

@@ -52,7 +52,10 @@ fn pin_that_nobody_ever_had_holds_up_no_drain() {
             sim.until("the drain is finished", secs(60), async || sim.is_drained(0, 1).await).await;
             assert_eq!(sim.at_risk(0, 1).await.unwrap(), []);
             let summary = sim.until_health(0, HealthState::Degraded, mins(3)).await;
-            assert!(summary.n_pins_with(ProblemKind::PinsNeverStored) > 0, "{summary:#?}");
+            assert!(
+                summary.problems.iter().any(|problem| problem.message.contains("never been stored")),
+                "{summary:#?}"
+            );
         });
     }
 }

@@ -91,7 +91,9 @@ fn pin_that_nobody_ever_had_is_reported_as_such() {
         let first = sim.health(0).await;
         assert_eq!((first.state, first.n_pins_with(ProblemKind::PinsFetching)), (HealthState::Healthy, 1));
         let later = sim.until_health(0, HealthState::Degraded, mins(3)).await;
-        assert_eq!(later.n_pins_with(ProblemKind::PinsNeverStored), 1);
+        assert!(
+            later.problems.iter().any(|problem| problem.message.starts_with("1 pin has never been stored"))
+        );
     });
 }
 

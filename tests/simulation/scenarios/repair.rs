@@ -90,8 +90,12 @@ fn only_candidate_is_tried_again_after_it_has_failed() {
         let contents = sim.store(0, 0..1, on(&[0, 2])).await;
         sim.ipfs.set_refusal(1, NO_SPACE);
         sim.crash(2).await;
-        sleep(mins(6)).await;
-        assert_eq!(sim.allocations(0, &contents[0]), [0, 2]);
+        for peers in [&[0, 1, 2][..], &[0, 2]] {
+            sim.until("it is added and abandoned", mins(20), async || {
+                sim.allocations(0, &contents[0]) == peers
+            })
+            .await;
+        }
         sim.ipfs.set_refusal(1, None);
         sim.until_on(&contents, &[0, 1], mins(15)).await;
     });

@@ -207,7 +207,7 @@ fn cluster_problems(facts: &Facts, replicas: &Replicas) -> Vec<HealthProblem> {
     };
     of_pins(ProblemKind::PinsUnavailable, Severity::Critical, unavailable, what, &explain(unavailable));
     let what = "never been stored, because no peer could fetch the content".to_owned();
-    of_pins(ProblemKind::PinsNeverStored, Severity::Warning, never_stored, what, &explain(never_stored));
+    of_pins(ProblemKind::PinsFetching, Severity::Warning, never_stored, what, &explain(never_stored));
     let what = format!("too few replicas because {}", cause(facts, under_replicated));
     of_pins(ProblemKind::PinsUnderReplicated, Severity::Warning, under_replicated, what, "audit");
     let what = "replicas in the same failure domain, although another domain could hold one".to_owned();

@@ -103,7 +103,7 @@ fn pin_without_a_replica_is_judged_by_its_history() {
     let pins = [pin(0, 1, &[a]), pin(1, 1, &[a])];
     for (replica, has_failed, state, expected) in [
         (Replica::Pending, false, State::Healthy, &[Kind::PinsFetching][..]),
-        (Replica::Pending, true, State::Degraded, &[Kind::PinsFailing, Kind::PinsNeverStored]),
+        (Replica::Pending, true, State::Degraded, &[Kind::PinsFailing, Kind::PinsFetching]),
         (Replica::Missing, false, State::Unknown, &[]),
         (Replica::Missing, true, State::DataUnavailable, &[Kind::PinsUnavailable, Kind::PinsFailing]),
         (Replica::Lost, false, State::DataUnavailable, &[Kind::PinsUnavailable]),
