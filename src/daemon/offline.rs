@@ -86,6 +86,11 @@ impl Offline {
         is_empty(&*self.db, &self.pinset)
     }
 
+    /// Returns whether the peer knows the pinset, as opposed to having a new or cleaned CRDT state.
+    pub(crate) fn is_synced(&self) -> Result<bool, store::Error> {
+        store::kv::read(&*self.db, store::sync_state::is_synced)
+    }
+
     /// Returns the heads, the height and the dirty flag of the CRDT DAG.
     pub fn info(&self) -> Result<Info, consensus::Error> {
         offline::info(&*self.db)
@@ -174,7 +179,7 @@ pub(crate) fn import_crdt(
 pub fn clean(config: &config::Config) -> Result<(), consensus::Error> {
     match config.consensus() {
         Some(Consensus::Raft) => raft::offline::clean(&raft_folder(config)),
-        _ => rebuild(config, OldState::Delete, |_, _| Ok(())),
+        _ => rebuild(config, OldState::Delete, |next, _| Ok(store::sync_state::init(next)?)),
     }
 }
 

@@ -15,7 +15,9 @@ use std::time::Duration;
 
 use cluster_compat::api::{Error, Result};
 use cluster_compat::config;
-use cluster_compat::types::{Multiaddr, PeerId, Replica, TrackerStatus, multiaddr_peer, parse_multiaddr};
+use cluster_compat::types::{
+    Multiaddr, PeerId, Pin, Replica, TrackerStatus, multiaddr_peer, parse_multiaddr,
+};
 use futures::{StreamExt as _, TryStreamExt as _, future, stream};
 use net::SharedNetwork;
 use net::rpc::{self, Call, NOTHING};
@@ -289,38 +291,44 @@ impl PinsetSync {
         }
     }
 
-    /// Judges a peer that lacks `Cluster.Heads`. Such a peer is taken to know the pinset if it has any pins.
+    /// Judges a peer that lacks `Cluster.Heads`. Such a peer is taken to know the pinset if it has a pin that is older than
+    /// this peer's state. A newer pin shows nothing, because a cleaned peer accepts and replicates writes.
     async fn compare_pins(&self, peer: PeerId) -> Answer {
         let pinset = self.consensus.pinset();
+        let Ok(Some(since)) = kv::read(&*self.db, sync_state::waiting_since) else { return Answer::Open };
+        let is_old = |pin: &Pin| pin.timestamp.unix() < since;
         let filter = wire::status::encode_filter(TrackerStatus::UNDEFINED);
         let replies = self.rpc.stream(peer, Call::StatusAll, stream::iter([filter.into()]).boxed());
         let rows =
             replies.and_then(|reply| future::ready(wire::status::decode(&reply, peer).map_err(Into::into)));
         let compared = async {
-            let (mut rows, mut n_pins) = (rows.take(MAX_COMPARED_PINS), 0);
+            let (mut rows, mut has_old_pins) = (rows.take(MAX_COMPARED_PINS), false);
             while let Some(row) = rows.try_next().await? {
                 let is_unpin = Replica::of(&row.short) == Replica::Retained && row.short.retained.is_none();
-                if !is_unpin && !pinset.contains(&row.cid).is_ok_and(|has_pin| has_pin) {
-                    return Ok(None);
+                match pinset.get(&row.cid) {
+                    _ if is_unpin => {}
+                    Ok(Some(pin)) => has_old_pins |= is_old(&pin),
+                    Ok(None) | Err(_) => return Ok(None),
                 }
-                n_pins += usize::from(!is_unpin);
             }
-            Ok::<_, rpc::Error>(Some(n_pins))
+            Ok::<_, rpc::Error>(Some(has_old_pins))
         };
-        let has_pins = match timeout(LISTING_TIMEOUT, compared).await {
-            Ok(Ok(Some(n_pins))) => n_pins > 0,
+        let has_old_pins = match timeout(LISTING_TIMEOUT, compared).await {
+            Ok(Ok(Some(has_old_pins))) => has_old_pins,
             // A peer that does not trust this one only announces its heads, and announces nothing if it has none.
             Ok(Err(rpc::Error::Authorization(_))) => {
-                let since = *self.listening_since.lock().entry(peer).or_insert_with(Instant::now);
-                let has_pins = pinset.is_empty().is_ok_and(|is_empty| !is_empty);
-                if !has_pins && since.elapsed() < self.max_silence {
+                let reached_at = *self.listening_since.lock().entry(peer).or_insert_with(Instant::now);
+                let Ok(page) = pinset.pages().try_next().await.map(Option::unwrap_or_default) else {
+                    return Answer::Open;
+                };
+                if page.is_empty() && reached_at.elapsed() < self.max_silence {
                     return Answer::Open;
                 }
-                has_pins
+                page.iter().any(is_old)
             }
             _ => return Answer::Open,
         };
-        match has_pins && self.consensus.is_trusted(&peer) {
+        match has_old_pins && self.consensus.is_trusted(&peer) {
             true if self.consensus.is_caught_up().await => Answer::Synced,
             true => Answer::Partial,
             false => Answer::Exhausted(Vec::new()),

@@ -69,7 +69,8 @@ pub const TEMP_PIN_PREFIX: &[u8] = b"keeper/";
 
 // The following keys belong to the CRDT.
 
-/// [`crate::sync_state`]: one byte, which is 1 if this replica knows the pinset and 0 if it has never synchronised.
+/// [`crate::sync_state`]: the byte 1 if this replica knows the pinset. Otherwise the byte 0, and the time of the replica's
+/// creation in big-endian Unix seconds.
 pub const CRDT_SYNCED: &[u8] = b"crdt/synced";
 /// CRDT: present while a branch of the DAG is known to be incomplete. Value: `unfinished` if
 /// [`Table::Unfinished`](crate::Table::Unfinished) lists the missing nodes, and otherwise empty.

@@ -1,5 +1,7 @@
 //! Whether a CRDT replica knows the pinset. An empty database is no evidence of an empty pinset.
 
+use cluster_compat::go::time::Time;
+
 use super::{Error, Kv, KvRead, KvWrite, Table, kv, meta};
 
 /// Marks an empty replica as never synchronised, unless it has a mark. Call this before the replica can merge anything.
@@ -13,12 +15,19 @@ pub fn init(kv: &(impl Kv + ?Sized)) -> Result<(), Error> {
 
 /// Returns whether the replica knows the pinset. One that an earlier release has filled has no mark, and does.
 pub fn is_synced(view: &dyn KvRead) -> Result<bool, Error> {
-    Ok(view.get(Table::Meta, meta::CRDT_SYNCED)? != Some(&[0]))
+    Ok(waiting_since(view)?.is_none())
+}
+
+/// Returns when a replica that does not know the pinset was created, in Unix seconds.
+pub fn waiting_since(view: &dyn KvRead) -> Result<Option<i64>, Error> {
+    let since = view.get(Table::Meta, meta::CRDT_SYNCED)?.and_then(|row| row.strip_prefix(&[0]));
+    Ok(since.map(|since| since.try_into().map_or(0, i64::from_be_bytes)))
 }
 
 /// Records whether the replica knows the pinset.
 pub fn set(t: &mut dyn KvWrite, is_synced: bool) -> Result<(), Error> {
-    t.put(Table::Meta, meta::CRDT_SYNCED, &[is_synced.into()])
+    let row = if is_synced { vec![1] } else { [&[0][..], &Time::now().unix().to_be_bytes()].concat() };
+    t.put(Table::Meta, meta::CRDT_SYNCED, &row)
 }
 
 #[cfg(test)]

@@ -27,14 +27,22 @@ pub(super) async fn export(context: &Context, run: &Run) -> Result<(), Failure> 
         // export.
         let peer = open(&config)?;
         let file = run.flags.string("file");
-        if !run.flags.bool("allow-empty")
-            && may_hold_pins(Path::new(file))
-            && peer.is_empty().map_err(failed(operation))?
-        {
+        let is_empty = peer.is_empty().map_err(failed(operation))?;
+        if is_empty && !run.flags.bool("allow-empty") && may_hold_pins(Path::new(file)) {
             let cause = format!(
                 "the pinset is empty, so {file} was not replaced; choose another file, or use --allow-empty"
             );
             return Err(Failure::new(operation, cause));
+        }
+        if !is_empty && !peer.is_synced().map_err(failed(operation))? {
+            let cause = "this peer has not received the pinset since its state was created or cleaned";
+            if may_hold_pins(Path::new(file)) {
+                return Err(Failure::new(
+                    operation,
+                    format!("{cause}, so {file} was not replaced; choose another file"),
+                ));
+            }
+            tracing::warn!(target: "service", "{cause}, so the export may be incomplete");
         }
         let n_pins = peer.export(output(file)?).map_err(failed(operation))?;
         sync_output(Path::new(file)).map_err(failed(operation))?;

@@ -23,6 +23,7 @@ use super::reader::PinReader;
 use super::refuse_follower;
 use super::sharded::ShardedPins;
 use super::status::StatusQueries;
+use crate::pinset_sync::PinsetSync;
 use crate::placement::Placement;
 
 /// Maximum number of pins for which one audit tracks replicas on unallocated peers. Each takes about 150 bytes.
@@ -118,6 +119,7 @@ pub(super) struct Auditor {
     peer: PeerId,
     config: Arc<config::Cluster>,
     consensus: Arc<dyn Consensus>,
+    sync: Arc<PinsetSync>,
     tracker: Tracker,
     placement: Placement,
     members: Arc<MemberClient>,
@@ -140,6 +142,7 @@ impl Auditor {
             peer: handles.peer,
             config: Arc::clone(&handles.config),
             consensus: Arc::clone(&handles.consensus),
+            sync: Arc::clone(&handles.sync),
             tracker: handles.tracker.clone(),
             placement: handles.placement.clone(),
             members: Arc::clone(members),
@@ -152,6 +155,9 @@ impl Auditor {
 
     /// Returns one audit row per pin. Pins that are correctly replicated are left out unless `includes_healthy` is set.
     pub(super) fn audit(self: &Arc<Self>, includes_healthy: bool) -> Items<AuditRow> {
+        if let Err(cause) = self.sync.require() {
+            return stream::iter([Err(cause)]).boxed();
+        }
         let rows = stream::once(Audit::begin(Arc::clone(self))).flat_map(|audit| {
             let audit = Arc::new(audit);
             let (pins, last) = (audit.auditor.pins_with_statuses(), Arc::clone(&audit));

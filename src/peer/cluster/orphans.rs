@@ -48,9 +48,8 @@ impl Orphans {
     /// Lists the orphans (daemon pins that are not allocated to their peer) of all members, or of this peer if `local`
     /// is set. If `wanted` asks for removal, those that the cluster itself pinned are unpinned.
     pub(super) fn orphans_of_members(self: &Arc<Self>, wanted: Wanted, local: bool) -> Items<Orphan> {
-        if wanted.removes
-            && let Err(cause) = refuse_follower(&self.config).and_then(|()| self.sync.require())
-        {
+        let is_allowed = if wanted.removes { refuse_follower(&self.config) } else { Ok(()) };
+        if let Err(cause) = is_allowed.and_then(|()| self.sync.require()) {
             return stream::iter([Err(cause)]).boxed();
         }
         let this = Arc::clone(self);
@@ -78,6 +77,7 @@ impl Orphans {
     ) -> BoxStream<'static, Result<Orphan, String>> {
         let this = Arc::clone(self);
         let rows = async move {
+            this.sync.require().map_err(|cause| cause.message)?;
             if wanted.removes {
                 this.reader.read_barrier().await.map_err(|cause| cause.message)?;
                 this.sync.catch_up().await.map_err(|cause| cause.message)?;

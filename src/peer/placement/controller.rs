@@ -328,7 +328,7 @@ impl Controller {
         for (peer, evidence) in peers.iter().zip(replicas) {
             let health = attempt.health(peer, &evidence, view.peer(peer), grace);
             healths.insert(*peer, health);
-            lost.extend((evidence.replica == Replica::Lost).then_some(*peer));
+            lost.extend(matches!(evidence.replica, Replica::Lost | Replica::Missing).then_some(*peer));
             let Evidence { replica, status, error, .. } = evidence;
             if replica != Replica::Unknown && !error.is_empty() {
                 attempt.last_error = format!("; {peer} reported: {error}");

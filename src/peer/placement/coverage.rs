@@ -73,9 +73,9 @@ pub(super) async fn stranded(context: &Arc<Context>, peer: PeerId) -> Result<Str
         let lacking = || others.iter().filter(|(_, evidence)| !evidence.replica.counts());
         let reason = match lacking().find(|(_, evidence)| evidence.status == TrackerStatus::PIN_ERROR) {
             _ if others.is_empty() => {
-                Some("no other member is online that could hold the pins for every peer".to_owned())
+                Some("every other member is offline, drained or in maintenance".to_owned())
             }
-            Some((other, evidence)) => Some(format!("{other} does not get the content: {}", evidence.error)),
+            Some((other, evidence)) => Some(format!("{other} cannot fetch the content: {}", evidence.error)),
             None if lacking().next().is_some() => None,
             None => continue,
         };

@@ -122,7 +122,7 @@ pub(super) struct Situation<'a> {
     pub(super) health: &'a dyn Fn(&PeerId) -> Health,
     /// Peers that have recently failed to get this content.
     pub(super) failed_targets: &'a [PeerId],
-    /// Allocated peers that have had the content and have lost it.
+    /// Allocated peers that lack the content, but have had it or cannot tell.
     pub(super) lost: &'a [PeerId],
     /// Whether a peer that the pin is not allocated to still keeps a replica.
     pub(super) is_retained: bool,
@@ -305,7 +305,7 @@ impl Situation<'_> {
             return Step::Blocked(Obstacle::NoCandidate);
         }
         let release = Step::Release(without(peers, &dropped));
-        // A peer that has lost the content stays allocated, or the pin would look like one that nobody ever had.
+        // A peer that may have lost the content stays allocated, or the pin would look like one that nobody ever had.
         let has_nothing = |peer: &PeerId| self.is(peer, Health::Failed) && !self.lost.contains(peer);
         let may_have_content =
             |peer: &PeerId| matches!((self.health)(peer), Health::Pinned | Health::Unknown);

@@ -20,7 +20,8 @@ use crate::harness::{Content, Disk, Repo, Sim, on, replicas, secs, simulate};
 const HISTORIES: u64 = 6;
 /// Number of steps in one history.
 const STEPS: usize = 16;
-/// One history in this many starts with thousands of pins, and another one has a dozen peers or more.
+/// One history in this many starts with thousands of pins, and another one has a dozen peers or more. They are slow
+/// in a debug build, so the default run has neither.
 const LARGE_EVERY: u64 = 25;
 
 struct History {
@@ -250,7 +251,7 @@ impl Drop for History {
 fn run(seed: u64) -> u64 {
     simulate(seed, async {
         let mut history = History::new(seed).await;
-        history.write(if seed % LARGE_EVERY == 5 { 2000 } else { 60 }).await;
+        history.write(if seed % LARGE_EVERY == 20 { 2000 } else { 60 }).await;
         for at in 0..history.n_machines {
             history.image_or_restore(at).await;
         }

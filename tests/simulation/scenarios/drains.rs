@@ -5,7 +5,7 @@ use cluster_compat::types::{HealthState, ProblemKind};
 use futures::StreamExt as _;
 use tokio::time::sleep;
 
-use crate::harness::{Content, NO_SPACE, Sim, mins, on, replicas, secs, simulate};
+use crate::harness::{Content, Disk, NO_SPACE, Sim, mins, on, replicas, secs, simulate};
 
 #[test]
 fn replaced_machines_are_needed_until_the_new_ones_have_fetched() {
@@ -67,11 +67,31 @@ fn drain_does_not_hide_that_content_was_lost() {
         sim.store(1, 0..1, on(&[1])).await;
         sim.ipfs.wipe(1, false);
         sim.drain(0, 1).await.unwrap();
-        sleep(mins(30)).await;
+        sleep(mins(15)).await;
         let drain = sim.drain_of(0, 1).await.unwrap();
         assert_eq!((drain.left, drain.stuck), (Some(1), 1));
         assert_eq!(sim.health(0).await.state, HealthState::DataUnavailable);
     });
+}
+
+#[test]
+fn reallocation_does_not_hide_that_a_rebuilt_machine_lost_content() {
+    for is_drain in [false, true] {
+        simulate(0, async {
+            let mut sim = Sim::started(3).await;
+            sim.store(1, 0..2, on(&[1])).await;
+            sim.replace_disk(1, Disk::default()).await;
+            sim.ipfs.wipe(1, false);
+            sleep(secs(if is_drain { 1 } else { 120 })).await;
+            sim.start_all(&[1]).await;
+            if is_drain {
+                sim.drain(0, 1).await.unwrap();
+            }
+            sleep(mins(15)).await;
+            assert!(!sim.is_drained(0, 1).await);
+            assert_eq!(sim.health(0).await.n_pins_with(ProblemKind::PinsUnavailable), 2);
+        });
+    }
 }
 
 #[test]

@@ -3,7 +3,6 @@
 use cluster_compat::api::ClusterApi as _;
 use cluster_compat::types::HealthState;
 use futures::{StreamExt as _, TryStreamExt as _};
-
 use tokio::time::sleep;
 
 use crate::harness::{Sim, mins, on, secs, simulate};
@@ -29,6 +28,8 @@ fn cleaned_peer_refuses_to_act_until_it_has_the_pinset() {
             assert!(!is_ready(&sim, 1).await);
             assert_eq!(sim.health(1).await.state, HealthState::Unknown);
             assert!(sim.at_risk(1, 1).await.is_err());
+            assert!(sim.peer(1).audit(false).next().await.unwrap().is_err());
+            assert!(sim.peer(1).orphans(true).next().await.unwrap().is_err());
             assert!(sim.peer(1).backup().next().await.unwrap().is_err());
             // A write of its own does not make the pinset known, and neither does a restart.
             sim.store(1, 30..31, on(&[1])).await;

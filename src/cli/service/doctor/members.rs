@@ -134,6 +134,11 @@ async fn ask_peer(config: &Config, report: &mut Report) -> Result<(RestClient, V
     let client = RestClient::new(options).await?;
     match client.check_ready().await {
         Ok(()) => report.add([Finding::ok("peer", "it is ready for requests")]),
+        Err(cause) if cause.code == 503 && cause.message.contains("has not received the pinset") => report.add([Finding::failure(
+            "peer",
+            format!("it is not ready for requests: {cause}"),
+            "Start a trusted member that has the pinset. If there is none, run \"ipfs-cluster-ctl health assume-synced\".",
+        )]),
         Err(cause) if cause.code == 503 => report.add([Finding::failure(
             "peer",
             format!("it is not ready for requests: {cause}"),

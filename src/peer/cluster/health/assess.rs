@@ -252,6 +252,8 @@ fn member_problems(member: &Member, pins: Option<u64>) -> Vec<HealthProblem> {
     if !member.is_online {
         let message = if member.is_in_maintenance {
             format!("Peer {name} is offline for maintenance.")
+        } else if is_stop_expected {
+            format!("Peer {name} is drained and offline. Remove it with \"peers rm\" if it will not return.")
         } else {
             format!("Peer {name} is offline. Start it again, or use \"peers replace\" if it is lost.")
         };

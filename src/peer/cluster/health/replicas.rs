@@ -87,8 +87,11 @@ fn judge(allocation: &Allocation, holders: &[(PeerId, Holder)]) -> Verdict {
     let n_unknown = count(|holder| holder.replica == Replica::Unknown);
     let (has_failed, has_enough_peers) = (count(|holder| holder.has_failed) > 0, holders.len() >= n_needed);
     if n_held + n_unknown == 0 {
-        // A peer that has never had the content testifies that the others did not have it either, unless they say so.
-        let is_new = count(|holder| holder.replica == Replica::Pending) > 0;
+        // A peer that has never had the content may be the replacement of one that has lost all its disks. But a pin for
+        // every peer is not reallocated, and each member that joins later cannot tell whether anybody had it.
+        let is_new = count(|holder| holder.replica == Replica::Pending) > 0
+            && (*allocation == Allocation::Everywhere
+                || count(|holder| holder.replica == Replica::Missing) == 0);
         return match (is_new, has_failed) {
             _ if holders.is_empty() || count(|holder| holder.replica == Replica::Lost) > 0 => {
                 Verdict::Unavailable
