@@ -56,12 +56,15 @@ pub const TRACKER_SCRUB_ROUND: &[u8] = b"tracker round";
 
 /// Tracker: the peer id of the IPFS daemon that has confirmed this peer's replicas.
 pub const TRACKER_DAEMON: &[u8] = b"tracker daemon";
-/// Tracker: where this database's own history begins. Value: the time of its first start in Unix seconds (`i64`), then
-/// the number (`u64`) of the transaction that ended its first synchronisation.
+/// Tracker: where this database's own history begins. Value: the time of its first start in Unix seconds (`i64`). It
+/// is written when the first synchronisation ends.
 pub const TRACKER_HISTORY_START: &[u8] = b"tracker history";
 /// Tracker: key prefix, followed by the pinset key of a pin that the IPFS daemon has lost and has not pinned again.
 /// Value: empty.
 pub const TRACKER_LOST_PREFIX: &[u8] = b"lost/";
+/// Tracker: key prefix, followed by the pinset key of a pin that is older than this database, was allocated to this peer
+/// after its first synchronisation, and has not been pinned yet. Value: empty.
+pub const TRACKER_FIRST_DOWNLOAD_PREFIX: &[u8] = b"first/";
 /// Kubo client: key prefix, followed by the CID of a temporary pin, which protects uploaded blocks from garbage
 /// collection. Value: the concatenated CIDs of the pins that must exist before it is removed. If the list starts with
 /// the temporary pin's own CID, another peer submits those pins.

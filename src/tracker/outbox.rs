@@ -4,7 +4,8 @@
 //! the peer crashes before a batch is written, it repeats those operations, which are idempotent.
 //!
 //! A pin that the daemon has lost gets a row too, and a mark that outlives the row if the pin is rewritten. The mark
-//! tells its download from a first one.
+//! tells its download from a first one. A pin that is older than this database has the opposite mark if it was allocated
+//! to this peer later.
 
 use std::collections::{HashMap, HashSet};
 use std::ops::ControlFlow;
@@ -52,6 +53,8 @@ struct Unwritten {
     outcomes: HashMap<String, Outcome>,
     /// The pins that the daemon has lost since their last success.
     lost: HashSet<String>,
+    /// The pins that get the mark of a first download.
+    first_downloads: HashSet<String>,
 }
 
 impl Unwritten {
@@ -67,6 +70,9 @@ impl Unwritten {
                 }
             }
         }
+        for key in &self.first_downloads {
+            t.put(Table::Meta, &first_download_key(key.as_bytes()), b"")?;
+        }
         for key in self.lost.iter().map(String::as_bytes) {
             if t.has(Table::Meta, meta::TRACKER_DAEMON)? {
                 t.put(Table::Meta, &lost_key(key), b"")?;
@@ -79,14 +85,19 @@ impl Unwritten {
     }
 }
 
-/// Deletes the mark of a lost pin, and its outbox row if that has the given version.
+/// Deletes the marks of a pin, and its outbox row if that has the given version.
 fn ack(t: &mut dyn KvWrite, key: &[u8], noted_by: Option<u64>) -> Result<(), Error> {
     t.delete(Table::Meta, &lost_key(key))?;
+    t.delete(Table::Meta, &first_download_key(key))?;
     noted_by.map_or(Ok(()), |noted_by| outbox::ack(t, key, noted_by))
 }
 
 fn lost_key(key: &[u8]) -> Vec<u8> {
     [meta::TRACKER_LOST_PREFIX, key].concat()
+}
+
+fn first_download_key(key: &[u8]) -> Vec<u8> {
+    [meta::TRACKER_FIRST_DOWNLOAD_PREFIX, key].concat()
 }
 
 pub(super) struct Outbox {
@@ -129,6 +140,19 @@ impl Outbox {
             lost_key(key.as_bytes())
         };
         kv::read(&*self.kv, |view| view.has(Table::Meta, &mark))
+    }
+
+    /// Schedules the mark that this peer has never had a pin, although the pin is older than this database.
+    pub(super) fn mark_first_download(&self, cid: &Cid) {
+        self.lock().first_downloads.insert(key::of_cid(cid));
+        self.added.notify_one();
+    }
+
+    pub(super) fn is_first_download(&self, cid: &Cid) -> Result<bool, Error> {
+        let key = key::of_cid(cid);
+        let is_scheduled = self.lock().first_downloads.contains(&key);
+        Ok(is_scheduled
+            || kv::read(&*self.kv, |view| view.has(Table::Meta, &first_download_key(key.as_bytes())))?)
     }
 
     /// Reads the outbox row of a CID. This is a point lookup that takes microseconds.
@@ -225,6 +249,7 @@ impl Outbox {
         let (key, mut unwritten) = (key::of_cid(cid), self.lock());
         if !matches!(outcome, Outcome::Update(_)) {
             unwritten.lost.remove(&key);
+            unwritten.first_downloads.remove(&key);
         }
         // A lost pin that was restored at once must not displace the acknowledgement of its first download.
         if outcome != Outcome::Ack(0) || !matches!(unwritten.outcomes.get(&key), Some(Outcome::Ack(_))) {
@@ -254,7 +279,7 @@ impl Outbox {
     pub(super) async fn flush(&self) -> Result<(), Error> {
         let _writing = self.writing.acquire().await;
         let (kv, batch) = (Arc::clone(&self.kv), self.lock().clone());
-        let n_changes = batch.outcomes.len() + batch.lost.len();
+        let n_changes = batch.outcomes.len() + batch.lost.len() + batch.first_downloads.len();
         if n_changes == 0 {
             return Ok(());
         }
@@ -267,6 +292,8 @@ impl Outbox {
         let mut unwritten = self.lock();
         unwritten.outcomes.retain(|key, outcome| batch.outcomes.get(key) != Some(outcome));
         unwritten.lost.retain(|key| !batch.lost.contains(key));
+        unwritten.first_downloads.retain(|key| !batch.first_downloads.contains(key));
+        unwritten.first_downloads.shrink_to_fit();
         unwritten.outcomes.shrink_to_fit();
         unwritten.lost.shrink_to_fit();
         Ok(())

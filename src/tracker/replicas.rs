@@ -33,27 +33,23 @@ const UNFINISHED: TrackerStatus =
 pub(super) struct HistoryStart {
     /// The time of the first start, in Unix seconds.
     at: i64,
-    /// The transaction that ended the first synchronisation, if that has ended.
-    synced_by: Option<u64>,
+    /// Whether the first synchronisation has ended.
+    is_synced: bool,
 }
 
 impl HistoryStart {
     /// Performs blocking I/O.
     pub(super) fn load(db: &dyn Kv) -> Self {
-        let parse = |row: &[u8]| {
-            let (at, synced_by) = row.split_first_chunk()?;
-            let synced_by = Some(u64::from_be_bytes(synced_by.try_into().ok()?));
-            Some(Self { at: i64::from_be_bytes(*at), synced_by })
-        };
+        let parse = |row: &[u8]| Some(Self { at: i64::from_be_bytes(*row.first_chunk()?), is_synced: true });
         let stored = kv::read(db, |view| {
             Ok::<_, store::Error>(view.get(Table::Meta, meta::TRACKER_HISTORY_START)?.and_then(parse))
         });
         // Without the row, every pin that exists now counts as inherited, which claims the least.
-        stored.ok().flatten().unwrap_or(Self { at: Time::now().unix(), synced_by: None })
+        stored.ok().flatten().unwrap_or(Self { at: Time::now().unix(), is_synced: false })
     }
 
-    fn has_inherited(self, pin: &Pin, noted_by: u64) -> bool {
-        pin.timestamp.unix() < self.at && self.synced_by.is_none_or(|synced_by| noted_by <= synced_by)
+    fn is_after(self, pin: &Pin) -> bool {
+        pin.timestamp.unix() < self.at
     }
 }
 
@@ -87,13 +83,11 @@ enum Question {
 impl Tracker {
     /// Records that this peer has received the pinset. Pins that are allocated to it from now on are first downloads.
     pub async fn on_initial_sync(&self) {
-        let HistoryStart { at, synced_by: None } = *self.shared.history_start.lock() else { return };
-        let written = self.shared.write(move |t| {
-            let row = [at.to_be_bytes(), t.number().to_be_bytes()].concat();
-            t.put(Table::Meta, meta::TRACKER_HISTORY_START, &row).map(|()| t.number())
-        });
+        let HistoryStart { at, is_synced: false } = *self.shared.history_start.lock() else { return };
+        let written =
+            self.shared.write(move |t| t.put(Table::Meta, meta::TRACKER_HISTORY_START, &at.to_be_bytes()));
         match written.await {
-            Ok(number) => self.shared.history_start.lock().synced_by = Some(number),
+            Ok(()) => self.shared.history_start.lock().is_synced = true,
             Err(cause) => warn!(target: "pintracker", "recording the first synchronisation: {cause}"),
         }
     }
@@ -103,6 +97,15 @@ impl Tracker {
     pub fn on_reallocated(&self, cid: &Cid, before: &[PeerId]) {
         let n_withdrawals = self.shared.daemon_watch.withdrawals().n_begun;
         let was_allocated = before.is_empty() || before.contains(&self.shared.peer);
+        let history = *self.shared.history_start.lock();
+        if !was_allocated
+            && history.is_synced
+            && let Ok(Some(pin)) = self.shared.pinset.get(cid)
+            && history.is_after(&pin)
+            && !pin.is_remote(&self.shared.peer)
+        {
+            self.shared.outbox.mark_first_download(cid);
+        }
         let mut state = self.shared.lock();
         if state.was_idle.take() == Some(*cid) && was_allocated {
             state.ops.keep_confirmation(cid, n_withdrawals);
@@ -210,11 +213,12 @@ impl Shared {
         noted_by: u64,
         progress: Option<&Progress>,
     ) -> Result<Replica, state::Error> {
+        let is_older = self.history_start.lock().is_after(pin);
         Ok(if progress.is_some_and(|progress| progress.is_damaged) || self.outbox.is_lost(&pin.cid)? {
             Replica::Lost
         } else if progress.is_some_and(|progress| progress.confirmed_in.is_some())
             || noted_by == 0
-            || self.history_start.lock().has_inherited(pin, noted_by)
+            || is_older && !self.outbox.is_first_download(&pin.cid)?
         {
             Replica::Missing
         } else {

@@ -61,6 +61,24 @@ fn pin_that_nobody_ever_had_holds_up_no_drain() {
 }
 
 #[test]
+fn pin_that_nobody_ever_had_is_not_lost_by_moving_to_a_new_peer() {
+    simulate(0, async {
+        let mut sim = Sim::new(2);
+        sim.tell(0, &[]);
+        sim.start_all(&[0]).await;
+        sim.pin(0, &Content::new(0), on(&[0])).await.unwrap();
+        sleep(secs(5)).await;
+        sim.start_all(&[1]).await;
+        sim.drain(0, 0).await.unwrap();
+        sim.until("the drain is finished", secs(60), async || sim.is_drained(0, 0).await).await;
+        sim.kill_peer(1).await;
+        sim.start_all(&[1]).await;
+        sleep(mins(5)).await;
+        assert_eq!(sim.problems(0).await, [ProblemKind::PinsFailing, ProblemKind::PinsFetching]);
+    });
+}
+
+#[test]
 fn drain_does_not_hide_that_content_was_lost() {
     simulate(0, async {
         let sim = Sim::started(3).await;
