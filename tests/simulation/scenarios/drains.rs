@@ -71,6 +71,7 @@ fn pin_that_nobody_ever_had_is_not_lost_by_moving_to_a_new_peer() {
         sim.start_all(&[1]).await;
         sim.drain(0, 0).await.unwrap();
         sim.until("the drain is finished", secs(60), async || sim.is_drained(0, 0).await).await;
+        sleep(secs(5)).await;
         sim.kill_peer(1).await;
         sim.start_all(&[1]).await;
         sleep(mins(5)).await;
