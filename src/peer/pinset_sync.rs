@@ -23,7 +23,7 @@ use net::SharedNetwork;
 use net::rpc::{self, Call, NOTHING};
 use parking_lot::Mutex;
 use state::consensus::Consensus;
-use store::{Kv, kv, sync_state};
+use store::{Kv, KvRead, Table, kv, orphan_candidates, sync_state};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{error, info, warn};
@@ -295,8 +295,7 @@ impl PinsetSync {
     /// this peer's state. A newer pin shows nothing, because a cleaned peer accepts and replicates writes.
     async fn compare_pins(&self, peer: PeerId) -> Answer {
         let pinset = self.consensus.pinset();
-        let Ok(Some(since)) = kv::read(&*self.db, sync_state::waiting_since) else { return Answer::Open };
-        let is_old = |pin: &Pin| pin.timestamp.unix() < since;
+        let is_old = |pin: &Pin| kv::read(&*self.db, |view| predates_state(view, pin)).unwrap_or(false);
         let filter = wire::status::encode_filter(TrackerStatus::UNDEFINED);
         let replies = self.rpc.stream(peer, Call::StatusAll, stream::iter([filter.into()]).boxed());
         let rows =
@@ -347,6 +346,15 @@ impl PinsetSync {
     }
 }
 
+/// Returns whether a pin is known to be older than this peer's state. After a cleanup, only the pins that it removed are,
+/// because another peer may have been cleaned and restarted earlier.
+fn predates_state(view: &dyn KvRead, pin: &Pin) -> Result<bool, store::Error> {
+    if view.len(Table::Former)? > 0 {
+        return Ok(orphan_candidates::get(view, wire::key::of_cid(&pin.cid).as_bytes())?.is_some());
+    }
+    Ok(sync_state::waiting_since(view)?.is_some_and(|since| pin.timestamp.unix() < since))
+}
+
 /// Returns the stored state. A peer that has been told of nobody founds a cluster, whose pinset it knows.
 fn load(db: &dyn Kv, is_alone: bool) -> Result<bool, store::Error> {
     let is_synced = kv::read(db, sync_state::is_synced)?;
@@ -354,4 +362,28 @@ fn load(db: &dyn Kv, is_alone: bool) -> Result<bool, store::Error> {
         kv::write(db, |t| sync_state::set(t, true))?;
     }
     Ok(is_synced || is_alone)
+}
+
+#[cfg(test)]
+mod tests {
+    use cluster_compat::go::time::Time;
+    use cluster_compat::types::parse_cid;
+    use store::Mem;
+
+    use super::*;
+
+    #[test]
+    fn only_an_older_or_a_removed_pin_predates_the_state() {
+        let (db, cid) = (Mem::new(), "QmP63DkAFEnDYNjDYBpyNDfttu1fvUw99x1brscPzpqmmq");
+        sync_state::init(&db).unwrap();
+        let new = Pin { timestamp: Time::now(), ..Pin::new(parse_cid(cid).unwrap()) };
+        let old = Pin { timestamp: Time::from_unix(1, 0), ..new.clone() };
+        let predates = |pin: &Pin| kv::read(&db, |view| predates_state(view, pin)).unwrap();
+        assert!(predates(&old) && !predates(&new));
+        let remove = |key: &str| kv::write(&db, |t| t.put(Table::Former, key.as_bytes(), b"")).unwrap();
+        remove("/ANOTHER");
+        assert!(!predates(&old));
+        remove(&wire::key::of_cid(&old.cid));
+        assert!(predates(&old));
+    }
 }

@@ -339,7 +339,7 @@ impl Controller {
                     attempt.failure = Some(format!("{peer} has lost the content"));
                 } else if !error.is_empty() || attempt.failure.is_none() {
                     let cause = if error.is_empty() { status.to_string() } else { error };
-                    attempt.failure = Some(format!("{peer} does not get the content: {cause}"));
+                    attempt.failure = Some(format!("{peer} cannot fetch the content ({cause})"));
                 }
             }
         }
