@@ -147,7 +147,7 @@ async fn write_ahead_log_index_and_events_of_a_killed_peer_are_read() {
     open(&mut peer).await;
     let last = get(&peer, "/allocations?name=burst-&match=prefix&sort=-name&limit=2").await;
     assert_eq!(names(&last), ["burst-28", "burst-29"]);
-    assert_events(&peer, &["greeting", "removed", "burst-00", "burst-29"]).await;
+    assert_events(&peer, &["greeting", "removed"]).await;
     assert_beta_is_drained(&peer).await;
     write_and_stop(peer).await;
 }

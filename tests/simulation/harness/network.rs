@@ -38,6 +38,9 @@ pub(super) async fn latency() {
     sleep(Duration::from_millis(1) + Duration::from_millis(20).mul_f64(jitter())).await;
 }
 
+/// An incoming RPC stream and its caller.
+type Call = (PeerId, Box<dyn RpcStream>);
+
 struct Subscription {
     validator: Validator,
     messages: mpsc::Sender<Message>,
@@ -45,7 +48,7 @@ struct Subscription {
 
 /// A running peer, as the network sees it.
 struct Host {
-    calls: mpsc::Sender<(PeerId, Box<dyn RpcStream>)>,
+    calls: mpsc::Sender<Call>,
     topics: BTreeMap<String, Subscription>,
     /// The connections, each with the token that cuts it.
     links: BTreeMap<PeerId, CancellationToken>,
@@ -128,7 +131,7 @@ impl Switch {
         peer: PeerId,
         mut known: BTreeSet<PeerId>,
         disk: Disk,
-    ) -> (Port, mpsc::Receiver<(PeerId, Box<dyn RpcStream>)>) {
+    ) -> (Port, mpsc::Receiver<Call>) {
         let ((calls, incoming), unplugged) = (mpsc::channel(rpc::MAX_WAITING), CancellationToken::new());
         known.remove(&peer);
         let (topics, links, n_links) = (BTreeMap::new(), BTreeMap::new(), watch::Sender::new(0));
