@@ -45,6 +45,7 @@ pub mod protocol;
 mod released;
 mod replication;
 mod snapshot;
+pub mod takeover;
 #[cfg(test)]
 mod tests;
 mod transaction;

@@ -8,7 +8,7 @@ use base::observe;
 use base::observe::trace;
 use base::task::Tasks;
 use cluster_compat::api::ClusterApi;
-use cluster_compat::config::{Config, Consensus as Kind, HttpApi, Section, go_error, peerstore};
+use cluster_compat::config::{Config, HttpApi, Section, go_error, peerstore};
 use cluster_compat::http::conn::Layer;
 use cluster_compat::http::listen::Listener;
 use cluster_compat::pinsvc::PinSvc;
@@ -31,6 +31,7 @@ use tracker::{Tracker, TrackerArgs};
 use super::addresses::Addresses;
 use super::consensus::{self, ConsensusDeps, StartedConsensus};
 use super::peerstore::PeerstoreWriter;
+use super::takeover::{self, GoDatastore};
 use super::tunnel::Tunnel;
 use super::{Error, RunArgs, data, metrics, notify, ports, usage};
 
@@ -48,7 +49,7 @@ const TOKEN_STREAMS: usize = 64;
 const ALERTS: usize = 256;
 
 /// Time after which a peer that is not ready yet logs what it is waiting for.
-const SLOW_START_WARNING_AFTER: Duration = Duration::from_secs(5);
+pub(super) const SLOW_START_WARNING_AFTER: Duration = Duration::from_secs(5);
 
 /// A running peer, with the handles that are needed for an orderly shutdown.
 pub(super) struct RunningPeer {
@@ -77,6 +78,7 @@ pub(super) async fn build(mut args: RunArgs) -> Result<RunningPeer, Error> {
         true => ports::check_follower(&args.config)?,
         false => ports::check(&args.config)?,
     }
+    takeover::start::run(&args).await.map_err(Error::step("creating datastore"))?;
     let metrics_addr =
         args.config.metrics.enable_stats.then(|| vec![args.config.metrics.prometheus_endpoint.clone()]);
     let metrics_listeners = bind(metrics_addr.as_ref(), "setting up Metrics").await?;
@@ -103,7 +105,7 @@ pub(super) async fn build(mut args: RunArgs) -> Result<RunningPeer, Error> {
     .map_err(Error::step("creating libp2p host"))?;
     let (monitor_tasks, consensus_tasks) = (Tasks::new(), Tasks::new());
     let startup = consensus::prepare(&args, known_addrs, &network, &consensus_tasks).await?;
-    let db = open_store(&args).await?;
+    let db = open_store(config).await?;
     let calls =
         network.accept(&[rpc::PROTOCOL], rpc::MAX_WAITING).map_err(Error::step("creating RPC server"))?;
     let token_streams = network
@@ -203,7 +205,7 @@ pub(super) async fn build(mut args: RunArgs) -> Result<RunningPeer, Error> {
         } else {
             format!("crdt/{}", config.crdt.cluster_name)
         },
-        knows_peers: knows_peers(&args),
+        knows_peers: args.knows_peers(),
         streams: token_streams,
         tasks: &jobs,
     });
@@ -347,7 +349,7 @@ impl RunningPeer {
     }
 }
 
-fn notify_ready(status: &str) {
+pub(super) fn notify_ready(status: &str) {
     if let Err(cause) = notify::ready(status) {
         warn!(target: "service", "notifying systemd: {cause}");
     }
@@ -368,13 +370,6 @@ fn start_tracing(config: &Config, tasks: &Tasks) -> Result<Layer, trace::Error> 
     Ok(observe::http::layer)
 }
 
-/// Returns whether the command line, the configuration or the peerstore file names another peer.
-fn knows_peers(RunArgs { config, bootstrap, .. }: &RunArgs) -> bool {
-    !bootstrap.is_empty()
-        || !config.cluster.peer_addresses.is_empty()
-        || peerstore::read(&config.peerstore_path()).is_ok_and(|addrs| !addrs.is_empty())
-}
-
 /// Returns the IPFS proxy's access settings: the IPFS daemon's credentials, and whether the cluster's API tokens are
 /// refused, as they are on a follower.
 fn daemon_rules(config: &Config, ipfs: &kubo::Client, is_embedded: bool) -> proxy::Daemon {
@@ -389,47 +384,22 @@ fn daemon_rules(config: &Config, ipfs: &kubo::Client, is_embedded: bool) -> prox
     rules
 }
 
-/// Opens the peer's database. Refuses to create an empty one if the directory has a Go peer's pinset and no other peer
-/// is known from which the pins could be recovered.
-async fn open_store(args: &RunArgs) -> Result<Db, Error> {
-    let RunArgs { config, folder, start_empty, .. } = args;
-    let is_raft = config.consensus() == Some(Kind::Raft);
-    let is_new = !store::exists(&data::path(config));
-    // The Go datastores hold CRDT state, which is irrelevant to a Raft peer.
-    let found = if is_raft { None } else { data::go_data(config, folder) };
-    let has_peers = found.is_some() && knows_peers(args);
-    if is_new
-        && !has_peers
-        && !start_empty
-        && let Some(found) = &found
-    {
-        return Err(Error::step("creating datastore")(format!(
-            "{}, or pass --start-empty",
-            data::migration_advice(found)
-        )));
-    }
-    let opening = config.clone();
+/// Opens the peer's database. Warns if it has no pins although a Go datastore beside it is being ignored.
+async fn open_store(config: &Config) -> Result<Db, Error> {
+    let config = config.clone();
     let opened = tokio::task::spawn_blocking(move || {
-        data::check(&opening, Scope::Start).and_then(|()| data::open(&opening))
-    })
-    .await;
-    let db = opened.map_err(Error::step("opening datastore"))?.map_err(Error::step("opening datastore"))?;
-    info!(target: "service", "Datastore backend: lmdb");
-    if let Some(found) = found
-        && db.len(Table::Values).map_err(Error::step("opening datastore"))? == 0
-    {
-        if has_peers {
-            warn!(
-                target: "service",
-                "the pinset is empty until it is fetched from the other peers, which needs no import. {} holds the \
-                 pins of a Go peer, which are not read; migrate them only if no other peer has the pinset",
-                found.display()
-            );
-        } else {
-            warn!(target: "service", "the pinset is empty. {}", data::migration_advice(&found));
+        let db = data::check(&config, Scope::Start).and_then(|()| data::open(&config))?;
+        info!(target: "service", "Datastore backend: lmdb");
+        if db.len(Table::Values)? == 0
+            && let Ok(Some(found)) = GoDatastore::find(&config)
+            && found.recorded_outcome() == Some(false)
+        {
+            let (path, advice) = (found.path(), found.how_to_prefer_it());
+            warn!(target: "service", "the pinset is empty, and the pins of the Go peer in {path} are ignored. {advice}");
         }
-    }
-    Ok(db)
+        Ok::<_, store::Error>(db)
+    });
+    opened.await.map_err(Error::step("opening datastore"))?.map_err(Error::step("opening datastore"))
 }
 
 async fn bind(addrs: Option<&Vec<Multiaddr>>, step: &'static str) -> Result<Vec<Listener>, Error> {

@@ -18,6 +18,7 @@ use store::Db;
 use tokio::sync::mpsc;
 use tracing::{error, warn};
 
+use super::build::{SLOW_START_WARNING_AFTER, notify_ready};
 use super::{Error, RunArgs, offline};
 
 /// Dependencies of the monitor and the consensus component.
@@ -63,7 +64,19 @@ pub(super) async fn prepare(
         network: network.clone(),
         tasks: tasks.clone(),
     });
-    startup.await.map(Some).map_err(Error::step("setting up Consensus"))
+    // The members of a Go cluster wait for each other without a limit. `systemctl start` must not wait with them.
+    let has_go_state = store::backups::is_go_state(&config.raft.data_path(&config.folder));
+    let mut startup = std::pin::pin!(startup);
+    let decided = match tokio::time::timeout(SLOW_START_WARNING_AFTER, &mut startup).await {
+        Ok(decided) => decided,
+        Err(_) => {
+            if has_go_state {
+                notify_ready("Waiting for the other members of the Go cluster");
+            }
+            startup.await
+        }
+    };
+    decided.map(Some).map_err(Error::step("setting up Consensus"))
 }
 
 /// Starts the monitor and the consensus component. `startup` is set in Raft mode only.

@@ -1,9 +1,6 @@
-//! Locates and opens a peer's database, and detects data left by a Go peer.
-//!
-//! The pinset is always stored in LMDB, regardless of the datastore section in the configuration. A Go datastore is
-//! never modified. A peer that could not recover those pins from its cluster refuses to start with an empty pinset.
+//! Locates and opens a peer's database. It is always LMDB, regardless of the datastore section in the configuration.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use cluster_compat::config::{Config, Consensus};
 use raft::offline::RaftDirectory;
@@ -40,23 +37,4 @@ pub(super) fn open(config: &Config) -> Result<Db, store::Error> {
         return Err(store::Error::Original { folder });
     }
     RaftDirectory::open(&folder, map_size_bytes)
-}
-
-/// Returns the directory of a non-empty Go datastore, if there is one.
-pub(super) fn go_data(config: &Config, folder: &Path) -> Option<PathBuf> {
-    let mut paths = config.datastore.reference_folders(folder).into_iter().map(|(_, path)| path);
-    paths.find(|path| is_non_empty_dir(path))
-}
-
-fn is_non_empty_dir(folder: &Path) -> bool {
-    std::fs::read_dir(folder).is_ok_and(|mut entries| entries.next().is_some())
-}
-
-/// Returns the message that tells the user how to migrate the pins of a Go datastore.
-pub(super) fn migration_advice(found: &Path) -> String {
-    format!(
-        "{} holds the pins of a Go peer, which are not read; migrate them with \
-         `state export` of the Go program and `state import` of ipfs-cluster-rs",
-        found.display()
-    )
 }

@@ -1,7 +1,7 @@
 //! Builds a peer and its servers, runs them, and shuts them down in order.
 //!
 //! ```text
-//!   run ─► build: node ► swarm ► store ► listeners ► IPFS client ► monitor, consensus ► tracker ► cluster ► APIs
+//!   run ─► build: takeover ► node ► swarm ► store ► listeners ► IPFS client ► consensus ► tracker ► cluster ► APIs
 //!       ─► wait:  readiness (systemd), signals, panics
 //!       ─► stop:  APIs first and node last, so that acknowledged writes reach the disk
 //! ```
@@ -26,6 +26,7 @@ mod ports;
 mod process;
 pub mod signals;
 mod stop;
+pub(crate) mod takeover;
 mod tunnel;
 mod usage;
 
@@ -89,6 +90,13 @@ pub struct RunArgs {
     /// Whether `ipfs-cluster-follow` runs this peer. Other peers then cannot start garbage collection on its IPFS
     /// daemon. Go: `runCmd`.
     pub follows: bool,
+}
+
+impl RunArgs {
+    /// Returns whether the command line, the configuration or the peerstore file names another peer.
+    fn knows_peers(&self) -> bool {
+        !self.bootstrap.is_empty() || offline::knows_peers(&self.config)
+    }
 }
 
 /// How a peer ended without an error.

@@ -6,12 +6,22 @@ use std::io;
 use std::os::linux::net::SocketAddrExt as _;
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
+use std::time::Duration;
 
 /// Tells systemd that the service is ready, which lets `systemctl start` return. `status` is the line that `systemctl
 /// status` shows. Does nothing if `NOTIFY_SOCKET` is unset or empty.
 pub fn ready(status: &str) -> io::Result<()> {
+    notify(&format!("READY=1\nSTATUS={status}"))
+}
+
+/// Asks systemd to wait for the start for at least `extension` from now on.
+pub(super) fn extend_timeout(status: &str, extension: Duration) -> io::Result<()> {
+    notify(&format!("EXTEND_TIMEOUT_USEC={}\nSTATUS={status}", extension.as_micros()))
+}
+
+fn notify(message: &str) -> io::Result<()> {
     match std::env::var_os("NOTIFY_SOCKET") {
-        Some(name) if !name.is_empty() => send(&name, format!("READY=1\nSTATUS={status}").as_bytes()),
+        Some(name) if !name.is_empty() => send(&name, message.as_bytes()),
         _ => Ok(()),
     }
 }

@@ -10,19 +10,21 @@ use cluster_compat::types::{PeerId, multiaddr_peer};
 use crdt::offline::Info;
 use crdt::{SetReads, offline};
 use state::consensus::Overrides;
+use state::consensus::import::message;
 use state::{Pinset, consensus};
 use store::backups::DataDirectory;
 use store::pages::Scope;
 use store::{Db, Kv, Mem, Staged, Table, backups, orphan_candidates};
 
 use super::data;
+use super::takeover::GoDatastore;
 
 /// Maximum number of replaced CRDT databases that are kept as backups. It equals Raft's default.
 const CRDT_BACKUPS: usize = 6;
 
 /// What becomes of an intact CRDT database that is replaced.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum OldState {
+pub(super) enum OldState {
     /// It is kept as a backup, unless it has no pins.
     Keep,
     Delete,
@@ -159,6 +161,12 @@ pub(crate) fn named_peers(config: &config::Config) -> BTreeSet<PeerId> {
     peers
 }
 
+/// Returns whether the configuration or the peerstore file names another peer. Performs blocking I/O.
+pub(crate) fn knows_peers(config: &config::Config) -> bool {
+    !config.cluster.peer_addresses.is_empty()
+        || peerstore::read(&config.peerstore_path()).is_ok_and(|addrs| !addrs.is_empty())
+}
+
 /// Returns whether the peer has a database. Without one it has never run.
 pub(crate) fn has_database(config: &config::Config) -> bool {
     store::exists(&data::path(config))
@@ -170,7 +178,7 @@ pub(crate) fn import_crdt(
     reader: impl Read,
     overrides: &Overrides,
 ) -> Result<u64, consensus::Error> {
-    rebuild(config, OldState::Keep, |next, scratch| {
+    replace(config, OldState::Keep, |next, scratch| {
         offline::import(next, state::import(reader), overrides, scratch)
     })
 }
@@ -179,26 +187,37 @@ pub(crate) fn import_crdt(
 pub fn clean(config: &config::Config) -> Result<(), consensus::Error> {
     match config.consensus() {
         Some(Consensus::Raft) => raft::offline::clean(&raft_folder(config)),
-        _ => rebuild(config, OldState::Delete, |next, _| Ok(store::sync_state::init(next)?)),
+        _ => replace(config, OldState::Delete, |next, _| Ok(store::sync_state::init(next)?)),
     }
+}
+
+/// Like [`rebuild`], for a pinset that the operator has chosen. It also supersedes the pins of a Go peer.
+fn replace<R>(
+    config: &config::Config,
+    old_state: OldState,
+    job: impl FnOnce(&Db, &Path) -> Result<R, consensus::Error>,
+) -> Result<R, consensus::Error> {
+    let output = rebuild(config, old_state, job)?;
+    if let Some(found) = GoDatastore::find(config).map_err(message)? {
+        tracing::warn!(
+            target: "service",
+            "{} still holds a Go peer's pinset. If you return to the Go program, run its `state cleanup` first, or the \
+             pins that were removed since come back on all peers",
+            found.path()
+        );
+        found.ignore().map_err(message)?;
+    }
+    Ok(output)
 }
 
 /// Replaces the database of a CRDT peer with a new one that `job` fills. The records of temporary pins are copied over.
 /// Old pins that the new pinset lacks are recorded as possible leftovers on the IPFS daemon (orphans). A corrupt
 /// database is moved to a backup, and nothing is copied from it.
-fn rebuild<R>(
+pub(super) fn rebuild<R, E: From<store::Error> + From<consensus::Error>>(
     config: &config::Config,
     old_state: OldState,
-    job: impl FnOnce(&Db, &Path) -> Result<R, consensus::Error>,
-) -> Result<R, consensus::Error> {
-    if let Some(found) = data::go_data(config, &config.folder) {
-        tracing::warn!(
-            target: "service",
-            "{} still holds a Go peer's pinset. If you return to the Go program, run its `state cleanup` first, or the \
-             pins that were removed since come back on all peers",
-            found.display()
-        );
-    }
+    job: impl FnOnce(&Db, &Path) -> Result<R, E>,
+) -> Result<R, E> {
     let path = data::path(config);
     let failed = |cause| consensus::Error::Message(format!("{}: {cause}", path.display()));
     let directory = DataDirectory::crdt(&path).map_err(failed)?;
@@ -226,7 +245,7 @@ fn rebuild<R>(
         store::kv::write(next, |transaction| {
             rows.iter().try_for_each(|(key, value)| transaction.put(Table::Meta, key, value))
         })?;
-        Ok::<_, consensus::Error>(output)
+        Ok::<_, E>(output)
     })?;
     if needs_backup {
         directory.back_up(CRDT_BACKUPS).map_err(failed)?;

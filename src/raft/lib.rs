@@ -87,8 +87,8 @@ use self::unstable_log::UnstableLog;
 use crate::protocol::{EncodedChange, Entry, LogId, Member, Membership, Payload, Reply, Request};
 
 /// Error text that explains why a Go peer cannot be in the same Raft cluster as a Rust peer.
-pub(crate) const GO_PEER_ADVICE: &str = "runs the Go implementation in raft mode, whose log has another format: export its pins with `ipfs-cluster-service state \
-     export`, stop all Go peers, and `state import` the file here";
+pub(crate) const GO_PEER_ADVICE: &str = "runs the Go implementation in raft mode, whose log has another format: restart \
+    all members of its cluster with ipfs-cluster-rs, which takes their logs over";
 
 /// Maximum number of AppendEntries messages that are pipelined to one follower.
 const MESSAGES_IN_FLIGHT: u64 = 8;

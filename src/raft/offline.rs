@@ -180,6 +180,20 @@ pub fn import<E: std::fmt::Display>(
     Ok(n_pins)
 }
 
+/// Replaces the state of a Go peer with a new cluster that has the same pins and members, in one durable step. The Go
+/// peer's files become the newest backup. Returns the number of pins. Performs blocking I/O.
+pub(crate) fn take_over(directory: &RaftDirectory) -> Result<u64, Error> {
+    let (staged, n_pins) = Staged::build(&directory.path, directory.map_size_bytes, |db, scratch| {
+        let (position, pins) = gostore::raft::read(&directory.path, scratch).map_err(message)?;
+        let voters = position.members.into_iter().map(Member).collect();
+        let n_pins = fill(db, pins, &Overrides::default(), scratch, voters)?;
+        kv::write(db, schema::put_taken_over)?;
+        Ok::<_, Error>(n_pins)
+    })?;
+    directory.back_up(Condition::Unreadable)?.install(staged)?;
+    Ok(n_pins)
+}
+
 fn fill<E: std::fmt::Display>(
     db: &Db,
     pins: impl IntoIterator<Item = Result<Pin, E>>,

@@ -42,6 +42,8 @@ const SEEN_AT: &[u8] = b"seen at ";
 /// Key of the minimum log id that leaders and candidates must reach to get this node's support ([join
 /// fence](super::join_fence)).
 const MIN_LOG_ID: &[u8] = b"floor";
+/// Key of an empty row that is present if the log began with the pins of a Go peer's log.
+const TAKEN_OVER: &[u8] = b"taken over";
 /// Key of the temporary row that tests whether the disk accepts writes again.
 const TEST_WRITE: &[u8] = b"trial";
 /// Key of this data directory's random id (its incarnation id). [`OWNER`] holds the id of the peer that the directory
@@ -178,6 +180,14 @@ pub(super) fn cluster(view: &dyn KvRead) -> Result<ClusterIdentity, Error> {
 
 pub(super) fn put_cluster(t: &mut dyn KvWrite, cluster: &ClusterIdentity) -> Result<(), Error> {
     t.put(Table::RaftState, CLUSTER, &cluster.encode())
+}
+
+pub(super) fn is_taken_over(view: &dyn KvRead) -> Result<bool, Error> {
+    view.has(Table::RaftState, TAKEN_OVER)
+}
+
+pub(super) fn put_taken_over(t: &mut dyn KvWrite) -> Result<(), Error> {
+    t.put(Table::RaftState, TAKEN_OVER, b"")
 }
 
 pub(super) fn generation(view: &dyn KvRead) -> Result<u64, Error> {

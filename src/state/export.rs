@@ -15,32 +15,41 @@ const PAGES_AHEAD: usize = 2;
 
 /// Writes all pins in key order, as the Go implementation does, and returns their number. A second thread reads the
 /// pins while this one writes. Performs blocking I/O.
-pub fn export(pinset: &Pinset, mut out: impl Write) -> Result<u64, Error> {
+pub fn export(pinset: &Pinset, out: impl Write) -> Result<u64, Error> {
     let failed = |cause: std::io::Error| Error::Export(cause.to_string());
     let (pages, read) = mpsc::sync_channel(PAGES_AHEAD);
     std::thread::scope(|scope| {
         let reader = std::thread::Builder::new().name("export".to_owned());
         let reader = reader.spawn_scoped(scope, move || read_pages(pinset, &pages)).map_err(failed)?;
-        let mut n_pins = 0;
-        let mut text = Vec::new();
-        // The loop ends when the reader thread does. After an early return, the reader finds the channel closed and
-        // exits.
-        for pins in read {
-            let pins: Vec<Pin> = pins?;
-            text.clear();
-            for pin in &pins {
-                pin.write_json(&mut text);
-                text.push(b'\n');
-            }
-            out.write_all(&text).map_err(failed)?;
-            n_pins += pins.len() as u64;
-        }
-        if reader.join().is_err() {
-            return Err(Error::Aborted("reading the pins panicked".to_owned()));
-        }
-        out.flush().map_err(failed)?;
+        // The pins end when the reader thread does. After an error, the reader finds the channel closed and exits.
+        let pins = read.into_iter().flat_map(|page: Result<Vec<Pin>, Error>| {
+            let (pins, failure) = page.map_or_else(|cause| (Vec::new(), Some(cause)), |pins| (pins, None));
+            pins.into_iter().map(Ok).chain(failure.map(Err))
+        });
+        let n_pins = export_pins(pins, out)?;
+        reader.join().map_err(|_| Error::Aborted("reading the pins panicked".to_owned()))?;
         Ok(n_pins)
     })
+}
+
+/// Writes pins as JSON lines, and returns their number. Performs blocking I/O.
+pub fn export_pins(
+    pins: impl Iterator<Item = Result<Pin, Error>>,
+    mut out: impl Write,
+) -> Result<u64, Error> {
+    let failed = |cause: std::io::Error| Error::Export(cause.to_string());
+    let (mut n_pins, mut text) = (0, Vec::new());
+    for pin in pins {
+        pin?.write_json(&mut text);
+        text.push(b'\n');
+        n_pins += 1;
+        if n_pins % PAGE_PINS as u64 == 0 {
+            out.write_all(&text).map_err(failed)?;
+            text.clear();
+        }
+    }
+    out.write_all(&text).and_then(|()| out.flush()).map_err(failed)?;
+    Ok(n_pins)
 }
 
 /// Sends the pinset to the channel page by page, stopping after the first error.

@@ -19,7 +19,7 @@ mod sort;
 
 use cluster_compat::types::Cid;
 
-pub use self::export::export;
+pub use self::export::{export, export_pins};
 pub use self::import::{Import, import};
 pub use self::pinset::{Cursor, Pinset, Stored};
 pub use self::sort::{Entry, Sorted, Sorter};

@@ -26,9 +26,11 @@ const CRDT_FILES: &[&str] = &[DATA_FILE, wal::FILE];
 /// before the Go snapshots, so that an interrupted removal leaves a consistent state.
 const RAFT_FILES: &[&str] = &[DATA_FILE, GO_RAFT_LOG, wal::FILE, "installing", "snapshots"];
 
-/// Whether a Raft directory holds the state of a Go peer.
+/// Whether a Raft directory holds the state of a Go peer. After Go's `state import`, that is only a snapshot.
 pub fn is_go_state(dir: &Path) -> bool {
+    let mut snapshots = fs::read_dir(dir.join("snapshots")).into_iter().flatten().flatten();
     dir.join(GO_RAFT_LOG).exists()
+        || (!super::exists(dir) && snapshots.any(|snapshot| snapshot.path().join("meta.json").exists()))
 }
 
 /// Moves the state in a Raft directory to a new backup, and keeps at most `keep` backups. Returns the backup's path, or

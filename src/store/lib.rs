@@ -51,6 +51,12 @@ pub fn exists(dir: &Path) -> bool {
     dir.join(disk::DATA_FILE).try_exists().unwrap_or(true)
 }
 
+/// Returns when the database in a directory was last written. Performs blocking I/O.
+pub fn modified_at(dir: &Path) -> io::Result<std::time::SystemTime> {
+    let modified_at = |name: &str| dir.join(name).metadata()?.modified();
+    Ok(modified_at(disk::DATA_FILE)?.max(modified_at(wal::FILE).unwrap_or(std::time::UNIX_EPOCH)))
+}
+
 /// Removes a file or a directory tree. A missing path is not an error.
 fn remove_path(path: &Path) -> io::Result<()> {
     match path.symlink_metadata() {
@@ -97,8 +103,7 @@ pub enum Error {
     },
     /// The directory holds the Raft log of a Go peer.
     #[error(
-        "{} holds the raft log of a Go peer, which is not read: migrate its pins with `state export` of the \
-         Go program and `state import` of ipfs-cluster-rs, as docs/how-to/migrate.md describes",
+        "{} holds the raft log of a Go peer: start the peer to take it over, or read it with `state export`",
         folder.display()
     )]
     Original {

@@ -11,7 +11,8 @@ use super::section::{Component, Section, require};
 use crate::go::time::Duration;
 
 const MIN_MAP_SIZE_BYTES: u64 = 16_777_216;
-const FORMAT_MAJOR_VERSIONS: std::ops::RangeInclusive<i64> = 13..=24;
+/// The Go implementation 1.1.6 requires at least 13, but releases 1.0.5 to 1.0.7 wrote 1.
+const FORMAT_MAJOR_VERSIONS: std::ops::RangeInclusive<i64> = 1..=24;
 
 /// The datastore sections. CRDT consensus requires one Go engine's section, the `lmdb` section, or both.
 #[derive(Debug, Clone, Default, PartialEq)]

@@ -11,6 +11,7 @@ use super::app::NAME;
 use super::{Follower, failure};
 use crate::cli::exit::{Failure, print};
 use crate::daemon::offline::Offline;
+use crate::daemon::takeover;
 
 /// Number of pins that are read from disk at a time.
 const PAGE_PINS: usize = 1024;
@@ -143,22 +144,13 @@ fn list_offline(follower: &Follower) -> Result<(), Failure> {
     let mut config = Config::defaults(Consensus::Crdt, Engine::Pebble, &follower.folder);
     config.apply_env(&follower.env, false).map_err(|cause| failure(cause, operation))?;
     if !store::exists(&config.datastore.lmdb.path(&config.folder)) {
-        return match config
-            .datastore
-            .reference_folders(&config.folder)
-            .into_iter()
-            .find(|(_, path)| path.is_dir())
+        for pin in
+            takeover::pending_pins(&config).map_err(|cause| failure(cause, operation))?.into_iter().flatten()
         {
-            None => Ok(()),
-            Some((_, path)) => {
-                let cause = format!(
-                    "the pins in {} were stored by a Go follower and are not read; this follower fetches them \
-                     from its cluster when it runs",
-                    path.display()
-                );
-                Err(failure(cause, operation))
-            }
-        };
+            let pin = pin.map_err(|cause| failure(cause, operation))?;
+            print(&row("offline", Some(&pin.cid), &pin.options.name, ""));
+        }
+        return Ok(());
     }
     let peer = Offline::open(&config).map_err(|cause| failure(cause, operation))?;
     let pinset = peer.pinset();

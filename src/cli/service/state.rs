@@ -2,6 +2,7 @@
 
 use std::fs::File;
 use std::io::{BufRead, BufWriter, Read, Write};
+use std::iter::Peekable;
 use std::path::{Path, PathBuf};
 
 use cluster_compat::backup::may_hold_pins;
@@ -13,6 +14,7 @@ use super::{Context, prompt, release_lock};
 use crate::cli::exit::{Failure, failed, print};
 use crate::cli::table::Run;
 use crate::daemon::offline::{self, Offline};
+use crate::daemon::takeover::{self, GoDatastore, GoPins};
 
 const OUTPUT_BUFFER_BYTES: usize = 256 << 10;
 
@@ -22,19 +24,20 @@ pub(super) async fn export(context: &Context, run: &Run) -> Result<(), Failure> 
     let result = async {
         let (config, _) = load(context).await?;
         check_datastore(&config, operation)?;
-        refuse_go_datastore(&config)?;
-        // The database is opened before the output file, so that an unreadable database does not truncate an earlier
-        // export.
-        let peer = open(&config)?;
+        // The pins are opened before the output file, so that unreadable ones do not truncate an earlier export.
+        let mut source = Exported::open(&config)?;
         let file = run.flags.string("file");
-        let is_empty = peer.is_empty().map_err(failed(operation))?;
+        let is_empty = source.is_empty().map_err(failed(operation))?;
         if is_empty && !run.flags.bool("allow-empty") && may_hold_pins(Path::new(file)) {
             let cause = format!(
                 "the pinset is empty, so {file} was not replaced; choose another file, or use --allow-empty"
             );
             return Err(Failure::new(operation, cause));
         }
-        if !is_empty && !peer.is_synced().map_err(failed(operation))? {
+        if let Exported::Own(peer) = &source
+            && !is_empty
+            && !peer.is_synced().map_err(failed(operation))?
+        {
             let cause = "this peer has not received the pinset since its state was created or cleaned";
             if may_hold_pins(Path::new(file)) {
                 return Err(Failure::new(
@@ -44,13 +47,45 @@ pub(super) async fn export(context: &Context, run: &Run) -> Result<(), Failure> 
             }
             tracing::warn!(target: "service", "{cause}, so the export may be incomplete");
         }
-        let n_pins = peer.export(output(file)?).map_err(failed(operation))?;
+        let n_pins = source.write(output(file)?).map_err(failed(operation))?;
         sync_output(Path::new(file)).map_err(failed(operation))?;
         tracing::info!(target: "service", n_pins, "state successfully exported");
         Ok(())
     };
     let result = result.await;
     release_lock(lock, result)
+}
+
+/// Where an export takes its pins from.
+enum Exported {
+    Own(Box<Offline>),
+    /// The files of a Go peer that have not been taken over.
+    Go(Peekable<GoPins>),
+}
+
+impl Exported {
+    fn open(config: &Config) -> Result<Self, Failure> {
+        match takeover::pending_pins(config).map_err(failed("opening datastore"))? {
+            Some(pins) => Ok(Self::Go(pins.peekable())),
+            None => take_over(config).and_then(|()| open(config)).map(|peer| Self::Own(Box::new(peer))),
+        }
+    }
+
+    fn is_empty(&mut self) -> Result<bool, state::Error> {
+        match self {
+            Self::Own(peer) => peer.is_empty(),
+            Self::Go(pins) => Ok(pins.peek().is_none()),
+        }
+    }
+
+    fn write(self, out: impl Write) -> Result<u64, state::Error> {
+        match self {
+            Self::Own(peer) => peer.export(out),
+            Self::Go(pins) => {
+                state::export_pins(pins.map(|pin| pin.map_err(|e| state::Error::Export(e.to_string()))), out)
+            }
+        }
+    }
 }
 
 pub(super) async fn import(context: &Context, run: &Run) -> Result<(), Failure> {
@@ -125,6 +160,7 @@ pub(super) async fn crdt(context: &Context, run: &Run, command: &str) -> Result<
 
 fn run_crdt_command(config: &Config, run: &Run, command: &str) -> Result<(), Failure> {
     check_datastore(config, "creating datastore")?;
+    take_over(config)?;
     let operation = "creating crdt node";
     match command {
         "info" => {
@@ -171,27 +207,12 @@ fn check_datastore(config: &Config, operation: &str) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Fails if the directory's only pinset is in a datastore of the Go implementation. That format cannot be read, so the
-/// export would be empty.
-fn refuse_go_datastore(config: &Config) -> Result<(), Failure> {
-    if config.consensus() == Some(Consensus::Raft)
-        || store::exists(&config.datastore.lmdb.path(&config.folder))
-    {
-        return Ok(());
-    }
-    let name = config.datastore.present();
-    let folders = config.datastore.reference_folders(&config.folder);
-    match folders.into_iter().find(|(engine, folder)| Some(*engine) == name && folder.is_dir()) {
-        None => Ok(()),
-        Some((_, folder)) => Err(Failure::new(
-            "exporting state",
-            format!(
-                "the pins in {} were stored by the Go ipfs-cluster-service; export them with that program, then \
-                 import the file with this one",
-                folder.display()
-            ),
-        )),
-    }
+/// Takes over a Go peer's datastore as a start would, so that a command sees the same pinset.
+fn take_over(config: &Config) -> Result<(), Failure> {
+    let found = GoDatastore::find(config);
+    let taken = found
+        .and_then(|found| found.map_or(Ok(()), |found| found.take_over(offline::knows_peers(config), &drop)));
+    taken.map_err(failed("opening datastore"))
 }
 
 fn open(config: &Config) -> Result<Offline, Failure> {
@@ -227,29 +248,4 @@ fn sync_output(path: &Path) -> std::io::Result<()> {
     let Some(path) = path.canonicalize().ok().filter(|path| path.is_file()) else { return Ok(()) };
     File::options().write(true).open(&path)?.sync_all()?;
     path.parent().map_or(Ok(()), cluster_compat::file::sync_directory)
-}
-
-#[cfg(test)]
-mod tests {
-    use cluster_compat::config::{Engine, Env};
-
-    use super::*;
-
-    #[test]
-    fn export_refuses_a_directory_with_only_a_go_datastore() {
-        let folder = tempfile::tempdir().unwrap();
-        let config = Config::init(Consensus::Crdt, Engine::Pebble, folder.path(), &Env::default()).unwrap();
-        assert_eq!(refuse_go_datastore(&config), Ok(()));
-        std::fs::create_dir(folder.path().join("pebble")).unwrap();
-        assert!(
-            refuse_go_datastore(&config)
-                .unwrap_err()
-                .line
-                .starts_with("error exporting state: the pins in /")
-        );
-        std::fs::create_dir(folder.path().join("lmdb")).unwrap();
-        assert!(refuse_go_datastore(&config).is_err(), "an empty volume is no database");
-        drop(store::Db::open(&folder.path().join("lmdb"), 0).unwrap());
-        assert_eq!(refuse_go_datastore(&config), Ok(()));
-    }
 }

@@ -39,6 +39,7 @@ mod set;
 mod sim;
 pub mod snapshot_export;
 pub mod snapshot_merge;
+pub mod takeover;
 #[cfg(test)]
 mod tests;
 mod walk;

@@ -30,7 +30,7 @@ pub use self::messages::{
     decode_reply, decode_request, decode_row, decode_snapshot_header, encode_reply, encode_request,
     encode_row, encode_snapshot_header,
 };
-pub use self::status::{ClusterIdentity, ClusterView, Origin, STARTING, STATUS_PROTOCOL, Status};
+pub use self::status::{ClusterIdentity, ClusterView, Offer, Origin, STARTING, STATUS_PROTOCOL, Status};
 
 /// Protocol id of the stream that carries Raft requests and replies.
 pub const PROTOCOL: &str = "/ipfs-cluster-rs/raft/1.0.0";

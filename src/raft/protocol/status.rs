@@ -73,6 +73,45 @@ pub enum Status {
     },
     /// The peer has a Raft log, and reports this view of its cluster.
     Member(Box<ClusterView>),
+    /// The peer has the Raft log of a Go peer. Older releases read this as [`Status::Empty`].
+    Offer(Offer),
+}
+
+/// What a peer with the Raft log of a Go peer tells the other members of that cluster.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Offer {
+    /// The term of the log's last entry.
+    pub term: u64,
+    /// The index of the log's last entry.
+    pub index: u64,
+    /// The latest membership in the log.
+    pub members: Vec<PeerId>,
+    /// The peer that should found the new cluster, in the opinion of this one.
+    pub supports: Option<PeerId>,
+    /// Whether this peer has seen a majority that supports it.
+    pub is_founding: bool,
+}
+
+impl Offer {
+    /// Returns where the log ends. A later log has the greater value.
+    pub const fn end(&self) -> (u64, u64) {
+        (self.term, self.index)
+    }
+
+    /// Decodes all fields but the members.
+    fn decode(message: &[u8]) -> Result<Self, Error> {
+        let (mut fields, mut offer) = (Fields::new(message), Self::default());
+        while let Some(field) = fields.next()? {
+            match field {
+                (1, Value::Varint(number)) => offer.term = number,
+                (2, Value::Varint(number)) => offer.index = number,
+                (3, Value::Bytes(bytes)) => offer.supports = Some(decode_member(bytes)?.0),
+                (4, Value::Varint(number)) => offer.is_founding = number != 0,
+                _ => {}
+            }
+        }
+        Ok(offer)
+    }
 }
 
 /// The state of a cluster according to one peer's log.
@@ -100,6 +139,8 @@ pub struct ClusterView {
     /// Whether the responder invites the requester into its cluster. It does so if it is the only member, has an
     /// imported pinset, and names the requester in `--bootstrap`.
     pub invites_requester: bool,
+    /// Whether the responder's log began with an import or with the log of a Go peer.
+    pub is_imported: bool,
 }
 
 impl Status {
@@ -122,6 +163,16 @@ impl Status {
                 put_log_id(&mut out, 8, Some(&view.requester_seen_at));
                 put_number_if_any(&mut out, 9, view.is_requester_running.into());
                 put_number_if_any(&mut out, 11, view.invites_requester.into());
+                put_number_if_any(&mut out, 12, view.is_imported.into());
+            }
+            Self::Offer(offer) => {
+                offer.members.iter().for_each(|peer| put_bytes(&mut out, 2, &peer.to_bytes()));
+                let mut fields = Vec::new();
+                put_number_if_any(&mut fields, 1, offer.term);
+                put_number_if_any(&mut fields, 2, offer.index);
+                offer.supports.iter().for_each(|peer| put_bytes(&mut fields, 3, &peer.to_bytes()));
+                put_number_if_any(&mut fields, 4, offer.is_founding.into());
+                put_bytes(&mut out, 13, &fields);
             }
         }
         out
@@ -130,7 +181,7 @@ impl Status {
     /// Decodes a status from the body of a frame.
     pub fn decode(frame: &[u8]) -> Result<Self, Error> {
         let (mut view, mut cluster, mut would_found) = (ClusterView::default(), None, None);
-        let mut fields = Fields::new(frame);
+        let (mut fields, mut offer) = (Fields::new(frame), None);
         while let Some(field) = fields.next()? {
             match field {
                 (1, Value::Bytes(bytes)) => cluster = Some(ClusterIdentity::decode(bytes)?),
@@ -144,12 +195,15 @@ impl Status {
                 (9, Value::Varint(number)) => view.is_requester_running = number != 0,
                 (10, Value::Bytes(bytes)) => would_found = Some(ClusterIdentity::decode(bytes)?.origin),
                 (11, Value::Varint(number)) => view.invites_requester = number != 0,
+                (12, Value::Varint(number)) => view.is_imported = number != 0,
+                (13, Value::Bytes(bytes)) => offer = Some(Offer::decode(bytes)?),
                 _ => {}
             }
         }
-        Ok(match cluster {
-            Some(cluster) => Self::Member(Box::new(ClusterView { cluster, ..view })),
-            None => Self::Empty { former_members: view.members, would_found },
+        Ok(match (cluster, offer) {
+            (Some(cluster), _) => Self::Member(Box::new(ClusterView { cluster, ..view })),
+            (None, Some(offer)) => Self::Offer(Offer { members: view.members, ..offer }),
+            (None, None) => Self::Empty { former_members: view.members, would_found },
         })
     }
 }
@@ -176,6 +230,10 @@ mod tests {
                 would_found: rng.random::<bool>().then(|| rng.random()),
             };
         }
+        if rng.random() {
+            let (term, index, supports) = (rng.random_range(0..2), rng.random(), members.first().copied());
+            return Status::Offer(Offer { term, index, members, supports, is_founding: rng.random() });
+        }
         let [members_at, last, requester_seen_at] = [(); 3].map(|()| {
             LogId::new(CommittedLeaderId::new(rng.random(), Member(random_peer(rng))), rng.random())
         });
@@ -190,6 +248,7 @@ mod tests {
             requester_seen_at,
             is_requester_running: rng.random(),
             invites_requester: rng.random(),
+            is_imported: rng.random(),
         }))
     }
 

@@ -7,6 +7,7 @@ use net::Network;
 
 use super::super::GO_PEER_ADVICE;
 use super::decision::{Obsolete, Obstacle};
+use super::succession::Standing;
 
 /// Builds error messages for the operator, with commands that use this peer's real paths and addresses.
 pub(super) struct Advisor {
@@ -81,6 +82,31 @@ impl Advisor {
                  the loss of their latest pins, run `rm {member_file}` and start this peer again",
                 list(silent)
             ),
+            Obstacle::Succession(Standing { offering, running_go, absent }) => {
+                let n_members = offering.len() + running_go.len() + absent.len();
+                let (n_offering, n_needed) = (offering.len(), n_members / 2 + 1);
+                let mut text = format!(
+                    "this peer has the Raft log of a Go peer, and the cluster restarts once {n_needed} of its \
+                     {n_members} members run ipfs-cluster-rs and reach each other. So far, {n_offering} of them do."
+                );
+                if !running_go.is_empty() {
+                    text += &format!(" Swap the program of those that still run Go: {}.", list(running_go));
+                }
+                if !absent.is_empty() {
+                    text += &format!(
+                        " Start those that are offline or have no usable Go log: {}. If a majority is gone for good, \
+                         stop this peer, and run `{service} state export -f pins.json`, `rm -f {peerstore}` and \
+                         `{service} state import pins.json`",
+                        list(absent)
+                    );
+                }
+                text
+            }
+            Obstacle::UnreadableGoLog(cause) => format!(
+                "the raft log of a Go peer cannot be taken over: {cause}. Nothing was changed. If a majority of the \
+                 members have intact logs, start them with ipfs-cluster-rs, and this peer joins them at its next \
+                 start. Otherwise restore its files, or a backup with `{service} state import`"
+            ),
             Obstacle::MembershipUnconfirmed => format!(
                 "this peer was joining or leaving its cluster when it stopped, and no member of that cluster answers. \
                  Start the other members. To discard this peer's state, run `{service} state cleanup`"
@@ -96,6 +122,7 @@ pub(super) const fn describe(reason: Obsolete) -> &'static str {
         Obsolete::Removed => "the cluster has removed this peer",
         Obsolete::Superseded => "the cluster has continued with a later Raft directory of this peer",
         Obsolete::NeverShared => "this peer belongs in another cluster than the one that it founded",
+        Obsolete::NeverJoined => "the Go peer that wrote it was not a member of any cluster",
     }
 }
 

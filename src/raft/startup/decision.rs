@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use cluster_compat::types::PeerId;
 
-use crate::protocol::{ClusterIdentity, ClusterView, LogId, Origin, Status};
+use super::succession::{self, GoLog, Standing};
+use crate::protocol::{ClusterIdentity, ClusterView, LogId, Offer, Origin, Status};
 
 /// The inputs for deciding whether a starting peer resumes, joins or creates a cluster.
 #[derive(Debug, Clone, Copy)]
@@ -44,12 +45,16 @@ pub(super) struct Intent {
 pub(super) enum State {
     /// The directory has no Raft log.
     Empty,
-    /// The state is unusable: a damaged database, a Go peer's log, or the state of another peer that ran alone.
+    /// The state is unusable: a damaged database, or the state of another peer that ran alone.
     Unusable,
     /// The state of another peer that was a member of a larger cluster.
     OfAnotherMember,
     /// The directory has this peer's own Raft log.
     Log(Box<OwnLog>),
+    /// The directory has the Raft log of a Go peer.
+    GoLog(GoLog),
+    /// The directory has the Raft log of a Go peer, which cannot be used for this reason.
+    UnreadableGoLog(String),
 }
 
 /// A summary of this peer's log.
@@ -62,8 +67,10 @@ pub(super) struct OwnLog {
     pub(super) members: Vec<PeerId>,
     pub(super) members_at: LogId,
     pub(super) n_pins: u64,
-    /// Whether the log began with `state import`.
+    /// Whether the log began with `state import` or with the log of a Go peer.
     pub(super) is_imported: bool,
+    /// Whether it began with the log of a Go peer.
+    pub(super) is_taken_over: bool,
     /// Whether `raft-member.json` shows that the Raft directory was restored from an older copy.
     pub(super) is_restored: bool,
 }
@@ -95,6 +102,10 @@ pub(super) enum Decision {
     AwaitBootstrap,
     /// Create a new cluster.
     Found,
+    /// Create a new cluster from the Go peer's log, and decide again.
+    TakeOver,
+    /// Move the Go peer's log to a backup, and join the cluster that has succeeded the Go cluster.
+    Succeed { cluster: ClusterIdentity, via: PeerId },
     /// Move the state to a backup, and decide again.
     SetAside(Obsolete),
     /// Ask the other peers for their status again. If the responses do not change before the timeout, exit with this
@@ -114,6 +125,8 @@ pub(super) enum Obsolete {
     Superseded,
     /// The state was never replicated to another peer, and this peer is joining a different cluster.
     NeverShared,
+    /// The state is that of a Go peer which was never a member of a cluster.
+    NeverJoined,
 }
 
 /// Why a peer cannot start.
@@ -145,7 +158,7 @@ pub(super) enum Obstacle {
     MayHaveCluster {
         silent: Vec<PeerId>,
     },
-    /// Another peer is about to found a cluster.
+    /// Another peer is about to found a cluster, alone or from the log of a Go peer.
     OtherFounder {
         peer: PeerId,
     },
@@ -159,6 +172,9 @@ pub(super) enum Obstacle {
     },
     /// The local log does not list this peer as a member, and no member responds to confirm the removal.
     MembershipUnconfirmed,
+    /// The members of a Go cluster have not chosen the founder of their new cluster yet. This wait has no timeout.
+    Succession(Standing),
+    UnreadableGoLog(String),
 }
 
 /// The decision for an ordinary restart: continue with the existing state.
@@ -177,6 +193,8 @@ pub(super) fn decide(facts: Facts<'_>) -> Decision {
         State::Unusable if facts.intent.has_bootstrap => Decision::SetAside(Obsolete::Unusable),
         State::Unusable | State::OfAnotherMember => RESUME,
         State::Log(log) => decide_with_log(facts, log),
+        State::GoLog(log) => succession::decide(facts, log),
+        State::UnreadableGoLog(cause) => succession::decide_unreadable(facts, cause),
     }
 }
 
@@ -205,6 +223,13 @@ fn decide_without_log(facts: Facts<'_>) -> Decision {
     }
     if intent.has_bootstrap {
         return Decision::AwaitBootstrap;
+    }
+    let is_own_cluster =
+        |(peer, offer): &(PeerId, &Offer)| facts.knows(peer) || offer.members.contains(&intent.peer);
+    if let Some((peer, _)) = facts.offers().find(is_own_cluster)
+        && !clusters.iter().any(|(_, view)| view.is_imported && accepts(view))
+    {
+        return Decision::Wait(Obstacle::OtherFounder { peer });
     }
     // Ignore a new cluster with the same initial members as the one this peer would found. That cluster was started by
     // a cofounder, which wrote the same first log entry as this peer will.
@@ -321,6 +346,14 @@ fn check_other_clusters(facts: Facts<'_>, log: &OwnLog) -> Option<Decision> {
     if is_unused && (has_other_bootstrap || claimants.clone().next().is_some()) {
         return Some(Decision::SetAside(Obsolete::NeverShared));
     }
+    // Two members of a Go cluster that could not reach each other have both founded its successor, and this one lost.
+    if log.is_taken_over
+        && log.cluster.id.is_none()
+        && !is_alone
+        && claimants.clone().any(|(_, view)| view.leader.is_some())
+    {
+        return Some(Decision::SetAside(Obsolete::NeverShared));
+    }
     // Only a cluster with a leader counts. A leftover member of an abandoned cluster has none, and must not keep a peer
     // of the replacement cluster from starting.
     if is_alone && let Some((via, _)) = claimants.find(|(_, view)| view.leader.is_some()) {
@@ -366,6 +399,14 @@ impl<'a> Facts<'a> {
     pub(super) fn witnesses(self) -> impl Iterator<Item = Witness<'a>> {
         self.responses.iter().filter_map(|(peer, response)| match response {
             Response::Status(Status::Member(view)) => Some((*peer, &**view)),
+            _ => None,
+        })
+    }
+
+    /// Returns the responding peers that have the log of a Go peer.
+    pub(super) fn offers(self) -> impl Iterator<Item = (PeerId, &'a Offer)> {
+        self.responses.iter().filter_map(|(peer, response)| match response {
+            Response::Status(Status::Offer(offer)) => Some((*peer, offer)),
             _ => None,
         })
     }

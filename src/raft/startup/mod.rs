@@ -7,6 +7,7 @@
 //! ```
 //!
 //! - Only [`decision::decide`] chooses to found a cluster or to set a state aside at the start.
+//! - The Raft log of a Go peer stays where it is until a new cluster has taken the place of the Go one (`succession`).
 //! - A peer exchanges no Raft message until it has chosen a cluster, and it keeps that cluster until it stops.
 //! - A peer that could lead without asking anybody repeats the decision while it runs, and stops if the result changes.
 
@@ -15,10 +16,11 @@ mod decision;
 mod member_file;
 mod responder;
 mod stored;
+mod succession;
 mod survey;
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -34,11 +36,12 @@ use tokio::time::{Instant, sleep, timeout};
 use tracing::{info, warn};
 
 use self::advice::Advisor;
-use self::decision::{Decision, Facts, Intent, State, decide};
+use self::decision::{Decision, Facts, Intent, Obstacle, State, decide};
 pub use self::member_file::recorded_members;
 use self::member_file::{MemberRecord, Recorder};
 use self::responder::{Responder, Source};
 use self::stored::Summary;
+use self::succession::GoLog;
 use self::survey::Surveyor;
 use super::disk::WriteQueue;
 use super::incarnation::IncarnationGate;
@@ -111,12 +114,14 @@ impl Startup {
         let member_file = config_directory.join(member_file::NAME);
         let path = member_file.clone();
         let record = blocking(move || MemberRecord::read(&path)).await?;
+        let scratch = config_directory.clone();
         let advisor = Advisor { config_directory, peerstore_file, member_file, network: network.clone() };
         let former_members = record.as_ref().map(|record| record.members.clone()).unwrap_or_default();
         let surveyor = Surveyor { network, intent, bootstrap, former_members };
         let mut startup = Self::new(surveyor, Some(advisor), record, &tasks)?;
-        startup.decision =
-            startup.repeat_until_decided(&directory, config.wait_for_leader_timeout.to_std()).await?;
+        startup.decision = startup
+            .repeat_until_decided(&directory, &scratch, config.wait_for_leader_timeout.to_std())
+            .await?;
         Ok(startup)
     }
 
@@ -156,13 +161,43 @@ impl Startup {
     async fn repeat_until_decided(
         &self,
         directory: &RaftDirectory,
+        scratch: &Path,
         wait_for_leader: Duration,
     ) -> Result<Decision, Error> {
-        let started_at = Instant::now();
-        let (mut state, mut logged) = (self.examine(directory).await?, None);
+        let (mut state, mut logged) = (self.examine(directory, scratch).await?, None);
+        let mut started_at = Instant::now();
         loop {
             let has_founding_delay_passed = started_at.elapsed() >= FOUNDING_DELAY;
-            match decide(self.surveyor.survey(&state, STARTING).await.facts()) {
+            let survey = self.surveyor.survey(&state, STARTING).await;
+            let decision = decide(survey.facts());
+            // An announcement that was made before this round has been seen by every rival that responded in it.
+            let has_announced = matches!(&state, State::GoLog(log) if log.offer.is_founding);
+            let supports = match &state {
+                State::GoLog(log) => succession::favourite(survey.facts(), log),
+                _ => None,
+            };
+            if let State::GoLog(GoLog { offer, .. }) = &mut state {
+                offer.supports = supports;
+                offer.is_founding = decision == Decision::TakeOver && has_founding_delay_passed;
+                *self.responder.source.lock() = Source::Offer(offer.clone());
+            }
+            match decision {
+                Decision::TakeOver if !has_announced => {}
+                Decision::TakeOver => {
+                    info!(target: "raft", "this peer has the latest log of a majority of the Go members, and founds their new cluster");
+                    let taken = directory.clone();
+                    let n_pins = blocking(move || offline::take_over(&taken)).await?;
+                    info!(target: "raft", n_pins, "took over the pins of the Go peer");
+                    (state, started_at) = (self.examine(directory, scratch).await?, Instant::now());
+                    continue;
+                }
+                Decision::Succeed { cluster, via } => {
+                    info!(target: "raft", "the Go cluster has a successor, from which this peer gets the pinset");
+                    let obsolete = directory.clone();
+                    blocking(move || offline::clean(&obsolete)).await?;
+                    self.examine(directory, scratch).await?;
+                    return Ok(Decision::Join { cluster, via });
+                }
                 Decision::SetAside(reason) => {
                     let pins = match &state {
                         State::Log(log) => format!(" with its {} pins", log.n_pins),
@@ -171,13 +206,16 @@ impl Startup {
                     warn!(target: "raft", "setting the Raft state aside{pins}: {}", advice::describe(reason));
                     let obsolete = directory.clone();
                     blocking(move || offline::clean(&obsolete)).await?;
-                    state = self.examine(directory).await?;
+                    state = self.examine(directory, scratch).await?;
                     if !matches!(state, State::Empty) {
                         return Err(message(format!("{} could not be emptied", directory.path.display())));
                     }
                     continue;
                 }
-                Decision::Wait(obstacle) if started_at.elapsed() < wait_for_leader + READY_MARGIN => {
+                Decision::Wait(obstacle)
+                    if matches!(obstacle, Obstacle::Succession(_))
+                        || started_at.elapsed() < wait_for_leader + READY_MARGIN =>
+                {
                     if has_founding_delay_passed && logged.as_ref() != Some(&obstacle) {
                         warn!(target: "raft", "waiting for other peers: {}", self.explain(&obstacle));
                         logged = Some(obstacle);
@@ -199,14 +237,16 @@ impl Startup {
     }
 
     /// Examines the data directory, and reports the result in later responses to status requests.
-    async fn examine(&self, directory: &RaftDirectory) -> Result<State, Error> {
+    async fn examine(&self, directory: &RaftDirectory, scratch: &Path) -> Result<State, Error> {
+        let scratch = scratch.to_owned();
         let (directory, peer, record) = (directory.clone(), self.surveyor.intent.peer, self.record.clone());
         let (state, summary) =
-            blocking(move || Ok(stored::examine(&directory, peer, record.as_ref())?)).await?;
-        *self.responder.source.lock() = match state {
+            blocking(move || Ok(stored::examine(&directory, peer, record.as_ref(), &scratch)?)).await?;
+        *self.responder.source.lock() = match &state {
+            State::GoLog(log) => Source::Offer(log.offer.clone()),
             State::Empty | State::Log(_) => Source::Stored(summary.map(Arc::new)),
             State::Unusable if self.surveyor.intent.has_bootstrap => Source::Stored(None),
-            State::Unusable | State::OfAnotherMember => Source::Unknown,
+            State::Unusable | State::OfAnotherMember | State::UnreadableGoLog(_) => Source::Unknown,
         };
         Ok(state)
     }
@@ -368,7 +408,7 @@ impl Startup {
         timeout(CONFIRMATION_TIMEOUT, confirmed).await.unwrap_or(false)
     }
 
-    fn explain(&self, obstacle: &decision::Obstacle) -> String {
+    fn explain(&self, obstacle: &Obstacle) -> String {
         match &self.advisor {
             Some(advisor) => advisor.explain(obstacle),
             None => format!("this peer cannot take part in its cluster: {obstacle:?}"),

@@ -17,7 +17,7 @@ use tracing::debug;
 use super::super::node::RaftNode;
 use super::super::{framing, network};
 use super::stored::Summary;
-use crate::protocol::{ClusterView, Request, STARTING, STATUS_PROTOCOL, Status};
+use crate::protocol::{ClusterView, Offer, Request, STARTING, STATUS_PROTOCOL, Status};
 
 /// Limits on the number of status requests that are served concurrently.
 const STREAMS: Quota = Quota { per_peer: 4, total: 64 };
@@ -35,6 +35,8 @@ pub(super) enum Source {
     Unknown,
     /// The peer is starting and its database is closed, so it responds from a summary that was read earlier.
     Stored(Option<Arc<Summary>>),
+    /// The peer is starting with the Raft log of a Go peer.
+    Offer(Offer),
     Running(Weak<RaftNode>),
 }
 
@@ -70,15 +72,21 @@ impl Responder {
     async fn respond(&self, requester: PeerId, mut stream: Stream) -> io::Result<()> {
         let request = framing::read(&mut stream, STARTING.len()).await?.unwrap_or_default();
         let source = self.source.lock().clone();
-        let view = match source {
+        let from_view = |view: Option<ClusterView>| {
+            view.map_or_else(|| self.when_empty.clone(), |view| Status::Member(Box::new(view)))
+        };
+        let status = match source {
             Source::Unknown => return Ok(()),
-            Source::Stored(summary) => summary.map(|summary| summary.view_for(&requester, &self.bootstrap)),
+            Source::Stored(summary) => {
+                from_view(summary.map(|summary| summary.view_for(&requester, &self.bootstrap)))
+            }
+            Source::Offer(offer) => Status::Offer(offer),
             Source::Running(local) => {
                 let Some(local) = local.upgrade() else { return Ok(()) };
-                live_view(&local, requester, &self.bootstrap, request == STARTING).await?
+                from_view(live_view(&local, requester, &self.bootstrap, request == STARTING).await?)
             }
         };
-        let status = view.map_or_else(|| self.when_empty.clone(), |view| Status::Member(Box::new(view)));
+
         framing::write(&mut stream, &status.encode()).await?;
         stream.close().await
     }

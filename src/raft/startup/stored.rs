@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
+use std::path::Path;
 
 use cluster_compat::types::PeerId;
 use store::{KvRead, Table, backups, kv};
@@ -10,7 +11,8 @@ use super::super::offline::RaftDirectory;
 use super::super::schema;
 use super::decision::{OwnLog, State};
 use super::member_file::MemberRecord;
-use crate::protocol::{ClusterView, LogId, Payload, StoredMembership};
+use super::succession::GoLog;
+use crate::protocol::{ClusterView, LogId, Offer, Payload, StoredMembership};
 
 /// A summary of a database that has a log.
 #[derive(Clone)]
@@ -20,7 +22,7 @@ pub(super) struct Summary {
     /// directory.
     incarnations: BTreeMap<PeerId, (Vec<u8>, LogId)>,
     own_incarnation: Option<Vec<u8>>,
-    is_imported: bool,
+    is_taken_over: bool,
 }
 
 impl Summary {
@@ -45,11 +47,14 @@ impl Summary {
                 incarnations.insert(*member, (incarnation, seen_at));
             }
         }
-        let view = ClusterView { cluster, members, members_at, last, n_pins, ..ClusterView::default() };
+
         // Founding and joining a cluster both store a minimum log id for candidates, and `state import` does not. So a
         // log without that row was imported.
         let is_imported = schema::min_log_id(tables)?.is_none();
-        Ok(Some(Self { view, incarnations, own_incarnation: schema::incarnation(tables)?, is_imported }))
+        let view =
+            ClusterView { cluster, members, members_at, last, n_pins, is_imported, ..ClusterView::default() };
+        let (own_incarnation, is_taken_over) = (schema::incarnation(tables)?, schema::is_taken_over(tables)?);
+        Ok(Some(Self { view, incarnations, own_incarnation, is_taken_over }))
     }
 
     /// Returns the cluster view to report to `requester`. `bootstrap` lists this peer's own bootstrap peers.
@@ -59,7 +64,7 @@ impl Summary {
         ClusterView {
             requester_incarnation,
             requester_seen_at: seen_at.unwrap_or_default(),
-            invites_requester: self.is_imported && is_alone && bootstrap.contains(requester),
+            invites_requester: self.view.is_imported && is_alone && bootstrap.contains(requester),
             ..self.view.clone()
         }
     }
@@ -76,7 +81,8 @@ impl Summary {
             members,
             members_at,
             n_pins: self.view.n_pins,
-            is_imported: self.is_imported,
+            is_imported: self.view.is_imported,
+            is_taken_over: self.is_taken_over,
             is_restored: false,
         }
     }
@@ -87,8 +93,15 @@ pub(super) fn examine(
     directory: &RaftDirectory,
     peer: PeerId,
     record: Option<&MemberRecord>,
+    scratch: &Path,
 ) -> Result<(State, Option<Summary>), store::Error> {
-    if !store::exists(&directory.path) && !backups::is_go_state(&directory.path) {
+    if backups::is_go_state(&directory.path) {
+        return Ok((
+            examine_go_log(directory, scratch).map_or_else(State::UnreadableGoLog, State::GoLog),
+            None,
+        ));
+    }
+    if !store::exists(&directory.path) {
         return Ok((State::Empty, None));
     }
     if directory.is_unreadable() {
@@ -115,6 +128,29 @@ pub(super) fn examine(
         Err(store::Error::Damaged { .. }) => Ok((State::Unusable, None)),
         examined => examined,
     }
+}
+
+/// Reads all of a Go peer's state, so that a peer offers only a log from which it can found a cluster.
+fn examine_go_log(directory: &RaftDirectory, scratch: &Path) -> Result<GoLog, String> {
+    // An interrupted takeover leaves a database too, but one that has never had a leader.
+    let has_run = store::exists(&directory.path)
+        && RaftDirectory::open(&directory.path, directory.map_size_bytes)
+            .and_then(|db| kv::read(&db, schema::cluster_id))
+            .is_ok_and(|id| id.is_some());
+    if has_run {
+        return Err(format!(
+            "a Go peer has started in {} beside this peer's own state. To keep the own state, delete raft.db and \
+             snapshots there, and to keep the Go peer's, move data.mdb away",
+            directory.path.display()
+        ));
+    }
+    let read = || {
+        let (gostore::raft::Position { term, index, members }, mut pins) =
+            gostore::raft::read(&directory.path, scratch)?;
+        let n_pins = pins.try_fold(0, |n_pins, pin| pin.map(|_| n_pins + 1))?;
+        Ok(GoLog { offer: Offer { term, index, members, ..Offer::default() }, n_pins })
+    };
+    read().map_err(|cause: gostore::Error| cause.to_string())
 }
 
 /// Verifies all log entries. Returns the last membership among them, and whether any write is not applied yet.

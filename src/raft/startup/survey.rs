@@ -54,6 +54,8 @@ impl Surveyor {
         let mut limit = EMPTY_SURVEY_TIMEOUT;
         if let State::Log(log) = state {
             (members, limit) = (&log.members, SURVEY_TIMEOUT);
+        } else if let State::GoLog(log) = state {
+            (members, limit) = (&log.offer.members, SURVEY_TIMEOUT);
         }
         for addr in &self.bootstrap {
             // An unusable bootstrap address is ignored here, because the later attempt to join reports it.

@@ -56,7 +56,7 @@ impl Transaction<'_> {
         let rows = inner.rows(table);
         let Some(row) = row else { return rows.delete(&mut self.lmdb, key).map_err(|e| inner.error(e)) };
         // Appending sorted keys fills pages completely. A key that is out of order falls back to a normal insert.
-        if inner.is_filling() && table == Table::Values {
+        if inner.is_filling() && matches!(table, Table::Values | Table::Blocks) {
             match rows.put_with_flags(&mut self.lmdb, PutFlags::APPEND, key, row) {
                 Err(heed::Error::Mdb(MdbError::KeyExist)) => {}
                 put => return put.map(|()| true).map_err(|e| inner.error(e)),

@@ -1,9 +1,10 @@
 //! The `doctor` command: checks a running or stopped peer, and prints a fix for each problem.
 //!
-//! `local` checks this machine, `members` the other peers, `daemons` their IPFS daemons, and `probe` one address. No
-//! check takes the directory's lock.
+//! `local` checks this machine, `go_data` the files of a Go peer, `members` the other peers, `daemons` their IPFS
+//! daemons, and `probe` one address. No check takes the directory's lock.
 
 mod daemons;
+mod go_data;
 mod local;
 mod members;
 mod probe;
@@ -121,6 +122,7 @@ async fn examine(context: &Context, report: &mut Report) {
     report.add([Finding::ok("peer", format!("{} is {state}", identity.id))]);
     report.add(local::ports(&config, identity.id, is_running).await);
     report.add(local::disks(&config));
+    report.add(go_data::check(&config, is_running));
     report.add(local::daemon(&config, is_running).await);
     report.add([local::privacy(&config, is_running), local::clock(&path)]);
     members::check(&config, identity.id, is_running, report).await;

@@ -82,6 +82,7 @@ fn with_log(view: ClusterView) -> Start {
         members_at,
         n_pins,
         is_imported: cluster.origin == IMPORT.origin,
+        is_taken_over: false,
         is_restored: false,
     };
     Start { state: State::Log(Box::new(log)), ..empty() }

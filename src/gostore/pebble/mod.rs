@@ -1,0 +1,128 @@
+//! Pebble and LevelDB, which share their file formats: a manifest lists the tables, and logs hold the later writes.
+
+pub(crate) mod columns;
+pub(crate) mod log;
+pub(crate) mod manifest;
+pub(crate) mod table;
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use self::log::{End, Log};
+use self::manifest::Manifest;
+use self::table::SsTable;
+use crate::bytes::Reader;
+use crate::directory::Directory;
+use crate::error::{Decoded, Error, InFile as _, damaged, require, unsupported};
+use crate::merge::{self, Kind, LogSorter, Merge, Row, TableFile};
+
+/// The newest format version of Pebble that ipfs-cluster 1.1.6 can write.
+const MAX_FORMAT_VERSION: u64 = 24;
+
+// The kinds of keys that ipfs-cluster can cause. Pebble 2.1.5, `internal/base/internal.go`.
+const DELETE: u8 = 0;
+const SET: u8 = 1;
+const LOG_DATA: u8 = 3;
+const SINGLE_DELETE: u8 = 7;
+const SET_WITH_DELETE: u8 = 18;
+const DELETE_SIZED: u8 = 23;
+
+fn kind_of(code: u8) -> Decoded<Kind> {
+    match code {
+        SET | SET_WITH_DELETE => Ok(Kind::Value),
+        DELETE | SINGLE_DELETE | DELETE_SIZED => Ok(Kind::Tombstone),
+        _ => Err(unsupported(format!("keys of kind {code}"))),
+    }
+}
+
+/// Returns the value of one of Pebble's markers. A marker is an empty file called `marker.NAME.ITERATION.VALUE`.
+fn marker<'a>(directory: &'a Directory, name: &str) -> Option<&'a str> {
+    let prefix = format!("marker.{name}.");
+    directory.names.iter().rev().find_map(|file| Some(file.strip_prefix(&prefix)?.split_once('.')?.1))
+}
+
+/// Returns the path of the current manifest, or `None` if the directory names none.
+pub(crate) fn manifest_path(directory: &Directory) -> Result<Option<PathBuf>, Error> {
+    if let Some(name) = marker(directory, "manifest") {
+        return Ok(Some(directory.path.join(name)));
+    }
+    if !directory.has("CURRENT") {
+        return Ok(None);
+    }
+    let path = directory.path.join("CURRENT");
+    let text = fs::read_to_string(&path).in_file(&path)?;
+    let number: Option<u64> =
+        text.trim_end().strip_prefix("MANIFEST-").and_then(|number| number.parse().ok());
+    require(number.is_some(), "it does not name a manifest").in_file(&path)?;
+    Ok(Some(directory.path.join(text.trim_end())))
+}
+
+/// Merges the tables and the logs of a store.
+pub(crate) fn open(directory: &Directory, manifest_path: &Path, scratch: &Path) -> Result<Merge, Error> {
+    if let Some(version) = marker(directory, "format-version")
+        && !version.parse().is_ok_and(|version: u64| version <= MAX_FORMAT_VERSION)
+    {
+        return Err(unsupported(format!("Pebble's format version {version}"))).in_file(&directory.path);
+    }
+    let manifest = Manifest::read(manifest_path).in_file(manifest_path)?;
+    let logs = read_logs(directory, manifest_path, manifest.first_log, scratch)?;
+    let tables = manifest.tables.into_iter().map(|(number, table)| {
+        let extension = if directory.has(&format!("{number:06}.ldb")) { "ldb" } else { "sst" };
+        let path = directory.numbered(number, extension);
+        TableFile { number, level: table.level, first: table.first, path, details: table.n_bytes }
+    });
+    let mut runs = merge::runs_of::<SsTable>(&tables.collect::<Vec<_>>());
+    runs.insert(0, logs.finish()?);
+    Merge::new(runs)
+}
+
+/// Reads the logs whose entries are not in tables yet.
+fn read_logs(directory: &Directory, manifest: &Path, first: u64, scratch: &Path) -> Result<LogSorter, Error> {
+    let options = directory.names.iter().rev().find(|name| name.starts_with("OPTIONS-"));
+    let options = options.map(|name| directory.path.join(name));
+    let is_pebble = options.is_some() || marker(directory, "manifest").is_some();
+    let has_no_logs = match &options {
+        Some(path) => memchr::memmem::find(&fs::read(path).in_file(path)?, b"disable_wal=true").is_some(),
+        None => false,
+    };
+    let mut numbers = directory.numbers("log");
+    numbers.retain(|number| *number >= first);
+    // A log is deleted only after the manifest has moved on. So either a log is lost, or the end of the manifest is.
+    if !has_no_logs && numbers.first().is_none_or(|number| first != 0 && *number != first) {
+        let log = directory.numbered(first, "log");
+        return Err(damaged(format!("it needs the log {}, which is missing", log.display())))
+            .in_file(manifest);
+    }
+    let (mut sorter, mut unfinished) = (LogSorter::new(&directory.path, scratch), None::<PathBuf>);
+    for number in numbers {
+        let path = directory.numbered(number, "log");
+        let mut log = Log::open(&path, is_pebble.then_some(number)).in_file(&path)?;
+        while let Some(record) = log.next().in_file(&path)? {
+            if let Some(earlier) = &unfinished {
+                return Err(damaged("it ends within a record, although a later log exists")).in_file(earlier);
+            }
+            decode_batch(record, |row| sorter.push(row)).in_file(&path)?;
+        }
+        if log.end == Some(End::Torn) {
+            unfinished = Some(path);
+        }
+    }
+    Ok(sorter)
+}
+
+/// Decodes a log record, which is a batch of writes with consecutive sequence numbers.
+pub(crate) fn decode_batch(record: &[u8], mut visit: impl FnMut(Row<'_>) -> Decoded<()>) -> Decoded<()> {
+    let mut reader = Reader::new(record);
+    let (first_version, n_expected, mut n_rows) = (reader.le(8)?, reader.le(4)?, 0);
+    while !reader.is_empty() {
+        let (code, key) = (reader.byte()?, reader.sized()?);
+        if code == LOG_DATA {
+            continue;
+        }
+        let kind = kind_of(code)?;
+        let value = if kind == Kind::Value || code == DELETE_SIZED { reader.sized()? } else { &[] };
+        visit(Row { key, version: first_version.saturating_add(n_rows), kind, value })?;
+        n_rows += 1;
+    }
+    require(n_rows == n_expected, "a batch has another number of entries than it states")
+}
