@@ -4,9 +4,16 @@ import base64
 import hashlib
 import itertools
 import json
+import re
+import shutil
+import tempfile
 import time
+from pathlib import Path
 
-from daemons import Figures, Ipfs, Lab, Peer, Row, curl, run, send_all, wait_for
+from daemons import Figures, Ipfs, Lab, Peer, Process, Row, curl, required_path, run, send_all, wait_for
+
+# Holds the Go datastore that both sides of `takeover` read. Writing it takes minutes.
+SHARED = tempfile.TemporaryDirectory()
 
 # The pins of a large pinset are allocated to this peer, which does not exist, so that Kubo has nothing to fetch.
 ABSENT_PEER = "12D3KooWKuJ8LPTyHbyX4nt4C7uWmUobzFsiceTVoFw7HpmoNakM"
@@ -95,6 +102,32 @@ def large_pinset(lab: Lab) -> Figures:
     return figures | peer.measure("list them", lambda: curl("-o", "/dev/null", f"{peer.rest}/allocations"))
 
 
+def takeover(lab: Lab) -> Figures:
+    """A Rust peer starts on a Go peer's directory. The Go side exports it, which is the first half of a migration."""
+    n_pins, peer, go = 1_000_000, Peer(lab, Ipfs(lab, None)), required_path("IPFS_CLUSTER_GO")
+    service, prepared = peer.service, Path(SHARED.name) / "pebble"
+    if not prepared.exists():
+        peer.service = [go, *service[1:]]
+        import_pins(lab, peer, n_pins)
+        peer.service = service
+        shutil.move(peer.directory / "pebble", prepared)
+    shutil.copytree(prepared, peer.directory / "pebble")
+    began, peak_kib = time.monotonic(), 0
+    command = ["state", "export", "-f", lab.directory / "exported"] if lab.service == go else ["daemon"]
+    Process.__init__(peer, lab, peer.directory, [*service, *command], {})
+    while peer.process.poll() is None and "took over" not in peer.directory.with_suffix(".log").read_text():
+        heap = re.search(r"RssAnon:\s*(\d+)", Path(f"/proc/{peer.process.pid}/status").read_text())
+        peak_kib = max(peak_kib, int(heap[1]) if heap else 0)
+        time.sleep(0.02)
+    seconds = time.monotonic() - began
+    if lab.service == go:
+        assert (lab.directory / "exported").read_bytes().count(b"\n") == n_pins
+    else:
+        wait_for(lambda: count_lines(f"{peer.rest}/allocations") == n_pins)
+    name = "take over 1,000,000 pins (Go: export them)"
+    return {f"{name}: time, s": seconds, f"{name}: heap, MiB": peak_kib / 1024}
+
+
 def new_member(lab: Lab) -> Figures:
     # By default a Go peer announces its state once a minute, which would hide the work in the wait.
     prompt = {"consensus.crdt.rebroadcast_interval": "2s", "cluster.pubsub.heartbeat_interval": "1s"}
@@ -121,4 +154,4 @@ def idle(lab: Lab) -> Figures:
             "ten idle peers: resident memory of one, MiB": peers[0].resident_mib()}
 
 
-ROWS: list[Row] = [large_file, directory, small_uploads, pins, raft, large_pinset, new_member, idle]
+ROWS: list[Row] = [large_file, directory, small_uploads, pins, raft, large_pinset, takeover, new_member, idle]

@@ -59,6 +59,12 @@ def edit_json(path: Path, changes: dict[str, Any]) -> None:
     path.write_text(json.dumps(document))
 
 
+def required_path(variable: str) -> Path:
+    if not os.environ.get(variable):
+        raise SystemExit(f"skipped: {variable} is not set")
+    return Path(os.environ[variable]).resolve()
+
+
 class Process:
     """A daemon with its data directory."""
 

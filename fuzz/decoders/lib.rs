@@ -54,7 +54,20 @@ pub const TARGETS: &[Target] = &[
     Target { name: "peerstore", run: peerstore, seeds: peerstores, max_growth: 80 },
     Target { name: "media-type", run: media_type, seeds: file_starts, max_growth: 80 },
     Target { name: "wal", run: wal_record, seeds: wal_changes, max_growth: 40 },
+    // Prefix compression lets a block grow to the reader's fixed limit, whatever its size.
+    Target { name: "go-store", run: go_block, seeds: go_blocks, max_growth: usize::MAX },
 ];
+
+fn go_block(data: &[u8]) {
+    gostore::fuzzing::decode(data);
+}
+
+fn go_blocks() -> Vec<Vec<u8>> {
+    let lines = include_str!("../../fixtures/go/blocks.txt").lines();
+    let blocks: Vec<Vec<u8>> = lines.map(|line| hex::decode(line).expect("a block is hexadecimal")).collect();
+    assert!(blocks.iter().all(|block| gostore::fuzzing::decode(block)), "a recorded block is refused");
+    blocks
+}
 
 fn crdt_node(data: &[u8]) {
     if let Ok(node) = crdt_pb::decode_node(data) {

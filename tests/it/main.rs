@@ -91,6 +91,7 @@ mod soak;
 mod state_commands;
 mod status_diff;
 mod swarm;
+mod takeover;
 mod terminal;
 mod untrusted;
 mod up;

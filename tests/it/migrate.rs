@@ -16,13 +16,6 @@ fn run_ok(peer: &Peer, args: &[&str]) -> String {
     String::from_utf8(output.stdout).unwrap()
 }
 
-/// Runs a subcommand, asserts that it exits with code 1, and returns its standard error.
-fn refused(peer: &Peer, args: &[&str]) -> String {
-    let output = peer.service(args);
-    assert_eq!(output.status.code(), Some(1), "{args:?}");
-    String::from_utf8(output.stderr).unwrap()
-}
-
 /// Parses an export into a map from CID to pin.
 fn pins(export: &str) -> BTreeMap<String, Value> {
     let pin = |line| serde_json::from_str::<Value>(line).unwrap();
@@ -85,17 +78,8 @@ async fn pins_migrate_from_go_and_back_through_export_files() {
         let go_export = pins(&std::fs::read_to_string(peer.path("go.json")).unwrap());
         assert_eq!(go_export.len(), 300);
 
-        // The Rust peer refuses to start on the Go datastore and explains how to migrate.
         peer.use_tested_program();
-        let message = refused(&peer, &["daemon"]);
-        assert!(
-            message.contains(datastore)
-                && message.contains("state export")
-                && message.contains("--start-empty"),
-            "{message}"
-        );
-        let message = refused(&peer, &["state", "export"]);
-        assert!(message.contains("stored by the Go ipfs-cluster-service"), "{message}");
+        assert_eq!(export(&peer, "ours.json"), go_export);
         run_ok(&peer, &["state", "import", "-f", peer.path("go.json").to_str().unwrap()]);
         assert_eq!(export(&peer, "ours.json"), go_export);
         peer.start().await;
@@ -146,12 +130,10 @@ async fn crdt_member_migrates_in_place_and_back() {
     wait_for_pins(&moves, 20).await;
     assert!(moves.stop().await.success());
 
-    // The peerstore lists the other peer, so the Rust peer starts, logs that it ignores the Go datastore, and syncs.
     moves.use_tested_program();
     moves.start().await;
     wait_for_pins(&moves, 20).await;
-    assert!(!moves.logged("holds the pins of a Go peer, which are not read").is_empty());
-    assert!(!moves.logged("fetched from the other peers, which needs no import").is_empty());
+    assert!(!moves.logged("took over the pins of the Go peer").is_empty());
     assert_eq!(moves.rest("POST", &format!("/pins/{}?name=ours", cid(100))).await.status, 200);
     wait_for_pins(&stays, 21).await;
     assert!(moves.stop().await.success(), "{}", moves.log());
@@ -193,8 +175,6 @@ async fn raft_cluster_migrates_from_go_and_back() {
     run_go_state_command(&first, &["state", "export", "-f", &file]);
     first.use_tested_program();
     second.use_tested_program();
-    let message = refused(&first, &["daemon"]);
-    assert!(message.contains("the raft log of a Go peer"), "{message}");
     run_ok(&first, &["state", "import", "-f", &file]);
     first.start().await;
     second.start_with(&["--bootstrap", &first.addr()]).await;

@@ -48,6 +48,7 @@ fn prepare(
 ) -> Result<(), Error> {
     if start_empty && config.consensus() == Some(Consensus::Raft) && backups::is_go_state(&data::path(config))
     {
+        warn!(target: "service", "the Raft log of the Go peer is moved to a backup, because of --start-empty");
         return Ok(offline::clean(config)?);
     }
     let Some(found) = GoDatastore::find(config)? else { return Ok(()) };

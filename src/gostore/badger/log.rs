@@ -140,9 +140,12 @@ pub(crate) fn replay(
     let is_unused =
         window.at(offset, MAX_HEADER_BYTES)?.iter().take(MAX_HEADER_BYTES as usize).all(|byte| *byte == 0);
     // Badger 1 appends to its file, so its unfinished write is cut off. Badger 3 writes into a file full of zeros.
-    let is_whole =
-        window.entry_size(offset, version)?.is_some_and(|n_bytes| offset + n_bytes <= window.input.len);
-    let is_torn = is_last && !(version == Version::One && is_whole);
+    let n_bytes = window.entry_size(offset, version)?;
+    let is_torn = is_last
+        && match version {
+            Version::One => n_bytes.is_none_or(|n_bytes| offset + n_bytes > window.input.len),
+            Version::Three => offset + n_bytes.unwrap_or(MAX_HEADER_BYTES) <= window.input.len,
+        };
     if !(is_unused || is_torn) || window.has_commit_after(offset + MAX_HEADER_BYTES)? {
         return Err(damaged(format!("the entry at byte {offset} is not intact")));
     }

@@ -68,6 +68,11 @@ pub(crate) fn open(directory: &Directory, scratch: &Path) -> Result<(Merge, Valu
     {
         return Err(damaged(format!("it does not list the table {number:06}.sst"))).in_file(&manifest_path);
     }
+    // A clean stop removes the file `LOCK` as well.
+    let has_lost_log =
+        version == Version::Three && directory.has("LOCK") && directory.numbers("mem").is_empty();
+    require(!has_lost_log, "it was not closed, and its write-ahead log (*.mem) is missing")
+        .in_file(&directory.path)?;
     let mut tables = Vec::new();
     for (number, (level, details)) in listed {
         let path = directory.numbered(number, "sst");

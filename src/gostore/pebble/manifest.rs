@@ -31,6 +31,8 @@ pub(crate) struct Manifest {
     pub(crate) tables: BTreeMap<u64, ListedTable>,
     /// The number of the first log that has not been flushed to a table.
     pub(crate) first_log: u64,
+    /// An upper bound of the sequence numbers in the tables.
+    pub(crate) last_sequence: u64,
 }
 
 pub(crate) struct ListedTable {
@@ -58,7 +60,8 @@ impl Manifest {
                 COMPARATOR if reader.sized()? == b"leveldb.BytewiseComparator" => {}
                 COMPARATOR => return Err(unsupported("a custom order of keys")),
                 LOG_NUMBER => self.first_log = reader.varint()?,
-                NEXT_FILE_NUMBER | LAST_SEQUENCE | PREVIOUS_LOG_NUMBER => _ = reader.varint()?,
+                LAST_SEQUENCE => self.last_sequence = reader.varint()?,
+                NEXT_FILE_NUMBER | PREVIOUS_LOG_NUMBER => _ = reader.varint()?,
                 COMPACT_POINTER => _ = (reader.varint()?, reader.sized()?),
                 DELETED_FILE => {
                     let (_level, number) = (reader.varint()?, reader.varint()?);

@@ -19,6 +19,9 @@ use crate::merge::{self, Kind, LogSorter, Merge, Row, TableFile};
 /// The newest format version of Pebble that ipfs-cluster 1.1.6 can write.
 const MAX_FORMAT_VERSION: u64 = 24;
 
+/// Pebble gives no write a sequence number up to this one.
+const RESERVED_SEQUENCES: u64 = 9;
+
 // The kinds of keys that ipfs-cluster can cause. Pebble 2.1.5, `internal/base/internal.go`.
 const DELETE: u8 = 0;
 const SET: u8 = 1;
@@ -65,7 +68,7 @@ pub(crate) fn open(directory: &Directory, manifest_path: &Path, scratch: &Path) 
         return Err(unsupported(format!("Pebble's format version {version}"))).in_file(&directory.path);
     }
     let manifest = Manifest::read(manifest_path).in_file(manifest_path)?;
-    let logs = read_logs(directory, manifest_path, manifest.first_log, scratch)?;
+    let logs = read_logs(directory, manifest_path, &manifest, scratch)?;
     let tables = manifest.tables.into_iter().map(|(number, table)| {
         let extension = if directory.has(&format!("{number:06}.ldb")) { "ldb" } else { "sst" };
         let path = directory.numbered(number, extension);
@@ -77,7 +80,12 @@ pub(crate) fn open(directory: &Directory, manifest_path: &Path, scratch: &Path) 
 }
 
 /// Reads the logs whose entries are not in tables yet.
-fn read_logs(directory: &Directory, manifest: &Path, first: u64, scratch: &Path) -> Result<LogSorter, Error> {
+fn read_logs(
+    directory: &Directory,
+    manifest_path: &Path,
+    manifest: &Manifest,
+    scratch: &Path,
+) -> Result<LogSorter, Error> {
     let options = directory.names.iter().rev().find(|name| name.starts_with("OPTIONS-"));
     let options = options.map(|name| directory.path.join(name));
     let is_pebble = options.is_some() || marker(directory, "manifest").is_some();
@@ -86,26 +94,40 @@ fn read_logs(directory: &Directory, manifest: &Path, first: u64, scratch: &Path)
         None => false,
     };
     let mut numbers = directory.numbers("log");
-    numbers.retain(|number| *number >= first);
-    // A log is deleted only after the manifest has moved on. So either a log is lost, or the end of the manifest is.
-    if !has_no_logs && numbers.first().is_none_or(|number| first != 0 && *number != first) {
-        let log = directory.numbered(first, "log");
-        return Err(damaged(format!("it needs the log {}, which is missing", log.display())))
-            .in_file(manifest);
-    }
+    numbers.retain(|number| *number >= manifest.first_log);
+    let mut first_sequence = None;
     let (mut sorter, mut unfinished) = (LogSorter::new(&directory.path, scratch), None::<PathBuf>);
-    for number in numbers {
+    for number in numbers.iter().copied() {
         let path = directory.numbered(number, "log");
         let mut log = Log::open(&path, is_pebble.then_some(number)).in_file(&path)?;
         while let Some(record) = log.next().in_file(&path)? {
             if let Some(earlier) = &unfinished {
                 return Err(damaged("it ends within a record, although a later log exists")).in_file(earlier);
             }
-            decode_batch(record, |row| sorter.push(row)).in_file(&path)?;
+            let push = |row: Row<'_>| {
+                first_sequence.get_or_insert(row.version);
+                sorter.push(row)
+            };
+            decode_batch(record, push).in_file(&path)?;
         }
         if log.end == Some(End::Torn) {
             unfinished = Some(path);
         }
+    }
+    // A log is deleted only after the manifest has moved on. If one is missing, it is lost, or the end of the manifest is.
+    // Pebble 2.1 can name a number that no log ever had, so the next log only has to continue where the tables end.
+    let is_unlisted = |table: &u64| *table > manifest.first_log && !manifest.tables.contains_key(table);
+    let is_complete = match (numbers.first(), first_sequence) {
+        (None, _) => false,
+        (Some(first), _) if [0, *first].contains(&manifest.first_log) => true,
+        _ if !is_pebble => false,
+        (_, Some(sequence)) => sequence <= manifest.last_sequence.max(RESERVED_SEQUENCES).saturating_add(1),
+        (_, None) => !directory.numbers("sst").iter().any(is_unlisted),
+    };
+    if !is_complete && !has_no_logs {
+        let text =
+            format!("a write-ahead log with a number of at least {:06} is missing", manifest.first_log);
+        return Err(damaged(text)).in_file(manifest_path);
     }
     Ok(sorter)
 }

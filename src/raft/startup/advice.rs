@@ -85,28 +85,29 @@ impl Advisor {
             Obstacle::Succession(Standing { offering, running_go, absent }) => {
                 let n_members = offering.len() + running_go.len() + absent.len();
                 let (n_offering, n_needed) = (offering.len(), n_members / 2 + 1);
+                if n_offering >= n_needed {
+                    return "the members of the Go cluster are choosing the one with the latest log"
+                        .to_owned();
+                }
                 let mut text = format!(
-                    "this peer has the Raft log of a Go peer, and the cluster restarts once {n_needed} of its \
-                     {n_members} members run ipfs-cluster-rs and reach each other. So far, {n_offering} of them do."
+                    "the Go cluster restarts once {n_needed} of its {n_members} members run ipfs-cluster-rs with their \
+                     logs. This peer reaches {n_offering}, counting itself."
                 );
                 if !running_go.is_empty() {
                     text += &format!(" Swap the program of those that still run Go: {}.", list(running_go));
                 }
                 if !absent.is_empty() {
                     text += &format!(
-                        " Start those that are offline or have no usable Go log: {}. If a majority is gone for good, \
-                         stop this peer, and run `{service} state export -f pins.json`, `rm -f {peerstore}` and \
-                         `{service} state import pins.json`",
+                        " These offer no log: {}. Start them, or add their addresses to {peerstore} and restart this \
+                         peer. If they are gone for good, see docs/how-to/migrate.md",
                         list(absent)
                     );
                 }
                 text
             }
-            Obstacle::UnreadableGoLog(cause) => format!(
-                "the raft log of a Go peer cannot be taken over: {cause}. Nothing was changed. If a majority of the \
-                 members have intact logs, start them with ipfs-cluster-rs, and this peer joins them at its next \
-                 start. Otherwise restore its files, or a backup with `{service} state import`"
-            ),
+            Obstacle::UnreadableGoLog(cause) => {
+                format!("this directory holds the raft log of a Go peer, which cannot be taken over: {cause}")
+            }
             Obstacle::MembershipUnconfirmed => format!(
                 "this peer was joining or leaving its cluster when it stopped, and no member of that cluster answers. \
                  Start the other members. To discard this peer's state, run `{service} state cleanup`"

@@ -150,7 +150,13 @@ fn examine_go_log(directory: &RaftDirectory, scratch: &Path) -> Result<GoLog, St
         let n_pins = pins.try_fold(0, |n_pins, pin| pin.map(|_| n_pins + 1))?;
         Ok(GoLog { offer: Offer { term, index, members, ..Offer::default() }, n_pins })
     };
-    read().map_err(|cause: gostore::Error| cause.to_string())
+    read().map_err(|cause: gostore::Error| {
+        format!(
+            "{cause}. Nothing was changed. If a majority of the members have intact logs, start them with \
+             ipfs-cluster-rs, and this peer joins them at its next start. Otherwise restore its files, or run `state \
+             import` with a backup"
+        )
+    })
 }
 
 /// Verifies all log entries. Returns the last membership among them, and whether any write is not applied yet.
