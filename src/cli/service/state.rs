@@ -60,13 +60,13 @@ pub(super) async fn export(context: &Context, run: &Run) -> Result<(), Failure> 
 enum Exported {
     Own(Box<Offline>),
     /// The files of a Go peer that have not been taken over.
-    Go(Peekable<GoPins>),
+    Go(Box<Peekable<GoPins>>),
 }
 
 impl Exported {
     fn open(config: &Config) -> Result<Self, Failure> {
         match takeover::pending_pins(config).map_err(failed("opening datastore"))? {
-            Some(pins) => Ok(Self::Go(pins.peekable())),
+            Some(pins) => Ok(Self::Go(Box::new(pins.peekable()))),
             None => take_over(config).and_then(|()| open(config)).map(|peer| Self::Own(Box::new(peer))),
         }
     }

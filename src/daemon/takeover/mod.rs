@@ -68,6 +68,9 @@ impl From<consensus::Error> for Error {
     }
 }
 
+/// Fills a new database from a datastore, and returns the Go peer's heads.
+type Fill = fn(&dyn store::Kv, &Source, &dyn Fn(f64)) -> Result<Vec<Cid>, takeover::Error>;
+
 /// A Go datastore in a peer's directory.
 pub(crate) struct GoDatastore<'a> {
     config: &'a Config,
@@ -243,8 +246,7 @@ impl<'a> GoDatastore<'a> {
     ) -> Result<(), Error> {
         let path = self.path();
         info!(target: "service", "taking over the pins of the Go peer in {path}");
-        let build = |fill: fn(&dyn store::Kv, &Source, &dyn Fn(f64)) -> Result<Vec<Cid>, takeover::Error>,
-                     is_stale| {
+        let build = |fill: Fill, is_stale: bool| {
             offline::rebuild(self.config, OldState::Keep, |db: &Db, scratch| {
                 let heads =
                     fill(db, &Source { scratch: scratch.to_owned(), ..self.source.clone() }, progress)?;
