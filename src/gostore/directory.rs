@@ -50,7 +50,10 @@ impl Directory {
 
 /// Returns whether a directory may hold a Go datastore. An unreadable one may, so that opening it reports the error.
 pub fn has_files(path: &Path) -> bool {
-    path.is_dir() && !Directory::list(path).is_ok_and(|directory| directory.names.is_empty())
+    // These files are all that exists if a Go peer was stopped while it created the store.
+    let is_preliminary =
+        |name: &String| ["LOCK", "LOG", "MANIFEST-000001", "MANIFEST-REWRITE"].contains(&name.as_str());
+    path.is_dir() && !Directory::list(path).is_ok_and(|directory| directory.names.iter().all(is_preliminary))
 }
 
 /// A summary of a directory's file names, sizes and modification times. It changes whenever a Go peer has run.

@@ -159,6 +159,23 @@ fn missing_or_truncated_file_never_shortens_the_list() {
 }
 
 #[test]
+fn store_that_was_killed_while_it_opened_is_intact() {
+    let fixture =
+        Fixture::all().into_iter().find(|fixture| fixture.name == "1.1.6-rollback-killed.tar.gz").unwrap();
+    // The manifest is newer than the options, and only a log that has been flushed exists.
+    for (new, old) in [("000015.log", "000008.log"), ("OPTIONS-000016", "OPTIONS-000009")] {
+        fs::rename(fixture.store.join(new), fixture.store.join(old)).unwrap();
+    }
+    assert!(fixture.read().unwrap().len() > 20);
+
+    let created = tempfile::tempdir().unwrap();
+    for (name, is_store) in [("LOCK", false), ("MANIFEST-000001", false), ("000002.log", true)] {
+        fs::write(created.path().join(name), "").unwrap();
+        assert_eq!(crate::has_files(created.path()), is_store);
+    }
+}
+
+#[test]
 fn locked_store_is_refused() {
     for fixture in Fixture::all() {
         let file = fixture.files(&["LOCK", "raft.db"]).pop().filter(|_| !fixture.name.contains("badger"));

@@ -118,7 +118,7 @@ fn read_logs(
     // Pebble 2.1 can name a number that no log ever had, so the next log only has to continue where the tables end.
     let is_unlisted = |table: &u64| *table > manifest.first_log && !manifest.tables.contains_key(table);
     let is_complete = match (numbers.first(), first_sequence) {
-        (None, _) => false,
+        (None, _) => is_opening(directory, manifest_path),
         (Some(first), _) if [0, *first].contains(&manifest.first_log) => true,
         _ if !is_pebble => false,
         (_, Some(sequence)) => sequence <= manifest.last_sequence.max(RESERVED_SEQUENCES).saturating_add(1),
@@ -130,6 +130,15 @@ fn read_logs(
         return Err(damaged(text)).in_file(manifest_path);
     }
     Ok(sorter)
+}
+
+/// Returns whether Pebble was stopped while it opened the store. It flushes the old logs and writes a new manifest. Only
+/// then does it create a log, write its options and delete the old logs.
+fn is_opening(directory: &Directory, manifest_path: &Path) -> bool {
+    let number = |name: &str, prefix: &str| name.strip_prefix(prefix)?.parse::<u64>().ok();
+    let options = directory.names.iter().filter_map(|name| number(name, "OPTIONS-")).max();
+    let manifest = manifest_path.file_name().and_then(|name| number(name.to_str()?, "MANIFEST-"));
+    options.is_some() && options < manifest && !directory.numbers("log").is_empty()
 }
 
 /// Decodes a log record, which is a batch of writes with consecutive sequence numbers.

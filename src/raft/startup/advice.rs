@@ -98,7 +98,7 @@ impl Advisor {
                 }
                 if !absent.is_empty() {
                     text += &format!(
-                        " These offer no log: {}. Start them, or add their addresses to {peerstore} and restart this \
+                        " These offer no log: {}. Start them with ipfs-cluster-rs, or add their addresses to {peerstore} and restart this \
                          peer. If they are gone for good, see docs/how-to/migrate.md",
                         list(absent)
                     );
