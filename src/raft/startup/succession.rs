@@ -5,7 +5,7 @@
 //! made an offer no longer run the Go implementation, so its cluster cannot commit anything more.
 //!
 //! A peer with a majority first announces that it is founding, and then asks again. So of two peers that reach each
-//! other, at most one goes on. The new cluster has the old members, so it needs a majority of them in any case.
+//! other, at most one founds. The new cluster has the old members, so it needs a majority of them in any case.
 
 use cluster_compat::types::PeerId;
 
