@@ -20,8 +20,8 @@ use wire::daemon::FetchRequest;
 use wire::moves::MovesRequest;
 use wire::orphan::Wanted;
 
-use super::fetch::Origin;
-use super::writer::Source;
+use super::writes::fetch::Origin;
+use super::writes::writer::Source;
 use super::{Cluster, LIST_BYTES, VERSION, refuse_follower, with_memory};
 
 /// Additional memory reserved per pin while the statuses of all pins are listed.

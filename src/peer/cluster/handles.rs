@@ -14,13 +14,13 @@ use tokio::sync::Notify;
 use tracker::Tracker;
 
 use super::DaemonSeen;
-use super::callers::Authors;
 use super::feed::Feed;
+use super::writes::callers::Authors;
 use crate::pinset_sync::PinsetSync;
 use crate::placement::Placement;
 
 /// Settings and shared handles from which each component's constructor clones what it needs.
-pub(super) struct Handles {
+pub(crate) struct Handles {
     pub(super) peer: PeerId,
     pub(super) config: Arc<config::Cluster>,
     pub(super) allocate_by: Vec<String>,

@@ -60,50 +60,20 @@
 //!   is bounded, and a response does not wait for a member whose pings have stopped.
 //! - Error messages that a client can see match those of the Go implementation.
 
-mod add;
-mod alerts;
-mod allocate;
 mod api;
-mod audit;
-mod backup;
-mod blocks;
-mod callers;
-mod choices;
-mod conflicts;
-mod connector;
-mod daemon_connector;
-mod daemons;
-mod diagnostics;
-mod edit;
-mod events;
-mod expiry;
 mod feed;
-mod fetch;
 mod handles;
 mod health;
-mod ingest;
-mod join;
+mod ipfs;
 mod lifecycle;
-mod members;
-mod merge;
-mod mfs;
-mod orphans;
-mod owners;
-mod peers;
-mod pinset_watch;
-mod publisher;
-mod reader;
+mod membership;
+mod pins;
 mod readiness;
-mod received;
-mod removal;
-mod repos;
+mod reports;
 mod rpc_handler;
-mod sharded;
-mod status;
-mod temp_pins;
-mod upper_pins;
+mod uploads;
 mod wiring;
-mod writer;
+mod writes;
 
 use std::sync::Arc;
 

@@ -17,8 +17,8 @@ use tracker::Tracker;
 
 use super::Stage;
 use super::handles::Handles;
-use super::join::Joiner;
 use super::lifecycle::Lifecycle;
+use super::membership::join::Joiner;
 use crate::pinset_sync::PinsetSync;
 
 /// Time limit for the consensus, the database and the IPFS daemon, which are checked concurrently.

@@ -63,7 +63,7 @@ const LIMITS: Limits = Limits { memory: 1 << 20, disk: 32 << 20, write_every: Du
 
 /// A handle to the event log. Clones share the same log.
 #[derive(Clone)]
-pub(super) struct Feed {
+pub(crate) struct Feed {
     inner: Arc<Inner>,
 }
 

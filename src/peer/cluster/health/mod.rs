@@ -34,8 +34,8 @@ use self::counter::PinCounter;
 use self::reports::Reports;
 use super::handles::Handles;
 use super::internal_error;
-use super::members::MemberClient;
 use super::readiness::Readiness;
+use crate::cluster::membership::members::MemberClient;
 use crate::pinset_sync::PinsetSync;
 use crate::placement::Placement;
 
@@ -49,7 +49,7 @@ const WARM_WAIT: Duration = Duration::from_millis(15);
 const MAX_UNTRUSTED_REPORTS: usize = 32;
 
 /// Computes the health summary.
-pub(super) struct Health {
+pub(crate) struct Health {
     peer: PeerId,
     is_follower: bool,
     consensus: Arc<dyn Consensus>,

@@ -25,7 +25,7 @@ use wire::replicas::{Position, encode_position};
 use super::census::Allocation;
 use super::{COLD_WAIT, WARM_WAIT};
 use crate::cluster::handles::Handles;
-use crate::cluster::members::MemberClient;
+use crate::cluster::membership::members::MemberClient;
 use crate::pinset_sync::PinsetSync;
 
 /// A report is reused for this long, or for one ping interval if that is shorter.

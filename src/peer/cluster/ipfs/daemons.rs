@@ -1,0 +1,214 @@
+//! Read-only commands on the IPFS daemon of this peer or of another trusted peer.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use base::task::Tasks;
+use bytes::Bytes;
+use cluster_compat::api::{DaemonResponse, Error, Result};
+use cluster_compat::config;
+use cluster_compat::types::{Cid, PeerId};
+use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _, future, stream};
+use http::{HeaderMap, HeaderName, HeaderValue};
+use net::monitor::Monitor;
+use net::rpc::{self, Call, Failure, Outcomes};
+use state::consensus::Consensus;
+use tokio::sync::Notify;
+
+use crate::cluster::handles::Handles;
+use crate::cluster::internal_error;
+use crate::cluster::membership::members::MemberClient;
+use crate::cluster::pins::allocate::PING;
+
+/// The commands that a trusted peer may run on this peer's daemon with any options. None of them changes anything.
+const COMMANDS: [&str; 13] = [
+    "block/get",
+    "block/stat",
+    "cat",
+    "dag/export",
+    "dag/get",
+    "dag/resolve",
+    "dag/stat",
+    "get",
+    "ls",
+    "pin/ls",
+    "refs",
+    "resolve",
+    "version",
+];
+
+/// The only request for the daemon's configuration that is allowed, because other sections contain secrets.
+const IMPORT_SETTINGS: &str = "config?arg=Import";
+
+/// The response headers that describe a command's output.
+const HEADERS: [&str; 4] = ["content-type", "x-stream-output", "x-chunked-output", "x-content-length"];
+
+/// How long a caller waits until the daemons have dropped a pin that was removed from the pinset.
+const UNPIN_TIMEOUT: Duration = Duration::from_secs(3);
+const UNPIN_POLL_EVERY: Duration = Duration::from_millis(20);
+
+/// Delay before the empty block is stored for a read. All reads that start meanwhile share one request.
+const EMPTY_BLOCK_DELAY: Duration = Duration::from_secs(1);
+
+/// Access to the IPFS daemons of the cluster.
+pub(crate) struct Daemons {
+    peer: PeerId,
+    config: Arc<config::Cluster>,
+    ipfs: kubo::Client,
+    consensus: Arc<dyn Consensus>,
+    monitor: Monitor,
+    tasks: Tasks,
+    connect_daemons: Arc<Notify>,
+    members: Arc<MemberClient>,
+    /// Whether a task is about to store the empty block.
+    is_preparing: AtomicBool,
+}
+
+impl Daemons {
+    pub(crate) fn new(handles: &Handles, members: &Arc<MemberClient>) -> Arc<Self> {
+        Arc::new(Self {
+            peer: handles.peer,
+            config: Arc::clone(&handles.config),
+            ipfs: handles.ipfs.clone(),
+            consensus: Arc::clone(&handles.consensus),
+            monitor: handles.monitor.clone(),
+            tasks: handles.tasks.clone(),
+            connect_daemons: Arc::clone(&handles.connect_daemons),
+            members: Arc::clone(members),
+            is_preparing: AtomicBool::new(false),
+        })
+    }
+
+    /// Returns this peer, followed by the trusted peers that are online. A follower returns only itself.
+    pub(crate) fn peers(&self) -> Vec<PeerId> {
+        let online = self.monitor.latest_valid(PING).into_iter().filter_map(|ping| ping.peer);
+        let others = online.filter(|peer| {
+            *peer != self.peer && self.consensus.is_trusted(peer) && !self.config.follower_mode
+        });
+        std::iter::once(self.peer).chain(others).collect()
+    }
+
+    /// Makes sure in the background that the local daemon can fetch content from the other daemons: it connects to them,
+    /// and gets the empty block, which they never send.
+    pub(crate) fn prepare_read(self: &Arc<Self>) {
+        if self.is_preparing.swap(true, Ordering::Relaxed) {
+            return;
+        }
+        self.connect_daemons.notify_one();
+        let this = Arc::clone(self);
+        self.tasks.spawn_until_stopped("empty block", async move {
+            tokio::time::sleep(EMPTY_BLOCK_DELAY).await;
+            this.is_preparing.store(false, Ordering::Relaxed);
+            if this.peers().len() > 1 {
+                this.ipfs.put_empty_block().await;
+            }
+        });
+    }
+
+    /// Runs a read-only command on the daemon of `peer`.
+    pub(crate) async fn query(&self, peer: PeerId, command: &str) -> Result<DaemonResponse> {
+        if peer == self.peer {
+            return self.query_own(command).await;
+        }
+        let argument = wire::daemon::encode_bytes(command.as_bytes());
+        let mut replies = self.members.request_list(peer, Call::Query, vec![argument]).map_err(peer_error);
+        let head =
+            replies.try_next().await?.ok_or_else(|| internal_error(format!("{peer} sent no response")))?;
+        let headers = match wire::daemon::decode_head(&head).map_err(internal_error)? {
+            Ok(headers) => headers,
+            Err(message) => return Ok(DaemonResponse::Failure(message)),
+        };
+        let header =
+            |name| Some((HeaderName::from_static(name), HeaderValue::from_str(headers.get(name)?).ok()?));
+        let body =
+            replies.map(|reply| wire::daemon::decode_bytes(&reply?).map(Bytes::from).map_err(internal_error));
+        Ok(DaemonResponse::Output {
+            headers: HEADERS.into_iter().filter_map(header).collect(),
+            body: body.boxed(),
+        })
+    }
+
+    async fn query_own(&self, command: &str) -> Result<DaemonResponse> {
+        // This is the only form of `files/stat` that is allowed, because others could read the daemon's MFS.
+        if let Some(cid) = wire::daemon::parse_size_query(command) {
+            return match self.ipfs.stored_size_of(&cid).await {
+                Ok(size) => {
+                    let json = Bytes::from(format!("{{\"CumulativeSize\":{size}}}\n"));
+                    Ok(DaemonResponse::Output {
+                        headers: HeaderMap::new(),
+                        body: stream::iter([Ok(json)]).boxed(),
+                    })
+                }
+                Err(cause) => Ok(DaemonResponse::Failure(daemon_error(cause).message)),
+            };
+        }
+        let name = command.split_once('?').map_or(command, |(name, _)| name);
+        if !COMMANDS.contains(&name) && command != IMPORT_SETTINGS {
+            return Err(Error::bad_request(format!(
+                "the command {name:?} may not be run on a peer's daemon"
+            )));
+        }
+        match self.ipfs.run(command).await {
+            Ok(kubo::Output { headers, body }) => {
+                let header = |name| Some((HeaderName::from_static(name), headers.get(name)?.clone()));
+                let headers: HeaderMap = HEADERS.into_iter().filter_map(header).collect();
+                Ok(DaemonResponse::Output { headers, body: body.map_err(daemon_error).boxed() })
+            }
+            Err(kubo::Error::Daemon { message, status: 400 | 500, .. }) => {
+                Ok(DaemonResponse::Failure(message))
+            }
+            Err(kubo::Error::Refused { body, status: 400, .. }) => {
+                Ok(DaemonResponse::Failure(body.trim_end().to_owned()))
+            }
+            Err(cause) => Err(internal_error(cause)),
+        }
+    }
+
+    /// Runs a command for another peer, and returns the replies of its `IPFSConnector.Query` call.
+    pub(crate) fn serve(self: Arc<Self>, command: String) -> Outcomes {
+        let replies = async move {
+            let (head, body) = match self.query_own(&command).await? {
+                DaemonResponse::Failure(message) => (Err(message), stream::empty().boxed()),
+                DaemonResponse::Output { headers, body } => {
+                    let text = |(name, value): (&HeaderName, &HeaderValue)| {
+                        Some((name.to_string(), value.to_str().ok()?.to_owned()))
+                    };
+                    (Ok(headers.iter().filter_map(text).collect()), body)
+                }
+            };
+            let body = body.map_ok(|chunk| wire::daemon::encode_bytes(&chunk));
+            Ok::<_, Error>(stream::iter([Ok(wire::daemon::encode_head(&head))]).chain(body))
+        };
+        replies.into_stream().try_flatten().map_err(|cause| Failure::Method(cause.message)).boxed()
+    }
+
+    /// Waits briefly until no daemon pins `cid`, so that a garbage collection that follows an unpin frees the blocks.
+    pub(crate) async fn wait_until_unpinned(&self, cid: Cid, is_direct: bool) {
+        let command = format!("pin/ls?arg={cid}&type={}", if is_direct { "direct" } else { "recursive" });
+        let wait = async |peer: PeerId| {
+            while let Ok(DaemonResponse::Output { .. }) = self.query(peer, &command).await {
+                tokio::time::sleep(UNPIN_POLL_EVERY).await;
+            }
+        };
+        // A daemon that is slower drops the pin later, so a timeout is not an error.
+        let _ =
+            tokio::time::timeout(UNPIN_TIMEOUT, future::join_all(self.peers().into_iter().map(wait))).await;
+    }
+}
+
+/// Converts a daemon's failure to an error that has the daemon's own message, which Kubo's clients compare.
+pub(crate) fn daemon_error(cause: kubo::Error) -> Error {
+    match cause {
+        kubo::Error::Daemon { message, .. } => Error::internal(message),
+        cause => internal_error(cause),
+    }
+}
+
+/// Converts the failure of a call to an error that has the other peer's own message.
+pub(crate) fn peer_error(cause: rpc::Error) -> Error {
+    match cause {
+        rpc::Error::Method(message) => Error::internal(message),
+        cause => internal_error(cause),
+    }
+}

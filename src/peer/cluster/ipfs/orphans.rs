@@ -1,0 +1,124 @@
+//! Orphans: pins on a member's IPFS daemon that the pinset does not allocate to that member.
+
+use std::sync::Arc;
+
+use cluster_compat::api::Items;
+use cluster_compat::config;
+use cluster_compat::types::{Orphan, PeerId};
+use futures::stream::BoxStream;
+use futures::{StreamExt as _, TryStreamExt as _, future, stream};
+use net::rpc;
+use net::rpc::Call;
+use tracker::Tracker;
+use wire::orphan::Wanted;
+
+use crate::cluster::handles::Handles;
+use crate::cluster::membership::members::{MAX_CONCURRENT_REQUESTS, MemberClient};
+use crate::cluster::pins::reader::PinReader;
+use crate::cluster::refuse_follower;
+use crate::cluster::reports::diagnostics::UNSUPPORTED_BY_GO_PEER;
+use crate::pinset_sync::PinsetSync;
+use crate::placement::Placement;
+
+/// Lists and removes orphans (daemon pins that the pinset does not allocate to their peer) on this peer and on other
+/// members.
+pub(crate) struct Orphans {
+    peer: PeerId,
+    config: Arc<config::Cluster>,
+    tracker: Tracker,
+    placement: Placement,
+    sync: Arc<PinsetSync>,
+    members: Arc<MemberClient>,
+    reader: Arc<PinReader>,
+}
+
+impl Orphans {
+    pub(crate) fn new(handles: &Handles, members: &Arc<MemberClient>, reader: &Arc<PinReader>) -> Arc<Self> {
+        Arc::new(Self {
+            peer: handles.peer,
+            config: Arc::clone(&handles.config),
+            tracker: handles.tracker.clone(),
+            placement: handles.placement.clone(),
+            sync: Arc::clone(&handles.sync),
+            members: Arc::clone(members),
+            reader: Arc::clone(reader),
+        })
+    }
+
+    /// Lists the orphans (daemon pins that are not allocated to their peer) of all members, or of this peer if `local`
+    /// is set. If `wanted` asks for removal, those that the cluster itself pinned are unpinned.
+    pub(crate) fn orphans_of_members(self: &Arc<Self>, wanted: Wanted, local: bool) -> Items<Orphan> {
+        let is_allowed = if wanted.removes { refuse_follower(&self.config) } else { Ok(()) };
+        if let Err(cause) = is_allowed.and_then(|()| self.sync.require()) {
+            return stream::iter([Err(cause)]).boxed();
+        }
+        let this = Arc::clone(self);
+        let rows = async move {
+            let members = match local {
+                true => Ok(vec![this.peer]),
+                false => this.members.visible_members().await,
+            };
+            match members {
+                Ok(members) => {
+                    let of = move |peer| this.orphans_of(peer, wanted);
+                    stream::iter(members).map(of).flatten_unordered(MAX_CONCURRENT_REQUESTS).map(Ok).boxed()
+                }
+                Err(cause) => stream::iter([Err(cause)]).boxed(),
+            }
+        };
+        stream::once(rows).flatten().boxed()
+    }
+
+    /// Lists or removes the daemon pins that are not allocated to this peer. Removal first waits for all acknowledged
+    /// writes, because an outdated pinset could lack a CID that the cluster has pinned again.
+    pub(crate) fn own_orphans(
+        self: &Arc<Self>,
+        wanted: Wanted,
+    ) -> BoxStream<'static, Result<Orphan, String>> {
+        let this = Arc::clone(self);
+        let rows = async move {
+            this.sync.require().map_err(|cause| cause.message)?;
+            if wanted.removes {
+                this.reader.read_barrier().await.map_err(|cause| cause.message)?;
+                this.sync.catch_up().await.map_err(|cause| cause.message)?;
+            }
+            Ok::<_, String>(this.tracker.orphans(wanted).map_err(|cause| cause.to_string()))
+        };
+        stream::once(rows).try_flatten().boxed()
+    }
+
+    /// Lists or removes the daemon pins of one member that are not allocated to it. A failure is returned as a row with
+    /// an error.
+    fn orphans_of(self: &Arc<Self>, peer: PeerId, wanted: Wanted) -> BoxStream<'static, Orphan> {
+        let peername = self.placement.membership().name_of(&peer);
+        let error_row = {
+            let peername = peername.clone();
+            move |error: String| {
+                let (name, peername) = (String::new(), peername.clone());
+                Orphan { cid: None, name, peer, peername, from_cluster: false, error }
+            }
+        };
+        let rows = match peer == self.peer {
+            true => self.own_orphans(wanted).left_stream(),
+            false => {
+                let replies = self.members.request_list(
+                    peer,
+                    Call::Orphans,
+                    vec![wire::orphan::encode_wanted(&wanted)],
+                );
+                // A member that refuses the call, as followers do, contributes no rows.
+                let replies =
+                    replies.filter(|reply| future::ready(!reply.as_ref().is_err_and(rpc::Error::is_refusal)));
+                let rows = replies.map(move |reply| match reply {
+                    Ok(reply) => {
+                        wire::orphan::decode(&reply, peer, &peername).map_err(|cause| cause.to_string())
+                    }
+                    Err(rpc::Error::Server(_)) => Err(UNSUPPORTED_BY_GO_PEER.to_owned()),
+                    Err(cause) => Err(cause.to_string()),
+                });
+                rows.right_stream()
+            }
+        };
+        rows.map(move |row| row.unwrap_or_else(&error_row)).boxed()
+    }
+}

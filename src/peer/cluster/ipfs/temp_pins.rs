@@ -1,0 +1,86 @@
+//! Releases the temporary pins in this peer's IPFS daemon when they are no longer needed.
+
+use std::sync::Arc;
+
+use base::task::Tasks;
+use cluster_compat::types::{PeerId, Pin, PinType};
+use kubo::DueTempPin;
+use tracker::Tracker;
+
+use crate::cluster::handles::Handles;
+use crate::cluster::pins::reader::PinReader;
+use crate::pinset_sync::PinsetSync;
+
+/// Releases temporary pins that are no longer needed.
+pub(crate) struct TempPinReleaser {
+    peer: PeerId,
+    ipfs: kubo::Client,
+    tracker: Tracker,
+    sync: Arc<PinsetSync>,
+    tasks: Tasks,
+    reader: Arc<PinReader>,
+}
+
+impl TempPinReleaser {
+    pub(crate) fn new(handles: &Handles, reader: &Arc<PinReader>) -> Arc<Self> {
+        Arc::new(Self {
+            peer: handles.peer,
+            ipfs: handles.ipfs.clone(),
+            tracker: handles.tracker.clone(),
+            sync: Arc::clone(&handles.sync),
+            tasks: handles.tasks.clone(),
+            reader: Arc::clone(reader),
+        })
+    }
+
+    /// Starts the task that releases temporary pins: those of abandoned uploads, those whose content the IPFS daemon
+    /// has pinned, and at startup those left behind by a crash.
+    pub(crate) fn spawn_releases(self: &Arc<Self>) {
+        let (this, stop) = (Arc::clone(self), self.tasks.token());
+        self.tasks.spawn("keepers", async move {
+            stop.run_until_cancelled(async {
+                loop {
+                    for temp_pin in this.ipfs.take_due_temp_pins(false) {
+                        if !this.is_needed(&temp_pin).await {
+                            this.ipfs.release_temp_pin(&temp_pin.root).await;
+                        }
+                    }
+                    this.ipfs.temp_pin_due().await;
+                }
+            })
+            .await;
+        });
+    }
+
+    /// Whether a temporary pin is still needed, because one of the pins that it protects is not safely stored yet.
+    async fn is_needed(&self, temp_pin: &DueTempPin) -> bool {
+        let mut has_absent_pins = false;
+        for cid in &temp_pin.pins {
+            match self.reader.get_local(cid) {
+                Ok(Some(pin)) if !self.needs_protection(&pin).await => {}
+                Ok(None) if !self.ipfs.is_temp_pin(cid) => has_absent_pins = true,
+                _ => return true,
+            }
+        }
+        // A peer that does not know the pinset cannot tell an abandoned upload from a pin that it has yet to hear of.
+        has_absent_pins && (temp_pin.is_submitted || !self.sync.is_synced())
+    }
+
+    async fn needs_protection(&self, pin: &Pin) -> bool {
+        let (Self { ipfs, peer, tracker, .. }, cid) = (self, &pin.cid);
+        if pin.pin_type == PinType::Meta {
+            return false;
+        }
+        let depth = if pin.max_depth == 0 { 0 } else { -1 };
+        let is_safe = match pin.is_remote(peer) {
+            // The temporary pin may protect the only replica, so it stays until the allocated peers confirm that they
+            // have the content.
+            true => tracker.retention_of(pin).await.is_none(),
+            false => ipfs.pin_ls_cid(cid, depth).await.is_ok_and(|status| status.is_pinned(depth)),
+        };
+        if is_safe {
+            ipfs.on_replicated(cid);
+        }
+        !is_safe
+    }
+}

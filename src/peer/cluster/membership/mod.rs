@@ -1,0 +1,9 @@
+//! The members: joining and removing them, staying connected to them, and exchanging pings and metrics.
+
+pub(super) mod alerts;
+pub(super) mod connector;
+pub(super) mod join;
+pub(super) mod members;
+pub(super) mod peers;
+pub(super) mod publisher;
+pub(super) mod removal;

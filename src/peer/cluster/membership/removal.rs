@@ -1,0 +1,153 @@
+//! Permanent removal of members. If the consensus has an explicit membership, as Raft does, the member's pins are moved
+//! to other peers first.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use base::task::Tasks;
+use cluster_compat::api::{Error, Result};
+use cluster_compat::config;
+use cluster_compat::types::PeerId;
+use futures::{StreamExt as _, TryStreamExt as _, future, stream};
+use net::SharedNetwork;
+use net::monitor::Monitor;
+use net::rpc::Call;
+use state::consensus::Consensus;
+use tokio::sync::oneshot;
+use tracing::{debug, info, warn};
+use wire::msgpack::Writer;
+
+use super::members::{MAX_CONCURRENT_REQUESTS, MemberClient, REQUEST_TIMEOUT};
+use crate::cluster::handles::Handles;
+use crate::cluster::internal_error;
+use crate::cluster::reports::audit::Auditor;
+use crate::placement::Placement;
+
+/// How long a removal waits for the count of last replicas, which then continues in the background.
+const COUNT_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Removes members from the cluster.
+pub(crate) struct PeerRemoval {
+    peer: PeerId,
+    config: Arc<config::Cluster>,
+    consensus: Arc<dyn Consensus>,
+    network: SharedNetwork,
+    monitor: Monitor,
+    placement: Placement,
+    tasks: Tasks,
+    members: Arc<MemberClient>,
+    auditor: Arc<Auditor>,
+}
+
+impl PeerRemoval {
+    pub(crate) fn new(handles: &Handles, members: &Arc<MemberClient>, auditor: &Arc<Auditor>) -> Arc<Self> {
+        Arc::new(Self {
+            peer: handles.peer,
+            config: Arc::clone(&handles.config),
+            consensus: Arc::clone(&handles.consensus),
+            network: handles.network.clone(),
+            monitor: handles.monitor.clone(),
+            placement: handles.placement.clone(),
+            tasks: handles.tasks.clone(),
+            members: Arc::clone(members),
+            auditor: Arc::clone(auditor),
+        })
+    }
+
+    /// Removes a member. If the consensus manages membership, as Raft does, the consensus removes it. Otherwise only an
+    /// offline member can be removed, and all peers are told to forget it.
+    pub(crate) async fn peer_rm(&self, peer: PeerId) -> Result<()> {
+        if !self.consensus.can_remove() && self.placement.membership().is_missing(&peer) {
+            self.warn_about_last_replicas(peer).await;
+            self.forget_member(&peer).await;
+            // Notify all connected peers, not only the known members, because a member whose ping is late must also
+            // forget the removed peer.
+            let mut live: std::collections::BTreeSet<PeerId> =
+                self.network.connected_peers().into_iter().collect();
+            live.extend(self.consensus.peers().await.map_err(internal_error)?);
+            let others = live.into_iter().filter(|other| *other != self.peer);
+            let requests = stream::iter(others).map(|other| async move {
+                let argument = Writer::one(|out| out.peer(&peer));
+                if let Err(cause) =
+                    self.members.request(other, Call::RmPeer, &argument, Some(REQUEST_TIMEOUT)).await
+                {
+                    // Go peers reject the call, but they do not remember offline members anyway.
+                    debug!(target: "cluster", "cannot remove {peer} from the member list of {other}: {cause}");
+                }
+            });
+            requests.buffer_unordered(MAX_CONCURRENT_REQUESTS).collect::<()>().await;
+            return Ok(());
+        }
+        self.remove_local(peer).await
+    }
+
+    /// Removes a member like [`Self::peer_rm`], but without notifying other peers. This method also handles incoming
+    /// `RmPeer` calls.
+    pub(crate) async fn remove_local(&self, peer: PeerId) -> Result<()> {
+        if self.consensus.can_remove() {
+            if self.config.disable_repinning {
+                warn!(target: "cluster", "repinning is disabled. Will not re-allocate cids from {peer}");
+            } else {
+                info!(target: "cluster", "re-allocating all CIDs directly associated to {peer}");
+                self.placement.peers().evacuate(peer).await;
+                self.refuse_last_replicas(peer).await?;
+            }
+        } else if self.placement.membership().is_missing(&peer) {
+            self.forget_member(&peer).await;
+            return Ok(());
+        }
+        self.consensus.rm_peer(peer).await.map_err(internal_error)?;
+        self.placement.peers().forget(peer).await;
+        Ok(())
+    }
+
+    async fn forget_member(&self, peer: &PeerId) {
+        info!(target: "cluster", "{peer} is no longer a member");
+        self.monitor.forget_peer(peer);
+        self.network.forget(peer);
+        self.placement.peers().forget(*peer).await;
+    }
+
+    /// Logs how many pins no other peer holds than an offline member that is about to be removed.
+    async fn warn_about_last_replicas(&self, peer: PeerId) {
+        let only_there = self.auditor.pins_at_risk(peer).try_filter(|pin| future::ready(pin.remaining == 0));
+        let counted = only_there.try_fold((0_u64, None), |(n_pins, example), pin| {
+            future::ok((n_pins + 1, example.or(Some(pin.cid))))
+        });
+        let (done, finished) = oneshot::channel();
+        self.tasks.spawn_until_stopped("count last replicas", async move {
+            match counted.await {
+                Ok((_, None)) => {}
+                Ok((n_pins, Some(example))) => warn!(
+                    target: "cluster",
+                    "the removed peer {peer} may have the last replica of {n_pins} {}, for example {example}; keep its \
+                     IPFS repository",
+                    if n_pins == 1 { "pin" } else { "pins" }
+                ),
+                Err(cause) => {
+                    warn!(target: "cluster", "cannot check whether the removed peer {peer} has the last replica of a pin: {cause}");
+                }
+            }
+            let _ = done.send(());
+        });
+        let _ = tokio::time::timeout(COUNT_TIMEOUT, finished).await;
+    }
+
+    /// Fails if an online member that is about to be removed still has the only replica of a pin.
+    async fn refuse_last_replicas(&self, peer: PeerId) -> Result<()> {
+        let membership = self.placement.membership();
+        if !membership.is_online(&peer) || membership.members() == [peer] {
+            return Ok(());
+        }
+        let mut only_there =
+            self.auditor.pins_at_risk(peer).try_filter(|pin| future::ready(pin.remaining == 0));
+        match only_there.try_next().await? {
+            None => Ok(()),
+            Some(pin) => Err(Error::internal(format!(
+                "{peer} still has the only replica of {}; run `ipfs-cluster-ctl peers drain {peer}` and remove the peer \
+                 when no pin is left",
+                pin.cid
+            ))),
+        }
+    }
+}

@@ -1,0 +1,127 @@
+//! Online backups: a point-in-time copy of the pinset.
+//!
+//! The pins are first copied out of one read transaction at disk speed, and then sent. A slow client therefore never
+//! keeps LMDB from reusing its pages.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use base::memory::Memory;
+use cluster_compat::api::{Items, Result};
+use cluster_compat::backup::{Encoder, Line};
+use cluster_compat::go::time::Time;
+use cluster_compat::types::PeerId;
+use futures::stream;
+use futures::stream::StreamExt as _;
+use state::consensus::Consensus;
+use tokio::sync::mpsc;
+
+use crate::cluster::handles::Handles;
+use crate::cluster::{internal_error, with_memory};
+use crate::pinset_sync::PinsetSync;
+
+/// Maximum number of concurrent backups. Each uses a thread and may keep a copy of the pinset on disk.
+const MAX_BACKUPS: u64 = 4;
+
+/// Memory reserved for one backup, regardless of the size of the pinset.
+const BACKUP_BYTES: u64 = 32 << 20;
+
+/// How long the consensus may take to confirm that this peer has every acknowledged write.
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Number of bytes of backup lines that are passed to the connection in one batch.
+const BATCH_BYTES: usize = 256 << 10;
+
+/// Streams backups of the pinset.
+pub(crate) struct Backups {
+    peer: PeerId,
+    consensus: Arc<dyn Consensus>,
+    sync: Arc<PinsetSync>,
+    list_memory: Memory,
+    /// Limits the number of concurrent backups to [`MAX_BACKUPS`].
+    slots: Memory,
+    /// The directory for copies of the pinset that do not fit into memory.
+    scratch: PathBuf,
+}
+
+impl Backups {
+    pub(crate) fn new(handles: &Handles, scratch: PathBuf) -> Arc<Self> {
+        Arc::new(Self {
+            peer: handles.peer,
+            consensus: Arc::clone(&handles.consensus),
+            sync: Arc::clone(&handles.sync),
+            list_memory: handles.list_memory.clone(),
+            slots: Memory::new(MAX_BACKUPS * BACKUP_BYTES),
+            scratch,
+        })
+    }
+
+    pub(crate) fn backup(self: &Arc<Self>) -> Items<Line> {
+        let this = Arc::clone(self);
+        with_memory(&self.slots, BACKUP_BYTES, move || {
+            let memory = this.list_memory.clone();
+            with_memory(&memory, BACKUP_BYTES, move || stream::once(this.start_backup()).flatten().boxed())
+        })
+    }
+
+    async fn start_backup(self: Arc<Self>) -> Items<Line> {
+        if let Err(cause) = self.sync.require() {
+            return stream::iter([Err(cause)]).boxed();
+        }
+        let confirm = async {
+            let (caught_up, prepared) = (self.sync.catch_up().await, self.consensus.prepare_backup().await);
+            prepared.map_err(|cause| cause.to_string()).and(caught_up.map_err(|cause| cause.message))
+        };
+        let confirmed = tokio::time::timeout(CONFIRM_TIMEOUT, confirm).await;
+        let unconfirmed = match confirmed {
+            Ok(confirmed) => confirmed.err(),
+            Err(_) => {
+                Some(format!("no confirmation from the cluster within {} s", CONFIRM_TIMEOUT.as_secs()))
+            }
+        };
+        let (batches, mut received) = mpsc::channel(1);
+        // The backup thread ends when the receiver is dropped. If the thread panics, the client sees a backup that
+        // lacks its final trailer line.
+        drop(tokio::task::spawn_blocking(move || {
+            if let Err(cause) = self.send_backup(unconfirmed, &batches) {
+                let _ = batches.blocking_send(vec![Err(cause)]);
+            }
+        }));
+        stream::poll_fn(move |cx| received.poll_recv(cx)).flat_map(stream::iter).boxed()
+    }
+
+    /// Copies the pinset and sends it as batches of lines. `unconfirmed` is the reason why the copy may be outdated, if
+    /// any. Performs blocking I/O.
+    fn send_backup(
+        &self,
+        unconfirmed: Option<String>,
+        batches: &mpsc::Sender<Vec<Result<Line>>>,
+    ) -> Result<()> {
+        let (pinset, created_at) = (self.consensus.pinset(), Time::now());
+        let mut snapshot = pinset.snapshot(&self.scratch, || batches.is_closed()).map_err(internal_error)?;
+        let mut warnings = Vec::new();
+        if let Some(unconfirmed) = unconfirmed {
+            warnings.push(format!(
+                "the peer could not confirm that the backup has every acknowledged change: {unconfirmed}"
+            ));
+        }
+        if snapshot.n_unreadable() > 0 {
+            warnings.push(format!("{} stored pins cannot be read and are left out", snapshot.n_unreadable()));
+        }
+        let (mut encoder, header) =
+            Encoder::begin(self.peer, created_at, warnings.join("; ")).map_err(internal_error)?;
+        let (mut batch, mut n_bytes) = (vec![Ok(header)], 0);
+        while let Some(pin) = snapshot.next_pin().map_err(internal_error)? {
+            let line = encoder.pin(&pin).map_err(internal_error)?;
+            n_bytes += line.as_bytes().len();
+            batch.push(Ok(line));
+            if n_bytes >= BATCH_BYTES {
+                batches.blocking_send(std::mem::take(&mut batch)).map_err(internal_error)?;
+                n_bytes = 0;
+            }
+        }
+        batch.push(encoder.finish().map_err(internal_error));
+        batches.blocking_send(batch).map_err(internal_error)
+    }
+}

@@ -1,0 +1,150 @@
+//! Unpins expired pins. Go: `cluster.go`, `StateSync`.
+//!
+//! Expiry deletes content based on one peer's pinset and clock. A peer therefore expires pins only if it is in contact
+//! with a quorum of the members, has caught up with them, and its clock is not ahead of theirs.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use cluster_compat::config;
+use cluster_compat::go::time::Time;
+use cluster_compat::types::{Cid, PeerId, Pin, PinType};
+use futures::TryStreamExt as _;
+use net::monitor::Monitor;
+use state::consensus::Consensus;
+use tracing::{error, info, warn};
+
+use super::allocate::PING;
+use super::reader::PinReader;
+use crate::cluster::handles::Handles;
+use crate::cluster::membership::members::REQUEST_TIMEOUT;
+use crate::cluster::writes::owners::PinOwners;
+use crate::placement::{Placement, n_closer};
+
+/// A member that has been offline for this long is left out when computing the majority that is needed to expire pins.
+const COUNTED_WHILE_OFFLINE: Duration = Duration::from_secs(24 * 3600);
+
+/// Proof that this peer is in contact with a majority of the members and may expire pins.
+struct Quorum {
+    /// The other members whose clocks agree with this peer's.
+    others: Vec<PeerId>,
+    /// Pins for which one of the other members has a different version. They are not expired.
+    differing: HashSet<Cid>,
+}
+
+/// Unpins expired pins.
+pub(crate) struct Expiry {
+    peer: PeerId,
+    config: Arc<config::Cluster>,
+    consensus: Arc<dyn Consensus>,
+    monitor: Monitor,
+    placement: Placement,
+    reader: Arc<PinReader>,
+    owners: Arc<PinOwners>,
+}
+
+impl Expiry {
+    pub(crate) fn new(handles: &Handles, reader: &Arc<PinReader>, owners: &Arc<PinOwners>) -> Arc<Self> {
+        Arc::new(Self {
+            peer: handles.peer,
+            config: Arc::clone(&handles.config),
+            consensus: Arc::clone(&handles.consensus),
+            monitor: handles.monitor.clone(),
+            placement: handles.placement.clone(),
+            reader: Arc::clone(reader),
+            owners: Arc::clone(owners),
+        })
+    }
+
+    /// Unpins the expired pins that this peer is responsible for. Does nothing on a follower.
+    pub(crate) async fn unpin_expired(&self) {
+        if !self.config.follower_mode
+            && let Err(cause) = self.try_unpin_expired(Time::now()).await
+        {
+            warn!(target: "cluster", "expired pins are kept for now: {cause}");
+        }
+    }
+
+    async fn try_unpin_expired(&self, now: Time) -> Result<(), String> {
+        let (mut pins, mut cached_quorum) = (self.reader.expired(now), None);
+        while let Some(listed) = pins.try_next().await.map_err(|cause| cause.message)? {
+            // The parts of a sharded pin are skipped here, because they are unpinned together with its root (the meta
+            // pin).
+            if matches!(listed.pin_type, PinType::Shard | PinType::ClusterDag) {
+                continue;
+            }
+            let quorum = match &mut cached_quorum {
+                Some(quorum) => quorum,
+                None => cached_quorum.insert(Quorum::gather(self).await?),
+            };
+            if !quorum.is_due(self, &listed, now) {
+                continue;
+            }
+            // Read the pin again behind a read barrier, because any member may have edited it since it was listed.
+            let current = self.reader.get_current(&listed.cid).await.map_err(|cause| cause.message)?;
+            let Some(pin) = current.map(|stored| stored.pin).filter(|pin| quorum.is_due(self, pin, now))
+            else {
+                continue;
+            };
+            info!(target: "cluster", "Unpinning {}: pin expired at {}", pin.cid, pin.options.expire_at);
+            if let Err(cause) = self.owners.expire(pin).await {
+                error!(target: "cluster", "unpinning expired {}: {cause}", listed.cid);
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Quorum {
+    async fn gather(expiry: &Expiry) -> Result<Self, String> {
+        let (membership, now) = (expiry.placement.membership(), Time::now());
+        membership.refresh().await;
+        // A ping's expiry time comes from the sender's clock, so a peer whose clock is ahead sees all pings as expired.
+        let agrees = |peer: &PeerId| {
+            let ping = expiry.monitor.latest_of(PING, peer);
+            !membership.is_missing(peer)
+                && ping.is_some_and(|ping| !ping.value.is_empty() && !ping.is_discarded_at(now))
+        };
+        let is_counted = |peer: &PeerId| {
+            let is_retired = membership.offline_for(peer).is_some_and(|span| span >= COUNTED_WHILE_OFFLINE);
+            !membership.is_missing(peer) || !is_retired && !expiry.placement.peers().is_drained(peer)
+        };
+        let mut others = membership.members();
+        others.retain(|peer| *peer != expiry.peer && is_counted(peer));
+        let n_members = others.len() + 1;
+        others.retain(agrees);
+        if (others.len() + 1) * 2 <= n_members {
+            return Err(format!(
+                "only {} of {n_members} members are online with a clock that agrees with this one; check the clocks, and \
+                 remove members that are gone for good with `ipfs-cluster-ctl peers rm <peer>`",
+                others.len() + 1
+            ));
+        }
+        if !expiry.consensus.is_caught_up().await {
+            return Err("this peer has not caught up with the pinset".into());
+        }
+        let mut differing = HashSet::new();
+        for peer in &others {
+            let compared = tokio::time::timeout(REQUEST_TIMEOUT, expiry.consensus.differing(*peer)).await;
+            let compared = compared.map_err(|_| format!("{peer} does not respond"))?;
+            // Comparing pinsets yields `None` for a Go peer, which does not support the comparison.
+            differing.extend(
+                compared
+                    .map_err(|cause| format!("comparing the pinset with {peer}: {cause}"))?
+                    .into_iter()
+                    .flatten(),
+            );
+        }
+        Ok(Self { others, differing })
+    }
+
+    /// Whether this peer should unpin an expired pin now. The member whose id is closest to the CID acts first. Every
+    /// other member waits twice `state_sync_interval` for each member that is closer.
+    fn is_due(&self, expiry: &Expiry, pin: &Pin, now: Time) -> bool {
+        let turn = expiry.config.state_sync_interval.0.saturating_mul(2);
+        let delay = turn.saturating_mul(i64::from(n_closer(&pin.cid, &expiry.peer, &self.others)));
+        !self.differing.contains(&pin.cid)
+            && pin.is_expired_at(Time::from_unix_nanos(now.unix_nanos().saturating_sub(delay)))
+    }
+}

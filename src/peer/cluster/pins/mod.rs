@@ -1,0 +1,11 @@
+//! The pinset: reading it, allocating its pins, and the jobs that maintain it.
+
+pub(super) mod allocate;
+pub(super) mod backup;
+pub(super) mod choices;
+pub(super) mod conflicts;
+pub(super) mod events;
+pub(super) mod expiry;
+pub(super) mod pinset_watch;
+pub(super) mod reader;
+pub(super) mod sharded;

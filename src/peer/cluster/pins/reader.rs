@@ -1,0 +1,105 @@
+//! Reads the pinset: single pins with or without a read barrier, lists, queries and expired pins.
+
+use std::sync::Arc;
+
+use base::memory::Memory;
+use cluster_compat::api::{Error, Items, Result, page_among};
+use cluster_compat::go::time::Time;
+use cluster_compat::types::{Cid, Page, Pin, PinQuery, PinSort, PinTypes};
+use futures::{StreamExt as _, TryStreamExt as _, future, stream};
+use state::Stored;
+use state::consensus::Consensus;
+
+use crate::cluster::handles::Handles;
+use crate::cluster::{LIST_BYTES, internal_error, with_memory};
+
+/// Page size of the query for expired pins.
+const PAGE_PINS: usize = 100;
+
+/// Read access to the pinset.
+pub(crate) struct PinReader {
+    consensus: Arc<dyn Consensus>,
+    list_memory: Memory,
+}
+
+impl PinReader {
+    pub(crate) fn new(handles: &Handles) -> Arc<Self> {
+        Arc::new(Self { consensus: Arc::clone(&handles.consensus), list_memory: handles.list_memory.clone() })
+    }
+
+    /// Waits until this peer's pinset has every acknowledged write. In Raft mode this fails without a quorum.
+    pub(crate) async fn read_barrier(&self) -> Result<()> {
+        self.consensus.read_barrier().await.map_err(internal_error)
+    }
+
+    /// Reads a pin after waiting for all acknowledged writes. Code that writes must use this method, or it could act on
+    /// an outdated pinset.
+    pub(crate) async fn get_current(&self, cid: &Cid) -> Result<Option<Stored>> {
+        self.read_barrier().await?;
+        self.consensus.pinset().stored(cid).map_err(internal_error)
+    }
+
+    /// Reads a pin like [`Self::get_current`], after also committing a write of the CID that waits in a CRDT batch.
+    pub(crate) async fn get_fresh(&self, cid: &Cid) -> Result<Option<Pin>> {
+        self.consensus.refresh_pin(cid).await.map_err(internal_error)?;
+        self.get_local(cid)
+    }
+
+    /// Reads a pin like [`Self::get_current`], but fails if the pin does not exist.
+    pub(crate) async fn get_existing(&self, cid: &Cid) -> Result<Pin> {
+        Ok(self.get_current(cid).await?.ok_or_else(Error::not_found)?.pin)
+    }
+
+    /// Reads a pin from this peer's copy of the pinset, which may be outdated.
+    pub(crate) fn get_local(&self, cid: &Cid) -> Result<Option<Pin>> {
+        self.consensus.pinset().get(cid).map_err(internal_error)
+    }
+
+    /// Streams the pins of the given types. Waits first until the memory budget for list responses allows another one.
+    pub(crate) fn allocations(&self, types: PinTypes) -> Items<Pin> {
+        let pinset = self.consensus.pinset();
+        with_memory(&self.list_memory, LIST_BYTES, move || {
+            pinset.of_types(types).map(|item| item.map_err(internal_error)).boxed()
+        })
+    }
+
+    /// Returns one page of a query's results. It uses the index, or scans the whole pinset while the index is being
+    /// built.
+    pub(crate) async fn find_pins(&self, query: PinQuery) -> Result<Page<Pin>> {
+        match self.indexed(&query).await? {
+            Some(page) => Ok(page),
+            None => page_among(self.allocations(query.types), &query).await,
+        }
+    }
+
+    /// Returns one page of a query's results from the index, or `None` if the index is not available yet.
+    async fn indexed(&self, query: &PinQuery) -> Result<Option<Page<Pin>>> {
+        let (pinset, query) = (self.consensus.pinset(), query.clone());
+        let found = base::task::spawn_blocking(move || pinset.find(&query)).await;
+        found.map_err(|cause| Error::internal(cause.to_string()))?.map_err(|cause| match cause {
+            state::Error::Query(cause) => Error::bad_request(cause),
+            cause => internal_error(cause),
+        })
+    }
+
+    /// Lists the pins that expired before `now`: the earliest first, or in pinset order while the index is not
+    /// available.
+    pub(crate) fn expired(self: &Arc<Self>, now: Time) -> Items<Pin> {
+        let this = Arc::clone(self);
+        let first = PinQuery { sort: Some(PinSort::Expires), limit: Some(PAGE_PINS), ..PinQuery::default() };
+        let pages = stream::try_unfold(Some(first), move |query| {
+            let this = Arc::clone(&this);
+            async move {
+                let Some(query) = query else { return Ok(None) };
+                let Some(page) = this.indexed(&query).await? else {
+                    return Ok(Some((this.allocations(PinTypes::ALL), None)));
+                };
+                let is_over = page.items.last().is_some_and(|pin| !pin.is_expired_at(now));
+                let next = page.next.filter(|_| !is_over).map(|cursor| PinQuery { cursor, ..query });
+                let pins: Items<Pin> = stream::iter(page.items.into_iter().map(Ok)).boxed();
+                Ok::<_, Error>(Some((pins, next)))
+            }
+        });
+        pages.try_flatten().try_filter(move |pin| future::ready(pin.is_expired_at(now))).boxed()
+    }
+}

@@ -1,0 +1,257 @@
+//! Replication audits: which pins have too few or too many replicas.
+
+use std::collections::HashMap;
+use std::sync::{Arc, OnceLock};
+
+use cluster_compat::api::{Error, Items};
+use cluster_compat::config;
+use cluster_compat::go::time::Time;
+use cluster_compat::types::{
+    AuditRow, Cid, GlobalPinInfo, MissingPeer, PeerId, Pin, PinAtRisk, PinType, TrackerStatus, parse_peer_id,
+};
+use futures::{StreamExt as _, TryStreamExt as _, future, stream};
+use net::rpc::Call;
+use parking_lot::Mutex;
+use state::consensus::Consensus;
+use tracker::Tracker;
+use wire::orphan::Wanted;
+
+use super::status::StatusQueries;
+use crate::cluster::handles::Handles;
+use crate::cluster::ipfs::orphans::Orphans;
+use crate::cluster::membership::members::{MemberClient, REQUEST_TIMEOUT, WaitBudget};
+use crate::cluster::pins::reader::PinReader;
+use crate::cluster::pins::sharded::ShardedPins;
+use crate::cluster::refuse_follower;
+use crate::pinset_sync::PinsetSync;
+use crate::placement::Placement;
+
+/// Maximum number of pins for which one audit tracks replicas on unallocated peers. Each takes about 150 bytes.
+const MAX_STRAYS: usize = 1_000_000;
+
+/// An audit has a time budget for waiting on untrusted members. Each status request for a direct pin adds this much to
+/// the budget.
+const TIME_PER_DIRECT_PIN: std::time::Duration = std::time::Duration::from_millis(100);
+
+/// The state of one running check of the pins' replica counts.
+struct Audit {
+    auditor: Arc<Auditor>,
+    missing: Vec<MissingPeer>,
+    /// For each CID, the peers whose IPFS daemons pin it although it is not allocated to them.
+    strays: HashMap<Cid, Vec<PeerId>>,
+    /// The roots of sharded pins, and the audit rows of the shards seen so far. At the end of the audit, they are
+    /// combined into one row per sharded pin. The lock is never held across an await.
+    sharded: Mutex<(Vec<Pin>, HashMap<Cid, AuditRow>)>,
+}
+
+impl Audit {
+    async fn begin(auditor: Arc<Auditor>) -> Self {
+        let missing = match auditor.config.follower_mode {
+            true => Vec::new(),
+            false => auditor.placement.membership().missing_peers(),
+        };
+        let mut strays = HashMap::<Cid, Vec<PeerId>>::new();
+        // Errors are ignored here, because a member that cannot list its pins also appears as failed in the audit rows.
+        let mut orphans = auditor.orphans.orphans_of_members(Wanted::default(), false);
+        while let Some(orphan) = orphans.next().await.filter(|_| strays.len() < MAX_STRAYS) {
+            if let Ok(orphan) = orphan
+                && let Some(cid) =
+                    orphan.cid.filter(|cid| matches!(auditor.reader.get_local(cid), Ok(Some(_))))
+            {
+                strays.entry(cid).or_default().push(orphan.peer);
+            }
+        }
+        Self { auditor, missing, strays, sharded: Mutex::default() }
+    }
+
+    /// Builds the audit row of a pin. Returns `None` for the root of a sharded pin, whose row is built after those of
+    /// all shards.
+    fn row(&self, mut pin: Pin, mut info: GlobalPinInfo) -> Option<AuditRow> {
+        let auditor = &self.auditor;
+        if pin.pin_type == PinType::Meta {
+            self.sharded.lock().0.push(pin);
+            return None;
+        }
+        for peer in self.strays.get(&pin.cid).into_iter().flatten().filter(|peer| pin.is_remote(peer)) {
+            if let Some(mut short) =
+                info.peer_map.get(&peer.to_string()).filter(|short| short.retained.is_none()).cloned()
+            {
+                short.status = TrackerStatus::PINNED;
+                info.add_view(peer, short);
+            }
+        }
+        if auditor.config.follower_mode {
+            keep_own_replica(&mut pin, auditor.peer);
+        }
+        let mut row = AuditRow::compose(&pin, &info, &self.missing, Time::now());
+        for peer in row.peers.iter_mut().filter(|peer| peer.peername.is_empty()) {
+            peer.peername = self.auditor.members.last_ping(&peer.peer).peer_name;
+        }
+        let peers =
+            pin.allocations.as_deref().filter(|peers| peers.len() > 1 && peers.len() as u64 <= row.max);
+        row.shared_zone =
+            peers.is_some_and(|peers| auditor.placement.view().better_spread(&pin.cid, peers).is_some());
+        if pin.pin_type == PinType::Shard {
+            self.sharded.lock().1.insert(pin.cid, row.clone());
+        }
+        Some(row)
+    }
+
+    /// Builds the audit row of a sharded pin, which is only as well replicated as its least replicated shard.
+    async fn sharded_row(&self, meta: Pin) -> AuditRow {
+        let mut row = AuditRow::compose(&meta, &GlobalPinInfo::default(), &[], Time::now());
+        let parts = tokio::time::timeout(REQUEST_TIMEOUT, self.auditor.shards.sharded_parts(&meta)).await;
+        let Ok(Ok(mut parts)) = parts else {
+            // If the cluster DAG (the index of the shards) cannot be read, no replica of the sharded pin can be
+            // confirmed.
+            return AuditRow { min: 1, max: 1, missing: 1, ..row };
+        };
+        parts.retain(|part| Some(*part) != meta.reference);
+        let shards = &self.sharded.lock().1;
+        let absent = AuditRow { min: 1, max: 1, missing: 1, ..row.clone() };
+        row.combine(parts.iter().map(|part| shards.get(part).unwrap_or(&absent)));
+        row
+    }
+}
+
+/// Compares the pinset with the replicas that the members report.
+pub(crate) struct Auditor {
+    peer: PeerId,
+    config: Arc<config::Cluster>,
+    consensus: Arc<dyn Consensus>,
+    sync: Arc<PinsetSync>,
+    tracker: Tracker,
+    placement: Placement,
+    members: Arc<MemberClient>,
+    reader: Arc<PinReader>,
+    shards: Arc<ShardedPins>,
+    statuses: Arc<StatusQueries>,
+    orphans: Arc<Orphans>,
+}
+
+impl Auditor {
+    pub(crate) fn new(
+        handles: &Handles,
+        members: &Arc<MemberClient>,
+        reader: &Arc<PinReader>,
+        shards: &Arc<ShardedPins>,
+        statuses: &Arc<StatusQueries>,
+        orphans: &Arc<Orphans>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            peer: handles.peer,
+            config: Arc::clone(&handles.config),
+            consensus: Arc::clone(&handles.consensus),
+            sync: Arc::clone(&handles.sync),
+            tracker: handles.tracker.clone(),
+            placement: handles.placement.clone(),
+            members: Arc::clone(members),
+            reader: Arc::clone(reader),
+            shards: Arc::clone(shards),
+            statuses: Arc::clone(statuses),
+            orphans: Arc::clone(orphans),
+        })
+    }
+
+    /// Returns one audit row per pin. Pins that are correctly replicated are left out unless `includes_healthy` is set.
+    pub(crate) fn audit(self: &Arc<Self>, includes_healthy: bool) -> Items<AuditRow> {
+        if let Err(cause) = self.sync.require() {
+            return stream::iter([Err(cause)]).boxed();
+        }
+        let rows = stream::once(Audit::begin(Arc::clone(self))).flat_map(|audit| {
+            let audit = Arc::new(audit);
+            let (pins, last) = (audit.auditor.pins_with_statuses(), Arc::clone(&audit));
+            let sharded = stream::once(async move {
+                let metas = std::mem::take(&mut last.sharded.lock().0);
+                stream::iter(metas).then(move |meta| {
+                    let audit = Arc::clone(&last);
+                    async move { Ok(audit.sharded_row(meta).await) }
+                })
+            });
+            pins.try_filter_map(move |(pin, info)| future::ok(audit.row(pin, info))).chain(sharded.flatten())
+        });
+        rows.try_filter(move |row| future::ready(includes_healthy || !row.is_sound())).boxed()
+    }
+
+    /// Lists every pin of the pinset with its status on all members.
+    fn pins_with_statuses(self: &Arc<Self>) -> Items<(Pin, GlobalPinInfo)> {
+        // A failure of the local listing must end the stream with an error, or the result would look like a smaller
+        // pinset.
+        let failure = Arc::new(OnceLock::new());
+        let own = self.tracker.status_of_pinset().inspect({
+            let failure = Arc::clone(&failure);
+            move |item| {
+                if let Err(cause) = item {
+                    failure.get_or_init(|| cause.to_string());
+                }
+            }
+        });
+        let filter = wire::status::encode_filter(TrackerStatus::UNDEFINED);
+        let infos = self.statuses.gather_lists(own.boxed(), Call::StatusAll, vec![filter]);
+        let auditor = Arc::clone(self);
+        let budget = Arc::new(Mutex::new(WaitBudget::new(TIME_PER_DIRECT_PIN)));
+        let with_pin = move |mut info: GlobalPinInfo| {
+            let (auditor, budget) = (Arc::clone(&auditor), Arc::clone(&budget));
+            async move {
+                let Some(pin) = info.cid.map(|cid| auditor.reader.get_local(&cid)).transpose()?.flatten()
+                else {
+                    return Ok(None);
+                };
+                if pin.max_depth == 0 {
+                    let mut left = *budget.lock();
+                    auditor.correct_direct_pin(&pin.cid, &mut info, &mut left).await;
+                    *budget.lock() = left;
+                }
+                Ok(Some((pin, info)))
+            }
+        };
+        let end = stream::once(async move { failure.get().map(|cause| Err(Error::internal(cause))) });
+        infos.try_filter_map(with_pin).chain(end.filter_map(future::ready)).boxed()
+    }
+
+    /// Queries the status of a direct pin again on the members that listed it as lost. Go peers list every direct pin
+    /// as lost, but report it correctly when asked for that CID alone.
+    pub(crate) async fn correct_direct_pin(
+        &self,
+        cid: &Cid,
+        info: &mut GlobalPinInfo,
+        untrusted: &mut WaitBudget,
+    ) {
+        let lost =
+            info.peer_map.iter().filter(|(_, short)| short.status == TrackerStatus::UNEXPECTEDLY_UNPINNED);
+        let peers: Vec<PeerId> = lost.filter_map(|(id, _)| parse_peer_id(id).ok()).collect();
+        for peer in peers.into_iter().filter(|peer| *peer != self.peer) {
+            let row = self.statuses.request_row(peer, Call::Status, cid);
+            let row =
+                if self.consensus.is_trusted(&peer) { Some(row.await) } else { untrusted.wait(row).await };
+            if let Some(Ok(row)) = row {
+                info.add_view(&peer, row.short);
+            }
+        }
+    }
+
+    /// Lists the pins that would have too few replicas if the member with this name or id stopped.
+    pub(crate) fn safe_to_stop(self: &Arc<Self>, peer: String) -> Items<PinAtRisk> {
+        let auditor = Arc::clone(self);
+        let pins = async move {
+            refuse_follower(&auditor.config)?;
+            Ok::<_, Error>(auditor.pins_at_risk(auditor.placement.peers().known_member(&peer).await?))
+        };
+        stream::once(pins).try_flatten().boxed()
+    }
+
+    pub(crate) fn pins_at_risk(self: &Arc<Self>, peer: PeerId) -> Items<PinAtRisk> {
+        self.placement.pins_at_risk(peer)
+    }
+}
+
+/// Restricts a pin's allocations and replication factors to this peer, because a follower sees no other member.
+fn keep_own_replica(pin: &mut Pin, own: PeerId) {
+    if pin.is_pin_everywhere() {
+        return;
+    }
+    let is_own = !pin.is_remote(&own);
+    pin.allocations = Some(if is_own { vec![own] } else { Vec::new() });
+    pin.options.replication_factor_min = i64::from(is_own);
+    pin.options.replication_factor_max = i64::from(is_own);
+}

@@ -1,0 +1,229 @@
+//! Diagnostic reports: what the members know about one CID, what their IPFS daemons are working on, and a summary.
+
+use std::sync::Arc;
+
+use cluster_compat::api::{Items, Result};
+use cluster_compat::go::time::Time;
+use cluster_compat::types::{
+    Activity, Cid, Fetching, PeerId, Pin, PinType, Summary, TrackerStatus, Why, WhyPeer,
+};
+use futures::{StreamExt as _, stream};
+use net::monitor::Monitor;
+use net::rpc;
+use net::rpc::{Call, NOTHING};
+use state::consensus::Consensus;
+use tracker::Tracker;
+use wire::msgpack::Writer;
+use wire::why::Known;
+
+use crate::cluster::handles::Handles;
+use crate::cluster::internal_error;
+use crate::cluster::membership::members::{MAX_CONCURRENT_REQUESTS, MemberClient, REQUEST_TIMEOUT};
+use crate::cluster::pins::allocate::{PING, PinAllocator};
+use crate::cluster::pins::pinset_watch::PinsetWatch;
+use crate::cluster::pins::reader::PinReader;
+use crate::placement::Placement;
+
+/// The error shown for a Go peer, which does not implement the call.
+pub(crate) const UNSUPPORTED_BY_GO_PEER: &str = "it is a Go peer, which does not report its activity";
+
+/// Answers the `why`, `fetching`, `summary` and `activity` requests.
+pub(crate) struct Diagnostics {
+    peer: PeerId,
+    allocate_by: Vec<String>,
+    consensus: Arc<dyn Consensus>,
+    ipfs: kubo::Client,
+    tracker: Tracker,
+    monitor: Monitor,
+    placement: Placement,
+    members: Arc<MemberClient>,
+    reader: Arc<PinReader>,
+    allocator: Arc<PinAllocator>,
+    pinset_watch: Arc<PinsetWatch>,
+}
+
+impl Diagnostics {
+    pub(crate) fn new(
+        handles: &Handles,
+        members: &Arc<MemberClient>,
+        reader: &Arc<PinReader>,
+        allocator: &Arc<PinAllocator>,
+        pinset_watch: &Arc<PinsetWatch>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            peer: handles.peer,
+            allocate_by: handles.allocate_by.clone(),
+            consensus: Arc::clone(&handles.consensus),
+            ipfs: handles.ipfs.clone(),
+            tracker: handles.tracker.clone(),
+            monitor: handles.monitor.clone(),
+            placement: handles.placement.clone(),
+            members: Arc::clone(members),
+            reader: Arc::clone(reader),
+            allocator: Arc::clone(allocator),
+            pinset_watch: Arc::clone(pinset_watch),
+        })
+    }
+
+    /// Reports what this peer knows about a CID.
+    pub(crate) async fn local_report(&self, cid: &Cid) -> Known {
+        let row = self.tracker.status(cid).await;
+        let status = row.short.status;
+        let held = match status {
+            TrackerStatus::PINNED => Some(true),
+            TrackerStatus::UNEXPECTEDLY_UNPINNED => Some(false),
+            // Query the IPFS daemon, because the report also shows replicas on peers that the pin is not allocated to.
+            TrackerStatus::REMOTE | TrackerStatus::UNPINNED => {
+                let held = self.ipfs.pin_ls_cid(cid, -1).await;
+                held.ok().map(|held| held.to_tracker_status() == TrackerStatus::PINNED)
+            }
+            _ => None,
+        };
+        let next_try = match status {
+            TrackerStatus::UNEXPECTEDLY_UNPINNED => self.pinset_watch.next_recover_at(),
+            TrackerStatus::PIN_ERROR | TrackerStatus::UNPIN_ERROR => {
+                self.tracker.failure_of(cid).and_then(|failure| failure.next_at)
+            }
+            _ => None,
+        };
+        let blocks = self.tracker.n_blocks(cid);
+        Known { row, next_try, held, blocks, choice: self.allocator.last_choice(cid) }
+    }
+
+    /// Requests a member's report about a CID. A Go peer can only provide the pin status.
+    async fn request_report(&self, peer: PeerId, cid: &Cid) -> Result<Known, String> {
+        let argument = Writer::one(|out| out.cid(cid));
+        match self.members.request(peer, Call::Why, &argument, Some(REQUEST_TIMEOUT)).await {
+            Ok(reply) => wire::why::decode(&reply, peer).map_err(|cause| cause.to_string()),
+            Err(rpc::Error::Server(_)) => {
+                let reply = self.members.request(peer, Call::Status, &argument, Some(REQUEST_TIMEOUT)).await;
+                let row = wire::status::decode(&reply.map_err(|cause| cause.to_string())?, peer);
+                let row = row.map_err(|cause| cause.to_string())?;
+                let held = (row.short.status == TrackerStatus::PINNED).then_some(true);
+                Ok(Known { row, next_try: None, held, blocks: None, choice: None })
+            }
+            Err(cause) => Err(cause.to_string()),
+        }
+    }
+
+    /// Collects the reports of several peers about a CID.
+    async fn collect_reports(&self, peers: Vec<PeerId>, cid: &Cid) -> Vec<(PeerId, Result<Known, String>)> {
+        let responses = stream::iter(peers).map(|peer| async move {
+            let report = match peer == self.peer {
+                true => Ok(self.local_report(cid).await),
+                false => self.request_report(peer, cid).await,
+            };
+            (peer, report)
+        });
+        responses.buffered(MAX_CONCURRENT_REQUESTS).collect().await
+    }
+
+    /// Returns the progress of the members that are fetching a CID. Members that do not respond are left out.
+    pub(crate) async fn fetching(&self, cid: Cid) -> Result<Vec<Fetching>> {
+        let responses = self.collect_reports(self.members.visible_members().await?, &cid).await;
+        let fetching = |(peer, report): (PeerId, Result<Known, String>)| {
+            Some(Fetching { peer, blocks: report.ok()?.blocks? })
+        };
+        Ok(responses.into_iter().filter_map(fetching).collect())
+    }
+
+    /// Explains the state of a CID by querying every member, and every allocated peer that is no longer a member.
+    pub(crate) async fn why(&self, cid: Cid) -> Result<Why> {
+        let pin = self.reader.get_local(&cid)?;
+        let members = self.members.visible_members().await?;
+        let mut queried = members.clone();
+        let allocated = pin.iter().filter_map(|pin| pin.allocations.as_ref()).flatten();
+        queried.extend(allocated.copied().filter(|peer| !members.contains(peer)));
+        let mut responses = self.collect_reports(queried, &cid).await;
+        let choices = responses.iter_mut().filter_map(|(_, report)| report.as_mut().ok()?.choice.take());
+        let choice = choices.max_by_key(|choice| choice.at.unix_nanos());
+        let peers = responses
+            .into_iter()
+            .map(|(peer, report)| self.peer_row(peer, report, pin.as_ref(), members.contains(&peer)));
+        let peers = peers.collect();
+        let metrics = self.allocate_by.iter().flat_map(|name| self.monitor.latest_valid(name));
+        Ok(Why { cid, pin, peers, choice, metrics: metrics.collect() })
+    }
+
+    fn peer_row(
+        &self,
+        peer: PeerId,
+        report: Result<Known, String>,
+        pin: Option<&Pin>,
+        member: bool,
+    ) -> WhyPeer {
+        let (short, held, next_try) = match report {
+            Ok(report) => (report.row.short, report.held, report.next_try),
+            Err(cause) => {
+                (self.members.status_from_ping(&peer, TrackerStatus::CLUSTER_ERROR, cause), None, None)
+            }
+        };
+        let last_seen = self.monitor.latest_of(PING, &peer).map(|ping| ping.received_at);
+        WhyPeer {
+            peer,
+            peername: short.peername,
+            allocated: pin.is_some_and(|pin| pin.pin_type != PinType::Meta && !pin.is_remote(&peer)),
+            member,
+            status: short.status,
+            timestamp: short.timestamp,
+            error: short.error,
+            attempt_count: short.attempt_count,
+            held,
+            next_try,
+            retained: short.retained,
+            last_seen: last_seen.filter(|at| *at > 0).map(Time::from_unix_nanos),
+        }
+    }
+
+    /// Returns the member and pin counts of the cluster, and this peer's operation counts.
+    pub(crate) async fn summary(&self) -> Result<Summary> {
+        let counts = self.tracker.counts();
+        Ok(Summary {
+            consensus: self.consensus.kind().to_owned(),
+            members: self.members.visible_members().await?.len() as u64,
+            pins: self.consensus.pinset().len().map_err(internal_error)?,
+            queued: counts.queued,
+            pinning: counts.pinning,
+            errors: counts.errors,
+            next_recover: self.pinset_watch.next_recover_at(),
+        })
+    }
+
+    /// Returns the activity of every member, or of the one member whose name or id is `of`.
+    pub(crate) fn activity(self: &Arc<Self>, of: String) -> Items<Activity> {
+        let this = Arc::clone(self);
+        let responses = async move {
+            let members = match this.select_members(&of).await {
+                Ok(members) => members,
+                Err(cause) => return stream::iter([Err(cause)]).boxed(),
+            };
+            let request = move |peer| {
+                let this = Arc::clone(&this);
+                async move { Ok(this.activity_of(peer).await) }
+            };
+            stream::iter(members).map(request).buffered(MAX_CONCURRENT_REQUESTS).boxed()
+        };
+        stream::once(responses).flatten().boxed()
+    }
+
+    async fn select_members(&self, name: &str) -> Result<Vec<PeerId>> {
+        if name.is_empty() {
+            self.members.visible_members().await
+        } else {
+            Ok(vec![self.placement.membership().member_named(name).await?])
+        }
+    }
+
+    async fn activity_of(&self, peer: PeerId) -> Activity {
+        if peer == self.peer {
+            return self.tracker.activity().await;
+        }
+        let name = self.placement.membership().name_of(&peer);
+        let read = |reply: bytes::Bytes| wire::activity::decode(&reply, peer, name.clone());
+        match self.members.request(peer, Call::Activity, NOTHING, Some(REQUEST_TIMEOUT)).await {
+            Ok(reply) => read(reply).unwrap_or_else(|cause| Activity::silent(peer, name, cause.to_string())),
+            Err(rpc::Error::Server(_)) => Activity::silent(peer, name, UNSUPPORTED_BY_GO_PEER.into()),
+            Err(cause) => Activity::silent(peer, name, cause.to_string()),
+        }
+    }
+}

@@ -1,0 +1,6 @@
+//! Reports that are gathered from the members: statuses, audits and diagnostics.
+
+pub(super) mod audit;
+pub(super) mod diagnostics;
+pub(super) mod merge;
+pub(super) mod status;

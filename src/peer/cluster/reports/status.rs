@@ -1,0 +1,395 @@
+//! Pin status across the members: of one CID, of all pins, after a recover, and where two peers disagree.
+//! Go: `cluster.go`, `globalPinInfoCid` and `RecoverAll`.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use cluster_compat::api::{Error, Items, Result};
+use cluster_compat::config;
+use cluster_compat::go::time::Time;
+use cluster_compat::types::{Cid, GlobalPinInfo, PeerId, Pin, PinInfo, PinInfoShort, PinType, TrackerStatus};
+use futures::stream::BoxStream;
+use futures::{StreamExt as _, TryStreamExt as _, future, stream};
+use net::rpc;
+use net::rpc::Call;
+use state::consensus::Consensus;
+use tracing::{debug, error};
+use tracker::Tracker;
+use wire::msgpack::Writer;
+
+use super::merge::{RowError, Rows, merge_rows};
+use crate::cluster::handles::Handles;
+use crate::cluster::membership::members::{MAX_CONCURRENT_REQUESTS, MemberClient, REQUEST_TIMEOUT};
+use crate::cluster::pins::reader::PinReader;
+use crate::cluster::pins::sharded::ShardedPins;
+use crate::cluster::{DaemonSeen, internal_error};
+use crate::placement::Placement;
+
+/// Timeout for asking a member whether it still keeps a replica of a pin that is allocated to other peers.
+const RETAINED_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(2);
+
+/// Number of bytes by which a status row from an untrusted member may exceed the size of its pin. The margin leaves
+/// space for addresses and an error message.
+const MAX_ROW_BYTES: usize = 16 << 10;
+
+/// Statuses of pins with a pending or failed operation. A peer can list these without querying its IPFS daemon.
+const PENDING_OR_FAILED: TrackerStatus = TrackerStatus(
+    TrackerStatus::ERROR.0 | TrackerStatus::PINNING.0 | TrackerStatus::UNPINNING.0 | TrackerStatus::QUEUED.0,
+);
+
+/// Maximum number of concurrent status requests when the pins of two peers are compared.
+const MAX_CONCURRENT: usize = 32;
+
+/// Collects pin statuses from the members.
+pub(crate) struct StatusQueries {
+    peer: PeerId,
+    config: Arc<config::Cluster>,
+    consensus: Arc<dyn Consensus>,
+    tracker: Tracker,
+    placement: Placement,
+    daemon_seen: DaemonSeen,
+    members: Arc<MemberClient>,
+    reader: Arc<PinReader>,
+    shards: Arc<ShardedPins>,
+}
+
+impl StatusQueries {
+    pub(crate) fn new(
+        handles: &Handles,
+        members: &Arc<MemberClient>,
+        reader: &Arc<PinReader>,
+        shards: &Arc<ShardedPins>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            peer: handles.peer,
+            config: Arc::clone(&handles.config),
+            consensus: Arc::clone(&handles.consensus),
+            tracker: handles.tracker.clone(),
+            placement: handles.placement.clone(),
+            daemon_seen: handles.daemon_seen.clone(),
+            members: Arc::clone(members),
+            reader: Arc::clone(reader),
+            shards: Arc::clone(shards),
+        })
+    }
+
+    pub(crate) async fn status(&self, cid: Cid, local: bool) -> Result<GlobalPinInfo> {
+        self.status_with(cid, local, self.tracker.status(&cid)).await
+    }
+
+    pub(crate) async fn statuses(&self, cids: &[Cid], local: bool) -> Vec<Result<GlobalPinInfo>> {
+        let own = self.tracker.statuses(cids).await;
+        let statuses = own.into_iter().map(|own| self.status_with(own.cid, local, future::ready(own)));
+        future::join_all(statuses).await
+    }
+
+    /// Returns the status of a CID, using `own` as this peer's row.
+    async fn status_with(
+        &self,
+        cid: Cid,
+        local: bool,
+        own: impl Future<Output = PinInfo>,
+    ) -> Result<GlobalPinInfo> {
+        if local {
+            return Ok(own.await.into_global());
+        }
+        match self.reader.get_local(&cid)? {
+            None => self.unpinned_status(cid).await,
+            Some(pin) => self.gather_status(&pin, Call::Status, async { Ok(own.await) }).await,
+        }
+    }
+
+    pub(crate) fn status_all(self: &Arc<Self>, filter: TrackerStatus, local: bool) -> Items<GlobalPinInfo> {
+        let own = self.tracker.status_all(filter);
+        if local {
+            return own.map(|item| item.map(PinInfo::into_global).map_err(internal_error)).boxed();
+        }
+        self.gather_lists(own, Call::StatusAll, vec![wire::status::encode_filter(filter)])
+    }
+
+    /// Collects the status of a pin from the members. Allocated peers are queried with `call`, and this peer's row
+    /// comes from `own`. Every other member gets a `remote` row.
+    async fn gather_status(
+        &self,
+        pin: &Pin,
+        call: Call,
+        own: impl Future<Output = Result<PinInfo>>,
+    ) -> Result<GlobalPinInfo> {
+        let members = self.members.visible_members().await?;
+        let is_everywhere = pin.is_pin_everywhere() || self.config.follower_mode;
+        let queried =
+            if is_everywhere { members.clone() } else { pin.allocations.clone().unwrap_or_default() };
+        // The CID and the name are initialized from the pinset, so they are set even if no member returns a row.
+        let mut global =
+            GlobalPinInfo { cid: Some(pin.cid), name: pin.options.name.clone(), ..Default::default() };
+        let remote = members.iter().filter(|peer| !queried.contains(peer));
+        let remote = future::join_all(remote.map(|peer| self.remote_row(pin, *peer)).collect::<Vec<_>>());
+        let others: Vec<PeerId> = queried.iter().filter(|peer| **peer != self.peer).copied().collect();
+        let others = stream::iter(others)
+            .map(|peer| async move { (peer, self.request_row(peer, call, &pin.cid).await) })
+            .buffer_unordered(MAX_CONCURRENT_REQUESTS)
+            .collect::<Vec<_>>();
+        let own = async {
+            match queried.contains(&self.peer) {
+                true => Some(own.await.map_err(|cause| cause.message)),
+                false => None,
+            }
+        };
+        let (mut responses, own, remote) = tokio::join!(others, own, remote);
+        remote.into_iter().for_each(|row| global.add(row));
+        // The merged status takes the pin's fields from the row that is added last, so add the rows in allocation
+        // order, as the Go implementation does.
+        let position_of = |peer: &PeerId| queried.iter().position(|queried_peer| queried_peer == peer);
+        if let Some(own) = own {
+            responses.push((self.peer, own.map_err(RowError::Failed)));
+        }
+        responses.sort_by_key(|(peer, _)| position_of(peer));
+        for (peer, response) in responses {
+            match response {
+                Ok(row) => global.add(row),
+                Err(RowError::Refused) => {}
+                Err(RowError::Failed(cause)) => {
+                    let own = self.peer;
+                    error!(target: "cluster", "{own}: error in broadcast response from {peer}: {cause}");
+                    global.add(self.placeholder_row(pin, &peer, TrackerStatus::CLUSTER_ERROR, cause));
+                }
+            }
+        }
+        Ok(global)
+    }
+
+    /// Builds a pin's status row for a member that the pin is not allocated to. The member is queried only if it has
+    /// announced that it still keeps replicas which are no longer allocated to it.
+    async fn remote_row(&self, pin: &Pin, peer: PeerId) -> PinInfo {
+        let mut row = self.placeholder_row(pin, &peer, TrackerStatus::REMOTE, String::new());
+        if peer == self.peer {
+            row.short.retained = self.tracker.retained(&pin.cid);
+        } else if self.placement.retains_replicas(&peer) {
+            let own =
+                tokio::time::timeout(RETAINED_TIMEOUT, self.request_row(peer, Call::Status, &pin.cid)).await;
+            row.short.retained = own.ok().and_then(Result::ok).and_then(|own| own.short.retained);
+        }
+        row
+    }
+
+    pub(crate) async fn request_row(&self, peer: PeerId, call: Call, cid: &Cid) -> Result<PinInfo, RowError> {
+        let argument = Writer::one(|out| out.cid(cid));
+        let reply =
+            self.members.request(peer, call, &argument, Some(REQUEST_TIMEOUT)).await.map_err(to_row_error)?;
+        wire::status::decode(&reply, peer).map_err(|cause| RowError::Failed(cause.to_string()))
+    }
+
+    /// Requests a status list from every other member with `call`, and merges the lists with this peer's list `own`.
+    pub(crate) fn gather_lists(
+        self: &Arc<Self>,
+        own: BoxStream<'static, Result<PinInfo, tracker::Error>>,
+        call: Call,
+        arguments: Vec<Vec<u8>>,
+    ) -> Items<GlobalPinInfo> {
+        let this = Arc::clone(self);
+        let me = self.peer;
+        let own: Rows = own.map(|item| item.map_err(|cause| RowError::Failed(cause.to_string()))).boxed();
+        let list = async move {
+            let members = match this.members.visible_members().await {
+                Ok(members) => members,
+                Err(cause) => return stream::iter([Err(cause)]).boxed(),
+            };
+            let mut lists = vec![(me, log_failure(me, me, own))];
+            for peer in members.into_iter().filter(|peer| *peer != me) {
+                let rows = this.request_rows(peer, call, arguments.clone());
+                lists.push((peer, log_failure(me, peer, rows)));
+            }
+            let placeholder_row = move |peer: &PeerId, cause| {
+                this.placeholder_status(peer, TrackerStatus::CLUSTER_ERROR, cause)
+            };
+            merge_rows(me, lists, placeholder_row).map(Ok).boxed()
+        };
+        stream::once(list).flatten().boxed()
+    }
+
+    /// Streams a member's status rows. The stream ends after the first error.
+    fn request_rows(self: &Arc<Self>, peer: PeerId, call: Call, arguments: Vec<Vec<u8>>) -> Rows {
+        let replies = self.members.request_list(peer, call, arguments);
+        stream::unfold(Some((Arc::clone(self), replies)), move |state| async move {
+            let (this, mut replies) = state?;
+            loop {
+                let reply = replies.next().await?;
+                return match reply.map(|reply| (wire::status::decode(&reply, peer), reply.len())) {
+                    Ok((Ok(row), n_bytes)) if this.is_oversized(&row, n_bytes) => {
+                        let error =
+                            format!("a row of {n_bytes} bytes exceeds its pin by more than {MAX_ROW_BYTES}");
+                        Some((Err(RowError::Failed(error)), None))
+                    }
+                    Ok((Ok(row), _)) => Some((Ok(row), Some((this, replies)))),
+                    // A pin status without a CID is skipped.
+                    Ok((Err(wire::Error::RowWithoutCid), _)) => continue,
+                    Ok((Err(cause), _)) => Some((Err(RowError::Failed(cause.to_string())), None)),
+                    Err(cause) => Some((Err(to_row_error(cause)), None)),
+                };
+            }
+        })
+        .boxed()
+    }
+
+    /// Whether an untrusted member's row is much larger than its pin. Such rows are rejected, because rows are buffered
+    /// in memory until the other members' rows arrive.
+    fn is_oversized(&self, row: &PinInfo, n_bytes: usize) -> bool {
+        let pin_bytes =
+            || self.reader.get_local(&row.cid).ok().flatten().map_or(0, |pin| wire::pin::encode(&pin).len());
+        n_bytes > MAX_ROW_BYTES
+            && !self.consensus.is_trusted(&row.peer)
+            && n_bytes > MAX_ROW_BYTES + pin_bytes()
+    }
+
+    /// Builds the status of a CID that is not in the pinset. Every member is reported as `unpinned` without being
+    /// queried.
+    async fn unpinned_status(&self, cid: Cid) -> Result<GlobalPinInfo> {
+        let pin = Pin { timestamp: Time::now(), allocations: Some(Vec::new()), ..Pin::new(cid) };
+        let mut global = GlobalPinInfo::default();
+        for peer in self.members.visible_members().await? {
+            let row = self.placeholder_row(&pin, &peer, TrackerStatus::UNPINNED, String::new());
+            global.add(PinInfo { origins: None, metadata: None, ..row });
+        }
+        Ok(global)
+    }
+
+    /// Builds a status row on behalf of a member that did not report one.
+    fn placeholder_row(&self, pin: &Pin, peer: &PeerId, status: TrackerStatus, error: String) -> PinInfo {
+        PinInfo {
+            cid: pin.cid,
+            name: pin.options.name.clone(),
+            peer: *peer,
+            allocations: pin.allocations.clone(),
+            origins: pin.options.origins.clone(),
+            created: pin.timestamp,
+            metadata: pin.options.metadata.clone(),
+            short: self.placeholder_status(peer, status, error),
+        }
+    }
+
+    fn placeholder_status(&self, peer: &PeerId, status: TrackerStatus, error: String) -> PinInfoShort {
+        if *peer != self.peer {
+            return self.members.status_from_ping(peer, status, error);
+        }
+        let (ipfs_peer_id, ipfs_peer_addresses) = self.daemon_seen.get();
+        PinInfoShort {
+            peername: self.config.peername.clone(),
+            ipfs_peer_id,
+            ipfs_peer_addresses,
+            status,
+            timestamp: Time::now(),
+            error,
+            attempt_count: 0,
+            priority_pin: false,
+            retained: None,
+        }
+    }
+
+    pub(crate) async fn recover(&self, cid: Cid, local: bool) -> Result<GlobalPinInfo> {
+        if local {
+            return self.recover_local(&cid).await.map(PinInfo::into_global);
+        }
+        match self.reader.get_local(&cid)? {
+            None => self.unpinned_status(cid).await,
+            Some(pin) => self.gather_status(&pin, Call::Recover, self.recover_local(&cid)).await,
+        }
+    }
+
+    /// Recovers a pin on this peer. For a sharded pin, every part is recovered.
+    pub(crate) async fn recover_local(&self, cid: &Cid) -> Result<PinInfo> {
+        let pin = self.reader.get_local(cid)?.ok_or_else(Error::not_found)?;
+        if pin.pin_type == PinType::Meta {
+            return self.shards.recover_meta(&pin).await;
+        }
+        self.tracker.recover(cid).await.map_err(internal_error)
+    }
+
+    /// Queues every failed operation again, on this peer or on all members, and lists the affected pins.
+    pub(crate) fn recover_all(self: &Arc<Self>, local: bool) -> Items<GlobalPinInfo> {
+        let own = self.tracker.recover_all();
+        if local {
+            return own.map(|item| item.map(PinInfo::into_global).map_err(internal_error)).boxed();
+        }
+        self.gather_lists(own, Call::RecoverAllLocal, Vec::new())
+    }
+
+    /// Lists the pins whose status differs between this peer and `other`, with the rows of both. If the consensus
+    /// cannot compare the two pinsets, the statuses of all pins are scanned.
+    pub(crate) fn differing(self: &Arc<Self>, other: PeerId) -> Items<GlobalPinInfo> {
+        let this = Arc::clone(self);
+        let infos = async move {
+            if !this.members.visible_members().await?.contains(&other) {
+                return Err(Error::bad_request(format!("{other} is not a member of the cluster")));
+            }
+            let Some(cids) = this.candidate_cids(other).await? else {
+                let (me, other) = (this.peer.to_string(), other.to_string());
+                let all = this.status_all(TrackerStatus::UNDEFINED, false);
+                return Ok(all.try_filter(move |info| future::ready(!info.agree(&me, &other))).boxed());
+            };
+            let infos = stream::iter(cids).map(move |cid| {
+                let this = Arc::clone(&this);
+                async move { this.if_differing(cid, other).await }
+            });
+            Ok::<_, Error>(infos.buffered(MAX_CONCURRENT).try_filter_map(future::ok).boxed())
+        };
+        stream::once(infos).try_flatten().boxed()
+    }
+
+    /// Returns the CIDs on which two peers may disagree: pinset differences and the pending or failed operations of
+    /// either peer. Returns `None` if the pinsets cannot be compared.
+    async fn candidate_cids(self: &Arc<Self>, other: PeerId) -> Result<Option<BTreeSet<Cid>>> {
+        let unreachable = |cause: &dyn std::fmt::Display| Error::internal(format!("{other}: {cause}"));
+        let differing = self.consensus.differing(other).await.map_err(|cause| unreachable(&cause))?;
+        let Some(differing) = differing else { return Ok(None) };
+        let mut cids: BTreeSet<Cid> = differing.into_iter().collect();
+        let mut own = self.tracker.status_all(PENDING_OR_FAILED);
+        while let Some(info) = own.next().await {
+            cids.insert(info.map_err(internal_error)?.cid);
+        }
+        let mut theirs =
+            self.request_rows(other, Call::StatusAll, vec![wire::status::encode_filter(PENDING_OR_FAILED)]);
+        while let Some(info) = theirs.next().await {
+            match info {
+                Ok(info) => _ = cids.insert(info.cid),
+                Err(RowError::Refused) => return Err(unreachable(&"it does not respond to this peer")),
+                Err(RowError::Failed(cause)) => return Err(unreachable(&cause)),
+            }
+        }
+        Ok(Some(cids))
+    }
+
+    async fn if_differing(&self, cid: Cid, other: PeerId) -> Result<Option<GlobalPinInfo>> {
+        let (own, theirs) =
+            tokio::join!(self.tracker.status(&cid), self.request_row(other, Call::Status, &cid));
+        let theirs = theirs.map_err(|ended| match ended {
+            RowError::Refused => Error::internal(format!("{other} does not respond to this peer")),
+            RowError::Failed(cause) => Error::internal(format!("{other}: {cause}")),
+        })?;
+        let mut info = GlobalPinInfo::default();
+        // The merged status takes the pin's fields from the row that is added last. The order matters because one of
+        // the two peers may not know the pin.
+        let rows = if own.name.is_empty() { [own, theirs] } else { [theirs, own] };
+        rows.into_iter().for_each(|row| info.add(row));
+        Ok((!info.agree(&self.peer.to_string(), &other.to_string())).then_some(info))
+    }
+}
+
+fn to_row_error(cause: rpc::Error) -> RowError {
+    if cause.is_refusal() {
+        debug!(target: "cluster", "rpc auth error: {cause}");
+        RowError::Refused
+    } else {
+        RowError::Failed(cause.to_string())
+    }
+}
+
+/// Wraps a member's rows so that a failure is logged.
+fn log_failure(me: PeerId, peer: PeerId, lists: Rows) -> Rows {
+    lists
+        .inspect(move |item| {
+            if let Err(RowError::Failed(cause)) = item {
+                error!(target: "cluster", "{me}: error in broadcast response from {peer}: {cause}");
+            }
+        })
+        .boxed()
+}

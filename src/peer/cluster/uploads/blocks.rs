@@ -1,0 +1,316 @@
+//! Sends the blocks of an upload to their destinations: directly to the local IPFS daemon, and by one RPC stream to
+//! each other peer.
+
+use std::panic::AssertUnwindSafe;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use base::observe::metrics;
+use base::task::Tasks;
+use bytes::Bytes;
+use cluster_compat::config;
+use cluster_compat::types::{PeerId, TrackerStatus};
+use futures::future::join_all;
+use futures::stream::FuturesUnordered;
+use futures::{FutureExt as _, StreamExt as _, stream};
+use ipld::adder::{Batch, Error, Hold};
+use net::rpc;
+use net::rpc::Call;
+use state::consensus::Consensus;
+use tokio::sync::{mpsc, oneshot};
+use tokio_util::sync::CancellationToken;
+use tracing::error;
+
+use crate::cluster::handles::Handles;
+use crate::cluster::membership::members::{MemberClient, REQUEST_TIMEOUT, WaitBudget};
+
+/// Capacity of each destination's queue, in batches. A batch is 128 KiB or a single block.
+const QUEUE_BATCHES: usize = 2;
+
+/// How long a peer that receives an upload may take to accept the next batch of blocks. It is also how long that peer
+/// may take to finish once another receiving peer has finished.
+const DESTINATION_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// If a trusted peer receives an upload, the untrusted peers that also receive it have a time budget. Each batch of
+/// blocks adds this much to the budget. A peer that runs out of time fetches the content through IPFS later.
+const TIME_PER_BATCH: Duration = Duration::from_millis(100);
+
+/// The error for a destination that was too slow.
+const TOO_SLOW: &str = "takes no more blocks";
+
+/// Maximum number of failed destinations that are named in the error of an upload.
+const MAX_REASONS: usize = 3;
+
+/// The queue of block batches for one peer that receives an upload.
+enum Queue {
+    Own(mpsc::Sender<Batch>),
+    Other(mpsc::Sender<Vec<Bytes>>),
+}
+
+/// Streams the blocks of uploads to their destinations.
+pub(crate) struct BlockSender {
+    peer: PeerId,
+    config: Arc<config::Cluster>,
+    consensus: Arc<dyn Consensus>,
+    rpc: rpc::Client,
+    ipfs: kubo::Client,
+    tasks: Tasks,
+    members: Arc<MemberClient>,
+}
+
+impl BlockSender {
+    pub(crate) fn new(handles: &Handles, members: &Arc<MemberClient>) -> Arc<Self> {
+        Arc::new(Self {
+            peer: handles.peer,
+            config: Arc::clone(&handles.config),
+            consensus: Arc::clone(&handles.consensus),
+            rpc: handles.rpc.clone(),
+            ipfs: handles.ipfs.clone(),
+            tasks: handles.tasks.clone(),
+            members: Arc::clone(members),
+        })
+    }
+
+    /// Sends all blocks to all destinations, and succeeds if at least one stores them. The work runs in its own task so
+    /// that it can use another core. Dropping the future cancels it.
+    pub(crate) async fn stream_blocks(
+        self: &Arc<Self>,
+        destinations: Vec<PeerId>,
+        hold: Option<Arc<dyn Hold>>,
+        blocks: mpsc::Receiver<Batch>,
+    ) -> Result<(), Error> {
+        let (respond_to, response) = oneshot::channel();
+        let this = Arc::clone(self);
+        let stop = CancellationToken::new();
+        let _stop_when_dropped = stop.clone().drop_guard();
+        self.tasks.spawn("blocks of an add", async move {
+            // A panic must fail only this upload, not the process.
+            let work = AssertUnwindSafe(this.send_blocks(&destinations, hold, blocks)).catch_unwind();
+            if let Some(ended) = stop.run_until_cancelled_owned(work).await {
+                // A send error is ignored, because the caller may no longer be waiting for the transfer's result.
+                let _ = respond_to.send(ended.unwrap_or(Err(Error::Interrupted)));
+            }
+        });
+        response.await.unwrap_or(Err(Error::Interrupted))
+    }
+
+    async fn send_blocks(
+        &self,
+        destinations: &[PeerId],
+        hold: Option<Arc<dyn Hold>>,
+        mut blocks: mpsc::Receiver<Batch>,
+    ) -> Result<(), Error> {
+        if destinations == [self.peer] {
+            hold.iter().for_each(|hold| hold.on_only_replica());
+            let ended = self.send_to_own(hold, blocks).await;
+            return ended.map_err(|cause| self.all_failed_error(&[(self.peer, cause)]));
+        }
+        let is_trusted = |peer: &PeerId| self.consensus.is_trusted(peer);
+        let mut queues = Vec::new();
+        let mut ends = FuturesUnordered::new();
+        for peer in destinations {
+            let cut = CancellationToken::new();
+            let (queue, end) = if *peer == self.peer {
+                let (tx, rx) = mpsc::channel(QUEUE_BATCHES);
+                (Queue::Own(tx), self.send_to_own(hold.clone(), rx).left_future())
+            } else {
+                let (tx, rx) = mpsc::channel(QUEUE_BATCHES);
+                (Queue::Other(tx), self.send_to(*peer, rx).right_future())
+            };
+            queues.push((*peer, queue, cut.clone(), WaitBudget::new(TIME_PER_BATCH)));
+            ends.push(async move {
+                let ended = cut.run_until_cancelled_owned(end).await;
+                (*peer, ended.unwrap_or_else(|| Err(TOO_SLOW.to_owned())))
+            });
+        }
+        // If all destinations have failed, the remaining blocks are read and discarded so that the upload ends
+        // normally.
+        let feed = async {
+            while let Some(batch) = blocks.recv().await {
+                let needs_bytes = queues.iter().any(|(_, queue, ..)| matches!(queue, Queue::Other(_)));
+                let encoded: Vec<Bytes> = match needs_bytes {
+                    true => batch.iter().map(|block| wire::add::encode(block).into()).collect(),
+                    false => Vec::new(),
+                };
+                let is_alone = queues.len() == 1;
+                let has_trusted = queues.iter().any(|(peer, ..)| is_trusted(peer));
+                let mut pushes = Vec::new();
+                for (peer, queue, _, budget) in &mut queues {
+                    let (pushed, is_optional) =
+                        (queue.push(&batch, &encoded, is_alone), has_trusted && !is_trusted(peer));
+                    pushes.push(async move {
+                        if is_optional {
+                            budget.wait(pushed).await.unwrap_or(PushOutcome::TimedOut)
+                        } else {
+                            pushed.await
+                        }
+                    });
+                }
+                let mut outcome = join_all(pushes).await.into_iter();
+                queues.retain(|(peer, _, cut, _)| match outcome.next() {
+                    Some(PushOutcome::Accepted) => true,
+                    Some(PushOutcome::TimedOut) => {
+                        error!(target: "adder", "{peer} {TOO_SLOW}");
+                        // Cancel the block stream, or the destination peer would mistake its closed queue for the
+                        // normal end of the upload.
+                        cut.cancel();
+                        false
+                    }
+                    // No error is recorded here, because the future that sends to this destination returns the reason
+                    // for the failure.
+                    Some(PushOutcome::Closed) | None => false,
+                });
+            }
+            // Only the destinations that accepted every batch can succeed.
+            queues.into_iter().map(|(peer, ..)| peer).collect::<Vec<PeerId>>()
+        };
+        let mut feed = pin!(feed);
+        let mut ended = Vec::new();
+        let fully_fed = loop {
+            tokio::select! {
+                fully_fed = &mut feed => break fully_fed,
+                Some(end) = ends.next() => ended.push(end),
+            }
+        };
+        let (mut n_succeeded, mut is_stored_elsewhere) = (0, false);
+        let mut failures = Vec::new();
+        let mut count = |(peer, ended): (PeerId, Result<(), String>)| match ended {
+            Ok(()) if fully_fed.contains(&peer) => {
+                is_stored_elsewhere |= peer != self.peer;
+                1
+            }
+            Ok(()) => {
+                failures.push((peer, TOO_SLOW.to_owned()));
+                0
+            }
+            Err(cause) => {
+                failures.push((peer, cause));
+                0
+            }
+        };
+        let mut n_trusted = destinations.iter().filter(|peer| is_trusted(peer)).count();
+        for end in ended {
+            n_trusted = n_trusted.saturating_sub(usize::from(is_trusted(&end.0)));
+            n_succeeded += count(end);
+        }
+        // All untrusted destinations share one deadline, which starts when the last trusted destination has finished.
+        let mut deadline = None;
+        loop {
+            let next = match (n_trusted, n_succeeded) {
+                (0, _) => {
+                    let limit = if n_succeeded > 0 { REQUEST_TIMEOUT } else { DESTINATION_TIMEOUT };
+                    let at = deadline.get_or_insert_with(|| tokio::time::Instant::now() + limit);
+                    tokio::time::timeout_at(*at, ends.next()).await
+                }
+                (_, 0) => Ok(ends.next().await),
+                _ => tokio::time::timeout(DESTINATION_TIMEOUT, ends.next()).await,
+            };
+            match next {
+                Ok(Some(end)) => {
+                    n_trusted = n_trusted.saturating_sub(usize::from(is_trusted(&end.0)));
+                    n_succeeded += count(end);
+                }
+                Ok(None) => break,
+                Err(_) => {
+                    error!(target: "adder", "{} block transfers did not finish and were cancelled", ends.len());
+                    break;
+                }
+            }
+        }
+        if n_succeeded == 0 {
+            return Err(self.all_failed_error(&failures));
+        }
+        hold.iter().filter(|_| !is_stored_elsewhere).for_each(|hold| hold.on_only_replica());
+        metrics::ADD_FAILED_DESTINATIONS.add((destinations.len() - n_succeeded) as u64);
+        Ok(())
+    }
+
+    /// Builds the error for an upload that no destination stored, including the destinations' reasons.
+    fn all_failed_error(&self, failures: &[(PeerId, String)]) -> Error {
+        let named = failures.iter().take(MAX_REASONS).map(|(peer, cause)| {
+            let name = match *peer == self.peer {
+                true => self.config.peername.clone(),
+                false => {
+                    self.members.status_from_ping(peer, TrackerStatus::UNDEFINED, String::new()).peername
+                }
+            };
+            let name = if name.is_empty() { peer.to_string() } else { name };
+            format!("{name}: {cause}")
+        });
+        let mut reasons: Vec<String> = named.collect();
+        if failures.len() > MAX_REASONS {
+            reasons.push(format!("{} more", failures.len() - MAX_REASONS));
+        }
+        Error::AllDestinationsFailed(reasons.join("; "))
+    }
+
+    async fn send_to_own(
+        &self,
+        hold: Option<Arc<dyn Hold>>,
+        blocks: mpsc::Receiver<Batch>,
+    ) -> Result<(), String> {
+        let stored = match hold {
+            Some(hold) => hold.store(blocks).await,
+            None => self.ipfs.block_stream(blocks).await.map_err(|cause| cause.to_string()),
+        };
+        log_failure(&self.peer, stored)
+    }
+
+    async fn send_to(&self, peer: PeerId, blocks: mpsc::Receiver<Vec<Bytes>>) -> Result<(), String> {
+        let batches =
+            stream::unfold(blocks, |mut blocks| async move { Some((blocks.recv().await?, blocks)) });
+        let blocks = batches.flat_map(stream::iter);
+        let mut replies = self.rpc.stream(peer, Call::BlockStream, blocks.boxed());
+        // The block stream needs no timeout: an offline peer is detected by its expired pings, and a slow peer by its
+        // full send queue.
+        let ended = async {
+            while let Some(reply) = replies.next().await {
+                reply?;
+            }
+            Ok(())
+        };
+        let ended = tokio::select! {
+            ended = ended => ended,
+            () = self.members.wait_until_offline(&peer) => Err(rpc::Error::Gone),
+        };
+        log_failure(&peer, ended)
+    }
+}
+
+/// The result of pushing a batch into a destination's queue.
+enum PushOutcome {
+    Accepted,
+    Closed,
+    TimedOut,
+}
+
+impl Queue {
+    async fn push(&self, batch: &Batch, encoded: &[Bytes], is_alone: bool) -> PushOutcome {
+        let pushed = async {
+            match self {
+                Self::Own(tx) => tx.send(batch.clone()).await.is_ok(),
+                Self::Other(tx) => tx.send(encoded.to_vec()).await.is_ok(),
+            }
+        };
+        let outcome = match self {
+            // If the local daemon is the only destination, no timeout is needed here, because the IPFS client has its
+            // own.
+            Self::Own(_) if is_alone => Ok(pushed.await),
+            Self::Own(_) | Self::Other(_) => tokio::time::timeout(DESTINATION_TIMEOUT, pushed).await,
+        };
+        match outcome {
+            Ok(true) => PushOutcome::Accepted,
+            Ok(false) => PushOutcome::Closed,
+            Err(_) => PushOutcome::TimedOut,
+        }
+    }
+}
+
+/// Logs the error of a block stream, if any, and converts it to a string.
+fn log_failure<E: std::fmt::Display>(peer: &PeerId, ended: Result<(), E>) -> Result<(), String> {
+    ended.map_err(|cause| {
+        error!(target: "adder", "error streaming blocks to {peer}: {cause}");
+        cause.to_string()
+    })
+}

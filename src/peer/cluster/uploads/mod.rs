@@ -1,0 +1,6 @@
+//! Uploads: importing content, and sending its blocks to the IPFS daemons.
+
+pub(super) mod add;
+pub(super) mod blocks;
+pub(super) mod ingest;
+pub(super) mod received;
