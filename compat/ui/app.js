@@ -12,6 +12,7 @@ import { peer } from './peer.js';
 import { peers } from './peers.js';
 import { pin } from './pin.js';
 import { pins } from './pins.js';
+import { removed } from './removed.js';
 import { replicas } from './replicas.js';
 import { tokens } from './tokens.js';
 
@@ -27,6 +28,7 @@ const PAGES = {
   peers: { title: 'Peers', show: peers },
   pins: { title: 'Pins', show: pins },
   pin: { title: 'Pin', show: pin, tab: 'pins' },
+  removed: { title: 'Removed', show: removed },
   errors: { title: 'Errors', show: errors },
   add: { title: 'Add', show: add },
   activity: { title: 'Activity', show: activity },

@@ -186,11 +186,19 @@ export function errorText(error) {
 /** The removal timer of each notification. @type {WeakMap<Element, number>} */
 const ends = new WeakMap();
 
-/** Shows a notification for ten seconds. Repeating it restarts the timer. @param {string} text */
-export function note(text) {
+/**
+ * Shows a notification for ten seconds. Repeating it restarts the timer.
+ * @param {string} text
+ * @param {{ label: string, run: () => void }} [offer] A button that closes the notification and calls `run`.
+ */
+export function note(text, offer) {
   const notes = document.getElementById('notes');
-  const shown = [...notes?.children ?? []].find((one) => one.firstChild?.textContent === text);
-  const node = shown ?? el('div', { class: 'note' }, el('span', {}, text), el('button', { onclick: () => node.remove() }, 'Close'));
+  // An offer belongs to one action, so its notification is never reused.
+  const shown = offer ? undefined : [...notes?.children ?? []].find((one) => one.firstChild?.textContent === text);
+  /** @type {Element} */
+  const node = shown ?? el('div', { class: 'note' }, el('span', {}, text),
+    offer && el('button', { onclick: () => { node.remove(); offer.run(); } }, offer.label),
+    el('button', { onclick: () => node.remove() }, 'Close'));
   if (!shown) notes?.append(node);
   clearTimeout(ends.get(node));
   ends.set(node, setTimeout(() => node.remove(), 10000));

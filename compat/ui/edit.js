@@ -2,7 +2,12 @@
 // Dialogs that change pins. Each resolves to a message for the user, or to nothing if it was cancelled.
 
 import { request } from './api.js';
+import { claimsOf, isInternalKey, otherClaims, removalWarning, visibleMetadata } from './claims.js';
 import { daysToHours, el, errorText, field, formDialog, number, peerSelect, sure } from './dom.js';
+import { offerUndo } from './restore.js';
+
+/** The end of every confirmation of an unpin. */
+export const UNPIN_EFFECT = 'You can restore a pin on the Removed page, but the next garbage collection deletes content that no other pin needs.';
 
 /** @param {string} name @param {string} text @param {number} [value] */
 function factor(name, text, value) {
@@ -10,18 +15,26 @@ function factor(name, text, value) {
   return { input, node: field(`${text} (-1 for every peer)`, input) };
 }
 
-/** Edits a pin. Only changed fields are sent, so all others keep their exact values. @param {import('./types.js').Pin} pin */
-export async function editPin(pin) {
-  const name = el('input', { name: 'name', value: pin.name, autocomplete: 'off' });
-  const min = factor('replication-min', 'Minimum copies', pin.replication_factor_min);
-  const max = factor('replication-max', 'Maximum copies', pin.replication_factor_max);
+/**
+ * Edits the first claim on a pin. Only changed fields are sent, so all others keep their exact values.
+ * @param {import('./types.js').Pin} pin
+ * @param {AbortSignal} signal
+ */
+export async function editPin(pin, signal) {
+  const claims = await claimsOf(pin.cid, signal);
+  const options = claims[0] ?? pin;
+  const shared = otherClaims(claims).length
+    ? ` You are editing the claim of ${claims[0]?.description}. The pin keeps the highest number of copies and the latest expiry of all claims.` : '';
+  const name = el('input', { name: 'name', value: options.name, autocomplete: 'off' });
+  const min = factor('replication-min', 'Minimum copies', options.replication_factor_min);
+  const max = factor('replication-max', 'Maximum copies', options.replication_factor_max);
   const expiry = el('input', { name: 'expire-in', placeholder: 'unchanged', autocomplete: 'off' });
-  const metadata = Object.entries(pin.metadata ?? {}).map(([key, value]) => el('input', { name: `meta-${key}`, value }));
+  const metadata = visibleMetadata(options.metadata).map(([key, value]) => el('input', { name: `meta-${key}`, value }));
   const added = el('input', { name: 'added', pattern: '[^=]+=.+', placeholder: 'key=value', autocomplete: 'off' });
   const before = new Map([name, min.input, max.input, expiry, ...metadata].map((input) => [input, input.value]));
   const fields = [field('Name', name), min.node, max.node, field('Expires in (for example 72h or 30d)', expiry),
     ...metadata.map((input) => field(`Metadata “${input.name.slice(5)}” (clear to remove)`, input)), field('New metadata', added)];
-  return formDialog('Edit this pin', 'Fields that you do not change keep their values.', 'Save', fields, async () => {
+  return formDialog('Edit this pin', `Fields that you do not change keep their values.${shared}`, 'Save', fields, async () => {
     const query = new URLSearchParams();
     for (const [input, value] of before) {
       if (input.value === value) continue;
@@ -29,7 +42,9 @@ export async function editPin(pin) {
       else query.set(input.name, input === expiry ? daysToHours(input.value) : input.value);
     }
     const at = added.value.indexOf('=');
-    if (at > 0) query.set(`meta-${added.value.slice(0, at)}`, added.value.slice(at + 1));
+    const key = added.value.slice(0, Math.max(at, 0));
+    if (isInternalKey(key)) throw new Error(`The metadata key “${key}” is reserved for the cluster. Choose another key.`);
+    if (key) query.set(`meta-${key}`, added.value.slice(at + 1));
     if (!String(query)) return 'Nothing was changed.';
     await request('PATCH', `/pins/${pin.cid}?${query}`);
     return 'The pin was saved.';
@@ -56,17 +71,26 @@ export async function setCopies(cids) {
     () => forEach(cids, 'Changed', 'PATCH', `?replication-min=${min.input.valueAsNumber}&replication-max=${max.input.valueAsNumber}`));
 }
 
-/** @param {Set<string>} cids */
-export async function unpinAll(cids) {
-  const text = `Selected pins: ${number(cids.size)}. The next garbage collection deletes content that no other pin needs.`;
-  if (await sure('Unpin the selected pins?', text, 'Unpin')) return forEach(cids, 'Unpinned', 'DELETE', '');
+/**
+ * Unpins the selected pins, and reports the outcome in a notification that offers to undo it.
+ * @param {Set<string>} cids
+ * @param {{ cid: string, name: string }[]} rows The listed pins, which include the selected ones.
+ * @param {AbortSignal} signal
+ */
+export async function unpinAll(cids, rows, signal) {
+  const text = `Selected pins: ${number(cids.size)}. ${await removalWarning([...cids], signal)}${UNPIN_EFFECT}`;
+  if (!(await sure('Unpin the selected pins?', text, 'Unpin'))) return;
+  const done = new Set();
+  const message = await forEach(cids, 'Unpinned', 'DELETE', '', (cid) => done.add(cid)).catch(errorText);
+  offerUndo(message, rows.filter((row) => done.has(row.cid)));
 }
 
 /**
  * Sends one request for each pin. Throws at the end if any failed, and those pins stay in `cids`.
  * @param {Set<string>} cids @param {string} verb @param {string} method @param {string} query
+ * @param {(cid: string) => void} [onDone] Called for each request that has succeeded.
  */
-async function forEach(cids, verb, method, query) {
+async function forEach(cids, verb, method, query, onDone) {
   const all = [...cids];
   let failure = '';
   let n = 0;
@@ -74,6 +98,7 @@ async function forEach(cids, verb, method, query) {
     try {
       await request(method, `/pins/${cid}${query}`);
       cids.delete(cid);
+      onDone?.(cid);
       n += 1;
     } catch (error) {
       failure = ` The others failed: ${errorText(error)}`;

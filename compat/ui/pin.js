@@ -3,11 +3,13 @@
 
 import { fileAddress, isReadOnly } from './about.js';
 import { Refused, Unreachable, get, isAbort, request } from './api.js';
+import { claimsOf, neededBy, removalWarning, visibleMetadata } from './claims.js';
 import { action, badge, el, errorText, fact, fill, isBad, note, peerLink, renewing, short, size, sure, table, time } from './dom.js';
-import { editPin, moveReplica } from './edit.js';
+import { UNPIN_EFFECT, editPin, moveReplica } from './edit.js';
 import { health } from './health.js';
 import { lastSearch } from './pins.js';
 import { remedy } from './remedy.js';
+import { offerUndo } from './restore.js';
 
 /** @typedef {import('./types.js').View} View */
 /** @typedef {import('./types.js').Why} Why */
@@ -19,14 +21,15 @@ export function pin({ root, signal, argument: cid, onEvent }) {
   const status = el('p', { class: 'status', role: 'status' }, 'Asking the peers');
   const facts = el('dl', { class: 'facts' });
   const file = fileAddress(cid);
-  const unpin = el('button', { class: 'danger', onclick: remove }, 'Unpin');
+  const unpin = el('button', { class: 'danger', onclick: () => remove().catch((error) => isAbort(error) || note(errorText(error))) }, 'Unpin');
   const list = table('Peers', ['Peer', 'State', 'Since', 'Tries', 'Next try'], (/** @type {WhyPeer} */ peer) => peer.peer, cells);
   const again = el('button', { onclick: retry, hidden: true }, 'Try again');
   /** @type {import('./types.js').Pin | null} */
   let current = null;
-  const edit = action('Edit', () => renew(), async () => (current ? editPin(current) : undefined));
+  const edit = action('Edit', () => renew(), async () => (current ? editPin(current, signal) : undefined));
   const move = action('Move a copy', () => renew(), async () => (current ? moveReplica(current, (await health(signal)).peers) : undefined));
   edit.hidden = move.hidden = true;
+  const needed = el('div');
   const chosen = el('div');
   const known = el('div');
   root.append(
@@ -39,7 +42,7 @@ export function pin({ root, signal, argument: cid, onEvent }) {
       el('button', { onclick: copy }, 'Copy the CID'),
       again, edit, move,
       isReadOnly() ? null : unpin),
-    el('h2', {}, 'On each peer'), list.node, chosen);
+    el('h2', {}, 'On each peer'), list.node, needed, chosen);
   let name = '';
 
   const renew = renewing(signal, 1000, async () => {
@@ -68,6 +71,7 @@ export function pin({ root, signal, argument: cid, onEvent }) {
     why.peers.sort((a, b) => a.peername.localeCompare(b.peername) || (a.peer < b.peer ? -1 : 1));
     list.draw(why.peers, 'No peer reports this pin.');
     fill(chosen, ...choice(why));
+    fill(needed, neededBy(why.pin ? await claimsOf(cid, signal) : []));
   });
   const timer = setInterval(() => document.hidden || renew(), 5000);
   signal.addEventListener('abort', () => clearInterval(timer));
@@ -97,15 +101,13 @@ export function pin({ root, signal, argument: cid, onEvent }) {
   }
 
   async function remove() {
-    const text = `All peers unpin ${name ? `“${name}”` : cid}. The next garbage collection deletes content that no other pin needs.`;
+    const text = `All peers unpin ${name ? `“${name}”` : cid}. ${await removalWarning([cid], signal)}${UNPIN_EFFECT}`;
     if (!(await sure('Unpin this?', text, 'Unpin'))) return;
-    try {
-      await request('DELETE', `/pins/${encodeURIComponent(cid)}`);
-      note(`${name || short(cid)} was unpinned.`);
-      location.hash = lastSearch();
-    } catch (error) {
-      note(errorText(error));
-    }
+    // A refresh clears the name as soon as the pin is removed.
+    const removed = { cid, name };
+    await request('DELETE', `/pins/${encodeURIComponent(cid)}`);
+    offerUndo(`${removed.name || short(cid)} was unpinned.`, [removed]);
+    location.hash = lastSearch();
   }
 }
 
@@ -121,7 +123,7 @@ function describe({ cid, pin, peers }) {
     ...fact('Added', time(pin.timestamp)),
     ...(pin.expire_at.startsWith('0001-') ? [] : fact('Expires', time(pin.expire_at))),
     ...(pin.mode === 'direct' ? fact('Mode', 'root block only') : []),
-    ...Object.entries(pin.metadata ?? {}).flatMap(([key, value]) => fact(key, el('bdi', {}, value))),
+    ...visibleMetadata(pin.metadata).flatMap(([key, value]) => fact(key, el('bdi', {}, value))),
   ];
 }
 

@@ -52,7 +52,7 @@ export function pins(view) {
   const selected = new Set();
   const all = el('input', { type: 'checkbox', name: 'all' });
   const nSelected = el('span', { class: 'soft' });
-  const bulk = [action('Set copies', () => load(), () => setCopies(selected)), action('Unpin selected', () => load(), () => unpinAll(selected), 'danger')];
+  const bulk = [action('Set copies', () => load(), () => setCopies(selected)), action('Unpin selected', () => load(), () => unpinAll(selected, rows, signal), 'danger')];
   const selection = el('p', { class: 'actions', hidden: true }, el('label', { class: 'check' }, all, 'Select all on this page'), bulk, nSelected);
   const text = el('input', { name: 'text', type: 'search', placeholder: 'Name, key=value or start of a CID', autocomplete: 'off', spellcheck: 'false' });
   const state = el('select', { name: 'state' }, STATES.map(([value, name]) => el('option', { value }, name)));

@@ -54,6 +54,23 @@
  */
 
 /**
+ * One party's need of a pin. A replication factor of 0 means no preference, and -1 means every peer.
+ * @typedef {object} Claim
+ * @property {string} party
+ * @property {string} kind
+ * @property {string} description
+ * @property {string} name
+ * @property {number} replication_factor_min
+ * @property {number} replication_factor_max
+ * @property {string} expire_at
+ * @property {Record<string, string> | null} metadata
+ */
+
+/** @typedef {{ pin: Pin, removed_at: string }} RemovedPin */
+
+/** @typedef {{ pin: { cid: string, name: string }, content: string, was_expired: boolean, error?: string }} RestoredPin */
+
+/**
  * @typedef {object} WhyPeer
  * @property {string} peer
  * @property {string} peername

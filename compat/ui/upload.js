@@ -7,7 +7,7 @@ import { errorText, note, number, size } from './dom.js';
 /** @typedef {import('./types.js').Added} Added */
 /** @typedef {{ path: string, file: File }} Item */
 
-/** The files that become one pin. @typedef {{ title: string, isWrapped: boolean, items: Item[], bytes: number }} Job */
+/** The files that become one pin. @typedef {{ title: string, isNamed: boolean, isWrapped: boolean, items: Item[], bytes: number }} Job */
 
 /** @typedef {{ title: string, cid: string | null, error: string }} Outcome */
 
@@ -77,7 +77,7 @@ export function upload(items, name, isWrapped) {
   const jobs = new Map();
   for (const item of items) {
     const top = isWrapped ? '' : item.path.split('/')[0] ?? '';
-    const job = jobs.get(top) ?? { title: name || top, isWrapped, items: [], bytes: 0 };
+    const job = jobs.get(top) ?? { title: name || top, isNamed: Boolean(name), isWrapped, items: [], bytes: 0 };
     jobs.set(top, job);
     job.items.push(item);
     job.bytes += item.file.size;
@@ -134,8 +134,10 @@ function ask(event) {
  * @param {(bytes: number) => void} onProgress
  * @returns {Promise<Added[]>}
  */
-async function send({ title, isWrapped, items }, onProgress) {
+async function send({ title, isNamed, isWrapped, items }, onProgress) {
   const query = new URLSearchParams({ 'stream-channels': 'false', 'cid-version': '1', 'raw-leaves': 'true', name: title });
+  // If the content is already pinned, the pin keeps its options. Only a name that the user has typed replaces its name.
+  query.set('existing', isNamed ? 'merge' : 'keep');
   if (isWrapped) query.set('wrap-with-directory', 'true');
   const form = new FormData();
   // The peer expects URL-encoded file names.

@@ -35,7 +35,7 @@ macro_rules! assets {
     };
 }
 
-const ASSETS: [Asset; 24] = assets! {
+const ASSETS: [Asset; 27] = assets! {
     "index.html": "text/html; charset=utf-8",
     "style.css": "text/css; charset=utf-8",
     "icon.svg": "image/svg+xml",
@@ -44,6 +44,7 @@ const ASSETS: [Asset; 24] = assets! {
     "add.js": "text/javascript; charset=utf-8",
     "api.js": "text/javascript; charset=utf-8",
     "app.js": "text/javascript; charset=utf-8",
+    "claims.js": "text/javascript; charset=utf-8",
     "dom.js": "text/javascript; charset=utf-8",
     "edit.js": "text/javascript; charset=utf-8",
     "errors.js": "text/javascript; charset=utf-8",
@@ -55,7 +56,9 @@ const ASSETS: [Asset; 24] = assets! {
     "pin.js": "text/javascript; charset=utf-8",
     "pins.js": "text/javascript; charset=utf-8",
     "remedy.js": "text/javascript; charset=utf-8",
+    "removed.js": "text/javascript; charset=utf-8",
     "replicas.js": "text/javascript; charset=utf-8",
+    "restore.js": "text/javascript; charset=utf-8",
     "tokens.js": "text/javascript; charset=utf-8",
     "troubles.js": "text/javascript; charset=utf-8",
     "types.js": "text/javascript; charset=utf-8",

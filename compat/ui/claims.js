@@ -1,0 +1,77 @@
+// @ts-check
+// Claims: the parties that need a pin, each with its own options.
+
+import { Refused, get } from './api.js';
+import { el, errorText, named, number, time } from './dom.js';
+
+/** @typedef {import('./types.js').Claim} Claim */
+
+/** Maximum number of parties that a confirmation names. */
+const MAX_NAMED = 10;
+
+/** Returns whether the cluster uses a metadata key to record claims. @param {string} key */
+export function isInternalKey(key) {
+  return key.startsWith('pinned-for:') || key === 'pinned-review';
+}
+
+/** Returns the metadata entries without the internal ones. @param {Record<string, string> | null} metadata */
+export function visibleMetadata(metadata) {
+  return Object.entries(metadata ?? {}).filter(([key]) => !isInternalKey(key));
+}
+
+/**
+ * Fetches the claims on a pin. An edit changes the first one. There are none if the CID is not pinned.
+ * @param {string} cid
+ * @param {AbortSignal} [signal]
+ * @returns {Promise<Claim[]>}
+ */
+export async function claimsOf(cid, signal) {
+  try {
+    return await get(`/pins/${encodeURIComponent(cid)}/claims`, signal);
+  } catch (error) {
+    if (error instanceof Refused && error.code === 404) return [];
+    throw error;
+  }
+}
+
+/** Returns the claims of all parties except the users. @param {Claim[]} claims */
+export function otherClaims(claims) {
+  return claims.filter((claim) => claim.kind !== 'users');
+}
+
+/** Renders the section "Needed by". @param {Claim[]} claims */
+export function neededBy(claims) {
+  if (!claims.length) return [];
+  return [el('h2', {}, 'Needed by'), el('ul', { class: 'plain card claims' }, claims.map((claim) => el('li', {},
+    el('strong', {}, el('bdi', {}, claim.description)), claim.name && [' as ', named(claim.name)],
+    el('div', { class: 'soft' }, `${copies(claim)}; `, claim.expire_at.startsWith('0001-') ? 'no expiry' : ['expires ', time(claim.expire_at)]))))];
+}
+
+/** @param {Claim} claim */
+function copies({ replication_factor_min: min, replication_factor_max: max }) {
+  if (min < 0 || max < 0) return 'a copy on every peer';
+  if (!min && !max) return 'any number of copies';
+  const count = !max ? `at least ${min}` : !min ? `up to ${max}` : min === max ? max : `${min} to ${max}`;
+  return `${count} ${(max || min) === 1 ? 'copy' : 'copies'}`;
+}
+
+/**
+ * Returns the sentences that tell who else needs pins that the user is about to remove, or an empty string.
+ * @param {string[]} cids
+ * @param {AbortSignal} signal
+ */
+export async function removalWarning(cids, signal) {
+  /** @type {Claim[][]} */
+  let shared;
+  try {
+    shared = (await Promise.all(cids.map((cid) => claimsOf(cid, signal)))).map(otherClaims).filter((claims) => claims.length);
+  } catch (error) {
+    signal.throwIfAborted();
+    return `Unpinning removes a pin for everybody, and the check for who else needs it failed (${errorText(error)}). `;
+  }
+  if (!shared.length) return '';
+  const parties = [...new Set(shared.flat().map((claim) => claim.description))];
+  const more = parties.length > MAX_NAMED ? `; and ${number(parties.length - MAX_NAMED)} more` : '';
+  const subject = cids.length === 1 ? 'This pin is' : `${number(shared.length)} of them ${shared.length === 1 ? 'is' : 'are'}`;
+  return `${subject} needed by ${parties.slice(0, MAX_NAMED).join('; ')}${more}. Unpinning removes a pin for everybody. `;
+}

@@ -1,0 +1,72 @@
+// @ts-check
+// The Removed view: listing, restoring and forgetting pins that were removed or have expired.
+
+import { isReadOnly } from './about.js';
+import { Refused, collect, request } from './api.js';
+import { action, cidLink, el, fill, named, number, poll, sure, table, time } from './dom.js';
+import { restorePins, restoreReport, restoreSince, restores } from './restore.js';
+
+/** @typedef {import('./types.js').RemovedPin} RemovedPin */
+
+/** Maximum number of removed pins that are read. The peer may remember far more. */
+const MAX_ROWS = 300;
+
+/** @param {import('./types.js').View} view */
+export function removed(view) {
+  const { root, signal } = view;
+  const results = el('div', { class: 'results', role: 'status' });
+  const status = el('p', { class: 'status', role: 'status' });
+  const heads = ['Name', 'CID', 'Removed', ...(isReadOnly() ? [] : ['Actions'])];
+  const list = table('Removed pins', heads, (/** @type {RemovedPin} */ { pin }) => pin.cid, ({ pin, removed_at }) => [
+    pin.name.trim() ? named(pin.name) : el('span', { class: 'soft' }, 'unnamed'), cidLink(pin.cid), time(removed_at),
+    ...(isReadOnly() ? [] : [el('div', { class: 'actions' },
+      action('Restore', null, () => restorePins([pin])), action('Forget', () => renew(), () => forget(pin), 'danger'))]),
+  ]);
+  fill(root,
+    el('h1', {}, 'Removed'),
+    el('p', {}, 'This peer remembers removed and expired pins for a limited time. Their content stays until the next garbage collection.'),
+    !isReadOnly() && el('p', { class: 'actions' }, restoreButton('hour', '1h'), restoreButton('day', '24h')),
+    results, status, list.node);
+
+  const renew = poll(view, 30000, async () => {
+    /** @type {RemovedPin[]} */
+    let rows = [];
+    let nothing = 'There are no removed pins.';
+    try {
+      rows = await collect('/removed', signal, MAX_ROWS + 1);
+    } catch (error) {
+      if (!(error instanceof Refused)) throw error;
+      nothing = error.message;
+    }
+    status.textContent = rows.length > MAX_ROWS
+      ? `Only the ${number(MAX_ROWS)} most recent removals are shown. To restore an older pin, use ipfs-cluster-ctl pin restore.` : '';
+    list.draw(rows.slice(0, MAX_ROWS), nothing);
+  }, /^(pinned|unpinned|missed|started)$/);
+
+  const drawResults = () => fill(results, restoreReport());
+  drawResults();
+  // A long restore shows its progress once a second, and not for every pin.
+  const timer = setInterval(drawResults, 1000);
+  signal.addEventListener('abort', () => clearInterval(timer));
+  restores.addEventListener('change', () => {
+    drawResults();
+    results.scrollIntoView({ block: 'nearest' });
+    renew();
+  }, { signal });
+}
+
+/** @param {string} span The name of the duration. @param {string} since */
+function restoreButton(span, since) {
+  return action(`Restore the last ${span}`, null, async () => {
+    const text = 'This includes pins that expired, pins that other people removed, and pins that this list does not show.';
+    if (await sure(`Restore everything removed in the last ${span}?`, text, 'Restore')) await restoreSince(since);
+  });
+}
+
+/** @param {import('./types.js').Pin} pin */
+async function forget({ cid, name }) {
+  const text = `All peers forget ${name ? `“${name}”` : cid} and its options. It cannot be restored afterwards.`;
+  if (!(await sure('Forget this pin?', text, 'Forget'))) return;
+  await request('DELETE', `/removed/${encodeURIComponent(cid)}`);
+  return 'The pin was forgotten.';
+}

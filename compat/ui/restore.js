@@ -1,0 +1,111 @@
+// @ts-check
+// Restoring removed pins, and the report of the results. A restore continues while the user switches views.
+
+import { lines, parse, request } from './api.js';
+import { el, errorText, note, number, pinLink } from './dom.js';
+
+/** @typedef {import('./types.js').RestoredPin} RestoredPin */
+
+/** Maximum number of pins that each group of the report lists. All pins are counted. */
+const MAX_LISTED = 100;
+
+/** The groups of the report. A pin can be in several. @type {{ title: string, text: string, has: (result: RestoredPin) => boolean }[]} */
+const GROUPS = [
+  { title: 'Not restored', text: 'The peer could not restore these pins.', has: ({ error }) => Boolean(error) },
+  {
+    title: 'Content is no longer there',
+    text: 'These pins are restored, but they stay incomplete unless another IPFS node provides the content or you add it again.',
+    has: ({ error, content }) => !error && content === 'missing',
+  },
+  {
+    title: 'Content could not be checked',
+    text: 'These pins are restored, but some IPFS daemons were offline or too slow. Open a pin to see whether it becomes complete.',
+    has: ({ error, content }) => !error && content !== 'missing' && content !== 'present',
+  },
+  {
+    title: 'Expiry was removed',
+    text: 'The expiry time of these pins had passed, so they are restored without it.',
+    has: ({ error, was_expired }) => !error && was_expired,
+  },
+];
+
+const emptyReport = () => ({
+  nRestored: 0,
+  nPresent: 0,
+  error: '',
+  groups: GROUPS.map((group) => ({ ...group, count: 0, listed: /** @type {RestoredPin[]} */ ([]) })),
+});
+
+/** The results of the latest restore, and of those that overlapped with it. @type {ReturnType<typeof emptyReport> | null} */
+let report = null;
+let nRunning = 0;
+
+/** Dispatches `change` when a restore starts or ends. */
+export const restores = new EventTarget();
+
+/** Adds results to the report as they arrive. @param {AsyncIterable<RestoredPin>} results */
+async function record(results) {
+  const own = report = nRunning && report ? report : emptyReport();
+  nRunning += 1;
+  restores.dispatchEvent(new Event('change'));
+  try {
+    for await (const result of results) {
+      if (!result.error) own.nRestored += 1;
+      if (!result.error && result.content === 'present') own.nPresent += 1;
+      for (const group of own.groups.filter(({ has }) => has(result))) {
+        group.count += 1;
+        if (group.listed.length < MAX_LISTED) group.listed.push(result);
+      }
+    }
+  } catch (error) {
+    own.error = `The restore did not finish: ${errorText(error)}`;
+  }
+  nRunning -= 1;
+  restores.dispatchEvent(new Event('change'));
+}
+
+/** @param {{ cid: string, name: string }[]} pins @returns {AsyncGenerator<RestoredPin, void, void>} */
+async function* restoreEach(pins) {
+  for (const pin of pins) {
+    try {
+      yield parse(await (await request('POST', `/removed/${encodeURIComponent(pin.cid)}/restore`)).text());
+    } catch (error) {
+      yield { pin, content: 'unknown', was_expired: false, error: errorText(error) };
+    }
+  }
+}
+
+/** @param {{ cid: string, name: string }[]} pins */
+export function restorePins(pins) {
+  return record(restoreEach(pins));
+}
+
+/** Restores the pins that were removed recently. @param {string} since A duration in Go's syntax. */
+export function restoreSince(since) {
+  return record(lines(`/removed/restore?since=${since}`, undefined, 'POST'));
+}
+
+/** Reports a removal in a notification with an Undo button. @param {string} text @param {{ cid: string, name: string }[]} pins */
+export function offerUndo(text, pins) {
+  const undo = () => {
+    location.hash = '#/removed';
+    restorePins(pins);
+  };
+  note(text, pins.length ? { label: 'Undo', run: undo } : undefined);
+}
+
+/** Renders the results of the latest restore. */
+export function restoreReport() {
+  if (!report) return null;
+  const { nRestored, nPresent, error, groups } = report;
+  const count = `${number(nRestored)} ${nRestored === 1 ? 'pin' : 'pins'}`;
+  const present = !nPresent ? '' : nPresent === nRestored ? ' All content is still there.' : ` The content of ${number(nPresent)} is still there.`;
+  return el('div', { class: 'card' },
+    el('p', {}, nRunning ? `Restoring: ${count} so far.` : `Restored ${count}.${present}`),
+    error && el('p', { class: 'reason' }, error),
+    groups.filter((group) => group.count).map(({ title, text, count, listed }) => el('section', {},
+      el('h2', {}, `${title} (${number(count)})`), el('p', {}, text),
+      el('ul', { class: 'plain' },
+        listed.map(({ pin, error }) => el('li', {}, pinLink(pin.cid, pin.name), error && el('div', { class: 'reason' }, error))),
+        count > listed.length && el('li', { class: 'soft' }, `and ${number(count - listed.length)} more`)))));
+}
