@@ -19,6 +19,7 @@ paths:
     get:
       operationId: list
       summary: Pins, newest first
+      description: Internal pins, such as shards and replicated MFS roots, are not listed.
       parameters:
         - { name: cid, in: query, description: "CIDs, separated by commas; the filters do not count then", schema: { type: string }, example: bafkqabdsnuqgc }
         - { name: name, in: query, description: 255 bytes at most, schema: { type: string, maxLength: 255 } }
@@ -37,6 +38,8 @@ paths:
     post:
       operationId: add
       summary: Asks for a pin
+      description: >-
+        A token with the scope `add` gets its own claim on the CID, even if the pin exists, and that claim can only grow.
       requestBody:
         required: true
         content: { application/json: { schema: { $ref: "#/components/schemas/Pin" } } }
@@ -62,6 +65,7 @@ paths:
     post:
       operationId: replace
       summary: Replaces a pin, with its metadata and origins
+      description: The old content stays pinned until the new pin is replicated.
       requestBody:
         required: true
         content: { application/json: { schema: { $ref: "#/components/schemas/Pin" } } }
@@ -75,6 +79,9 @@ paths:
     delete:
       operationId: remove
       summary: Removes a pin
+      description: >-
+        Releases the claims of users, tokens and proxy secrets. The content stays pinned if another party, such as an
+        upper cluster or an MFS, still needs it.
       responses:
         "202": { description: Accepted }
         "400": { $ref: "#/components/responses/Refused" }
@@ -139,7 +146,12 @@ components:
         cid: { type: string, minLength: 2, example: bafkqabdsnuqgc }
         name: { type: string, maxLength: 255 }
         origins: { type: array, maxItems: 20, items: { type: string } }
-        meta: { type: object, additionalProperties: { type: string } }
+        meta:
+          type: object
+          additionalProperties: { type: string }
+          description: >-
+            Keys that start with `pinned-for:` record claims. A request ignores them, or is refused with status 403 if its
+            token has the scope `add`.
     PinStatus:
       type: object
       additionalProperties: false

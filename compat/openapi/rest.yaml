@@ -118,6 +118,13 @@ paths:
         - { $ref: "#/components/parameters/pin-update" }
         - { $ref: "#/components/parameters/origins" }
         - { $ref: "#/components/parameters/meta" }
+        - name: existing
+          in: query
+          description: >-
+            What happens if the caller already has a claim on the CID. With `replace`, the request's options replace those
+            of the claim. With `merge`, options that the request omits are kept. With `keep`, the existing options take
+            precedence. With `merge` and `keep`, an upload without an expiry makes the claim permanent.
+          schema: { type: string, enum: [replace, merge, keep], default: replace }
         - { name: layout, in: query, description: Shape of a file's DAG, schema: { type: string, enum: [balanced, trickle] } }
         - { name: chunker, in: query, description: "`size-N`, `rabin-MIN-AVG-MAX` or `buzhash`", schema: { type: string }, example: size-262144 }
         - { name: hash, in: query, description: Name of the hash function, schema: { type: string }, example: sha2-256 }
@@ -299,6 +306,9 @@ paths:
       operationId: pin
       tags: [pins]
       summary: Pins a CID
+      description: >-
+        The request changes only the caller's claim. The options replace those of the users' claim. A token with the
+        scope `add` gets its own claim, even if the pin exists, and that claim can only grow.
       parameters:
         - { $ref: "#/components/parameters/name" }
         - { $ref: "#/components/parameters/mode" }
@@ -325,7 +335,9 @@ paths:
       operationId: editPin
       tags: [pins]
       summary: Changes options of a pin; those that are not named stay
-      description: A parameter without a value empties its option.
+      description: >-
+        A parameter without a value empties its option. Metadata keys that start with `pinned-for:` are refused with
+        status 400.
       parameters:
         - { $ref: "#/components/parameters/name" }
         - { $ref: "#/components/parameters/replication" }
@@ -351,6 +363,7 @@ paths:
       operationId: unpin
       tags: [pins]
       summary: Unpins a CID
+      description: Removes the pin with all its claims. `POST /removed/{hash}/restore` restores it.
       responses:
         "200": { description: The pin that was removed, content: { application/json: { schema: { $ref: "#/components/schemas/Pin" } } } }
         "400": { $ref: "#/components/responses/Refused" }
@@ -388,6 +401,23 @@ paths:
         "400": { $ref: "#/components/responses/Refused" }
         "401": { $ref: "#/components/responses/Unauthorized" }
         "403": { $ref: "#/components/responses/Forbidden" }
+        "500": { $ref: "#/components/responses/Failed" }
+  /pins/{hash}/claims:
+    parameters:
+      - { $ref: "#/components/parameters/hash" }
+    get:
+      operationId: claims
+      tags: [pins]
+      summary: Lists the parties that need a pin
+      description: >-
+        Each party has its own claim, with its own options. The pin has the highest replication factors and the latest
+        expiry of its claims, and ends with its last claim.
+      responses:
+        "200": { description: "The claims, at least one", content: { application/json: { schema: { type: array, items: { $ref: "#/components/schemas/Claim" } } } } }
+        "400": { $ref: "#/components/responses/Refused" }
+        "401": { $ref: "#/components/responses/Unauthorized" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "404": { $ref: "#/components/responses/NotFound" }
         "500": { $ref: "#/components/responses/Failed" }
   /pins/{hash}/fetching:
     parameters:
@@ -437,6 +467,75 @@ paths:
       summary: Resolves a path and unpins it
       responses:
         "200": { description: The pin that was removed, content: { application/json: { schema: { $ref: "#/components/schemas/Pin" } } } }
+        "400": { $ref: "#/components/responses/Refused" }
+        "401": { $ref: "#/components/responses/Unauthorized" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "404": { $ref: "#/components/responses/NotFound" }
+        "500": { $ref: "#/components/responses/Failed" }
+  /removed:
+    get:
+      operationId: removedPins
+      tags: [pins]
+      summary: Lists the removed and expired pins that this peer remembers
+      parameters:
+        - { name: since, in: query, description: A positive duration. Only pins that were removed within that time are listed., schema: { type: string }, example: 1h }
+      responses:
+        "200":
+          description: One document for each pin, the most recent removal first
+          headers: { X-Stream-Error: { $ref: "#/components/headers/StreamError" } }
+          x-newline-separated: true
+          content: { application/json: { schema: { $ref: "#/components/schemas/RemovedPin" } } }
+        "204": { $ref: "#/components/responses/Nothing" }
+        "400": { $ref: "#/components/responses/Refused" }
+        "401": { $ref: "#/components/responses/Unauthorized" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "500": { $ref: "#/components/responses/Failed" }
+  /removed/restore:
+    post:
+      operationId: restorePins
+      tags: [pins]
+      summary: Restores the pins of users, tokens and secrets that were removed recently
+      description: Needs the scope `write`. If a pin cannot be restored, its document has an `error` and the request continues.
+      parameters:
+        - { name: since, in: query, required: true, description: A positive duration. Pins that were removed within that time are restored., schema: { type: string }, example: 1h }
+      responses:
+        "200":
+          description: One document for each pin
+          headers: { X-Stream-Error: { $ref: "#/components/headers/StreamError" } }
+          x-newline-separated: true
+          content: { application/json: { schema: { $ref: "#/components/schemas/RestoredPin" } } }
+        "204": { $ref: "#/components/responses/Nothing" }
+        "400": { $ref: "#/components/responses/Refused" }
+        "401": { $ref: "#/components/responses/Unauthorized" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "500": { $ref: "#/components/responses/Failed" }
+  /removed/{hash}/restore:
+    parameters:
+      - { $ref: "#/components/parameters/hash" }
+    post:
+      operationId: restorePin
+      tags: [pins]
+      summary: Restores a removed pin with its options and claims
+      description: >-
+        Needs the scope `write`. An expiry time that has passed is removed. The pin is restored even if its content is
+        missing. The status is 404 if the peer does not remember the CID.
+      responses:
+        "200": { description: The pin and the state of its content, content: { application/json: { schema: { $ref: "#/components/schemas/RestoredPin" } } } }
+        "400": { $ref: "#/components/responses/Refused" }
+        "401": { $ref: "#/components/responses/Unauthorized" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "404": { $ref: "#/components/responses/NotFound" }
+        "500": { $ref: "#/components/responses/Failed" }
+  /removed/{hash}:
+    parameters:
+      - { $ref: "#/components/parameters/hash" }
+    delete:
+      operationId: forgetPin
+      tags: [pins]
+      summary: Makes all members forget a removed pin
+      description: Needs the scope `admin`. The request fails if a member cannot be told.
+      responses:
+        "204": { $ref: "#/components/responses/Nothing" }
         "400": { $ref: "#/components/responses/Refused" }
         "401": { $ref: "#/components/responses/Unauthorized" }
         "403": { $ref: "#/components/responses/Forbidden" }
@@ -754,7 +853,7 @@ paths:
         - name: peer
           in: query
           required: true
-          description: The name of the peer, or the ID of its IPFS daemon.
+          description: The name of the peer, the ID of its IPFS daemon, or the CID of a replicated MFS root.
           schema: { type: string, minLength: 1 }
       responses:
         "200":
@@ -987,7 +1086,9 @@ components:
     meta:
       name: meta
       in: query
-      description: "Metadata, as parameters whose names begin with `meta-`"
+      description: >-
+        Metadata, as parameters whose names begin with `meta-`. Keys that start with `pinned-for:` record claims. A pin
+        request or an upload ignores them, or is refused with status 403 if its token has the scope `add`.
       style: form
       explode: true
       schema: { type: object, additionalProperties: { type: string } }
@@ -1091,6 +1192,40 @@ components:
         max_depth: { type: integer }
         reference: { type: string, nullable: true }
         timestamp: { $ref: "#/components/schemas/Time" }
+    Claim:
+      type: object
+      additionalProperties: false
+      required: [party, kind, description, name, replication_factor_min, replication_factor_max, expire_at, metadata]
+      properties:
+        party: { type: string, description: "The party that needs the pin, such as `user` or `token/ci`" }
+        kind: { type: string, enum: [users, token, secret, upper_cluster, mfs, mfs_link, successor, upload, other] }
+        description: { type: string, description: The party in words }
+        name: { type: string }
+        replication_factor_min: { type: integer, description: 0 if the party has no preference }
+        replication_factor_max: { type: integer, description: 0 if the party has no preference }
+        expire_at: { $ref: "#/components/schemas/Time" }
+        metadata: { type: object, nullable: true, additionalProperties: { type: string } }
+    RemovedPin:
+      type: object
+      additionalProperties: false
+      required: [pin, removed_at]
+      properties:
+        pin: { $ref: "#/components/schemas/Pin" }
+        removed_at: { $ref: "#/components/schemas/Time" }
+    RestoredPin:
+      type: object
+      additionalProperties: false
+      required: [pin, content, was_expired]
+      properties:
+        pin: { $ref: "#/components/schemas/Pin" }
+        content:
+          type: string
+          enum: [present, missing, unknown]
+          description: >-
+            `present` if an IPFS daemon of the cluster has all blocks. `missing` if none has; the pin then stays incomplete
+            unless another IPFS node provides the content. `unknown` if some daemons could not be checked.
+        was_expired: { type: boolean, description: Whether an expiry time had passed and was removed }
+        error: { type: string, description: Why the pin was not restored. Absent if it was. }
     Status:
       type: string
       description: One status, or several separated by commas where a number has no name of its own

@@ -295,7 +295,8 @@ impl RestClient {
         self.document(method, &format!("/peers/{}/maintenance", path_escape(peer))).await
     }
 
-    /// Copies the replicated MFS of a peer into the contacted peer's daemon (`POST /ipfs/mfs/restore`).
+    /// Copies the replicated MFS of a peer into the contacted peer's daemon (`POST /ipfs/mfs/restore`). `peer` is the
+    /// peer's name, the ID of its daemon, or the CID of a replicated MFS root.
     pub async fn restore_mfs(&self, peer: &str) -> Result<Pin> {
         self.document(Method::POST, &format!("/ipfs/mfs/restore?peer={}", escape(peer))).await
     }

@@ -7,12 +7,13 @@ use futures::{StreamExt, future};
 
 use super::{RestClient, parse_path};
 use crate::api::{self, ClusterApi, Error, EventFeed, Items, Result, Upload};
+use crate::go::time::Duration;
 use crate::types::{
     About, Activity, AddParams, AddedOutput, Alert, AuditRow, Bandwidths, Cid, ConnectGraph, CreatedToken,
     Drain, EventBatch, EventFilter, Fetching, GlobalPinInfo, GlobalRepoGc, HealthSummary, Id, IpfsRepoStat,
     Maintenance, Metric, MissingPeer, MoveProgress, Orphan, Page, PeerId, Pin, PinAtRisk, PinEdit, PinMove,
-    PinOptions, PinQuery, PinTypes, RaftHealth, Revocation, Summary, Token, TokenRequest, TrackerStatus,
-    Version, Why,
+    PinOptions, PinQuery, PinTypes, RaftHealth, RemovedPin, RestoredPin, Revocation, Summary, Token,
+    TokenRequest, TrackerStatus, Version, Why,
 };
 
 /// Converts the errors in a stream from client errors to [`api::Error`].
@@ -183,6 +184,22 @@ impl ClusterApi for RestClient {
 
     async fn edit(&self, cid: Cid, edit: PinEdit) -> Result<Pin> {
         Ok(RestClient::edit(self, cid, &edit).await?)
+    }
+
+    fn removed_pins(&self, since: Option<Duration>) -> Items<RemovedPin> {
+        items(RestClient::removed_pins(self, since))
+    }
+
+    async fn restore_pin(&self, cid: Cid) -> Result<RestoredPin> {
+        Ok(RestClient::restore_pin(self, cid).await?)
+    }
+
+    fn restore_pins(&self, since: Duration) -> Items<RestoredPin> {
+        items(RestClient::restore_pins(self, since))
+    }
+
+    async fn forget_pin(&self, cid: Cid) -> Result<()> {
+        Ok(RestClient::forget_pin(self, cid).await?)
     }
 
     fn differing(&self, peer: PeerId) -> Items<GlobalPinInfo> {

@@ -16,6 +16,7 @@ mod dry_run;
 mod local;
 mod methods;
 mod path;
+mod removed;
 mod request;
 #[cfg(test)]
 mod tests;

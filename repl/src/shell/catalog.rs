@@ -217,7 +217,7 @@ pub(crate) fn writes(path: &[&str]) -> bool {
     matches!(
         path,
         ["add" | "repin"]
-            | ["pin", "add" | "rm" | "update" | "edit" | "move"]
+            | ["pin", "add" | "rm" | "update" | "edit" | "move" | "restore" | "forget"]
             | ["orphans", "rm"]
             | ["recover"]
             | ["peers", "rm" | "drain" | "undrain" | "replace" | "maintenance"]
@@ -421,7 +421,7 @@ mod tests {
     #[test]
     fn every_command_is_read_only_or_has_dry_run() {
         let read_only = "id version status why audit backup activity events top watch pins find diff \
-                         ls safe-to-stop graph metrics alerts bandwidth raft summary";
+                         ls safe-to-stop graph metrics alerts bandwidth raft summary removed";
         let app = app();
         for command in app.commands.iter().filter(|command| !SESSION_COMMANDS.contains(&command.name)) {
             let mut paths: Vec<Vec<&str>> =

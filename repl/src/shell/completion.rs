@@ -191,6 +191,8 @@ fn arguments(
     let peers = || context.snapshot.names.values().map(String::as_str);
     match path {
         ["add" | "source" | "backup"] => completions.files = true,
+        // These commands do not apply to the pins in the pinset.
+        ["pin", "removed" | "restore" | "forget"] => {}
         ["status" | "recover" | "sync" | "why" | "find" | "repin"] | ["pin", _] => {
             pins(completions, last, context)
         }
@@ -226,6 +228,7 @@ fn values(completions: &mut Completions, last: &str, path: &[&str], flag: &str, 
         (["add"], "format") => &["unixfs", "car"],
         (["add"], "layout") => &["balanced", "trickle"],
         (["add"], "hash") => &["sha2-256", "sha2-512", "sha3-256", "sha3-512", "blake2b-256", "blake3"],
+        (["pin", "removed" | "restore"], "since") => &["10m", "1h", "24h"],
         (["watch"], "until") => &["pinned", "unpinned"],
         (["pin", "move"], "to" | "from") => {
             peer_ids(completions, last, context);
@@ -416,7 +419,7 @@ mod tests {
         let app = crate::shell::catalog::app();
         assert_eq!(hint("why", &app).as_deref(), Some(" CID"));
         assert_eq!(hint("why ", &app).as_deref(), Some("CID"));
-        assert_eq!(hint("pin", &app).as_deref(), Some(" add|rm|update|ls|edit|move"));
+        assert_eq!(hint("pin", &app).as_deref(), Some(" add|rm|update|ls|edit|move|removed|restore|forget"));
         assert_eq!(hint("wh", &app), None);
         assert_eq!(hint("why x", &app), None);
     }

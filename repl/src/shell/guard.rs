@@ -24,6 +24,16 @@ pub(crate) fn check_arguments(run: &Run) -> CommandResult {
         ["status" | "recover" | "repin"] | ["orphans", "rm"] => args.iter().try_for_each(|text| is_cid(text)),
         ["pin", "edit"] if args.is_empty() => Err(CommandError::Usage("pin edit: a CID is needed".into())),
         ["pin", "ls" | "edit" | "move"] => args.iter().try_for_each(|text| is_cid(text)),
+        ["pin", "restore"] if args.is_empty() != run.flags.is_set("since") => {
+            Err(CommandError::Usage("pin restore: give either CIDs or a duration such as --since 1h".into()))
+        }
+        ["pin", "forget"] if args.is_empty() => {
+            Err(CommandError::Usage("pin forget: a CID is needed".into()))
+        }
+        // These commands look up abbreviated CIDs themselves, among the removed pins.
+        ["pin", "restore" | "forget"] => {
+            args.iter().filter(|text| !text.contains('…')).try_for_each(|text| is_cid(text))
+        }
         ["pin", "add" | "rm"] if args.is_empty() => {
             Err(CommandError::Usage(format!("{name}: a CID or a path is needed")))
         }
@@ -57,6 +67,14 @@ fn question(run: &Run, names: &Names) -> Option<String> {
     match run.path[..] {
         ["pin", "rm"] if run.args.len() > 1 => {
             Some(format!("Unpin {} and allow their content to be deleted", pluralize(run.args.len(), "item")))
+        }
+        ["pin", "restore"] if run.flags.is_set("since") => {
+            let since = excerpt(run.flags.string("since"), 40);
+            Some(format!("Restore all pins that were removed in the last {since}"))
+        }
+        ["pin", "forget"] => {
+            let pins = pluralize(run.args.len(), "removed pin");
+            Some(format!("Forget {pins} on every peer, which cannot be undone"))
         }
         ["orphans", "rm"] if run.args.is_empty() => Some(format!("Unpin all orphans on {whose}")),
         ["recover"] if run.args.is_empty() => Some(format!("Retry all failed pins on {whose}")),

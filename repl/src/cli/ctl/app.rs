@@ -5,7 +5,7 @@
 use cluster_compat::go::time::Duration;
 use cluster_compat::types::DEFAULT_SHARD_SIZE;
 
-use super::{moves, query};
+use super::{moves, query, removed};
 use crate::cli::complete;
 use crate::cli::declare::{command, group, hidden};
 use crate::cli::table::{App, Command, Flag};
@@ -62,7 +62,7 @@ pub fn app() -> App {
             group(
                 "pin",
                 "Pin and unpin and list items in IPFS Cluster",
-                [pin(), moves::pin_subcommands()].concat(),
+                [pin(), moves::pin_subcommands(), removed::pin_subcommands()].concat(),
             ),
             status(),
             command(
@@ -393,6 +393,10 @@ Peers named with --allocations are preferred, within those factors.
             "
 Removes a CID, or the target of a path, from the pinset. It disappears from
 \"pin ls\" at once, and the IPFS daemons unpin it soon afterwards.
+
+The pin is removed even if a token, an upper cluster or an MFS needs it; \"why\"
+shows who does. \"pin restore\" restores the pin, but not content that garbage
+collection has deleted in the meantime.
 ",
             wait_flags("Prevents fetching pin status after unpinning (faster, quieter)").into(),
         ),

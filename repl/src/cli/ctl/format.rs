@@ -151,7 +151,7 @@ impl Text for GlobalPinInfo {
 }
 
 /// Formats a time as `2006-01-02 15:04:05`, in its own time zone.
-fn date_and_time(time: Time) -> String {
+pub(super) fn date_and_time(time: Time) -> String {
     let text = time.to_string();
     match (text.get(..10), text.get(11..19)) {
         (Some(date), Some(time)) => format!("{date} {time}"),

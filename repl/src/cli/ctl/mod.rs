@@ -8,6 +8,7 @@
 //! - Exit codes: 0 (success), 1 (local or connection error), 2 (error response), 3 (unknown command), 4 (`audit` found
 //!   missing replicas, or a peer is not safe to stop), 62 (`--wait` timed out).
 //!   `health summary` exits with 4 if data is unavailable, 5 if the cluster is degraded and 6 if its health is unknown.
+//!   `pin restore` exits with 4 if content is missing and 5 if a pin could not be restored.
 //! - All arguments are parsed before the first request is sent, except for the lookup of pin names.
 //! - These modules do not import the shell. The shell runs them with an [`Output`] that writes to its pipeline.
 
@@ -31,6 +32,7 @@ pub mod output;
 mod peers;
 mod pin;
 mod query;
+mod removed;
 mod request;
 mod rows;
 mod status;
@@ -68,6 +70,9 @@ pub async fn run_command(client: RestClient, run: &Run, output: &mut Output<'_>)
         ["pin", "update"] => pin::update(&request, output).await,
         ["pin", "ls"] => pin::ls(&request, output).await,
         ["pin", "edit"] => pin::edit(&request, output).await,
+        ["pin", "removed"] => removed::ls(&request, output).await,
+        ["pin", "restore"] => removed::restore(&request, output).await,
+        ["pin", "forget"] => removed::forget(&request, output).await,
         ["status"] => status::status(&request, output).await,
         ["recover"] => status::recover(&request, output).await,
         ["sync"] => status::sync(&request, output).await,
@@ -207,7 +212,10 @@ fn hex_secret(text: &str) -> Result<Vec<u8>, String> {
 pub(crate) fn is_extension(name: &str) -> bool {
     let session = ["sync", "member", "completion", "man", "why", "shell", "events", "token", "summary"];
     let repair = ["raft", "audit", "edit", "activity", "orphans", "backup", "restore-mfs", "assume-synced"];
-    session.contains(&name) || repair.contains(&name) || moves::NAMES.contains(&name)
+    session.contains(&name)
+        || repair.contains(&name)
+        || moves::NAMES.contains(&name)
+        || removed::NAMES.contains(&name)
 }
 
 /// Lists the full name of every command that the Go implementation has, one per line.

@@ -49,9 +49,13 @@ pub(super) fn id(id: &Id, is_alone: bool) -> Rows {
 
 /// Formats the replication factor of a pin, for example `2`, `2 to 3` or `everywhere`.
 pub(super) fn replication_factor(pin: &Pin) -> String {
-    let (min, max) = (pin.options.replication_factor_min, pin.options.replication_factor_max);
+    factors(pin.options.factors())
+}
+
+/// Formats a minimum and a maximum replication factor, like [`replication_factor`].
+pub(super) fn factors((min, max): (i64, i64)) -> String {
     match () {
-        () if pin.is_pin_everywhere() => "everywhere".into(),
+        () if (min, max) == (-1, -1) => "everywhere".into(),
         () if min == max => min.to_string(),
         () => format!("{min} to {max}"),
     }

@@ -9,13 +9,13 @@ use std::sync::Arc;
 use cluster_compat::api::ClusterApi;
 use cluster_compat::go::size;
 use cluster_compat::go::time::Time;
-use cluster_compat::types::{Metric, PeerId, Pin, PinType, TrackerStatus, Why, WhyPeer};
+use cluster_compat::types::{Claim, Metric, PeerId, Pin, PinType, TrackerStatus, Why, WhyPeer};
 use serde::{Serialize, Serializer};
 
 use super::format::{Lines, Text};
 use super::output::{Failure, Output};
 use super::request::{Request, cid};
-use super::rows::replication_factor;
+use super::rows::{factors, replication_factor};
 use crate::answer::{Cell, Rows, essence};
 use crate::escape::clean;
 use crate::render::table::{Table, wrap};
@@ -94,6 +94,11 @@ pub(crate) fn lines(why: &Why, view: &View, width: usize) -> String {
                 line("expires", &date_and_age(pin.options.expire_at, view));
             }
             line("copies", &replicas_line(why, pin));
+            if pin.options.has_marks() {
+                for (n, claim) in pin.claims().iter().enumerate() {
+                    line(if n == 0 { "needed by" } else { "" }, &claim_line(claim, view));
+                }
+            }
         }
     }
     out.push('\n');
@@ -142,6 +147,22 @@ fn pinset_line(pin: &Pin, view: &View) -> String {
         (false, "") => format!("in it since {}", date_and_age(pin.timestamp, view)),
         (false, kind) => format!("in it since {}, as {kind}", date_and_age(pin.timestamp, view)),
     }
+}
+
+/// Formats a party that needs the pin, with the name, replication factors and expiry that it has asked for.
+fn claim_line(claim: &Claim, view: &View) -> String {
+    let mut details = Vec::new();
+    if !claim.options.name.is_empty() {
+        details.push(format!("name {}", clean(&claim.options.name)));
+    }
+    if claim.factors() != (0, 0) {
+        details.push(format!("copies {}", factors(claim.factors())));
+    }
+    if !claim.options.expire_at.is_zero() {
+        details.push(format!("expires {}", date_and_age(claim.options.expire_at, view)));
+    }
+    let party = clean(&claim.describe()).into_owned();
+    if details.is_empty() { party } else { format!("{party}: {}", details.join("; ")) }
 }
 
 /// Formats the current, missing and wanted numbers of replicas.
@@ -286,7 +307,7 @@ pub(crate) fn advice(why: &Why, view: &View) -> Vec<String> {
     let has_replica = why.peers.iter().any(is_held);
     let mut found: Vec<(String, Vec<String>)> = Vec::new();
     for peer in why.peers.iter().filter(|peer| peer.allocated && !is_held(peer)) {
-        let text = remedy(peer, &cid, has_replica, view);
+        let text = remedy(peer, pin, &cid, has_replica, view);
         match found.iter_mut().find(|(known, _)| *known == text) {
             Some((_, names)) => names.push(name(peer, view)),
             None => found.push((text, vec![name(peer, view)])),
@@ -311,7 +332,7 @@ fn was_seen_recently(peer: &WhyPeer, view: &View) -> bool {
 }
 
 /// Suggests a remedy for an allocated peer that does not hold the pin. `has_replica` says whether another peer does.
-fn remedy(peer: &WhyPeer, cid: &str, has_replica: bool, view: &View) -> String {
+fn remedy(peer: &WhyPeer, pin: &Pin, cid: &str, has_replica: bool, view: &View) -> String {
     let error = peer.error.to_lowercase();
     let mentions = |texts: &[&str]| texts.iter().any(|text| error.contains(text));
     let next = match peer.next_try {
@@ -320,6 +341,8 @@ fn remedy(peer: &WhyPeer, cid: &str, has_replica: bool, view: &View) -> String {
         }
         _ => "the pin will be retried".to_owned(),
     };
+    // `pin rm` ends all claims, and not only that of the users.
+    let for_whom = if pin.options.has_marks() { " for everybody who needs it" } else { "" };
     match peer.status {
         TrackerStatus::PIN_QUEUED => format!("is queued; in the shell: watch status {cid} --until pinned"),
         TrackerStatus::PINNING => {
@@ -354,7 +377,7 @@ fn remedy(peer: &WhyPeer, cid: &str, has_replica: bool, view: &View) -> String {
         }
         _ if mentions(&["context canceled", "deadline exceeded", "timed out", "no peer"]) => format!(
             "no reachable IPFS node has the content. Start a peer that has it, or add the files again with \
-             add --no-pin; {next}. To retry now, run recover {cid}. To remove the pin, run pin rm {cid}"
+             add --no-pin; {next}. To retry now, run recover {cid}. To remove the pin{for_whom}, run pin rm {cid}"
         ),
         TrackerStatus::CLUSTER_ERROR => {
             "the peer does not respond; peers shows whether it is online".to_owned()

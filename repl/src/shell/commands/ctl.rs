@@ -37,7 +37,7 @@ pub(crate) async fn run(host: &mut Host, screen: &Screen, run: &Run, pipe: &mut 
     let batch_size = match run.path[..] {
         ["pin", "add" | "rm" | "ls" | "edit" | "move"] | ["recover"] => 1,
         // In a dry run, a command ends at its first request.
-        ["orphans", "rm"] | ["moves", "cancel"] if is_dry_run => 1,
+        ["orphans", "rm"] | ["moves", "cancel"] | ["pin", "restore" | "forget"] if is_dry_run => 1,
         // The CIDs are sent in the URL, so they are split into batches. The last batch must not be a single CID,
         // because its status would be displayed in the detailed layout instead of as table rows.
         ["status"] if run.args.len() % MAX_CIDS == 1 => MAX_CIDS - 1,

@@ -1,5 +1,7 @@
 //! Tests for the `why` report on healthy, pending, failed, lost and unknown pins.
 
+use cluster_compat::types::{Party, PinOptions};
+
 use super::*;
 
 const CID: &str = "QmZULkCELmmk5XNfCgTnCyFgAVxBRBXyDHGGMVoLFLiXEN";
@@ -80,6 +82,25 @@ next      beta: no reachable IPFS node has the content. Start a peer that has
           To retry now, run recover $_. To remove the pin, run pin rm $_
 ";
     assert_eq!(page(&why(true, &peers), &view()), expected);
+}
+
+#[test]
+fn report_lists_the_claims_of_a_pin_with_marks() {
+    let failed = r#""allocated":true,"member":true,"status":"pin_error","error":"timed out""#;
+    let mut why = why(true, &[peer(0, "a", failed)]);
+    let pin = why.pin.as_mut().unwrap();
+    let mut claims = pin.claims();
+    let expire_at = Time::parse_rfc3339("2026-05-03T10:12:00Z").unwrap();
+    let options = PinOptions { name: "site\n".to_owned(), expire_at, ..PinOptions::default() };
+    claims.push(Claim::new(Party::from("token/ci".to_owned()), options));
+    pin.set_claims(claims);
+    let report = lines(&why, &view(), 300);
+    let expected = "\
+needed by the cluster's users: name backup; copies 2
+          the token \"ci\": name site\\n; expires 2026-05-03 10:12:00 (in 12 m)
+";
+    assert!(report.contains(expected), "{report}");
+    assert!(report.contains("To remove the pin for everybody who needs it, run pin rm $_"), "{report}");
 }
 
 #[test]
