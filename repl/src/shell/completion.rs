@@ -381,7 +381,7 @@ mod tests {
     fn completion_offers_every_matching_candidate() {
         for (line, expected) in [
             ("stat", "status"),
-            ("pin ", "pin add rm update ls edit move"),
+            ("pin ", "pin add rm update ls edit move removed restore forget"),
             ("status; pee", "status; peers"),
             ("status --fil", "status --filter"),
             ("status --filter pin_", "status --filter pin_error pin_queued"),
