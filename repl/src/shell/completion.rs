@@ -403,7 +403,7 @@ mod tests {
             ("pins where (status=pinn", "pins where (status=pinned status=pinning"),
             ("pins where peer=a", "pins where peer=alpha"),
             ("pins | so", "pins | sort"),
-            ("pins | each pin r", "pins | each pin rm"),
+            ("pins | each pin r", "pins | each pin rm removed restore"),
             ("watch pee", "watch peers"),
             ("@main pee", "@main peers"),
             ("use ", "use main"),
