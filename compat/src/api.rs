@@ -21,12 +21,13 @@ pub use self::error::{
 pub use self::proxied::{
     DaemonResponse, FetchLimits, FetchProgress, LocalBlocks, MfsWrite, PinRequest, Requester,
 };
+use crate::go::time::Duration;
 use crate::types::{
     About, Activity, AddParams, AddedOutput, Alert, AuditRow, Bandwidths, Cid, ConnectGraph, CreatedToken,
     Drain, EventBatch, Fetching, FileMetadata, GlobalPinInfo, GlobalRepoGc, HealthSummary, Id, ImportEvent,
     ImportOptions, IpfsRepoStat, Maintenance, Metric, MissingPeer, MoveProgress, NOT_UTF8, Orphan, Page,
-    PeerId, Pin, PinAtRisk, PinEdit, PinMove, PinOptions, PinQuery, PinTypes, RaftHealth, Revocation,
-    Shortlist, Summary, Token, TokenRequest, TrackerStatus, Version, Why,
+    Party, PeerId, Pin, PinAtRisk, PinEdit, PinMove, PinOptions, PinQuery, PinTypes, RaftHealth, RemovedPin,
+    RestoredPin, Revocation, Shortlist, Summary, Token, TokenRequest, TrackerStatus, Version, Why,
 };
 
 /// Strips the appended causes from the error messages of an add request, because the Go implementation sends none.
@@ -60,9 +61,12 @@ pub struct EventFeed {
 pub struct Session {
     /// The client's token, with the scope that the token has on this peer.
     pub token: Token,
-    /// The API to use for this client. It stops an `add` token from changing existing pins and attributes events to the
-    /// token.
+    /// The API to use for this client. It makes claims for the token's party, and attributes events to the token.
     pub api: Arc<dyn ClusterApi>,
+}
+
+fn no_undo<T>() -> Result<T> {
+    Err(Error::internal("restoring pins is not offered by this peer"))
 }
 
 fn no_tokens<T>() -> Result<T> {
@@ -175,7 +179,7 @@ pub trait ClusterApi: Send + Sync + 'static {
 
     /// Writes a pin to the pinset and returns the pin as submitted. IPFS daemons fetch the content afterwards.
     async fn pin(&self, pin: Pin) -> Result<Pin>;
-    /// Removes a pin from the pinset and returns the removed pin.
+    /// Removes a pin from the pinset, whoever needs it, and returns the removed pin.
     async fn unpin(&self, cid: Cid) -> Result<Pin>;
     /// Resolves an IPFS path with the IPFS daemon and pins the resulting CID. `path` must start with `/ipfs/`, `/ipns/`
     /// or `/ipld/`.
@@ -185,15 +189,18 @@ pub trait ClusterApi: Send + Sync + 'static {
     async fn pin_stored_block(&self, pin: Pin) -> Result<Pin> {
         self.pin(pin).await
     }
-    /// Like [`ClusterApi::pin`], but an existing pin keeps the options that the request does not set. The default
-    /// implementation reads the pin and submits it again, and records no [owner](crate::types::Owner).
+    /// Like [`ClusterApi::pin`], but an existing claim keeps the options that the request does not set, apart from its
+    /// expiry. The default implementation reads the pin and submits it again, and knows no
+    /// [claims](crate::types::Claim).
     async fn merge_pin(&self, request: PinRequest) -> Result<Pin> {
+        let expire_at = request.pin.options.expire_at;
         let mut pin = request.pin;
         match self.allocation_for_write(pin.cid).await {
             Ok(existing) => pin.options.inherit(&existing.options),
             Err(error) if error.kind == ErrorKind::NotFound => {}
             Err(error) => return Err(error),
         }
+        pin.options.expire_at = expire_at;
         if request.is_stored { self.pin_stored_block(pin).await } else { self.pin(pin).await }
     }
     /// Makes one IPFS daemon fetch the content, and then writes the pin like [`ClusterApi::merge_pin`]. The stream ends
@@ -201,10 +208,41 @@ pub trait ClusterApi: Send + Sync + 'static {
     fn fetch_and_pin(&self, _request: PinRequest, _limits: FetchLimits) -> Items<FetchProgress> {
         not_offered("waiting for the content of a pin")
     }
-    /// Removes a pin unless another [owner](crate::types::Owner) still needs it. The default implementation calls
-    /// `unpin`.
+    /// Ends the requester's [claims](crate::types::Claim), and removes the pin if no claim is left. The users' request
+    /// also ends the claims of tokens and secrets. The default implementation calls `unpin`.
     async fn release_pin(&self, cid: Cid, _requester: Requester) -> Result<()> {
         self.unpin(cid).await.map(drop)
+    }
+    /// Like [`ClusterApi::release_pin`], but the content stays pinned until the pin of `successor` is replicated. The
+    /// default implementation calls `release_pin`.
+    async fn release_pin_for(&self, cid: Cid, _successor: Cid, requester: Requester) -> Result<()> {
+        self.release_pin(cid, requester).await
+    }
+    /// Ends the requester's claims once the pin of `successor` is replicated. They stay if that pin is removed first.
+    async fn release_pin_after(&self, _cid: Cid, _successor: Cid, _requester: Requester) -> Result<()> {
+        Err(Error::internal("waiting for the successor of a pin is not offered by this peer"))
+    }
+    /// Returns an API whose pins are claims of `party`, or `None` if this API must be used. A session that is already
+    /// restricted cannot change its party.
+    fn acting_for(&self, _party: Party) -> Option<Arc<dyn ClusterApi>> {
+        None
+    }
+    /// Lists the removed and expired pins that this peer remembers, the most recent first. With `since`, only those that
+    /// were removed within that time.
+    fn removed_pins(&self, _since: Option<Duration>) -> Items<RemovedPin> {
+        not_offered("a list of removed pins")
+    }
+    /// Restores a removed pin with its options and claims.
+    async fn restore_pin(&self, _cid: Cid) -> Result<RestoredPin> {
+        no_undo()
+    }
+    /// Restores the pins of users, tokens and secrets that were removed within the given time.
+    fn restore_pins(&self, _since: Duration) -> Items<RestoredPin> {
+        stream::iter([no_undo()]).boxed()
+    }
+    /// Makes all members forget a removed pin. Fails if some member could not be told.
+    async fn forget_pin(&self, _cid: Cid) -> Result<()> {
+        no_undo()
     }
     /// Resolves an IPFS path with the IPFS daemon and unpins the resulting CID.
     async fn unpin_path(&self, path: &str) -> Result<Pin>;
@@ -224,6 +262,12 @@ pub trait ClusterApi: Send + Sync + 'static {
     /// Like [`ClusterApi::allocation`], for a write that depends on the result. A Raft member never serves this read
     /// from a stale pinset, so the call fails without a quorum. The default implementation calls `allocation`.
     async fn allocation_for_write(&self, cid: Cid) -> Result<Pin> {
+        self.allocation(cid).await
+    }
+
+    /// Like [`ClusterApi::allocation`], but includes a write through this peer that still waits in a CRDT batch. The
+    /// default implementation calls `allocation`.
+    async fn submitted_allocation(&self, cid: Cid) -> Result<Pin> {
         self.allocation(cid).await
     }
 
@@ -417,6 +461,10 @@ pub trait ClusterApi: Send + Sync + 'static {
     /// Reports a client's write to the MFS of this peer's daemon, so that the new root is replicated.
     async fn on_mfs_write(&self, _write: MfsWrite) {}
 
+    /// Reports that a client has linked content below `cid` into the MFS of this peer's daemon. A pin of `cid` then stays
+    /// until the new root is replicated.
+    async fn on_mfs_link(&self, _cid: Cid) {}
+
     /// Copies the replicated MFS of a peer, given by its name or by its daemon's ID, into the MFS of this peer's daemon.
     /// Returns the pin of the copied root.
     async fn restore_mfs(&self, _peer: &str) -> Result<Pin> {
@@ -462,6 +510,17 @@ pub trait ClusterApi: Send + Sync + 'static {
     ) -> Items<ImportEvent> {
         params.local |= local == LocalBlocks::Only;
         self.import(params, options, upload)
+    }
+
+    /// Like [`merge_import`](Self::merge_import), but the options of an existing claim take precedence over those of the
+    /// request, apart from its expiry.
+    fn import_keeping_options(
+        &self,
+        _params: AddParams,
+        _options: ImportOptions,
+        _upload: Box<dyn Upload>,
+    ) -> Items<ImportEvent> {
+        not_offered("keeping the options of a pin")
     }
 
     /// Like [`add`](Self::add), with the options of Kubo's `add` that [`AddParams`] lacks. The default implementation

@@ -138,7 +138,7 @@ fn parsed_parameters_are_documented() {
     let mut uploads = options.clone();
     uploads.extend(literals_after("types/add.rs", "query.get(\""));
     uploads.extend(literals_after("types/add.rs", "parse_bool(query, \""));
-    uploads.extend(["chunker".to_owned(), "hash".to_owned()]);
+    uploads.extend(["chunker", "hash", "existing"].map(str::to_owned));
     uploads.extend(cluster_compat::rpc::add::REST_OPTIONS.map(str::to_owned));
     assert_eq!(parameters(&document, "post", "/add", "query"), uploads);
     let written = AddParams::default().to_query().encode();
@@ -150,7 +150,7 @@ fn parsed_parameters_are_documented() {
     for (method, path) in operations(&document) {
         elsewhere.extend(parameters(&document, &method.to_lowercase(), &path, "query"));
     }
-    let read = ["mod", "status", "allocations", "health", "peers", "moves", "events"];
+    let read = ["mod", "status", "allocations", "health", "peers", "moves", "events", "removed"];
     let read = read.iter().flat_map(|file| literals_after(&format!("rest/{file}.rs"), "query.get(\""));
     for name in read {
         assert!(elsewhere.contains(&name), "{name} is parsed but not documented");

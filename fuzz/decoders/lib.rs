@@ -157,6 +157,10 @@ fn pin_protobuf(data: &[u8]) {
         let written = pin_pb::encode(&pin);
         let read = pin_pb::decode(&written).expect("a pin we have written can be read");
         assert_eq!(pin_pb::encode(&read), written);
+        let (mut rewritten, claims) = (pin.clone(), pin.claims());
+        rewritten.set_claims(claims.clone());
+        assert!(rewritten.claims().len() >= claims.len(), "no claim is lost when a pin is written again");
+        let _ = pin_pb::claim_versions(data);
         serde_json::to_string(&pin).expect("a pin can be listed");
     }
 }

@@ -358,10 +358,7 @@ impl Consensus for Crdt {
     }
 
     async fn edit(&self, replacement: Replacement) -> Result<bool, Error> {
-        let expire_at = replacement.read.pin.options.expire_at;
-        // A member that has not seen the new expiry time may unpin the pin at the old expiry time. An edit that changes
-        // the expiry must therefore win over a concurrent delete.
-        let survives_deletes = !expire_at.is_zero() && expire_at != replacement.pin.options.expire_at;
+        let survives_deletes = replacement.survives_deletes();
         let item = OwnedReplacement::from(replacement);
         check_size(&item.value)?;
         Ok(self.command(|respond_to| Cmd::Edit { item, survives_deletes, respond_to }).await? == [true])
@@ -410,6 +407,9 @@ impl Consensus for Crdt {
 
     async fn settle(&self, cid: &Cid) -> Result<(), Error> {
         let key = key::of_cid(cid);
+        if !store::kv::read(&self.db, |view| core::is_unsettled(&key, view))? {
+            return Ok(());
+        }
         self.command(|respond_to| Cmd::ResolveConflict { key, respond_to }).await
     }
 

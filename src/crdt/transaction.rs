@@ -2,7 +2,6 @@
 
 use cluster_compat::types::Cid;
 use state::consensus::PinsetEvent;
-use state::index;
 use store::{KvWrite, Table, outbox};
 use tracing::{debug, info};
 use wire::key;
@@ -99,12 +98,12 @@ pub(super) fn apply_effects(effects: &Effects, transaction: &mut dyn KvWrite) ->
         match write {
             Write::Put(Table::Values, key, row) => {
                 let before = stored_value(transaction, key)?;
-                index::changed(transaction, key, before.as_deref(), Some(Row::parse(row)?.value))?;
+                state::changed(transaction, key, before.as_deref(), Some(Row::parse(row)?.value))?;
                 transaction.put(Table::Values, key, row)?;
             }
             Write::Delete(Table::Values, key) => {
                 let before = stored_value(transaction, key)?;
-                index::changed(transaction, key, before.as_deref(), None)?;
+                state::changed(transaction, key, before.as_deref(), None)?;
                 transaction.delete(Table::Values, key)?;
             }
             Write::Put(table, key, row) => transaction.put(*table, key, row)?,

@@ -186,7 +186,7 @@ pub(super) async fn build(mut args: RunArgs) -> Result<RunningPeer, Error> {
         closed: rpc::closed_calls(args.follows, config.cluster.follower_mode),
         tasks: jobs.clone(),
     };
-    let cluster = Cluster::start_with(peer_args, contacts);
+    let cluster = Cluster::start_with(peer_args, contacts, config.undo.value.clone());
     let sources = metrics::Sources {
         db: db.clone(),
         network: network.clone(),

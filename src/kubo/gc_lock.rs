@@ -63,7 +63,7 @@ enum Import {
     /// `timeout` for each root.
     Postponed { blocks: Vec<Block>, timeout: Duration },
     /// The daemon has refused the request or has not granted the lock in time.
-    Failed,
+    Failed { is_unsupported: bool },
 }
 
 enum State {
@@ -79,7 +79,7 @@ impl Client {
             Ok(import) => import,
             Err(failure) => {
                 debug!(target: "ipfshttp", "blocks are added without a lock: {failure}");
-                Import::Failed
+                Import::Failed { is_unsupported: is_unsupported(&failure) }
             }
         };
         GcLock { client: self.clone(), import }
@@ -190,6 +190,16 @@ impl Client {
 }
 
 impl GcLock {
+    /// Returns whether the daemon has granted the lock.
+    pub const fn is_held(&self) -> bool {
+        matches!(self.import, Import::Open { .. })
+    }
+
+    /// Returns whether the daemon lacks or forbids the command that takes the lock.
+    pub const fn is_unsupported(&self) -> bool {
+        matches!(self.import, Import::Failed { is_unsupported: true })
+    }
+
     /// Pins `roots`, whose DAGs total about `n_bytes`, and releases the GC lock. Fails if a block is missing.
     pub async fn pin_roots(self, roots: &[Cid], n_bytes: u64) -> Result<(), Error> {
         self.finish(roots, &[], n_bytes).await
@@ -202,7 +212,7 @@ impl GcLock {
         let root_timeout =
             if let Import::Postponed { timeout, .. } = self.import { Some(timeout) } else { None };
         let reply = match self.import {
-            Import::Failed => return self.client.pin_without_import(roots, blocks).await,
+            Import::Failed { .. } => return self.client.pin_without_import(roots, blocks).await,
             Import::Postponed { blocks: content, timeout } if !content.is_empty() => {
                 Ok(self.client.import_content(roots, content, blocks, timeout).await?)
             }

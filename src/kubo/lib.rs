@@ -50,7 +50,7 @@ use std::time::Duration;
 
 use cluster_compat::config::{ApiAuth, IpfsHttp, read_text};
 use cluster_compat::http::dial::{Endpoint, endpoint};
-use cluster_compat::types::{TrackerStatus, parse_multiaddr};
+use cluster_compat::types::{PeerId, TrackerStatus, parse_multiaddr};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
@@ -314,6 +314,13 @@ impl Client {
     /// The `Authorization` header of this client's requests.
     pub fn authorization(&self) -> Option<http::HeaderValue> {
         self.inner.daemon.authorization.clone()
+    }
+
+    /// Sets the ID with which this peer identifies itself if its daemon is the IPFS proxy of another cluster.
+    pub fn identify_as(&self, peer: PeerId) {
+        if let Ok(identity) = http::HeaderValue::try_from(peer.to_string()) {
+            let _ = self.inner.daemon.identity.set(identity);
+        }
     }
 
     /// Polls the daemon's `id` command until it succeeds. Returns false if `stop` is cancelled first.

@@ -26,9 +26,6 @@ const SKIP_IF_UNSUPPORTED: Duration = Duration::from_secs(600);
 /// How long a pin of local content may run before the daemon is asked whether it has the whole DAG.
 const CHECK_DAG_AFTER: Duration = Duration::from_secs(1);
 
-/// The error messages of an offline `refs` for a missing block. Kubo 0.40 sends the second for a block below the root.
-const NOT_LOCAL: [&str; 2] = ["block was not found locally", "failed to fetch all nodes"];
-
 /// The error message if the daemon does not begin to pin local blocks in time.
 const BUSY: &str = "the IPFS daemon cannot pin while it collects garbage or waits to; try again later";
 
@@ -69,6 +66,8 @@ impl Client {
     pub async fn pin_local(&self, pin: &Pin) -> Result<LocalContent, Error> {
         match self.inner.lookup_breaker.result() {
             Some(result) => result,
+            // A request must not wait for the rate limit of a daemon that is down.
+            None if !self.is_responding() => Err(Error::Reply("the IPFS daemon does not respond".into())),
             None => Box::pin(self.look_up_and_pin(pin)).await,
         }
     }
@@ -133,9 +132,9 @@ impl Client {
     /// download such a block or wait for it.
     async fn missing_block(&self, root: &Cid) -> Error {
         tokio::time::sleep(CHECK_DAG_AFTER).await;
-        let is_not_local = |message: &str| NOT_LOCAL.iter().any(|text| message.contains(text));
         match Box::pin(self.read_dag(root, "&offline=true")).await {
-            Err(cause) if matches!(&cause, Error::Daemon { message, .. } if is_not_local(message)) => cause,
+            // The text of the error depends on the version of Kubo and on the codec of the missing block.
+            Err(cause @ Error::Daemon { .. }) => cause,
             _ => std::future::pending().await,
         }
     }
@@ -150,7 +149,19 @@ impl Client {
         Ok(false)
     }
 
-    async fn has_block(&self, cid: &Cid) -> Result<bool, Error> {
+    /// Returns whether the daemon is known to have a direct pin of the CID.
+    pub async fn has_direct_pin(&self, cid: &Cid) -> bool {
+        let listed = tokio::time::timeout(LOCAL_TIMEOUT, self.pin_ls_cid(cid, 0));
+        self.is_responding() && matches!(listed.await, Ok(Ok(status)) if status.is_pinned(0))
+    }
+
+    /// Returns false while requests are delayed because the daemon has not responded to the last ones.
+    pub fn is_responding(&self) -> bool {
+        !self.inner.daemon.throttle.is_delaying()
+    }
+
+    /// Returns whether the daemon has a block, without fetching it.
+    pub async fn has_block(&self, cid: &Cid) -> Result<bool, Error> {
         let path = format!("block/stat?arg={cid}&offline=true");
         match self.inner.daemon.call(&path, Limit::after(LOCAL_TIMEOUT)).await {
             Ok(_) => Ok(true),

@@ -124,30 +124,28 @@ impl Client {
         }
     }
 
-    /// Returns those of `cids` for which the daemon reports no recursive pin. `n_pins` estimates how many pins the
+    /// Returns those of `cids` for which the daemon reports no pin. `n_pins` estimates how many pins the
     /// daemon has. If that is small compared with `cids`, one listing replaces the queries for single CIDs.
     pub async fn unpinned_among(&self, mut cids: Vec<Cid>, n_pins: usize) -> Vec<Cid> {
         let max_listed = (cids.len() * LISTED_PER_QUERY).min(MAX_BUFFERED_PINS);
         if cids.len() > MAX_CONCURRENT_QUERIES
             && n_pins < max_listed
-            && let Some(pinned) = self.all_recursive_pins(max_listed).await
+            && let Some(pinned) = self.all_pins(max_listed).await
         {
             cids.retain(|cid| !pinned.contains(cid));
             return cids;
         }
-        let queries = stream::iter(cids).map(|cid| async move {
-            (!self.pin_ls_cid(&cid, -1).await.is_ok_and(|status| status.is_pinned(-1))).then_some(cid)
-        });
+        let queries = stream::iter(cids)
+            .map(|cid| async move { (self.has_pin(&cid).await != Ok(true)).then_some(cid) });
         queries.buffered(MAX_CONCURRENT_QUERIES).filter_map(std::future::ready).collect().await
     }
 
-    /// Lists the daemon's recursive pins. Returns `None` if that fails or there are more than `max`.
-    async fn all_recursive_pins(&self, max: usize) -> Option<HashSet<Cid>> {
-        let (mut listing, mut pinned) = (self.pin_ls(&["recursive"]), HashSet::new());
+    /// Lists the daemon's recursive and direct pins. Returns `None` if that fails or there are more than `max`.
+    async fn all_pins(&self, max: usize) -> Option<HashSet<Cid>> {
+        let (mut listing, mut pinned) = (self.pin_ls(&["recursive", "direct"]), HashSet::new());
         for _ in 0..=max {
             let Some(listed) = listing.next().await else { return Some(pinned) };
-            let (cid, status) = listed.ok()?;
-            pinned.extend(status.is_pinned(-1).then_some(cid));
+            pinned.insert(listed.ok()?.0);
         }
         None
     }

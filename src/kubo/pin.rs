@@ -106,6 +106,7 @@ impl Client {
                 // A failed update falls back to `pin/add`. The old pin may just have been removed, or the update may
                 // have timed out, since `pin/update` reports no progress. Blocks that were already fetched are reused.
                 progress.has_begun.store(true, Ordering::Relaxed);
+                progress.n_blocks.store(1, Ordering::Relaxed);
                 match self.pin_update(from, &pin.cid).await {
                     Ok(()) if self.merges_pins() => {}
                     Ok(()) => return Ok(()),

@@ -83,7 +83,9 @@ impl Client {
     async fn collect(&self, keys: &mut Vec<RepoGcKey>) -> Result<(), Error> {
         let limit = Limit::after(self.inner.options.repogc_timeout);
         let path = "repo/gc?stream-errors=true";
-        let mut reply = self.inner.daemon.post(path, None, Outgoing::Empty, limit).await?;
+        // A pin that waits for an unavailable block holds the GC lock, and must be asked to release it.
+        let request = self.inner.daemon.post(path, None, Outgoing::Empty, limit);
+        let mut reply = self.signal_contention(request, || false).await?;
         let _event = self.event_at_end();
         let mut documents = Documents::default();
         loop {

@@ -10,7 +10,7 @@ use bytes::{Bytes, BytesMut};
 use cluster_compat::config::ApiAuth;
 use cluster_compat::http::client::{self, Client};
 use cluster_compat::http::dial::Endpoint;
-use cluster_compat::proxy::MERGES_PINS;
+use cluster_compat::proxy::{FROM_CLUSTER, MERGES_PINS};
 use futures::future::BoxFuture;
 use http::header::{
     ACCEPT_ENCODING, AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE, EXPECT, HOST, LOCATION,
@@ -84,11 +84,15 @@ pub(super) struct Daemon {
     origin: String,
     host: HeaderValue,
     pub(super) authorization: Option<HeaderValue>,
-    throttle: Throttle,
+    pub(super) throttle: Throttle,
     /// Whether the last `pin/ls` response came from the IPFS proxy of another cluster rather than from Kubo.
     pub(super) is_cluster: AtomicBool,
     /// Whether that proxy keeps the options of an existing pin if it is pinned again.
     pub(super) merges_pins: AtomicBool,
+    /// Whether a `pin/ls` response has shown that the daemon is not such a proxy.
+    is_kubo: AtomicBool,
+    /// The ID of this peer, by which a lower cluster tells its claims from those of others.
+    pub(super) identity: OnceLock<HeaderValue>,
 }
 
 /// A guard that reports a failure to the rate limiter if its request ends without a response.
@@ -147,6 +151,8 @@ impl Daemon {
             throttle,
             is_cluster,
             merges_pins,
+            is_kubo: AtomicBool::new(false),
+            identity: OnceLock::new(),
         })
     }
 
@@ -259,6 +265,7 @@ impl Daemon {
             let server = response.headers().get(SERVER);
             let is_cluster = server.is_some_and(|name| name.as_bytes().starts_with(PROXY));
             self.is_cluster.store(is_cluster, Ordering::Relaxed);
+            self.is_kubo.store(!is_cluster && response.status().is_success(), Ordering::Relaxed);
             self.merges_pins.store(response.headers().contains_key(MERGES_PINS), Ordering::Relaxed);
         }
         let (head, body) = response.into_parts();
@@ -273,6 +280,13 @@ impl Daemon {
         body: Outgoing,
         limit: Limit,
     ) -> Result<Deferred, Error> {
+        if self.in_process.get().is_some() {
+            return Err(Error::Refused {
+                path: path.to_owned(),
+                status: 501,
+                body: "no request bodies in this process".into(),
+            });
+        }
         let uri = Uri::try_from(format!("/api/v0/{path}"))
             .map_err(|e| Error::Reply(format!("{path} is not part of a URL: {e}")))?;
         let target = Target { method: Method::POST, other_host: None, uri };
@@ -331,6 +345,9 @@ impl Daemon {
         headers.insert(CONTENT_TYPE, content_type.unwrap_or_else(|| HeaderValue::from_static("")));
         if let Some(traceparent) = traceparent {
             headers.insert(TRACEPARENT, traceparent);
+        }
+        if let Some(identity) = self.identity.get().filter(|_| !self.is_kubo.load(Ordering::Relaxed)) {
+            headers.insert(FROM_CLUSTER, identity.clone());
         }
         // Credentials are sent only to the daemon, never to a host that a redirect names.
         if let (Some(authorization), None) = (&self.authorization, &target.other_host) {

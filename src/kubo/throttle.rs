@@ -55,6 +55,11 @@ impl Throttle {
         self.failed.load(Ordering::Relaxed) == 0
     }
 
+    /// Returns whether so many requests in a row have failed that further ones are delayed.
+    pub(super) fn is_delaying(&self) -> bool {
+        self.failed.load(Ordering::Relaxed) > FREE_FAILURES
+    }
+
     /// Waits until the rate limit allows a request. Fails with the connection error if another request fails to connect
     /// in the meantime.
     pub(super) async fn pass(&self) -> Result<(), Arc<str>> {

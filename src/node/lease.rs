@@ -13,9 +13,15 @@
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use cluster_compat::types::Cid;
 use parking_lot::{Mutex, MutexGuard};
+use tokio::time::{Instant, sleep};
+
+/// How long a client that holds the GC lock can delay a collection.
+const MAX_LOCK_WAIT: Duration = Duration::from_secs(60);
+const LOCK_POLL_EVERY: Duration = Duration::from_millis(10);
 
 /// Registry of the active leases and of the marks of the running garbage collection.
 pub(super) struct Leases {
@@ -40,6 +46,8 @@ struct State {
 struct LeaseEntry {
     first_sequence: u64,
     root: Option<Cid>,
+    /// Whether a collection must not start before this lease ends.
+    is_gc_lock: bool,
 }
 
 struct Collection {
@@ -100,8 +108,24 @@ impl Leases {
         let id = state.next_id;
         state.next_id += 1;
         let first_sequence = self.inner.sequence.load(Ordering::SeqCst) + 1;
-        state.leases.insert(id, LeaseEntry { first_sequence, root });
+        state.leases.insert(id, LeaseEntry { first_sequence, root, is_gc_lock: false });
         Lease { inner: Arc::clone(&self.inner), id }
+    }
+
+    /// Acquires a lease that also delays the collections that are requested from now on, as Kubo's GC lock does.
+    pub(super) fn lock_gc(&self) -> Lease {
+        let lease = self.acquire(None);
+        self.inner.state.lock().leases.entry(lease.id).and_modify(|entry| entry.is_gc_lock = true);
+        lease
+    }
+
+    /// Waits until the GC locks that are held now have ended, but at most [`MAX_LOCK_WAIT`].
+    pub(super) async fn wait_for_gc_locks(&self) {
+        let (next_id, until) = (self.inner.state.lock().next_id, Instant::now() + MAX_LOCK_WAIT);
+        let is_locked = || self.inner.state.lock().leases.range(..next_id).any(|(_, lease)| lease.is_gc_lock);
+        while is_locked() && Instant::now() < until {
+            sleep(LOCK_POLL_EVERY).await;
+        }
     }
 
     /// Returns a transaction number below which stored blocks are not protected from garbage collection. If a block was

@@ -13,7 +13,6 @@ use std::sync::{Arc, mpsc};
 
 use state::consensus::bulk::Bulk;
 use state::consensus::{Error, PinsetEvent};
-use state::index;
 use state::index::Indexer;
 use store::{KvRead, KvWrite, Table, kv, outbox};
 use tokio::sync::oneshot;
@@ -283,7 +282,7 @@ impl Merge {
             }
             let Some((old, value)) = self.old.pop_front() else { continue };
             if order.is_lt() {
-                index::changed(t, &old, Some(&value), None)?;
+                state::changed(t, &old, Some(&value), None)?;
                 t.delete(Table::Values, &old)?;
                 outbox::enqueue(t, &old)?;
                 n_bytes += old.len();
@@ -302,7 +301,7 @@ impl Merge {
     /// Writes the next row of the snapshot file to the pinset. `before` is the stored pin that the row replaces.
     fn put(&mut self, t: &mut dyn KvWrite, before: Option<&[u8]>) -> Result<usize, store::Error> {
         let Some((key, value)) = self.new.next.take() else { return Ok(0) };
-        index::changed(t, &key, before, Some(&value))?;
+        state::changed(t, &key, before, Some(&value))?;
         t.put(Table::Values, &key, &value)?;
         outbox::enqueue(t, &key)?;
         let read = |value: &[u8]| key::to_cid(&key).and_then(|cid| pin_pb::decode_as(cid, value).ok());

@@ -13,7 +13,6 @@ use openraft::storage::RaftStateMachine;
 use openraft::{RaftSnapshotBuilder, Snapshot, SnapshotMeta, StorageError};
 use parking_lot::Mutex;
 use state::consensus::{Error, PinsetEvent};
-use state::index;
 use state::index::Indexer;
 use store::{Table, kv, outbox};
 use tokio::sync::{mpsc, watch};
@@ -345,7 +344,7 @@ impl Update {
     fn write(self, t: &mut dyn store::KvWrite, last: &LogId) -> Result<(), store::Error> {
         for (key, value) in &self.pins {
             let before = t.get(Table::Values, key.as_bytes())?.map(<[u8]>::to_vec);
-            index::changed(t, key.as_bytes(), before.as_deref(), value.as_deref())?;
+            state::changed(t, key.as_bytes(), before.as_deref(), value.as_deref())?;
             match value {
                 Some(value) => t.put(Table::Values, key.as_bytes(), value)?,
                 None => drop(t.delete(Table::Values, key.as_bytes())?),

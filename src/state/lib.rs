@@ -1,7 +1,8 @@
 //! The local pinset: reads, queries, the secondary index, export and import, and the [`consensus::Consensus`] trait.
 //!
 //! Each row of [`Table::Values`](store::Table) is a pin. [`wire::key`] encodes the key and [`wire::pin_pb`] the value.
-//! Only the consensus implementations write pins; this crate writes only the index (see `docs/design/index.md`).
+//! Only the consensus implementations write pins; this crate writes only the index (see `docs/design/index.md`) and
+//! the log of removed pins.
 //!
 //! Invariants:
 //! - A pin's CID is taken from its key.
@@ -15,6 +16,7 @@ mod export;
 mod import;
 pub mod index;
 mod pinset;
+pub mod removed;
 mod sort;
 
 use cluster_compat::types::Cid;
@@ -23,6 +25,18 @@ pub use self::export::{export, export_pins};
 pub use self::import::{Import, import};
 pub use self::pinset::{Cursor, Pinset, Stored};
 pub use self::sort::{Entry, Sorted, Sorter};
+
+/// Updates the index and the log of removed pins. Call this in the transaction that writes a pin, with the encoded pin
+/// before and after the change.
+pub fn changed(
+    t: &mut dyn store::KvWrite,
+    key: &[u8],
+    before: Option<&[u8]>,
+    now: Option<&[u8]>,
+) -> Result<(), store::Error> {
+    index::changed(t, key, before, now)?;
+    before.map_or(Ok(()), |before| removed::on_change(t, key, before, now))
+}
 
 /// An error in reading, querying, exporting or importing the pinset.
 #[derive(Debug, thiserror::Error)]

@@ -133,6 +133,15 @@ pub const CRDT_RECONCILE_PREFIX: &[u8] = b"crdt/reconcile/";
 /// MFS replication: the random incarnation number (`u32`) in the metadata of this peer's pins of MFS roots.
 pub const MFS_INCARNATION: &[u8] = b"mfs/incarnation";
 
+/// MFS replication: JSON with the roots that this peer has pinned and seen; see `peer::cluster::ipfs::mfs::history`.
+pub const MFS_HISTORY: &[u8] = b"mfs/history";
+
+/// Undo: key prefix, followed by the pinset key of a removed pin. Value: when it was removed (`i64`), then the pin.
+pub const REMOVED_PIN_PREFIX: &[u8] = b"removed/pin";
+
+/// Undo: key prefix, followed by the time of a removal (`i64`) and the pinset key. Value: empty.
+pub const REMOVED_TIME_PREFIX: &[u8] = b"removed/at/";
+
 // The embedded IPFS node, which has a database of its own.
 
 /// Embedded node: the number of stored blocks (`u64`).

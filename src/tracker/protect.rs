@@ -1,13 +1,12 @@
-//! Protects content that this peer's daemon already has, before its cluster pin is acknowledged.
+//! Pins new content that this peer's daemon already has, whether or not the pin is allocated to this peer.
 //!
-//! The content is pinned in the daemon, whether or not the pin is allocated to this peer. If it is not, it is unpinned
-//! once the allocated peers have it. Whether the daemon had the content is cached, so that the pin worker need not ask
-//! again.
+//! If it is not, the content is unpinned once the allocated peers have it. Whether the daemon had the content is cached,
+//! so that the pin worker need not ask again.
 
 use std::collections::HashMap;
 use std::time::Duration;
 
-use cluster_compat::types::{Cid, Pin};
+use cluster_compat::types::{Cid, Pin, PinType};
 use kubo::LocalContent;
 use tokio::time::Instant;
 use tracing::{debug, warn};
@@ -93,6 +92,19 @@ impl Tracker {
         content.ok()
     }
 
+    /// Like [`Tracker::protect`], but the content is pinned only when the tracker processes the pin.
+    pub fn protect_later(&self, pin: &Pin) {
+        self.shared.lock().lookups.begin(pin.cid, pin.max_depth == 0);
+    }
+
+    /// Returns whether the daemon has confirmed the latest change of a pin by pinning it.
+    pub fn has_pinned(&self, pin: &Pin) -> bool {
+        match pin.is_remote(&self.shared.peer) {
+            true => self.shared.lock().retained.get(&pin.cid).is_some(),
+            false => matches!(self.shared.outbox.get(&pin.cid), Ok(None)),
+        }
+    }
+
     /// Runs `pinning`, which protects the content of new pins and returns whether it has pinned `roots` recursively in
     /// the daemon. If so, the pin workers need not ask the daemon about them.
     pub async fn protect_with<E>(
@@ -132,11 +144,24 @@ impl Tracker {
         }
     }
 
-    /// Removes the daemon pin that protected new content, because the cluster pin was refused.
-    pub async fn unprotect(&self, cid: &Cid) {
+    /// Undoes a daemon pin that protected new content, unless the pinset needs it. With `was_direct`, the daemon had a
+    /// direct pin before, and gets it back.
+    pub async fn unprotect(&self, cid: &Cid, was_direct: bool) {
         let shared = &self.shared;
-        if let Err(cause) = shared.release(cid, |_| matches!(shared.pinset.contains(cid), Ok(false))).await {
-            warn!(target: "pintracker", %cid, "a refused pin stays in the IPFS daemon: {cause}");
+        let is_unneeded = || {
+            shared.pinset.get(cid).is_ok_and(|pin| {
+                pin.is_none_or(|pin| pin.pin_type == PinType::Meta || was_direct && pin.max_depth == 0)
+            })
+        };
+        if !is_unneeded() {
+            return self.resync(*cid).await;
+        }
+        let mut restored = shared.release(cid, |_| is_unneeded()).await;
+        if was_direct && restored.is_ok() {
+            restored = shared.ipfs.pin_offline(cid, 0).await;
+        }
+        if let Err(cause) = restored {
+            warn!(target: "pintracker", %cid, "the IPFS daemon's pin could not be restored after a refused write: {cause}");
         }
     }
 }

@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use cluster_compat::api::{FetchLimits, FetchProgress};
-use cluster_compat::types::{Cid, PeerId, Pin};
+use cluster_compat::types::{Cid, Party, Pin};
 
 use super::msgpack::{Reader, Writer};
 use super::{Error, pin};
 
 const HEAD_KEYS: [&str; 2] = ["h", "f"];
-const FETCH_KEYS: [&str; 4] = ["p", "u", "o", "t"];
+const FETCH_KEYS: [&str; 5] = ["p", "u", "c", "o", "t"];
 const PROGRESS_KEYS: [&str; 2] = ["n", "b"];
 
 /// The first reply of `IPFSConnector.Query`: the response headers, or the daemon's error message.
@@ -21,8 +21,8 @@ pub type Head = Result<BTreeMap<String, String>, String>;
 pub struct FetchRequest {
     /// The pin, with the options that the client has set.
     pub pin: Pin,
-    /// If an upper cluster asks for the pin, the peer whose IPFS proxy it uses.
-    pub upper_cluster: Option<PeerId>,
+    /// The party that needs the pin.
+    pub party: Party,
     /// The limits on fetching the content.
     pub limits: FetchLimits,
 }
@@ -78,7 +78,9 @@ pub fn encode_fetch(request: &FetchRequest) -> Vec<u8> {
     Writer::one(|out| {
         let mut record = out.record();
         record.bytes("p", &pin::encode(&request.pin));
-        record.peer("u", request.upper_cluster.as_ref());
+        // Older peers read only the ID of an upper cluster.
+        record.peer("u", request.party.upper_peer().as_ref());
+        record.text("c", &request.party.to_string());
         record.bool("o", request.limits.is_offline);
         if let Some(timeout) = request.limits.timeout {
             record.field("t").uint(u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX));
@@ -89,19 +91,20 @@ pub fn encode_fetch(request: &FetchRequest) -> Vec<u8> {
 
 /// Decodes the argument of `Cluster.FetchAndPin`.
 pub fn decode_fetch(data: &[u8]) -> Result<FetchRequest, Error> {
-    let (mut wanted, mut upper_cluster, mut limits) = (None, None, FetchLimits::default());
+    let (mut wanted, mut party, mut limits) = (None, Party::users(), FetchLimits::default());
     let mut reader = Reader::new(data);
     reader.record(&FETCH_KEYS, |r, index| {
         match FETCH_KEYS[index] {
             "p" => wanted = Some(pin::decode(&r.bytes()?)?),
-            "u" => upper_cluster = r.peer()?,
+            "u" => r.peer()?.into_iter().for_each(|peer| party = Party::upper_cluster(peer)),
+            "c" => party = Party::from(r.text()?),
             "o" => limits.is_offline = r.bool()?,
             _ => limits.timeout = Some(Duration::from_millis(r.uint()?)),
         }
         Ok(())
     })?;
     let pin = wanted.ok_or_else(|| reader.invalid("a fetch request lacks its pin".into()))?;
-    Ok(FetchRequest { pin, upper_cluster, limits })
+    Ok(FetchRequest { pin, party, limits })
 }
 
 /// Encodes a reply of `Cluster.FetchAndPin`.
@@ -142,9 +145,9 @@ mod tests {
         let cid = parse_cid("QmV4STRyo1dygxGhZcr877TQ1M9AZuXhfm6HrXjxW1TYNP").unwrap();
         for timeout in [None, Some(Duration::ZERO), Some(Duration::from_secs(3))] {
             let limits = FetchLimits { is_offline: true, timeout };
-            let sent = FetchRequest { pin: Pin::new(cid), upper_cluster: Some(PeerId::random()), limits };
+            let sent = FetchRequest { pin: Pin::new(cid), party: Party::secret("ci"), limits };
             let read = decode_fetch(&encode_fetch(&sent)).unwrap();
-            assert_eq!((read.pin.cid, read.upper_cluster, read.limits), (cid, sent.upper_cluster, limits));
+            assert_eq!((read.pin.cid, read.party, read.limits), (cid, sent.party, limits));
         }
     }
 

@@ -27,7 +27,7 @@ pub struct EditRequest {
 pub struct UpperRequest {
     /// The pin that an upper cluster asks for. Only its CID matters for a release.
     pub pin: Pin,
-    /// The peer whose IPFS proxy the upper cluster uses.
+    /// The ID in the party of the upper cluster.
     pub through: PeerId,
     /// Whether the upper cluster no longer needs the pin.
     pub is_release: bool,

@@ -6,7 +6,7 @@ use super::Error;
 use super::msgpack::{Reader, Writer};
 use super::replicas::{number_of, read_cids, read_replica, write_cids};
 
-const KEYS: [&str; 12] = ["n", "b", "d", "u", "t", "x", "f", "e", "p", "c", "g", "s"];
+const KEYS: [&str; 13] = ["m", "n", "b", "d", "u", "t", "x", "f", "e", "p", "c", "g", "s"];
 
 /// Maximum number of failing operations in a report.
 pub const MAX_LISTED: usize = 1000;
@@ -40,6 +40,9 @@ pub struct Report {
     pub gap: String,
     /// Whether the peer's own database has no space left.
     pub is_database_full: bool,
+    /// The paths in the daemon's MFS that are not replicated because no daemon has all of their blocks, separated by
+    /// commas. Empty if there are none.
+    pub mfs_gaps: String,
 }
 
 /// An allocated pin whose replica a peer has not confirmed.
@@ -64,6 +67,7 @@ pub fn encode(report: &Report) -> Vec<u8> {
         record.text("e", &report.last_error);
         record.text("g", &report.gap);
         record.bool("s", report.is_database_full);
+        record.text("m", &report.mfs_gaps);
         write_cids(record.field("f"), &report.failing);
         if let Some(unconfirmed) = &report.unconfirmed {
             // Older peers read this list of queued and running pins.
@@ -98,6 +102,7 @@ pub fn decode(data: &[u8]) -> Result<Report, Error> {
             "c" => unconfirmed = Some(read_unconfirmed(r)?),
             "g" => report.gap = read_text(r)?,
             "s" => report.is_database_full = r.bool()?,
+            "m" => report.mfs_gaps = read_text(r)?,
             _ => r.skip()?,
         }
         Ok(())
@@ -159,6 +164,7 @@ mod tests {
             unconfirmed: Some(vec![lost; MAX_UNCONFIRMED]),
             gap: String::new(),
             is_database_full: true,
+            mfs_gaps: "/a".into(),
         };
         assert_eq!(decode(&encode(&Report::default())).unwrap(), Report::default());
         assert_eq!(decode(&encode(&report)).unwrap(), report);

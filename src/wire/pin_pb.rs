@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use cluster_compat::go::time::Time;
-use cluster_compat::types::{Cid, Multiaddr, PeerId, Pin, PinMode, PinOptions, PinType};
+use cluster_compat::types::{CLAIM_PREFIX, Cid, Multiaddr, PeerId, Pin, PinMode, PinOptions, PinType};
 
 use super::Error;
 use super::pb::{
@@ -26,6 +26,48 @@ pub fn check_size(pin: &Pin) -> Result<(), String> {
              {MAX_NEW_PIN_BYTES} bytes (1 MiB)"
         )),
     }
+}
+
+/// Returns false if an encoded pin has only the users' claim. This is faster than decoding it.
+pub fn may_have_marks(value: &[u8]) -> bool {
+    value.windows(CLAIM_PREFIX.len()).any(|window| window == CLAIM_PREFIX.as_bytes())
+}
+
+/// The version of one party's claim, by which the CRDT merges concurrent writes. See `docs/design/writes.md`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ClaimVersion {
+    /// The metadata key of the claim.
+    pub key: String,
+    /// The height of the DAG node that last changed the claim.
+    pub version: u64,
+}
+
+/// Appends the versions of claims to an encoded pin. Decoders of pins skip this field, also in Go.
+pub fn put_claim_versions(value: &mut Vec<u8>, versions: &[ClaimVersion]) {
+    for ClaimVersion { key, version } in versions {
+        let mut entry = Vec::new();
+        put_bytes(&mut entry, 1, key.as_bytes());
+        put_number_if_any(&mut entry, 2, *version);
+        put_bytes(value, 15, &entry);
+    }
+}
+
+/// Reads the versions of claims in an encoded pin.
+pub fn claim_versions(value: &[u8]) -> Result<Vec<ClaimVersion>, Error> {
+    let (mut fields, mut versions) = (Fields::new(value), Vec::new());
+    while let Some(field) = fields.next()? {
+        let (15, Value::Bytes(entry)) = field else { continue };
+        let (mut entry, mut found) = (Fields::new(entry), ClaimVersion { key: String::new(), version: 0 });
+        while let Some(field) = entry.next()? {
+            match field {
+                (1, Value::Bytes(bytes)) => found.key = text(bytes, "claim")?.to_owned(),
+                (2, Value::Varint(number)) => found.version = number,
+                _ => {}
+            }
+        }
+        versions.push(found);
+    }
+    Ok(versions)
 }
 
 /// Encodes a pin in its stored form.

@@ -240,7 +240,7 @@ async fn small_upload_takes_three_requests_and_is_written_again_if_it_was_collec
     let is_pinned = async || !peer.rest("GET", "/pins?filter=pinned").await.body.is_empty();
     eventually("the tracker has processed the pin", is_pinned).await.unwrap();
     let n_requests = |texts: [&str; 3]| texts.map(|text| daemon.n_requests(text));
-    assert_eq!(n_requests(["block/put", &format!("arg={root}"), "dag/import"]), [1, 1, 1]);
+    assert_eq!(n_requests(["block/put", &format!("arg={root}"), "dag/import"]), [1, 2, 1]);
 
     let collected = "{\"Root\":{\"PinErrorMsg\":\"block was not found locally\"}}\n";
     daemon.set_rules(vec![Rule::stream("dag/import", &[collected], None).times(1)]);
@@ -438,5 +438,34 @@ async fn re_adding_pinned_content_keeps_its_daemon_pin() {
         fixture.wait_for_pins(1).await;
         let pins = fixture.daemon.call("pin/ls", &[("type", "recursive"), ("names", "true")]).await;
         assert_eq!(pins["Keys"][root]["Name"], "mine");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn local_content_survives_a_collection_while_its_pin_waits_for_a_worker() {
+    for mut fixture in peers(|config| config["pin_tracker"]["stateless"]["concurrent_pins"] = 1.into()).await
+    {
+        let mut roots = Vec::new();
+        for n in 0..3_u8 {
+            let added = fixture.daemon.send("add", &[("pin", "false")], vec![vec![n; 300_000]]).await;
+            roots.push(added[0]["Hash"].as_str().unwrap().to_owned());
+        }
+        // Unavailable content occupies the only worker.
+        for root in (0..20).map(|n| cid(n).to_string()).chain(roots.clone()) {
+            assert_eq!(fixture.peer.rest("POST", &format!("/pins/{root}")).await.status, 200);
+        }
+        fixture.daemon.call_raw("repo/gc", &[]).await.unwrap();
+        for root in &roots {
+            assert_eq!(fixture.cat(root).await.unwrap().len(), 300_000);
+        }
+        for n in 0..20 {
+            assert_eq!(fixture.peer.rest("DELETE", &format!("/pins/{}", cid(n))).await.status, 200);
+        }
+        let is_replaced = async || {
+            let pins = fixture.pins().await;
+            pins.len() == fixture.n_own_pins + roots.len() && roots.iter().all(|root| pins.contains(root))
+        };
+        eventually("the pins have replaced the temporary pin", is_replaced).await.unwrap();
+        assert!(fixture.peer.stop().await.success());
     }
 }

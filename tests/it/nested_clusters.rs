@@ -206,3 +206,54 @@ async fn simultaneous_pins_from_above_through_different_peers_keep_both_owners()
         seen.unwrap_or_else(|e| panic!("{e}\n{}", members.logs()));
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn content_of_an_upper_cluster_survives_the_unpins_of_a_lower_user_and_of_other_upper_clusters() {
+    let nested = NestedClusters::start(None, None).await;
+    let (inner, cid) = (&nested.inner, cid(1).to_string());
+    let mut second = Peer::init(&nested.daemon, |config| {
+        let of_inner: Value =
+            serde_json::from_slice(&std::fs::read(inner.path("service.json")).unwrap()).unwrap();
+        let proxy = &of_inner["api"]["ipfsproxy"]["listen_multiaddress"];
+        config["ipfs_connector"]["ipfshttp"]["node_multiaddress"] = proxy.clone();
+    });
+    second.start().await;
+    let wait_for_claims = async |n_claims: usize| {
+        let has_claims = async || {
+            let claims = inner.rest("GET", &format!("/pins/{cid}/claims")).await.documents().remove(0);
+            claims.as_array().map_or(0, Vec::len) == n_claims
+        };
+        eventually("the pin has that many claims", has_claims)
+            .await
+            .unwrap_or_else(|e| panic!("{e}: {n_claims}"));
+    };
+    for peer in [inner, &nested.outer, &second] {
+        assert_eq!(peer.rest("POST", &format!("/pins/{cid}")).await.status, 200);
+    }
+    wait_for_claims(3).await;
+    assert_eq!(
+        inner.client("pinsvc").delete(format!("http://peer/pins/{cid}")).send().await.unwrap().status(),
+        202
+    );
+    assert_eq!(second.rest("DELETE", &format!("/pins/{cid}")).await.status, 200);
+    wait_for_claims(1).await;
+    assert!(
+        pin_of(inner, &cid).await["metadata"][format!("pinned-for:cluster/{}", nested.outer.id())]
+            .is_string()
+    );
+    assert_eq!(nested.outer.rest("DELETE", &format!("/pins/{cid}")).await.status, 200);
+    wait_for_claims(0).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn go_peer_that_finds_a_pin_below_gets_a_claim_on_it() {
+    let daemon = FakeKubo::start().await.unwrap();
+    let (mut peer, cid) = (Peer::init(&daemon, |_| {}), cid(1).to_string());
+    peer.start().await;
+    assert_eq!(command(&peer, "proxy", &format!("pin/add?arg={cid}"), None).await.status, 200);
+    from_above(&peer, &format!("pin/ls?stream=true&arg={cid}&type=recursive")).await;
+    assert_eq!(command(&peer, "proxy", &format!("pin/rm?arg={cid}"), None).await.status, 200);
+    assert!(peer.pins().await.contains_key(&cid));
+    from_above(&peer, &format!("pin/rm?arg={cid}")).await;
+    assert!(peer.pins().await.is_empty());
+}

@@ -126,3 +126,37 @@ async fn aborted_sharded_upload_leaves_nothing_pinned() {
         .unwrap();
     drop(parts);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn unpin_keeps_the_shards_of_a_running_upload_and_a_restore_brings_back_all_parts() {
+    let daemon = FakeKubo::start().await.unwrap();
+    let mut peer = Peer::init(&daemon, |config| {
+        config["ipfs_connector"]["embedded"] =
+            serde_json::json!({ "swarm_listen_multiaddress": [], "bootstrap": [], "mdns": false });
+    });
+    peer.start().await;
+    let root = cid(&add(&peer, "shard-size=4000", "f", 12_000).await, "f");
+    let before = types(&peer).await;
+    let (parts, body) = tokio::sync::mpsc::channel::<Result<String, std::io::Error>>(4);
+    let body = futures::stream::unfold(body, |mut body| async { Some((body.recv().await?, body)) });
+    let content = (0..3000).map(|n| format!("{n:03x}\n")).collect::<String>();
+    let head = "--b\r\nContent-Disposition: form-data; name=\"file\"; filename=\"f\"\r\n\r\n";
+    parts.send(Ok(format!("{head}{}", &content[..11_000]))).await.unwrap();
+    let request = peer.client("rest").post("http://peer/add?shard=true&shard-size=4000&chunker=size-1000");
+    let request = request.header("Content-Type", "multipart/form-data; boundary=b");
+    let reply = request.body(reqwest::Body::wrap_stream(body)).send().await.unwrap();
+
+    assert_eq!(peer.rest("DELETE", &format!("/pins/{root}")).await.status, 200);
+    assert!(types(&peer).await.values().any(|kind| kind == "shard-pin"));
+    parts.send(Ok(format!("{}\r\n--b--\r\n", &content[11_000..]))).await.unwrap();
+    drop(parts);
+    assert!(reply.text().await.unwrap().contains(&root));
+    assert_eq!(types(&peer).await, before);
+    assert!(!peer.rest("GET", "/allocations?filter=all").await.text().contains("pinned-for"));
+
+    assert_eq!(peer.rest("DELETE", &format!("/pins/{root}")).await.status, 200);
+    assert!(types(&peer).await.is_empty());
+    let restored = peer.rest("POST", &format!("/removed/{root}/restore")).await;
+    assert_eq!(restored.documents()[0]["content"], "present", "{}", restored.text());
+    assert_eq!(types(&peer).await, before);
+}

@@ -44,6 +44,7 @@ mod section;
 mod source;
 mod source_cache;
 mod tracker;
+mod undo;
 mod unknown;
 mod value;
 mod verify;
@@ -78,6 +79,7 @@ pub use self::raft::Raft;
 use self::section::DynComponent;
 pub use self::section::{Env, Section};
 pub use self::tracker::Stateless;
+pub use self::undo::Undo;
 use self::unknown::Shape;
 pub use self::verify::Verify;
 pub use crate::go::system::go_error;
@@ -183,6 +185,8 @@ pub struct Config {
     pub stateless: Section<Stateless>,
     /// Settings of the periodic verification of pinned blocks (`pin_tracker.verify`).
     pub verify: Section<Verify>,
+    /// Limits on the removed pins that can be restored (`pin_tracker.undo`).
+    pub undo: Section<Undo>,
     /// Settings of the peer monitor (`monitor.pubsubmon`).
     pub pubsubmon: Section<Pubsubmon>,
     /// Settings of the allocator (`allocator.balanced`).
@@ -307,6 +311,7 @@ impl Config {
         }
         config.embedded.present = false;
         config.verify.present = false;
+        config.undo.present = false;
         config.raft.present = consensus == Consensus::Raft;
         config.crdt.present = consensus == Consensus::Crdt;
         let chosen = |other| config.crdt.present && engine == other;
@@ -459,6 +464,7 @@ impl Config {
             ipfshttp: Section::default(),
             stateless: Section::default(),
             verify: Section::default(),
+            undo: Section::default(),
             pubsubmon: Section::default(),
             balanced: Section::default(),
             disk: Section::default(),
@@ -498,6 +504,7 @@ impl Config {
             (2, &mut self.embedded),
             (2, &mut self.ipfshttp),
             (4, &mut self.stateless),
+            (4, &mut self.undo),
             (4, &mut self.verify),
             (5, &mut self.pubsubmon),
             (6, &mut self.balanced),

@@ -12,6 +12,7 @@
 //! - Pages are ordered newest first, and a page never repeats pins of the previous page.
 
 use std::cmp::Reverse;
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -19,15 +20,17 @@ use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, future, stream};
 use http::StatusCode;
 use http_body::Frame;
+use parking_lot::Mutex;
 
 use super::convert::{is_listed, list_time, to_pin_status, to_tracker};
 use super::error::Failure;
+use super::lookup::Lookup;
 use super::page_cache::{CachedListing, MAX_CACHED_KEYS, SortKey, TopK};
-use super::types::{Filters, ListOptions, PinList, PinStatus};
+use super::types::{Filters, ListOptions, PinList, PinStatus, Status};
 use super::{Answer, Call, Shared, delegates};
 use crate::api::{self, Items};
 use crate::go::json;
-use crate::go::time::Time;
+use crate::go::time::{Duration, Time};
 use crate::http::respond::{self, Body, BodyError, Coalesce, Response};
 use crate::types::{Cid, GlobalPinInfo, MAX_PAGE_PINS, Multiaddr, PinQuery, TrackerStatus};
 
@@ -37,15 +40,18 @@ const MAX_CONCURRENT: usize = 64;
 /// Maximum size of a page built in memory. It is also the largest limit that the API specification allows.
 const MAX_PAGE: usize = 1000;
 
+/// A pin that was written within this time may not have reached its allocated peers.
+const RECENT: Duration = Duration::from_secs(10);
+
 /// Cost of looking up one pin's status, relative to the cost per pin of a full scan.
 const LOOKUP_COST: usize = 8;
 
 /// Handles `GET /pins`: lists the pins that match the request's filters.
 pub(super) async fn list(call: Call) -> Answer {
     let mut options = ListOptions::from_query(&call.query).map_err(Failure::bad_request)?;
-    let shared = &call.shared;
+    let (shared, lookup) = (&call.shared, &call.lookup);
     if !options.cids.is_empty() {
-        return Ok(page_response(shared, list_cids(shared, &options).await?).await);
+        return Ok(page_response(shared, list_cids(lookup, &options).await?).await);
     }
     let page_size = usize::try_from(options.limit).unwrap_or(usize::MAX);
     if (1..=MAX_PAGE).contains(&page_size)
@@ -55,13 +61,15 @@ pub(super) async fn list(call: Call) -> Answer {
         // that time.
         options.before = cached.boundary;
         let is_cheaper_than_scan = cached.n_left > (page_size * LOOKUP_COST) as u64;
-        if is_cheaper_than_scan && let Some(page) = next_page(shared, &options, cached, page_size).await? {
+        if is_cheaper_than_scan
+            && let Some(page) = next_page(shared, lookup, &options, cached, page_size).await?
+        {
             return Ok(page_response(shared, page).await);
         }
     }
-    let found = search(shared, &options, page_size).await?;
+    let found = search(shared, lookup, &options, page_size).await?;
     if page_size > MAX_PAGE && found.count > MAX_PAGE as u64 {
-        return Ok(stream_list(shared, &options, &found, delegates::local(shared).await));
+        return Ok(stream_list(lookup, &options, &found, delegates::local(shared).await));
     }
     Ok(page_response(shared, PinList { count: found.count, results: found.results }).await)
 }
@@ -72,9 +80,9 @@ async fn page_response(shared: &Shared, mut page: PinList) -> Response {
 }
 
 /// Lists the requested CIDs that match all filters, newest first. Pins without a Pinning Service status are omitted.
-async fn list_cids(shared: &Shared, options: &ListOptions) -> Result<PinList, Failure> {
+async fn list_cids(lookup: &Lookup, options: &ListOptions) -> Result<PinList, Failure> {
     let statuses = stream::iter(options.cids.iter().copied()).map(|cid| async move {
-        let info = shared.api.status(cid, false).await?;
+        let Some(info) = lookup.status(cid).await? else { return Ok(None) };
         let is_listed = is_listed(&info, list_time(info.created, &cid), &options.filters, options.before);
         let status = to_pin_status(cid, info)
             .filter(|status| is_listed && options.filters.status.contains(status.status));
@@ -104,6 +112,7 @@ async fn list_cids(shared: &Shared, options: &ListOptions) -> Result<PinList, Fa
 /// Builds the next page of a cached listing by looking up only its pins. Returns `None` if too few keys are cached.
 async fn next_page(
     shared: &Shared,
+    lookup: &Lookup,
     options: &ListOptions,
     mut list: CachedListing,
     page_size: usize,
@@ -118,8 +127,8 @@ async fn next_page(
         let boundary = list.boundary;
         let mut statuses = stream::iter(next)
             .map(|(_, cid)| async move {
-                let info = shared.api.status(cid, false).await?;
-                Ok::<_, Failure>(current_entry(cid, info, &options.filters, boundary))
+                let info = lookup.status(cid).await?;
+                Ok::<_, Failure>(info.and_then(|info| current_entry(cid, info, &options.filters, boundary)))
             })
             .buffered(MAX_CONCURRENT);
         while let Some(status) = statuses.try_next().await? {
@@ -157,6 +166,7 @@ fn current_entry(cid: Cid, mut info: GlobalPinInfo, filters: &Filters, boundary:
 /// if there are so many matches that a full scan is cheaper.
 async fn search_index(
     shared: &Shared,
+    lookup: &Lookup,
     filters: &Filters,
     before: Time,
 ) -> Result<Option<Items<GlobalPinInfo>>, Failure> {
@@ -165,18 +175,50 @@ async fn search_index(
     if page.next.is_some() || !is_larger_than(shared, page.items.len() * LOOKUP_COST).await? {
         return Ok(None);
     }
-    let wanted = to_tracker(filters.status).union(TrackerStatus::CLUSTER_ERROR);
-    let api = Arc::clone(&shared.api);
-    let statuses = stream::iter(page.items).map(move |pin| {
-        let api = Arc::clone(&api);
-        async move {
-            let mut info = api.status(pin.cid, false).await?;
-            info.peer_map.retain(|_, row| row.status.matches(wanted));
-            Ok::<_, api::Error>(info)
-        }
+    Ok(Some(statuses_of(lookup, page.items.into_iter().map(|pin| pin.cid).collect(), filters)))
+}
+
+/// Looks up the statuses of some pins. As in a scan, only peers whose status matches the filter are considered.
+fn statuses_of(lookup: &Lookup, cids: Vec<Cid>, filters: &Filters) -> Items<GlobalPinInfo> {
+    let (lookup, wanted) = (lookup.clone(), to_tracker(filters.status).union(TrackerStatus::CLUSTER_ERROR));
+    let statuses = stream::iter(cids).map(move |cid| {
+        let lookup = lookup.clone();
+        async move { lookup.status(cid).await }
     });
-    let statuses = statuses.buffered(MAX_CONCURRENT);
-    Ok(Some(statuses.try_filter(|info| future::ready(!info.peer_map.is_empty())).boxed()))
+    let statuses = statuses.buffered(MAX_CONCURRENT).try_filter_map(move |info| {
+        future::ready(Ok(info.and_then(|mut info| {
+            info.peer_map.retain(|_, row| row.status.matches(wanted));
+            (!info.peer_map.is_empty()).then_some(info)
+        })))
+    });
+    statuses.boxed()
+}
+
+/// Streams the statuses of all pins that the client sees. A list of queued pins also includes the new pins that their
+/// allocated peers have not received yet.
+fn scan(lookup: &Lookup, filters: &Filters) -> Items<GlobalPinInfo> {
+    let (lookup, filters) = (lookup.clone(), filters.clone());
+    let listing = async move {
+        let mut recent = Vec::new();
+        if filters.status.contains(Status::QUEUED) {
+            let query = PinQuery {
+                after: Time::now().add(Duration(-RECENT.0)),
+                limit: Some(MAX_PAGE),
+                ..PinQuery::default()
+            };
+            recent.extend(lookup.api.find_pins(query).await?.items.iter().map(|pin| pin.cid));
+        }
+        let unlisted = Arc::new(Mutex::new(HashSet::<Cid>::from_iter(recent)));
+        let (seen, correcting) = (Arc::clone(&unlisted), lookup.clone());
+        let listed = lookup.api.status_all(to_tracker(filters.status), false).try_filter_map(move |info| {
+            info.cid.inspect(|cid| _ = seen.lock().remove(cid));
+            let lookup = correcting.clone();
+            async move { lookup.correct(info).await }
+        });
+        let late = future::lazy(move |_| statuses_of(&lookup, unlisted.lock().drain().collect(), &filters));
+        Ok::<_, api::Error>(listed.chain(stream::once(late).flatten()))
+    };
+    stream::once(listing).try_flatten().boxed()
 }
 
 /// Returns whether the pinset has more than `n_pins` pins.
@@ -194,16 +236,21 @@ struct SearchResult {
     oldest: Time,
 }
 
-async fn search(shared: &Shared, options: &ListOptions, page_size: usize) -> Result<SearchResult, Failure> {
+async fn search(
+    shared: &Shared,
+    lookup: &Lookup,
+    options: &ListOptions,
+    page_size: usize,
+) -> Result<SearchResult, Failure> {
     let is_paged = page_size <= MAX_PAGE;
     let n_cached = if is_paged && page_size > 0 { page_size + MAX_CACHED_KEYS } else { 0 };
     let mut page: TopK<SortKey, GlobalPinInfo> = TopK::new(page_size.min(MAX_PAGE));
     let mut keys: TopK<SortKey, ()> = TopK::new(n_cached);
     let mut times: TopK<i64, ()> = TopK::new(if is_paged { 0 } else { page_size });
     let mut count = 0;
-    let mut items = match search_index(shared, &options.filters, options.before).await? {
+    let mut items = match search_index(shared, lookup, &options.filters, options.before).await? {
         Some(items) => items,
-        None => shared.api.status_all(to_tracker(options.filters.status), false),
+        None => scan(lookup, &options.filters),
     };
     while let Some(info) = items.try_next().await? {
         let Some(cid) = info.cid else { continue };
@@ -233,14 +280,14 @@ async fn search(shared: &Shared, options: &ListOptions, page_size: usize) -> Res
 /// Streams a list of more than [`MAX_PAGE`] pins in pinset order. A mid-stream error aborts the connection, because the
 /// count has already been sent. `local` has the delegates for pins that have none.
 fn stream_list(
-    shared: &Shared,
+    lookup: &Lookup,
     options: &ListOptions,
     found: &SearchResult,
     local: Vec<Multiaddr>,
 ) -> Response {
     let n_results = usize::try_from(found.count.min(options.limit)).unwrap_or(usize::MAX);
     let (oldest, options) = (found.oldest, options.clone());
-    let items = shared.api.status_all(to_tracker(options.filters.status), false);
+    let items = scan(lookup, &options.filters);
     let results = items.try_filter_map(move |info| {
         let result = info.cid.and_then(|cid| {
             let at = list_time(info.created, &cid);

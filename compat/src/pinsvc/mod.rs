@@ -15,6 +15,7 @@ mod convert;
 mod delegates;
 mod error;
 mod list;
+mod lookup;
 mod page_cache;
 mod pins;
 mod types;
@@ -27,6 +28,7 @@ use http::StatusCode;
 
 use self::delegates::LocalDaemon;
 use self::error::Failure;
+use self::lookup::Lookup;
 use self::page_cache::PageCache;
 use crate::access::{Caller, Permission};
 use crate::api::ClusterApi;
@@ -39,7 +41,7 @@ use crate::http::respond::{self, Response};
 pub use crate::http::server::Error;
 use crate::http::server::{self, Server, Site};
 use crate::http::{auth, openapi};
-use crate::types::Scope;
+use crate::types::{Party, Scope};
 
 /// The result of a request handler.
 type Answer = Result<Response, Failure>;
@@ -57,6 +59,7 @@ struct Call {
     /// The cluster API, restricted to the caller's permissions.
     api: Arc<dyn ClusterApi>,
     params: Params,
+    lookup: Lookup,
     query: Query,
     request: Request,
 }
@@ -130,7 +133,13 @@ impl PinSvc {
         let answer: server::Answer<Endpoint> = Arc::new(move |endpoint, call| {
             let server::Call { params, query, request } = call;
             let api = Caller::api_for(&request, &shared.api);
-            let answer = endpoint.answer(Call { shared: Arc::clone(&shared), api, params, query, request });
+            let party = match Caller::of(&request) {
+                Some(Caller::Token(session)) => Party::of_token(&session.token),
+                _ => Party::users(),
+            };
+            let lookup = Lookup { api: Arc::clone(&api), party };
+            let answer =
+                endpoint.answer(Call { shared: Arc::clone(&shared), api, lookup, params, query, request });
             async move { answer.await.unwrap_or_else(Failure::into_response) }.boxed()
         });
         let site = Site {

@@ -6,9 +6,10 @@ use http_body_util::{BodyExt, LengthLimitError, Limited};
 use tracing::debug;
 
 use super::error::Failure;
+use super::lookup::Lookup;
 use super::types::{Pin, PinStatus};
 use super::{Answer, Call, Shared, convert, delegates};
-use crate::api::{self, ErrorKind};
+use crate::api::{self, ErrorKind, Requester};
 use crate::go::query::lossy;
 use crate::http::conn::{Request, body_error};
 use crate::http::respond::{self, Response};
@@ -25,7 +26,7 @@ pub(super) async fn add(call: Call) -> Answer {
     };
     debug!(target: "pinsvcapi", "addPin: {cid}");
     let pin = call.api.pin(convert::to_cluster(wanted, cid)).await?;
-    accepted(&call.shared, pin).await
+    accepted(&call.shared, &call.lookup, pin).await
 }
 
 /// Handles `POST /pins/{requestID}`. The new pin has the metadata and origins of the request, and inherits the old
@@ -41,11 +42,15 @@ pub(super) async fn replace(call: Call) -> Answer {
     let api = &*call.api;
     let mut wanted = convert::to_cluster(wanted, cid);
     let replaced = api.allocation_for_write(old).await?;
+    if replaced.pin_type == PinType::Data && replaced.is_internal() {
+        return Err(api::Error::not_found().into());
+    }
+    let replaced = call.lookup.shown(replaced);
     wanted.options.replication_factor_min = replaced.options.replication_factor_min;
     wanted.options.replication_factor_max = replaced.options.replication_factor_max;
     wanted.options.expire_at = replaced.options.expire_at;
     if old == cid {
-        return accepted(&call.shared, api.pin(wanted).await?).await;
+        return accepted(&call.shared, &call.lookup, api.pin(wanted).await?).await;
     }
     if replaced.pin_type != PinType::Data {
         return Err(api::Error::internal("this pin type cannot be updated").into());
@@ -57,29 +62,29 @@ pub(super) async fn replace(call: Call) -> Answer {
     // choose them too, but it also copies the metadata and origins.
     wanted.options.user_allocations = replaced.allocations.filter(|peers| !peers.is_empty());
     let pin = api.pin(wanted).await?;
-    match api.unpin(old).await {
-        Ok(_) => {}
+    match api.release_pin_for(old, cid, Requester::User).await {
+        Ok(()) => {}
         // Another client has removed the old pin in the meantime.
         Err(failure) if failure.kind == ErrorKind::NotFound => {}
         Err(failure) => return Err(failure.after_other_writes().into()),
     }
-    accepted(&call.shared, pin).await
+    accepted(&call.shared, &call.lookup, pin).await
 }
 
 /// Handles `GET /pins/{requestID}`: returns the status of one pin.
 pub(super) async fn get(call: Call) -> Answer {
     let cid = request_id(call.params.get("requestID"))?;
     debug!(target: "pinsvcapi", "getPin: {cid}");
-    let info = call.api.status(cid, false).await?;
-    let status = convert::to_pin_status(cid, info).ok_or_else(Failure::no_pin)?;
+    let info = call.lookup.status(cid).await?;
+    let status = info.and_then(|info| convert::to_pin_status(cid, info)).ok_or_else(Failure::no_pin)?;
     Ok(status_response(&call.shared, StatusCode::OK, status).await)
 }
 
-/// Handles `DELETE /pins/{requestID}`: removes one pin from the pinset.
+/// Handles `DELETE /pins/{requestID}`: ends the claims of users, tokens and secrets on one pin.
 pub(super) async fn remove(call: Call) -> Answer {
     let cid = request_id(call.params.get("requestID"))?;
     debug!(target: "pinsvcapi", "removePin: {cid}");
-    call.api.unpin(cid).await?;
+    call.api.release_pin(cid, Requester::User).await?;
     Ok(respond::empty_json(StatusCode::ACCEPTED))
 }
 
@@ -112,8 +117,9 @@ async fn body(request: Request) -> Result<Body, Failure> {
     Ok(Body::Pin(cid, pin))
 }
 
-async fn accepted(shared: &Shared, pin: types::Pin) -> Answer {
+async fn accepted(shared: &Shared, lookup: &Lookup, pin: types::Pin) -> Answer {
     let delegates = delegates::of_new_pin(&*shared.api, &pin).await;
+    let pin = lookup.shown(pin);
     Ok(status_response(shared, StatusCode::ACCEPTED, PinStatus { delegates, ..convert::submitted(pin) })
         .await)
 }

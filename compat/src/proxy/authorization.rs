@@ -126,6 +126,18 @@ impl Verdicts {
         Ok(Permit { headers, is_daemon_up })
     }
 
+    /// Returns whether the daemon is known to allow a request that the client has not sent.
+    pub(super) async fn allows(&self, access: AccessRequest) -> bool {
+        if self.cache.lock().allows(&access) {
+            return true;
+        }
+        let preflight = self.prober.send(Method::OPTIONS, access.command, access.preflight_headers()).await;
+        // A daemon that cannot be asked about single commands has no rules for them.
+        let is_allowed = matches!(preflight.map(verdict_of), Some(Verdict::Allowed | Verdict::Unsupported));
+        self.cache.lock().record_client(&access, is_allowed);
+        is_allowed
+    }
+
     /// Caches the daemon's verdict on a forwarded request, in case the daemon is down when the client repeats it.
     pub(super) fn observe(&self, access: &AccessRequest, status: StatusCode) {
         let is_refused = matches!(status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN);
@@ -182,6 +194,11 @@ impl VerdictCache {
 }
 
 impl AccessRequest {
+    /// Returns whether the client has sent credentials.
+    pub(super) fn has_secret(&self) -> bool {
+        self.headers.contains_key(AUTHORIZATION)
+    }
+
     /// Extracts the relevant parts of `request`. `command` is the request path without an argument.
     pub(super) fn new(command: &'static str, request: &Request) -> Self {
         let mut headers = HeaderMap::new();

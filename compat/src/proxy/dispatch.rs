@@ -13,8 +13,8 @@ use super::authorization::AccessRequest;
 use super::put::{self, Put};
 use super::upper::{MERGES_PINS, requester};
 use super::{
-    Shared, add, error as reply, headers, kubo_mode, options, pin, pin_ls_status, reads, repo, update,
-    with_headers,
+    Shared, add, claims, error as reply, headers, kubo_mode, options, pin, pin_ls_status, reads, repo,
+    update, with_headers,
 };
 use crate::access::{Caller, Refusal, is_cross_origin, rpc_refusal};
 use crate::api::{ClusterApi, MfsWrite, Requester};
@@ -26,6 +26,7 @@ use crate::rpc::commands;
 use crate::rpc::encoder::Encoder;
 use crate::rpc::reply::Failure;
 use crate::rpc::signature::Signature;
+use crate::types::parse_cid;
 
 /// What the proxy does with a command that it does not simply forward.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -221,8 +222,15 @@ fn forward(shared: Arc<Shared>, request: Request, peer: PeerAddr) -> BoxFuture<'
 
 /// Forwards a command that changes MFS, and tells the cluster, which replicates the new root.
 async fn write_mfs(shared: Arc<Shared>, request: Request, peer: PeerAddr) -> Response {
+    let is_copy = request.uri().path().starts_with("/api/v0/files/cp");
+    let source = Query::parse(request.uri().query().filter(|_| is_copy).unwrap_or_default());
+    let linked =
+        source.get("arg").strip_prefix("/ipfs/").and_then(|path| parse_cid(path.split('/').next()?).ok());
     shared.api.on_mfs_write(MfsWrite::Starting).await;
     let response = shared.forward.send(request, &peer).await;
+    if let Some(cid) = linked.filter(|_| response.status() == StatusCode::OK) {
+        shared.api.on_mfs_link(cid).await;
+    }
     // A command that fails with status 500 may have changed MFS in part. With another error it has not run.
     if matches!(response.status(), StatusCode::OK | StatusCode::INTERNAL_SERVER_ERROR) {
         shared.api.on_mfs_write(MfsWrite::Finished).await;
@@ -252,18 +260,29 @@ async fn run(shared: Arc<Shared>, matched: Matched, query: Query, request: Reque
     if asks_for_statuses {
         permit.headers.insert(MERGES_PINS, HeaderValue::from_static("true"));
     }
+    let is_anonymous_upper = shared.anonymous_upper.observe(request.headers());
+    let api = claims::api_for(&shared, &request).await;
     let context = Context {
-        api: Caller::api_for(&request, &shared.api),
+        api,
         requester: requester(request.headers()),
         encoder: Encoder::default(),
         is_daemon_up: permit.is_daemon_up,
         shared,
         query,
     };
+    let lists_pins = matched.target == Target::Command(Command::PinLs) && !asks_for_statuses;
+    if is_anonymous_upper
+        && lists_pins
+        && Caller::may_write(&request)
+        && !context.shared.is_follower
+        && let Err(cause) = claims::claim_listed(&context).await
+    {
+        return with_headers(permit.headers, reply::from_api(&cause));
+    }
     let arg = Some(matched.arg.as_str()).filter(|arg| !arg.is_empty());
     let response = match matched.target {
         Target::Add => add::add(context, request).await,
-        Target::Put(put) => put::like_go(&context.shared, put, context.query, request).await,
+        Target::Put(put) => put::like_go(&context.shared, context.api, put, context.query, request).await,
         Target::Command(command) if context.shared.is_kubo_mode && !asks_for_statuses => {
             kubo_mode::handle(context, command, arg, request).await
         }

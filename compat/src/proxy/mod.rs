@@ -16,6 +16,7 @@ mod access_control;
 mod add;
 mod args;
 mod authorization;
+mod claims;
 mod dispatch;
 mod error;
 mod forward;
@@ -52,7 +53,8 @@ use self::forward::ReverseProxy;
 use self::headers::DaemonHeaders;
 use self::import_settings::ImportSettings;
 use self::probe::{OwnCalls, Prober};
-pub use self::upper::{MERGES_PINS, ROOTS_BOUNDARY};
+use self::upper::AnonymousUpper;
+pub use self::upper::{FROM_CLUSTER, MERGES_PINS, ROOTS_BOUNDARY};
 use crate::api::ClusterApi;
 use crate::config;
 use crate::http::client::Client;
@@ -126,8 +128,9 @@ struct Shared {
     import_settings: ImportSettings,
     forward: ReverseProxy,
     verdicts: Verdicts,
+    anonymous_upper: AnonymousUpper,
     node: String,
-    /// Tasks that outlive their request: tunnels of upgraded connections, and deferred unpins of `pin/update`.
+    /// Tasks that outlive their request, such as the tunnels of upgraded connections.
     tasks: TaskTracker,
     stop: CancellationToken,
 }
@@ -177,6 +180,7 @@ impl Proxy {
             own_calls,
             forward: ReverseProxy::new(daemon.clone(), tasks.clone(), stop.clone()),
             verdicts: Verdicts::new(prober, headers),
+            anonymous_upper: AnonymousUpper::default(),
             daemon,
             node: node.to_string(),
             tasks,

@@ -14,7 +14,7 @@ use super::dispatch::Context;
 use super::holders::{daemon_message, resolve};
 use super::lines::streamed;
 use super::provide::Provide;
-use super::{args, error, ok, options, path, pin_ls_status};
+use super::{args, claims, error, ok, options, path, pin_ls_status};
 use crate::api::{ClusterApi, Error, ErrorKind, Items, PinRequest, Requester};
 use crate::go::json;
 use crate::go::query::Query;
@@ -95,13 +95,12 @@ async fn remove(context: &Context, path: &str, recursive: Option<bool>) -> Resul
     if recursive == Some(false) {
         check_direct(api, cid).await?;
     }
-    match context.requester {
-        Requester::User => api.unpin(cid).await.map(|_| cid),
+    match claims::release(context, cid).await {
         // An upper cluster unpins every CID on all of its peers, and tolerates only Kubo's message for a missing pin.
-        Requester::UpperCluster => match api.release_pin(cid, context.requester).await {
-            Err(cause) if cause.kind == ErrorKind::NotFound => Err(Error::internal(NOT_PINNED)),
-            released => released.map(|()| cid),
-        },
+        Err(cause) if cause.kind == ErrorKind::NotFound && context.requester == Requester::UpperCluster => {
+            Err(Error::internal(NOT_PINNED))
+        }
+        released => released.map(|()| cid),
     }
 }
 

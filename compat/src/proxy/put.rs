@@ -15,8 +15,7 @@ use serde::Deserialize;
 use super::forward::{Frames, add_accept_encoding, client_body};
 use super::lines::streamed;
 use super::upper::{FROM_CLUSTER, requester};
-use super::{Shared, error, forward, kubo_mode, options};
-use crate::access::Caller;
+use super::{Shared, claims, error, forward, kubo_mode, options};
 use crate::api::{self, ClusterApi, Items, PinRequest, Requester};
 use crate::go::query::Query;
 use crate::http::conn::{PeerAddr, Request};
@@ -112,6 +111,7 @@ impl Pinner {
     /// Reads what it needs from a request, and adjusts the request so that the daemon's output can be read.
     fn new(
         shared: &Shared,
+        api: Arc<dyn ClusterApi>,
         put: Put,
         mut query: Query,
         request: &mut Request,
@@ -149,9 +149,11 @@ impl Pinner {
         }
         let requester = requester(request.headers());
         if shared.is_cluster.as_ref().is_some_and(|is_cluster| is_cluster()) {
-            request.headers_mut().insert(FROM_CLUSTER, HeaderValue::from_static("true"));
+            let peer =
+                api.daemon_peers().first().and_then(|peer| HeaderValue::try_from(peer.to_string()).ok());
+            request.headers_mut().insert(FROM_CLUSTER, peer.unwrap_or(HeaderValue::from_static("true")));
         }
-        let (api, is_kubo_mode) = (Caller::api_for(request, &shared.api), shared.is_kubo_mode);
+        let is_kubo_mode = shared.is_kubo_mode;
         Ok(Self { api, put, requester, is_kubo_mode, is_text, is_silent, encoder })
     }
 
@@ -238,7 +240,8 @@ pub(super) async fn forwarded(
     mut request: Request,
     peer: PeerAddr,
 ) -> Response {
-    let pinner = match Pinner::new(&shared, put, query, &mut request) {
+    let api = claims::api_for(&shared, &request).await;
+    let pinner = match Pinner::new(&shared, api, put, query, &mut request) {
         Ok(pinner) => pinner,
         Err(refusal) => return *refusal,
     };
@@ -263,8 +266,14 @@ pub(super) async fn forwarded(
 }
 
 /// Sends the request as the Go implementation does.
-pub(super) async fn like_go(shared: &Shared, put: Put, query: Query, mut request: Request) -> Response {
-    let pinner = match Pinner::new(shared, put, query, &mut request) {
+pub(super) async fn like_go(
+    shared: &Shared,
+    api: Arc<dyn ClusterApi>,
+    put: Put,
+    query: Query,
+    mut request: Request,
+) -> Response {
+    let pinner = match Pinner::new(shared, api, put, query, &mut request) {
         Ok(pinner) => pinner,
         Err(refusal) => return *refusal,
     };

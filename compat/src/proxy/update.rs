@@ -1,17 +1,16 @@
 //! The intercepted `pin/update`. The old pin is removed only after the new one is pinned, and never if both are the
 //! same.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use http::StatusCode;
 use tokio::time::Instant;
-use tracing::{error, warn};
+use tracing::warn;
 
 use super::dispatch::Context;
 use super::holders::resolve;
 use super::provide::Provide;
-use super::{error as reply, options, path, pin};
+use super::{claims, error as reply, options, path, pin};
 use crate::api::{ClusterApi, PinRequest};
 use crate::go::query::Query;
 use crate::types::{Cid, Pin, PinOptions, TrackerStatus};
@@ -21,9 +20,7 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Initial interval between checks whether the new pin is pinned. It doubles up to [`MAX_POLL_INTERVAL`].
 const INITIAL_POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Maximum interval between checks whether the new pin of a `pin/update` is pinned.
-const MAX_POLL_INTERVAL: Duration = Duration::from_secs(5);
-/// How long a background task waits for the new CID to be pinned before it gives up and leaves the old pin in place.
-const BACKGROUND_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
+const MAX_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Pins `to` as an update of `from`. Then unpins `from`, unless the client passed `unpin=false` or the CIDs are equal.
 pub(super) async fn update(context: &Context, query: &Query) -> super::Response {
@@ -56,39 +53,22 @@ pub(super) async fn update(context: &Context, query: &Query) -> super::Response 
 }
 
 async fn perform(context: &Context, from: &str, to: &str, keeps: bool) -> crate::api::Result<(Cid, Cid)> {
-    let Context { shared, api, requester, .. } = context;
+    let Context { api, requester, .. } = context;
     let (from, to) = (resolve(&**api, from).await?, resolve(&**api, to).await?);
     let options = PinOptions { pin_update: Some(from).filter(|from| *from != to), ..PinOptions::default() };
     api.merge_pin(PinRequest::new(Pin::with_options(to, options), *requester)).await?;
     if keeps || from == to {
         return Ok((from, to));
     }
-    match wait(&**api, to, RESPONSE_TIMEOUT).await {
-        Some(true) => {
-            api.unpin(from).await.map_err(crate::api::Error::after_other_writes)?;
+    let released = match wait(&**api, to, RESPONSE_TIMEOUT).await {
+        Some(true) => claims::release(context, from).await,
+        Some(false) => {
+            warn!(target: "ipfsproxy", %from, %to, "the updated pin failed: the old one stays");
+            Ok(())
         }
-        Some(false) => warn!(target: "ipfsproxy", %from, %to, "the updated pin failed: the old one stays"),
-        None => {
-            let (api, stop) = (Arc::clone(api), shared.stop.clone());
-            shared.tasks.spawn(async move {
-                tokio::select! {
-                    () = stop.cancelled() => warn!(target: "ipfsproxy", %from, %to, "stopped before the updated pin was there: the old one stays"),
-                    () = unpin_later(&*api, from, to) => {}
-                }
-            });
-        }
-    }
-    Ok((from, to))
-}
-
-async fn unpin_later(api: &dyn ClusterApi, from: Cid, to: Cid) {
-    if wait(api, to, BACKGROUND_TIMEOUT).await != Some(true) {
-        warn!(target: "ipfsproxy", %from, %to, "the updated pin did not succeed: the old one stays");
-        return;
-    }
-    if let Err(e) = api.unpin(from).await {
-        error!(target: "ipfsproxy", %from, "cannot unpin after an update: {e}");
-    }
+        None => api.release_pin_after(from, to, *requester).await,
+    };
+    released.map(|()| (from, to)).map_err(crate::api::Error::after_other_writes)
 }
 
 /// Polls a pin's status. Returns `Some(true)` once it is pinned, `Some(false)` if it failed, and `None` on timeout.

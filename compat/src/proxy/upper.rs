@@ -1,12 +1,22 @@
 //! Recognises the requests of an upper cluster, whose peer uses this proxy as its IPFS daemon.
 
+use std::time::Duration;
+
 use http::HeaderMap;
 use http::header::{CONTENT_TYPE, HeaderName};
+use parking_lot::Mutex;
+use tokio::time::Instant;
 
 use crate::api::Requester;
+use crate::types::{PeerId, parse_peer_id};
 
-/// The request header with which the proxy of an upper cluster marks the commands that it forwards and that pin.
-pub(super) const FROM_CLUSTER: HeaderName = HeaderName::from_static("x-from-cluster");
+/// The request header with which the peer of an upper cluster identifies itself. Its value is the peer's ID. Earlier
+/// releases send `true`.
+pub const FROM_CLUSTER: HeaderName = HeaderName::from_static("x-from-cluster");
+
+/// An upper peer that does not identify itself counts as running for this long after a request. With the default
+/// configuration, it asks for the repository's size every 15 seconds.
+const ACTIVE_FOR: Duration = Duration::from_secs(120);
 
 /// The response header of `pin/ls?cluster-status=true`. It tells an upper cluster that `pin/add` records it as an owner
 /// of the pin and does not reset the options of an existing pin.
@@ -26,5 +36,32 @@ pub(super) fn requester(headers: &HeaderMap) -> Requester {
     match is_go_client && is_peer || headers.contains_key(FROM_CLUSTER) {
         true => Requester::UpperCluster,
         false => Requester::User,
+    }
+}
+
+/// Returns the ID of the upper peer that has sent a request, if it identifies itself.
+pub(super) fn identity(headers: &HeaderMap) -> Option<PeerId> {
+    parse_peer_id(headers.get(FROM_CLUSTER)?.to_str().ok()?).ok()
+}
+
+/// Tracks whether an upper peer that does not identify itself uses this proxy. If none does, its claims belong to an
+/// upper peer that has since been upgraded.
+#[derive(Default)]
+pub(super) struct AnonymousUpper {
+    seen_at: Mutex<Option<Instant>>,
+}
+
+impl AnonymousUpper {
+    /// Records a request, and returns whether it comes from such a peer.
+    pub(super) fn observe(&self, headers: &HeaderMap) -> bool {
+        let is_anonymous = requester(headers) == Requester::UpperCluster && identity(headers).is_none();
+        if is_anonymous {
+            *self.seen_at.lock() = Some(Instant::now());
+        }
+        is_anonymous
+    }
+
+    pub(super) fn is_active(&self) -> bool {
+        self.seen_at.lock().is_some_and(|at| at.elapsed() < ACTIVE_FOR)
     }
 }

@@ -13,8 +13,9 @@ use http_body::Frame;
 
 use super::error::{Failure, document};
 use super::{Answer, Call};
-use crate::api::{self, ErrorKind, Items, PREFERS_REASONS};
+use crate::api::{self, ErrorKind, Items, LocalBlocks, PREFERS_REASONS};
 use crate::go::json;
+use crate::go::quote::quote;
 use crate::http::multipart::Multipart;
 use crate::http::respond::{
     self, Body, BodyError, Lines, MAX_COLLECTED_BYTES, Response, X_STREAM_ERROR, header_safe,
@@ -33,9 +34,18 @@ pub(super) async fn add(call: Call) -> Answer {
     let mut params = AddParams::from_query(&call.query).map_err(Failure::bad_request)?;
     let options = rest_options(&call.query, &mut params).map_err(Failure::bad_request)?;
     let is_streamed = params.stream_channels;
-    let events = match PinOptions::can_be_stored(&call.query) {
-        true => call.api.import(params, options, Box::new(upload)),
-        false => api::import_unpinnable(&*call.api, params, options, Box::new(upload)),
+    let upload = Box::new(upload);
+    let events = match call.query.get("existing") {
+        _ if !PinOptions::can_be_stored(&call.query) => {
+            api::import_unpinnable(&*call.api, params, options, upload)
+        }
+        "" | "replace" => call.api.import(params, options, upload),
+        "merge" => call.api.merge_import(params, options, LocalBlocks::IfAllocated, upload),
+        "keep" => call.api.import_keeping_options(params, options, upload),
+        other => {
+            let message = format!("parameter existing must be replace, merge or keep, not {}", quote(other));
+            return Err(Failure::bad_request(message));
+        }
     };
     let mut outputs: Items<AddedOutput> = events.map(|event| Ok(event?.output)).boxed();
     if !prefers_reasons(&head.headers) {

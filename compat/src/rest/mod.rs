@@ -18,6 +18,7 @@ mod moves;
 mod peers;
 mod pins;
 mod query;
+mod removed;
 mod status;
 mod tokens;
 mod ui;
@@ -131,10 +132,15 @@ enum Endpoint {
     RestoreMfs,
     Ready,
     AssumeSynced,
+    Claims,
+    Removed,
+    Restore,
+    RestoreRecent,
+    Forget,
 }
 
 /// All routes. Their order determines whether an unmatched request gets 404 or 405.
-const ROUTES: [(&str, &str, Endpoint); 57] = [
+const ROUTES: [(&str, &str, Endpoint); 62] = [
     ("GET", "/id", Endpoint::Id),
     ("GET", "/version", Endpoint::Version),
     ("GET", "/peers", Endpoint::Peers),
@@ -193,6 +199,11 @@ const ROUTES: [(&str, &str, Endpoint); 57] = [
     ("POST", "/ipfs/mfs/restore", Endpoint::RestoreMfs),
     ("GET", "/health/ready", Endpoint::Ready),
     ("POST", "/health/assume-synced", Endpoint::AssumeSynced),
+    ("GET", "/pins/{hash}/claims", Endpoint::Claims),
+    ("GET", "/removed", Endpoint::Removed),
+    ("POST", "/removed/restore", Endpoint::RestoreRecent),
+    ("POST", "/removed/{hash}/restore", Endpoint::Restore),
+    ("DELETE", "/removed/{hash}", Endpoint::Forget),
 ];
 
 impl Endpoint {
@@ -205,12 +216,12 @@ impl Endpoint {
             Id | Version | Peers | Allocations | Allocation | StatusAll | Status | Graph | Alerts
             | Bandwidth | Metrics | MetricNames | OpenApi | Raft | Why | Summary | Fetching
             | MissingPeers | Audit | Activity | Orphans | Drained | Events | About | Moves | Maintenance
-            | SafeToStop | Backup => Scope::Read,
+            | SafeToStop | Backup | Claims | Removed => Scope::Read,
             Add | Pin | PinPath => Scope::Add,
-            Unpin | UnpinPath | Edit | Recover | RecoverAll | Move => Scope::Write,
+            Unpin | UnpinPath | Edit | Recover | RecoverAll | Move | Restore | RestoreRecent => Scope::Write,
             PeerAdd | PeerRemove | RepoGc | RemoveOrphans | Drain | Undrain | Rebalance | CancelMoves
             | BeginMaintenance | EndMaintenance | Token | Tokens | CreateToken | RevokeToken | RestoreMfs
-            | AssumeSynced => Scope::Admin,
+            | AssumeSynced | Forget => Scope::Admin,
         })
     }
 
@@ -245,6 +256,11 @@ impl Endpoint {
             Self::Ready => health::ready(call).boxed(),
             Self::AssumeSynced => health::assume_synced(call).boxed(),
             Self::Raft => health::raft(call).boxed(),
+            Self::Claims => pins::claims(call).boxed(),
+            Self::Removed => removed::list(call).boxed(),
+            Self::Restore => removed::restore(call).boxed(),
+            Self::RestoreRecent => removed::restore_recent(call).boxed(),
+            Self::Forget => removed::forget(call).boxed(),
             Self::Why => status::why(call).boxed(),
             Self::Fetching => status::fetching(call).boxed(),
             Self::Summary => health::summary(call).boxed(),

@@ -48,6 +48,11 @@ pub(super) async fn unpin_path(call: Call) -> Answer {
     Ok(respond::json(StatusCode::OK, &pin))
 }
 
+/// Handles `GET /pins/{hash}/claims`: lists the parties that need a pin.
+pub(super) async fn claims(call: Call) -> Answer {
+    Ok(respond::json(StatusCode::OK, &call.api.allocation(cid(&call)?).await?.claims()))
+}
+
 /// Handles `GET /ipfs/orphans`: lists pins on IPFS daemons that the pinset does not allocate to the daemon's peer.
 pub(super) async fn orphans(call: Call) -> Answer {
     Ok(respond::stream(call.api.orphans(call.is_local()), document).await)
@@ -76,7 +81,7 @@ pub(super) fn target(call: &Call) -> Result<(Cid, PinOptions), Failure> {
     Ok((cid, options))
 }
 
-fn cid(call: &Call) -> Result<Cid, Failure> {
+pub(super) fn cid(call: &Call) -> Result<Cid, Failure> {
     let cid = parse_cid(call.params.get("hash"));
     cid.map_err(|error| Failure::bad_request(format!("error decoding Cid: {error}")))
 }

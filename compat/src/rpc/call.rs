@@ -97,6 +97,11 @@ impl Call {
         self.options.iter().find(|(known, _)| *known == name).and_then(|(_, value)| parse_int(value))
     }
 
+    /// Returns whether the client waits for `100 Continue` before it sends the body.
+    pub fn expects_continue(&self) -> bool {
+        self.headers.contains_key(http::header::EXPECT)
+    }
+
     /// Returns whether the call must use only local data.
     pub fn is_offline(&self) -> bool {
         self.flag("offline") || self.flag("local")

@@ -515,6 +515,15 @@ impl ClusterApi for FakeCluster {
     }
 
     /// The fake builds no DAGs, so it follows only the option `only_hash`.
+    fn import_keeping_options(
+        &self,
+        params: AddParams,
+        options: ImportOptions,
+        upload: Box<dyn Upload>,
+    ) -> Items<ImportEvent> {
+        self.import(params, options, upload)
+    }
+
     fn import(
         &self,
         mut params: AddParams,

@@ -31,6 +31,8 @@ impl Document for Activity {}
 impl Document for AuditRow {}
 impl Document for Id {}
 impl Document for Orphan {}
+impl Document for super::RemovedPin {}
+impl Document for super::RestoredPin {}
 impl Document for PinMove {}
 impl Document for super::PinAtRisk {}
 impl Document for u32 {}

@@ -12,6 +12,7 @@ mod audit;
 mod base;
 mod cid;
 mod cid_fast;
+mod claim;
 mod document;
 mod edit;
 mod event;
@@ -29,10 +30,12 @@ mod moves;
 mod options;
 mod orphan;
 mod owner;
+mod party;
 mod peer;
 mod pin;
 mod query;
 mod raft;
+mod removed;
 mod replica;
 mod retention;
 mod status;
@@ -49,6 +52,10 @@ pub use self::audit::{AuditPeer, AuditRow};
 pub use self::base::Text;
 pub(crate) use self::cid::CidJson;
 pub use self::cid::{Cid, cid_text, max_block_bytes, parse_cid, parse_cid_bytes};
+pub use self::claim::{
+    CLAIM_PREFIX, Claim, REVIEW_EXPIRY, REVIEW_KEY, REVIEW_SUCCESSOR, larger_factors, later_expiry,
+    mfs_pin_name,
+};
 pub use self::document::Document;
 pub use self::edit::PinEdit;
 pub use self::event::{Event, EventBatch, EventFilter, EventForm, EventKind};
@@ -67,6 +74,7 @@ pub use self::moves::{Drain, Maintenance, MoveProgress, PinAtRisk, PinMove};
 pub use self::options::{NOT_UTF8, PinMode, PinOptions};
 pub use self::orphan::Orphan;
 pub use self::owner::Owner;
+pub use self::party::{Party, PartyKind};
 pub use self::peer::{PeerId, parse_peer_id};
 pub use self::pin::{Pin, PinDepth, PinType, PinTypes};
 pub(crate) use self::query::folded;
@@ -75,6 +83,7 @@ pub use self::query::{
     sorted_text, sorted_time,
 };
 pub use self::raft::{RaftHealth, RaftMember};
+pub use self::removed::{ContentState, RemovedPin, RestoredPin};
 pub use self::replica::Replica;
 pub use self::retention::Retention;
 pub use self::status::TrackerStatus;

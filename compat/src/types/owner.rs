@@ -1,19 +1,13 @@
-//! The owners of a pin: the parties that need it to stay in the pinset.
-//!
-//! A pin normally belongs to the cluster's users and records no owner. An upper cluster, or the replication of a
-//! daemon's MFS, can need the same CID. Each of them then has a metadata entry that starts with `pinned-for:`, and
-//! removes the pin only if no other owner is left.
+//! The marks of [claims](super::Claim) as metadata entries, and the inheritance of options.
 
-use super::{PeerId, Pin, PinOptions};
+use super::{CLAIM_PREFIX as PREFIX, PeerId, Pin, PinOptions, REVIEW_KEY};
 
-/// Prefix of the metadata keys that name a pin's owners.
-const PREFIX: &str = "pinned-for:";
 /// The metadata key that marks a pin with other owners as also belonging to the cluster's users.
 const USER_KEY: &str = "pinned-for:user";
 /// Prefix of the metadata keys of MFS roots.
 const MFS_PREFIX: &str = "pinned-for:mfs/";
 
-/// A party that needs a pin.
+/// A party that needs a pin. [`Party`](super::Party) covers these and more.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Owner {
@@ -60,7 +54,9 @@ impl PinOptions {
 
     /// Removes the metadata entries that record owners.
     pub fn clear_owners(&mut self) {
-        self.metadata.iter_mut().for_each(|metadata| metadata.retain(|key, _| !key.starts_with(PREFIX)));
+        self.metadata
+            .iter_mut()
+            .for_each(|metadata| metadata.retain(|key, _| !key.starts_with(PREFIX) && key != REVIEW_KEY));
     }
 
     /// Gives every option that is not set the value that it has in `existing`. The mode is always set.

@@ -119,7 +119,8 @@ impl Batch {
             self.delta_bytes += element.encoded_len();
             *self.n_by_key.entry(key.to_owned()).or_default() += 1;
             self.elements.push(element);
-            return if is_compacted { self.tombstone_live_adds(key, view) } else { Ok(()) };
+            let supersedes = is_compacted && conditional_add::may_supersede(key, value, view)?;
+            return if supersedes { self.tombstone_live_adds(key, view) } else { Ok(()) };
         }
         if self.n_by_key.remove(key).is_some() {
             self.elements.retain(|element| {

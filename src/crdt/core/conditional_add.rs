@@ -13,13 +13,16 @@
 //! Go peers merge conditional adds as ordinary adds. The base is stored in the `id` field of the element, which
 //! go-ds-crdt 0.6.8 overwrites in adds (`set.go`, `putElems`).
 
+use std::borrow::Cow;
 use std::collections::HashSet;
 use std::ops::ControlFlow;
 
 use store::{KvRead, KvWrite, Table};
 use wire::crdt_pb::{Delta, Element, MAX_VALUE_BYTES};
+use wire::pin_pb::may_have_marks;
 
 use super::adds::{self, AddRef, best, live};
+use super::claims::{self, Merged};
 use super::{Effects, Error, Row, State};
 
 /// Key prefix in [`Table::Meta`] that flags the pins for which a repair or an edit may conflict with a concurrent write
@@ -67,22 +70,25 @@ impl State {
         effects: &mut Effects,
     ) -> Result<(), Error> {
         let mut seen = HashSet::new();
-        let mut names = Vec::with_capacity(items.len());
+        let mut writes = Vec::with_capacity(items.len());
         for item in items {
             let is_as_read = Row::read(item.key, view)?.is_some_and(|row| row.value == item.read)
                 && !self.batch.touches(item.key)
                 && seen.insert(item.key);
-            let current = if is_as_read { best(&live(item.key, view)?).cloned() } else { None };
-            names.push(
-                current.map(|add| n_edits.map(|n_edits| name_after(&add, n_edits)).unwrap_or_default()),
-            );
+            let adds = if is_as_read { live(item.key, view)? } else { Vec::new() };
+            writes.push(best(&adds).map(|add| {
+                let value = match claims::are_involved(&adds) || may_have_marks(item.value) {
+                    true => Merged::of(&adds)
+                        .stamp(item.read, item.value, self.heads.max_height().wrapping_add(1))
+                        .into(),
+                    false => Cow::from(item.value),
+                };
+                (item.key, n_edits.map(|n_edits| name_after(add, n_edits)).unwrap_or_default(), value)
+            }));
         }
-        effects.replaced = names.iter().map(Option::is_some).collect();
-        let elements: Vec<_> = items
-            .iter()
-            .zip(&names)
-            .filter_map(|(item, id)| Some(Element { key: item.key, id: id.as_deref()?, value: item.value }))
-            .collect();
+        effects.replaced = writes.iter().map(Option::is_some).collect();
+        let elements: Vec<_> =
+            writes.iter().flatten().map(|(key, id, value)| Element { key, id, value }).collect();
         if elements.is_empty() {
             return Ok(());
         }
@@ -90,7 +96,7 @@ impl State {
     }
 
     /// Resolves a conflict on `key`. If a repair or an edit has undone a concurrent delete, deletes the key again. If
-    /// it has overridden a concurrent write, writes that value again.
+    /// it has overridden a concurrent write, writes that value again. Also merges the [`claims`] of concurrent writes.
     pub(super) fn resolve_conflict(
         &mut self,
         key: &str,
@@ -98,15 +104,24 @@ impl State {
         effects: &mut Effects,
     ) -> Result<(), Error> {
         effects.delete(Table::Meta, row_of(UNSETTLED, key));
-        match evaluate(key, view)? {
-            Verdict::Valid => Ok(()),
-            Verdict::Dead => self.on_delete(key, view, effects),
-            Verdict::Hides(add) if add.value.len() > MAX_VALUE_BYTES => Ok(()),
-            Verdict::Hides(add) => {
+        let adds = live(key, view)?;
+        let (add, is_hidden) = match evaluate(key, view)? {
+            Verdict::Dead => return self.on_delete(key, view, effects),
+            Verdict::Hides(add) => (add, true),
+            Verdict::Valid => match best(&adds) {
+                Some(add) => (add.clone(), false),
+                None => return Ok(()),
+            },
+        };
+        let corrected = claims::are_involved(&adds).then(|| Merged::of(&adds).correct(add.value)).flatten();
+        match corrected.as_deref().or(is_hidden.then_some(add.value)) {
+            Some([]) if corrected.is_some() => self.on_delete(key, view, effects),
+            Some(value) if value.len() <= MAX_VALUE_BYTES => {
                 let id = name_after(&add, 0);
-                let elements = vec![Element { key, id: &id, value: add.value }];
+                let elements = vec![Element { key, id: &id, value }];
                 self.make_node(Delta { elements, ..Delta::default() }, view, effects)
             }
+            _ => Ok(()),
         }
     }
 }
@@ -150,7 +165,7 @@ pub(super) fn on_element(
 
 /// Splits the `id` field of a repair or an edit into the id of the ordinary write that it replaces and the number of
 /// user edits since that write.
-fn split_name(name: &str) -> (&str, u64) {
+pub(super) fn split_name(name: &str) -> (&str, u64) {
     name.split_once('#').and_then(|(id, n)| Some((id, n.parse().ok()?))).unwrap_or((name, 0))
 }
 
@@ -230,7 +245,19 @@ pub(super) fn unmerged_bases(key: &str, view: &dyn KvRead) -> Result<Vec<String>
     Ok(bases)
 }
 
-fn flag_conflict(key: &str, effects: &mut Effects) {
+/// Returns whether a key is flagged with a possible conflict that is not resolved yet.
+pub fn is_unsettled(key: &str, view: &dyn KvRead) -> Result<bool, store::Error> {
+    view.has(Table::Meta, &row_of(UNSETTLED, key))
+}
+
+/// Returns whether a new value of a key may tombstone the earlier adds. It must not if they can have a claim that its
+/// writer has not seen.
+pub(super) fn may_supersede(key: &str, value: &[u8], view: &dyn KvRead) -> Result<bool, store::Error> {
+    let Some(row) = Row::read(key, view)? else { return Ok(true) };
+    Ok(!may_have_marks(value) && !may_have_marks(row.value) && !is_unsettled(key, view)?)
+}
+
+pub(super) fn flag_conflict(key: &str, effects: &mut Effects) {
     effects.put(Table::Meta, row_of(UNSETTLED, key), Vec::new());
     effects.unsettled.push(key.to_owned());
 }

@@ -19,6 +19,7 @@ mod batch;
 mod causal_context;
 mod checkpoint;
 mod checkpoint_builder;
+mod claims;
 mod compact;
 #[cfg(test)]
 mod compaction_tests;
@@ -60,7 +61,7 @@ pub use self::causal_context::is_merged;
 pub use self::checkpoint::is_needed as needs_checkpoint;
 use self::checkpoint_builder::CheckpointBuilder;
 use self::compact::CompactionPass;
-pub use self::conditional_add::{Replacement, split_into_nodes, unsettled};
+pub use self::conditional_add::{Replacement, is_unsettled, split_into_nodes, unsettled};
 use self::damage::{DIRTY_KEY, DagDamage};
 pub use self::effects::{Change, Effects, Fetch, Write};
 pub use self::error::Error;
@@ -213,9 +214,9 @@ impl State {
         &self.heads
     }
 
-    /// Returns whether the uncommitted batch contains a write of `key`.
+    /// Returns whether the uncommitted batch writes or deletes `key`.
     pub(super) fn has_pending_write(&self, key: &str) -> bool {
-        self.batch.has_write_of(key)
+        self.batch.touches(key)
     }
 
     /// Returns the number of items in the pending batch.
@@ -259,7 +260,8 @@ impl State {
         let mut effects = Effects::default();
         match event {
             Event::Put { key, value } => {
-                let before = if self.is_compacted { adds::live_ids(key, view)? } else { Vec::new() };
+                let supersedes = self.is_compacted && conditional_add::may_supersede(key, value, view)?;
+                let before = if supersedes { adds::live_ids(key, view)? } else { Vec::new() };
                 let tombstones = before.iter().map(|id| Element { key, id, value: b"" }).collect();
                 let elements = vec![Element { key, id: "", value }];
                 self.make_node(Delta { elements, tombstones, priority: 0 }, view, &mut effects)?;

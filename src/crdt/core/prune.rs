@@ -17,6 +17,7 @@ use wire::crdt_pb::{Delta, Element};
 use wire::key::encode_key;
 
 use super::adds::{self, AddRef};
+use super::claims::{self, Merged};
 use super::damage::DagDamage;
 use super::{Effects, Error, Heads, State, causal_context, conditional_add, keys};
 
@@ -96,6 +97,10 @@ fn superseded(key: String, view: &dyn KvRead) -> Result<Option<Superseded>, Erro
     if conditional_add::evaluate_adds(&live, |id| adds::is_dead(&key, id, view))?
         != conditional_add::Verdict::Valid
     {
+        return Ok(None);
+    }
+    let hides_claims = |winner: &AddRef<'_>| Merged::of(&live).correct(winner.value).is_some();
+    if claims::are_involved(&live) && adds::best(&live).is_some_and(hides_claims) {
         return Ok(None);
     }
     let height = adds::best(&live).map_or(0, |add| add.priority);

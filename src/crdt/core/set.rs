@@ -12,6 +12,7 @@ use std::collections::{HashMap, HashSet};
 use store::{KvRead, Table};
 use wire::crdt_pb::{Delta, Element, Node};
 use wire::key::encode_key;
+use wire::pin_pb::may_have_marks;
 
 use super::{Change, Effects, Error, Row, adds, causal_context, checkpoint, conditional_add, keys};
 
@@ -88,6 +89,9 @@ pub(super) fn merge_tombstones(
         }
         let Winner { row: best, is_conditional } = left;
         conditional_add::on_tombstoned(&key, is_conditional, view, effects)?;
+        if best.is_some() && before.is_some_and(|row| may_have_marks(row.value)) {
+            conditional_add::flag_conflict(&key, effects);
+        }
         // One of the key's writes is recorded only in the key's value row, which is about to be replaced. To avoid
         // losing that record, either carry it over to the new row or move it to `Table::Adds`.
         let mut add = Vec::new();
@@ -206,6 +210,9 @@ fn merge_elements(
             };
         if !is_dead {
             conditional_add::on_element(&key, element, wins, view, effects)?;
+            if stored.is_some_and(|row| may_have_marks(row.value) || may_have_marks(element.value)) {
+                conditional_add::flag_conflict(&key, effects);
+            }
         }
         let fits = node.len() <= usize::from(u8::MAX);
         let add = match stored {

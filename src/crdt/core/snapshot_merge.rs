@@ -419,6 +419,9 @@ fn join(
         let is_conditional = winner.is_some_and(|add| add.stands_for.is_some());
         conditional_add::on_joined(key, is_conditional, is_valid, view, effects)?;
     }
+    if live.len() > 1 && super::claims::are_involved(&live) {
+        conditional_add::flag_conflict(key, effects);
+    }
     if winner.is_none() && before.is_some() {
         effects.delete(Table::Values, key.as_bytes().to_vec());
         effects.changes.push(Change::Deleted { key: key.to_owned() });

@@ -60,6 +60,7 @@ pub enum Call {
     Health,
     Replicas,
     Heads,
+    Forget,
 }
 
 /// The description of one RPC method.
@@ -106,7 +107,7 @@ const STAT: Kind = Kind::Unary { zero: b"\x81\xa1s\x00" };
 use Kind::Streaming;
 use Policy::{Open, Trusted};
 
-static METHODS: [Method; 33] = [
+static METHODS: [Method; 34] = [
     row(Call::Id, "Cluster", "ID", Open, EMPTY),
     row(Call::IdStream, "Cluster", "IDStream", Open, Streaming),
     row(Call::Version, "Cluster", "Version", Open, EMPTY),
@@ -147,6 +148,7 @@ static METHODS: [Method; 33] = [
     row(Call::Replicas, "PinTracker", "Replicas", Trusted, NIL),
     // A follower needs the heads too, and gossip shows them to every peer anyway.
     row(Call::Heads, "Cluster", "Heads", Open, EMPTY),
+    row(Call::Forget, "Cluster", "Forget", Trusted, EMPTY),
 ];
 
 /// Methods that a Go peer calls only on itself. Remote calls to them get an authorization error.

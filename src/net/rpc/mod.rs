@@ -102,4 +102,9 @@ impl Error {
     pub fn is_refusal(&self) -> bool {
         matches!(self, Self::Authorization(_))
     }
+
+    /// Whether the remote peer lacks the method, because it is a Go peer or an older Rust peer.
+    pub fn is_unknown_method(&self) -> bool {
+        matches!(self, Self::Server(text) if text.starts_with("rpc: can't find"))
+    }
 }

@@ -98,7 +98,11 @@ pub(super) async fn import(core: Arc<Core>, call: Call) -> Result<Reply, Failure
     let pins_roots = pins_roots.unwrap_or(true) && !is_local;
     let (shows_stats, allows_big) = (call.flag("stats"), call.flag("allow-big-block"));
     let announcement = Announcement::of(&call)?;
-    let lease = core.repo.leases().acquire(None);
+    // A cluster peer takes Kubo's GC lock with an import whose body it sends later.
+    let lease = match pins_roots && call.expects_continue() {
+        true => core.repo.leases().lock_gc(),
+        false => core.repo.leases().acquire(None),
+    };
     let source = core.source(true);
     let mut reader = Reader { files: call.files()?, rest: BytesMut::new(), payload_left: None };
     let rows = async_rows(move |rows| async move {

@@ -40,6 +40,7 @@ pub(super) async fn gc(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
     let (rows, received) = mpsc::channel(MAX_QUEUED);
     let repo = core.repo.clone();
     core.tasks.spawn("node collection", async move {
+        repo.leases().wait_for_gc_locks().await;
         let work = tokio::task::spawn_blocking(move || {
             let collected = gc::collect(&repo, |cid| {
                 if streams_errors || !is_silent {

@@ -7,27 +7,62 @@ use cluster_compat::api::{
     ClusterApi, DaemonResponse, Error, EventFeed, FetchLimits, FetchProgress, Items, LocalBlocks, MfsWrite,
     PinRequest, Requester, Result, Session, Upload,
 };
+use cluster_compat::go::time::Duration;
 use cluster_compat::types::{
     About, Activity, AddParams, AddedOutput, Alert, AuditRow, Bandwidths, Cid, ConnectGraph, CreatedToken,
     Drain, Event, Fetching, GlobalPinInfo, GlobalRepoGc, HealthSummary, Id, ImportEvent, ImportOptions,
-    IpfsRepoStat, Maintenance, Metric, MissingPeer, MoveProgress, Multiaddr, Orphan, Owner, Page, PeerId,
-    Pin, PinAtRisk, PinEdit, PinMove, PinOptions, PinQuery, PinTypes, RaftHealth, Revocation, Scope, Summary,
-    Token, TokenRequest, TrackerStatus, Version, Why,
+    IpfsRepoStat, Maintenance, Metric, MissingPeer, MoveProgress, Multiaddr, Orphan, Page, Party, PeerId,
+    Pin, PinAtRisk, PinEdit, PinMove, PinOptions, PinQuery, PinTypes, RaftHealth, RemovedPin, RestoredPin,
+    Revocation, Scope, Summary, Token, TokenRequest, TrackerStatus, Version, Why,
 };
 use futures::{StreamExt as _, TryStreamExt as _};
 use state::consensus::operation;
+use tracing::error;
 use wire::daemon::FetchRequest;
 use wire::moves::MovesRequest;
 use wire::orphan::Wanted;
 
+use super::uploads::add::Client;
 use super::writes::fetch::Origin;
-use super::writes::writer::Source;
-use super::{Cluster, LIST_BYTES, VERSION, refuse_follower, with_memory};
+use super::writes::{Change, Options, Request, Source};
+use super::{Cluster, LIST_BYTES, VERSION, internal_error, refuse_follower, with_memory};
 
 /// Additional memory reserved per pin while the statuses of all pins are listed.
 const LISTED_PIN_BYTES: u64 = 4;
 
 impl Cluster {
+    /// Returns the party of a request. An upper cluster that has not identified itself is named after this peer.
+    fn party_of(&self, requester: Requester) -> Party {
+        match requester {
+            Requester::UpperCluster if self.party == Party::users() => Party::upper_cluster(self.peer()),
+            _ => self.party.clone(),
+        }
+    }
+
+    fn author(&self) -> String {
+        self.caller.as_ref().map(|token| token.name.clone()).unwrap_or_default()
+    }
+
+    async fn write(&self, request: Request) -> Result<Pin> {
+        operation(self.inner.writer.apply(Request { author: self.author(), ..request })).await
+    }
+
+    /// Applies a change that ends claims. MFS may link to their content, so its recent writes are replicated first.
+    async fn end_claims(&self, cid: Cid, requester: Requester, change: Change) -> Result<Pin> {
+        let has_successor = matches!(change, Change::Supersede { .. });
+        Box::pin(self.inner.mfs.before_unpin()).await;
+        let pin = self.write(Request::new(cid, self.party_of(requester), change)).await?;
+        self.inner.mfs.on_unpinned(&pin);
+        if has_successor {
+            self.inner.successors.on_replaced(cid);
+        }
+        Ok(pin)
+    }
+
+    fn client(&self, options: Options, local: LocalBlocks) -> Client {
+        Client { party: self.party.clone(), author: self.author(), options, local }
+    }
+
     /// Builds a list response once [`LIST_BYTES`] of memory are available for it.
     fn list<T: Send + 'static>(&self, make: impl FnOnce(&Self) -> Items<T> + Send + 'static) -> Items<T> {
         let cluster = self.clone();
@@ -60,45 +95,68 @@ impl ClusterApi for Cluster {
     }
 
     async fn pin(&self, pin: Pin) -> Result<Pin> {
-        operation(self.inner.writer.pin(pin, self.caller.as_deref())).await
+        self.write(Request::claim(self.party.clone(), pin, Options::Replace)).await
     }
 
     async fn pin_stored_block(&self, pin: Pin) -> Result<Pin> {
-        operation(self.inner.writer.submit(pin, Source::LocalBlock, self.caller.as_deref())).await
+        self.write(Request {
+            source: Source::LocalBlock,
+            ..Request::claim(self.party.clone(), pin, Options::Replace)
+        })
+        .await
     }
 
     async fn unpin(&self, cid: Cid) -> Result<Pin> {
-        self.inner.mfs.before_unpin().await;
-        let removed = operation(self.inner.writer.unpin(cid, self.caller.as_deref())).await;
-        removed.inspect(|pin| self.inner.mfs.on_unpinned(pin))
+        self.end_claims(cid, Requester::User, Change::Remove).await
     }
 
     async fn merge_pin(&self, request: PinRequest) -> Result<Pin> {
         let source = if request.is_stored { Source::LocalBlock } else { Source::Network };
-        let (pin, caller) = (request.pin, self.caller.as_deref());
-        match request.requester {
-            Requester::UpperCluster => {
-                operation(self.inner.upper_pins.pin(pin, self.peer(), source, caller)).await
-            }
-            Requester::User => operation(self.inner.owners.pin(pin, &Owner::User, source, caller)).await,
-        }
+        self.write(Request {
+            source,
+            ..Request::claim(self.party_of(request.requester), request.pin, Options::Merge)
+        })
+        .await
     }
 
     fn fetch_and_pin(&self, request: PinRequest, limits: FetchLimits) -> Items<FetchProgress> {
-        let upper_cluster = (request.requester == Requester::UpperCluster).then(|| self.peer());
-        let request = FetchRequest { pin: request.pin, upper_cluster, limits };
-        Arc::clone(&self.inner.fetcher).fetch_and_pin(request, Origin::Client(self.caller.clone()))
+        let request = FetchRequest { pin: request.pin, party: self.party_of(request.requester), limits };
+        Arc::clone(&self.inner.fetcher).fetch_and_pin(request, Origin::Client(self.author()))
     }
 
     async fn release_pin(&self, cid: Cid, requester: Requester) -> Result<()> {
-        self.inner.mfs.before_unpin().await;
-        let caller = self.caller.as_deref();
-        match requester {
-            Requester::UpperCluster => {
-                operation(self.inner.upper_pins.release(cid, self.peer(), caller)).await
-            }
-            Requester::User => operation(self.inner.owners.release(cid, &Owner::User, caller)).await,
+        self.end_claims(cid, requester, Change::Release).await.map(drop)
+    }
+
+    async fn release_pin_for(&self, cid: Cid, successor: Cid, requester: Requester) -> Result<()> {
+        self.end_claims(cid, requester, Change::Supersede { successor, keeps_claims: false }).await.map(drop)
+    }
+
+    async fn release_pin_after(&self, cid: Cid, successor: Cid, requester: Requester) -> Result<()> {
+        self.end_claims(cid, requester, Change::Supersede { successor, keeps_claims: true }).await.map(drop)
+    }
+
+    fn acting_for(&self, party: Party) -> Option<Arc<dyn ClusterApi>> {
+        (!self.party.is_restricted()).then(|| Arc::new(Self { party, ..self.clone() }) as Arc<dyn ClusterApi>)
+    }
+
+    fn removed_pins(&self, since: Option<Duration>) -> Items<RemovedPin> {
+        self.list(move |cluster| cluster.inner.undo.list(since))
+    }
+
+    async fn restore_pin(&self, cid: Cid) -> Result<RestoredPin> {
+        self.inner.undo.restore(cid, &self.author()).await
+    }
+
+    fn restore_pins(&self, since: Duration) -> Items<RestoredPin> {
+        if let Err(refusal) = refuse_follower(&self.inner.config) {
+            return futures::stream::iter([Err(refusal)]).boxed();
         }
+        self.inner.undo.restore_recent(since, self.author())
+    }
+
+    async fn forget_pin(&self, cid: Cid) -> Result<()> {
+        self.inner.undo.forget(cid).await
     }
 
     fn daemon_peers(&self) -> Vec<PeerId> {
@@ -120,21 +178,28 @@ impl ClusterApi for Cluster {
         self.inner.mfs.on_write(write).await;
     }
 
+    async fn on_mfs_link(&self, cid: Cid) {
+        self.inner.mfs.on_link(cid).await;
+    }
+
     async fn restore_mfs(&self, peer: &str) -> Result<Pin> {
         refuse_follower(&self.inner.config)?;
         self.inner.mfs.restore(peer).await
     }
 
     async fn pin_path(&self, path: &str, options: PinOptions) -> Result<Pin> {
-        operation(self.inner.writer.pin_path(path, options, self.caller.as_deref())).await
+        self.pin(Pin::with_options(self.resolve(path).await?, options)).await
     }
 
     async fn unpin_path(&self, path: &str) -> Result<Pin> {
-        operation(self.inner.writer.unpin_path(path, self.caller.as_deref())).await
+        self.unpin(self.resolve(path).await?).await
     }
 
     async fn resolve(&self, path: &str) -> Result<Cid> {
-        self.inner.writer.resolve(path).await
+        self.inner.ipfs.resolve(path).await.map_err(|cause| {
+            error!(target: "cluster", "could not resolve {path}: {cause}");
+            internal_error(cause)
+        })
     }
 
     fn allocations(&self, types: PinTypes) -> Items<Pin> {
@@ -151,6 +216,10 @@ impl ClusterApi for Cluster {
 
     async fn allocation_for_write(&self, cid: Cid) -> Result<Pin> {
         self.inner.reader.get_fresh(&cid).await?.ok_or_else(Error::not_found)
+    }
+
+    async fn submitted_allocation(&self, cid: Cid) -> Result<Pin> {
+        self.inner.reader.get_submitted(&cid).await?.ok_or_else(Error::not_found)
     }
 
     async fn status(&self, cid: Cid, local: bool) -> Result<GlobalPinInfo> {
@@ -251,7 +320,7 @@ impl ClusterApi for Cluster {
     }
 
     async fn edit(&self, cid: Cid, edit: PinEdit) -> Result<Pin> {
-        operation(self.inner.editor.edit(cid, &edit)).await
+        self.write(Request::new(cid, self.party.clone(), Change::Edit(edit))).await
     }
 
     fn activity(&self, peer: String) -> Items<Activity> {
@@ -370,7 +439,11 @@ impl ClusterApi for Cluster {
             // to its API.
             token.scope = Scope::Read;
         }
-        let api = Arc::new(Self { inner: Arc::clone(&self.inner), caller: Some(Arc::new(token.clone())) });
+        let api = Arc::new(Self {
+            inner: Arc::clone(&self.inner),
+            caller: Some(Arc::new(token.clone())),
+            party: Party::of_token(&token),
+        });
         Ok(Session { token, api })
     }
 
@@ -399,7 +472,12 @@ impl ClusterApi for Cluster {
         options: ImportOptions,
         upload: Box<dyn Upload>,
     ) -> Items<ImportEvent> {
-        self.inner.uploads.add(params, options, None, upload, self.caller.clone())
+        self.inner.uploads.add(
+            params,
+            options,
+            self.client(Options::Replace, LocalBlocks::IfAllocated),
+            upload,
+        )
     }
 
     fn merge_import(
@@ -409,6 +487,15 @@ impl ClusterApi for Cluster {
         local: LocalBlocks,
         upload: Box<dyn Upload>,
     ) -> Items<ImportEvent> {
-        self.inner.uploads.add(params, options, Some(local), upload, self.caller.clone())
+        self.inner.uploads.add(params, options, self.client(Options::Merge, local), upload)
+    }
+
+    fn import_keeping_options(
+        &self,
+        params: AddParams,
+        options: ImportOptions,
+        upload: Box<dyn Upload>,
+    ) -> Items<ImportEvent> {
+        self.inner.uploads.add(params, options, self.client(Options::Keep, LocalBlocks::IfAllocated), upload)
     }
 }

@@ -15,7 +15,7 @@ use tracker::Tracker;
 
 use super::DaemonSeen;
 use super::feed::Feed;
-use super::writes::callers::Authors;
+use super::writes::pending::PendingWrites;
 use crate::pinset_sync::PinsetSync;
 use crate::placement::Placement;
 
@@ -34,7 +34,7 @@ pub(crate) struct Handles {
     pub(super) placement: Placement,
     pub(super) sync: Arc<PinsetSync>,
     pub(super) feed: Feed,
-    pub(super) authors: Arc<Authors>,
+    pub(super) pending: Arc<PendingWrites>,
     /// Notified when the local daemon should be connected to the members' daemons now, because content must move.
     pub(super) connect_daemons: Arc<Notify>,
     pub(super) daemon_seen: DaemonSeen,

@@ -3,48 +3,20 @@
 //! [`Cluster`] implements `ClusterApi` for the HTTP APIs and the other clients in this process. It stores no pins
 //! itself: the consensus owns the pinset, the tracker owns the pin operations, and the monitor owns the metrics.
 //!
-//! `wiring.rs` builds the components. Each holds only the handles that it needs. A component may use the components
-//! above it in this table, and none refers back to [`Cluster`].
+//! `wiring.rs` builds the components in dependency order. Each holds only the handles that it needs, and none refers
+//! back to [`Cluster`].
 //!
-//! | Component | State it owns | What it does |
-//! | --- | --- | --- |
-//! | `Feed` | event log | Records cluster events and streams them to subscribers. |
-//! | `Conflicts` | unresolved conflicts | Resolves conflicts between repairs and concurrent user writes. |
-//! | `PinsetSync` | whether the pinset is known | Synchronises a new or cleaned peer, and catches up on demand. |
-//! | `MemberClient` | none | Sends requests to members, with timeouts and limits for untrusted ones. |
-//! | `PinReader` | none | Reads the pinset, with or without a read barrier. |
-//! | `MetricPublisher` | informers | Publishes this peer's pings and metrics. |
-//! | `PinAllocator` | inputs of recent allocations | Chooses the peers for a pin or an upload. |
-//! | `ShardedPins` | none | Finds, unpins and recovers the parts of sharded pins. |
-//! | `PinWriter` | none | Validates and writes pins and unpins. |
-//! | `PinEditor` | none | Changes the options of a pin with a conditional write. |
-//! | `Daemons` | none | Runs read-only commands on the IPFS daemon of any member. |
-//! | `PinOwners` | CIDs being written | Pins and unpins while keeping a pin's options and its other owners. |
-//! | `UpperPins` | none | Passes the pins and unpins of upper clusters to one coordinator per CID. |
-//! | `PinFetcher` | none | Fetches content before it is pinned in the cluster. |
-//! | `MfsReplicator` | unreplicated writes | Keeps the MFS root pinned, and restores it. |
-//! | `BlockSender` | none | Streams the blocks of an upload to their destinations. |
-//! | `Uploads` | none | Imports an upload, protects its blocks and pins its roots. |
-//! | `StatusQueries` | none | Collects and merges pin statuses, and recovers pins on request. |
-//! | `Orphans` | none | Lists and removes IPFS pins that are not allocated to their peer. |
-//! | `Auditor` | none | Finds pins with too few or too many replicas. |
-//! | `Repos` | none | Runs garbage collection on the IPFS daemons and sums their sizes. |
-//! | `PeerDirectory` | none | Describes, lists and adds members, and builds the connection graph. |
-//! | `PeerRemoval` | none | Removes members. |
-//! | `Expiry` | none | Unpins expired pins if a quorum of members is online. |
-//! | `PinsetWatch` | time of the next recover | Runs recover and expiry periodically. |
-//! | `Diagnostics` | none | Reports on one CID, on the members' activity and on this peer. |
-//! | `Connector` | none | Keeps this peer connected to the other members. |
-//! | `DaemonConnector` | none | Keeps the members' IPFS daemons connected. |
-//! | `Joiner` | none | Joins a cluster through bootstrap addresses. |
-//! | `TempPinReleaser` | none | Releases temporary pins that are no longer needed. |
-//! | `Lifecycle` | startup stage, stop reason | Waits until the peer is ready, then starts the periodic jobs. |
-//! | `Readiness` | latest check | Answers the readiness probe. |
-//! | `Health` | pin counts, members' reports | Computes the health summary. |
-//! | `Alerts` | recent alerts | Records alerts about expired metrics. |
-//! | `EventDispatcher` | none | Passes pinset changes to the tracker, placement and the event log. |
-//! | `Backups` | concurrency limit | Streams a consistent copy of the pinset. |
-//! | `RpcHandler` | none | Serves the calls of other peers. |
+//! | Module | Subject |
+//! | --- | --- |
+//! | `api`, `rpc_handler` | The entrances: requests of clients, and calls of other peers. |
+//! | `writes` | The one path by which a request changes a pin. |
+//! | `pins` | Reading and allocating pins; shards, expiry, successors, undo, conflicts, backups and pinset events. |
+//! | `uploads` | Importing content, and sending its blocks to the daemons. |
+//! | `ipfs` | The members' daemons: queries, connections, repositories, orphans, GC locks, temporary pins and MFS. |
+//! | `membership` | Joining, removing and calling members; pings, metrics and alerts. |
+//! | `reports`, `health` | Statuses, audits, diagnostics and the health summary. |
+//! | `feed` | The event log. |
+//! | `lifecycle`, `readiness` | Startup, self-initiated shutdown and the readiness probe. |
 //!
 //! The main request paths are:
 //!
@@ -81,7 +53,7 @@ use base::memory::Memory;
 use base::task::Tasks;
 use cluster_compat::api::{Error, Items};
 use cluster_compat::config;
-use cluster_compat::types::{Alert, Cid, Multiaddr, PeerId, Token};
+use cluster_compat::types::{Alert, Cid, Multiaddr, Party, PeerId, Token};
 use net::monitor::Monitor;
 use net::rpc::RpcStream;
 use net::{Network, SharedNetwork, rpc};
@@ -195,6 +167,8 @@ pub struct Cluster {
     inner: Arc<Components>,
     /// The scoped token on whose behalf this handle makes requests, if any.
     caller: Option<Arc<Token>>,
+    /// The party whose claims these requests change.
+    party: Party,
 }
 
 impl Cluster {
@@ -219,15 +193,16 @@ impl Cluster {
             closed: args.closed,
             tasks: args.tasks,
         };
-        Self::start_with(args, Contacts::default())
+        Self::start_with(args, Contacts::default(), config::Undo::default())
     }
 
     /// Like [`Cluster::start`], with any kind of database and network.
     pub fn start_with<S: Into<Box<dyn RpcStream>> + Send + 'static>(
         args: PeerArgs<S>,
         contacts: Contacts,
+        undo: config::Undo,
     ) -> Self {
-        Self { inner: Arc::new(Components::start(args, contacts)), caller: None }
+        Self { inner: Arc::new(Components::start(args, contacts, undo)), caller: None, party: Party::users() }
     }
 
     /// Joins a cluster through each of the addresses in turn, in the background. Failures are logged. They are retried
@@ -292,8 +267,9 @@ impl Cluster {
         self.inner.tokens.get().ok_or_else(|| Error::internal("scoped tokens are not offered by this peer"))
     }
 
-    /// Keeps the root of the daemon's MFS pinned in the cluster from now on.
+    /// Switches to the proxy's `kubo` mode, in which the root of the daemon's MFS is kept pinned in the cluster.
     pub fn replicate_mfs(&self) {
+        self.inner.writer.protector.is_kubo_mode.store(true, std::sync::atomic::Ordering::Relaxed);
         let cluster = self.clone();
         self.inner.mfs.start(async move { cluster.ready().await });
     }

@@ -6,12 +6,13 @@ use async_trait::async_trait;
 use base::task::Tasks;
 use bytes::Bytes;
 use cluster_compat::config;
-use cluster_compat::types::{Cid, PeerId, PinInfo, Replica, TrackerStatus, Version};
+use cluster_compat::types::{Cid, Party, PeerId, PinInfo, Replica, TrackerStatus, Version};
 use futures::stream::BoxStream;
 use futures::{FutureExt as _, StreamExt as _, TryFutureExt as _, stream};
 use net::rpc::{Arguments, Call, Failure, Handler, Outcome, Outcomes};
 use state::consensus::Consensus;
 use tracker::Tracker;
+use wire::edit::{EditRequest, UpperRequest};
 use wire::msgpack::{Reader, Writer};
 
 use super::health::Health;
@@ -20,12 +21,12 @@ use super::ipfs::orphans::Orphans;
 use super::ipfs::repos::Repos;
 use super::membership::peers::PeerDirectory;
 use super::membership::removal::PeerRemoval;
+use super::pins::undo::Undo;
 use super::reports::diagnostics::Diagnostics;
 use super::reports::status::StatusQueries;
 use super::uploads::received::store_blocks;
-use super::writes::edit::PinEditor;
 use super::writes::fetch::{Origin, PinFetcher};
-use super::writes::upper_pins::UpperPins;
+use super::writes::{Change, Options, PinWriter, Request};
 use super::{VERSION, refuse_follower};
 use crate::pinset_sync::PinsetSync;
 use crate::placement::Placement;
@@ -45,9 +46,9 @@ pub(super) struct RpcHandler {
     pub(super) placement: Placement,
     pub(super) sync: Arc<PinsetSync>,
     pub(super) tasks: Tasks,
-    pub(super) editor: Arc<PinEditor>,
+    pub(super) writer: Arc<PinWriter>,
     pub(super) daemons: Arc<Daemons>,
-    pub(super) upper_pins: Arc<UpperPins>,
+    pub(super) undo: Arc<Undo>,
     pub(super) fetcher: Arc<PinFetcher>,
     pub(super) statuses: Arc<StatusQueries>,
     pub(super) orphans: Arc<Orphans>,
@@ -167,12 +168,28 @@ impl Handler for RpcHandler {
                 Ok(wire::moves::encode_progress(&progress.map_err(method)?))
             }
             Call::Edit => {
-                let edited = self.editor.coordinate_edit(wire::edit::decode_request(&argument)?).await;
+                let EditRequest { cid, edit, version } = wire::edit::decode_request(&argument)?;
+                let edited = self
+                    .writer
+                    .coordinate(Request::new(cid, Party::users(), Change::Edit(edit)), version)
+                    .await;
                 Ok(wire::edit::encode_response(edited.map_err(method)?.as_ref()))
             }
             Call::PinForUpper => {
-                let written = self.upper_pins.coordinate(wire::edit::decode_upper(&argument)?).await;
+                let UpperRequest { pin, through, is_release, version } = wire::edit::decode_upper(&argument)?;
+                let request = match is_release {
+                    true => Request::new(pin.cid, Party::upper_cluster(through), Change::Release),
+                    false => Request::claim(Party::upper_cluster(through), pin, Options::Merge),
+                };
+                let written = self.writer.coordinate(request, version).await;
                 Ok(wire::edit::encode_response(written.map_err(method)?.as_ref()))
+            }
+            Call::Forget => {
+                let cids = wire::replicas::decode_request(&argument)?;
+                let (cid, heads) =
+                    cids.split_first().ok_or_else(|| Failure::Argument("a CID is missing".into()))?;
+                self.undo.forget_local(*cid, heads).await.map_err(method)?;
+                Ok(DONE.to_vec())
             }
             Call::Holds => {
                 let replica = Replica::of(&self.tracker.status(&cid(&argument)?).await.short);

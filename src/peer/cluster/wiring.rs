@@ -35,6 +35,8 @@ use super::pins::expiry::Expiry;
 use super::pins::pinset_watch::PinsetWatch;
 use super::pins::reader::PinReader;
 use super::pins::sharded::ShardedPins;
+use super::pins::successors::Successors;
+use super::pins::undo::Undo;
 use super::readiness::Readiness;
 use super::reports::audit::Auditor;
 use super::reports::diagnostics::Diagnostics;
@@ -42,11 +44,8 @@ use super::reports::status::StatusQueries;
 use super::rpc_handler::RpcHandler;
 use super::uploads::add::Uploads;
 use super::uploads::blocks::BlockSender;
-use super::writes::edit::PinEditor;
+use super::writes::PinWriter;
 use super::writes::fetch::PinFetcher;
-use super::writes::owners::PinOwners;
-use super::writes::upper_pins::UpperPins;
-use super::writes::writer::PinWriter;
 use super::{Contacts, LIST_BYTES, MAX_LISTS, PeerArgs};
 use crate::pinset_sync::PinsetSync;
 use crate::placement::{Placement, PlacementArgs};
@@ -65,11 +64,11 @@ pub(super) struct Components {
     pub(super) list_memory: Memory,
     pub(super) members: Arc<MemberClient>,
     pub(super) reader: Arc<PinReader>,
+    pub(super) ipfs: kubo::Client,
     pub(super) writer: Arc<PinWriter>,
-    pub(super) editor: Arc<PinEditor>,
+    pub(super) successors: Arc<Successors>,
+    pub(super) undo: Arc<Undo>,
     pub(super) daemons: Arc<Daemons>,
-    pub(super) owners: Arc<PinOwners>,
-    pub(super) upper_pins: Arc<UpperPins>,
     pub(super) fetcher: Arc<PinFetcher>,
     pub(super) mfs: Arc<MfsReplicator>,
     pub(super) uploads: Arc<Uploads>,
@@ -96,8 +95,10 @@ impl Components {
     pub(super) fn start<S: Into<Box<dyn RpcStream>> + Send + 'static>(
         args: PeerArgs<S>,
         contacts: Contacts,
+        undo: config::Undo,
     ) -> Self {
         let peer = args.network.local_peer();
+        args.ipfs.identify_as(peer);
         let feed = Feed::start(args.db.clone(), &args.tasks);
         let (rpc, events) = (rpc::Client::on(args.network.clone()), feed.clone());
         let scratch = args.db.scratch_directory().to_owned();
@@ -137,7 +138,7 @@ impl Components {
             placement,
             sync,
             feed,
-            authors: Arc::default(),
+            pending: Arc::default(),
             connect_daemons: Arc::default(),
             daemon_seen: args.daemon_seen,
             list_memory: args.memory.or_limit(MAX_LISTS * LIST_BYTES),
@@ -150,23 +151,21 @@ impl Components {
         let publisher = MetricPublisher::new(&handles, args.informers);
         let allocator = PinAllocator::new(&handles, &publisher);
         let shards = ShardedPins::new(&handles, &reader);
-        let writer = PinWriter::new(&handles, &reader, &allocator, &shards);
-        let editor = PinEditor::new(&handles, &members, &reader, &allocator, &shards);
+        let writer = PinWriter::new(&handles, &members, &reader, &allocator, &shards);
         let daemons = Daemons::new(&handles, &members);
-        let owners = PinOwners::new(&handles, &reader, &allocator, &writer, &editor, &daemons);
-        let upper_pins = UpperPins::new(&handles, &members, &reader, &writer, &editor, &owners);
-        let fetcher =
-            PinFetcher::new(&handles, &members, &reader, &allocator, &owners, &upper_pins, &daemons);
-        let mfs = MfsReplicator::new(&handles, args.db.clone(), &reader, &allocator, &owners);
+        let fetcher = PinFetcher::new(&handles, &members, &allocator, &writer, &daemons);
+        let mfs = MfsReplicator::new(&handles, args.db.clone(), &allocator, &daemons, &writer);
+        let successors = Successors::start(&handles, &allocator, &writer);
+        let undo = Undo::start(&handles, undo, args.db.clone(), &members, &daemons, &writer);
         let block_sender = BlockSender::new(&handles, &members);
-        let uploads = Uploads::new(&handles, &reader, &allocator, &shards, &writer, &owners, &block_sender);
+        let uploads = Uploads::new(&handles, &allocator, &writer, &block_sender);
         let statuses = StatusQueries::new(&handles, &members, &reader, &shards);
         let orphans = Orphans::new(&handles, &members, &reader);
         let auditor = Auditor::new(&handles, &members, &reader, &shards, &statuses, &orphans);
         let repos = Repos::new(&handles, &members);
         let directory = PeerDirectory::new(&handles, &members);
         let removal = PeerRemoval::new(&handles, &members, &auditor);
-        let expiry = Expiry::new(&handles, &reader, &owners);
+        let expiry = Expiry::new(&handles, &reader, &writer);
         let pinset_watch = PinsetWatch::new(&handles, &expiry);
         let diagnostics = Diagnostics::new(&handles, &members, &reader, &allocator, &pinset_watch);
         let connector = Connector::new(&handles, &members);
@@ -184,9 +183,9 @@ impl Components {
             &temp_pins,
         );
         let readiness = Readiness::new(&handles, Arc::clone(&args.db), &joiner, &lifecycle);
-        let health = Health::new(&handles, args.db, &members, &readiness);
+        let health = Health::new(&handles, args.db, &members, &readiness, &mfs);
         let alerts = Alerts::new(&handles, &members);
-        let dispatcher = EventDispatcher::new(&handles, conflicts.clone(), &health);
+        let dispatcher = EventDispatcher::new(&handles, conflicts.clone(), &health, &writer, &successors);
         let backups = Backups::new(&handles, scratch);
         let rpc_handler = RpcHandler {
             closed: args.closed,
@@ -197,9 +196,9 @@ impl Components {
             placement: handles.placement.clone(),
             sync: Arc::clone(&handles.sync),
             tasks: handles.tasks.clone(),
-            editor: Arc::clone(&editor),
+            writer: Arc::clone(&writer),
             daemons: Arc::clone(&daemons),
-            upper_pins: Arc::clone(&upper_pins),
+            undo: Arc::clone(&undo),
             fetcher: Arc::clone(&fetcher),
             statuses: Arc::clone(&statuses),
             orphans: Arc::clone(&orphans),
@@ -233,11 +232,11 @@ impl Components {
             list_memory: handles.list_memory,
             members,
             reader,
+            ipfs: handles.ipfs,
             writer,
-            editor,
+            successors,
+            undo,
             daemons,
-            owners,
-            upper_pins,
             fetcher,
             mfs,
             uploads,

@@ -60,6 +60,18 @@ pub struct Replacement {
     pub pin: Pin,
 }
 
+impl Replacement {
+    /// Whether this edit must win over a concurrent removal of the pin. That is the case if it makes a claim, or if it
+    /// changes an expiry time at which another member may unpin.
+    pub fn survives_deletes(&self) -> bool {
+        let (before, now) = (&self.read.pin, &self.pin);
+        let (old, expire_at) = (before.claims(), before.options.expire_at);
+        !expire_at.is_zero() && expire_at != now.options.expire_at
+            || before.timestamp != now.timestamp
+            || now.claims().iter().any(|claim| old.iter().all(|other| other.party != claim.party))
+    }
+}
+
 /// An error from a consensus operation.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -82,8 +94,8 @@ pub trait Consensus: Send + Sync + 'static {
     /// write or removal by another peer wins over a replacement. The pins must have distinct CIDs.
     async fn replace(&self, replacements: Vec<Replacement>) -> Result<Vec<bool>, Error>;
     /// Writes a user's edit if the pin is unchanged since it was read, and returns whether the edit was applied. An
-    /// edit wins over a concurrent [`Consensus::replace`]. It loses to a concurrent unpin, unless it changes the pin's
-    /// expiry.
+    /// edit wins over a concurrent [`Consensus::replace`]. It loses to a concurrent unpin, unless
+    /// [`Replacement::survives_deletes`].
     async fn edit(&self, replacement: Replacement) -> Result<bool, Error> {
         Ok(self.replace(vec![replacement]).await? == [true])
     }
@@ -117,7 +129,8 @@ pub trait Consensus: Send + Sync + 'static {
     async fn is_keeping_up(&self) -> bool {
         self.is_caught_up().await
     }
-    /// Resolves a conflict between a pin replacement and a concurrent write; see [`PinsetEvent::Unsettled`].
+    /// Resolves a conflict between a pin replacement and a concurrent write; see [`PinsetEvent::Unsettled`]. Returns
+    /// at once if the pin has no conflict.
     async fn settle(&self, cid: &Cid) -> Result<(), Error> {
         let _ = cid;
         Ok(())

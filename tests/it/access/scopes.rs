@@ -74,7 +74,7 @@ async fn every_route_admits_exactly_the_scopes_that_it_declares() {
 }
 
 #[tokio::test]
-async fn add_token_can_repeat_an_add_but_cannot_modify_a_pin() {
+async fn add_token_always_succeeds_and_leaves_the_claim_of_the_users_alone() {
     let daemon = FakeKubo::start().await.unwrap();
     let mut peer = protected_peer(&daemon, embed);
     start(&mut peer).await;
@@ -83,8 +83,9 @@ async fn add_token_can_repeat_an_add_but_cannot_modify_a_pin() {
     let site = added.documents()[0]["cid"].as_str().unwrap().to_owned();
     let other = upload(&peer, "proxy", "/api/v0/add", &ci, b"other").await;
     let other = other.documents()[0]["Hash"].as_str().unwrap().to_owned();
-    let before = pins(&peer).await;
-    assert_eq!(before.len(), 2);
+    let claims =
+        async || call(&peer, "rest", &format!("GET /pins/{site}/claims"), ADMIN).await.documents().remove(0);
+    let before = claims().await;
 
     let pinsvc =
         async |body: Value| reply(request(&peer, "pinsvc", "POST /pins", &ci).body(body.to_string())).await;
@@ -93,10 +94,6 @@ async fn add_token_can_repeat_an_add_but_cannot_modify_a_pin() {
         call(&peer, "proxy", &format!("POST /api/v0/pin/add?arg={site}"), &ci).await,
         call(&peer, "rest", &format!("POST /pins/{site}?name=site"), &ci).await,
         pinsvc(json!({ "cid": site })).await,
-    ] {
-        assert!(repeated.status < 300, "{}", repeated.text());
-    }
-    for changing in [
         upload(&peer, "rest", "/add?stream-channels=false&expire-in=1h", &ci, b"content").await,
         upload(&peer, "proxy", "/api/v0/add?stream-channels=false&pin-name=x", &ci, b"content").await,
         call(&peer, "proxy", &format!("POST /api/v0/pin/add?arg={site}&name=x"), &ci).await,
@@ -105,30 +102,41 @@ async fn add_token_can_repeat_an_add_but_cannot_modify_a_pin() {
         call(&peer, "rest", &format!("POST /pins/{site}?pin-update={other}&name=x"), &ci).await,
         pinsvc(json!({ "cid": site, "name": "x" })).await,
     ] {
-        assert!(changing.status == 403 && changing.text().contains("pinned already"), "{changing:?}");
+        assert!(repeated.status < 300, "{}", repeated.text());
     }
-    assert_eq!(pins(&peer).await, before);
+    let after = claims().await;
+    assert_eq!(
+        (&after[0], &after[1]["party"], &after[1]["name"]),
+        (&before[0], &json!("token/ci"), &json!("x"))
+    );
+    assert_eq!(after[1]["expire_at"], before[0]["expire_at"], "a token's claim never gets shorter");
+    // Each client of the pinning service sees its own options.
+    for (authorization, name) in [(ci.as_str(), "x"), (ADMIN, "site")] {
+        let shown = call(&peer, "pinsvc", &format!("GET /pins/{site}"), authorization).await;
+        assert!(
+            shown.documents()[0]["pin"]["name"] == name && !shown.text().contains("pinned-for"),
+            "{}",
+            shown.text()
+        );
+    }
+    assert_eq!(call(&peer, "pinsvc", &format!("DELETE /pins/{site}"), ADMIN).await.status, 202);
+    assert_eq!(pins(&peer).await.len(), 1);
 }
 
 #[tokio::test]
-async fn rejected_add_keeps_a_direct_pin_direct_in_the_daemon() {
+async fn secret_that_may_only_add_cannot_shorten_the_pin_of_the_users() {
     let daemon = FakeKubo::start().await.unwrap();
-    let port = test_support::free_port();
-    let api = format!("/ip4/127.0.0.1/tcp/{port}");
     let mut peer = protected_peer(&daemon, |config| {
-        embed(config);
-        config["ipfs_connector"]["embedded"]["api_listen_multiaddress"] = json!([api]);
+        config["api"]["ipfsproxy"]["authorizations"] =
+            json!({ "ci": { "AuthSecret": "bearer:s", "AllowedPaths": ["/api/v0/add"] } });
     });
     start(&mut peer).await;
-    let node = test_support::kubo::Rpc::new(&api.parse().unwrap());
-    let stored = upload(&peer, "rest", "/add?no-pin=true", ADMIN, b"content").await;
-    let cid = stored.documents()[0]["cid"].as_str().unwrap().to_owned();
-    assert_eq!(call(&peer, "rest", &format!("POST /pins/{cid}?mode=direct"), ADMIN).await.status, 200);
-    let is_direct = async || node.call_raw("pin/ls", &[("arg", &cid), ("type", "direct")]).await.is_ok();
-    eventually("the daemon has the direct pin", is_direct).await.unwrap();
-    let ci = bearer(&peer, "name=ci&scope=add").await;
-    assert_eq!(upload(&peer, "rest", "/add?stream-channels=false", &ci, b"content").await.status, 403);
-    assert!(is_direct().await);
+    assert_eq!(upload(&peer, "rest", "/add?name=site", ADMIN, b"content").await.status, 200);
+    let added = upload(&peer, "proxy", "/api/v0/add?expire-in=2s&name=x", "Bearer s", b"content").await;
+    assert_eq!(added.status, 200, "{}", added.text());
+    let pin = pins(&peer).await.remove(0);
+    assert_eq!((&pin["name"], &pin["expire_at"]), (&json!("site"), &json!("0001-01-01T00:00:00Z")));
+    assert!(pin["metadata"]["pinned-for:secret/ci"].is_string(), "{pin}");
 }
 
 #[tokio::test]
@@ -141,7 +149,9 @@ async fn add_token_cannot_modify_a_pin_in_an_uncommitted_batch() {
     assert_eq!(call(&peer, "rest", &format!("POST /pins/{}?name=site", cid(1)), ADMIN).await.status, 200);
     assert_eq!(call(&peer, "rest", &format!("POST /pins/{}", cid(2)), &ci).await.status, 200);
     assert!(pins(&peer).await.is_empty(), "a pin of another CID leaves the batch pending");
-    assert_eq!(call(&peer, "rest", &format!("POST /pins/{}?expire-in=1s", cid(1)), &ci).await.status, 403);
+    assert_eq!(call(&peer, "rest", &format!("POST /pins/{}?expire-in=1s", cid(1)), &ci).await.status, 200);
+    let pin = call(&peer, "rest", &format!("GET /allocations/{}", cid(1)), ADMIN).await.documents().remove(0);
+    assert_eq!((&pin["name"], &pin["expire_at"]), (&json!("site"), &json!("0001-01-01T00:00:00Z")));
 }
 
 #[tokio::test]

@@ -77,3 +77,30 @@ async fn mfs_is_restored_on_another_peer_and_after_the_loss_of_the_repository() 
     assert_eq!(restored.documents()[0]["cid"], root, "{}", restored.text());
     assert_eq!(command(replacement, "proxy", "files/read?arg=/docs/a", None).await.text(), "precious");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn unavailable_tree_is_reported_and_stops_neither_replication_nor_garbage_collection() {
+    let mut members = start("kubo", false).await;
+    let peer = &members.peers[0];
+    let partial = command(peer, "node-socket", "add?pin=false&chunker=size-4", Some(b"one two six")).await;
+    let partial = partial.documents()[0]["Hash"].as_str().unwrap().to_owned();
+    let leaf = command(peer, "node-socket", &format!("refs?arg={partial}"), None).await.documents().remove(0);
+    command(peer, "node-socket", &format!("block/rm?arg={}", leaf["Ref"].as_str().unwrap()), None).await;
+    write(peer, "/docs/first", b"first").await;
+    succeed(peer, &format!("files/cp?arg=/ipfs/{partial}&arg=/docs/partial"), None).await;
+    write(peer, "/docs/later", b"later").await;
+    succeed(peer, "repo/gc", None).await;
+    let is_reported =
+        async || members.peers[1].rest("GET", "/health/summary").await.text().contains("/docs/partial");
+    eventually("the summary names the path", is_reported).await.unwrap();
+
+    let pins = peer.rest("GET", "/allocations").await.documents();
+    let pruned =
+        pins.iter().find(|pin| pin["metadata"]["mfs-lacks"].is_string()).unwrap()["cid"].as_str().unwrap();
+    assert_eq!(peer.rest("PATCH", &format!("/pins/{pruned}?replication=3")).await.status, 200);
+    super::wait_for_replica(&members, 1, pruned).await;
+    members.peers[0].kill();
+    let replacement = &members.peers[1];
+    assert_eq!(replacement.rest("POST", "/ipfs/mfs/restore?peer=peer0").await.status, 200);
+    assert_eq!(command(replacement, "proxy", "files/read?arg=/docs/later", None).await.text(), "later");
+}

@@ -185,9 +185,9 @@ impl Consensus for Replica {
         self.handle(Event::Replace(&items)).await
     }
 
-    async fn edit(&self, Replacement { read, pin }: Replacement) -> Result<bool, Error> {
-        let expire_at = read.pin.options.expire_at;
-        let survives_deletes = !expire_at.is_zero() && expire_at != pin.options.expire_at;
+    async fn edit(&self, replacement: Replacement) -> Result<bool, Error> {
+        let survives_deletes = replacement.survives_deletes();
+        let Replacement { read, pin } = replacement;
         let item = core::Replacement {
             key: &key::of_cid(&pin.cid),
             read: &read.bytes,
@@ -198,6 +198,14 @@ impl Consensus for Replica {
 
     async fn settle(&self, cid: &Cid) -> Result<(), Error> {
         self.handle(Event::Settle { key: &key::of_cid(cid) }).await.map(drop)
+    }
+
+    fn version_of(&self, cid: &Cid) -> Option<u64> {
+        let version = kv::read(&self.disk, |view| {
+            let row = view.get(store::Table::Values, key::of_cid(cid).as_bytes())?;
+            Ok::<_, store::Error>(row.map_or(0, |row| core::Row::parse(row).unwrap().priority))
+        });
+        Some(version.unwrap())
     }
 
     async fn is_caught_up(&self) -> bool {

@@ -58,6 +58,8 @@ pub(crate) struct Repo {
     blocks: HashMap<Arc<str>, u8>,
     /// The pins, and whether each is recursive.
     pins: BTreeMap<Arc<str>, bool>,
+    /// The root of MFS, unless it is empty.
+    mfs: Option<Arc<str>>,
 }
 
 struct Daemon {
@@ -92,7 +94,7 @@ pub(crate) struct Ipfs(Arc<Mutex<World>>);
 impl Ipfs {
     pub(super) fn new(n_daemons: usize) -> Self {
         let daemon = |n| Daemon {
-            repo: Repo { id: peer_id(1, n), blocks: HashMap::new(), pins: BTreeMap::new() },
+            repo: Repo { id: peer_id(1, n), blocks: HashMap::new(), pins: BTreeMap::new(), mfs: None },
             run: CancellationToken::new(),
             downloads: Vec::new(),
             block_time: Duration::from_millis(20),
@@ -157,7 +159,7 @@ impl Ipfs {
             world.n_ids += 1;
             if keeps_id { world.daemons[at].repo.id } else { peer_id(1, world.n_ids) }
         };
-        self.restore(at, Repo { id, blocks: HashMap::new(), pins: BTreeMap::new() });
+        self.restore(at, Repo { id, blocks: HashMap::new(), pins: BTreeMap::new(), mfs: None });
     }
 
     /// Sets how long a daemon takes to download one block.
@@ -186,15 +188,23 @@ impl Ipfs {
         self.with(at, |daemon| daemon.repo.pins.insert(Arc::clone(&content.text), true));
     }
 
+    /// Stores a DAG and makes it the root of MFS.
+    pub(crate) fn set_mfs(&self, at: usize, content: &Content) {
+        self.put(at, content);
+        self.with(at, |daemon| daemon.repo.mfs = Some(Arc::clone(&content.text)));
+    }
+
     /// Removes a pin behind the peer's back.
     pub(crate) fn unpin(&self, at: usize, content: &Content) {
         self.with(at, |daemon| daemon.repo.pins.remove(&content.text));
     }
 
-    /// Deletes all blocks that are neither pinned nor being downloaded.
+    /// Deletes all blocks that are not pinned, in MFS or being downloaded.
     pub(crate) fn collect_garbage(&self, at: usize) {
-        self.with(at, |Daemon { repo: Repo { blocks, pins, .. }, downloads, .. }| {
-            blocks.retain(|dag, _| pins.contains_key(dag) || downloads.contains(dag));
+        self.with(at, |Daemon { repo: Repo { blocks, pins, mfs, .. }, downloads, .. }| {
+            blocks.retain(|dag, _| {
+                pins.contains_key(dag) || downloads.contains(dag) || mfs.as_ref() == Some(dag)
+            });
         });
     }
 
@@ -203,6 +213,11 @@ impl Ipfs {
         self.matching(|daemon| {
             daemon.repo.pins.contains_key(&content.text) && daemon.n_blocks(&content.text) == BLOCKS_PER_DAG
         })
+    }
+
+    /// Returns whether a daemon's pin of a DAG is recursive, or `None` if it has no pin.
+    pub(crate) fn is_recursive(&self, at: usize, content: &Content) -> Option<bool> {
+        self.with(at, |daemon| daemon.repo.pins.get(&content.text).copied())
     }
 
     /// Returns the daemons that have all blocks of a DAG, pinned or not.
@@ -285,7 +300,11 @@ impl InProcessDaemon for Api {
                 daemon.downloads.push(Arc::clone(&download.dag));
                 Ok((200, download.progress()))
             }
-            ("block/stat" | "files/stat", _) if n_blocks > 0 => {
+            ("resolve", _) => body(200, json!({ "Path": format!("/ipfs/{}", dag.trim_start_matches("%2Fipfs%2F")) }).to_string()),
+("files/stat", Daemon { repo: Repo { mfs, .. }, .. }) if dag == "/" => {
+body(200, json!({ "Hash": mfs.as_deref().unwrap_or(""), "Blocks": u8::from(mfs.is_some()), "Type": "directory" }).to_string())
+}
+("block/stat" | "files/stat", _) if n_blocks > 0 => {
                 let size = u64::from(BLOCKS_PER_DAG) * BLOCK_BYTES;
                 body(200, json!({ "Size": BLOCK_BYTES, "CumulativeSize": size }).to_string())
             }

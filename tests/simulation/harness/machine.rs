@@ -104,6 +104,10 @@ impl Process {
             bootstrap: Vec::new(),
             rebroadcast_interval: config.crdt.rebroadcast_interval.to_std(),
         };
-        Self { cluster: Cluster::start_with(args, contacts), tasks }
+        let cluster = Cluster::start_with(args, contacts, config.undo.value.clone());
+        if config.ipfsproxy.is_kubo_mode() {
+            cluster.replicate_mfs();
+        }
+        Self { cluster, tasks }
     }
 }

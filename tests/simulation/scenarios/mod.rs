@@ -1,5 +1,6 @@
 //! Scripted situations, each with the result that an operator expects.
 
+mod claims;
 mod drains;
 mod evidence;
 mod first_sync;
@@ -7,3 +8,4 @@ mod handover;
 mod moves;
 mod repair;
 mod scale;
+mod undo;

@@ -22,7 +22,7 @@ pub use super::redact::redact;
 pub use super::refusal::{Refusal, Reject};
 use crate::api::{ClusterApi, Session};
 use crate::config::Authorizations;
-use crate::types::{Scope, TOKEN_PREFIX};
+use crate::types::{Party, Scope, TOKEN_PREFIX};
 
 /// The permission that a route requires.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -119,6 +119,11 @@ impl Secret {
         let headers = [format!("Bearer {token}"), basic(format!(":{token}")), basic(token.to_owned())];
         let headers = headers.iter().filter(|_| !token.is_empty());
         headers.map(|header| Self::new("api_token", header, vec![String::new()])).collect()
+    }
+
+    /// Returns the party of this secret's own claims, or `None` if the secret may access `path`.
+    pub(crate) fn party_unless_allowed(&self, path: &str) -> Option<Party> {
+        (!self.allows(path.as_bytes())).then(|| Party::secret(&self.name))
     }
 
     /// Returns whether the secret may access `path`. As in Kubo, every secret may access `/api/v0/version`, because the

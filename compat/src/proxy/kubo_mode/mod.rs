@@ -95,9 +95,9 @@ async fn resolve(api: &dyn ClusterApi, arg: &str, is_offline: bool) -> Result<Ci
     Ok(resolve_like_kubo(api, &path::parse(arg).map_err(Failure::new)?, is_offline).await?)
 }
 
-/// Returns whether Kubo's clients see a pin. They do not see MFS roots or the parts of a sharded pin.
+/// Returns whether Kubo's clients see a pin. They do not see MFS roots, replaced pins or the parts of a sharded pin.
 fn is_visible(pin: &Pin) -> bool {
-    matches!(pin.pin_type, PinType::Data | PinType::Meta) && !pin.is_only_mfs_root()
+    !pin.is_internal()
 }
 
 /// Returns whether a pin covers the whole DAG. A sharded pin does so through its shards.

@@ -4,25 +4,30 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::{StreamExt as _, TryStreamExt as _, stream};
+use futures::{StreamExt as _, TryStreamExt as _, future, stream};
 use parking_lot::Mutex;
 use serde::Serialize;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
+use super::super::claims;
 use super::super::dispatch::Context;
 use super::super::provide::Provide;
 use super::super::update::wait;
 use super::{Format, is_recursive, pin_name, resolve, visible_pin, within};
-use crate::api::{ErrorKind, FetchLimits, FetchProgress, PinRequest, Requester};
+use crate::api::{DaemonResponse, ErrorKind, FetchLimits, FetchProgress, PinRequest, Requester};
 use crate::rpc::NOT_PINNED;
 use crate::rpc::call::Call;
 use crate::rpc::reply::{Failure, Reply};
-use crate::types::{Cid, Pin, PinMode, PinOptions};
+use crate::types::{Cid, PeerId, Pin, PinMode, PinOptions};
 
 /// Interval between the progress lines of `pin/add`, as in Kubo.
 const PROGRESS_EVERY: Duration = Duration::from_millis(500);
 
-/// How long `pin/update` waits for all replicas of the new pin before it removes the old one. One replica exists by then.
+/// How long `pin/rm` waits until the daemons have dropped a pin.
+const UNPIN_TIMEOUT: Duration = Duration::from_secs(3);
+const UNPIN_POLL_EVERY: Duration = Duration::from_millis(20);
+
+/// How long `pin/update` waits for all replicas of the new pin. After that, the old pin is only hidden from clients.
 const REPLICATION_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// One line of the output of the commands.
@@ -142,7 +147,7 @@ pub(super) async fn rm(context: &Context, mut call: Call, format: Format) -> Res
         if is_recursive(&pin) && !call.flag("recursive") {
             return Err(Failure::new(format!("{cid} is pinned recursively")));
         }
-        release(context, cid).await?;
+        release(context, &pin).await?;
         cids.push(cid);
     }
     Ok(Reply::One(pins_line(format, &cids, |pins| {
@@ -150,11 +155,25 @@ pub(super) async fn rm(context: &Context, mut call: Call, format: Format) -> Res
     })))
 }
 
-async fn release(context: &Context, cid: Cid) -> Result<(), Failure> {
-    context.api.release_pin(cid, context.requester).await.map_err(|cause| match cause.kind {
+/// Ends the client's claims. If that removes the pin, waits briefly until no daemon pins the CID, so that a garbage
+/// collection that follows frees the blocks.
+async fn release(context: &Context, pin: &Pin) -> Result<(), Failure> {
+    let api = &*context.api;
+    claims::release(context, pin.cid).await.map_err(|cause| match cause.kind {
         ErrorKind::NotFound => Failure::new(NOT_PINNED),
         _ => cause.into(),
-    })
+    })?;
+    if context.requester == Requester::User && api.allocation_for_write(pin.cid).await.is_err() {
+        let command = format!("pin/ls?arg={}&type={}", pin.cid, PinMode::from_depth(pin.max_depth).as_str());
+        let wait = async |peer: PeerId| {
+            while let Ok(DaemonResponse::Output { .. }) = api.query_daemon(peer, &command).await {
+                sleep(UNPIN_POLL_EVERY).await;
+            }
+        };
+        // A daemon that is slower drops the pin later, so a timeout is not an error.
+        let _ = timeout(UNPIN_TIMEOUT, future::join_all(api.daemon_peers().into_iter().map(wait))).await;
+    }
+    Ok(())
 }
 
 /// Handles `pin/update`. The new pin gets the options of the old one.
@@ -164,9 +183,9 @@ pub(super) async fn update(context: &Context, call: &Call, format: Format) -> Re
     };
     let (api, fetch) = (&*context.api, Fetch::new(call));
     let (from, to) = (fetch.resolve(context, from).await?, fetch.resolve(context, to).await?);
-    if !visible_pin(api, from).await?.is_some_and(|pin| is_recursive(&pin)) {
+    let Some(old) = visible_pin(api, from).await?.filter(is_recursive) else {
         return Err(Failure::new("'from' cid was not recursively pinned already"));
-    }
+    };
     if from != to {
         if visible_pin(api, to).await?.is_some_and(|pin| is_recursive(&pin)) {
             return Err(Failure::new("'to' cid was already recursively pinned"));
@@ -179,8 +198,10 @@ pub(super) async fn update(context: &Context, call: &Call, format: Format) -> Re
         };
         fetch.pin(context, Pin::with_options(to, options)).await.map_err(reword)?;
         if call.flag("unpin") {
-            wait(api, to, REPLICATION_TIMEOUT).await;
-            release(context, from).await?;
+            match wait(api, to, REPLICATION_TIMEOUT).await {
+                Some(true) => release(context, &old).await?,
+                _ => api.release_pin_for(from, to, context.requester).await?,
+            }
         }
     }
     Provide::of(&context.query).announce(context, &[to]).await;

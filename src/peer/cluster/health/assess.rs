@@ -277,6 +277,13 @@ fn member_problems(member: &Member, pins: Option<u64>) -> Vec<HealthProblem> {
         let failing = problem(ProblemKind::PinsFailing, Severity::Warning, message, &command);
         problems.push(HealthProblem { pins: Some(report.n_failing), examples, ..failing });
     }
+    if let Some(gaps) = member.report().map(|report| &report.mfs_gaps).filter(|gaps| !gaps.is_empty()) {
+        let message = format!(
+            "The MFS of {name} is replicated without {gaps}, because no online daemon has all of their blocks. Provide \
+             the content, or remove it with \"ipfs files rm\"."
+        );
+        problems.push(problem(ProblemKind::PinsFetching, Severity::Warning, message, "activity"));
+    }
     if let (Some(used), Some(total)) = member.disk()
         && total.saturating_sub(used) <= total / NEARLY_FULL_DIVISOR
     {

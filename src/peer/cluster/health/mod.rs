@@ -35,6 +35,7 @@ use self::reports::Reports;
 use super::handles::Handles;
 use super::internal_error;
 use super::readiness::Readiness;
+use crate::cluster::ipfs::mfs::MfsReplicator;
 use crate::cluster::membership::members::MemberClient;
 use crate::pinset_sync::PinsetSync;
 use crate::placement::Placement;
@@ -67,6 +68,7 @@ impl Health {
         db: Arc<dyn Storage>,
         members: &Arc<MemberClient>,
         readiness: &Arc<Readiness>,
+        mfs: &Arc<MfsReplicator>,
     ) -> Arc<Self> {
         Arc::new(Self {
             peer: handles.peer,
@@ -77,7 +79,7 @@ impl Health {
             sync: Arc::clone(&handles.sync),
             readiness: Arc::clone(readiness),
             counter: PinCounter::new(handles.consensus.pinset(), handles.tasks.clone()),
-            reports: Reports::new(handles, db, members),
+            reports: Reports::new(handles, db, members, mfs),
         })
     }
 

@@ -25,6 +25,7 @@ use wire::replicas::{Position, encode_position};
 use super::census::Allocation;
 use super::{COLD_WAIT, WARM_WAIT};
 use crate::cluster::handles::Handles;
+use crate::cluster::ipfs::mfs::MfsReplicator;
 use crate::cluster::membership::members::MemberClient;
 use crate::pinset_sync::PinsetSync;
 
@@ -88,6 +89,7 @@ pub(super) struct Reports {
     ipfs: kubo::Client,
     tracker: Tracker,
     members: Arc<MemberClient>,
+    mfs: Arc<MfsReplicator>,
     tasks: Tasks,
     /// The lock is never held across an await.
     slots: Mutex<HashMap<PeerId, Slot>>,
@@ -97,7 +99,12 @@ pub(super) struct Reports {
 }
 
 impl Reports {
-    pub(super) fn new(handles: &Handles, db: Arc<dyn Storage>, members: &Arc<MemberClient>) -> Arc<Self> {
+    pub(super) fn new(
+        handles: &Handles,
+        db: Arc<dyn Storage>,
+        members: &Arc<MemberClient>,
+        mfs: &Arc<MfsReplicator>,
+    ) -> Arc<Self> {
         Arc::new(Self {
             peer: handles.peer,
             name: handles.config.peername.clone(),
@@ -109,6 +116,7 @@ impl Reports {
             ipfs: handles.ipfs.clone(),
             tracker: handles.tracker.clone(),
             members: Arc::clone(members),
+            mfs: Arc::clone(mfs),
             tasks: handles.tasks.clone(),
             slots: Mutex::default(),
             written_at: Mutex::default(),
@@ -153,6 +161,7 @@ impl Reports {
         } else if is_behind {
             report.gap = "its pinset lags behind".to_owned();
         }
+        report.mfs_gaps = self.mfs.gaps();
         report.is_database_full = matches!(is_full.await, Ok(Ok(true)));
         let mut failing = self.tracker.failing_after(FailureCursor::default(), MAX_LISTED);
         let n_unlisted = match failing.len() {

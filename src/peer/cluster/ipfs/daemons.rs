@@ -4,11 +4,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use crate::placement::Placement;
 use base::task::Tasks;
 use bytes::Bytes;
 use cluster_compat::api::{DaemonResponse, Error, Result};
 use cluster_compat::config;
+use cluster_compat::types::ContentState;
 use cluster_compat::types::{Cid, PeerId};
+use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _, future, stream};
 use http::{HeaderMap, HeaderName, HeaderValue};
 use net::monitor::Monitor;
@@ -44,10 +47,6 @@ const IMPORT_SETTINGS: &str = "config?arg=Import";
 /// The response headers that describe a command's output.
 const HEADERS: [&str; 4] = ["content-type", "x-stream-output", "x-chunked-output", "x-content-length"];
 
-/// How long a caller waits until the daemons have dropped a pin that was removed from the pinset.
-const UNPIN_TIMEOUT: Duration = Duration::from_secs(3);
-const UNPIN_POLL_EVERY: Duration = Duration::from_millis(20);
-
 /// Delay before the empty block is stored for a read. All reads that start meanwhile share one request.
 const EMPTY_BLOCK_DELAY: Duration = Duration::from_secs(1);
 
@@ -58,6 +57,7 @@ pub(crate) struct Daemons {
     ipfs: kubo::Client,
     consensus: Arc<dyn Consensus>,
     monitor: Monitor,
+    placement: Placement,
     tasks: Tasks,
     connect_daemons: Arc<Notify>,
     members: Arc<MemberClient>,
@@ -73,6 +73,7 @@ impl Daemons {
             ipfs: handles.ipfs.clone(),
             consensus: Arc::clone(&handles.consensus),
             monitor: handles.monitor.clone(),
+            placement: handles.placement.clone(),
             tasks: handles.tasks.clone(),
             connect_daemons: Arc::clone(&handles.connect_daemons),
             members: Arc::clone(members),
@@ -183,17 +184,30 @@ impl Daemons {
         replies.into_stream().try_flatten().map_err(|cause| Failure::Method(cause.message)).boxed()
     }
 
-    /// Waits briefly until no daemon pins `cid`, so that a garbage collection that follows an unpin frees the blocks.
-    pub(crate) async fn wait_until_unpinned(&self, cid: Cid, is_direct: bool) {
-        let command = format!("pin/ls?arg={cid}&type={}", if is_direct { "direct" } else { "recursive" });
-        let wait = async |peer: PeerId| {
-            while let Ok(DaemonResponse::Output { .. }) = self.query(peer, &command).await {
-                tokio::time::sleep(UNPIN_POLL_EVERY).await;
-            }
+    /// Returns whether some daemon has all blocks of a DAG, or with `is_direct` its root block. Nothing is fetched.
+    pub(crate) async fn find_content(&self, cid: Cid, is_direct: bool) -> ContentState {
+        let command = match is_direct {
+            true => format!("block/stat?arg={cid}&offline=true"),
+            false => format!("dag/stat?arg={cid}&progress=false&offline=true"),
         };
-        // A daemon that is slower drops the pin later, so a timeout is not an error.
-        let _ =
-            tokio::time::timeout(UNPIN_TIMEOUT, future::join_all(self.peers().into_iter().map(wait))).await;
+        let has_all = async |peer: PeerId| match self.query(peer, &command).await {
+            Ok(DaemonResponse::Output { body, .. }) => {
+                Some(body.try_for_each(|_| future::ok(())).await.is_ok())
+            }
+            Ok(DaemonResponse::Failure(_)) => Some(false),
+            Err(_) => None,
+        };
+        let online = self.peers();
+        let is_absent = |peer: &PeerId| !online.contains(peer) && self.consensus.is_trusted(peer);
+        let mut is_unknown = self.placement.membership().members().iter().any(is_absent);
+        let mut responses: FuturesUnordered<_> = online.iter().copied().map(has_all).collect();
+        while let Some(response) = responses.next().await {
+            match response {
+                Some(true) => return ContentState::Present,
+                response => is_unknown |= response.is_none(),
+            }
+        }
+        if is_unknown { ContentState::Unknown } else { ContentState::Missing }
     }
 }
 

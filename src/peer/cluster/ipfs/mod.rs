@@ -2,6 +2,7 @@
 
 pub(super) mod daemon_connector;
 pub(super) mod daemons;
+pub(super) mod gc_windows;
 pub(super) mod mfs;
 pub(super) mod orphans;
 pub(super) mod repos;

@@ -1,6 +1,7 @@
 //! Releases the temporary pins in this peer's IPFS daemon when they are no longer needed.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use base::task::Tasks;
 use cluster_compat::types::{PeerId, Pin, PinType};
@@ -9,7 +10,11 @@ use tracker::Tracker;
 
 use crate::cluster::handles::Handles;
 use crate::cluster::pins::reader::PinReader;
+use crate::cluster::writes::pending::PendingWrites;
 use crate::pinset_sync::PinsetSync;
+
+/// Minimum time between two checks. Each finished pin makes its temporary pin due, and a check is a request to the daemon.
+const MIN_PAUSE: Duration = Duration::from_millis(20);
 
 /// Releases temporary pins that are no longer needed.
 pub(crate) struct TempPinReleaser {
@@ -19,6 +24,7 @@ pub(crate) struct TempPinReleaser {
     sync: Arc<PinsetSync>,
     tasks: Tasks,
     reader: Arc<PinReader>,
+    pending: Arc<PendingWrites>,
 }
 
 impl TempPinReleaser {
@@ -30,6 +36,7 @@ impl TempPinReleaser {
             sync: Arc::clone(&handles.sync),
             tasks: handles.tasks.clone(),
             reader: Arc::clone(reader),
+            pending: Arc::clone(&handles.pending),
         })
     }
 
@@ -45,6 +52,7 @@ impl TempPinReleaser {
                             this.ipfs.release_temp_pin(&temp_pin.root).await;
                         }
                     }
+                    tokio::time::sleep(MIN_PAUSE).await;
                     this.ipfs.temp_pin_due().await;
                 }
             })
@@ -57,6 +65,7 @@ impl TempPinReleaser {
         let mut has_absent_pins = false;
         for cid in &temp_pin.pins {
             match self.reader.get_local(cid) {
+                _ if self.pending.is_expected(cid) => return true,
                 Ok(Some(pin)) if !self.needs_protection(&pin).await => {}
                 Ok(None) if !self.ipfs.is_temp_pin(cid) => has_absent_pins = true,
                 _ => return true,

@@ -102,6 +102,19 @@ impl PinAllocator {
         }
     }
 
+    /// Counts the peers that confirm their replica of a pin.
+    pub(crate) async fn n_replicas(&self, pin: &Pin) -> usize {
+        self.placement.holders_among(&pin.cid, &self.possible_holders(pin)).await.pinned.len()
+    }
+
+    /// Returns whether a pin has enough replicas to take the place of an older one. For a pin on all peers two suffice,
+    /// so that one failed daemon does not keep the older pin for ever.
+    pub(crate) async fn is_replicated(&self, pin: &Pin) -> bool {
+        let n_members = self.placement.membership().members().len();
+        self.n_replicas(pin).await
+            >= usize::try_from(pin.options.replication_factor_min).unwrap_or(n_members.clamp(1, 2))
+    }
+
     /// Whether a peer may hold pins and has a valid value for every allocation metric.
     fn is_usable(&self, peer: &PeerId) -> bool {
         let now = Time::now();
@@ -215,7 +228,7 @@ impl PinAllocator {
 
     /// Replaces unset replication factors with the configured defaults, and clears the allocations of a pin that is
     /// replicated everywhere.
-    pub(crate) fn apply_default_factors(&self, pin: &mut Pin) {
+    fn apply_default_factors(&self, pin: &mut Pin) {
         let config = &self.config;
         let options = &mut pin.options;
         if options.replication_factor_min == 0 {

@@ -3,16 +3,19 @@
 use std::sync::Arc;
 
 use base::task::Tasks;
-use cluster_compat::types::{Event, EventKind};
+use cluster_compat::types::{Cid, Event, EventKind, Party, Pin};
 use state::consensus::PinsetEvent;
 use tokio::sync::mpsc;
+use tracing::error;
 use tracker::Tracker;
 
 use super::conflicts::Conflicts;
+use super::successors::Successors;
 use crate::cluster::feed::Feed;
 use crate::cluster::handles::Handles;
 use crate::cluster::health::Health;
-use crate::cluster::writes::callers::Authors;
+use crate::cluster::writes::pending::PendingWrites;
+use crate::cluster::writes::{Change, PinWriter, Request};
 use crate::placement::Placement;
 
 /// Passes pinset changes to the components that react to them.
@@ -20,23 +23,47 @@ pub(crate) struct EventDispatcher {
     tracker: Tracker,
     placement: Placement,
     feed: Feed,
-    authors: Arc<Authors>,
+    pending: Arc<PendingWrites>,
+    writer: Arc<PinWriter>,
+    successors: Arc<Successors>,
     tasks: Tasks,
     conflicts: Conflicts,
     health: Arc<Health>,
 }
 
 impl EventDispatcher {
-    pub(crate) fn new(handles: &Handles, conflicts: Conflicts, health: &Arc<Health>) -> Arc<Self> {
+    pub(crate) fn new(
+        handles: &Handles,
+        conflicts: Conflicts,
+        health: &Arc<Health>,
+        writer: &Arc<PinWriter>,
+        successors: &Arc<Successors>,
+    ) -> Arc<Self> {
         Arc::new(Self {
             tracker: handles.tracker.clone(),
             placement: handles.placement.clone(),
             feed: handles.feed.clone(),
-            authors: Arc::clone(&handles.authors),
+            pending: Arc::clone(&handles.pending),
+            writer: Arc::clone(writer),
+            successors: Arc::clone(successors),
             tasks: handles.tasks.clone(),
             conflicts,
             health: Arc::clone(health),
         })
+    }
+
+    /// Returns the name of the token whose write caused an event. Restores the claims that the write has displaced.
+    fn match_write(&self, cid: Cid, pin: Option<&Pin>) -> String {
+        let applied = self.pending.on_event(&cid, pin);
+        if let Some(lost) = applied.lost {
+            let writer = Arc::clone(&self.writer);
+            self.tasks.spawn_until_stopped("restoring a displaced claim", async move {
+                if let Err(cause) = writer.apply(Request::new(cid, Party::users(), Change::Restore(lost))).await {
+                    error!(target: "cluster", "a concurrent claim on {cid} was overwritten and could not be restored: {cause}");
+                }
+            });
+        }
+        applied.author
     }
 
     pub(crate) fn spawn_events(self: &Arc<Self>, mut events: mpsc::Receiver<PinsetEvent>) {
@@ -51,7 +78,8 @@ impl EventDispatcher {
                         Some(PinsetEvent::Pinned(pin)) => {
                             this.placement.on_pinned(Some(&pin));
                             this.health.on_change(Some(&pin.cid));
-                            let token = this.authors.take((pin.cid, EventKind::Pinned));
+                            this.successors.on_pinned(Some(&pin));
+                            let token = this.match_write(pin.cid, Some(&pin));
                             this.feed.record(Event { token, ..Event::pinned(&pin) });
                             tracker.sync_written(*pin);
                         }
@@ -61,13 +89,14 @@ impl EventDispatcher {
                         }
                         Some(PinsetEvent::ManyPinned { is_over: true }) => {
                             this.placement.on_pinned(None);
+                            this.successors.on_pinned(None);
                             this.health.on_change(None);
                             this.feed.record(Event::new(EventKind::Missed));
                             tracker.sync_pending();
                         }
                         Some(PinsetEvent::Unpinned(cid)) => {
                             this.health.on_change(Some(&cid));
-                            let token = this.authors.take((cid, EventKind::Unpinned));
+                            let token = this.match_write(cid, None);
                             this.feed.record(Event { token, ..Event::unpinned(cid) });
                             tracker.sync(&cid);
                         }

@@ -1,4 +1,4 @@
-//! Unpins expired pins. Go: `cluster.go`, `StateSync`.
+//! Ends expired claims, and unpins the pins that have no other. Go: `cluster.go`, `StateSync`.
 //!
 //! Expiry deletes content based on one peer's pinset and clock. A peer therefore expires pins only if it is in contact
 //! with a quorum of the members, has caught up with them, and its clock is not ahead of theirs.
@@ -7,10 +7,11 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use cluster_compat::api::ErrorKind;
 use cluster_compat::config;
 use cluster_compat::go::time::Time;
-use cluster_compat::types::{Cid, PeerId, Pin, PinType};
-use futures::TryStreamExt as _;
+use cluster_compat::types::{Cid, Party, PeerId, Pin, PinType, REVIEW_EXPIRY, REVIEW_KEY};
+use futures::{StreamExt as _, TryStreamExt as _};
 use net::monitor::Monitor;
 use state::consensus::Consensus;
 use tracing::{error, info, warn};
@@ -19,7 +20,7 @@ use super::allocate::PING;
 use super::reader::PinReader;
 use crate::cluster::handles::Handles;
 use crate::cluster::membership::members::REQUEST_TIMEOUT;
-use crate::cluster::writes::owners::PinOwners;
+use crate::cluster::writes::{Change, PinWriter, Request};
 use crate::placement::{Placement, n_closer};
 
 /// A member that has been offline for this long is left out when computing the majority that is needed to expire pins.
@@ -41,11 +42,11 @@ pub(crate) struct Expiry {
     monitor: Monitor,
     placement: Placement,
     reader: Arc<PinReader>,
-    owners: Arc<PinOwners>,
+    writer: Arc<PinWriter>,
 }
 
 impl Expiry {
-    pub(crate) fn new(handles: &Handles, reader: &Arc<PinReader>, owners: &Arc<PinOwners>) -> Arc<Self> {
+    pub(crate) fn new(handles: &Handles, reader: &Arc<PinReader>, writer: &Arc<PinWriter>) -> Arc<Self> {
         Arc::new(Self {
             peer: handles.peer,
             config: Arc::clone(&handles.config),
@@ -53,7 +54,7 @@ impl Expiry {
             monitor: handles.monitor.clone(),
             placement: handles.placement.clone(),
             reader: Arc::clone(reader),
-            owners: Arc::clone(owners),
+            writer: Arc::clone(writer),
         })
     }
 
@@ -67,28 +68,29 @@ impl Expiry {
     }
 
     async fn try_unpin_expired(&self, now: Time) -> Result<(), String> {
-        let (mut pins, mut cached_quorum) = (self.reader.expired(now), None);
+        let shared = self.reader.with_metadata(REVIEW_KEY, REVIEW_EXPIRY);
+        let (mut pins, mut cached_quorum) = (self.reader.expired(now).chain(shared), None);
         while let Some(listed) = pins.try_next().await.map_err(|cause| cause.message)? {
             // The parts of a sharded pin are skipped here, because they are unpinned together with its root (the meta
             // pin).
-            if matches!(listed.pin_type, PinType::Shard | PinType::ClusterDag) {
+            if matches!(listed.pin_type, PinType::Shard | PinType::ClusterDag)
+                || !has_expired_claim(&listed, now)
+            {
                 continue;
             }
             let quorum = match &mut cached_quorum {
                 Some(quorum) => quorum,
                 None => cached_quorum.insert(Quorum::gather(self).await?),
             };
-            if !quorum.is_due(self, &listed, now) {
-                continue;
+            let Some(due) = quorum.due_at(self, &listed, now) else { continue };
+            if listed.is_expired_at(due) {
+                info!(target: "cluster", "Unpinning {}: pin expired at {}", listed.cid, listed.options.expire_at);
             }
-            // Read the pin again behind a read barrier, because any member may have edited it since it was listed.
-            let current = self.reader.get_current(&listed.cid).await.map_err(|cause| cause.message)?;
-            let Some(pin) = current.map(|stored| stored.pin).filter(|pin| quorum.is_due(self, pin, now))
-            else {
-                continue;
-            };
-            info!(target: "cluster", "Unpinning {}: pin expired at {}", pin.cid, pin.options.expire_at);
-            if let Err(cause) = self.owners.expire(pin).await {
+            // The write reads the pin again behind a read barrier, because any member may have edited it meanwhile.
+            let request = Request::new(listed.cid, Party::users(), Change::Expire(due));
+            if let Err(cause) = self.writer.apply(request).await
+                && cause.kind != ErrorKind::NotFound
+            {
                 error!(target: "cluster", "unpinning expired {}: {cause}", listed.cid);
             }
         }
@@ -139,12 +141,16 @@ impl Quorum {
         Ok(Self { others, differing })
     }
 
-    /// Whether this peer should unpin an expired pin now. The member whose id is closest to the CID acts first. Every
-    /// other member waits twice `state_sync_interval` for each member that is closer.
-    fn is_due(&self, expiry: &Expiry, pin: &Pin, now: Time) -> bool {
+    /// If this peer should end expired claims now, returns the time by which they must have expired. The member whose
+    /// id is closest to the CID acts first. Every other member waits twice `state_sync_interval` for each closer one.
+    fn due_at(&self, expiry: &Expiry, pin: &Pin, now: Time) -> Option<Time> {
         let turn = expiry.config.state_sync_interval.0.saturating_mul(2);
         let delay = turn.saturating_mul(i64::from(n_closer(&pin.cid, &expiry.peer, &self.others)));
-        !self.differing.contains(&pin.cid)
-            && pin.is_expired_at(Time::from_unix_nanos(now.unix_nanos().saturating_sub(delay)))
+        let due = Time::from_unix_nanos(now.unix_nanos().saturating_sub(delay));
+        (!self.differing.contains(&pin.cid) && has_expired_claim(pin, due)).then_some(due)
     }
+}
+
+fn has_expired_claim(pin: &Pin, now: Time) -> bool {
+    pin.claims().iter().any(|claim| claim.is_expired_at(now))
 }

@@ -45,6 +45,21 @@ impl PinReader {
         self.get_local(cid)
     }
 
+    /// Reads a pin from this peer's copy of the pinset, after committing a write of the CID that waits in a CRDT batch.
+    pub(crate) async fn get_submitted(&self, cid: &Cid) -> Result<Option<Pin>> {
+        match self.consensus.kind() {
+            "crdt" => self.get_fresh(cid).await,
+            _ => self.get_local(cid),
+        }
+    }
+
+    /// Streams the pins that have a metadata entry.
+    pub(crate) fn with_metadata(&self, key: &str, value: &str) -> Items<Pin> {
+        let query = PinQuery { metadata: [(key.to_owned(), value.to_owned())].into(), ..PinQuery::default() };
+        let pages = self.consensus.pinset().pages_of(query).map_err(internal_error);
+        pages.map_ok(|pins| stream::iter(pins.into_iter().map(Ok))).try_flatten().boxed()
+    }
+
     /// Reads a pin like [`Self::get_current`], but fails if the pin does not exist.
     pub(crate) async fn get_existing(&self, cid: &Cid) -> Result<Pin> {
         Ok(self.get_current(cid).await?.ok_or_else(Error::not_found)?.pin)

@@ -1,5 +1,6 @@
 //! Adding content: runs the importer on an upload and implements the importer's `Host` trait for this peer.
 
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -7,17 +8,16 @@ use async_trait::async_trait;
 use base::memory::Memory;
 use base::task::Tasks;
 use cluster_compat::api;
-use cluster_compat::api::{Items, LocalBlocks, Upload};
-use cluster_compat::go::time::Time;
+use cluster_compat::api::{ErrorKind, Items, LocalBlocks, Upload};
 use cluster_compat::types::{
-    AddParams, Cid, ImportEvent, ImportOptions, Owner, PeerId, Pin, PinOptions, PinType, Token,
+    AddParams, Cid, ImportEvent, ImportOptions, Party, PeerId, Pin, PinOptions, PinType,
 };
 use futures::{StreamExt as _, stream};
 use ipld::adder;
 use ipld::adder::{Batch, Error, Host, import_with};
 use kubo::AwaitedPins;
 use net::{SharedNetwork, rpc};
-use state::Pinset;
+use parking_lot::Mutex;
 use state::consensus::Consensus;
 use tokio::sync::{Notify, mpsc, oneshot};
 use tracing::{info, warn};
@@ -28,12 +28,10 @@ use super::blocks::BlockSender;
 use super::ingest::Ingest;
 use crate::cluster::handles::Handles;
 use crate::cluster::pins::allocate::PinAllocator;
-use crate::cluster::pins::reader::PinReader;
-use crate::cluster::pins::sharded::{ShardedPins, larger_factors};
+use crate::cluster::pins::parts;
 use crate::cluster::with_memory;
-use crate::cluster::writes::callers::add_only_token;
-use crate::cluster::writes::owners::PinOwners;
-use crate::cluster::writes::writer::{PinWriter, Source, check_size};
+use crate::cluster::writes::protection::Protection;
+use crate::cluster::writes::{Change, Options, PinWriter, Request, Source, check_size};
 
 /// Imports uploads and pins their roots.
 pub(crate) struct Uploads {
@@ -44,11 +42,8 @@ pub(crate) struct Uploads {
     tracker: Tracker,
     memory: Memory,
     tasks: Tasks,
-    reader: Arc<PinReader>,
     allocator: Arc<PinAllocator>,
-    shards: Arc<ShardedPins>,
     writer: Arc<PinWriter>,
-    owners: Arc<PinOwners>,
     connect_daemons: Arc<Notify>,
     block_sender: Arc<BlockSender>,
 }
@@ -56,11 +51,8 @@ pub(crate) struct Uploads {
 impl Uploads {
     pub(crate) fn new(
         handles: &Handles,
-        reader: &Arc<PinReader>,
         allocator: &Arc<PinAllocator>,
-        shards: &Arc<ShardedPins>,
         writer: &Arc<PinWriter>,
-        owners: &Arc<PinOwners>,
         block_sender: &Arc<BlockSender>,
     ) -> Arc<Self> {
         Arc::new(Self {
@@ -71,61 +63,80 @@ impl Uploads {
             tracker: handles.tracker.clone(),
             memory: handles.memory.clone(),
             tasks: handles.tasks.clone(),
-            reader: Arc::clone(reader),
             allocator: Arc::clone(allocator),
-            shards: Arc::clone(shards),
             writer: Arc::clone(writer),
-            owners: Arc::clone(owners),
             connect_daemons: Arc::clone(&handles.connect_daemons),
             block_sender: Arc::clone(block_sender),
         })
     }
 
-    /// Imports an upload. The blocks go to the allocated peers, and the root is pinned at the end. `proxied` is set
-    /// for an upload through the IPFS proxy, which keeps the options of an existing pin.
+    /// Imports an upload. The blocks go to the allocated peers, and the root is pinned at the end.
     pub(crate) fn add(
         self: &Arc<Self>,
         params: AddParams,
         options: ImportOptions,
-        proxied: Option<LocalBlocks>,
+        client: Client,
         upload: Box<dyn Upload>,
-        caller: Option<Arc<Token>>,
     ) -> Items<ImportEvent> {
         if let Err(refusal) = check_size(&Pin::with_options(Cid::default(), params.options.clone())) {
             return stream::iter([Err(refusal)]).boxed();
         }
-        let host = UploadHost { uploads: Arc::clone(self), caller, proxied };
+        let (uploads, party) = (Arc::clone(self), Party::upload(rand::random()));
+        let host = UploadHost { uploads, client, party, guards: Arc::default(), parts: Mutex::default() };
         with_memory(&self.memory, adder::memory_of(&params), move || {
             import_with(params, options, upload, Arc::new(host)).map(|item| item.map_err(Into::into)).boxed()
         })
     }
 }
 
+/// Who uploads, and how the roots are pinned.
+#[derive(Clone)]
+pub(crate) struct Client {
+    pub(crate) party: Party,
+    /// The name of the client's token. Empty if there is none.
+    pub(crate) author: String,
+    pub(crate) options: Options,
+    /// The role of the local daemon.
+    pub(crate) local: LocalBlocks,
+}
+
+/// The guards of the roots that the local daemon has and that are not pinned in the cluster yet. The lock is never held
+/// across an await.
+type Guards = Arc<Mutex<HashMap<Cid, Protection>>>;
+
 /// This peer's IPFS daemon as a destination for the blocks of an upload.
 struct LocalDestination {
-    ipfs: kubo::Client,
-    tracker: Tracker,
+    uploads: Arc<Uploads>,
     ingest: Ingest,
     /// Whether some blocks were stored by no other destination.
     is_alone: AtomicBool,
-    pinset: Pinset,
-    /// Whether the upload uses a token with the `add` scope. Such a token must not change existing pins, even in the
-    /// IPFS daemon.
-    is_add_only: bool,
+    /// Whether a pin must protect the blocks before the response, as in Kubo.
+    needs_pin: bool,
+    guards: Guards,
 }
 
 impl LocalDestination {
-    /// Protects an upload's blocks with a temporary pin, then pins each of the `new` roots whose DAG is complete. This
-    /// is used instead of `dag/import` if a root may lack blocks or is already pinned, because Kubo would drop and
-    /// recreate an existing pin.
-    async fn protect_blocks(&self, roots: &[Cid], new: &[Cid]) -> Result<(), kubo::Error> {
-        let protected = self.ingest.keep_until(AwaitedPins { cids: roots, is_remote: false }).await?;
-        for root in new {
-            if let Err(cause) = self.ipfs.pin_offline(root, -1).await {
-                info!(target: "adder", "{root} is incomplete, and the missing blocks will be fetched: {cause}");
+    /// Protects the blocks of an upload until the tracker has pinned `roots`.
+    async fn protect(&self, roots: &[Cid], may_lack: bool) -> Result<(), kubo::Error> {
+        let Uploads { ipfs, tracker, writer, consensus, .. } = &*self.uploads;
+        self.guards.lock().extend(roots.iter().map(|root| (*root, writer.protector.guard(*root))));
+        if !may_lack
+            && !self.needs_pin
+            && self.ingest.store_in_window(&writer.protector.windows, roots).await?
+        {
+            roots.iter().for_each(|root| tracker.protect_later(&Pin::new(*root)));
+            return Ok(());
+        }
+        // Kubo would drop and recreate an existing pin, and needs long to read a large DAG. It cannot pin a partial one.
+        if !may_lack && (self.needs_pin || self.ingest.is_short()) {
+            let n_pins = consensus.pinset().len().ok().and_then(|n_pins| usize::try_from(n_pins).ok());
+            if ipfs.unpinned_among(roots.to_vec(), n_pins.unwrap_or(usize::MAX)).await.len() == roots.len() {
+                self.guards.lock().values_mut().for_each(|guard| guard.on_daemon_pin(false));
+                return tracker.protect_with(roots, self.ingest.pin_roots(roots)).await;
             }
         }
-        protected.submitted();
+        self.ingest.keep_until(AwaitedPins { cids: roots, is_remote: false }).await?.submitted();
+        roots.iter().for_each(|root| tracker.protect_later(&Pin::new(*root)));
         Ok(())
     }
 
@@ -164,16 +175,9 @@ impl adder::Hold for LocalDestination {
     }
 
     async fn keep(&self, roots: &[Cid], may_lack: bool) -> Result<Vec<Cid>, Error> {
-        let may_change = |root: &Cid| !self.is_add_only || matches!(self.pinset.contains(root), Ok(false));
-        let n_pins = self.pinset.len().ok().and_then(|n_pins| usize::try_from(n_pins).ok());
-        let candidates = roots.iter().copied().filter(may_change).collect();
-        let new = self.ipfs.unpinned_among(candidates, n_pins.unwrap_or(usize::MAX)).await;
-        let protected = match may_lack || new.len() < roots.len() {
-            true => self.protect_blocks(roots, &new).await,
-            false => self.tracker.protect_with(roots, self.ingest.pin_roots(roots)).await,
-        };
-        protected.or_else(|cause| self.on_protection_failure(&cause))?;
-        Ok(new)
+        self.protect(roots, may_lack).await.or_else(|cause| self.on_protection_failure(&cause))?;
+        // The guards undo the pins in the daemon, so the importer has none to undo.
+        Ok(Vec::new())
     }
 
     async fn keep_until(&self, pin: Cid) -> Result<Box<dyn adder::Guard>, Error> {
@@ -189,10 +193,63 @@ impl adder::Hold for LocalDestination {
 /// The importer's view of this peer during one upload.
 struct UploadHost {
     uploads: Arc<Uploads>,
-    /// The scoped token of the request, if any.
-    caller: Option<Arc<Token>>,
-    /// The role of the local daemon, if the upload came through the IPFS proxy.
-    proxied: Option<LocalBlocks>,
+    client: Client,
+    /// The party that claims the parts of a sharded upload until its meta pin is written.
+    party: Party,
+    guards: Guards,
+    /// The parts that have such a claim. The lock is never held across an await.
+    parts: Mutex<HashSet<Cid>>,
+}
+
+impl UploadHost {
+    fn request(&self, cid: Cid, change: Change) -> Request {
+        let (author, protection) = (self.client.author.clone(), self.guards.lock().remove(&cid));
+        Request {
+            source: Source::Upload,
+            author,
+            protection,
+            ..Request::new(cid, self.client.party.clone(), change)
+        }
+    }
+
+    /// Writes a meta pin. Then releases its parts, and removes those of an earlier upload that it has replaced.
+    async fn pin_meta(&self, meta: Pin) -> Result<Pin, Error> {
+        let writer = &self.uploads.writer;
+        let before =
+            writer.reader.get_submitted(&meta.cid).await?.filter(|before| before.pin_type == PinType::Meta);
+        let pin = writer
+            .apply(self.request(meta.cid, Change::Claim(Box::new(meta.clone()), self.client.options)))
+            .await?;
+        let cleanup = async {
+            writer.reader.get_submitted(&meta.cid).await?;
+            for cid in writer.shards.sharded_parts(&meta).await? {
+                // If the pin has kept its old shards, the new ones are removed when the upload ends.
+                if pin.reference == meta.reference && self.parts.lock().contains(&cid) {
+                    writer.apply(Request::new(cid, self.party.clone(), Change::Release)).await?;
+                    self.parts.lock().remove(&cid);
+                }
+            }
+            match before.filter(|before| before.reference != pin.reference) {
+                Some(before) => {
+                    parts::remove_unused(writer, writer.shards.sharded_parts(&before).await?, None).await
+                }
+                None => Ok(()),
+            }
+        };
+        if let Err(cause) = cleanup.await {
+            warn!(target: "adder", "old shards of {} may stay pinned: {}", pin.cid, cause.message);
+        }
+        Ok(pin)
+    }
+}
+
+impl Drop for UploadHost {
+    fn drop(&mut self) {
+        let parts: Vec<Cid> = self.parts.lock().iter().copied().collect();
+        if !parts.is_empty() {
+            drop(self.take_back(parts));
+        }
+    }
 }
 
 #[async_trait]
@@ -203,9 +260,9 @@ impl Host for UploadHost {
 
     async fn allocate(&self, options: &PinOptions) -> Result<Vec<PeerId>, Error> {
         let Uploads { peer, allocator, connect_daemons, .. } = &*self.uploads;
-        let without_self = match self.proxied {
-            Some(LocalBlocks::Only) => return Ok(vec![allocator.local_destination()?]),
-            Some(LocalBlocks::Never) => allocator.allocate_blocks(options, &[*peer]).await.ok(),
+        let without_self = match self.client.local {
+            LocalBlocks::Only => return Ok(vec![allocator.local_destination()?]),
+            LocalBlocks::Never => allocator.allocate_blocks(options, &[*peer]).await.ok(),
             _ => None,
         };
         // The client may read the content through the local daemon next, and a destination that fails must fetch it.
@@ -236,107 +293,71 @@ impl Host for UploadHost {
         let is_go =
             |peer: &PeerId| network.speaks(peer, rpc::PROTOCOL) && !network.speaks(peer, SNAPSHOT_PROTOCOL);
         let has_only_go_peers = self.uploads.consensus.kind() == "crdt"
-            && self.proxied != Some(LocalBlocks::Never)
+            && self.client.local != LocalBlocks::Never
             && !destinations.is_empty()
             && destinations.iter().all(is_go);
         if !destinations.contains(&self.uploads.peer)
             && !has_only_go_peers
-            && self.proxied != Some(LocalBlocks::Always)
+            && self.client.local != LocalBlocks::Always
         {
             return None;
         }
-        let ipfs = self.uploads.ipfs.clone();
-        let ingest = Ingest::new(ipfs.clone(), self.uploads.tasks.clone());
+        let uploads = Arc::clone(&self.uploads);
         Some(Arc::new(LocalDestination {
-            ipfs,
-            tracker: self.uploads.tracker.clone(),
-            ingest,
+            ingest: Ingest::new(uploads.ipfs.clone(), uploads.tasks.clone()),
             is_alone: AtomicBool::new(false),
-            pinset: self.uploads.consensus.pinset(),
-            is_add_only: add_only_token(self.caller.as_deref()).is_some(),
+            needs_pin: self.client.options == Options::Merge
+                && uploads.writer.protector.is_kubo_mode.load(Ordering::Relaxed),
+            guards: Arc::clone(&self.guards),
+            uploads,
         }))
     }
 
-    fn let_go(&self, roots: Vec<Cid>) {
-        let (uploads, stop) = (Arc::clone(&self.uploads), self.uploads.tasks.token());
-        self.uploads.tasks.spawn("letting go what was not pinned", async move {
-            // A pinset write that was reported as failed may still take effect, so wait for pending writes before
-            // releasing the content. This daemon may have the only replica.
-            tokio::select! {
-                biased;
-                () = uploads.consensus.wait_for_pending_writes() => {}
-                () = stop.cancelled() => return,
+    async fn pin(&self, pin: Pin) -> Result<Pin, Error> {
+        let cid = pin.cid;
+        let change = match pin.pin_type {
+            PinType::Meta => return self.pin_meta(pin).await,
+            PinType::Shard | PinType::ClusterDag => {
+                self.parts.lock().insert(cid);
+                Change::ClaimPart(Box::new(pin), self.party.clone())
             }
-            for root in roots {
-                uploads.ipfs.on_unpinned(&root);
-                uploads.tracker.unprotect(&root).await;
-            }
-        });
-    }
-
-    async fn pin(&self, mut pin: Pin) -> Result<Pin, Error> {
-        if pin.pin_type == PinType::Shard
-            && let Some(shared) =
-                self.uploads.reader.get_local(&pin.cid)?.filter(|stored| stored.pin_type == PinType::Shard)
-        {
-            // Another sharded pin may use the same shard, so the shard's replication factors must not decrease.
-            self.uploads.allocator.apply_default_factors(&mut pin);
-            let factors = larger_factors(&pin.options, &shared.options);
-            if factors.1 != pin.options.replication_factor_max {
-                pin.allocations = shared.allocations;
-            }
-            (pin.options.replication_factor_min, pin.options.replication_factor_max) = factors;
-            if pin.options.expire_at != shared.options.expire_at {
-                pin.options.expire_at = Time::ZERO;
-            }
-        }
-        if pin.pin_type == PinType::Data && self.proxied.is_some() {
-            return Ok(self
-                .uploads
-                .owners
-                .pin(pin, &Owner::User, Source::Upload, self.caller.as_deref())
-                .await?);
-        }
-        if pin.pin_type != PinType::Meta {
-            return Ok(self.uploads.writer.submit(pin, Source::Upload, self.caller.as_deref()).await?);
-        }
-        let before = self.uploads.reader.get_local(&pin.cid)?;
-        let pin = self.uploads.writer.submit(pin, Source::Upload, self.caller.as_deref()).await?;
-        if let Some(before) = before
-            && let Err(cause) = self.uploads.shards.replace_meta(&before, &pin).await
-        {
-            warn!(target: "adder", "the old shards of {} stay pinned: {}", pin.cid, cause.message);
-        }
-        Ok(pin)
+            _ => Change::Claim(Box::new(pin), self.client.options),
+        };
+        Ok(self.uploads.writer.apply(self.request(cid, change)).await?)
     }
 
     async fn is_pinned(&self, cid: &Cid) -> Result<bool, Error> {
         // The pinset must be up to date for this read. A failed upload is rolled back by unpinning every CID that was
         // reported here as not pinned, so an outdated result could remove an existing pin.
-        Ok(self.uploads.reader.get_current(cid).await?.is_some())
+        Ok(self.uploads.writer.reader.get_fresh(cid).await?.is_some())
     }
 
     fn take_back(&self, cids: Vec<Cid>) -> oneshot::Receiver<()> {
         let (done, end) = oneshot::channel();
-        let uploads = Arc::clone(&self.uploads);
+        let (uploads, party) = (Arc::clone(&self.uploads), self.party.clone());
+        self.parts.lock().retain(|cid| !cids.contains(cid));
         self.uploads.tasks.spawn("taking back the pins of a failed add", async move {
-            let mut done = Some(done);
-            if uploads.consensus.health(false).await.is_some_and(|raft| raft.leader.is_none()) {
-                // Without a Raft leader each unpin would time out, so the client gets its error without waiting for the
-                // rollback.
-                done = None;
-            }
-            for cid in cids {
-                info!(target: "adder", "unpinning {cid}: its add has failed");
-                let pin = uploads.reader.get_local(&cid).ok().flatten().unwrap_or_else(|| Pin::new(cid));
-                if let Err(cause) = uploads.consensus.log_unpin(pin).await {
-                    warn!(target: "adder", "{cid} of a failed add stays pinned: {cause}");
-                    done = None;
+            // Without a Raft leader each write would time out, so the client gets its error without waiting for them.
+            let has_leader = uploads.consensus.health(false).await.is_none_or(|raft| raft.leader.is_some());
+            let done = Some(done).filter(|_| has_leader);
+            let writer = &uploads.writer;
+            let rollback = async {
+                for cid in &cids {
+                    info!(target: "adder", "releasing {cid}: its add has failed");
+                    if let Err(cause) = writer.apply(Request::new(*cid, party.clone(), Change::Release)).await
+                        && cause.kind != ErrorKind::NotFound
+                    {
+                        return Err(cause);
+                    }
                 }
-                uploads.ipfs.on_unpinned(&cid);
+                parts::remove_unused(writer, cids.clone(), None).await
+            };
+            match rollback.await {
+                // The receiver is closed if the import was cancelled.
+                Ok(()) => drop(done.map(|done| done.send(()))),
+                Err(cause) => warn!(target: "adder", "the shards of a failed add stay pinned: {cause}"),
             }
-            // The receiver is closed if the import was cancelled.
-            let _ = done.map(|done| done.send(()));
+            cids.iter().for_each(|cid| uploads.ipfs.on_unpinned(cid));
         });
         end
     }

@@ -24,6 +24,8 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep_until, timeout_at};
 use tracing::debug;
 
+use crate::cluster::ipfs::gc_windows::GcWindows;
+
 /// How long an upload holds the IPFS daemon's GC lock at a time.
 const SEGMENT_DURATION: Duration = Duration::from_secs(3);
 
@@ -150,6 +152,32 @@ impl Ingest {
         stored.inspect_err(|cause| self.segments.lock().failure = Some(cause.clone())).map(|()| None)
     }
 
+    /// Returns whether the upload has needed no temporary pin so far.
+    pub(crate) fn is_short(&self) -> bool {
+        self.segments.lock().sealed.is_empty()
+    }
+
+    /// Writes a small upload of a burst under the GC lock that `windows` shares between requests. Returns false if the
+    /// upload is not of that kind, or if the lock was not held throughout.
+    pub(crate) async fn store_in_window(
+        &self,
+        windows: &Arc<GcWindows>,
+        roots: &[Cid],
+    ) -> Result<bool, Error> {
+        let unstored = self
+            .segments
+            .lock()
+            .small
+            .as_ref()
+            .filter(|small| !small.is_stored)
+            .map(|small| small.blocks.clone());
+        let Some(mut blocks) = unstored else { return Ok(false) };
+        let Some(window) = windows.held().await else { return Ok(false) };
+        blocks.retain(|block| !block.is_spare);
+        self.ipfs.put_blocks(blocks).await?;
+        Ok(roots.iter().all(|root| window.add_stored(*root)))
+    }
+
     /// Pins roots that the IPFS daemon has not pinned yet. Fails if a block of their DAGs is missing. Returns false if
     /// the daemon was busy, so that only temporary pins protect the blocks.
     pub(crate) async fn pin_roots(&self, roots: &[Cid]) -> Result<bool, Error> {
@@ -157,8 +185,9 @@ impl Ingest {
         if self.pin_small(pin).await?.is_some() {
             return Ok(true);
         }
-        let is_short = self.segments.lock().sealed.is_empty();
-        if is_short && let Some(segment) = self.claim_last().await? {
+        if self.is_short()
+            && let Some(segment) = self.claim_last().await?
+        {
             return pin(segment).await.map(|()| true);
         }
         // Traversing a large DAG takes a long time, so pin with `pin/add`, which reports progress, rather than

@@ -11,7 +11,7 @@ use std::time::Duration;
 use base::task::Tasks;
 use cluster_compat::api::{Error, FetchLimits, FetchProgress, Items, Result};
 use cluster_compat::rpc::lines::documents;
-use cluster_compat::types::{Cid, Owner, PeerId, Pin, PinType, Token, TrackerStatus};
+use cluster_compat::types::{Cid, PeerId, Pin, PinType, TrackerStatus};
 use futures::channel::mpsc;
 use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _, future, stream};
 use kubo::IpfsPinStatus;
@@ -22,16 +22,13 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout};
 use wire::daemon::FetchRequest;
 
-use super::owners::PinOwners;
-use super::upper_pins::UpperPins;
-use super::writer::{Source, check_size};
+use super::protection::Protection;
+use super::{Options, PinWriter, Request, Source};
 use crate::cluster::handles::Handles;
 use crate::cluster::internal_error;
 use crate::cluster::ipfs::daemons::{Daemons, daemon_error, peer_error};
 use crate::cluster::membership::members::MemberClient;
 use crate::cluster::pins::allocate::PinAllocator;
-use crate::cluster::pins::reader::PinReader;
-use crate::placement::Placement;
 
 /// Kubo's error message for a pin that exceeded its `timeout`.
 const TIMED_OUT: &str = "pin: context deadline exceeded";
@@ -39,28 +36,22 @@ const TIMED_OUT: &str = "pin: context deadline exceeded";
 /// How long another peer may take to show that its daemon responds, or to make its pin visible on this peer.
 const PEER_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How long a daemon may take to finish or abandon a pin whose request was cancelled.
-const CANCEL_DELAY: Duration = Duration::from_secs(1);
-
 const POLL_EVERY: Duration = Duration::from_millis(50);
 
 /// Fetches content and then pins it in the cluster.
 pub(crate) struct PinFetcher {
     ipfs: kubo::Client,
-    placement: Placement,
     tasks: Tasks,
     members: Arc<MemberClient>,
-    reader: Arc<PinReader>,
     allocator: Arc<PinAllocator>,
-    owners: Arc<PinOwners>,
-    upper_pins: Arc<UpperPins>,
+    writer: Arc<PinWriter>,
     daemons: Arc<Daemons>,
 }
 
 /// Who has asked for a pin.
 pub(crate) enum Origin {
-    /// A client of this peer, with its scoped token if it has one.
-    Client(Option<Arc<Token>>),
+    /// A client of this peer, with the name of its token if it has one.
+    Client(String),
     /// Another peer, whose own daemon could not fetch the content.
     Peer,
 }
@@ -75,42 +66,20 @@ struct ProgressLine {
     bytes: u64,
 }
 
-/// A pin in the local daemon that has no cluster pin yet. Dropping the guard removes it, unless the pinset has it by
-/// then.
-struct DaemonPin {
-    fetcher: Arc<PinFetcher>,
-    cid: Option<Cid>,
-}
-
-impl Drop for DaemonPin {
-    fn drop(&mut self) {
-        let (Some(cid), owners) = (self.cid, Arc::clone(&self.fetcher.owners)) else { return };
-        self.fetcher.tasks.spawn_until_stopped("discarding a daemon pin", async move {
-            sleep(CANCEL_DELAY).await;
-            owners.discard_daemon_pin(cid).await;
-        });
-    }
-}
-
 impl PinFetcher {
     pub(crate) fn new(
         handles: &Handles,
         members: &Arc<MemberClient>,
-        reader: &Arc<PinReader>,
         allocator: &Arc<PinAllocator>,
-        owners: &Arc<PinOwners>,
-        upper_pins: &Arc<UpperPins>,
+        writer: &Arc<PinWriter>,
         daemons: &Arc<Daemons>,
     ) -> Arc<Self> {
         Arc::new(Self {
             ipfs: handles.ipfs.clone(),
-            placement: handles.placement.clone(),
             tasks: handles.tasks.clone(),
             members: Arc::clone(members),
-            reader: Arc::clone(reader),
             allocator: Arc::clone(allocator),
-            owners: Arc::clone(owners),
-            upper_pins: Arc::clone(upper_pins),
+            writer: Arc::clone(writer),
             daemons: Arc::clone(daemons),
         })
     }
@@ -132,19 +101,15 @@ impl PinFetcher {
         origin: Origin,
         mut progress: mpsc::Sender<FetchProgress>,
     ) -> Result<()> {
-        let (caller, may_forward) = match origin {
-            Origin::Client(caller) => (caller, true),
-            Origin::Peer => (None, false),
-        };
         let (pin, limits, started_at) = (&request.pin, request.limits, Instant::now());
-        // Refuse what the cluster would refuse before a download of any size is started.
-        check_size(pin)?;
-        let existing = operation(self.owners.check(pin, caller.as_deref())).await?;
-        if existing.is_none() && pin.options.pin_update.is_none() {
-            self.allocator.allocate_blocks(&pin.options, &[]).await?;
+        let mut write = Request::claim(request.party.clone(), pin.clone(), Options::Merge);
+        let may_forward = matches!(origin, Origin::Client(_));
+        if let Origin::Client(author) = origin {
+            write.author = author;
         }
-        let mut guard = DaemonPin { fetcher: Arc::clone(&self), cid: None };
-        let mut source = Source::Network;
+        // Refuse what the cluster would refuse before a download of any size is started.
+        let existing = operation(self.writer.check(&mut write)).await?;
+        let mut guard = self.writer.protector.guard(pin.cid);
         if !self.has_replica(existing.as_ref(), pin).await {
             let fetch = self.fetch(pin, limits.is_offline, &mut guard, &mut progress);
             let fetched = timeout(limits.timeout.unwrap_or(Duration::MAX), fetch).await;
@@ -160,25 +125,18 @@ impl PinFetcher {
             }
             // A lower cluster may have put the content on other daemons than the one that this peer can check.
             if !self.ipfs.is_cluster() {
-                source = Source::LocalDag;
+                write.source = Source::LocalDag;
             }
         }
         // The write runs in its own task, because a client that leaves now must not interrupt it.
         let (respond_to, response) = oneshot::channel();
-        let this = Arc::clone(&self);
+        let (writer, write) = (Arc::clone(&self.writer), Request { protection: Some(guard), ..write });
         self.tasks.spawn_until_stopped("pinning fetched content", async move {
-            let (pin, caller) = (request.pin, caller.as_deref());
-            let written = match request.upper_cluster {
-                Some(through) => operation(this.upper_pins.pin(pin, through, source, caller)).await,
-                None => operation(this.owners.pin(pin, &Owner::User, source, caller)).await,
-            };
-            guard.cid = guard.cid.filter(|_| written.is_err());
-            drop(guard);
-            let _ = respond_to.send(written);
+            let _ = respond_to.send(operation(writer.apply(write)).await);
         });
         let pin = response.await.map_err(|_| Error::internal("the peer is shutting down"))??;
         // With CRDT batching, this commits the write, so that the client's next command sees it.
-        self.reader.get_fresh(&pin.cid).await.map(drop)
+        self.writer.reader.get_submitted(&pin.cid).await.map(drop)
     }
 
     /// Returns whether some peer has already pinned everything that `wanted` covers.
@@ -186,8 +144,7 @@ impl PinFetcher {
         match existing {
             Some(pin) if pin.pin_type == PinType::Meta => true,
             Some(pin) if pin.max_depth != 0 || wanted.max_depth == 0 => {
-                let peers = self.allocator.possible_holders(pin);
-                !self.placement.holders_among(&pin.cid, &peers).await.pinned.is_empty()
+                self.allocator.n_replicas(pin).await > 0
             }
             _ => false,
         }
@@ -198,7 +155,7 @@ impl PinFetcher {
         &self,
         pin: &Pin,
         is_offline: bool,
-        guard: &mut DaemonPin,
+        guard: &mut Protection,
         progress: &mut mpsc::Sender<FetchProgress>,
     ) -> Result<(), kubo::Error> {
         let (cid, depth) = (pin.cid, pin.max_depth);
@@ -206,14 +163,16 @@ impl PinFetcher {
             Ok::<_, kubo::Error>(self.ipfs.pin_ls_cid(&cid, depth).await?.is_pinned(depth))
         };
         // Kubo drops an existing pin while it pins the CID again, so that request must not be sent.
-        if !is_pinned(cid, -1).await? && (depth != 0 || !is_pinned(cid, 0).await?) {
+        let was_recursive = is_pinned(cid, -1).await?;
+        let was_direct = !was_recursive && is_pinned(cid, 0).await?;
+        if !was_recursive && (depth != 0 || !was_direct) {
             let command = match pin.options.pin_update {
                 Some(from) if is_pinned(from, -1).await? => {
                     format!("pin/update?arg={from}&arg={cid}&unpin=false")
                 }
                 _ => format!("pin/add?arg={cid}&recursive={}&progress=true", depth != 0),
             };
-            guard.cid = Some(cid);
+            guard.on_daemon_pin(was_direct);
             self.daemons.prepare_read();
             let output = self.ipfs.run(&format!("{command}&offline={is_offline}")).await?;
             let mut lines = documents::<ProgressLine>(output.body.map_err(daemon_error).boxed());
@@ -271,7 +230,7 @@ impl PinFetcher {
         progress: &mut mpsc::Sender<FetchProgress>,
     ) -> Result<()> {
         let version = |pin: Option<Pin>| pin.map(|pin| wire::pin_pb::encode(&pin));
-        let before = version(self.reader.get_local(&request.pin.cid)?);
+        let before = version(self.writer.reader.get_local(&request.pin.cid)?);
         let mut replies =
             self.members.request_list(peer, Call::FetchAndPin, vec![wire::daemon::encode_fetch(request)]);
         while let Some(reply) = replies.try_next().await.map_err(peer_error)? {
@@ -279,7 +238,7 @@ impl PinFetcher {
         }
         // The client's next command should see the pin. It has been written, so a timeout is not an error.
         let until = Instant::now() + PEER_TIMEOUT;
-        while version(self.reader.get_local(&request.pin.cid)?) == before && Instant::now() < until {
+        while version(self.writer.reader.get_local(&request.pin.cid)?) == before && Instant::now() < until {
             sleep(POLL_EVERY).await;
         }
         Ok(())

@@ -1,8 +1,26 @@
-//! The write path.
+//! The write path. Every change that a client or a job of this peer makes to a pin is a [`Request`], and
+//! [`PinWriter::apply`] applies it. Only the placement controller writes otherwise, and it changes only allocations.
+//!
+//! ```text
+//!   authorise ─► forward to the coordinator ─► lock the CID ─► read ─► decide ─► allocate ─► protect ─► commit
+//!   (request)    (coordinator)                 (locks)                 (decide)              (protection)
+//! ```
+//!
+//! Invariants:
+//! - A request changes only the claims that its party may change. `decide` enforces that, and does no I/O.
+//! - A pin with marks is rewritten only by compare-and-swap. If an unconditional write displaces a claim that it had not
+//!   seen, the claim is restored (`pending`).
+//!
+//! `docs/design/writes.md` explains the design.
 
-pub(super) mod callers;
-pub(super) mod edit;
+mod coordinator;
+mod decide;
 pub(super) mod fetch;
-pub(super) mod owners;
-pub(super) mod upper_pins;
-pub(super) mod writer;
+mod locks;
+pub(super) mod pending;
+pub(super) mod protection;
+mod request;
+mod writer;
+
+pub(super) use self::request::{Change, Options, Request, Source, check_size};
+pub(super) use self::writer::PinWriter;

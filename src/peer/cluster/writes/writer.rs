@@ -1,59 +1,55 @@
-//! Pin, unpin and pin update. Go: `cluster.go`, `pin`, `Unpin`, `PinUpdate`.
+//! Applies requests to the pinset.
 
 use std::sync::Arc;
 
-use base::task::Tasks;
-use cluster_compat::api::{Error, Result};
+use cluster_compat::api::{Error, ErrorKind, Result};
 use cluster_compat::config;
 use cluster_compat::go::time::Time;
-use cluster_compat::types::{Cid, EventKind, Pin, PinMode, PinOptions, PinType, Token};
-use kubo::LocalContent;
-use state::consensus::Consensus;
+use cluster_compat::types::{Cid, Pin, PinType};
+use state::Stored;
+use state::consensus::{Consensus, Replacement, operation};
 use tokio::sync::Notify;
-use tracing::{error, info};
+use tracing::info;
 use tracker::Tracker;
+use wire::edit::Edited;
 use wire::pin_pb;
 
-use super::callers::{Authors, add_only_token, check_no_mfs_root, check_unchanged};
+use super::coordinator::Coordinators;
+use super::decide::{Action, Facts, decide};
+use super::pending::PendingWrites;
+use super::protection::Protector;
+use super::request::{Change, Options, Request, Source};
 use crate::cluster::handles::Handles;
+use crate::cluster::membership::members::MemberClient;
 use crate::cluster::pins::allocate::PinAllocator;
+use crate::cluster::pins::parts;
 use crate::cluster::pins::reader::PinReader;
 use crate::cluster::pins::sharded::ShardedPins;
 use crate::cluster::{internal_error, refuse_follower};
 use crate::placement::Placement;
 
-/// Where the content of a new pin comes from.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Source {
-    /// The content is somewhere in IPFS, possibly only in this peer's daemon.
-    Network,
-    /// A client has just stored the root block in this peer's IPFS daemon.
-    LocalBlock,
-    /// This peer's IPFS daemon has just fetched and pinned all of the content.
-    LocalDag,
-    /// The content comes from an upload, which has already protected its blocks from garbage collection.
-    Upload,
-}
+/// Maximum number of attempts of a request that keeps losing to concurrent writes of the same pin.
+const MAX_ATTEMPTS: usize = 64;
 
-/// Validates, allocates and writes pins and unpins. In its methods, `caller` is the scoped token of the request, if
-/// any.
+/// The only component that changes the claims and options of pins.
 pub(crate) struct PinWriter {
     config: Arc<config::Cluster>,
     consensus: Arc<dyn Consensus>,
-    ipfs: kubo::Client,
     tracker: Tracker,
     placement: Placement,
-    authors: Arc<Authors>,
+    pending: Arc<PendingWrites>,
     connect_daemons: Arc<Notify>,
-    tasks: Tasks,
-    reader: Arc<PinReader>,
+    coordinators: Coordinators,
     allocator: Arc<PinAllocator>,
-    shards: Arc<ShardedPins>,
+    pub(crate) reader: Arc<PinReader>,
+    pub(crate) shards: Arc<ShardedPins>,
+    pub(crate) protector: Arc<Protector>,
 }
 
 impl PinWriter {
     pub(crate) fn new(
         handles: &Handles,
+        members: &Arc<MemberClient>,
         reader: &Arc<PinReader>,
         allocator: &Arc<PinAllocator>,
         shards: &Arc<ShardedPins>,
@@ -61,278 +57,221 @@ impl PinWriter {
         Arc::new(Self {
             config: Arc::clone(&handles.config),
             consensus: Arc::clone(&handles.consensus),
-            ipfs: handles.ipfs.clone(),
             tracker: handles.tracker.clone(),
             placement: handles.placement.clone(),
-            authors: Arc::clone(&handles.authors),
+            pending: Arc::clone(&handles.pending),
             connect_daemons: Arc::clone(&handles.connect_daemons),
-            tasks: handles.tasks.clone(),
-            reader: Arc::clone(reader),
+            coordinators: Coordinators::new(handles, members),
             allocator: Arc::clone(allocator),
+            reader: Arc::clone(reader),
             shards: Arc::clone(shards),
+            protector: Protector::new(handles),
         })
     }
 
-    /// Pins content that is already in IPFS. Returns the pin as submitted.
-    pub(crate) async fn pin(self: &Arc<Self>, pin: Pin, caller: Option<&Token>) -> Result<Pin> {
-        self.submit(pin, Source::Network, caller).await
+    /// Applies a request. Returns the pin as it was written, or as it was before a removal.
+    pub(crate) async fn apply(&self, mut request: Request) -> Result<Pin> {
+        refuse_follower(&self.config)?;
+        request.authorise()?;
+        let (cid, is_claim) = (request.cid, request.wanted().is_some());
+        let mut guard = request.protection.take().or_else(|| is_claim.then(|| self.protector.guard(cid)));
+        let coordinators = self.coordinators.of(&request);
+        if !coordinators.is_empty() {
+            // The coordinator's refusal would reach the client as a server error.
+            if let Err(cause) = Box::pin(self.plan(&request)).await
+                && cause.kind == ErrorKind::BadRequest
+            {
+                return Err(cause);
+            }
+            if let Some((pin, guard)) = request.wanted().zip(guard.as_mut()) {
+                self.protector.protect(pin, request.source, guard).await?;
+            }
+            if let Some(pin) = Box::pin(self.coordinators.forward(&request, &coordinators)).await? {
+                if let Some(guard) = guard {
+                    self.connect_daemons.notify_one();
+                    self.tracker.resync(cid).await;
+                    guard.commit(&pin);
+                }
+                return Ok(pin);
+            }
+        }
+        let _lock = self.protector.locks.lock(cid).await;
+        for _ in 0..MAX_ATTEMPTS {
+            let (read, mut pin, action) = self.plan(&request).await?;
+            let existing = read.as_ref().map(|read| &read.pin);
+            self.allocate(&mut pin, existing, action).await?;
+            if let Some(guard) = &mut guard {
+                self.protector.protect(&pin, request.source, guard).await?;
+            }
+            if let Some(meta) = existing.filter(|existing| existing.pin_type == PinType::Meta) {
+                Box::pin(parts::follow(
+                    self,
+                    meta,
+                    (action != Action::Delete).then_some(&pin),
+                    &request.change,
+                ))
+                .await?;
+            }
+            let removed = existing.filter(|_| matches!(request.change, Change::Remove)).cloned();
+            if self.commit(&request, read, &pin, action).await? {
+                if let Some(guard) = guard {
+                    self.connect_daemons.notify_one();
+                    guard.commit(&pin);
+                }
+                return Ok(removed.unwrap_or(pin));
+            }
+        }
+        Err(Error::internal(format!("the pin of {cid} kept changing during the write; try again")))
     }
 
-    /// Validates a pin, fills in defaults, allocates it and writes it. Every pin request goes through this method.
-    /// Returns the pin as submitted.
-    pub(crate) async fn submit(
-        self: &Arc<Self>,
-        mut pin: Pin,
-        source: Source,
-        caller: Option<&Token>,
-    ) -> Result<Pin> {
-        refuse_follower(&self.config)?;
-        if let Some(from) = pin.options.pin_update
-            && from != pin.cid
+    /// Applies a request that another peer has forwarded together with its version of the pin. Returns `None` if this
+    /// peer is a follower, or does not receive the version that an edit needs in time.
+    pub(crate) async fn coordinate(&self, request: Request, version: u64) -> Result<Option<Edited>> {
+        let cid = request.cid;
+        // If this peer has just removed the pin, the sender's version never arrives.
+        if self.config.follower_mode
+            || !self.coordinators.wait_until(&cid, |own| own >= version).await
+                && matches!(request.change, Change::Edit(_))
         {
-            return Box::pin(self.update(from, pin.cid, &pin.options, caller)).await;
+            return Ok(None);
         }
-        if let Some(existing) = self.existing_to_keep(&pin, source, caller).await? {
-            return Ok(existing);
+        let pin = operation(self.apply(Request { is_forwarded: true, ..request })).await?;
+        // A batched write has no version until it is committed.
+        self.reader.get_submitted(&cid).await?;
+        Ok(Some((pin, self.coordinators.version_of(&cid))))
+    }
+
+    /// Returns the existing pin, or the reason why [`Self::apply`] would refuse a request. Changes nothing.
+    pub(crate) async fn check(&self, request: &mut Request) -> Result<Option<Pin>> {
+        refuse_follower(&self.config)?;
+        request.authorise()?;
+        let (read, pin, action) = self.plan(request).await?;
+        if read.is_none() && matches!(action, Action::Allocate { .. }) {
+            self.allocator.allocate_blocks(&pin.options, &[]).await?;
         }
-        // If the pin exists locally, wait for all acknowledged writes and read it again. A new pin skips that wait,
-        // because the client gets no response before the write is committed.
-        let existing = match self.reader.get_local(&pin.cid)? {
-            Some(_) => self.reader.get_current(&pin.cid).await?.map(|stored| stored.pin),
+        Ok(read.map(|read| read.pin))
+    }
+
+    /// Reads the pin, and decides what the request does to it.
+    async fn plan(&self, request: &Request) -> Result<(Option<Stored>, Pin, Action)> {
+        let (cid, pinset) = (&request.cid, self.consensus.pinset());
+        let mut read = pinset.stored(cid).map_err(internal_error)?;
+        // The users' new pin does not depend on what it replaces, so it need not wait for a quorum or a batch.
+        let is_independent =
+            matches!(request.change, Change::Claim(_, Options::Replace)) && !request.party.is_restricted();
+        if read.is_some() || !is_independent || self.pending.has_marks(cid) {
+            self.consensus.refresh_pin(cid).await.map_err(internal_error)?;
+            self.consensus.settle(cid).await.map_err(internal_error)?;
+            read = pinset.stored(cid).map_err(internal_error)?;
+        }
+        let from: Option<Cid> = match &request.change {
+            Change::Claim(pin, _) => pin.options.pin_update.filter(|from| from != cid),
+            _ => None,
+        };
+        let updated = match from {
+            Some(from) => Some(Box::pin(self.reader.get_fresh(&from)).await?.ok_or_else(Error::not_found)?),
             None => None,
         };
-        self.allocator.apply_default_factors(&mut pin);
-        pin.options.check_factors().map_err(internal_error)?;
-        pin.options.check_expiry().map_err(internal_error)?;
-        if let Some(existing) = &existing {
-            check_repin(existing, &pin)?;
-        }
-        pin.timestamp = Time::now();
-        if pin.pin_type != PinType::Meta && pin.allocations.as_ref().is_none_or(Vec::is_empty) {
-            let chosen = self.allocator.reallocate(&pin.cid, existing.as_ref(), &pin.options).await?;
-            pin.allocations = Some(chosen);
-        } else if pin.allocations.as_ref().is_some_and(|peers| !peers.is_empty()) {
-            // An upload has just chosen these peers as the destinations of its blocks.
-            self.allocator.record_choice(&pin.cid);
-        }
-        match pin.allocations.as_deref() {
-            None | Some([]) => info!(target: "cluster", "pinning {} everywhere:", pin.cid),
-            Some(peers) => {
-                let peers: Vec<String> = peers.iter().map(ToString::to_string).collect();
-                info!(target: "cluster", "pinning {} on [{}]:", pin.cid, peers.join(" "));
-            }
-        }
-        self.protect_and_write(pin, source, caller).await
-    }
-
-    /// Protects the local copy of the content from the IPFS daemon's garbage collector. Fails if the daemon has lost
-    /// what it should have according to `source`.
-    pub(crate) async fn protect(&self, pin: &Pin, source: Source) -> Result<Option<LocalContent>> {
-        let tracker = &self.tracker;
-        let mut content = match source != Source::Upload && pin.pin_type != PinType::Meta {
-            true => tracker.protect(pin).await,
-            false => None,
+        let facts = Facts {
+            existing: read.as_ref().map(|read| &read.pin),
+            updated: updated.as_ref(),
+            default_factors: (self.config.replication_factor_min, self.config.replication_factor_max),
+            peername: &self.config.peername,
+            now: Time::now(),
         };
-        if source == Source::LocalBlock && content == Some(LocalContent::Incomplete) {
-            // The rest of the DAG may be on other IPFS nodes, but the root block is only in this daemon, so protect it
-            // with a direct pin.
-            content = Box::pin(tracker.protect(&Pin { max_depth: 0, ..pin.clone() })).await;
-        }
-        if matches!(
-            (source, content),
-            (Source::LocalBlock, None | Some(LocalContent::Absent))
-                | (Source::LocalDag, Some(LocalContent::Absent | LocalContent::Incomplete))
-        ) {
-            return Err(Error::internal(format!(
-                "{} could not be pinned before a garbage collection or a failure of the IPFS daemon; store it again",
-                pin.cid
-            )));
-        }
-        Ok(content)
+        let (pin, action) = decide(request, facts)?;
+        Ok((read, pin, action))
     }
 
-    /// Protects the local copy of the content, then writes the pin.
-    async fn protect_and_write(
-        self: &Arc<Self>,
-        pin: Pin,
-        source: Source,
-        caller: Option<&Token>,
-    ) -> Result<Pin> {
-        let Self { tracker, consensus, placement, authors, .. } = &**self;
-        check_size(&pin)?;
-        let content = self.protect(&pin, source).await?;
-        // Another client may have created the pin while peers were chosen and the content was protected.
-        if let Some(existing) = self.existing_to_keep(&pin, Source::Upload, caller).await? {
-            return Ok(existing);
-        }
-        let write = consensus.log_pin(pin.clone());
-        if let Err(cause) = authors.attribute((pin.cid, EventKind::Pinned), caller, write).await {
-            if content == Some(LocalContent::Pinned) && cause.may_take_effect() {
-                let (this, cid) = (Arc::clone(self), pin.cid);
-                self.tasks.spawn_until_stopped("protecting a pin in doubt", async move {
-                    this.consensus.wait_for_pending_writes().await;
-                    this.tracker.unprotect(&cid).await;
-                });
-            } else if content == Some(LocalContent::Pinned) {
-                Box::pin(tracker.unprotect(&pin.cid)).await;
+    async fn allocate(&self, pin: &mut Pin, existing: Option<&Pin>, action: Action) -> Result<()> {
+        match (action, existing) {
+            (Action::Allocate { is_required }, _) => {
+                match self.allocator.reallocate(&pin.cid, existing, &pin.options).await {
+                    Ok(peers) => pin.allocations = Some(peers),
+                    Err(cause) if is_required => return Err(cause),
+                    Err(_) => {
+                        if let Some(existing) = existing {
+                            pin.allocations.clone_from(&existing.allocations);
+                            if existing.is_pin_everywhere() {
+                                pin.options.set_factors(existing.options.factors());
+                            }
+                        }
+                    }
+                }
             }
-            return Err(internal_error(cause));
+            (Action::WriteCopy, Some(existing)) => {
+                let peers = self.allocator.possible_holders(existing);
+                let holders = Box::pin(self.placement.holders_among(&pin.cid, &peers)).await;
+                pin.allocations = pin
+                    .allocations
+                    .take()
+                    .map(|chosen| holders.kept_after(chosen, existing.is_pin_everywhere()));
+            }
+            _ => {}
         }
-        placement.finish_handover(&pin);
-        if content.is_some_and(|content| content != LocalContent::Absent) {
-            self.connect_daemons.notify_one();
-        }
-        Ok(pin)
+        Ok(())
     }
 
-    /// If the caller's token may only add pins, returns the existing pin of the CID, or fails if `wanted` would change
-    /// it. Returns `None` for other callers and for new pins.
-    async fn existing_to_keep(
+    /// Writes or removes the pin. Returns `false` if it has changed since it was read.
+    async fn commit(
         &self,
-        wanted: &Pin,
-        source: Source,
-        caller: Option<&Token>,
-    ) -> Result<Option<Pin>> {
-        let Some(token) = add_only_token(caller) else { return Ok(None) };
-        let Some(existing) = self.reader.get_fresh(&wanted.cid).await? else {
-            return check_no_mfs_root(token, wanted).map(|()| None);
+        request: &Request,
+        read: Option<Stored>,
+        pin: &Pin,
+        action: Action,
+    ) -> Result<bool> {
+        let (cid, is_claim) = (pin.cid, request.wanted().is_some());
+        let is_unchanged = |read: &Stored| {
+            !is_claim && action != Action::Delete && pin_pb::encode(&read.pin) == pin_pb::encode(pin)
         };
-        if source != Source::Network {
-            // The IPFS daemon has just received the content, but the pinset will not change, so notify the tracker
-            // directly.
-            Box::pin(self.tracker.resync(existing.cid)).await;
+        if action == Action::None || read.as_ref().is_some_and(is_unchanged) {
+            if is_claim {
+                // The daemon may have just received the content, but there will be no event.
+                Box::pin(self.tracker.resync(cid)).await;
+            }
+            return Ok(true);
         }
-        check_unchanged(token, &existing, wanted).map(|()| Some(existing))
-    }
-
-    /// Copies the pin of `from` to `to`. Only the name, the expiry time and the owners are taken from `options`.
-    async fn update(
-        self: &Arc<Self>,
-        from: Cid,
-        to: Cid,
-        options: &PinOptions,
-        caller: Option<&Token>,
-    ) -> Result<Pin> {
-        let mut pin = self.reader.get_existing(&from).await?;
-        if pin.pin_type != PinType::Data {
-            return Err(Error::internal("this pin type cannot be updated"));
+        let seen = read.iter().flat_map(|read| read.pin.claims()).map(|claim| claim.party);
+        let seen = (!matches!(request.change, Change::Remove)).then(|| seen.collect());
+        let written =
+            match read.filter(|read| !is_claim || read.pin.options.has_marks() || pin.options.has_marks()) {
+                _ if action == Action::Delete => {
+                    info!(target: "cluster", "unpinning {cid}");
+                    self.pending.insert(cid, None, &request.author, seen);
+                    self.consensus.log_unpin(pin.clone()).await.map(|()| true)
+                }
+                Some(read) => {
+                    info!(target: "cluster", "changing the pin of {cid} for {}", request.party);
+                    self.pending.insert(cid, Some(pin), &request.author, None);
+                    Box::pin(self.consensus.edit(Replacement { read, pin: pin.clone() })).await
+                }
+                None => {
+                    log_allocations(pin);
+                    self.pending.insert(cid, Some(pin), &request.author, seen);
+                    self.consensus.log_pin(pin.clone()).await.map(|()| true)
+                }
+            };
+        if !written.as_ref().map_or_else(state::consensus::Error::may_take_effect, |is_written| *is_written) {
+            self.pending.remove(&cid);
         }
-        pin.cid = to;
-        pin.options.clear_owners();
-        for (key, value) in options.owners() {
-            // An owner other than the users needs the pin until it releases it.
-            pin.options.expire_at = Time::ZERO;
-            pin.options.metadata.get_or_insert_default().insert(key.to_owned(), value.to_owned());
-        }
-        pin.options.pin_update = Some(from);
-        pin.timestamp = Time::now();
-        if !options.name.is_empty() {
-            pin.options.name.clone_from(&options.name);
-        }
-        if !options.expire_at.is_zero() && options.expire_at > pin.timestamp {
-            pin.options.expire_at = options.expire_at;
-        }
-        if let Some(existing) = self.existing_to_keep(&pin, Source::Network, caller).await? {
-            return Ok(existing);
-        }
-        if let Some(existing) = self.reader.get_local(&to)? {
-            check_repin(&existing, &pin)?;
-            if let Some(chosen) = pin.allocations.take_if(|peers| !peers.is_empty()) {
-                let holders =
-                    self.placement.holders_among(&to, &self.allocator.possible_holders(&existing)).await;
-                pin.allocations = Some(holders.kept_after(chosen, existing.is_pin_everywhere()));
+        let is_written = written.map_err(internal_error)?;
+        if is_written && action != Action::Delete {
+            self.placement.finish_handover(pin);
+            if request.source == Source::Upload && action == Action::Write && !pin.is_pin_everywhere() {
+                // The upload has chosen these peers as the destinations of its blocks.
+                self.allocator.record_choice(&cid);
             }
         }
-        self.protect_and_write(pin, Source::Network, caller).await
-    }
-
-    /// Unpins a CID and returns the removed pin. A sharded pin is removed together with its shards.
-    pub(crate) async fn unpin(&self, cid: Cid, caller: Option<&Token>) -> Result<Pin> {
-        refuse_follower(&self.config)?;
-        info!(target: "cluster", "unpinning {cid}");
-        self.remove(self.reader.get_existing(&cid).await?, caller).await
-    }
-
-    /// Unpins a pin that the caller has just read behind a read barrier.
-    pub(crate) async fn remove(&self, pin: Pin, caller: Option<&Token>) -> Result<Pin> {
-        let event = (pin.cid, EventKind::Unpinned);
-        match pin.pin_type {
-            PinType::Data => {
-                let write = self.consensus.log_unpin(pin.clone());
-                self.authors.attribute(event, caller, write).await.map_err(internal_error)?;
-            }
-            PinType::Shard => {
-                return Err(Error::internal("cannot unpin a shard directly. Unpin content root CID instead"));
-            }
-            PinType::ClusterDag => {
-                return Err(Error::internal(
-                    "cannot unpin a Cluster DAG directly. Unpin content root CID instead",
-                ));
-            }
-            PinType::Meta => self.authors.attribute(event, caller, self.shards.remove_meta(&pin)).await?,
-            PinType::Bad => return Err(Error::internal("unrecognized pin type")),
-        }
-        Ok(pin)
-    }
-
-    /// Resolves an IPFS path to a CID through this peer's IPFS daemon.
-    pub(crate) async fn resolve(&self, path: &str) -> Result<Cid> {
-        self.ipfs.resolve(path).await.map_err(|cause| {
-            error!(target: "cluster", "could not resolve {path}: {cause}");
-            internal_error(cause)
-        })
-    }
-
-    pub(crate) async fn pin_path(
-        self: &Arc<Self>,
-        path: &str,
-        options: PinOptions,
-        caller: Option<&Token>,
-    ) -> Result<Pin> {
-        let cid = self.resolve(path).await?;
-        self.pin(Pin::with_options(cid, options), caller).await
-    }
-
-    pub(crate) async fn unpin_path(&self, path: &str, caller: Option<&Token>) -> Result<Pin> {
-        let cid = self.resolve(path).await?;
-        self.unpin(cid, caller).await
+        Ok(is_written)
     }
 }
 
-/// Rejects a pin that is too large to replicate.
-pub(crate) fn check_size(pin: &Pin) -> Result<()> {
-    pin_pb::check_size(pin).map_err(Error::bad_request)
-}
-
-/// Rejects a repin that changes the pin's type or turns a recursive pin into a direct one, or whose fields are invalid
-/// for its type. Go: `cluster.go`, `setupPin`.
-fn check_repin(existing: &Pin, pin: &Pin) -> Result<()> {
-    if existing.pin_type != pin.pin_type {
-        return Err(Error::internal(format!(
-            "cannot repin CID with different tracking method, clear state with pin rm to proceed. New: {}. Was: {}",
-            pin.pin_type.as_str(),
-            existing.pin_type.as_str()
-        )));
-    }
-    if existing.options.mode == PinMode::Recursive
-        && pin.options.mode == PinMode::Direct
-        && pin.max_depth == 0
-    {
-        return Err(Error::internal(
-            "cannot repin a CID which is already pinned in recursive mode (new pin is pinned as direct). Unpin it first.",
-        ));
-    }
-    let message = match pin.pin_type {
-        PinType::Data if pin.reference.is_some() => "data pins should not reference other pins",
-        PinType::Shard if pin.max_depth != 1 => "must pin shards go depth 1",
-        PinType::ClusterDag if pin.max_depth != 0 => "must pin roots directly",
-        PinType::ClusterDag if pin.reference.is_none() => "clusterDAG pins should reference a Meta pin",
-        PinType::Meta if pin.allocations.as_ref().is_some_and(|peers| !peers.is_empty()) => {
-            "meta pin should not specify allocations"
+fn log_allocations(pin: &Pin) {
+    match pin.allocations.as_deref() {
+        None | Some([]) => info!(target: "cluster", "pinning {} everywhere:", pin.cid),
+        Some(peers) => {
+            let peers: Vec<String> = peers.iter().map(ToString::to_string).collect();
+            info!(target: "cluster", "pinning {} on [{}]:", pin.cid, peers.join(" "));
         }
-        PinType::Meta if pin.reference.is_none() => "metaPins should reference a ClusterDAG",
-        PinType::Bad => "unrecognized pin type",
-        _ => return Ok(()),
-    };
-    Err(Error::internal(message))
+    }
 }

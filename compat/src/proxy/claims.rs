@@ -1,0 +1,76 @@
+//! Determines for which party a request makes claims, and ends the claims of a client.
+
+use std::sync::Arc;
+
+use super::authorization::AccessRequest;
+use super::dispatch::Context;
+use super::{Shared, upper};
+use crate::access::Caller;
+use crate::api::{ClusterApi, ErrorKind, PinRequest, Requester, Result};
+use crate::http::conn::Request;
+use crate::types::{Cid, Party, Pin, PinMode, PinOptions, PinType, parse_cid};
+
+/// A client whose credentials do not allow this command cannot remove pins, so it is a party of its own.
+const PIN_RM: &str = "/api/v0/pin/rm";
+
+/// The name of the party of all restricted secrets that only the daemon knows. The proxy cannot learn their names, and
+/// a hash in the pinset would help to guess them.
+const DAEMON_SECRETS: &str = "(daemon)";
+
+/// Returns the cluster with the permissions and the party of a request's client.
+pub(super) fn api_for(
+    shared: &Shared,
+    request: &Request,
+) -> impl Future<Output = Arc<dyn ClusterApi>> + Send {
+    let api = Caller::api_for(request, &shared.api);
+    let upper = upper::identity(request.headers()).map(Party::upper_cluster);
+    let (secret, unpin) = match Caller::of(request) {
+        Some(Caller::Secret(secret)) => (secret.party_unless_allowed(PIN_RM), None),
+        Some(_) => (None, None),
+        None => (None, Some(AccessRequest::new(PIN_RM, request)).filter(AccessRequest::has_secret)),
+    };
+    async move {
+        let secret = match unpin {
+            Some(unpin) if !shared.verdicts.allows(unpin.clone()).await => {
+                Some(Party::secret(DAEMON_SECRETS))
+            }
+            _ => secret,
+        };
+        secret.or(upper).and_then(|party| api.acting_for(party)).unwrap_or(api)
+    }
+}
+
+/// Ends the client's claims on a pin.
+pub(super) async fn release(context: &Context, cid: Cid) -> Result<()> {
+    let Context { api, shared, requester, .. } = context;
+    api.release_pin(cid, *requester).await?;
+    if *requester == Requester::UpperCluster && !shared.anonymous_upper.is_active() {
+        // The upper peer may have made its claim before it was upgraded.
+        return shared.api.release_pin(cid, *requester).await.or_else(|cause| match cause.kind {
+            ErrorKind::NotFound => Ok(()),
+            _ => Err(cause),
+        });
+    }
+    Ok(())
+}
+
+/// Makes the claim of a Go peer that asks with `pin/ls` whether its daemon has a pin. Such a peer asks only about pins
+/// that it needs, and sends no `pin/add` if another party has the pin already.
+pub(super) async fn claim_listed(context: &Context) -> Result<()> {
+    let api = &context.api;
+    let (Ok(cid), Some(peer)) = (parse_cid(context.query.get("arg")), api.daemon_peers().first().copied())
+    else {
+        return Ok(());
+    };
+    let Ok(pin) = api.allocation(cid).await else { return Ok(()) };
+    let is_claimed = pin.claims().iter().any(|claim| claim.party == Party::upper_cluster(peer));
+    let mode = PinMode::parse(context.query.get("type"));
+    if !is_claimed
+        && matches!(pin.pin_type, PinType::Data | PinType::Meta)
+        && mode == PinMode::from_depth(pin.max_depth)
+    {
+        let pin = Pin::with_options(cid, PinOptions { mode, ..PinOptions::default() });
+        api.merge_pin(PinRequest::new(pin, Requester::UpperCluster)).await?;
+    }
+    Ok(())
+}

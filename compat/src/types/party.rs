@@ -1,0 +1,140 @@
+//! The parties that can have a [claim](super::Claim) on a pin.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use super::{Cid, PeerId, Scope, Token, parse_cid, parse_peer_id};
+
+/// Somebody who needs pins. Its text is the part of a claim's metadata key after `pinned-for:`.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct Party(pub(super) String);
+
+/// The kind of a [`Party`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum PartyKind {
+    /// All clients that may remove pins.
+    Users,
+    /// A token with the scope `add`.
+    Token,
+    /// A secret of the IPFS proxy that may add pins but not remove them.
+    Secret,
+    /// A peer of an upper cluster.
+    UpperCluster,
+    /// The MFS of a daemon, for its root.
+    Mfs,
+    /// The MFS of a daemon, for content that it links to and that no replicated root covers yet.
+    MfsLink,
+    /// The pin that replaces this one, until it is replicated.
+    Successor,
+    /// A running sharded upload.
+    Upload,
+    /// A kind that only a newer peer knows.
+    Other,
+}
+
+/// The text before the first slash of each kind of party.
+const KINDS: [(&str, PartyKind); 8] = [
+    ("user", PartyKind::Users),
+    ("token", PartyKind::Token),
+    ("secret", PartyKind::Secret),
+    ("cluster", PartyKind::UpperCluster),
+    ("mfs", PartyKind::Mfs),
+    ("mfs-link", PartyKind::MfsLink),
+    ("successor", PartyKind::Successor),
+    ("upload", PartyKind::Upload),
+];
+
+impl Party {
+    /// Returns the party of the cluster's users.
+    pub fn users() -> Self {
+        Self("user".to_owned())
+    }
+
+    /// Returns the party of a token. Tokens that may remove pins belong to the users.
+    pub fn of_token(token: &Token) -> Self {
+        if token.scope < Scope::Write { Self(format!("token/{}", token.name)) } else { Self::users() }
+    }
+
+    /// Returns the party of a secret that may not remove pins.
+    pub fn secret(name: &str) -> Self {
+        Self(format!("secret/{name}"))
+    }
+
+    /// Returns the party of an upper cluster's peer. One that does not identify itself is named after the lower peer
+    /// whose proxy it uses.
+    pub fn upper_cluster(peer: PeerId) -> Self {
+        Self(format!("cluster/{peer}"))
+    }
+
+    /// Returns the party of a daemon's MFS. The incarnation number identifies the database of the daemon's peer.
+    pub fn mfs(daemon: PeerId, incarnation: u32) -> Self {
+        Self(format!("mfs/{daemon}/{incarnation}"))
+    }
+
+    /// Returns the party of the recent links in a daemon's MFS.
+    pub fn mfs_link(daemon: PeerId) -> Self {
+        Self(format!("mfs-link/{daemon}"))
+    }
+
+    /// Returns the party that keeps a replaced pin until the pin of `cid` is replicated.
+    pub fn successor(cid: Cid) -> Self {
+        Self(format!("successor/{cid}"))
+    }
+
+    /// Returns the party of a sharded upload with a random ID.
+    pub fn upload(id: u64) -> Self {
+        Self(format!("upload/{id:016x}"))
+    }
+
+    /// Returns the kind of this party.
+    pub fn kind(&self) -> PartyKind {
+        let prefix = self.0.split('/').next();
+        KINDS.iter().find(|(known, _)| Some(*known) == prefix).map_or(PartyKind::Other, |(_, kind)| *kind)
+    }
+
+    /// Returns what distinguishes this party from others of its kind, such as the name of a token.
+    pub fn id(&self) -> &str {
+        self.0.split_once('/').map_or("", |(_, id)| id)
+    }
+
+    /// Returns the CID of the successor, if this party is one.
+    pub fn successor_cid(&self) -> Option<Cid> {
+        parse_cid(Some(self.id()).filter(|_| self.kind() == PartyKind::Successor)?).ok()
+    }
+
+    /// Returns the peer ID that names an upper cluster, if this party is one.
+    pub fn upper_peer(&self) -> Option<PeerId> {
+        parse_peer_id(Some(self.id()).filter(|_| self.kind() == PartyKind::UpperCluster)?).ok()
+    }
+
+    /// Returns whether this party may add pins but not remove them.
+    pub fn is_restricted(&self) -> bool {
+        matches!(self.kind(), PartyKind::Token | PartyKind::Secret)
+    }
+
+    /// Returns whether this party is the users, a token or a secret. The users may release the claims of all three.
+    pub fn is_client(&self) -> bool {
+        self.kind() == PartyKind::Users || self.is_restricted()
+    }
+
+    /// Returns whether this party is a part of the cluster itself.
+    pub fn is_internal(&self) -> bool {
+        matches!(self.kind(), PartyKind::Mfs | PartyKind::MfsLink | PartyKind::Successor | PartyKind::Upload)
+    }
+}
+
+impl From<String> for Party {
+    fn from(text: String) -> Self {
+        Self(text)
+    }
+}
+
+impl fmt::Display for Party {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(&self.0)
+    }
+}

@@ -1,0 +1,136 @@
+//! Tests that concurrent claims and releases are merged.
+
+use std::collections::BTreeSet;
+
+use cluster_compat::go::time::Time;
+use cluster_compat::testing::chance::Chance;
+use cluster_compat::types::{Party, PinOptions};
+use store::{Table, kv};
+use wire::crdt_pb;
+
+use super::super::tests::Replica;
+use super::super::{Event, Replacement, is_unsettled};
+use super::*;
+
+const KEY: &str = "/K";
+
+fn party(n: usize) -> Party {
+    if n == 0 { Party::users() } else { Party::secret(&n.to_string()) }
+}
+
+fn value_of(replica: &Replica) -> Option<Vec<u8>> {
+    replica.values().remove(KEY).map(|(_, value)| value)
+}
+
+fn claims(replica: &Replica) -> Vec<Claim> {
+    value_of(replica).map(|value| decode(&value).unwrap().claims()).unwrap_or_default()
+}
+
+/// Returns each party with the name in its claim.
+fn names(replica: &Replica) -> BTreeSet<(Party, String)> {
+    claims(replica).into_iter().map(|claim| (claim.party, claim.options.name)).collect()
+}
+
+/// Sets or releases a party's claim as the write path does.
+fn write(replica: &mut Replica, n: usize, name: Option<&str>) {
+    let (read, mut all) = (value_of(replica), claims(replica));
+    all.retain(|claim| claim.party != party(n));
+    let mut options = PinOptions { name: name.unwrap_or_default().to_owned(), ..PinOptions::default() };
+    options.set_factors((1, 1));
+    all.extend(name.map(|_| Claim::new(party(n), options)));
+    if all.is_empty() {
+        replica.feed(Event::Delete { key: KEY });
+        return;
+    }
+    let mut pin = Pin { timestamp: Time::ZERO, ..Pin::new(consensus_suite::cid(1)) };
+    pin.set_claims(all);
+    let value = pin_pb::encode(&pin);
+    match read.filter(|read| pin.options.has_marks() || decode(read).unwrap().options.has_marks()) {
+        Some(read) => replica.feed(Event::Edit {
+            item: Replacement { key: KEY, read: &read, value: &value },
+            survives_deletes: name.is_some(),
+        }),
+        None => replica.feed(Event::Put { key: KEY, value: &value }),
+    };
+}
+
+/// Exchanges all writes and resolves conflicts on both replicas until they agree.
+fn heal(replicas: &mut [Replica; 2]) {
+    for _ in 0..6 {
+        for (from, to) in [(0, 1), (1, 0)] {
+            for (key, row) in replicas[from].rows(Table::Blocks) {
+                replicas[to]
+                    .known
+                    .extend(crdt_pb::cid_of_multihash(&key).map(|cid| (cid, row[1..].to_vec())));
+            }
+            let heads = replicas[from].state.heads().list();
+            replicas[to].feed(Event::Announced(&heads));
+        }
+        let is_flagged =
+            |replica: &&mut Replica| kv::read(&replica.kv, |view| is_unsettled(KEY, view)).unwrap();
+        if replicas
+            .iter_mut()
+            .filter(is_flagged)
+            .map(|replica| replica.feed(Event::Settle { key: KEY }))
+            .count()
+            == 0
+        {
+            return assert_eq!(value_of(&replicas[0]), value_of(&replicas[1]));
+        }
+    }
+    panic!("the replicas do not stop resolving conflicts");
+}
+
+#[test]
+fn concurrent_releases_of_the_last_claims_remove_the_pin() {
+    let mut replicas = [Replica::new(), Replica::new()];
+    (0..2).for_each(|n| write(&mut replicas[0], n, Some("a")));
+    heal(&mut replicas);
+    (0..2).for_each(|n| write(&mut replicas[n], n, None));
+    heal(&mut replicas);
+    assert_eq!(value_of(&replicas[0]), None);
+}
+
+#[test]
+fn claim_that_a_go_peer_overwrites_is_restored() {
+    let mut replicas = [Replica::new(), Replica::new()];
+    write(&mut replicas[0], 1, Some("token"));
+    heal(&mut replicas);
+    replicas[1].feed(Event::Put { key: KEY, value: &pin_pb::encode(&consensus_suite::pin(1, "go")) });
+    heal(&mut replicas);
+    assert_eq!(names(&replicas[0]), [(party(0), "go".into()), (party(1), "token".into())].into());
+}
+
+/// Party 3 never releases its claim, because a removal of the whole pin loses to a concurrent claim.
+#[test]
+fn each_party_ends_with_its_own_last_write_after_random_partitions() {
+    for seed in 0..300 {
+        let (mut chance, mut replicas) = (Chance::new(seed), [Replica::new(), Replica::new()]);
+        replicas.iter_mut().for_each(|replica| _ = replica.feed(Event::Lean(seed % 2 == 0)));
+        let mut expected: BTreeMap<Party, String> = [(party(3), "first".to_owned())].into();
+        write(&mut replicas[0], 3, Some("first"));
+        for round in 0..4 {
+            let sides = [(); 3].map(|()| chance.below(2));
+            for step in 0..chance.below(6) {
+                let (n, name) = (chance.below(3), format!("{round}.{step}"));
+                let replica = &mut replicas[sides[n]];
+                if round == 0 || !chance.one_in(3) {
+                    write(replica, n, Some(&name));
+                    expected.insert(party(n), name);
+                } else if expected.remove(&party(n)).is_some() {
+                    write(replica, n, None);
+                }
+                if let Some(read) = value_of(replica).filter(|_| chance.one_in(4)) {
+                    let value = pin_pb::encode(&decode(&read).unwrap());
+                    replica.feed(Event::Replace(&[Replacement { key: KEY, read: &read, value: &value }]));
+                }
+            }
+            heal(&mut replicas);
+            assert_eq!(
+                names(&replicas[0]),
+                expected.clone().into_iter().collect(),
+                "seed {seed}, round {round}"
+            );
+        }
+    }
+}

@@ -1,0 +1,550 @@
+//! Replicates the MFS of this peer's daemon by pinning its root in the cluster, and restores it on another peer.
+//!
+//! The previous root stays pinned until the new one is replicated, and for good if the new one may be older
+//! (`history`). While some entries are unavailable, a second root without them is pinned too (`directories`).
+
+mod directories;
+mod history;
+
+use std::cmp::Reverse;
+use std::collections::HashSet;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use base::task::Tasks;
+use cluster_compat::api::{Error, ErrorKind, MfsWrite, Result};
+use cluster_compat::config;
+use cluster_compat::types::{CLAIM_PREFIX, Cid, Claim, Party, PartyKind, Pin, PinOptions, PinQuery};
+use futures::TryStreamExt as _;
+use parking_lot::Mutex;
+use store::{Kv, Table, meta};
+use tokio::sync::{Notify, Semaphore};
+use tokio::time::{Instant, sleep, timeout};
+use tracing::{debug, warn};
+
+use self::directories::Pruner;
+use self::history::History;
+use super::daemons::Daemons;
+use crate::cluster::handles::Handles;
+use crate::cluster::internal_error;
+use crate::cluster::pins::allocate::PinAllocator;
+use crate::cluster::writes::{Change, Options, PinWriter, Request, Source};
+
+/// The root is pinned once there has been no write for this long, but at the latest after [`MAX_DEBOUNCE`].
+const DEBOUNCE: Duration = Duration::from_secs(1);
+const MAX_DEBOUNCE: Duration = Duration::from_secs(10);
+
+/// Interval between checks for writes that bypassed the proxy, and the longest backoff while a root is not replicated.
+const CHECK_EVERY: Duration = Duration::from_secs(60);
+const FIRST_BACKOFF: Duration = Duration::from_millis(50);
+
+/// How long a garbage collection waits for all replicas of the current root, and how long for its first replica.
+const REPLICATION_TIMEOUT: Duration = Duration::from_secs(3);
+const FIRST_REPLICA_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// How long a root may have no replica before it is searched for unavailable entries.
+const PRUNE_AFTER: Duration = Duration::from_secs(2);
+
+/// Maximum number of unavailable paths that are named.
+const MAX_NAMED_GAPS: usize = 3;
+
+/// The metadata key of a root that lacks unavailable entries. Its value names them.
+const GAPS_KEY: &str = "mfs-lacks";
+
+/// Keeps the MFS root pinned in the cluster.
+pub(crate) struct MfsReplicator {
+    config: Arc<config::Cluster>,
+    db: Arc<dyn Kv>,
+    ipfs: kubo::Client,
+    tasks: Tasks,
+    connect_daemons: Arc<Notify>,
+    allocator: Arc<PinAllocator>,
+    daemons: Arc<Daemons>,
+    writer: Arc<PinWriter>,
+    /// The incarnation number that is taken if the database has none.
+    new_incarnation: u32,
+    is_started: AtomicBool,
+    /// Whether a client has written to MFS since the root was last read.
+    has_writes: AtomicBool,
+    written: Notify,
+    /// Allows one synchronisation at a time.
+    turn: Semaphore,
+    /// The lock is never held across an await.
+    progress: Mutex<Progress>,
+}
+
+/// What one synchronisation leaves for the next.
+#[derive(Default)]
+struct Progress {
+    /// Whether the previous attempt to read the root has succeeded.
+    is_watching: bool,
+    /// Since when the current root has had no replica.
+    stalled_since: Option<Instant>,
+    /// The DAGs that were found to be complete since then.
+    complete: HashSet<Cid>,
+    /// The unavailable paths, in words.
+    gaps: String,
+    /// The root of another history about which the log has warned.
+    reported: Option<Cid>,
+}
+
+impl MfsReplicator {
+    pub(crate) fn new(
+        handles: &Handles,
+        db: Arc<dyn Kv>,
+        allocator: &Arc<PinAllocator>,
+        daemons: &Arc<Daemons>,
+        writer: &Arc<PinWriter>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            config: Arc::clone(&handles.config),
+            db,
+            ipfs: handles.ipfs.clone(),
+            tasks: handles.tasks.clone(),
+            connect_daemons: Arc::clone(&handles.connect_daemons),
+            allocator: Arc::clone(allocator),
+            daemons: Arc::clone(daemons),
+            writer: Arc::clone(writer),
+            new_incarnation: rand::random(),
+            is_started: AtomicBool::new(false),
+            has_writes: AtomicBool::new(false),
+            written: Notify::new(),
+            turn: Semaphore::new(1),
+            progress: Mutex::default(),
+        })
+    }
+
+    /// Names the paths that are not replicated because no daemon has all of their blocks. Empty if there are none.
+    pub(crate) fn gaps(&self) -> String {
+        self.progress.lock().gaps.clone()
+    }
+
+    /// Starts the replication once `ready` has resolved. A follower cannot pin, so its MFS is not replicated.
+    pub(crate) fn start(self: &Arc<Self>, ready: impl Future<Output = ()> + Send + 'static) {
+        if self.config.follower_mode || self.is_started.swap(true, Ordering::Relaxed) {
+            return;
+        }
+        let this = Arc::clone(self);
+        self.tasks.spawn_until_stopped("mfs replication", async move {
+            ready.await;
+            this.run().await;
+        });
+    }
+
+    async fn run(&self) {
+        let mut backoff = FIRST_BACKOFF;
+        loop {
+            let pause = match self.sync().await {
+                Ok(None) => {
+                    backoff = FIRST_BACKOFF;
+                    CHECK_EVERY
+                }
+                Ok(Some(_)) => backoff,
+                Err(cause) => {
+                    warn!(target: "cluster", "the MFS root is not replicated yet: {cause}");
+                    backoff = backoff.max(DEBOUNCE);
+                    backoff
+                }
+            };
+            backoff = CHECK_EVERY.min(backoff * 2);
+            if timeout(pause, self.written.notified()).await.is_ok() {
+                let until = Instant::now() + MAX_DEBOUNCE;
+                while Instant::now() < until && timeout(DEBOUNCE, self.written.notified()).await.is_ok() {}
+                backoff = FIRST_BACKOFF;
+            }
+        }
+    }
+
+    /// Handles a client's write to MFS.
+    pub(crate) async fn on_write(&self, write: MfsWrite) {
+        match write {
+            _ if !self.is_started.load(Ordering::Relaxed) => {}
+            MfsWrite::Starting if self.has_writes.load(Ordering::Relaxed) => {}
+            MfsWrite::Starting => {
+                if let Err(cause) = self.prepare_write().await {
+                    debug!(target: "cluster", "cannot check the MFS root: {cause}");
+                }
+            }
+            MfsWrite::Finished => {
+                self.has_writes.store(true, Ordering::Relaxed);
+                self.written.notify_one();
+            }
+        }
+    }
+
+    /// Checks for a loss of data, which a write would hide, and records the write in case this peer crashes.
+    async fn prepare_write(&self) -> Result<()> {
+        let root = directories::root(&self.ipfs).await?;
+        let mut history = self.history()?;
+        if history.as_ref().is_none_or(|history| !history.is_current(root)) {
+            self.sync().await?;
+            history = self.history()?;
+        }
+        // A synchronisation that is running may have read the history already, and takes its time.
+        let turn = self.turn.try_acquire();
+        match history.filter(|history| !history.has_writes && turn.is_ok()).and(self.history()?) {
+            Some(mut history) => {
+                history.has_writes = true;
+                self.save(&history).await
+            }
+            None => Ok(()),
+        }
+    }
+
+    /// Keeps the pin of content that a client has linked into MFS, until a root that includes the link is replicated.
+    pub(crate) async fn on_link(&self, cid: Cid) {
+        if self.is_started.load(Ordering::Relaxed)
+            && matches!(self.writer.reader.get_submitted(&cid).await, Ok(Some(pin)) if !pin.is_internal())
+        {
+            let claimed = async { self.apply(cid, &self.parties().await?.1, Change::Join).await };
+            if let Err(cause) = claimed.await {
+                warn!(target: "cluster", "{cid} is in MFS, but is not protected until the MFS root is replicated: {cause}");
+            }
+        }
+    }
+
+    /// Asks for a check soon, because a user may have removed the pin of the root.
+    pub(crate) fn on_unpinned(&self, pin: &Pin) {
+        if pin.options.mfs_owners().next().is_some() {
+            self.written.notify_one();
+        }
+    }
+
+    /// Gives recent writes a moment to be replicated before a pin is removed, because MFS may link to its content.
+    pub(crate) async fn before_unpin(&self) {
+        let until = Instant::now() + REPLICATION_TIMEOUT;
+        if self.has_writes.load(Ordering::Relaxed) {
+            while matches!(self.sync().await, Ok(Some(_))) && Instant::now() < until {
+                sleep(FIRST_BACKOFF).await;
+            }
+        }
+    }
+
+    /// Waits until the current root is replicated. A daemon protects only those blocks of its MFS that it has itself, so
+    /// a garbage collection on the other daemons could otherwise remove the rest.
+    pub(crate) async fn flush(&self) -> Result<()> {
+        let started_at = Instant::now();
+        while self.is_started.load(Ordering::Relaxed) {
+            match self.sync().await {
+                Ok(None) => break,
+                Ok(Some(_)) if started_at.elapsed() < REPLICATION_TIMEOUT => sleep(FIRST_BACKOFF).await,
+                Ok(Some(pin))
+                    if self.allocator.n_replicas(&pin).await > 0
+                        || self.ipfs.has_pin(&pin.cid).await == Ok(true) =>
+                {
+                    break;
+                }
+                Ok(Some(_)) if started_at.elapsed() < FIRST_REPLICA_TIMEOUT => sleep(DEBOUNCE).await,
+                Ok(Some(pin)) => {
+                    return Err(Error::internal(format!(
+                        "no daemon has all of the MFS root {} yet, so a garbage collection could remove files from \
+                         MFS; try again later, or remove unavailable files from MFS",
+                        pin.cid
+                    )));
+                }
+                // Pinning also fails if the disks are full, and then a garbage collection is the remedy.
+                Err(cause) => {
+                    warn!(target: "cluster", "collecting garbage although the MFS root is not replicated: {cause}");
+                    break;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Pins the current root and releases older ones. Returns the pin that is still waiting for replicas, if any. If
+    /// some entries are unavailable, that is the root without them, even once it is replicated.
+    async fn sync(&self) -> Result<Option<Pin>> {
+        let _turn = self.turn.acquire().await;
+        // If the daemon is down, it may return without its data, so earlier writes no longer explain a change.
+        let has_writes = self.has_writes.swap(false, Ordering::Relaxed);
+        let was_watching = std::mem::take(&mut self.progress.lock().is_watching);
+        let (party, link_party) = self.parties().await?;
+        // These links were made before the root is read, so the root includes them.
+        let links = self.claimed_by(&link_party).await?;
+        let root = directories::root(&self.ipfs).await?;
+        let synced = async {
+            let mut history = self.update_history(&party, root, has_writes, was_watching).await?;
+            self.progress.lock().is_watching = true;
+            let (pending, is_complete) = self.replicate(&party, root, &mut history).await?;
+            let is_covered = match &pending {
+                Some(pin) => !is_complete && self.allocator.is_replicated(pin).await,
+                None => true,
+            };
+            for link in links.iter().filter(|_| is_covered) {
+                if is_complete || self.allocator.n_replicas(link).await > 0 {
+                    self.apply(link.cid, &link_party, Change::Release).await?;
+                }
+            }
+            Ok(pending)
+        };
+        let synced: Result<Option<Pin>> = synced.await;
+        self.has_writes.fetch_or(has_writes && synced.is_err(), Ordering::Relaxed);
+        synced
+    }
+
+    /// Records the current root, and gives up the pinned roots if they may be newer.
+    async fn update_history(
+        &self,
+        party: &Party,
+        root: Option<Cid>,
+        has_writes: bool,
+        was_watching: bool,
+    ) -> Result<History> {
+        let mut claimed = self.claimed_by(party).await?;
+        claimed.sort_by_key(|pin| pin.timestamp);
+        let stored = self.history()?;
+        let mut history = stored.clone().unwrap_or_default();
+        if stored.is_none()
+            && let Some(current) = claimed.iter().find(|pin| Some(pin.cid) == root)
+        {
+            // The last release kept no history.
+            claimed
+                .iter()
+                .filter(|pin| pin.timestamp <= current.timestamp)
+                .for_each(|pin| history.add(pin.cid));
+        } else if !has_writes && history.may_be_rollback(root, !was_watching) && !self.is_written_soon().await
+        {
+            history.abandon();
+        }
+        history.observe(root);
+        root.into_iter().for_each(|root| history.add(root));
+        history.has_writes = self.has_writes.load(Ordering::Relaxed);
+        if stored.as_ref() != Some(&history) {
+            self.save(&history).await?;
+        }
+        let own = history.pinned();
+        if let Some(other) = claimed.iter().rfind(|pin| !own.contains(&pin.cid)).map(|pin| pin.cid)
+            && self.progress.lock().reported.replace(other) != Some(other)
+        {
+            warn!(
+                target: "cluster",
+                "the daemon's MFS has become empty or may be older than its replicated root {other}, which stays pinned; \
+                 get the files back with `ipfs-cluster-ctl ipfs restore-mfs {other}`, and then remove that pin"
+            );
+        }
+        Ok(history)
+    }
+
+    /// Pins the root, and releases the older ones that are no longer needed. Returns what [`Self::sync`] does, and
+    /// whether no entries are unavailable.
+    async fn replicate(
+        &self,
+        party: &Party,
+        root: Option<Cid>,
+        history: &mut History,
+    ) -> Result<(Option<Pin>, bool)> {
+        let before = history.clone();
+        let mut older = Vec::new();
+        for cid in history.pinned().into_iter().filter(|cid| Some(*cid) != root) {
+            match self.writer.reader.get_submitted(&cid).await? {
+                Some(pin) => older.push(pin),
+                None => history.remove(cid),
+            }
+        }
+        let fallback = self.newest_with_replica(&older).await;
+        let mut pending = None;
+        if let Some(root) = root {
+            let pin_update = fallback.filter(|pin| pin.is_only_mfs_root()).map(|pin| pin.cid);
+            let pin = self
+                .pin(party, root, PinOptions { pin_update, ..PinOptions::default() }, Source::Network)
+                .await?;
+            if !self.allocator.is_replicated(&pin).await {
+                pending = Some(pin);
+            }
+        }
+        let (mut kept, mut is_complete) = (Vec::new(), true);
+        if let Some(pin) = &pending {
+            // The newest root with a replica may be only on this peer, so the newest replicated one is kept too.
+            kept.extend(fallback.or(older.last()).map(|pin| pin.cid));
+            for pin in &older {
+                if self.allocator.is_replicated(pin).await {
+                    kept.push(pin.cid);
+                    break;
+                }
+            }
+            kept.extend(
+                older
+                    .last()
+                    .filter(|_| kept.len() < 2)
+                    .map(|pin| pin.cid)
+                    .into_iter()
+                    .chain(history.complete()),
+            );
+            if let Some((pruned, gaps)) = self.prune(pin, fallback).await? {
+                history.add(pruned);
+                self.save(history).await?;
+                let options = PinOptions {
+                    metadata: Some([(GAPS_KEY.to_owned(), gaps)].into()),
+                    ..PinOptions::default()
+                };
+                (pending, is_complete) =
+                    (Some(self.pin(party, pruned, options, Source::LocalBlock).await?), false);
+                kept.push(pruned);
+            }
+        } else {
+            history.set_complete(root);
+            let progress = &mut *self.progress.lock();
+            *progress = Progress {
+                is_watching: progress.is_watching,
+                reported: progress.reported,
+                ..Progress::default()
+            };
+        }
+        for pin in older.iter().filter(|pin| !kept.contains(&pin.cid)) {
+            self.apply(pin.cid, party, Change::Release).await?;
+            history.remove(pin.cid);
+        }
+        if *history != before {
+            self.save(history).await?;
+        }
+        Ok((pending, is_complete))
+    }
+
+    /// If a root has had no replica for a while because entries are unavailable, returns a root without them, and their
+    /// paths.
+    async fn prune(&self, root: &Pin, replicated: Option<&Pin>) -> Result<Option<(Cid, String)>> {
+        if self.allocator.n_replicas(root).await > 0 {
+            let progress = &mut *self.progress.lock();
+            (progress.stalled_since, progress.gaps) = (None, String::new());
+            return Ok(None);
+        }
+        if self.progress.lock().stalled_since.get_or_insert_with(Instant::now).elapsed() < PRUNE_AFTER {
+            return Ok(None);
+        }
+        let complete = std::mem::take(&mut self.progress.lock().complete);
+        let mut pruner = Pruner { ipfs: &self.ipfs, daemons: &self.daemons, complete, gaps: Vec::new() };
+        let pruned = pruner.prune(root.cid, replicated.map(|pin| pin.cid), String::new()).await?;
+        let mut gaps = pruner
+            .gaps
+            .iter()
+            .take(MAX_NAMED_GAPS)
+            .map(|path| format!("{path:?}"))
+            .collect::<Vec<_>>()
+            .join(", ");
+        if pruner.gaps.len() > MAX_NAMED_GAPS {
+            gaps = format!("{gaps} and {} more", pruner.gaps.len() - MAX_NAMED_GAPS);
+        }
+        let progress = &mut *self.progress.lock();
+        (progress.complete, progress.gaps) = (pruner.complete, gaps.clone());
+        Ok(pruned.filter(|pruned| *pruned != root.cid).map(|pruned| (pruned, gaps)))
+    }
+
+    /// Claims a root, unless this MFS has a claim on it already.
+    async fn pin(&self, party: &Party, root: Cid, options: PinOptions, source: Source) -> Result<Pin> {
+        let has_claim = |pin: &Pin| pin.claims().iter().any(|claim| claim.party == *party);
+        match self.writer.reader.get_submitted(&root).await?.filter(has_claim) {
+            Some(pin) => Ok(pin),
+            None => {
+                let request = Request::claim(party.clone(), Pin::with_options(root, options), Options::Merge);
+                let pin = self.writer.apply(Request { source, ..request }).await?;
+                self.writer.reader.get_submitted(&root).await.map(|_| pin)
+            }
+        }
+    }
+
+    async fn apply(&self, cid: Cid, party: &Party, change: Change) -> Result<()> {
+        match self.writer.apply(Request::new(cid, party.clone(), change)).await {
+            Err(cause) if cause.kind != ErrorKind::NotFound => Err(cause),
+            _ => Ok(()),
+        }
+    }
+
+    async fn claimed_by(&self, party: &Party) -> Result<Vec<Pin>> {
+        self.writer
+            .reader
+            .with_metadata(&format!("{CLAIM_PREFIX}{party}"), &self.config.peername)
+            .try_collect()
+            .await
+    }
+
+    /// Returns whether a client's write is reported now or within a moment. The report follows the daemon's response,
+    /// so the effect of a write can be seen before it.
+    async fn is_written_soon(&self) -> bool {
+        if !self.has_writes.load(Ordering::Relaxed) {
+            sleep(DEBOUNCE).await;
+        }
+        self.has_writes.load(Ordering::Relaxed)
+    }
+
+    fn read(&self, key: &[u8]) -> Result<Option<Vec<u8>>> {
+        let row = store::kv::read(&*self.db, |view| {
+            Ok::<_, store::Error>(view.get(Table::Meta, key)?.map(<[u8]>::to_vec))
+        });
+        row.map_err(internal_error)
+    }
+
+    async fn write(&self, key: &'static [u8], value: Vec<u8>) -> Result<()> {
+        let db = Arc::clone(&self.db);
+        let written =
+            base::task::spawn_blocking(move || store::kv::write(&*db, |t| t.put(Table::Meta, key, &value)));
+        written.await.map_err(internal_error)?.map_err(|cause: store::Error| internal_error(cause))
+    }
+
+    fn history(&self) -> Result<Option<History>> {
+        self.read(meta::MFS_HISTORY)?
+            .map(|row| serde_json::from_slice(&row).map_err(internal_error))
+            .transpose()
+    }
+
+    async fn save(&self, history: &History) -> Result<()> {
+        self.write(meta::MFS_HISTORY, serde_json::to_vec(history).map_err(internal_error)?).await
+    }
+
+    /// Returns the parties of this MFS's roots and of its links.
+    async fn parties(&self) -> Result<(Party, Party)> {
+        let daemon = self.ipfs.id().await.map_err(internal_error)?.id;
+        let daemon = daemon.ok_or_else(|| Error::internal("the IPFS daemon reports no ID"))?;
+        let stored =
+            self.read(meta::MFS_INCARNATION)?.and_then(|bytes| bytes.try_into().ok()).map(u32::from_be_bytes);
+        let incarnation = stored.unwrap_or(self.new_incarnation);
+        if stored.is_none() {
+            self.write(meta::MFS_INCARNATION, incarnation.to_be_bytes().to_vec()).await?;
+        }
+        Ok((Party::mfs(daemon, incarnation), Party::mfs_link(daemon)))
+    }
+
+    /// Returns the first of `pins` that some peer has pinned completely.
+    async fn newest_with_replica<'a>(&self, pins: &'a [Pin]) -> Option<&'a Pin> {
+        for pin in pins {
+            if self.allocator.n_replicas(pin).await > 0 {
+                return Some(pin);
+            }
+        }
+        None
+    }
+
+    /// Copies the entries of a replicated root into the local MFS, and returns the pin of that root. `peer` is the CID
+    /// of the root, or names a peer or a daemon whose newest root is meant.
+    pub(crate) async fn restore(&self, peer: &str) -> Result<Pin> {
+        let (own, _) = self.parties().await?;
+        let current = self.history()?.unwrap_or_default().pinned();
+        let is_wanted = |pin: &Pin, claim: &Claim| {
+            let is_named = claim.peername == peer || claim.party.id().split('/').next() == Some(peer);
+            let is_current = claim.party == own && current.contains(&pin.cid);
+            claim.party.kind() == PartyKind::Mfs && (is_named && !is_current || pin.cid.to_string() == peer)
+        };
+        let query = PinQuery { text: "pinned-for:mfs/".into(), ..PinQuery::default() };
+        let mut pins = self.writer.reader.find_pins(query).await?.items;
+        pins.retain(|pin| pin.claims().iter().any(|claim| is_wanted(pin, claim)));
+        pins.sort_by_key(|pin| Reverse(pin.timestamp));
+        let Some(pin) = self.newest_with_replica(&pins).await else {
+            return Err(match pins.first() {
+                Some(pin) => Error::internal(format!(
+                    "no online peer has all of {}, the MFS root of {peer:?}",
+                    pin.cid
+                )),
+                None => Error::bad_request(format!(
+                    "the pinset has no MFS root of another daemon for the peer {peer:?}; MFS roots are the pins whose \
+                     names start with mfs/"
+                )),
+            });
+        };
+        self.connect_daemons.notify_one();
+        self.on_write(MfsWrite::Starting).await;
+        let copied = directories::copy(&self.ipfs, pin.cid).await;
+        self.on_write(MfsWrite::Finished).await;
+        copied.map(|()| pin.clone())
+    }
+}

@@ -1,0 +1,151 @@
+//! Releases a replaced pin once the pin that replaces it is replicated.
+//!
+//! The wait is a claim in the pinset, so it survives restarts, and any member can end it. The peer that made the claim
+//! acts first. The others follow in the order of their distance to the CID.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use cluster_compat::api::Result;
+use cluster_compat::types::{Cid, Party, PeerId, Pin, PinType, REVIEW_KEY, REVIEW_SUCCESSOR};
+use futures::TryStreamExt as _;
+use parking_lot::Mutex;
+use state::consensus::Consensus;
+use tokio::sync::Notify;
+use tokio::time::{Instant, sleep, timeout_at};
+use tracing::warn;
+
+use super::allocate::PinAllocator;
+use crate::cluster::handles::Handles;
+use crate::cluster::writes::{Change, PinWriter, Request};
+use crate::pinset_sync::PinsetSync;
+use crate::placement::{Placement, n_closer};
+
+/// The delay between two checks of a successor starts at the first value, and doubles up to the second.
+const FIRST_BACKOFF: Duration = Duration::from_millis(50);
+const MAX_BACKOFF: Duration = Duration::from_secs(10);
+
+/// Interval between searches if no pin is waiting and no event says that one is.
+const IDLE_EVERY: Duration = Duration::from_secs(3600);
+
+/// When a replaced pin is checked next, and the delay after that.
+type Schedule = HashMap<Cid, (Instant, Duration)>;
+
+/// Ends the claims of successors.
+pub(crate) struct Successors {
+    peer: PeerId,
+    consensus: Arc<dyn Consensus>,
+    placement: Placement,
+    sync: Arc<PinsetSync>,
+    allocator: Arc<PinAllocator>,
+    writer: Arc<PinWriter>,
+    /// The pins that were replaced through this peer since the last search. The lock is never held across an await.
+    own: Mutex<Vec<Cid>>,
+    changed: Notify,
+}
+
+impl Successors {
+    pub(crate) fn start(
+        handles: &Handles,
+        allocator: &Arc<PinAllocator>,
+        writer: &Arc<PinWriter>,
+    ) -> Arc<Self> {
+        let this = Arc::new(Self {
+            peer: handles.peer,
+            consensus: Arc::clone(&handles.consensus),
+            placement: handles.placement.clone(),
+            sync: Arc::clone(&handles.sync),
+            allocator: Arc::clone(allocator),
+            writer: Arc::clone(writer),
+            own: Mutex::default(),
+            changed: Notify::new(),
+        });
+        if !handles.config.follower_mode {
+            handles.tasks.spawn_until_stopped("successors", Arc::clone(&this).run());
+        }
+        this
+    }
+
+    /// Records that a pin was replaced through this peer.
+    pub(crate) fn on_replaced(&self, cid: Cid) {
+        self.own.lock().push(cid);
+        self.changed.notify_one();
+    }
+
+    /// Records that any member has written a pin. `None` means that many pins may have changed.
+    pub(crate) fn on_pinned(&self, pin: Option<&Pin>) {
+        let is_waiting = |pin: &Pin| {
+            pin.options
+                .metadata
+                .as_ref()
+                .and_then(|all| all.get(REVIEW_KEY))
+                .is_some_and(|value| value == REVIEW_SUCCESSOR)
+        };
+        if pin.is_none_or(is_waiting) {
+            self.changed.notify_one();
+        }
+    }
+
+    async fn run(self: Arc<Self>) {
+        let mut schedule = Schedule::new();
+        // A search at startup would compete with the first requests.
+        let mut next_at = Instant::now() + MAX_BACKOFF;
+        loop {
+            let _ = timeout_at(next_at, self.changed.notified()).await;
+            let searched = self.search(&mut schedule).await;
+            next_at =
+                schedule.values().map(|(at, _)| *at).min().unwrap_or_else(|| Instant::now() + IDLE_EVERY);
+            if let Err(cause) = searched {
+                warn!(target: "cluster", "replaced pins are kept for now: {cause}");
+                next_at = Instant::now() + MAX_BACKOFF;
+            }
+            sleep(FIRST_BACKOFF).await;
+        }
+    }
+
+    /// Checks the replaced pins that are due.
+    async fn search(&self, schedule: &mut Schedule) -> Result<()> {
+        let (membership, now) = (self.placement.membership(), Instant::now());
+        schedule.extend(self.own.lock().drain(..).map(|cid| (cid, (now, FIRST_BACKOFF))));
+        let (mut pins, mut next) =
+            (self.writer.reader.with_metadata(REVIEW_KEY, REVIEW_SUCCESSOR), Schedule::new());
+        while let Some(pin) = pins.try_next().await? {
+            let (mut at, mut backoff) = schedule.get(&pin.cid).copied().unwrap_or_else(|| {
+                let n_closer = n_closer(&pin.cid, &self.peer, &membership.live_members());
+                (now + MAX_BACKOFF + membership.turn() * n_closer, MAX_BACKOFF)
+            });
+            if at <= now {
+                for claim in pin.claims() {
+                    self.check(pin.cid, claim.party).await?;
+                }
+                (at, backoff) = (Instant::now() + backoff, MAX_BACKOFF.min(backoff * 2));
+            }
+            next.insert(pin.cid, (at, backoff));
+        }
+        *schedule = next;
+        Ok(())
+    }
+
+    /// Ends the claim of a party if it is a successor that is replicated or has been removed.
+    async fn check(&self, cid: Cid, party: Party) -> Result<()> {
+        let (Some(successor), reader) = (party.successor_cid(), &self.writer.reader) else { return Ok(()) };
+        let change = match reader.get_submitted(&successor).await? {
+            Some(pin) if pin.pin_type == PinType::Meta || self.allocator.is_replicated(&pin).await => {
+                Change::Succeed
+            }
+            // The successor was written before the claim, but can arrive after it.
+            None if self.sync.is_synced()
+                && self.consensus.is_caught_up().await
+                && reader.get_fresh(&successor).await?.is_none() =>
+            {
+                Change::Release
+            }
+            _ => return Ok(()),
+        };
+        match self.writer.apply(Request::new(cid, party, change)).await {
+            Err(cause) if cause.kind != cluster_compat::api::ErrorKind::NotFound => Err(cause),
+            _ => Ok(()),
+        }
+    }
+}

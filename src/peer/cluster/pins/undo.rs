@@ -1,0 +1,344 @@
+//! Lists, restores and forgets the pins in the log of removed pins ([`state::removed`]), and keeps that log within its
+//! limits.
+
+use std::ops::ControlFlow;
+use std::sync::Arc;
+use std::time::Duration;
+
+use cluster_compat::api::{Error, Items, Result};
+use cluster_compat::config;
+use cluster_compat::go::time::{self, Time};
+use cluster_compat::types::{Cid, Claim, ContentState, Party, PeerId, Pin, PinType, RemovedPin, RestoredPin};
+use futures::{StreamExt as _, TryStreamExt as _, future, stream};
+use net::rpc::Call;
+use state::consensus::{Consensus, operation};
+use state::removed::{self, Position};
+use store::{Kv, KvRead, KvWrite, kv};
+use tokio::time::timeout;
+use tracing::warn;
+
+use crate::cluster::handles::Handles;
+use crate::cluster::ipfs::daemons::Daemons;
+use crate::cluster::membership::members::{MemberClient, REQUEST_TIMEOUT};
+use crate::cluster::writes::{Change, PinWriter, Request};
+use crate::cluster::{internal_error, refuse_follower};
+use crate::placement::Placement;
+
+/// Number of records that one transaction reads or deletes.
+const PAGE_RECORDS: usize = 256;
+
+/// Interval at which the records that exceed the limits are deleted.
+const TRIM_EVERY: Duration = Duration::from_secs(60);
+
+/// Number of pins that are restored concurrently.
+const MAX_RESTORING: usize = 16;
+
+/// How long the daemons may take to find all blocks of a restored pin.
+const CONTENT_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Restores removed pins.
+pub(crate) struct Undo {
+    peer: PeerId,
+    config: Arc<config::Cluster>,
+    limits: config::Undo,
+    db: Arc<dyn Kv>,
+    consensus: Arc<dyn Consensus>,
+    placement: Placement,
+    members: Arc<MemberClient>,
+    daemons: Arc<Daemons>,
+    writer: Arc<PinWriter>,
+}
+
+impl Undo {
+    pub(crate) fn start(
+        handles: &Handles,
+        limits: config::Undo,
+        db: Arc<dyn Kv>,
+        members: &Arc<MemberClient>,
+        daemons: &Arc<Daemons>,
+        writer: &Arc<PinWriter>,
+    ) -> Arc<Self> {
+        let this = Arc::new(Self {
+            peer: handles.peer,
+            config: Arc::clone(&handles.config),
+            limits,
+            db,
+            consensus: Arc::clone(&handles.consensus),
+            placement: handles.placement.clone(),
+            members: Arc::clone(members),
+            daemons: Arc::clone(daemons),
+            writer: Arc::clone(writer),
+        });
+        let trimming = Arc::clone(&this);
+        handles.tasks.every("trimming removed pins", TRIM_EVERY, false, move || {
+            let this = Arc::clone(&trimming);
+            async move {
+                if let Err(cause) = this.trim().await {
+                    warn!(target: "cluster", "cannot forget the oldest removed pins: {cause}");
+                }
+            }
+        });
+        this
+    }
+
+    async fn read<T: Send + 'static>(
+        &self,
+        job: impl FnOnce(&dyn KvRead) -> Result<T, store::Error> + Send + 'static,
+    ) -> Result<T> {
+        let db = Arc::clone(&self.db);
+        base::task::spawn_blocking(move || kv::read(&*db, job))
+            .await
+            .map_err(internal_error)?
+            .map_err(internal_error)
+    }
+
+    async fn write(
+        &self,
+        job: impl FnOnce(&mut dyn KvWrite) -> Result<(), store::Error> + Send + 'static,
+    ) -> Result<()> {
+        let db = Arc::clone(&self.db);
+        base::task::spawn_blocking(move || kv::write(&*db, job))
+            .await
+            .map_err(internal_error)?
+            .map_err(internal_error)
+    }
+
+    /// Returns the time before which removals are older than `age` or than the retention.
+    fn horizon(&self, age: Option<time::Duration>) -> Time {
+        let age = age.map_or(self.limits.retention, |age| age.min(self.limits.retention));
+        Time::from_unix_nanos(Time::now().unix_nanos().saturating_sub(age.0))
+    }
+
+    /// Deletes the records that are too old or too many.
+    async fn trim(&self) -> Result<()> {
+        let (horizon, mut n_left, mut after) = (self.horizon(None), self.limits.max_pins, None);
+        loop {
+            let page = self.page(after).await?;
+            let Some(last) = page.last().cloned() else { return Ok(()) };
+            let n_kept = page
+                .iter()
+                .take_while(|position| position.time() > horizon)
+                .count()
+                .min(usize::try_from(n_left).unwrap_or(usize::MAX));
+            n_left -= n_kept as u64;
+            if n_kept < page.len() {
+                self.write(move |t| {
+                    page[n_kept..].iter().try_for_each(|position| removed::forget_at(t, position))
+                })
+                .await?;
+            }
+            after = Some(last);
+        }
+    }
+
+    /// Returns the records that are next after `after`, the most recent first.
+    async fn page(&self, after: Option<Position>) -> Result<Vec<Position>> {
+        self.read(move |view| {
+            let mut page = Vec::new();
+            removed::scan(view, after.as_ref(), |position| {
+                page.push(position);
+                if page.len() < PAGE_RECORDS { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+            })?;
+            Ok(page)
+        })
+        .await
+    }
+
+    /// Returns the record of a CID with the claims that the pinset lacks, unless there are none.
+    async fn record(&self, cid: Cid) -> Result<Option<RemovedPin>> {
+        let record = self.read(move |view| removed::get(view, &cid)).await?;
+        let Some(mut record) = record.filter(|record| record.removed_at > self.horizon(None)) else {
+            return Ok(None);
+        };
+        let present = self.writer.reader.get_local(&cid)?.as_ref().map(Pin::claims).unwrap_or_default();
+        let mut claims = record.pin.claims();
+        claims.retain(|claim| {
+            !claim.party.is_internal() && present.iter().all(|other| other.party != claim.party)
+        });
+        let is_restorable = !claims.is_empty();
+        record.pin.set_claims(claims);
+        Ok(is_restorable.then_some(record))
+    }
+
+    /// Lists the pins that can be restored, the most recently removed first.
+    pub(crate) fn list(self: &Arc<Self>, since: Option<time::Duration>) -> Items<RemovedPin> {
+        let (pager, this, horizon) = (Arc::clone(self), Arc::clone(self), self.horizon(since));
+        let pages = stream::try_unfold(None, move |after| {
+            let this = Arc::clone(&pager);
+            async move {
+                let page = this.page(after).await?;
+                Ok::<_, Error>(page.last().cloned().map(|last| (stream::iter(page).map(Ok), Some(last))))
+            }
+        });
+        let positions = pages.try_flatten().take(usize::try_from(self.limits.max_pins).unwrap_or(usize::MAX));
+        let recent =
+            positions.try_take_while(move |position: &Position| future::ready(Ok(position.time() > horizon)));
+        let records = recent.try_filter_map(move |position| {
+            let this = Arc::clone(&this);
+            async move {
+                let Some(cid) = position.cid() else { return Ok(None) };
+                Ok(this.record(cid).await?.filter(|record| !record.pin.is_internal()))
+            }
+        });
+        records.boxed()
+    }
+
+    /// Restores the pins of clients that were removed within `since`. A pin that fails does not stop the others.
+    pub(crate) fn restore_recent(
+        self: &Arc<Self>,
+        since: time::Duration,
+        author: String,
+    ) -> Items<RestoredPin> {
+        let this = Arc::clone(self);
+        // An upper cluster pins again by itself what it still needs.
+        let has_client = |record: &RemovedPin| {
+            future::ready(record.pin.claims().iter().any(|claim| claim.party.is_client()))
+        };
+        let restored = self.list(Some(since)).try_filter(has_client).map_ok(move |record| {
+            let (this, author) = (Arc::clone(&this), author.clone());
+            async move {
+                let restored = this.restore(record.pin.cid, &author).await;
+                Ok(restored.unwrap_or_else(|cause| RestoredPin::failed(record.pin, cause.message)))
+            }
+        });
+        restored.try_buffered(MAX_RESTORING).boxed()
+    }
+
+    /// Restores a removed pin, and checks whether its content is still there.
+    pub(crate) async fn restore(&self, cid: Cid, author: &str) -> Result<RestoredPin> {
+        refuse_follower(&self.config)?;
+        let is_pinned = operation(self.writer.reader.get_fresh(&cid)).await?.is_some();
+        let Some(record) = self.record(cid).await?.filter(|record| !record.pin.is_internal()) else {
+            return Err(match is_pinned {
+                true => Error::bad_request(format!("{cid} is pinned, so there is nothing to restore")),
+                false => Error {
+                    message: format!(
+                        "this peer does not remember a removed pin of {cid}; try a peer that has been a member for longer"
+                    ),
+                    ..Error::not_found()
+                },
+            });
+        };
+        let mut roots = vec![cid];
+        if let Some(index) = record.pin.reference.filter(|_| record.pin.pin_type == PinType::Meta) {
+            roots = self.restore_parts(&record.pin, index, author).await?;
+        }
+        let (pin, was_expired) = self.write_back(record.pin, author).await?;
+        let mut content = ContentState::Present;
+        for root in roots {
+            match timeout(
+                CONTENT_TIMEOUT,
+                self.daemons.find_content(root, pin.pin_type == PinType::Data && pin.max_depth == 0),
+            )
+            .await
+            {
+                Ok(ContentState::Present) => {}
+                Ok(ContentState::Missing) => {
+                    return Ok(RestoredPin::new(pin, ContentState::Missing, was_expired));
+                }
+                _ => content = ContentState::Unknown,
+            }
+        }
+        Ok(RestoredPin::new(pin, content, was_expired))
+    }
+
+    /// Restores the cluster DAG and the shards of a sharded pin, and returns the CIDs of the shards.
+    async fn restore_parts(&self, meta: &Pin, index: Cid, author: &str) -> Result<Vec<Cid>> {
+        let lost = |what: String| {
+            Error::internal(format!(
+                "the sharded pin {} cannot be restored, because {what}; add it again",
+                meta.cid
+            ))
+        };
+        if timeout(CONTENT_TIMEOUT, self.daemons.find_content(index, true)).await != Ok(ContentState::Present)
+        {
+            return Err(lost("no online daemon has the list of its shards".to_owned()));
+        }
+        let shards = timeout(REQUEST_TIMEOUT, self.writer.shards.shards_in(&index)).await;
+        let shards = shards.map_err(|_| lost("the list of its shards cannot be read".to_owned()))??;
+        let mut parts = Vec::new();
+        for cid in shards.iter().chain([&index]) {
+            match self.record(*cid).await? {
+                None if self.writer.reader.get_local(cid)?.is_none() => {
+                    return Err(lost(format!("its part {cid} has been forgotten")));
+                }
+                record => parts.extend(record),
+            }
+        }
+        for part in parts {
+            self.write_back(part.pin, author).await?;
+        }
+        Ok(shards)
+    }
+
+    /// Writes the claims of a removed pin again. Returns the pin, and whether an expiry time had to be removed.
+    async fn write_back(&self, mut pin: Pin, author: &str) -> Result<(Pin, bool)> {
+        let (mut claims, now, mut was_expired) = (pin.claims(), Time::now(), false);
+        for claim in claims.iter_mut().filter(|claim: &&mut Claim| claim.is_expired_at(now)) {
+            (claim.options.expire_at, was_expired) = (Time::ZERO, true);
+        }
+        pin.set_claims(claims);
+        let request = Request::new(pin.cid, Party::users(), Change::Restore(Box::new(pin)));
+        Ok((
+            operation(self.writer.apply(Request { author: author.to_owned(), ..request })).await?,
+            was_expired,
+        ))
+    }
+
+    /// Makes all members forget a removed pin.
+    pub(crate) async fn forget(&self, cid: Cid) -> Result<()> {
+        refuse_follower(&self.config)?;
+        if self.record(cid).await?.is_none() && operation(self.writer.reader.get_fresh(&cid)).await?.is_some()
+        {
+            return Err(Error::bad_request(format!(
+                "{cid} is pinned; remove the pin before it can be forgotten"
+            )));
+        }
+        self.forget_local(cid, &[]).await?;
+        let heads = self.consensus.dag_heads().unwrap_or_default();
+        let argument = wire::replicas::encode_request(&[&[cid], &heads[..]].concat());
+        let mut others = self.placement.membership().members();
+        others.retain(|peer| *peer != self.peer);
+        let tell = async |peer: PeerId| match self
+            .members
+            .request(peer, Call::Forget, &argument, Some(REQUEST_TIMEOUT))
+            .await
+        {
+            // Go peers and older peers lack the call, and remember nothing.
+            Err(cause) if !cause.is_unknown_method() => Some(format!("{peer} ({cause})")),
+            _ => None,
+        };
+        let missed: Vec<String> =
+            future::join_all(others.into_iter().map(tell)).await.into_iter().flatten().collect();
+        match missed.is_empty() {
+            true => Ok(()),
+            false => Err(Error::internal(format!(
+                "some members may still remember {cid}; repeat the command when they are online: {}",
+                missed.join(", ")
+            ))),
+        }
+    }
+
+    /// Forgets a removed pin and its parts on this peer, once the pinset has the caller's heads.
+    pub(crate) async fn forget_local(&self, cid: Cid, heads: &[Cid]) -> Result<()> {
+        let caught_up = timeout(
+            CONTENT_TIMEOUT,
+            future::join(self.consensus.merge_heads(None, heads), self.consensus.refresh()),
+        );
+        caught_up.await.map_err(|_| Error::internal("its pinset lags behind"))?;
+        let mut cids = vec![cid];
+        if let Some(index) =
+            self.read(move |view| removed::get(view, &cid)).await?.and_then(|record| record.pin.reference)
+        {
+            cids.push(index);
+            cids.extend(
+                timeout(Duration::from_secs(2), self.writer.shards.shards_in(&index))
+                    .await
+                    .ok()
+                    .and_then(Result::ok)
+                    .unwrap_or_default(),
+            );
+        }
+        self.write(move |t| cids.iter().try_for_each(|cid| removed::forget(t, cid))).await
+    }
+}

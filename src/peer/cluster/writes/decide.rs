@@ -1,0 +1,378 @@
+//! Decides what a request does to a pin. There is no I/O here.
+
+use cluster_compat::api::{Error, Result};
+use cluster_compat::go::time::Duration;
+use cluster_compat::go::time::Time;
+use cluster_compat::types::{
+    CLAIM_PREFIX, Claim, Party, PartyKind, Pin, PinEdit, PinMode, PinOptions, PinType, larger_factors,
+    later_expiry,
+};
+use wire::pin_pb::encode;
+
+use super::request::{Change, Options, Request, Source, check_size};
+
+/// How long the claim of a sharded upload keeps others from removing a shard, in case its peer has crashed.
+const UPLOAD_LIFETIME: Duration = Duration::from_hours(7 * 24);
+
+/// What a decision depends on, apart from the request.
+#[derive(Clone, Copy)]
+pub(super) struct Facts<'a> {
+    pub(super) existing: Option<&'a Pin>,
+    /// The pin that the request's `pin_update` names.
+    pub(super) updated: Option<&'a Pin>,
+    pub(super) default_factors: (i64, i64),
+    pub(super) peername: &'a str,
+    pub(super) now: Time,
+}
+
+/// What to do with the pin that [`decide`] returns.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Action {
+    /// Nothing, because the pinset has it already.
+    None,
+    Delete,
+    /// Write it with its allocations.
+    Write,
+    /// Write it with the allocations that it has copied from another pin, and keep its holders until those have it.
+    WriteCopy,
+    /// Allocate and write it. Unless that is required, it keeps its allocations if too few peers are available.
+    Allocate {
+        is_required: bool,
+    },
+}
+
+type Decision = Result<(Pin, Action)>;
+
+pub(super) fn decide(request: &Request, facts: Facts<'_>) -> Decision {
+    let party = &request.party;
+    let existing = match (&request.change, facts.existing) {
+        (Change::Claim(pin, options), _) => return claim(request, Pin::clone(pin), *options, facts),
+        (Change::ClaimPart(pin, upload), _) => return claim_part(party, Pin::clone(pin), upload, facts),
+        (Change::Restore(pin), None) => {
+            let mut pin = Pin { timestamp: facts.now, ..Pin::clone(pin) };
+            pin.options.user_allocations.clone_from(&pin.allocations);
+            let action =
+                if has_replicas(&pin) { Action::Allocate { is_required: false } } else { Action::Write };
+            return Ok((pin, action));
+        }
+        (_, existing) => existing.ok_or_else(Error::not_found)?,
+    };
+    let mut claims = existing.claims();
+    let is_released = |claim: &Claim| claim.party == *party || is_users(party) && claim.party.is_client();
+    match &request.change {
+        Change::Claim(..) | Change::ClaimPart(..) => {}
+        Change::Edit(_) if is_part(existing) => {
+            return Err(Error::internal(format!("{} is a part of a sharded pin", existing.cid)));
+        }
+        Change::Edit(edit) | Change::EditPart(edit) => return self::edit(existing, edit, facts),
+        Change::RemovePart(seen) => {
+            let is_needed =
+                |claim: &Claim| claim.party.kind() == PartyKind::Upload && !claim.is_expired_at(facts.now);
+            if is_part(existing) && encode(existing) == encode(seen) && !claims.iter().any(is_needed) {
+                claims.clear();
+            }
+        }
+        Change::Restore(pin) => {
+            let mut restored = existing.clone();
+            if pin.max_depth != 0 && existing.pin_type == PinType::Data {
+                (restored.max_depth, restored.options.mode) = (pin.max_depth, PinMode::Recursive);
+            }
+            let is_missing = |claim: &Claim| claims.iter().all(|other| other.party != claim.party);
+            let missing: Vec<Claim> = pin.claims().into_iter().filter(is_missing).collect();
+            return Ok(with_claims(restored, [claims, missing].concat(), facts));
+        }
+        _ if party.kind() != PartyKind::Upload
+            && !matches!(existing.pin_type, PinType::Data | PinType::Meta) =>
+        {
+            return Err(Error::internal(match existing.pin_type {
+                PinType::Shard => "cannot unpin a shard directly. Unpin content root CID instead",
+                PinType::ClusterDag => "cannot unpin a Cluster DAG directly. Unpin content root CID instead",
+                _ => "unrecognized pin type",
+            }));
+        }
+        Change::Join if claims.iter().any(|claim| claim.party == *party) => {}
+        Change::Join => claims.push(new_claim(party, PinOptions::default(), facts)),
+        Change::Release | Change::Supersede { .. } if is_users(party) && existing.is_internal() => {
+            return Err(Error::not_found());
+        }
+        Change::Release => claims.retain(|claim| !is_released(claim)),
+        Change::Supersede { .. } if !claims.iter().any(is_released) => {}
+        Change::Supersede { successor, keeps_claims } => {
+            let mut claim = Claim::new(Party::successor(*successor), existing.options.clone());
+            claim.options.clear_owners();
+            claims.retain(|other| other.party != claim.party && (*keeps_claims || !is_released(other)));
+            claim.supersedes =
+                claims.iter().filter(|other| is_released(other)).map(|other| other.party.clone()).collect();
+            claims.push(claim);
+        }
+        Change::Succeed => {
+            let own = claims.iter().find(|claim| claim.party == *party);
+            let superseded = own.map(|own| own.supersedes.clone()).unwrap_or_default();
+            claims.retain(|claim| claim.party != *party && !superseded.contains(&claim.party));
+        }
+        Change::Expire(now) => claims.retain(|claim| !claim.is_expired_at(*now)),
+        // A pin that only MFS's links keep is removed too, because their peer may be lost.
+        Change::Remove => {
+            claims.retain(|claim| claim.party.kind() == PartyKind::MfsLink && !existing.is_internal())
+        }
+    }
+    Ok(with_claims(existing.clone(), claims, facts))
+}
+
+fn is_users(party: &Party) -> bool {
+    party.kind() == PartyKind::Users
+}
+
+const fn is_part(pin: &Pin) -> bool {
+    matches!(pin.pin_type, PinType::Shard | PinType::ClusterDag)
+}
+
+/// Returns whether a pin needs allocations.
+fn has_replicas(pin: &Pin) -> bool {
+    pin.pin_type != PinType::Meta && !pin.is_pin_everywhere()
+}
+
+fn new_claim(party: &Party, options: PinOptions, facts: Facts<'_>) -> Claim {
+    let mut claim = Claim::new(party.clone(), options);
+    if matches!(party.kind(), PartyKind::Mfs | PartyKind::MfsLink) {
+        facts.peername.clone_into(&mut claim.peername);
+        claim.options.name = cluster_compat::types::mfs_pin_name(facts.peername);
+    }
+    claim
+}
+
+/// Replaces unset replication factors with the defaults, and validates them.
+fn complete_factors(options: &mut PinOptions, (min, max): (i64, i64)) -> Result<()> {
+    let or = |given: i64, default: i64| if given == 0 { default } else { given };
+    options.set_factors((or(options.replication_factor_min, min), or(options.replication_factor_max, max)));
+    options.check_factors().map_err(Error::internal)
+}
+
+/// Gives an existing pin other claims. It keeps its allocations unless its replication factors change.
+fn with_claims(mut pin: Pin, claims: Vec<Claim>, facts: Facts<'_>) -> (Pin, Action) {
+    let Some(existing) = facts.existing.filter(|_| !claims.is_empty()) else { return (pin, Action::Delete) };
+    let before = existing.claims();
+    if pin.max_depth == existing.max_depth
+        && claims.len() == before.len()
+        && claims.iter().zip(&before).all(|(a, b)| a.is_same(b))
+    {
+        return (existing.clone(), Action::None);
+    }
+    pin.set_claims(claims);
+    pin.allocations =
+        existing.allocations.clone().map(|peers| if pin.is_pin_everywhere() { Vec::new() } else { peers });
+    let is_moved = has_replicas(&pin) && pin.options.factors() != existing.options.factors();
+    (pin, if is_moved { Action::Allocate { is_required: false } } else { Action::Write })
+}
+
+/// Makes or renews a claim. Go: `cluster.go`, `pin`.
+fn claim(request: &Request, mut pin: Pin, options: Options, facts: Facts<'_>) -> Decision {
+    let (party, existing) = (&request.party, facts.existing);
+    let mut claims = existing.map(Pin::claims).unwrap_or_default();
+    let at = claims.iter().position(|claim| claim.party == *party);
+    let own = at.map(|at| claims[at].options.clone());
+    let is_alone = claims.len() == usize::from(at.is_some());
+    let replaces = options == Options::Replace && is_users(party);
+    let is_placed = options != Options::Keep
+        && (pin.options.factors() != (0, 0)
+            || pin.options.user_allocations.as_ref().is_some_and(|peers| !peers.is_empty()));
+
+    let is_copy = facts.updated.is_some() && (existing.is_none() || replaces);
+    if let Some(from) = facts.updated {
+        let copy = copy_of(from, &pin, party, facts.now)?;
+        pin.options.pin_update = None;
+        if is_copy {
+            pin = copy;
+        } else if is_users(party) && (own.is_none() || existing.is_some_and(|pin| pin.max_depth == 0)) {
+            pin.options.inherit(&copy.options);
+        }
+    }
+    // The users' first claim starts from the options that they can see.
+    let shown = claims.first().filter(|lead| is_users(party) && !lead.party.is_internal());
+    if let Some(earlier) = own.as_ref().or(shown.map(|lead| &lead.options)).filter(|_| !replaces) {
+        let given = pin.options.clone();
+        if options == Options::Keep {
+            pin.options = PinOptions { mode: given.mode, ..earlier.clone() };
+        }
+        pin.options.inherit(if options == Options::Keep { &given } else { earlier });
+        pin.options.expire_at = given.expire_at;
+    }
+    if !is_copy {
+        complete_factors(&mut pin.options, facts.default_factors)?;
+        pin.options.check_expiry().map_err(Error::internal)?;
+    }
+    if let Some(own) = own.as_ref().filter(|_| party.is_restricted()) {
+        // Otherwise a party that may not remove pins could do so with an expiry.
+        pin.options.set_factors(larger_factors(pin.options.factors(), own.factors()));
+        pin.options.expire_at = later_expiry(pin.options.expire_at, own.expire_at);
+    }
+    if let Some(existing) = existing {
+        let may_reshape = is_users(party) && is_alone;
+        let is_covered = !replaces && pin.max_depth != 0 && request.source != Source::Upload;
+        // A sharded or recursive pin serves every claim on its CID.
+        if existing.pin_type == PinType::Meta && (!may_reshape || is_covered)
+            || existing.max_depth != 0 && !may_reshape && pin.pin_type == existing.pin_type
+        {
+            let Pin { pin_type, reference, max_depth, .. } = *existing;
+            (pin.pin_type, pin.reference, pin.max_depth, pin.options.mode) =
+                (pin_type, reference, max_depth, existing.options.mode);
+            pin.allocations.take_if(|_| pin_type == PinType::Meta);
+        }
+        check_repin(existing, &pin)?;
+    }
+
+    let wanted = pin.options.factors();
+    let new = new_claim(party, pin.options.clone(), facts);
+    claims.iter_mut().for_each(|claim| claim.supersedes.retain(|superseded| superseded != party));
+    match at {
+        Some(at) => claims[at] = new,
+        None => claims.push(new),
+    }
+    // An upper cluster repeats a request to have its pin retried, so that pin is written again.
+    let is_renewed = is_users(party) || is_alone && party.kind() == PartyKind::UpperCluster;
+    if let Some(existing) = existing.filter(|_| !is_renewed) {
+        let (pin, action) = with_claims(Pin { timestamp: existing.timestamp, ..pin }, claims, facts);
+        let is_required = is_placed && wanted.0 > existing.options.replication_factor_min;
+        return Ok((
+            pin,
+            if matches!(action, Action::Allocate { .. }) { Action::Allocate { is_required } } else { action },
+        ));
+    }
+    pin.set_claims(claims);
+    pin.timestamp = facts.now;
+    let n_given = i64::try_from(pin.allocations.as_ref().map_or(0, Vec::len)).unwrap_or(i64::MAX);
+    let is_required = existing.is_none() || (replaces || is_placed) && pin.options.factors() == wanted;
+    let action = if !has_replicas(&pin) {
+        pin.allocations = pin.is_pin_everywhere().then(Vec::new).or(pin.allocations);
+        Action::Write
+    } else if is_required && is_copy {
+        Action::WriteCopy
+    } else if is_required && n_given > 0 && (existing.is_none() || replaces || n_given == wanted.1) {
+        Action::Write
+    } else {
+        Action::Allocate { is_required }
+    };
+    Ok((pin, action))
+}
+
+/// Copies the pin `from` for another CID. Only the name and the expiry are taken from `wanted`. Go: `PinUpdate`.
+fn copy_of(from: &Pin, wanted: &Pin, party: &Party, now: Time) -> Result<Pin> {
+    if from.pin_type != PinType::Data {
+        return Err(Error::internal("this pin type cannot be updated"));
+    }
+    let mut pin = Pin { cid: wanted.cid, ..from.clone() };
+    pin.options.clear_owners();
+    pin.options.pin_update = Some(from.cid);
+    if !wanted.options.name.is_empty() {
+        pin.options.name.clone_from(&wanted.options.name);
+    }
+    if party.is_internal() {
+        pin.options.metadata.clone_from(&wanted.options.metadata);
+    }
+    pin.options.expire_at = match from.claims().iter().find(|claim| claim.party == *party) {
+        _ if wanted.options.expire_at > now || !party.is_client() => wanted.options.expire_at,
+        own => own.map_or(from.options.expire_at, |own| own.options.expire_at),
+    };
+    Ok(pin)
+}
+
+/// Writes a part of a sharded pin. Another sharded pin may use the same part, so its options never get weaker.
+fn claim_part(party: &Party, mut pin: Pin, upload: &Party, facts: Facts<'_>) -> Decision {
+    complete_factors(&mut pin.options, facts.default_factors)?;
+    pin.options.check_expiry().map_err(Error::internal)?;
+    let mut claims = facts.existing.map(Pin::claims).unwrap_or_default();
+    if let Some((existing, shared)) = facts.existing.zip(claims.first().map(|lead| &lead.options)) {
+        check_repin(existing, &pin)?;
+        let (wanted, expire_at) = (pin.options.factors(), pin.options.expire_at);
+        let factors = larger_factors(wanted, shared.factors());
+        if factors.1 != wanted.1 || party.is_restricted() && factors == shared.factors() {
+            pin.allocations.clone_from(&existing.allocations);
+        }
+        if party.is_restricted() {
+            pin.options = shared.clone();
+        }
+        pin.options.set_factors(factors);
+        pin.options.expire_at = if expire_at == shared.expire_at { expire_at } else { Time::ZERO };
+    }
+    claims
+        .retain(|claim| !is_users(&claim.party) && claim.party != *upload && !claim.is_expired_at(facts.now));
+    let lease = PinOptions { expire_at: facts.now.add(UPLOAD_LIFETIME), ..PinOptions::default() };
+    claims.extend([Claim::new(Party::users(), pin.options.clone()), Claim::new(upload.clone(), lease)]);
+    pin.set_claims(claims);
+    pin.timestamp = facts.now;
+    pin.allocations = pin.is_pin_everywhere().then(Vec::new).or(pin.allocations);
+    let needs_peers = has_replicas(&pin) && pin.allocations.as_ref().is_none_or(Vec::is_empty);
+    Ok((pin, if needs_peers { Action::Allocate { is_required: true } } else { Action::Write }))
+}
+
+/// Applies an edit. One that only repeats the replication factors reallocates the pin, which replaces offline peers.
+fn edit(existing: &Pin, edit: &PinEdit, facts: Facts<'_>) -> Decision {
+    let (mut pin, mut claims) = (existing.clone(), existing.claims());
+    let sets_factors = edit.replication_factor_min.is_some() || edit.replication_factor_max.is_some();
+    let has_users = claims.iter().any(|claim| is_users(&claim.party));
+    for (n, claim) in claims.iter_mut().enumerate() {
+        if n == 0 || !has_users && claim.party.is_restricted() {
+            edit.apply(&mut claim.options);
+            if edit.expire_at.is_some() {
+                claim.options.check_expiry().map_err(Error::internal)?;
+            }
+            if sets_factors {
+                complete_factors(&mut claim.options, facts.default_factors)?;
+            }
+        }
+    }
+    match edit.metadata.keys().any(|key| key.starts_with(CLAIM_PREFIX)) {
+        true => edit.apply(&mut pin.options),
+        false => pin.set_claims(claims),
+    }
+    // A pin that already exceeds the size limit may be edited, but must not grow.
+    let text_bytes = |pin: &Pin| {
+        let entries = pin.options.metadata.iter().flatten();
+        pin.options.name.len() + entries.map(|(key, value)| key.len() + value.len()).sum::<usize>()
+    };
+    if text_bytes(&pin) > text_bytes(existing) {
+        check_size(&pin)?;
+    }
+    pin.allocations = pin.is_pin_everywhere().then(Vec::new).or(pin.allocations);
+    let others = PinEdit { replication_factor_min: None, replication_factor_max: None, ..edit.clone() };
+    let is_moved = sets_factors
+        && has_replicas(&pin)
+        && (pin.options.factors() != existing.options.factors() || others.is_empty());
+    Ok((pin, if is_moved { Action::Allocate { is_required: true } } else { Action::Write }))
+}
+
+/// Rejects a repin that changes the pin's type or turns a recursive pin into a direct one, or whose fields are invalid
+/// for its type. Go: `cluster.go`, `setupPin`.
+fn check_repin(existing: &Pin, pin: &Pin) -> Result<()> {
+    if existing.pin_type != pin.pin_type {
+        return Err(Error::internal(format!(
+            "cannot repin CID with different tracking method, clear state with pin rm to proceed. New: {}. Was: {}",
+            pin.pin_type.as_str(),
+            existing.pin_type.as_str()
+        )));
+    }
+    if existing.options.mode == PinMode::Recursive
+        && pin.options.mode == PinMode::Direct
+        && pin.max_depth == 0
+    {
+        return Err(Error::internal(
+            "cannot repin a CID which is already pinned in recursive mode (new pin is pinned as direct). Unpin it first.",
+        ));
+    }
+    let message = match pin.pin_type {
+        PinType::Data if pin.reference.is_some() => "data pins should not reference other pins",
+        PinType::Shard if pin.max_depth != 1 => "must pin shards go depth 1",
+        PinType::ClusterDag if pin.max_depth != 0 => "must pin roots directly",
+        PinType::ClusterDag if pin.reference.is_none() => "clusterDAG pins should reference a Meta pin",
+        PinType::Meta if pin.allocations.as_ref().is_some_and(|peers| !peers.is_empty()) => {
+            "meta pin should not specify allocations"
+        }
+        PinType::Meta if pin.reference.is_none() => "metaPins should reference a ClusterDAG",
+        PinType::Bad => "unrecognized pin type",
+        _ => return Ok(()),
+    };
+    Err(Error::internal(message))
+}
+
+#[cfg(test)]
+mod tests;

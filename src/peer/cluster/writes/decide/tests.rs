@@ -1,0 +1,151 @@
+//! Tests of what each kind of request does to the claims of a pin.
+
+use cluster_compat::go::query::Query;
+use cluster_compat::testing::samples::peer;
+use cluster_compat::types::Cid;
+
+use super::*;
+
+/// A pinset with one CID.
+#[derive(Default)]
+struct Record(Option<Pin>);
+
+fn pin(query: &str) -> Pin {
+    Pin::with_options(Cid::default(), PinOptions::from_query(&Query::parse(query)).unwrap())
+}
+
+fn ci() -> Party {
+    Party::secret("ci")
+}
+
+fn upper() -> Party {
+    Party::upper_cluster(peer(1))
+}
+
+impl Record {
+    fn apply(&mut self, party: Party, change: Change) -> Result<Action> {
+        let mut request = Request::new(Cid::default(), party, change);
+        request.authorise()?;
+        let facts = Facts {
+            existing: self.0.as_ref(),
+            updated: None,
+            default_factors: (2, 2),
+            peername: "a",
+            now: Time::now(),
+        };
+        let (pin, action) = decide(&request, facts)?;
+        self.0 = (action != Action::Delete).then(|| wire::pin_pb::decode(&encode(&pin)).unwrap());
+        Ok(action)
+    }
+
+    fn claim(&mut self, party: Party, query: &str, options: Options) -> Action {
+        self.apply(party, Change::Claim(Box::new(pin(query)), options)).unwrap()
+    }
+
+    /// Returns the pin's name, its maximum replication factor, and whether it expires.
+    fn shown(&self) -> (&str, i64, bool) {
+        let options = &self.0.as_ref().unwrap().options;
+        (&options.name, options.replication_factor_max, !options.expire_at.is_zero())
+    }
+
+    fn parties(&self) -> Vec<Party> {
+        self.0.iter().flat_map(Pin::claims).map(|claim| claim.party).collect()
+    }
+}
+
+#[test]
+fn users_replace_or_merge_their_options_and_a_merge_drops_the_expiry() {
+    for (options, query, expected) in [
+        (Options::Replace, "", ("", 2, false)),
+        (Options::Merge, "", ("a", 3, false)),
+        (Options::Merge, "name=b", ("b", 3, false)),
+        (Options::Keep, "name=b", ("a", 3, false)),
+    ] {
+        let mut record = Record::default();
+        record.claim(Party::users(), "name=a&replication=3&expire-in=1h", Options::Replace);
+        record.claim(Party::users(), query, options);
+        assert_eq!(record.shown(), expected, "{options:?}");
+        assert!(!record.0.unwrap().options.has_marks());
+    }
+}
+
+#[test]
+fn restricted_party_weakens_neither_the_claims_of_others_nor_its_own() {
+    for owner in [Party::users(), Party::secret("other"), upper(), ci()] {
+        let mut record = Record::default();
+        record.claim(owner.clone(), "name=a&replication=3", Options::Replace);
+        record.claim(ci(), "name=b&replication=1&expire-in=2s&mode=direct", Options::Replace);
+        assert_eq!(record.shown(), (if owner == ci() { "b" } else { "a" }, 3, false), "{owner}");
+        record.apply(Party::users(), Change::Expire(Time::now().add(Duration::from_hours(1)))).unwrap();
+        assert_eq!((record.parties(), record.0.unwrap().max_depth), (vec![owner], -1));
+    }
+    assert_eq!(Record(Some(pin(""))).apply(ci(), Change::Release).unwrap_err().status(), 403);
+}
+
+#[test]
+fn pin_of_the_users_is_stored_as_before_once_the_other_claims_have_ended() {
+    for party in [upper(), Party::mfs(peer(1), 7)] {
+        let mut record = Record::default();
+        record.claim(Party::users(), "name=a&meta-k=v&replication=1&expire-in=1h", Options::Replace);
+        let before = encode(record.0.as_ref().unwrap());
+        assert_eq!(record.claim(party.clone(), "", Options::Merge), Action::Allocate { is_required: false });
+        assert_eq!(record.shown(), ("a", 2, false));
+        record.apply(party, Change::Release).unwrap();
+        assert_eq!(encode(&record.0.unwrap()), before);
+    }
+}
+
+#[test]
+fn release_by_the_users_spares_an_upper_cluster_and_a_removal_spares_only_new_links() {
+    let mut record = Record::default();
+    for party in [Party::users(), ci(), upper()] {
+        record.claim(party.clone(), &format!("name={party}"), Options::Merge);
+    }
+    record.apply(Party::users(), Change::Release).unwrap();
+    assert_eq!((record.parties(), record.shown().0), (vec![upper()], upper().to_string().as_str()));
+    record.apply(Party::mfs_link(peer(1)), Change::Join).unwrap();
+    record.apply(Party::users(), Change::Remove).unwrap();
+    assert_eq!(record.parties(), [Party::mfs_link(peer(1))]);
+    assert_eq!(record.apply(Party::users(), Change::Release), Err(Error::not_found()));
+    assert_eq!(record.apply(Party::users(), Change::Remove), Ok(Action::Delete));
+}
+
+#[test]
+fn metadata_neither_forges_nor_removes_a_claim() {
+    let (mut record, forged) = (Record::default(), "meta-pinned-for:token/x=true");
+    record.claim(upper(), "", Options::Merge);
+    record.claim(Party::users(), forged, Options::Replace);
+    assert_eq!(record.parties(), [Party::users(), upper()]);
+    assert_eq!(
+        record.apply(ci(), Change::Claim(Box::new(pin(forged)), Options::Merge)).unwrap_err().status(),
+        403
+    );
+    for query in [forged, "remove-meta=pinned-for:user"] {
+        let edit = PinEdit::from_query(&Query::parse(query)).unwrap();
+        assert_eq!(record.apply(Party::users(), Change::Edit(edit)).unwrap_err().status(), 400);
+    }
+}
+
+#[test]
+fn successor_ends_only_the_claims_that_were_not_renewed() {
+    let (mut record, successor) = (Record::default(), wire::crdt_pb::node_cid(b"new"));
+    record.claim(Party::users(), "", Options::Replace);
+    record.claim(ci(), "", Options::Replace);
+    record.apply(Party::users(), Change::Supersede { successor, keeps_claims: true }).unwrap();
+    record.claim(ci(), "", Options::Replace);
+    record.apply(Party::successor(successor), Change::Succeed).unwrap();
+    assert_eq!(record.parties(), [ci()]);
+}
+
+#[test]
+fn shard_stays_while_an_upload_needs_it() {
+    let (mut record, shard) = (Record::default(), Pin { pin_type: PinType::Shard, max_depth: 1, ..pin("") });
+    for n in 0..2 {
+        record.apply(Party::users(), Change::ClaimPart(Box::new(shard.clone()), Party::upload(n))).unwrap();
+    }
+    for (n, expected) in [(0, Action::None), (1, Action::Delete)] {
+        record.apply(Party::upload(n), Change::Release).unwrap();
+        let seen = Box::new(record.0.clone().unwrap());
+        assert_eq!(record.apply(Party::users(), Change::RemovePart(seen)), Ok(expected));
+    }
+}

@@ -1,0 +1,140 @@
+//! Keeps the local daemon's garbage collector from removing the content of a new pin until the tracker has pinned it.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use base::task::Tasks;
+use cluster_compat::api::{Error, Result};
+use cluster_compat::types::{Cid, Pin, PinType};
+use kubo::LocalContent;
+use state::consensus::Consensus;
+use tracker::Tracker;
+
+use super::locks::CidLocks;
+use super::pending::PendingWrites;
+use super::request::Source;
+use crate::cluster::handles::Handles;
+use crate::cluster::ipfs::gc_windows::GcWindows;
+
+/// How long a daemon may take to finish or abandon a pin whose request was cancelled.
+const CANCEL_DELAY: Duration = Duration::from_secs(1);
+
+/// Creates the guards of new pins.
+pub(crate) struct Protector {
+    consensus: Arc<dyn Consensus>,
+    ipfs: kubo::Client,
+    tracker: Tracker,
+    tasks: Tasks,
+    pending: Arc<PendingWrites>,
+    pub(crate) windows: Arc<GcWindows>,
+    pub(super) locks: CidLocks,
+    /// Whether the proxy is in `kubo` mode, in which stored content is pinned in the daemon before the response.
+    pub(crate) is_kubo_mode: AtomicBool,
+}
+
+/// Guards the content of one pin. Unless it is committed, dropping it restores what the daemon had before.
+pub(crate) struct Protection {
+    protector: Arc<Protector>,
+    cid: Cid,
+    /// Set if the request has made a pin in the daemon, to whether the daemon had a direct pin before.
+    was_direct: Option<bool>,
+    is_committed: bool,
+}
+
+impl Protector {
+    pub(super) fn new(handles: &Handles) -> Arc<Self> {
+        Arc::new(Self {
+            consensus: Arc::clone(&handles.consensus),
+            ipfs: handles.ipfs.clone(),
+            tracker: handles.tracker.clone(),
+            tasks: handles.tasks.clone(),
+            pending: Arc::clone(&handles.pending),
+            windows: GcWindows::new(handles),
+            locks: CidLocks::default(),
+            is_kubo_mode: AtomicBool::new(false),
+        })
+    }
+
+    /// Returns a guard that has done nothing yet.
+    pub(crate) fn guard(self: &Arc<Self>, cid: Cid) -> Protection {
+        self.pending.add_guard(cid);
+        Protection { protector: Arc::clone(self), cid, was_direct: None, is_committed: false }
+    }
+
+    /// Protects what the daemon has of a pin's content. Fails if it has lost what it should have according to `source`.
+    pub(super) async fn protect(&self, pin: &Pin, source: Source, guard: &mut Protection) -> Result<()> {
+        if source == Source::Upload || pin.pin_type == PinType::Meta {
+            return Ok(());
+        }
+        // Pinning a raw block or a block alone reads no DAG.
+        let is_whole = source == Source::LocalDag
+            || source == Source::LocalBlock
+                && (pin.cid.codec() == ipld::RAW || self.is_kubo_mode.load(Ordering::Relaxed));
+        let mut content = None;
+        if is_whole || !self.windows.add(pin).await {
+            content = Box::pin(self.pin_in_daemon(pin, guard)).await;
+        }
+        if source == Source::LocalBlock && content.is_none_or(|content| content == LocalContent::Incomplete) {
+            // The rest of the DAG may be elsewhere, but only this daemon has the root block.
+            content = match self.ipfs.has_pin(&pin.cid).await {
+                Ok(true) => Some(LocalContent::WasPinned),
+                _ => Box::pin(self.pin_in_daemon(&Pin { max_depth: 0, ..pin.clone() }, guard)).await,
+            };
+            self.tracker.protect_later(pin);
+        }
+        match (source, content) {
+            (Source::LocalBlock, None | Some(LocalContent::Absent))
+            | (Source::LocalDag, Some(LocalContent::Absent | LocalContent::Incomplete)) => {
+                Err(Error::internal(format!(
+                    "{} could not be pinned before a garbage collection or a failure of the IPFS daemon; store it again",
+                    pin.cid
+                )))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    async fn pin_in_daemon(&self, pin: &Pin, guard: &mut Protection) -> Option<LocalContent> {
+        let was_direct = pin.max_depth != 0 && self.ipfs.has_direct_pin(&pin.cid).await;
+        let content = self.tracker.protect(pin).await;
+        if content == Some(LocalContent::Pinned) {
+            guard.on_daemon_pin(was_direct);
+        }
+        content
+    }
+}
+
+impl Protection {
+    /// Records that the request makes a pin in the daemon, which had no pin before or only a direct one.
+    pub(crate) fn on_daemon_pin(&mut self, was_direct: bool) {
+        self.was_direct.get_or_insert(was_direct);
+    }
+
+    /// Leaves the content to the tracker, because the pin has been written. No daemon pins the root of a sharded pin.
+    pub(super) fn commit(mut self, pin: &Pin) {
+        self.is_committed = pin.pin_type != PinType::Meta || self.was_direct.is_none();
+    }
+}
+
+impl Drop for Protection {
+    fn drop(&mut self) {
+        let (this, cid, was_direct) = (Arc::clone(&self.protector), self.cid, self.was_direct);
+        if self.is_committed {
+            return this.pending.remove_guard(&cid);
+        }
+        self.protector.tasks.spawn_until_stopped("undoing the protection of a pin", async move {
+            // A write that has failed may still take effect, and this daemon may have the only replica.
+            this.consensus.wait_for_pending_writes().await;
+            if let Some(was_direct) = was_direct {
+                tokio::time::sleep(CANCEL_DELAY).await;
+                let _lock = this.locks.lock(cid).await;
+                // Without a quorum, the local pinset is the best available evidence.
+                let _ = this.consensus.refresh_pin(&cid).await;
+                this.tracker.unprotect(&cid, was_direct).await;
+            }
+            this.pending.remove_guard(&cid);
+            this.ipfs.on_unpinned(&cid);
+        });
+    }
+}

@@ -1,0 +1,123 @@
+//! The one type of request that changes a pin, and its authorisation.
+
+use cluster_compat::api::{Error, Result};
+use cluster_compat::go::time::Time;
+use cluster_compat::types::{CLAIM_PREFIX, Cid, Party, Pin, PinEdit, REVIEW_KEY};
+
+use super::protection::Protection;
+
+/// A change of one pin on behalf of a party.
+pub(crate) struct Request {
+    pub(crate) cid: Cid,
+    pub(crate) party: Party,
+    pub(crate) change: Change,
+    pub(crate) source: Source,
+    /// The name of the client's token, for the event log. Empty if there is none.
+    pub(crate) author: String,
+    /// Whether another peer has authorised the request and chosen this peer as its coordinator.
+    pub(crate) is_forwarded: bool,
+    /// The guard of content that the caller has already protected.
+    pub(crate) protection: Option<Protection>,
+}
+
+/// What a [`Request`] does.
+pub(crate) enum Change {
+    /// Makes or renews the party's claim.
+    Claim(Box<Pin>, Options),
+    /// Writes a shard or a cluster DAG, with a claim of the running upload that needs it.
+    ClaimPart(Box<Pin>, Party),
+    /// Adds the party's claim, without options, to a pin that exists.
+    Join,
+    /// Adds those claims of an earlier version of the pin that the pinset lacks.
+    Restore(Box<Pin>),
+    /// Changes some options of the users' claim, or else of the claims that take its place.
+    Edit(PinEdit),
+    /// Changes some options of a shard or a cluster DAG.
+    EditPart(PinEdit),
+    /// Ends the party's claim. For the users, also those of tokens and secrets.
+    Release,
+    /// Adds the claim of a successor. The claims that a release would end do so now, or together with the new claim.
+    Supersede { successor: Cid, keeps_claims: bool },
+    /// Ends the claim of a successor, and the claims that it supersedes.
+    Succeed,
+    /// Ends the claims that have expired by this time.
+    Expire(Time),
+    /// Removes the pin, whoever needs it. Only content that MFS has just linked to stays, until MFS is replicated.
+    Remove,
+    /// Removes a shard or a cluster DAG if it is still as given, and no running upload needs it.
+    RemovePart(Box<Pin>),
+}
+
+/// How the options of a request combine with those of the party's existing claim.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Options {
+    /// The request's options replace them, as in the Go implementation.
+    Replace,
+    /// Options that the request does not set are kept, as in Kubo. The expiry is not.
+    Merge,
+    /// The existing options take precedence, apart from the expiry.
+    Keep,
+}
+
+/// Where the content of a pin comes from.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Source {
+    /// The content is somewhere in IPFS, possibly only in this peer's daemon.
+    Network,
+    /// A client has just stored the root block in this peer's daemon.
+    LocalBlock,
+    /// This peer's daemon has just fetched and pinned all of the content.
+    LocalDag,
+    /// The content comes from an upload, which has already protected its blocks from garbage collection.
+    Upload,
+}
+
+impl Request {
+    pub(crate) fn new(cid: Cid, party: Party, change: Change) -> Self {
+        let (source, author) = (Source::Network, String::new());
+        Self { cid, party, change, source, author, is_forwarded: false, protection: None }
+    }
+
+    pub(crate) fn claim(party: Party, pin: Pin, options: Options) -> Self {
+        Self::new(pin.cid, party, Change::Claim(Box::new(pin), options))
+    }
+
+    /// Returns the pin whose content the request needs, if there is one.
+    pub(super) fn wanted(&self) -> Option<&Pin> {
+        match &self.change {
+            Change::Claim(pin, _) | Change::ClaimPart(pin, _) | Change::Restore(pin) => Some(pin),
+            _ => None,
+        }
+    }
+
+    /// Refuses what the party may not do, and keeps a client from forging or removing claims through metadata.
+    pub(super) fn authorise(&mut self) -> Result<()> {
+        let party = &self.party;
+        match &mut self.change {
+            Change::Claim(pin, _) | Change::ClaimPart(pin, _) => {
+                if let Some((key, _)) = pin.options.owners().next().filter(|_| party.is_restricted()) {
+                    return Err(Error::forbidden(format!("{party} may not set the metadata key {key:?}")));
+                }
+                // Clients copy pins together with their metadata, so the marks of the users' requests are only dropped.
+                pin.options.clear_owners();
+                check_size(pin)
+            }
+            _ if party.is_restricted() => Err(Error::forbidden(format!("{party} may only add pins"))),
+            // Peers of the last release change their marks with edits.
+            Change::Edit(edit) if !self.is_forwarded => {
+                match edit.metadata.keys().find(|key| key.starts_with(CLAIM_PREFIX) || *key == REVIEW_KEY) {
+                    Some(key) => Err(Error::bad_request(format!(
+                        "the metadata key {key:?} records who needs the pin and cannot be edited; leave it out"
+                    ))),
+                    None => Ok(()),
+                }
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+/// Rejects a pin that is too large to replicate.
+pub(crate) fn check_size(pin: &Pin) -> Result<()> {
+    wire::pin_pb::check_size(pin).map_err(Error::bad_request)
+}

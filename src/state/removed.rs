@@ -1,0 +1,107 @@
+//! The log of removed pins, from which they can be restored. The transaction that changes a pin also writes the log.
+//!
+//! A pin is recorded if it loses a claim of the users, a token or a secret. The pin of an upper cluster is recorded if
+//! it is removed and has no record yet. Pins that only the cluster itself needs are not recorded.
+
+use std::ops::ControlFlow;
+
+use cluster_compat::go::time::Time;
+use cluster_compat::types::{Cid, Claim, RemovedPin};
+use store::meta::{REMOVED_PIN_PREFIX, REMOVED_TIME_PREFIX};
+use store::{Error, KvRead, KvWrite, Table};
+use wire::{key, pin_pb};
+
+/// Size of a time in a key or a value.
+const TIME_BYTES: usize = size_of::<i64>();
+
+/// The position of a record in the order of removal.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Position(Vec<u8>);
+
+impl Position {
+    /// Returns the time of the removal.
+    pub fn time(&self) -> Time {
+        time_of(self.0.get(REMOVED_TIME_PREFIX.len()..).unwrap_or_default())
+    }
+
+    /// Returns the CID of the removed pin.
+    pub fn cid(&self) -> Option<Cid> {
+        key::to_cid(self.key())
+    }
+
+    fn key(&self) -> &[u8] {
+        self.0.get(REMOVED_TIME_PREFIX.len() + TIME_BYTES..).unwrap_or_default()
+    }
+}
+
+fn time_of(bytes: &[u8]) -> Time {
+    Time::from_unix_nanos(bytes.first_chunk().copied().map_or(0, i64::from_be_bytes))
+}
+
+/// Records a change of one pin, given its encoding before and after, if the change is a removal.
+pub(super) fn on_change(
+    t: &mut dyn KvWrite,
+    key: &[u8],
+    before: &[u8],
+    now: Option<&[u8]>,
+) -> Result<(), Error> {
+    if now.is_some_and(|now| !pin_pb::may_have_marks(now) && !pin_pb::may_have_marks(before)) {
+        return Ok(());
+    }
+    let claims =
+        |value: &[u8]| pin_pb::decode_as(Cid::default(), value).map(|pin| pin.claims()).unwrap_or_default();
+    let (mut lost, left) = (claims(before), now.map(claims).unwrap_or_default());
+    lost.retain(|claim: &Claim| {
+        !claim.party.is_internal() && left.iter().all(|other| other.party != claim.party)
+    });
+    let row = [REMOVED_PIN_PREFIX, key].concat();
+    if lost.iter().any(|claim| claim.party.is_client())
+        || !lost.is_empty() && now.is_none() && !t.has(Table::Meta, &row)?
+    {
+        forget_key(t, key)?;
+        let time = Time::now().unix_nanos().to_be_bytes();
+        t.put(Table::Meta, &row, &[&time, before].concat())?;
+        t.put(Table::Meta, &[REMOVED_TIME_PREFIX, &time, key].concat(), b"")?;
+    }
+    Ok(())
+}
+
+/// Returns the most recent record of a CID.
+pub fn get(view: &dyn KvRead, cid: &Cid) -> Result<Option<RemovedPin>, Error> {
+    let row = view.get(Table::Meta, &[REMOVED_PIN_PREFIX, key::of_cid(cid).as_bytes()].concat())?;
+    let Some(row) = row else { return Ok(None) };
+    let pin = pin_pb::decode_as(*cid, row.get(TIME_BYTES..).unwrap_or_default()).map_err(|cause| {
+        Error::Damaged { table: Table::Meta.name(), message: format!("the removed pin {cid}: {cause}") }
+    })?;
+    Ok(Some(RemovedPin::new(pin, time_of(row))))
+}
+
+/// Visits the records that precede `before`, the most recent first.
+pub fn scan(
+    view: &dyn KvRead,
+    before: Option<&Position>,
+    mut visit: impl FnMut(Position) -> ControlFlow<()>,
+) -> Result<(), Error> {
+    let before = before.map(|position| &position.0[..]);
+    view.scan_back(Table::Meta, REMOVED_TIME_PREFIX, before, &mut |row, _| visit(Position(row.to_vec())))
+}
+
+/// Deletes the record of a CID.
+pub fn forget(t: &mut dyn KvWrite, cid: &Cid) -> Result<(), Error> {
+    forget_key(t, key::of_cid(cid).as_bytes())
+}
+
+/// Deletes a record, unless the pin has been removed again since.
+pub fn forget_at(t: &mut dyn KvWrite, position: &Position) -> Result<(), Error> {
+    if t.delete(Table::Meta, &position.0)? {
+        t.delete(Table::Meta, &[REMOVED_PIN_PREFIX, position.key()].concat())?;
+    }
+    Ok(())
+}
+
+fn forget_key(t: &mut dyn KvWrite, key: &[u8]) -> Result<(), Error> {
+    let row = t.get(Table::Meta, &[REMOVED_PIN_PREFIX, key].concat())?;
+    let position =
+        row.and_then(|row| Some(Position([REMOVED_TIME_PREFIX, row.get(..TIME_BYTES)?, key].concat())));
+    position.map_or(Ok(()), |position| forget_at(t, &position))
+}
