@@ -137,6 +137,15 @@ async fn failed_and_pending_pins_are_as_recorded() {
         let (steps, infos) = fixture(name);
         let info = infos.into_iter().next().unwrap();
         let id = format!("\"requestid\":\"{}\"", info.cid.unwrap());
+        let options = PinOptions {
+            name: info.name.clone(),
+            metadata: info.metadata.clone(),
+            origins: info.origins.clone(),
+            ..PinOptions::default()
+        };
+        server
+            .fake
+            .insert_pin(Pin { timestamp: info.created, ..Pin::with_options(info.cid.unwrap(), options) });
         server.fake.insert_info(info);
         // Replay the recorded requests only up to the first DELETE, because the fake cluster would continue to report
         // the status of the deleted pin.
@@ -227,7 +236,9 @@ async fn failures_keep_their_status() {
         (api::Error::not_found(), 404),
         (api::Error::bad_request("c"), 400),
     ] {
-        server.fake.insert_pin(pin(parse_cid(OTHER).unwrap(), "", Time::from_unix(1, 0)));
+        for cid in [cid, parse_cid(OTHER).unwrap()] {
+            server.fake.insert_pin(pin(cid, "", Time::from_unix(1, 0)));
+        }
         let reason = error.message.replace('<', "\\u003c").replace('>', "\\u003e");
         let expected = (status, format!("{{\"error\":{{\"reason\":\"{reason}\"}}}}\n"));
         for (call, method, target, body) in [

@@ -86,6 +86,12 @@ impl Pinset {
         self.read(cid, |pin, bytes| Stored { pin, bytes: bytes.to_vec() })
     }
 
+    /// Returns whether the CID is pinned, or is in the log of removed pins.
+    pub fn is_known(&self, cid: &Cid) -> Result<bool, Error> {
+        Ok(self.contains(cid)?
+            || read(&*self.source, |view| Ok::<_, Error>(crate::removed::get(view, cid)?.is_some()))?)
+    }
+
     fn read<R>(&self, cid: &Cid, make: impl FnOnce(Pin, &[u8]) -> R) -> Result<Option<R>, Error> {
         read(&*self.source, |view| {
             let Some(value) = view.get(Table::Values, key::of_cid(cid).as_bytes())? else { return Ok(None) };

@@ -232,7 +232,7 @@ async fn small_uploads_survive_continuous_garbage_collection() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn small_upload_takes_three_requests_and_is_written_again_if_it_was_collected() {
+async fn small_upload_takes_four_requests_and_is_written_again_if_it_was_collected() {
     let daemon = FakeKubo::start().await.unwrap();
     let mut peer = Peer::init(&daemon, |_| {});
     peer.start().await;

@@ -66,19 +66,20 @@ async fn replica_is_retained_across_restarts_until_the_allocated_peer_has_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn local_content_is_pinned_before_its_pin_is_acknowledged() {
+async fn local_content_of_a_remote_pin_is_pinned_once_without_a_download() {
     let mut members = init(2, true).await;
     members.daemons[0].set_rules(vec![Rule::reply("/api/v0/block/stat", "200 OK", r#"{"Size":1}"#)]);
     refuse_pins(&members.daemons[1]);
     members.start_and_wait_for_metrics(&[0, 1]).await;
     pin(&members.peers[0], 0, &on(&members, &[1])).await;
-    assert!(holds(&members.daemons[0], 0));
-    assert!(members.daemons[0].saw("pin/add").iter().all(|request| request.contains("offline=true")));
+    assert_eq!(members.daemons[0].n_requests("dag/import"), 1, "the GC lock protects the content at first");
     eventually("the replica is retained", async || {
         !retained(&members.peers[0], 0, &members.ids[0]).await.is_null()
     })
     .await
     .unwrap();
+    assert!(holds(&members.daemons[0], 0));
+    assert!(members.daemons[0].saw("pin/add").iter().all(|request| request.contains("offline=true")));
     // Pinning again must not send a second `pin/add`, because Kubo would drop the pin in order to recreate it.
     pin(&members.peers[0], 0, &on(&members, &[1])).await;
     assert_eq!(members.daemons[0].n_requests("pin/add"), 1);

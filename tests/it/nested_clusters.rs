@@ -231,10 +231,16 @@ async fn content_of_an_upper_cluster_survives_the_unpins_of_a_lower_user_and_of_
         assert_eq!(peer.rest("POST", &format!("/pins/{cid}")).await.status, 200);
     }
     wait_for_claims(3).await;
-    assert_eq!(
-        inner.client("pinsvc").delete(format!("http://peer/pins/{cid}")).send().await.unwrap().status(),
-        202
-    );
+    let of_inner: Value =
+        serde_json::from_slice(&std::fs::read(inner.path("service.json")).unwrap()).unwrap();
+    let port =
+        of_inner["api"]["ipfsproxy"]["listen_multiaddress"].as_str().unwrap().rsplit('/').next().unwrap();
+    let unpin = reqwest::Client::builder()
+        .no_proxy()
+        .build()
+        .unwrap()
+        .post(format!("http://127.0.0.1:{port}/api/v0/pin/rm?arg={cid}"));
+    assert_eq!(unpin.send().await.unwrap().status(), 200);
     assert_eq!(second.rest("DELETE", &format!("/pins/{cid}")).await.status, 200);
     wait_for_claims(1).await;
     assert!(

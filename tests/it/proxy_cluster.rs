@@ -34,6 +34,12 @@ pub(crate) async fn start(mode: &str, has_fake_daemon: bool) -> Members {
         })
     })
     .await;
+    for peer in &members.peers {
+        let socket = format!("/unix{}", peer.path("pinsvc").display());
+        peer.reconfigure(|config| {
+            config["api"]["pinsvcapi"] = serde_json::json!({ "http_listen_multiaddress": socket })
+        });
+    }
     members.exchange_addresses();
     members.start_and_wait_for_metrics(&[0, 1, 2]).await;
     members.wait_until_connected().await;

@@ -44,7 +44,10 @@ pub(super) fn api_for(
 pub(super) async fn release(context: &Context, cid: Cid) -> Result<()> {
     let Context { api, shared, requester, .. } = context;
     api.release_pin(cid, *requester).await?;
-    if *requester == Requester::UpperCluster && !shared.anonymous_upper.is_active() {
+    if *requester == Requester::UpperCluster
+        && api.allocation(cid).await.is_ok_and(|pin| has_anonymous_claim(&**api, &pin))
+        && !shared.anonymous_upper.is_active().await
+    {
         // The upper peer may have made its claim before it was upgraded.
         return shared.api.release_pin(cid, *requester).await.or_else(|cause| match cause.kind {
             ErrorKind::NotFound => Ok(()),
@@ -54,18 +57,20 @@ pub(super) async fn release(context: &Context, cid: Cid) -> Result<()> {
     Ok(())
 }
 
+/// Returns whether a pin has the claim of the upper peers that do not identify themselves. It is named after this peer.
+fn has_anonymous_claim(api: &dyn ClusterApi, pin: &Pin) -> bool {
+    let party = api.daemon_peers().first().copied().map(Party::upper_cluster);
+    pin.claims().into_iter().any(|claim| Some(claim.party) == party)
+}
+
 /// Makes the claim of a Go peer that asks with `pin/ls` whether its daemon has a pin. Such a peer asks only about pins
 /// that it needs, and sends no `pin/add` if another party has the pin already.
 pub(super) async fn claim_listed(context: &Context) -> Result<()> {
     let api = &context.api;
-    let (Ok(cid), Some(peer)) = (parse_cid(context.query.get("arg")), api.daemon_peers().first().copied())
-    else {
-        return Ok(());
-    };
+    let Ok(cid) = parse_cid(context.query.get("arg")) else { return Ok(()) };
     let Ok(pin) = api.allocation(cid).await else { return Ok(()) };
-    let is_claimed = pin.claims().iter().any(|claim| claim.party == Party::upper_cluster(peer));
     let mode = PinMode::parse(context.query.get("type"));
-    if !is_claimed
+    if !has_anonymous_claim(&**api, &pin)
         && matches!(pin.pin_type, PinType::Data | PinType::Meta)
         && mode == PinMode::from_depth(pin.max_depth)
     {

@@ -18,6 +18,9 @@ pub const FROM_CLUSTER: HeaderName = HeaderName::from_static("x-from-cluster");
 /// configuration, it asks for the repository's size every 15 seconds.
 const ACTIVE_FOR: Duration = Duration::from_secs(120);
 
+/// How long such a peer may take to notice that the proxy has started.
+const FIRST_REQUEST_WITHIN: Duration = Duration::from_secs(20);
+
 /// The response header of `pin/ls?cluster-status=true`. It tells an upper cluster that `pin/add` records it as an owner
 /// of the pin and does not reset the options of an existing pin.
 pub const MERGES_PINS: HeaderName = HeaderName::from_static("x-cluster-merges-pins");
@@ -46,9 +49,15 @@ pub(super) fn identity(headers: &HeaderMap) -> Option<PeerId> {
 
 /// Tracks whether an upper peer that does not identify itself uses this proxy. If none does, its claims belong to an
 /// upper peer that has since been upgraded.
-#[derive(Default)]
 pub(super) struct AnonymousUpper {
+    started_at: Instant,
     seen_at: Mutex<Option<Instant>>,
+}
+
+impl Default for AnonymousUpper {
+    fn default() -> Self {
+        Self { started_at: Instant::now(), seen_at: Mutex::default() }
+    }
 }
 
 impl AnonymousUpper {
@@ -61,7 +70,30 @@ impl AnonymousUpper {
         is_anonymous
     }
 
-    pub(super) fn is_active(&self) -> bool {
-        self.seen_at.lock().is_some_and(|at| at.elapsed() < ACTIVE_FOR)
+    /// Returns whether such a peer is running. Just after the proxy's start, this waits for that peer's first request.
+    pub(super) async fn is_active(&self) -> bool {
+        let is_seen = || self.seen_at.lock().is_some_and(|at| at.elapsed() < ACTIVE_FOR);
+        while !is_seen() && self.started_at.elapsed() < FIRST_REQUEST_WITHIN {
+            tokio::time::sleep(Duration::from_millis(250)).await;
+        }
+        is_seen()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn upper_peer_is_not_taken_for_stopped_before_it_can_have_sent_a_request() {
+        let (upper, mut headers) = (AnonymousUpper::default(), HeaderMap::new());
+        headers.insert(FROM_CLUSTER, http::HeaderValue::from_static("true"));
+        let request = async {
+            tokio::time::sleep(Duration::from_secs(15)).await;
+            upper.observe(&headers)
+        };
+        assert_eq!(tokio::join!(upper.is_active(), request), (true, true));
+        tokio::time::sleep(ACTIVE_FOR).await;
+        assert!(!upper.is_active().await);
     }
 }

@@ -8,7 +8,9 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize, Serializer};
 
-use super::{Party, PartyKind, Pin, PinOptions, PinType, multiaddr_text, parse_multiaddr};
+use super::{
+    Party, PartyKind, PeerId, Pin, PinOptions, PinType, multiaddr_text, parse_multiaddr, parse_peer_id,
+};
 use crate::go::time::Time;
 
 /// Prefix of the metadata keys that record claims.
@@ -37,6 +39,8 @@ pub struct Claim {
     pub peername: String,
     /// For a claim of a successor, the parties whose claims end together with this one.
     pub supersedes: Vec<Party>,
+    /// The allocations that the pin had before another claim asked for every peer.
+    pub peers: Vec<PeerId>,
 }
 
 /// The JSON value of a mark. The lead claim's name, metadata and origins are those of the pin, and are left out.
@@ -55,12 +59,14 @@ struct Mark {
     origins: Vec<String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     supersedes: Vec<Party>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    peers: Vec<String>,
 }
 
 impl Claim {
     /// Creates a claim.
     pub const fn new(party: Party, options: PinOptions) -> Self {
-        Self { party, options, peername: String::new(), supersedes: Vec::new() }
+        Self { party, options, peername: String::new(), supersedes: Vec::new(), peers: Vec::new() }
     }
 
     /// Returns the minimum and the maximum replication factor.
@@ -105,6 +111,7 @@ impl Claim {
             metadata: own.and_then(|own| own.metadata.clone()).unwrap_or_default(),
             origins: own.iter().flat_map(|own| own.origins.iter().flatten()).map(multiaddr_text).collect(),
             supersedes: self.supersedes.clone(),
+            peers: self.peers.iter().map(ToString::to_string).collect(),
         }
     }
 
@@ -123,6 +130,7 @@ impl Claim {
         };
         let can_lead = mark.name.is_none();
         claim.supersedes = mark.supersedes;
+        claim.peers = mark.peers.iter().filter_map(|peer| parse_peer_id(peer).ok()).collect();
         claim.options = PinOptions {
             replication_factor_min: mark.min,
             replication_factor_max: mark.max,

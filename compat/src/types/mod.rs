@@ -88,6 +88,7 @@ pub use self::replica::Replica;
 pub use self::retention::Retention;
 pub use self::status::TrackerStatus;
 pub use self::token::{
-    CreatedToken, Revocation, Scope, TOKEN_PREFIX, Token, TokenRequest, check_token_name, token_id_of,
+    CreatedToken, Revocation, Scope, TOKEN_PREFIX, Token, TokenRequest, check_token_name, parse_span,
+    token_id_of,
 };
 pub use self::why::{About, Choice, Fetching, MissingPeer, Summary, Why, WhyPeer};

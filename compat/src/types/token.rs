@@ -19,7 +19,7 @@ const MAX_NAME_BYTES: usize = 64;
 pub enum Scope {
     /// Read pins, content and the state of the cluster.
     Read,
-    /// Add content and create pins, but neither remove nor change an existing pin.
+    /// Add content and create pins, but never remove or shorten a pin.
     Add,
     /// Change and remove pins.
     Write,
@@ -150,13 +150,18 @@ pub fn check_token_name(name: &str) -> Result<(), String> {
     ))
 }
 
-/// Parses a Go duration or a whole number of days, such as `30d`. Empty text yields `None`.
+/// Parses a Go duration or a whole number of days, such as `30d`.
+pub fn parse_span(text: &str) -> Option<Duration> {
+    let n_days = text.strip_suffix('d').and_then(|days| days.parse::<u16>().ok());
+    n_days.map(|n| Duration::from_hours(24 * i64::from(n))).or(Duration::parse(text).ok())
+}
+
+/// Parses the lifetime of a token. Empty text yields `None`.
 fn parse_lifetime(text: &str) -> Result<Option<Duration>, String> {
     if text.is_empty() {
         return Ok(None);
     }
-    let n_days = text.strip_suffix('d').and_then(|days| days.parse::<u16>().ok());
-    let lifetime = n_days.map(|n| Duration::from_hours(24 * i64::from(n))).or(Duration::parse(text).ok());
+    let lifetime = parse_span(text);
     let refusal =
         || format!("expire-in must be between 1s and 65535d, for example 12h or 30d, not {}", quote(text));
     lifetime.filter(|lifetime| *lifetime >= Duration::from_secs(1)).map(Some).ok_or_else(refusal)

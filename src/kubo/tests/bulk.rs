@@ -68,12 +68,12 @@ async fn many_cids_are_checked_with_one_listing_unless_the_daemon_has_many_more_
     let cids: Vec<Cid> = (0..20).map(|n| block(n, 0).cid).collect();
     kubo.set_pinned(&cids[0].to_string(), "recursive");
     kubo.set_pinned(&cids[1].to_string(), "direct");
-    assert_eq!(client.unpinned_among(cids.clone(), 0).await, cids[1..]);
-    assert_eq!(kubo.n_requests("pin/ls"), 1);
+    assert_eq!(client.unpinned_among(cids.clone(), 0).await, cids[2..]);
+    assert_eq!(kubo.n_requests("pin/ls"), 2, "one listing for each type");
 
     (100..500).for_each(|n| kubo.set_pinned(&block(n, 0).cid.to_string(), "recursive"));
-    assert_eq!(client.unpinned_among(cids.clone(), 0).await, cids[1..]);
-    assert_eq!(kubo.n_requests("arg="), cids.len());
+    assert_eq!(client.unpinned_among(cids.clone(), 0).await, cids[2..]);
+    assert_eq!(kubo.n_requests("arg="), 2 * cids.len() - 1, "a recursive pin needs no second query");
 }
 
 #[tokio::test]

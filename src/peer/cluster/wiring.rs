@@ -123,7 +123,7 @@ impl Components {
             events: Arc::new(move |event| events.record(event)),
             tasks: args.tasks.clone(),
         });
-        let conflicts = Conflicts::new(peer, Arc::clone(&args.consensus), placement.clone());
+
         let handles = Handles {
             peer,
             config: Arc::new(args.config),
@@ -152,6 +152,7 @@ impl Components {
         let allocator = PinAllocator::new(&handles, &publisher);
         let shards = ShardedPins::new(&handles, &reader);
         let writer = PinWriter::new(&handles, &members, &reader, &allocator, &shards);
+        let conflicts = Conflicts::new(&handles, &writer);
         let daemons = Daemons::new(&handles, &members);
         let fetcher = PinFetcher::new(&handles, &members, &allocator, &writer, &daemons);
         let mfs = MfsReplicator::new(&handles, args.db.clone(), &allocator, &daemons, &writer);

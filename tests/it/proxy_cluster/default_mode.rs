@@ -32,7 +32,8 @@ async fn every_command_that_pins_makes_a_cluster_pin_and_keeps_its_options() {
         ["name", "replication_factor_min", "replication_factor_max", "metadata", "expire_at"]
             .map(|key| pin[key].clone())
     };
-    let before = options().await;
+    let mut before = options().await;
+    assert_ne!(std::mem::replace(&mut before[4], "0001-01-01T00:00:00Z".into()), before[4]);
     succeed(peer, &format!("pin/add?arg={root}"), None).await;
     succeed(peer, "dag/import", Some(&car)).await;
     assert_eq!(add(peer, "chunker=size-4", b"imported content").await, root);

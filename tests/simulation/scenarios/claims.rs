@@ -222,6 +222,35 @@ fn content_stays_while_any_claim_is_live_in_random_histories() {
 }
 
 #[test]
+fn claims_on_both_sides_of_a_partition_survive_with_the_highest_replication() {
+    for wide in [0, 1] {
+        simulate(0, async {
+            let (sim, content) = (Sim::started_without_repair(3).await, Content::new(0));
+            sim.partition(&[0]);
+            for (via, party) in [Party::users(), Party::secret("ci")].into_iter().enumerate() {
+                sim.ipfs.put(via, &content);
+                let options = if via == wide { replicas(3, 3) } else { on(&[via]) };
+                sim.peer(via)
+                    .acting_for(party)
+                    .unwrap()
+                    .pin(Pin::with_options(content.cid, options))
+                    .await
+                    .unwrap();
+            }
+            // The write with fewer replicas is the higher one in the DAG.
+            sim.pin(1 - wide, &Content::new(1), on(&[1 - wide])).await.unwrap();
+            let (narrow, party) =
+                (sim.peer(1 - wide), if wide == 0 { Party::secret("ci") } else { Party::users() });
+            let renamed = PinOptions { name: "again".into(), ..on(&[1 - wide]) };
+            narrow.acting_for(party).unwrap().pin(Pin::with_options(content.cid, renamed)).await.unwrap();
+            sim.partition(&[]);
+            sim.until_on(std::slice::from_ref(&content), &[0, 1, 2], mins(10)).await;
+            assert_eq!(parties(&sim, 2, &content), [Party::users(), Party::secret("ci")].into());
+        });
+    }
+}
+
+#[test]
 fn replaced_pin_stays_until_its_successor_is_replicated_even_if_its_peer_is_lost() {
     simulate(0, async {
         let mut sim = Sim::started_without_repair(3).await;

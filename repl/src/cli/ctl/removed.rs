@@ -159,11 +159,11 @@ fn since(request: &Request<'_>) -> Result<Option<Duration>, Failure> {
         return Ok(None);
     }
     let text = request.flags.string("since");
-    match Duration::parse(text) {
-        Ok(span) if span.0 > 0 => Ok(Some(span)),
+    match cluster_compat::types::parse_span(text) {
+        Some(span) if span.0 > 0 => Ok(Some(span)),
         _ => Err(Failure::new(
             "parsing since",
-            format!("{text:?} is not a positive duration such as 30m or 48h"),
+            format!("{text:?} is not a positive duration such as 30m, 48h or 7d"),
         )),
     }
 }

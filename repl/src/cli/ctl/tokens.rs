@@ -22,7 +22,7 @@ peer that trusts the contacted one. Its secret is printed once and cannot be sho
 
 Each scope includes those above it:
   read   read pins, content and the state of the cluster
-  add    add content and create pins, but neither remove nor change a pin
+  add    add content and create pins, but never remove or shorten a pin
   write  change and remove pins
   admin  manage peers, tokens and the IPFS daemons
 ",

@@ -1,4 +1,5 @@
-//! Resolves conflicts between automatic writes, such as repairs, and concurrent user writes in favour of the user.
+//! Resolves conflicts between automatic writes, such as repairs, and concurrent user writes in favour of the user,
+//! and merges concurrent claims.
 //!
 //! The CRDT reports a pin if a repair may have undone its removal or overwritten an edit. The peer whose id is closest
 //! to the CID resolves the conflict first. The other peers try after a delay that grows with their distance rank.
@@ -8,11 +9,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::task::Tasks;
-use cluster_compat::types::{Cid, PeerId};
+use cluster_compat::api::Result;
+use cluster_compat::types::{Cid, Party, PeerId, Pin};
 use parking_lot::Mutex;
 use state::consensus::Consensus;
 use tracing::warn;
 
+use crate::cluster::handles::Handles;
+use crate::cluster::internal_error;
+use crate::cluster::writes::{Change, PinWriter, Request};
 use crate::placement::{Placement, n_closer};
 
 /// Maximum number of conflicts kept in memory. The CRDT reports the dropped ones again at the next start.
@@ -29,13 +34,16 @@ pub(crate) struct Conflicts {
     peer: PeerId,
     consensus: Arc<dyn Consensus>,
     placement: Placement,
+    writer: Arc<PinWriter>,
     /// This peer's uptime when each conflict was reported. The lock is never held across an await.
     reported_at: Arc<Mutex<BTreeMap<Cid, Duration>>>,
 }
 
 impl Conflicts {
-    pub(crate) fn new(peer: PeerId, consensus: Arc<dyn Consensus>, placement: Placement) -> Self {
-        Self { peer, consensus, placement, reported_at: Arc::default() }
+    pub(crate) fn new(handles: &Handles, writer: &Arc<PinWriter>) -> Self {
+        let (peer, consensus, placement) =
+            (handles.peer, Arc::clone(&handles.consensus), handles.placement.clone());
+        Self { peer, consensus, placement, writer: Arc::clone(writer), reported_at: Arc::default() }
     }
 
     pub(crate) fn start(&self, tasks: &Tasks) {
@@ -51,6 +59,22 @@ impl Conflicts {
         }
     }
 
+    async fn resolve(&self, cid: Cid) -> Result<()> {
+        let factors = |pin: &Pin| pin.options.factors();
+        let before = self.writer.reader.get_local(&cid)?.as_ref().map(factors);
+        self.consensus.settle(&cid).await.map_err(internal_error)?;
+        // A claim that was hidden may ask for more replicas than the visible write had.
+        if self
+            .writer
+            .reader
+            .get_local(&cid)?
+            .is_some_and(|pin| pin.options.has_marks() && Some(factors(&pin)) != before)
+        {
+            self.writer.apply(Request::new(cid, Party::users(), Change::Refill)).await?;
+        }
+        Ok(())
+    }
+
     async fn resolve_due(self) {
         let membership = self.placement.membership();
         let (now, live) = (membership.uptime(), membership.live_members());
@@ -59,7 +83,7 @@ impl Conflicts {
         for cid in due.into_keys() {
             // Remove the entry first, because resolving the conflict may report a new conflict for the same CID.
             self.reported_at.lock().remove(&cid);
-            if let Err(cause) = self.consensus.settle(&cid).await {
+            if let Err(cause) = self.resolve(cid).await {
                 self.insert(cid);
                 return warn!(target: "cluster", "resolving concurrent writes of {cid}: {cause}");
             }

@@ -70,12 +70,12 @@ impl ShardedPins {
         let links = self.index_links(index).await?;
         let mut has_shards = links.len() < 2;
         for link in &links {
-            has_shards = has_shards || self.reader.get_local(link)?.is_some();
+            has_shards = has_shards || self.consensus.pinset().is_known(link).map_err(internal_error)?;
         }
         if has_shards {
             return Ok(links);
         }
-        // None of the linked CIDs is in the pinset. Either the shards were unpinned, or the links point to intermediate
+        // None of the linked CIDs has been a pin lately. Either the shards were unpinned, or the links point to intermediate
         // index nodes, which have no pins of their own.
         let leaves = stream::iter(links.clone()).map(|leaf| async move { self.index_links(&leaf).await });
         let shards = leaves.buffered(MAX_READING).try_concat();

@@ -213,7 +213,7 @@ impl Undo {
                 true => Error::bad_request(format!("{cid} is pinned, so there is nothing to restore")),
                 false => Error {
                     message: format!(
-                        "this peer does not remember a removed pin of {cid}; try a peer that has been a member for longer"
+                        "this peer does not remember a removed pin of {cid}; unless it was forgotten, a peer that has been a member for longer may"
                     ),
                     ..Error::not_found()
                 },
@@ -295,7 +295,8 @@ impl Undo {
             )));
         }
         self.forget_local(cid, &[]).await?;
-        let heads = self.consensus.dag_heads().unwrap_or_default();
+        let mut heads = self.consensus.dag_heads().unwrap_or_default();
+        heads.truncate(wire::replicas::MAX_ASKED - 1);
         let argument = wire::replicas::encode_request(&[&[cid], &heads[..]].concat());
         let mut others = self.placement.membership().members();
         others.retain(|peer| *peer != self.peer);
@@ -305,7 +306,9 @@ impl Undo {
             .await
         {
             // Go peers and older peers lack the call, and remember nothing.
-            Err(cause) if !cause.is_unknown_method() => Some(format!("{peer} ({cause})")),
+            Err(cause) if !cause.is_unknown_method() => {
+                Some(format!("{peer} ({})", cause.to_string().lines().next().unwrap_or_default()))
+            }
             _ => None,
         };
         let missed: Vec<String> =

@@ -65,6 +65,10 @@ pub(super) fn decide(request: &Request, facts: Facts<'_>) -> Decision {
             return Err(Error::internal(format!("{} is a part of a sharded pin", existing.cid)));
         }
         Change::Edit(edit) | Change::EditPart(edit) => return self::edit(existing, edit, facts),
+        Change::Refill if has_replicas(existing) => {
+            return Ok((existing.clone(), Action::Allocate { is_required: false }));
+        }
+        Change::Refill => {}
         Change::RemovePart(seen) => {
             let is_needed =
                 |claim: &Claim| claim.party.kind() == PartyKind::Upload && !claim.is_expired_at(facts.now);
@@ -149,7 +153,7 @@ fn complete_factors(options: &mut PinOptions, (min, max): (i64, i64)) -> Result<
 }
 
 /// Gives an existing pin other claims. It keeps its allocations unless its replication factors change.
-fn with_claims(mut pin: Pin, claims: Vec<Claim>, facts: Facts<'_>) -> (Pin, Action) {
+fn with_claims(mut pin: Pin, mut claims: Vec<Claim>, facts: Facts<'_>) -> (Pin, Action) {
     let Some(existing) = facts.existing.filter(|_| !claims.is_empty()) else { return (pin, Action::Delete) };
     let before = existing.claims();
     if pin.max_depth == existing.max_depth
@@ -158,7 +162,20 @@ fn with_claims(mut pin: Pin, claims: Vec<Claim>, facts: Facts<'_>) -> (Pin, Acti
     {
         return (existing.clone(), Action::None);
     }
+    // A claim gets its peers back when the pin is no longer needed everywhere.
+    let (is_everywhere, mut peers) = (claims.iter().any(|claim| claim.factors().1 < 0), Vec::new());
+    for claim in claims.iter_mut().filter(|claim| claim.factors().1 > 0) {
+        match is_everywhere {
+            true => claim.peers.extend(existing.allocations.iter().flatten()),
+            false => peers.append(&mut claim.peers),
+        }
+    }
     pin.set_claims(claims);
+    if !peers.is_empty() {
+        let mut seen = std::collections::HashSet::new();
+        peers.retain(|peer| seen.insert(*peer));
+        pin.options.user_allocations = Some(peers);
+    }
     pin.allocations =
         existing.allocations.clone().map(|peers| if pin.is_pin_everywhere() { Vec::new() } else { peers });
     let is_moved = has_replicas(&pin) && pin.options.factors() != existing.options.factors();
@@ -211,7 +228,12 @@ fn claim(request: &Request, mut pin: Pin, options: Options, facts: Facts<'_>) ->
         let is_covered = !replaces && pin.max_depth != 0 && request.source != Source::Upload;
         // A sharded or recursive pin serves every claim on its CID.
         if existing.pin_type == PinType::Meta && (!may_reshape || is_covered)
-            || existing.max_depth != 0 && !may_reshape && pin.pin_type == existing.pin_type
+            || existing.max_depth != 0
+                && !may_reshape
+                && (pin.pin_type == existing.pin_type
+                    || pin.pin_type == PinType::Meta
+                        && existing.pin_type == PinType::Data
+                        && party.is_restricted())
         {
             let Pin { pin_type, reference, max_depth, .. } = *existing;
             (pin.pin_type, pin.reference, pin.max_depth, pin.options.mode) =
@@ -221,6 +243,7 @@ fn claim(request: &Request, mut pin: Pin, options: Options, facts: Facts<'_>) ->
         check_repin(existing, &pin)?;
     }
 
+    check_growth(existing, &pin)?;
     let wanted = pin.options.factors();
     let new = new_claim(party, pin.options.clone(), facts);
     claims.iter_mut().for_each(|claim| claim.supersedes.retain(|superseded| superseded != party));
@@ -232,6 +255,10 @@ fn claim(request: &Request, mut pin: Pin, options: Options, facts: Facts<'_>) ->
     let is_renewed = is_users(party) || is_alone && party.kind() == PartyKind::UpperCluster;
     if let Some(existing) = existing.filter(|_| !is_renewed) {
         let (pin, action) = with_claims(Pin { timestamp: existing.timestamp, ..pin }, claims, facts);
+        // The claims of restricted parties share the limit, so that they leave room for the others.
+        if party.is_restricted() {
+            check_growth(Some(existing), &pin)?;
+        }
         let is_required = is_placed && wanted.0 > existing.options.replication_factor_min;
         return Ok((
             pin,
@@ -309,6 +336,12 @@ fn claim_part(party: &Party, mut pin: Pin, upload: &Party, facts: Facts<'_>) -> 
 fn edit(existing: &Pin, edit: &PinEdit, facts: Facts<'_>) -> Decision {
     let (mut pin, mut claims) = (existing.clone(), existing.claims());
     let sets_factors = edit.replication_factor_min.is_some() || edit.replication_factor_max.is_some();
+    // Neither MFS nor an upper cluster nor a successor has asked for an expiry, so it needs a claim of the users.
+    if let Some(lead) = claims.first().filter(|lead| !lead.party.is_client() && edit.expire_at.is_some()) {
+        let mut options = lead.options.clone();
+        options.set_factors(existing.options.factors());
+        claims.insert(0, Claim::new(Party::users(), options));
+    }
     let has_users = claims.iter().any(|claim| is_users(&claim.party));
     for (n, claim) in claims.iter_mut().enumerate() {
         if n == 0 || !has_users && claim.party.is_restricted() {
@@ -325,20 +358,22 @@ fn edit(existing: &Pin, edit: &PinEdit, facts: Facts<'_>) -> Decision {
         true => edit.apply(&mut pin.options),
         false => pin.set_claims(claims),
     }
-    // A pin that already exceeds the size limit may be edited, but must not grow.
-    let text_bytes = |pin: &Pin| {
-        let entries = pin.options.metadata.iter().flatten();
-        pin.options.name.len() + entries.map(|(key, value)| key.len() + value.len()).sum::<usize>()
-    };
-    if text_bytes(&pin) > text_bytes(existing) {
-        check_size(&pin)?;
-    }
+    check_growth(Some(existing), &pin)?;
     pin.allocations = pin.is_pin_everywhere().then(Vec::new).or(pin.allocations);
     let others = PinEdit { replication_factor_min: None, replication_factor_max: None, ..edit.clone() };
     let is_moved = sets_factors
         && has_replicas(&pin)
         && (pin.options.factors() != existing.options.factors() || others.is_empty());
     Ok((pin, if is_moved { Action::Allocate { is_required: true } } else { Action::Write }))
+}
+
+/// A pin that already exceeds the size limit may be changed, but must not grow.
+fn check_growth(existing: Option<&Pin>, pin: &Pin) -> Result<()> {
+    let text_bytes = |pin: &Pin| {
+        let entries = pin.options.metadata.iter().flatten();
+        pin.options.name.len() + entries.map(|(key, value)| key.len() + value.len()).sum::<usize>()
+    };
+    if text_bytes(pin) > existing.map_or(0, text_bytes) { check_size(pin) } else { Ok(()) }
 }
 
 /// Rejects a repin that changes the pin's type or turns a recursive pin into a direct one, or whose fields are invalid

@@ -78,12 +78,15 @@ impl PendingWrites {
     pub(crate) fn is_expected(&self, cid: &Cid) -> bool {
         // A guard ends only after its write has been recorded, so the guards are checked first.
         let is_prepared = self.n_guards.lock().contains_key(cid);
-        is_prepared
-            || self
-                .writes
-                .lock()
-                .get(cid)
-                .is_some_and(|write| write.value.is_some() && write.at.elapsed() < MAX_EVENT_DELAY)
+        is_prepared || self.is_written(cid)
+    }
+
+    /// Returns whether a pin of this CID has been passed to the consensus, and may still appear.
+    pub(super) fn is_written(&self, cid: &Cid) -> bool {
+        self.writes
+            .lock()
+            .get(cid)
+            .is_some_and(|write| write.value.is_some() && write.at.elapsed() < MAX_EVENT_DELAY)
     }
 
     /// Returns whether a pending write of this CID has claims of other parties than the users.

@@ -123,16 +123,21 @@ impl Drop for Protection {
         if self.is_committed {
             return this.pending.remove_guard(&cid);
         }
+        if was_direct.is_none() && !this.pending.is_written(&cid) {
+            this.pending.remove_guard(&cid);
+            return this.ipfs.on_unpinned(&cid);
+        }
         self.protector.tasks.spawn_until_stopped("undoing the protection of a pin", async move {
             // A write that has failed may still take effect, and this daemon may have the only replica.
             this.consensus.wait_for_pending_writes().await;
+            tokio::time::sleep(CANCEL_DELAY).await;
+            let _lock = this.locks.lock(cid).await;
+            // Without a quorum, the local pinset is the best available evidence.
+            let _ = this.consensus.refresh_pin(&cid).await;
             if let Some(was_direct) = was_direct {
-                tokio::time::sleep(CANCEL_DELAY).await;
-                let _lock = this.locks.lock(cid).await;
-                // Without a quorum, the local pinset is the best available evidence.
-                let _ = this.consensus.refresh_pin(&cid).await;
                 this.tracker.unprotect(&cid, was_direct).await;
             }
+            this.pending.remove(&cid);
             this.pending.remove_guard(&cid);
             this.ipfs.on_unpinned(&cid);
         });

@@ -34,6 +34,8 @@ pub(crate) enum Change {
     Edit(PinEdit),
     /// Changes some options of a shard or a cluster DAG.
     EditPart(PinEdit),
+    /// Allocates further peers if the pin has fewer than its merged claims ask for.
+    Refill,
     /// Ends the party's claim. For the users, also those of tokens and secrets.
     Release,
     /// Adds the claim of a successor. The claims that a release would end do so now, or together with the new claim.
@@ -102,6 +104,8 @@ impl Request {
                 pin.options.clear_owners();
                 check_size(pin)
             }
+            // Credentials that allow `pin/update` may replace their own claim.
+            Change::Supersede { .. } => Ok(()),
             _ if party.is_restricted() => Err(Error::forbidden(format!("{party} may only add pins"))),
             // Peers of the last release change their marks with edits.
             Change::Edit(edit) if !self.is_forwarded => {

@@ -149,3 +149,42 @@ fn shard_stays_while_an_upload_needs_it() {
         assert_eq!(record.apply(Party::users(), Change::RemovePart(seen)), Ok(expected));
     }
 }
+
+#[test]
+fn edit_of_the_expiry_shortens_no_claim_of_an_upper_cluster_or_of_mfs() {
+    for party in [upper(), Party::mfs(peer(1), 7)] {
+        let (mut record, soon) = (Record::default(), Time::now().add(Duration::from_hours(1)));
+        record.claim(party.clone(), "", Options::Merge);
+        let edit = PinEdit { expire_at: Some(soon), ..PinEdit::default() };
+        record.apply(Party::users(), Change::Edit(edit)).unwrap();
+        record.apply(Party::users(), Change::Expire(soon.add(Duration::from_hours(1)))).unwrap();
+        assert_eq!(record.parties(), [party]);
+    }
+}
+
+#[test]
+fn pin_returns_to_its_peers_after_a_claim_on_every_peer() {
+    let mut record = Record(Some(Pin { allocations: Some(vec![peer(3)]), ..pin("replication=1") }));
+    record.claim(ci(), "replication=-1&expire-in=2s", Options::Replace);
+    let request = Request::new(
+        Cid::default(),
+        Party::users(),
+        Change::Expire(Time::now().add(Duration::from_hours(1))),
+    );
+    let facts = Facts {
+        existing: record.0.as_ref(),
+        updated: None,
+        default_factors: (2, 2),
+        peername: "a",
+        now: Time::now(),
+    };
+    assert_eq!(decide(&request, facts).unwrap().0.options.user_allocations, Some(vec![peer(3)]));
+}
+
+#[test]
+fn sharded_upload_of_a_restricted_party_joins_an_ordinary_pin() {
+    let mut record = Record(Some(pin("replication=1")));
+    let meta = Pin { pin_type: PinType::Meta, reference: Some(Cid::default()), ..pin("") };
+    record.apply(ci(), Change::Claim(Box::new(meta), Options::Replace)).unwrap();
+    assert_eq!((record.parties(), record.0.unwrap().pin_type), (vec![Party::users(), ci()], PinType::Data));
+}
