@@ -190,7 +190,7 @@ enum HandshakeError {
     /// The security negotiation received garbage or timed out, which suggests a different cluster secret.
     #[error("{0}")]
     SecretMismatch(&'static str),
-    #[error("no security protocol in common")]
+    #[error("no security protocol in common, or the connection was closed, as it is if the secrets differ")]
     NoSecurity,
     #[error("the {protocol} handshake failed: {reason}")]
     Security { protocol: &'static str, reason: String },

@@ -19,6 +19,10 @@ pub(super) struct CidGuard<'a> {
 }
 
 impl CidLocks {
+    pub(super) fn is_held(&self, cid: &Cid) -> bool {
+        self.0.lock().contains_key(cid)
+    }
+
     pub(super) async fn lock(&self, cid: Cid) -> CidGuard<'_> {
         let mut guard = CidGuard { locks: self, cid, permit: None };
         let semaphore = Arc::clone(self.0.lock().entry(cid).or_insert_with(|| Arc::new(Semaphore::new(1))));

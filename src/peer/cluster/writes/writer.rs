@@ -95,6 +95,10 @@ impl PinWriter {
                 return Ok(pin);
             }
         }
+        if self.protector.locks.is_held(&cid) {
+            // Without a quorum, the requests for one CID must time out together, and not one after the other.
+            self.consensus.refresh_pin(&cid).await.map_err(internal_error)?;
+        }
         let _lock = self.protector.locks.lock(cid).await;
         for _ in 0..MAX_ATTEMPTS {
             let (read, mut pin, action) = self.plan(&request).await?;
