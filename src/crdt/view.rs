@@ -2,12 +2,13 @@
 
 use std::ops::ControlFlow;
 
+use store::meta::REMOVED_PIN_PREFIX;
 use store::{Error, KvRead, Reads, Table, Visit};
 
 use super::core::Row;
 
-/// A read-only view of the database that shows only the set's current values, without CRDT metadata, and the pin search
-/// index. All other tables appear empty.
+/// A read-only view of the database that shows only the set's current values, without CRDT metadata, the pin search
+/// index and the records of removed pins. All other tables appear empty.
 pub struct SetReads<K>(
     /// The database that stores the set.
     pub K,
@@ -23,7 +24,7 @@ impl<K: Reads> Reads for SetReads<K> {
 
 impl KvRead for SetView<'_> {
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<&[u8]>, Error> {
-        if is_index(table) {
+        if is_index(table) || table == Table::Meta && key.starts_with(REMOVED_PIN_PREFIX) {
             return self.0.get(table, key);
         }
         if table != Table::Values {

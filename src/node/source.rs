@@ -15,6 +15,9 @@ use super::{Error, blocking};
 /// Size of the largest input that is decoded, hashed or compressed directly on an async runtime thread.
 const MAX_INLINE_BYTES: usize = 32 << 10;
 
+/// Interval at which a fetch checks whether its block has been stored meanwhile.
+const LOOK_AGAIN_EVERY: std::time::Duration = std::time::Duration::from_secs(3);
+
 /// Runs CPU work on an input of `n_bytes`, on a blocking thread unless the input is small.
 pub(super) async fn compute<R: Send + 'static>(
     n_bytes: usize,
@@ -153,8 +156,23 @@ impl Source {
             return Ok(data);
         }
         match &self.remote {
-            Some(remote) => remote.block(cid).await,
+            Some(remote) => tokio::select! {
+                biased;
+                fetched = remote.block(cid) => fetched,
+                stored = Box::pin(self.stored_by_others(cid)) => stored,
+            },
             None => Err(Error::NotFound(cid)),
+        }
+    }
+
+    /// Waits until another request, such as an upload, has stored a block.
+    async fn stored_by_others(&self, cid: Cid) -> Result<Bytes, Error> {
+        loop {
+            tokio::time::sleep(LOOK_AGAIN_EVERY).await;
+            let repo = self.repo.clone();
+            if let Some(block) = blocking(move || repo.get(&cid)).await? {
+                return Ok(block);
+            }
         }
     }
 

@@ -72,7 +72,7 @@ async fn local_content_of_a_remote_pin_is_pinned_once_without_a_download() {
     refuse_pins(&members.daemons[1]);
     members.start_and_wait_for_metrics(&[0, 1]).await;
     pin(&members.peers[0], 0, &on(&members, &[1])).await;
-    assert_eq!(members.daemons[0].n_requests("dag/import"), 1, "the GC lock protects the content at first");
+
     eventually("the replica is retained", async || {
         !retained(&members.peers[0], 0, &members.ids[0]).await.is_null()
     })

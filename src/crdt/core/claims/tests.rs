@@ -106,7 +106,7 @@ fn claim_that_a_go_peer_overwrites_is_restored() {
 fn each_party_ends_with_its_own_last_write_after_random_partitions() {
     for seed in 0..300 {
         let (mut chance, mut replicas) = (Chance::new(seed), [Replica::new(), Replica::new()]);
-        replicas.iter_mut().for_each(|replica| _ = replica.feed(Event::Lean(seed % 2 == 0)));
+        replicas.iter_mut().for_each(|replica| replica.feed(Event::Lean(seed % 2 == 0)));
         let mut expected: BTreeMap<Party, String> = [(party(3), "first".to_owned())].into();
         write(&mut replicas[0], 3, Some("first"));
         for round in 0..4 {

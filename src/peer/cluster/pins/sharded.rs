@@ -75,8 +75,8 @@ impl ShardedPins {
         if has_shards {
             return Ok(links);
         }
-        // None of the linked CIDs has been a pin lately. Either the shards were unpinned, or the links point to intermediate
-        // index nodes, which have no pins of their own.
+        // None of the linked CIDs has been a pin lately. Either the shards were unpinned, or the links point to
+        // intermediate index nodes, which have no pins of their own.
         let leaves = stream::iter(links.clone()).map(|leaf| async move { self.index_links(&leaf).await });
         let shards = leaves.buffered(MAX_READING).try_concat();
         match tokio::time::timeout(OTHERS_TIMEOUT, shards).await {

@@ -109,13 +109,16 @@ impl PendingWrites {
         let Some(Write { author, at, seen, replaced, .. }) = writes.remove(cid) else {
             return Applied::default();
         };
-        let lost = seen.zip(replaced).filter(|_| at.elapsed() < MAX_RACE).and_then(|(seen, mut replaced)| {
-            let mut claims = replaced.claims();
-            claims.retain(|claim| !seen.contains(&claim.party));
-            let is_lost = !claims.is_empty();
-            replaced.set_claims(claims);
-            is_lost.then_some(replaced)
-        });
+        let lost =
+            seen.zip(replaced).filter(|_| at.elapsed() < MAX_RACE).and_then(|(mut seen, mut replaced)| {
+                // The last write of a party wins.
+                seen.extend(pin.iter().flat_map(|pin| pin.claims()).map(|claim| claim.party));
+                let mut claims = replaced.claims();
+                claims.retain(|claim| !seen.contains(&claim.party));
+                let is_lost = !claims.is_empty();
+                replaced.set_claims(claims);
+                is_lost.then_some(replaced)
+            });
         Applied { author, lost }
     }
 }
@@ -125,6 +128,14 @@ mod tests {
     use cluster_compat::types::{Claim, PinOptions};
 
     use super::*;
+
+    #[test]
+    fn concurrent_write_of_the_same_party_is_not_reported_as_lost() {
+        let (pending, own) = (PendingWrites::default(), Pin::new(Cid::default()));
+        pending.insert(own.cid, Some(&own), "", Some(Vec::new()));
+        pending.on_event(&own.cid, Some(&Pin { max_depth: 0, ..own.clone() }));
+        assert!(pending.on_event(&own.cid, Some(&own)).lost.is_none());
+    }
 
     #[test]
     fn claim_that_an_unconditional_write_has_not_seen_is_reported_as_lost() {
