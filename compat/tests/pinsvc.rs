@@ -503,3 +503,20 @@ async fn only_authenticated_users_get_tokens() {
     let response = server.exchange(&with("GET", "/pins", &bearer)).await;
     assert_eq!((response.status, text(&response.body)), (200, "{\"count\":0,\"results\":[]}\n"));
 }
+
+#[tokio::test]
+async fn pin_that_its_peers_have_not_processed_is_queued() {
+    use cluster_compat::types::TrackerStatus;
+    for status in [TrackerStatus::UNPINNED, TrackerStatus::REMOTE, TrackerStatus::UNEXPECTEDLY_UNPINNED] {
+        let server = Served::pinsvc(&HttpApi::pinsvc()).await;
+        let mut info = fixture("failed.json").1.remove(0);
+        info.peer_map.values_mut().for_each(|row| row.status = status);
+        let mut pin = pin(info.cid.unwrap(), "", info.created);
+        pin.options.set_factors((-1, -1));
+        let target = format!("/pins/{}", pin.cid);
+        server.fake.insert_pin(pin);
+        server.fake.insert_info(info);
+        let (code, response) = send(&server, "GET", &target, None).await;
+        assert!(code == 200 && response.contains("queued"), "{status:?}: {response}");
+    }
+}

@@ -21,7 +21,7 @@ pub(super) fn to_tracker(filter: Status) -> TrackerStatus {
 
 /// Converts the union of the peers' statuses to a Pinning Service status, or `None` if the API has no equivalent. A pin
 /// that no peer reports counts as failed.
-fn from_tracker(union: TrackerStatus) -> Option<Status> {
+pub(super) fn from_tracker(union: TrackerStatus) -> Option<Status> {
     STATUSES.iter().find(|(_, status)| union.matches(*status)).map(|(status, _)| *status)
 }
 

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use super::convert;
 use crate::api::{ClusterApi, ErrorKind, Result};
 use crate::types::{Cid, GlobalPinInfo, Party, Pin, TrackerStatus};
 
@@ -29,14 +30,12 @@ impl Lookup {
     pub(super) async fn status(&self, cid: Cid) -> Result<Option<GlobalPinInfo>> {
         let Some(pin) = visible(self.api.submitted_allocation(cid).await)? else { return Ok(None) };
         let mut info = self.api.status(cid, false).await?;
-        // An allocated peer that has not received the pin reports that it does not need it.
-        let is_behind =
-            TrackerStatus::UNPINNED.union(TrackerStatus::UNPIN_QUEUED).union(TrackerStatus::UNPINNING);
+        // An allocated peer that has not received or processed the pin yet reports a status that the API lacks.
         for (peer, row) in info.peer_map.iter_mut() {
             let is_allocated =
                 pin.allocations.iter().flatten().any(|allocated| allocated.to_string() == *peer);
-            let is_unaware = row.status != TrackerStatus::UNDEFINED && row.status.matches(is_behind)
-                || row.status == TrackerStatus::REMOTE && is_allocated;
+            let is_unaware =
+                convert::from_tracker(row.status).is_none() && row.status != TrackerStatus::SHARDED;
             if is_unaware && (is_allocated || pin.is_pin_everywhere()) {
                 row.status = TrackerStatus::PIN_QUEUED;
             }
