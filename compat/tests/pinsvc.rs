@@ -510,7 +510,11 @@ async fn pin_that_its_peers_have_not_processed_is_queued() {
     for status in [TrackerStatus::UNPINNED, TrackerStatus::REMOTE, TrackerStatus::UNEXPECTEDLY_UNPINNED] {
         let server = Served::pinsvc(&HttpApi::pinsvc()).await;
         let mut info = fixture("failed.json").1.remove(0);
-        info.peer_map.values_mut().for_each(|row| row.status = status);
+        for (peer, row) in info.peer_map.clone().iter() {
+            let mut row = row.clone();
+            row.status = status;
+            info.peer_map.insert(peer.clone(), row);
+        }
         let mut pin = pin(info.cid.unwrap(), "", info.created);
         pin.options.set_factors((-1, -1));
         let target = format!("/pins/{}", pin.cid);
