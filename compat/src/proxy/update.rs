@@ -61,7 +61,13 @@ async fn perform(context: &Context, from: &str, to: &str, keeps: bool) -> crate:
         return Ok((from, to));
     }
     let released = match wait(&**api, to, RESPONSE_TIMEOUT).await {
-        Some(true) => claims::release(context, from).await,
+        Some(true) => match claims::release(context, from).await {
+            // A restricted secret may give up its claim only for a successor.
+            Err(cause) if cause.kind == crate::api::ErrorKind::Unauthorized => {
+                api.release_pin_after(from, to, *requester).await
+            }
+            released => released,
+        },
         Some(false) => {
             warn!(target: "ipfsproxy", %from, %to, "the updated pin failed: the old one stays");
             Ok(())

@@ -140,6 +140,27 @@ async fn secret_that_may_only_add_cannot_shorten_the_pin_of_the_users() {
 }
 
 #[tokio::test]
+async fn secret_that_may_update_pins_replaces_only_its_own_claim() {
+    let daemon = FakeKubo::start().await.unwrap();
+    let mut peer = protected_peer(&daemon, |config| {
+        config["api"]["ipfsproxy"]["authorizations"] = json!({
+            "ci": { "AuthSecret": "bearer:s", "AllowedPaths": ["/api/v0/pin/add", "/api/v0/pin/update"] }
+        });
+    });
+    start(&mut peer).await;
+    assert_eq!(call(&peer, "rest", &format!("POST /pins/{}", cid(1)), ADMIN).await.status, 200);
+    for command in [format!("add?arg={}", cid(1)), format!("update?arg={}&arg={}", cid(1), cid(2))] {
+        let response = call(&peer, "proxy", &format!("POST /api/v0/pin/{command}"), "Bearer s").await;
+        assert_eq!(response.status, 200, "{}", response.text());
+    }
+    let has_only_users = async || {
+        let old = call(&peer, "rest", &format!("GET /allocations/{}", cid(1)), ADMIN).await;
+        old.status == 200 && !old.text().contains("pinned-for")
+    };
+    test_support::eventually("only the users need the old pin", has_only_users).await.unwrap();
+}
+
+#[tokio::test]
 async fn add_token_cannot_modify_a_pin_in_an_uncommitted_batch() {
     let daemon = FakeKubo::start().await.unwrap();
     let batching = json!({ "max_batch_size": 100, "max_batch_age": "1h" });

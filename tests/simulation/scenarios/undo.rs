@@ -2,7 +2,7 @@
 
 use cluster_compat::api::ClusterApi as _;
 use cluster_compat::go::time::{Duration, Time};
-use cluster_compat::types::{Cid, ContentState, PinOptions};
+use cluster_compat::types::{Cid, ContentState, Party, Pin, PinOptions};
 use futures::TryStreamExt as _;
 use tokio::time::sleep;
 
@@ -47,6 +47,20 @@ fn expired_pin_is_restored_without_its_expiry() {
         let restored = sim.peer(0).restore_pin(content.cid).await.unwrap();
         assert!(restored.was_expired && restored.pin.options.expire_at.is_zero());
         assert_eq!(sim.peer(0).restore_pin(content.cid).await.unwrap_err().status(), 400);
+    });
+}
+
+#[test]
+fn expired_claim_on_a_pin_that_stays_is_not_offered_for_a_restore() {
+    simulate(0, async {
+        let sim = Sim::started(1).await;
+        let content = sim.store(0, 0..1, on(&[0])).await.remove(0);
+        let options = PinOptions { expire_at: Time::now().add(Duration::from_mins(1)), ..on(&[0]) };
+        let ci = sim.peer(0).acting_for(Party::secret("ci")).unwrap();
+        ci.pin(Pin::with_options(content.cid, options)).await.unwrap();
+        sleep(mins(20)).await;
+        assert!(!sim.peer(0).allocation(content.cid).await.unwrap().options.has_marks());
+        assert_eq!(removed(&sim, 0).await, Vec::<Cid>::new());
     });
 }
 

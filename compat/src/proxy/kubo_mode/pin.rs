@@ -199,7 +199,8 @@ pub(super) async fn update(context: &Context, call: &Call, format: Format) -> Re
         fetch.pin(context, Pin::with_options(to, options)).await.map_err(reword)?;
         if call.flag("unpin") {
             match wait(api, to, REPLICATION_TIMEOUT).await {
-                Some(true) => release(context, &old).await?,
+                // A restricted secret may give up its claim only for a successor.
+                Some(true) if release(context, &old).await.is_ok() => {}
                 _ => api.release_pin_for(from, to, context.requester).await?,
             }
         }

@@ -152,8 +152,11 @@ impl Undo {
         };
         let present = self.writer.reader.get_local(&cid)?.as_ref().map(Pin::claims).unwrap_or_default();
         let mut claims = record.pin.claims();
+        // An expiry of one claim has removed nothing if the pin is still there, and a restore would make it permanent.
         claims.retain(|claim| {
-            !claim.party.is_internal() && present.iter().all(|other| other.party != claim.party)
+            !claim.party.is_internal()
+                && present.iter().all(|other| other.party != claim.party)
+                && (present.is_empty() || !claim.is_expired_at(record.removed_at))
         });
         let is_restorable = !claims.is_empty();
         record.pin.set_claims(claims);
