@@ -40,6 +40,7 @@ mod ipns;
 mod lease;
 mod listen;
 mod mfs;
+mod monitor;
 mod names;
 mod path;
 mod peer_lists;
@@ -64,7 +65,7 @@ use std::sync::Arc;
 
 use base::task::{GRACE, Tasks};
 use bytes::Bytes;
-use cluster_compat::config::{Embedded, Env, Identity};
+use cluster_compat::config::{Blockstore, Embedded, Env, Identity};
 use cluster_compat::http::conn::{self, ConnOptions};
 use cluster_compat::http::listen::Listener;
 use cluster_compat::types::{Block, Cid, Multiaddr};
@@ -78,6 +79,7 @@ use self::dnslink::DnsLinks;
 pub use self::fetch::Holders;
 use self::fetch::{Fetcher, Searcher};
 use self::mfs::Mfs;
+pub use self::monitor::{StoreMonitor, StoreStatus, rebuild_index};
 use self::names::Names;
 use self::peer_lists::PeerLists;
 use self::peering::Peering;
@@ -240,11 +242,17 @@ pub struct Node {
     apis: Vec<Multiaddr>,
     gateways: Vec<Multiaddr>,
     serving: Tasks,
+    store: StoreMonitor,
 }
 
 impl Node {
-    /// Opens the repository, starts the swarm, and serves the RPC and the gateway.
+    /// Starts the node like [`Self::start_with`], with the default settings of the block store.
     pub async fn start(args: NodeArgs) -> Result<Self, Error> {
+        Self::start_with(args, Blockstore::default()).await
+    }
+
+    /// Opens the repository, starts the swarm, and serves the RPC and the gateway.
+    pub async fn start_with(args: NodeArgs, _blockstore: Blockstore) -> Result<Self, Error> {
         let NodeArgs { mut config, folder: dir, keypair, is_alone } = args;
         let node_dir = config.path(&dir);
         cluster_compat::config::make_folder(&node_dir).map_err(Error::Start)?;
@@ -324,7 +332,12 @@ impl Node {
             let handler = gateway::handler(Arc::clone(&core));
             serving.spawn("node gateway", conn::serve(listener, handler, options, serving.token()));
         }
-        Ok(Self { core, socket, apis, gateways, serving })
+        Ok(Self { core, socket, apis, gateways, serving, store: StoreMonitor::default() })
+    }
+
+    /// Returns a handle for observing the block store.
+    pub fn store(&self) -> StoreMonitor {
+        self.store.clone()
     }
 
     /// Returns the address of the Unix socket through which the cluster peer calls the RPC.

@@ -19,11 +19,13 @@
 mod allocator;
 mod api;
 mod authorizations;
+mod blockstore;
 mod cluster;
 mod crdt;
 mod datastore;
 mod declare;
 mod disk;
+mod edit;
 mod embedded;
 mod engines;
 mod file;
@@ -59,11 +61,13 @@ use std::path::{Path, PathBuf};
 pub use self::allocator::Balanced;
 pub use self::api::HttpApi;
 pub use self::authorizations::Authorizations;
+pub use self::blockstore::{BlockDirectory, Blockstore};
 pub use self::cluster::{Cluster, ConnectionManager, Pubsub, Repair, ResourceManager, parse_secret};
 pub use self::crdt::{Batching, Compaction, Crdt};
 pub use self::datastore::{Badger, Badger3, Datastore, Leveldb, Lmdb, Pebble};
 use self::declare::TableMapping as _;
 pub use self::disk::{make_folder, read_text, write_private};
+pub use self::edit::with_storage_limit;
 pub use self::embedded::Embedded;
 use self::file::{Document, SECTIONS};
 pub use self::gateways::{PublicGateway, PublicGateways};
@@ -179,6 +183,8 @@ pub struct Config {
     pub ipfsproxy: Section<Proxy>,
     /// Settings of the embedded IPFS node (`ipfs_connector.embedded`).
     pub embedded: Section<Embedded>,
+    /// Settings of the embedded IPFS node's block store (`ipfs_connector.blockstore`).
+    pub blockstore: Section<Blockstore>,
     /// Settings of the client for an external IPFS daemon (`ipfs_connector.ipfshttp`).
     pub ipfshttp: Section<IpfsHttp>,
     /// Settings of the pin tracker (`pin_tracker.stateless`).
@@ -310,6 +316,7 @@ impl Config {
             component.set_present(true);
         }
         config.embedded.present = false;
+        config.blockstore.present = false;
         config.verify.present = false;
         config.undo.present = false;
         config.raft.present = consensus == Consensus::Raft;
@@ -461,6 +468,7 @@ impl Config {
             pinsvcapi: Section { present: false, value: HttpApi::pinsvc() },
             ipfsproxy: Section::default(),
             embedded: Section::default(),
+            blockstore: Section::default(),
             ipfshttp: Section::default(),
             stateless: Section::default(),
             verify: Section::default(),
@@ -501,6 +509,7 @@ impl Config {
             (1, &mut self.ipfsproxy),
             (1, &mut self.pinsvcapi),
             (1, &mut self.restapi),
+            (2, &mut self.blockstore),
             (2, &mut self.embedded),
             (2, &mut self.ipfshttp),
             (4, &mut self.stateless),
