@@ -22,12 +22,14 @@
 //! - `handover`: the rule for removing a replica of a pin that is allocated to other peers.
 //! - `replicas` and `daemon_watch`: which replicas this peer confirms, and when it withdraws its confirmations.
 //! - `reconcile` and `scrub`: background searches for pins that the daemon has lost, and for damaged blocks.
+//! - `damage`: the pins that the embedded IPFS node reports as damaged.
 //!
 //! The design is described in `docs/design/tracker.md`.
 
 mod aborted;
 mod activity;
 mod daemon_watch;
+mod damage;
 mod failing;
 mod fingerprints;
 mod handover;
@@ -212,6 +214,8 @@ struct State {
     lookups: Lookups,
     /// The CID of the last pin that was queued, unless it already had unfinished work.
     was_idle: Option<Cid>,
+    /// The pins that the embedded IPFS node currently reports as damaged.
+    damaged: Arc<HashSet<Cid>>,
 }
 
 /// A handle to a running daemon request.
@@ -267,6 +271,7 @@ impl Tracker {
                 releasing: HashSet::new(),
                 lookups: Lookups::default(),
                 was_idle: None,
+                damaged: Arc::default(),
             }),
             n_held: AtomicUsize::new(0),
             pins_wait: Notify::new(),
@@ -477,6 +482,9 @@ impl Shared {
         state.was_idle =
             (kind == Kind::Pin && state.ops.get(&cid).is_none() && !state.spill.has_spilled).then_some(cid);
         let Change { aborted, outcome } = state.ops.add(kind, Arc::new(pin), noted_by, Time::now());
+        if state.damaged.contains(&cid) {
+            state.ops.mark_damaged(&cid);
+        }
         if let Some(running) = aborted.and_then(|id| state.running.remove(&id)) {
             running.abort.cancel();
         }

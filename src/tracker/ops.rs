@@ -13,6 +13,7 @@
 //! leaves the table, so its status comes from the pinset and the daemon.
 
 mod counts;
+mod damage;
 #[cfg(test)]
 mod tests;
 

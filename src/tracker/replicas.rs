@@ -228,9 +228,10 @@ impl Shared {
 
     fn look_up_replica(&self, cid: Cid) -> Result<Lookup, state::Error> {
         let pin = self.pinset.get(&cid)?;
-        let (progress, is_releasing, has_operation) = {
+        let (progress, is_unusable, has_operation) = {
             let state = self.lock();
-            (Progress::of(&state, &cid), state.releasing.contains(&cid), state.ops.get(&cid).is_some())
+            let is_unusable = state.releasing.contains(&cid) || state.damaged.contains(&cid);
+            (Progress::of(&state, &cid), is_unusable, state.ops.get(&cid).is_some())
         };
         let row = self.outbox.open_row(&cid)?;
         let is_idle = !has_operation && row.is_none();
@@ -256,8 +257,8 @@ impl Shared {
                 (question, Evidence::new(Replica::Unallocated, status))
             }
         };
-        // A pin that the daemon is dropping must not be confirmed, although the daemon may still list it.
-        Ok(Lookup { cid, question: if is_releasing { Question::None } else { question }, otherwise })
+        // A pin that the daemon is dropping or that is damaged must not be confirmed, although the daemon may list it.
+        Ok(Lookup { cid, question: if is_unusable { Question::None } else { question }, otherwise })
     }
 
     async fn ask_daemon(&self, Lookup { cid, question, otherwise }: Lookup) -> Result<Evidence, kubo::Error> {

@@ -197,7 +197,8 @@ impl Shared {
         Check::Ran
     }
 
-    fn on_damaged(&self, cid: Cid, message: String) {
+    /// Marks an allocated pin as failed and schedules its repair, unless the CID already has an operation.
+    pub(super) fn on_damaged(&self, cid: Cid, message: String) {
         let _guard = self.sync_lock();
         // Missing blocks are expected if the pin was removed or allocated to other peers during the check.
         match self.pinset.get(&cid) {

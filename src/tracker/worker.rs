@@ -14,7 +14,7 @@ use tracing::{debug, info};
 use super::operation::Kind;
 use super::ops::{Finished, Job, Lane};
 use super::retry::{Cause, Failure};
-use super::{Running, Shared};
+use super::{Running, Shared, damage};
 
 /// Number of workers for pins that are allocated to other peers. The Go implementation runs these unpins in its event
 /// handlers without a limit. The limit keeps a burst of allocations from flooding the daemon.
@@ -104,6 +104,8 @@ enum WorkResult {
     Retained(Retention),
     /// Enough allocated peers have the content, so the local replica can be released.
     HandedOver,
+    /// The IPFS node reports the pin as damaged, and is fetching the missing blocks itself.
+    Damaged,
 }
 
 struct Worker {
@@ -137,6 +139,7 @@ impl Worker {
         }
         match result {
             Ok(WorkResult::Retained(retention)) => self.on_retained(job, retention),
+            Ok(WorkResult::Damaged) => self.on_done(job, Some(damage::failure()), run),
             result => self.on_done(job, result.err().map(Failure::from), run),
         }
     }
@@ -172,7 +175,9 @@ impl Worker {
         let (ipfs, cid) = (&self.shared.ipfs, &job.pin.cid);
         debug!(target: "pintracker", %cid, kind = ?job.kind, "asking the daemon");
         self.shared.wait_for_release(cid).await;
+        let is_listed = self.shared.lock().damaged.contains(cid);
         match job.kind {
+            Kind::Pin if is_listed => return Ok(WorkResult::Damaged),
             Kind::Pin if job.is_damaged => Box::pin(ipfs.repair(&job.pin, progress)).await?,
             Kind::Pin => {
                 let looked_up = self.shared.lock().lookups.take(&job.pin).filter(|_| !ipfs.is_cluster());
@@ -273,6 +278,11 @@ impl Worker {
             state.ops.record_first_block_time(run.lasted());
         }
         let cid = &job.pin.cid;
+        // The node's list of damaged pins may have changed while the job ran.
+        let is_listed = job.kind == Kind::Pin && state.damaged.contains(cid);
+        let is_repaired =
+            !is_listed && failure.as_ref().is_some_and(|failure| failure.cause == Cause::Damaged);
+        let failure = failure.or_else(|| is_listed.then(damage::failure));
         match state.ops.finish(job.id, failure, Time::now(), jitter) {
             Finished::Done { noted_by } => {
                 match noted_by {
@@ -295,6 +305,9 @@ impl Worker {
                 }
             }
             Finished::Failed => {
+                if is_repaired {
+                    state.ops.clear_damage(cid, Time::now());
+                }
                 if let Some(operation) = state.ops.get(cid) {
                     self.shared.report(operation);
                     self.shared.outbox.update(cid, operation.to_row());

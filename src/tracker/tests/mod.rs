@@ -2,6 +2,7 @@
 
 mod consistency;
 mod daemon;
+mod damage;
 mod durability;
 mod handover;
 mod spill;
