@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use cluster_compat::types::{Cid, IpfsRepoStat, RepoGcKey, parse_cid};
-use tracing::error;
+use tracing::{error, warn};
 
 use super::json::{self, Documents, Text};
 use super::request::Limit;
@@ -11,6 +11,46 @@ use super::{Client, Error};
 
 /// Kubo's final message after a garbage collection whose errors it has already listed line by line.
 const GC_SUMMARY: &str = "encountered errors during gc run";
+
+/// Maximum number of removed blocks that the result of a garbage collection lists. Each takes about 130 bytes of memory.
+const MAX_LISTED_BLOCKS: usize = 250_000;
+
+/// Maximum number of errors that the result of a garbage collection lists.
+const MAX_LISTED_ERRORS: usize = 10_000;
+
+/// The first removed blocks and errors of a garbage collection, and the number of all of them.
+#[derive(Default)]
+struct GcResult {
+    keys: Vec<RepoGcKey>,
+    n_removed: usize,
+    n_errors: usize,
+}
+
+impl GcResult {
+    fn push(&mut self, key: RepoGcKey) {
+        let (count, max) = match key.error.is_empty() {
+            true => (&mut self.n_removed, MAX_LISTED_BLOCKS),
+            false => (&mut self.n_errors, MAX_LISTED_ERRORS),
+        };
+        *count += 1;
+        if *count <= max {
+            self.keys.push(key);
+        }
+    }
+
+    /// Returns the list. Blocks that were left out are only logged, because clients take any other row for an error.
+    fn into_keys(mut self) -> Vec<RepoGcKey> {
+        if self.n_removed > MAX_LISTED_BLOCKS {
+            let n = self.n_removed;
+            warn!(target: "ipfshttp", "garbage collection removed {n} blocks; only {MAX_LISTED_BLOCKS} are listed");
+        }
+        if self.n_errors > MAX_LISTED_ERRORS {
+            let error = format!("{} more errors are not listed", self.n_errors - MAX_LISTED_ERRORS);
+            self.keys.push(RepoGcKey { key: None, error });
+        }
+        self.keys
+    }
+}
 
 json::object! {
     /// The response of `repo/stat`.
@@ -73,14 +113,15 @@ impl Client {
         Ok(reply.size)
     }
 
-    /// Runs a garbage collection. Returns the removed blocks, and the error if the collection ended early.
+    /// Runs a garbage collection. Returns up to 250,000 of the removed blocks, and the error if the collection ended
+    /// early.
     pub async fn repo_gc(&self) -> (Vec<RepoGcKey>, Option<Error>) {
-        let mut keys = Vec::new();
+        let mut keys = GcResult::default();
         let result = self.collect(&mut keys).await;
-        (keys, result.err())
+        (keys.into_keys(), result.err())
     }
 
-    async fn collect(&self, keys: &mut Vec<RepoGcKey>) -> Result<(), Error> {
+    async fn collect(&self, keys: &mut GcResult) -> Result<(), Error> {
         let limit = Limit::after(self.inner.options.repogc_timeout);
         let path = "repo/gc?stream-errors=true";
         // A pin that waits for an unavailable block holds the GC lock, and must be asked to release it.
@@ -129,6 +170,22 @@ impl Client {
     }
 }
 
-fn is_summary(message: &str, keys: &[RepoGcKey]) -> bool {
-    message == GC_SUMMARY && keys.iter().any(|key| !key.error.is_empty())
+fn is_summary(message: &str, keys: &GcResult) -> bool {
+    message == GC_SUMMARY && keys.n_errors > 0
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn long_gc_result_is_truncated_but_keeps_later_errors() {
+        let mut result = GcResult::default();
+        for (n, error) in [(MAX_LISTED_BLOCKS + 5, ""), (MAX_LISTED_ERRORS + 2, "failed")] {
+            (0..n).for_each(|_| result.push(RepoGcKey { key: Some(Cid::default()), error: error.into() }));
+        }
+        let keys = result.into_keys();
+        assert_eq!(keys.len(), MAX_LISTED_BLOCKS + MAX_LISTED_ERRORS + 1);
+        assert_eq!(keys.last().unwrap().error, "2 more errors are not listed");
+    }
 }

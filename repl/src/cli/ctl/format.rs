@@ -302,6 +302,10 @@ impl Text for GlobalRepoGc {
                     _ => put_line!(out, "    - ERROR: {}", key.error),
                 }
             }
+            let n_removed = item.keys.iter().flatten().filter(|key| key.error.is_empty()).count();
+            if n_removed == rows::MAX_LISTED_GC_BLOCKS {
+                put_line!(out, "  > Only the first {n_removed} removed blocks are listed.");
+            }
         }
     }
 

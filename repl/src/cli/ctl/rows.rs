@@ -200,6 +200,9 @@ pub(super) fn raft(health: &RaftHealth) -> Rows {
     Rows::new(&["peer", "id", "role", "behind", "term"], rows.collect())
 }
 
+/// The number of removed blocks after which a Rust peer stops listing them (`src/kubo/repo.rs`).
+pub(super) const MAX_LISTED_GC_BLOCKS: usize = 250_000;
+
 pub(super) fn repo_gc(gc: &GlobalRepoGc) -> Rows {
     let rows = gc.peer_map.iter().map(|(id, item)| {
         let keys = item.keys.as_deref().unwrap_or_default();
@@ -209,7 +212,10 @@ pub(super) fn repo_gc(gc: &GlobalRepoGc) -> Rows {
             if item.error.is_empty() { first.cloned().unwrap_or_default() } else { item.error.clone() };
         vec![
             Cell::text(if item.peername.is_empty() { id } else { &item.peername }),
-            Cell::number(keys.len() - n_failed),
+            match keys.len() - n_failed {
+                MAX_LISTED_GC_BLOCKS => Cell::text(format!("{MAX_LISTED_GC_BLOCKS} or more")),
+                n_removed => Cell::number(n_removed),
+            },
             Cell::number(n_failed),
             Cell::error(&error),
         ]
