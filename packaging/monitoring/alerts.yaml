@@ -57,6 +57,26 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The IPFS repository of {{ $labels.instance }} is {{ $value | humanizePercentage }} full"
+      - alert: IPFSClusterCorruptBlocks
+        expr: increase(ipfscluster_blockstore_corrupt_blocks[1d]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has found corrupt blocks"
+          description: The node fetches them again. Check its disks, because one may be failing.
+      - alert: IPFSClusterDamagedPins
+        expr: ipfscluster_blockstore_damaged_pins > 0
+        for: 30m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $value }} pins lack blocks on {{ $labels.instance }}"
+          description: If no other IPFS node has the blocks, add the content again. Run ipfs-cluster-ctl status --filter error to list the pins.
+      - alert: IPFSClusterBlockStoreFault
+        expr: ipfscluster_blockstore_faults > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "The block store of {{ $labels.instance }} has a fault"
+          description: Run ipfs-cluster-ctl health summary to see the fault and its remedy.
       - alert: IPFSClusterAddsLoseDestinations
         expr: increase(ipfscluster_add_failed_destinations[1h]) > 0
         labels: { severity: warning }

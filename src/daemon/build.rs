@@ -155,6 +155,9 @@ pub(super) async fn build(mut args: RunArgs) -> Result<RunningPeer, Error> {
         ipfs_id: Arc::new(move || seen.get()),
         tasks: tracker_tasks.clone(),
     });
+    if let Some(node) = &node {
+        tracker.follow_damaged_pins(node.store().damaged_pins());
+    }
 
     let queue = tracker.clone();
     let queue_size: QueueSize = Arc::new(move || queue.pin_queue_size());
@@ -193,6 +196,7 @@ pub(super) async fn build(mut args: RunArgs) -> Result<RunningPeer, Error> {
         tracker,
         cluster: cluster.clone(),
         consensus: Arc::clone(&consensus),
+        store: node.as_ref().map(Node::store),
         is_traced: config.tracing.enable_tracing,
     };
 
@@ -213,6 +217,8 @@ pub(super) async fn build(mut args: RunArgs) -> Result<RunningPeer, Error> {
     cluster.set_gateways(node.as_ref().map_or(&[], Node::gateways));
     if let Some(node) = &node {
         node.set_holders(Box::new(cluster.holders()));
+        let store = node.store();
+        cluster.set_store_report(move || super::embedded::store_report(store.status()));
     }
     let mut addresses = Addresses::default();
     for listener in &rest_listeners {

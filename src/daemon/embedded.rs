@@ -1,8 +1,9 @@
 //! Starts a peer's embedded IPFS node. The other components depend on it, so it starts first and stops last.
 
 use cluster_compat::config::Config;
-use node::{Node, NodeArgs};
+use node::{Node, NodeArgs, StoreStatus};
 use tracing::{info, warn};
+use wire::health::StoreReport;
 
 use super::{Error, RunArgs};
 
@@ -23,12 +24,19 @@ pub(super) async fn start(args: &mut RunArgs) -> Result<Option<Node>, Error> {
         keypair: None,
         is_alone: false,
     };
-    let node = Node::start(node_args).await.map_err(Error::step("starting the embedded IPFS node"))?;
+    let node = Node::start_with(node_args, config.blockstore.value.clone()).await;
+    let node = node.map_err(Error::step("starting the embedded IPFS node"))?;
     warn_of_other_daemons(config);
     config.ipfshttp.node_multiaddress = node.socket().clone();
     config.ipfsproxy.node_multiaddress = node.socket().clone();
     info!(target: "service", "Embedded IPFS node: {}", node.peer());
     Ok(Some(node))
+}
+
+/// Returns the part of the block store's state that the health summary shows.
+pub(super) fn store_report(status: StoreStatus) -> StoreReport {
+    let StoreStatus { n_corrupt_blocks, n_damaged_pins, n_repaired_pins, faults, .. } = status;
+    StoreReport { n_corrupt_blocks, n_damaged_pins, n_repaired_pins, faults }
 }
 
 /// Warns about non-default IPFS daemon addresses in the configuration, which are ignored in favour of the embedded

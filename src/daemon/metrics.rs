@@ -12,6 +12,7 @@ use cluster_compat::types::{HealthState, HealthSummary, PeerId, ProblemKind, Raf
 use http::header::{ALLOW, CONTENT_TYPE};
 use http::{HeaderValue, Method, StatusCode};
 use net::{Network, rpc};
+use node::{StoreMonitor, StoreStatus};
 use peer::cluster::{Cluster, VERSION};
 use state::consensus::Consensus;
 use store::{Db, Table};
@@ -40,6 +41,8 @@ pub(super) struct Sources {
     pub(super) tracker: Tracker,
     pub(super) cluster: Cluster,
     pub(super) consensus: Arc<dyn Consensus>,
+    /// The block store of the embedded IPFS node, if the peer has one.
+    pub(super) store: Option<StoreMonitor>,
     /// Whether tracing is enabled, which adds metrics for HTTP requests and RPC calls.
     pub(super) is_traced: bool,
 }
@@ -154,6 +157,9 @@ fn page(
         add_raft_metrics(&mut page, health);
     }
     add_health_metrics(&mut page, health, &sources.cluster.peer());
+    if let Some(store) = &sources.store {
+        add_store_metrics(&mut page, &store.status());
+    }
     page.counted();
     if sources.is_traced {
         page.traced(&rpc::method_names());
@@ -193,6 +199,24 @@ fn add_health_metrics(page: &mut Page, health: &HealthSummary, own: &PeerId) {
         if let Some(bytes) = bytes {
             page.sample(&[], bytes);
         }
+    }
+}
+
+/// Adds the metrics of the embedded IPFS node's block store.
+fn add_store_metrics(page: &mut Page, status: &StoreStatus) {
+    use Kind::{Counter, Gauge};
+    for (name, kind, help, value) in [
+        ("corrupt_blocks", Counter, "Corrupt blocks that were found and dropped", status.n_corrupt_blocks),
+        ("damaged_pins", Gauge, "Pins that lack blocks", status.n_damaged_pins),
+        ("repaired_pins", Counter, "Damaged pins that became complete again", status.n_repaired_pins),
+        ("faults", Gauge, "Current faults, such as an offline directory", status.faults.len() as u64),
+        ("index_rebuilds", Counter, "Rebuilds of the index", status.n_index_rebuilds),
+        ("collections", Counter, "Garbage collections", status.n_collections),
+        ("collected_bytes", Counter, "Bytes that garbage collections have freed", status.collected_bytes),
+        ("scrubbed_bytes", Counter, "Bytes that the scrub has read", status.scrubbed_bytes),
+        ("unconverted_bytes", Gauge, "Bytes in the format of an earlier release", status.unconverted_bytes),
+    ] {
+        page.single(&format!("ipfscluster_blockstore_{name}"), kind, help, value);
     }
 }
 
@@ -302,6 +326,17 @@ fn add_process_metrics(page: &mut Page, process: &process::Process) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn block_store_metrics_show_its_status() {
+        let (mut page, mut status) = (Page::default(), StoreStatus::default());
+        (status.n_corrupt_blocks, status.n_damaged_pins, status.faults) = (3, 2, vec![String::new()]);
+        add_store_metrics(&mut page, &status);
+        let text = page.into_text();
+        for sample in ["corrupt_blocks 3", "damaged_pins 2", "faults 1", "collections 0"] {
+            assert!(text.contains(&format!("\nipfscluster_blockstore_{sample}\n")), "{text}");
+        }
+    }
 
     #[test]
     fn process_metrics_without_proc_are_only_the_limits() {

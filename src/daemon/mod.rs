@@ -34,7 +34,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use cluster_compat::api::ClusterApi;
-use cluster_compat::config::{Config, Identity};
+use cluster_compat::config::{Blockstore, Config, Identity};
 use cluster_compat::types::Multiaddr;
 use node::{Node, NodeArgs};
 use peer::cluster::End;
@@ -110,7 +110,7 @@ pub enum Ended {
 
 /// Raises the open-file limit to its hard maximum, as Go programs do, and limits each HTTP listener to a quarter of it.
 /// This keeps clients from using up the descriptors needed for the IPFS daemon, the database and other peers.
-fn allow_open_files() {
+pub(crate) fn allow_open_files() {
     use rustix::process::{Resource, getrlimit, setrlimit};
     let mut limit = getrlimit(Resource::Nofile);
     // On macOS the hard limit is usually infinite, but a soft limit above `OPEN_MAX` may be rejected.
@@ -142,9 +142,18 @@ async fn database_failure() -> Error {
 
 /// Runs an IPFS node without a cluster peer, until a signal or a shutdown request on its RPC API stops it.
 pub async fn run_node(args: NodeArgs, announce: impl FnOnce(&Node)) -> Result<(), Error> {
+    run_node_with(args, Blockstore::default(), announce).await
+}
+
+/// Like [`run_node`], with settings for the block store.
+pub(crate) async fn run_node_with(
+    args: NodeArgs,
+    blockstore: Blockstore,
+    announce: impl FnOnce(&Node),
+) -> Result<(), Error> {
     allow_open_files();
     let mut signals = signals::Signals::listen().map_err(Error::step("listening for signals"))?;
-    let node = Node::start(args).await.map_err(Error::step("starting the IPFS node"))?;
+    let node = Node::start_with(args, blockstore).await.map_err(Error::step("starting the IPFS node"))?;
     announce(&node);
     if let Err(cause) = notify::ready("The IPFS node is ready") {
         tracing::warn!(target: "service", "notifying systemd: {cause}");

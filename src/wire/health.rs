@@ -6,7 +6,7 @@ use super::Error;
 use super::msgpack::{Reader, Writer};
 use super::replicas::{number_of, read_cids, read_replica, write_cids};
 
-const KEYS: [&str; 13] = ["m", "n", "b", "d", "u", "t", "x", "f", "e", "p", "c", "g", "s"];
+const KEYS: [&str; 14] = ["m", "n", "b", "d", "u", "t", "x", "f", "e", "p", "c", "g", "s", "k"];
 
 /// Maximum number of failing operations in a report.
 pub const MAX_LISTED: usize = 1000;
@@ -15,6 +15,11 @@ pub const MAX_UNCONFIRMED: usize = 10_000;
 
 /// Maximum number of characters in each text of a decoded report.
 const MAX_TEXT_CHARS: usize = 300;
+
+/// Maximum number of block store faults in a decoded report.
+const MAX_FAULTS: usize = 16;
+/// Maximum number of characters in each fault of a decoded report. A fault names a path and ends with its remedy.
+const MAX_FAULT_CHARS: usize = 1000;
 
 /// What only a peer itself knows about its health.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -43,6 +48,21 @@ pub struct Report {
     /// The paths in the daemon's MFS that are not replicated because no daemon has all of their blocks, separated by
     /// commas. Empty if there are none.
     pub mfs_gaps: String,
+    /// The state of the embedded IPFS node's block store. It has the default value if the peer uses another daemon.
+    pub store: StoreReport,
+}
+
+/// Damage and faults in the block store of an embedded IPFS node.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct StoreReport {
+    /// Number of corrupt blocks that were found and dropped since the peer started.
+    pub n_corrupt_blocks: u64,
+    /// Number of pins that lack blocks now.
+    pub n_damaged_pins: u64,
+    /// Number of damaged pins that became complete again since the peer started.
+    pub n_repaired_pins: u64,
+    /// Current faults, each as complete sentences with a remedy.
+    pub faults: Vec<String>,
 }
 
 /// An allocated pin whose replica a peer has not confirmed.
@@ -68,6 +88,9 @@ pub fn encode(report: &Report) -> Vec<u8> {
         record.text("g", &report.gap);
         record.bool("s", report.is_database_full);
         record.text("m", &report.mfs_gaps);
+        if report.store != StoreReport::default() {
+            write_store(record.field("k"), &report.store);
+        }
         write_cids(record.field("f"), &report.failing);
         if let Some(unconfirmed) = &report.unconfirmed {
             // Older peers read this list of queued and running pins.
@@ -103,6 +126,7 @@ pub fn decode(data: &[u8]) -> Result<Report, Error> {
             "g" => report.gap = read_text(r)?,
             "s" => report.is_database_full = r.bool()?,
             "m" => report.mfs_gaps = read_text(r)?,
+            "k" => report.store = read_store(r)?,
             _ => r.skip()?,
         }
         Ok(())
@@ -115,6 +139,39 @@ pub fn decode(data: &[u8]) -> Result<Report, Error> {
     }
     report.unconfirmed = unconfirmed;
     Ok(report)
+}
+
+fn write_store(out: &mut Writer, store: &StoreReport) {
+    let mut record = out.record();
+    record.uint("c", store.n_corrupt_blocks);
+    record.uint("d", store.n_damaged_pins);
+    record.uint("r", store.n_repaired_pins);
+    let list = record.field("f");
+    list.list(store.faults.len());
+    store.faults.iter().for_each(|fault| list.raw(fault.as_bytes()));
+    record.end();
+}
+
+fn read_store(reader: &mut Reader<'_>) -> Result<StoreReport, Error> {
+    let mut store = StoreReport::default();
+    reader.record(&["c", "d", "r", "f"], |r, index| {
+        match index {
+            0 => store.n_corrupt_blocks = r.uint()?,
+            1 => store.n_damaged_pins = r.uint()?,
+            2 => store.n_repaired_pins = r.uint()?,
+            _ => {
+                r.list(|r| {
+                    let fault = r.text()?;
+                    if store.faults.len() < MAX_FAULTS {
+                        store.faults.push(fault.chars().take(MAX_FAULT_CHARS).collect());
+                    }
+                    Ok(())
+                })?;
+            }
+        }
+        Ok(())
+    })?;
+    Ok(store)
 }
 
 fn read_text(reader: &mut Reader<'_>) -> Result<String, Error> {
@@ -165,11 +222,19 @@ mod tests {
             gap: String::new(),
             is_database_full: true,
             mfs_gaps: "/a".into(),
+            store: StoreReport {
+                n_corrupt_blocks: 1,
+                n_damaged_pins: 2,
+                n_repaired_pins: 3,
+                faults: vec!["A disk is offline.".into(); MAX_FAULTS],
+            },
         };
         assert_eq!(decode(&encode(&Report::default())).unwrap(), Report::default());
         assert_eq!(decode(&encode(&report)).unwrap(), report);
-        let long = Report { unconfirmed: Some(vec![lost; MAX_UNCONFIRMED + 5]), ..report.clone() };
+        let mut long = Report { unconfirmed: Some(vec![lost; MAX_UNCONFIRMED + 5]), ..report.clone() };
+        long.store.faults.push("One too many.".into());
         let cut = decode(&encode(&long)).unwrap();
+        assert_eq!(cut.store, report.store);
         assert!(cut.unconfirmed == report.unconfirmed && !cut.gap.is_empty());
     }
 }

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use cluster_compat::testing::kubo::FakeKubo;
 use regex::Regex;
-use serde_json::Value;
+use serde_json::{Value, json};
 use test_support::{Peer, SECRET, eventually};
 
 fn file(name: &str) -> String {
@@ -35,8 +35,18 @@ async fn every_metric_in_the_dashboard_and_alerts_is_exported() {
         let socket = format!("/unix{}", sockets.path().join(name).display());
         config["observations"]["metrics"]["prometheus_endpoint"] = socket.into();
     };
+    // Only a peer with an embedded node has the metrics of the block store.
+    let embedded = |config: &mut Value| {
+        observe(config, "crdt");
+        config["ipfs_connector"]["embedded"] = json!({
+            "bootstrap": [],
+            "mdns": false,
+            "swarm_listen_multiaddress": "/ip4/127.0.0.1/tcp/0",
+            "gateway_listen_multiaddress": [],
+        });
+    };
     let mut peers = [
-        (Peer::init(&daemon, |config| observe(config, "crdt")), "crdt"),
+        (Peer::init(&daemon, embedded), "crdt"),
         (Peer::init_raft(&daemon, SECRET, |config| observe(config, "raft")), "raft"),
     ];
     for (peer, name) in &mut peers {

@@ -251,6 +251,12 @@ impl Cluster {
         let _ = self.inner.gateways.set(gateways.to_vec());
     }
 
+    /// Sets the function that describes the embedded IPFS node's block store for the health summary. It must not block.
+    /// Only the first call has an effect.
+    pub fn set_store_report(&self, report: impl Fn() -> wire::health::StoreReport + Send + Sync + 'static) {
+        self.inner.health.set_store(Box::new(report));
+    }
+
     /// Returns a function that names the IPFS nodes of the other members to which a pin is allocated. The function does
     /// not keep the peer alive.
     pub fn holders(&self) -> impl Fn(&Cid) -> Vec<PeerId> + Send + Sync + use<> {

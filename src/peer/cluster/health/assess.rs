@@ -8,7 +8,7 @@ use cluster_compat::types::{
     Drain, HealthPeer, HealthProblem, HealthState, HealthSummary, MAX_HEALTH_EXAMPLES, PeerId, ProblemKind,
     Replica, Severity,
 };
-use wire::health::Report;
+use wire::health::{Report, StoreReport};
 
 use super::census::Counts;
 use super::replicas::{Affected, CouldSpread, Holder, Replicas};
@@ -284,6 +284,7 @@ fn member_problems(member: &Member, pins: Option<u64>) -> Vec<HealthProblem> {
         );
         problems.push(problem(ProblemKind::PinsFetching, Severity::Warning, message, "activity"));
     }
+    problems.extend(member.report().into_iter().flat_map(|report| store_problems(&name, &report.store)));
     if let (Some(used), Some(total)) = member.disk()
         && total.saturating_sub(used) <= total / NEARLY_FULL_DIVISOR
     {
@@ -320,6 +321,38 @@ fn member_problems(member: &Member, pins: Option<u64>) -> Vec<HealthProblem> {
     for problem in &mut problems {
         problem.peer = Some(id);
         problem.peer_name = Some(member.name.clone()).filter(|name| !name.is_empty());
+    }
+    problems
+}
+
+/// Returns the problems of the block store of the member `name`.
+///
+/// [`ProblemKind`] is released and cannot get new variants, so `DiskFull` stands for any problem of a disk. Damaged pins
+/// have no `pins` count, because the tracker already reports those of the pinset as failing.
+fn store_problems(name: &str, store: &StoreReport) -> Vec<HealthProblem> {
+    let mut problems = Vec::new();
+    let corrupt = counted(store.n_corrupt_blocks, "corrupt block was", "corrupt blocks were");
+    if store.n_damaged_pins > 0 {
+        let mut message = format!(
+            "{} blocks on {name}, which is fetching them again. If no other IPFS node has them, add the content \
+             again.",
+            counted(store.n_damaged_pins, "pin lacks", "pins lack")
+        );
+        if store.n_corrupt_blocks > 0 {
+            message.push_str(&format!(" {corrupt} found since the peer started, so check its disk."));
+        }
+        problems.push(problem(ProblemKind::PinsFailing, Severity::Warning, message, "status --filter error"));
+    } else if store.n_corrupt_blocks > 0 {
+        let outcome = match store.n_repaired_pins {
+            0 => "no pin lacks blocks now".to_owned(),
+            n => format!("{} repaired", counted(n, "pin was", "pins were")),
+        };
+        let message = format!("{corrupt} found on {name} since it started, and {outcome}. Check its disk.");
+        problems.push(problem(ProblemKind::DiskFull, Severity::Info, message, "peers ls"));
+    }
+    for fault in &store.faults {
+        let message = format!("The block store of {name} has a fault. {fault}");
+        problems.push(problem(ProblemKind::DiskFull, Severity::Warning, message, "peers ls"));
     }
     problems
 }

@@ -4,7 +4,7 @@
 //! does not respond holds up neither the others nor the response.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use base::task::Tasks;
@@ -19,7 +19,7 @@ use store::Storage;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout, timeout_at};
 use tracker::{FailureCursor, Tracker};
-use wire::health::{MAX_LISTED, MAX_UNCONFIRMED, Report, Unconfirmed};
+use wire::health::{MAX_LISTED, MAX_UNCONFIRMED, Report, StoreReport, Unconfirmed};
 use wire::replicas::{Position, encode_position};
 
 use super::census::Allocation;
@@ -68,6 +68,9 @@ pub(super) struct MemberReport {
 /// A report, or the reason why there is none.
 pub(super) type Outcome = Result<Arc<MemberReport>, String>;
 
+/// Returns the current state of the embedded IPFS node's block store, without blocking.
+pub(crate) type StoreReporter = Box<dyn Fn() -> StoreReport + Send + Sync>;
+
 /// The state of the requests to one member.
 #[derive(Default)]
 struct Slot {
@@ -90,6 +93,8 @@ pub(super) struct Reports {
     tracker: Tracker,
     members: Arc<MemberClient>,
     mfs: Arc<MfsReplicator>,
+    /// Unset if the peer has no embedded IPFS node.
+    pub(super) store: OnceLock<StoreReporter>,
     tasks: Tasks,
     /// The lock is never held across an await.
     slots: Mutex<HashMap<PeerId, Slot>>,
@@ -117,6 +122,7 @@ impl Reports {
             tracker: handles.tracker.clone(),
             members: Arc::clone(members),
             mfs: Arc::clone(mfs),
+            store: OnceLock::new(),
             tasks: handles.tasks.clone(),
             slots: Mutex::default(),
             written_at: Mutex::default(),
@@ -161,6 +167,7 @@ impl Reports {
         } else if is_behind {
             report.gap = "its pinset lags behind".to_owned();
         }
+        report.store = self.store.get().map(|report| report()).unwrap_or_default();
         report.mfs_gaps = self.mfs.gaps();
         report.is_database_full = matches!(is_full.await, Ok(Ok(true)));
         let mut failing = self.tracker.failing_after(FailureCursor::default(), MAX_LISTED);

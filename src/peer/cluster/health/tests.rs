@@ -7,7 +7,7 @@ use cluster_compat::go::time::{self, Time};
 use cluster_compat::types::{
     Cid, HealthState, HealthSummary, IpfsRepoStat, PeerId, Pin, ProblemKind, Replica,
 };
-use wire::health::{Report, Unconfirmed};
+use wire::health::{Report, StoreReport, Unconfirmed};
 
 use super::assess::{Facts, Member, assess};
 use super::census::{Allocation, Census};
@@ -146,4 +146,31 @@ fn full_disks_and_skewed_clocks_count_only_on_peers_that_the_cluster_relies_on()
     assert_eq!(kinds(&facts), [ProblemKind::DiskFull, ProblemKind::ClockSkew]);
     facts.members[1].is_trusted = false;
     assert_eq!(summary(&facts).state, HealthState::Healthy);
+}
+
+#[test]
+fn damaged_pins_and_faults_degrade_the_cluster_but_repaired_damage_does_not() {
+    let assessed = |store: StoreReport| {
+        let mut facts = facts(&[PeerId::random()], &[]);
+        let report = Report { store, ..Report::default() };
+        facts.members[0].report = Ok(Arc::new(MemberReport { report, ..MemberReport::default() }));
+        let HealthSummary { state, mut problems, .. } = summary(&facts);
+        assert_eq!((problems.len(), problems[0].peer), (1, Some(facts.members[0].id)));
+        (state, problems.remove(0).message)
+    };
+    let corrupt = StoreReport { n_corrupt_blocks: 3, ..StoreReport::default() };
+    let (state, message) = assessed(StoreReport { n_damaged_pins: 2, ..corrupt.clone() });
+    assert_eq!(state, HealthState::Degraded);
+    assert!(message.starts_with("2 pins lack blocks on n0") && message.contains("3 corrupt"), "{message}");
+
+    let repaired =
+        "3 corrupt blocks were found on n0 since it started, and 1 pin was repaired. Check its disk.";
+    assert_eq!(
+        assessed(StoreReport { n_repaired_pins: 1, ..corrupt }),
+        (HealthState::Healthy, repaired.into())
+    );
+
+    let (state, message) =
+        assessed(StoreReport { faults: vec!["Mount /a.".into()], ..StoreReport::default() });
+    assert_eq!((state, &*message), (HealthState::Degraded, "The block store of n0 has a fault. Mount /a."));
 }
