@@ -338,3 +338,78 @@ fn doctor_finds_a_missing_configuration_an_occupied_port_and_a_missing_daemon() 
         assert!(report.contains(expected), "{report}");
     }
 }
+
+#[tokio::test]
+async fn new_peers_collect_garbage_and_storage_flag_changes_only_the_saved_limit() {
+    let [mut first, mut second] = [(); 2].map(|()| Machine::new());
+    let saved = |machine: &Machine| {
+        let sections = &machine.json("service.json")["ipfs_connector"];
+        (
+            sections["embedded"]["storage_max_bytes"].as_u64().unwrap(),
+            sections["blockstore"]["auto_gc"].clone(),
+        )
+    };
+    first.up(&["--private", "--storage", "500GB"], &[]).await;
+    assert_eq!(saved(&first), (500_000_000_000, json!(true)));
+    assert!(
+        first
+            .read("log")
+            .contains("limit is 500 GB (--storage changes it). Garbage is collected automatically")
+    );
+    second.up(&["--join", &first.invite(), "--storage", "50%"], &[]).await;
+    let disk = rustix::fs::statvfs(second.dir.path()).unwrap();
+    assert_eq!(saved(&second), (disk.f_blocks * disk.f_frsize / 2, json!(true)));
+
+    let before = first.read("service.json");
+    first.up(&["--storage", "20MB"], &[("CLUSTER_PEERNAME", "not saved")]).await;
+    assert_eq!(first.read("service.json"), before.replace("500000000000", "20000000"));
+    assert!(first.read("log").contains("from 500 GB to 20 MB"));
+    first.wait_for_doctor(0, "of at most 20 MB").await;
+}
+
+#[tokio::test]
+async fn up_leaves_automatic_collection_off_on_a_peer_from_init() {
+    let mut machine = Machine::new();
+    let mut init = machine.command(&["init", "--embedded"]);
+    printed(&init.env("CLUSTER_EMBEDDED_BOOTSTRAP", "").output().unwrap(), 0);
+    let before = machine.read("service.json");
+    assert_eq!(machine.json("service.json")["ipfs_connector"]["embedded"]["bootstrap"], json!([]));
+    machine.up(&[], &[("CLUSTER_EMBEDDED_STORAGEMAXBYTES", "20000000")]).await;
+    assert!(
+        machine.read("log").contains("limit is 20 MB (--storage changes it). Garbage is collected only by")
+    );
+    assert!(machine.read("service.json") == before && !before.contains("blockstore"));
+}
+
+#[test]
+fn storage_flag_is_refused_if_it_would_have_no_effect() {
+    let machine = Machine::new();
+    assert!(machine.run(&["up", "--private", "--storage", "lots"], 1).contains("--storage \"lots\" is not"));
+    let with_kubo = machine.run(&["up", "--kubo", &on_loopback(free_port()), "--storage", "1GB"], 1);
+    assert!(with_kubo.contains("--storage needs the embedded node"), "{with_kubo}");
+    let mut both = machine.command(&["up", "--private", "--storage", "1GB"]);
+    let both = printed(&both.env("CLUSTER_EMBEDDED_STORAGEMAXBYTES", "5").output().unwrap(), 1);
+    assert!(both.contains("CLUSTER_EMBEDDED_STORAGEMAXBYTES=5"), "{both}");
+    assert_eq!(machine.read("service.json"), "");
+
+    machine.run(&["init"], 0);
+    assert!(machine.run(&["up", "--storage", "1GB"], 1).contains("--storage needs the embedded node"));
+}
+
+#[tokio::test]
+async fn index_is_rebuilt_only_for_a_stopped_node() {
+    const REBUILD: [&str; 2] = ["blockstore", "rebuild-index"];
+    let mut machine = Machine::new();
+    assert!(machine.run(&REBUILD, 1).contains("there is no embedded IPFS node in"));
+    machine.up(&["--private"], &[]).await;
+    let cid = machine.add("survives the rebuild").await;
+    machine.wait_for_file(&cid, "survives the rebuild").await;
+    assert!(machine.run(&REBUILD, 1).contains("obtaining execution lock"));
+    machine.kill();
+    assert!(machine.run(&REBUILD, 0).contains("Rebuilt the index: "));
+    machine.up(&[], &[]).await;
+    machine.wait_for_file(&cid, "survives the rebuild").await;
+    machine.kill();
+    std::fs::remove_file(machine.dir.path().join("service.json")).unwrap();
+    assert!(machine.run(&REBUILD, 0).contains("Rebuilt the index: "));
+}

@@ -42,6 +42,10 @@ localhost and IP addresses. CLUSTER_* environment variables override these
 settings. Later runs keep the configuration, and fail if a flag or the token
 contradicts it. The same command line therefore starts the peer again.
 
+The embedded node stores up to 10 GB and collects garbage automatically.
+--storage sets another limit, and saves it even if the peer exists already. A
+share of the disk is saved as a number of bytes.
+
 The embedded node joins the public IPFS network unless the first peer of the
 cluster was created with --private.
 
@@ -110,9 +114,17 @@ identity and peerstore stay, so it rejoins its cluster at the next start.
 
 pub(super) const NODE: &str = "
 Runs only the embedded IPFS node, a small IPFS daemon with Kubo's RPC API. It is
-configured by the section ipfs_connector.embedded of service.json, if there is
-one, and by the CLUSTER_EMBEDDED_* environment variables. The RPC API listens on
-node-socket in the configuration directory, and on api_listen_multiaddress.
+configured by ipfs_connector.embedded and ipfs_connector.blockstore in
+service.json, if there is one, and by the CLUSTER_EMBEDDED_* and
+CLUSTER_BLOCKSTORE_* environment variables. The RPC API listens on node-socket
+in the configuration directory, and on api_listen_multiaddress.
+";
+
+pub(super) const REBUILD_INDEX: &str = "
+Reads the pack files of the embedded IPFS node, and writes a new index of their
+blocks. Use it if the index is damaged or lost. Pins, keys and the MFS are kept.
+Stop the peer first, and run the command as the peer's user and with its
+CLUSTER_* environment variables. Like \"node\", it needs no service.json.
 ";
 
 pub(super) const DEMO: &str = "

@@ -4,6 +4,7 @@
 //! the directory's lock (`daemon::lock`). An error prints one line, `error <operation>: <cause>`, and exits with code
 //! 1.
 
+mod blockstore;
 mod demo;
 mod doctor;
 mod help;
@@ -15,6 +16,7 @@ mod prompt;
 mod run;
 mod shell;
 mod state;
+mod storage;
 mod up;
 
 use std::ffi::OsString;
@@ -155,6 +157,7 @@ async fn dispatch(context: &Context, run: &Run) -> Result<(), Failure> {
         ["init"] => init::run(context, run),
         ["daemon"] => run::run(context, run).await,
         ["node"] => node::run(context).await,
+        ["blockstore", "rebuild-index"] => blockstore::rebuild_index(context).await,
         ["demo"] => demo::run(run).await,
         ["state", "export"] => state::export(context, run).await,
         ["state", "import"] => state::import(context, run).await,
@@ -201,6 +204,11 @@ pub(super) fn app(folder: &Path) -> App {
                     Flag::string("join", "join the cluster of the peer whose \"invite\" printed `TOKEN`", ""),
                     Flag::string("join-file", "read the token from `FILE`", ""),
                     Flag::bool("private", "keep the embedded IPFS node out of the public IPFS network"),
+                    Flag::string(
+                        "storage",
+                        "storage `LIMIT` of the embedded node, such as 500GB, 2TiB or 80% of the disk",
+                        "",
+                    ),
                     Flag::string(
                         "kubo",
                         "use the IPFS daemon at `MULTIADDR` instead of an embedded node",
@@ -315,6 +323,7 @@ pub(super) fn app(folder: &Path) -> App {
                 ..Command::default()
             },
             state_commands(),
+            blockstore::commands(),
             Command {
                 name: "version",
                 usage: "Prints the ipfs-cluster version",

@@ -5,7 +5,7 @@ use node::{Node, NodeArgs};
 
 use super::{Context, release_lock};
 use crate::cli::exit::{Failure, failed, print};
-use crate::daemon::run_node;
+use crate::daemon::run_node_with;
 
 pub(super) async fn run(context: &Context) -> Result<(), Failure> {
     let lock = context.lock()?;
@@ -17,20 +17,22 @@ pub(super) async fn run(context: &Context) -> Result<(), Failure> {
             keypair: None,
             is_alone: true,
         };
-        run_node(args, announce).await.map_err(|cause| Failure { line: cause.to_string(), code: 1 })
+        let ended = run_node_with(args, config.blockstore.value, announce).await;
+        ended.map_err(|cause| Failure { line: cause.to_string(), code: 1 })
     };
     let result = result.await;
     release_lock(lock, result)
 }
 
 /// Loads `service.json` if it exists. Otherwise returns the defaults with environment variables applied.
-async fn config(context: &Context) -> Result<Config, Failure> {
+pub(super) async fn config(context: &Context) -> Result<Config, Failure> {
     let failed = failed("loading configurations");
     if context.service_json().exists() {
         return Config::load(&context.service_json(), &context.env).await.map_err(failed);
     }
     let mut config = Config::defaults(Consensus::Crdt, Engine::Pebble, &context.folder);
     config.embedded.present = true;
+    config.blockstore.present = true;
     config.apply_env(&context.env, true).map_err(failed)?;
     Ok(config)
 }

@@ -1,7 +1,7 @@
 //! The `up` command: writes the recommended configuration if there is none, and runs the peer.
 //!
-//! `up` never changes an existing configuration. It refuses to start if its flags or its token contradict the
-//! configuration, and checks a new configuration in the same way before it saves it.
+//! Only `--storage` changes an existing configuration. `up` refuses to start if another flag or its token contradicts
+//! the configuration, and checks a new configuration in the same way before it saves it.
 
 use std::io::Read as _;
 
@@ -14,6 +14,7 @@ use node::swarm_key;
 use super::invitation::{self, Invitation, consensus_name, parse_consensus};
 use super::invite::is_host_name;
 use super::run::check_sections;
+use super::storage::{self, LIMIT_VARIABLE, StorageLimit};
 use super::{Context, NAME, init, release_lock};
 use crate::cli::exit::{Failure, failed, print};
 use crate::cli::table::{Run, Values};
@@ -33,6 +34,7 @@ struct Request {
     kubo_source: &'static str,
     is_private: Option<bool>,
     replication: Option<(i64, i64)>,
+    storage: Option<StorageLimit>,
 }
 
 pub(super) async fn run(context: &Context, run: &Run) -> Result<(), Failure> {
@@ -43,10 +45,11 @@ pub(super) async fn run(context: &Context, run: &Run) -> Result<(), Failure> {
 }
 
 async fn start(context: &Context, request: &Request) -> Result<(), Failure> {
-    if !context.service_json().exists() {
+    let is_new = !context.service_json().exists();
+    if is_new {
         create(context, request)?;
     }
-    let (config, identity) = context.load_to_run().await?;
+    let (mut config, identity) = context.load_to_run().await?;
     check_sections(&config)?;
     let key = swarm_key::find(&config.embedded, &config.folder).map_err(failed(OPERATION))?;
     let mut advice = format!(
@@ -61,6 +64,12 @@ async fn start(context: &Context, request: &Request) -> Result<(), Failure> {
         );
     }
     request.check(&config, key, &advice)?;
+    if let Some(limit) = request.storage.filter(|_| !is_new) {
+        let bytes = limit.to_bytes(&config).map_err(failed(OPERATION))?;
+        let notice =
+            storage::change(&mut config, &context.service_json(), bytes).map_err(failed(OPERATION))?;
+        print(&notice.unwrap_or_default());
+    }
     print(&summary(&config, identity.id, key.is_some(), request.invitation.as_ref()));
     let args = RunArgs {
         config,
@@ -88,7 +97,11 @@ fn create(context: &Context, request: &Request) -> Result<(), Failure> {
             config.ipfshttp.node_multiaddress = addr.clone();
             config.ipfsproxy.node_multiaddress = addr.clone();
         }
-        None => init::embed(&mut config),
+        None => {
+            init::embed(&mut config);
+            config.blockstore.present = true;
+            config.blockstore.auto_gc = true;
+        }
     }
     if let Some(invitation) = invitation {
         invitation.apply_to(&mut config);
@@ -99,6 +112,9 @@ fn create(context: &Context, request: &Request) -> Result<(), Failure> {
     config.validate().map_err(failed(OPERATION))?;
     let operation = "applying environment variables to configuration";
     config.apply_env(&context.env, true).map_err(failed(operation))?;
+    if let Some(limit) = request.storage {
+        config.embedded.storage_max_bytes = limit.to_bytes(&config).map_err(failed(OPERATION))?;
+    }
 
     let existing_key = swarm_key::find(&config.embedded, &config.folder).map_err(failed(OPERATION))?;
     let mut key = existing_key.or(invitation.and_then(|invitation| invitation.swarm_key));
@@ -159,6 +175,10 @@ impl Request {
             (false, false) => None,
             _ => return Err("give --replication-min and --replication-max together".to_owned()),
         };
+        let storage = given("storage").map(StorageLimit::parse).transpose()?;
+        if let (Some(_), Some(value)) = (storage, env.get(LIMIT_VARIABLE)) {
+            return Err(format!("both --storage and {LIMIT_VARIABLE}={value} are given; use one of them"));
+        }
         Ok(Self {
             invitation: read_token(flags, env)?.as_deref().map(Invitation::parse).transpose()?,
             consensus: consensus.transpose()?,
@@ -166,6 +186,7 @@ impl Request {
             kubo_source,
             is_private: flags.is_set("private").then(|| flags.bool("private")),
             replication,
+            storage,
         })
     }
 
@@ -213,6 +234,12 @@ impl Request {
             _ => None,
         };
         conflicts.extend(privacy.map(str::to_owned));
+        if self.storage.is_some() && !config.embedded.present {
+            conflicts.push(
+                "--storage needs the embedded node; the limit of a Kubo daemon is its own Datastore.StorageMax"
+                    .to_owned(),
+            );
+        }
         if let Some((min, max)) = self.replication.filter(|wanted| *wanted != factors(config)) {
             let (own_min, own_max) = factors(config);
             conflicts.push(format!(
@@ -300,6 +327,7 @@ fn summary(config: &Config, peer: PeerId, has_key: bool, invitation: Option<&Inv
             config.ipfshttp.node_multiaddress
         ),
     });
+    lines.extend(config.embedded.present.then(|| storage::describe(config)));
     lines.push(match factors(config) {
         (-1, _) => "Every peer stores every pin.".to_owned(),
         (min, max) => format!("Each pin is stored on at least {min} and at most {max} peers."),

@@ -101,7 +101,10 @@ pub(super) async fn ports(config: &Config, peer: PeerId, is_running: bool) -> Ve
 /// Checks the directories of the database and of the embedded node.
 pub(super) fn disks(config: &Config) -> Vec<Finding> {
     let node = config.embedded.present.then(|| config.embedded.path(&config.folder));
-    std::iter::once(database_path(config)).chain(node).map(|directory| disk(&directory)).collect()
+    // A directory with a limit of zero is being emptied, so it needs no free space.
+    let further = config.blockstore.directories.iter().filter(|entry| node.is_some() && entry.max_bytes > 0);
+    let further: Vec<_> = further.map(|entry| config.folder.join(&entry.path)).collect();
+    std::iter::once(database_path(config)).chain(node).chain(further).map(|path| disk(&path)).collect()
 }
 
 fn disk(directory: &Path) -> Finding {
@@ -171,8 +174,12 @@ pub(super) async fn daemon(config: &Config, is_running: bool) -> Vec<Finding> {
         return vec![Finding::ok("daemon", "the embedded IPFS node starts with the peer")];
     }
     if is_running && node_socket(config).is_some() {
+        let setting = match config.blockstore.directories.is_empty() {
+            true => "embedded.storage_max_bytes",
+            false => "embedded.storage_max_bytes or a max_bytes in blockstore.directories",
+        };
         return match repository(&daemon_settings(config)).await {
-            Ok(stat) => storage("the embedded IPFS node", "embedded.storage_max_bytes", &stat),
+            Ok(stat) => storage("the embedded IPFS node", setting, &stat),
             Err(cause) => {
                 let text = format!("the embedded IPFS node does not respond: {cause}");
                 vec![Finding::failure("daemon", text, "Read the peer's log, and restart the peer.")]
@@ -240,6 +247,20 @@ mod tests {
         let level =
             |repo_size: u64| storage("a", "b", &IpfsRepoStat { repo_size, storage_max: 100 })[1].level;
         assert_eq!([89, 90, 100].map(level), expected);
+    }
+
+    #[test]
+    fn further_block_directories_are_checked() {
+        use cluster_compat::config::{BlockDirectory, Consensus, Engine};
+
+        let dir = tempfile::tempdir().unwrap();
+        let mut config = Config::defaults(Consensus::Crdt, Engine::Pebble, dir.path());
+        config.blockstore.directories = [("a", 1), ("b", 0)]
+            .map(|(path, max_bytes)| BlockDirectory { path: path.into(), max_bytes })
+            .into();
+        assert_eq!(disks(&config).len(), 1);
+        config.embedded.present = true;
+        assert_eq!(disks(&config).len(), 3);
     }
 
     #[test]
