@@ -10,9 +10,9 @@ use super::unixfs::{self, Kind, UnixFs};
 
 /// Bytes reserved before a chunk for the headers of a dag-pb leaf: two one-byte tags, each with a length of up to four
 /// bytes, and two bytes for the UnixFS type.
-pub(crate) const LEAF_HEAD: usize = 12;
+pub const LEAF_HEAD: usize = 12;
 /// Bytes reserved after a chunk for the tag and value of the UnixFS file size.
-pub(crate) const LEAF_TAIL: usize = 6;
+pub const LEAF_TAIL: usize = 6;
 
 /// A named link to be written into a dag-pb node.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -75,7 +75,7 @@ pub fn leaf(kind: LeafKind, cids: CidBuilder, mut owner: impl AsMut<Vec<u8>> + I
 }
 
 /// Encodes an inner node of a file. Each child is given as `(cid, cumulative size, file size)`.
-pub(crate) fn file_node(cids: CidBuilder, children: &[(Cid, u64, u64)]) -> Node {
+pub fn file_node(cids: CidBuilder, children: &[(Cid, u64, u64)]) -> Node {
     let sizes = children.iter().map(|child| child.2);
     let links = children.iter().map(|&(cid, tsize, _)| (&[][..], cid, tsize));
     Node { file_size: sizes.clone().sum(), ..dag_pb(cids, links, &unixfs::file_of_parts(sizes)) }

@@ -23,7 +23,7 @@ pub enum Error {
 }
 
 /// Whether a CID from [`CidBuilder`] identifies `block`. It does not if the block is too long for an identity hash.
-pub(crate) fn identifies_block(cid: &Cid, block: &[u8]) -> bool {
+pub fn identifies_block(cid: &Cid, block: &[u8]) -> bool {
     cid.hash().code() != IDENTITY || cid.hash().digest() == block
 }
 
@@ -39,7 +39,7 @@ pub struct CidBuilder {
 impl CidBuilder {
     /// Creates a builder from the `cid-version` and `hash` parameters. As in Kubo, version 0 is upgraded to version 1
     /// if the hash function is not SHA-256.
-    pub(crate) fn new(version: i64, hash: &str) -> Result<Self, Error> {
+    pub fn new(version: i64, hash: &str) -> Result<Self, Error> {
         if !(0..=1).contains(&version) {
             return Err(Error::CidVersion(version));
         }

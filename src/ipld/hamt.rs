@@ -1,8 +1,11 @@
 //! Sharded UnixFS directories: a hash array mapped trie (HAMT) keyed by the hash of each name. Go: boxo
 //! `ipld/unixfs/hamt`.
 
+mod update;
+
 use cluster_compat::types::Cid;
 
+pub use self::update::Update;
 use super::builder::{Link, Node, with_links};
 use super::cids::CidBuilder;
 use super::pb::{self, PbLink};

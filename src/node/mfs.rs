@@ -4,12 +4,21 @@
 //! root CID. Edits are serialized and durable before they return. Garbage collection keeps the blocks that the tree
 //! reaches. Error messages match boxo's `mfs` package.
 
+mod sharded;
+mod splice;
+#[cfg(test)]
+mod tests;
+mod trickle;
+mod upload;
+mod write;
+
 use std::sync::Arc;
 
 use bytes::Bytes;
 use cluster_compat::byte_text;
 use cluster_compat::types::{Block, Cid};
 use ipld::adder::DirectoryEntry;
+use ipld::cids::CidBuilder;
 use ipld::names::hash_label;
 use ipld::pb::Node;
 use ipld::unixfs::{Kind, UnixFs};
@@ -17,13 +26,14 @@ use ipld::{DAG_PB, RAW, adder};
 use multihash_codetable::{Code, MultihashDigest as _};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
+use self::sharded::{Sharded, SizeCache};
+pub(super) use self::write::WriteArgs;
 use super::directory::{self, Child, Entries};
 use super::lease::Lease;
-use super::source::Source;
+use super::source::{Source, compute};
 use super::{EMPTY_DIRECTORY, Error, blocking, gc, unixfs};
 
-/// Memory limit for the entries of all directories on the path of an edit, which are rewritten completely. About
-/// 400,000 entries fit.
+/// Memory limit for the directory entries that one edit rewrites. About 400,000 entries fit.
 const MAX_ENTRY_BYTES: usize = 64 << 20;
 
 const MISSING: &str = "file does not exist";
@@ -43,6 +53,10 @@ impl CidFormat {
         let version = if cid.version() == cid::Version::V0 { 0 } else { 1 };
         Self { version, hash: hash_label(cid.hash().code()) }
     }
+
+    fn builder(&self) -> Result<CidBuilder, Error> {
+        CidBuilder::new(self.version, &self.hash).map_err(|cause| Error::message(cause.to_string()))
+    }
 }
 
 /// A file or directory that is linked, or about to be linked, into the MFS tree.
@@ -55,28 +69,48 @@ pub(super) struct Item {
 
 /// An MFS directory loaded into memory for editing.
 struct Directory {
-    cid: Cid,
     entries: Vec<DirectoryEntry>,
     mode: Option<u32>,
     mtime: Option<(i64, u32)>,
+}
+
+/// Counts the memory of the directory entries that an edit has loaded, up to [`MAX_ENTRY_BYTES`].
+#[derive(Default)]
+struct MemoryBudget {
+    n_bytes: usize,
+}
+
+impl MemoryBudget {
+    fn spend(&mut self, n_bytes: usize) -> Result<(), Error> {
+        self.n_bytes += n_bytes;
+        if self.n_bytes > MAX_ENTRY_BYTES {
+            return Err(Error::message(format!(
+                "the directories on this path are too large to change: their entries exceed the limit of {} MiB",
+                MAX_ENTRY_BYTES >> 20
+            )));
+        }
+        Ok(())
+    }
 }
 
 /// Handle that serializes edits of the MFS tree. Clones share the lock.
 #[derive(Clone)]
 pub(super) struct Mfs {
     edit_lock: Arc<Semaphore>,
+    sizes: SizeCache,
 }
 
 /// An exclusive edit of the MFS tree. The blocks that it writes are protected from garbage collection until it ends.
 pub(super) struct Edit {
     source: Source,
+    sizes: SizeCache,
     _edit_guard: OwnedSemaphorePermit,
     _lease: Lease,
 }
 
 impl Mfs {
     pub(super) fn new() -> Self {
-        Self { edit_lock: Arc::new(Semaphore::new(1)) }
+        Self { edit_lock: Arc::new(Semaphore::new(1)), sizes: SizeCache::default() }
     }
 
     /// Waits for earlier MFS edits to finish and starts a new one. `protected` is an existing DAG that the edit will
@@ -88,13 +122,18 @@ impl Mfs {
             let repo = source.repo().clone();
             blocking(move || gc::protect(&repo, protected)).await?;
         }
-        Ok(Edit { source, _edit_guard: edit_lock, _lease: lease })
+        Ok(Edit { source, sizes: self.sizes.clone(), _edit_guard: edit_lock, _lease: lease })
     }
 }
 
 /// Splits a path into its non-empty segments.
 pub(super) fn names(path: &str) -> Vec<&str> {
     path.split('/').filter(|name| !name.is_empty()).collect()
+}
+
+/// Returns the parent directory of a path, like Go's `path.Dir`.
+pub(super) fn parent_dir(path: &str) -> &str {
+    path.rsplit_once('/').map_or("/", |(parent_dir, _)| if parent_dir.is_empty() { "/" } else { parent_dir })
 }
 
 /// Returns the root CID of the MFS tree, which is the empty directory until the first edit.
@@ -165,23 +204,17 @@ pub(super) async fn item(source: &Source, cid: Cid) -> Result<Item, Error> {
 }
 
 impl Directory {
-    /// Reads all entries of a directory, and adds their memory use to `n_bytes`.
-    async fn read(source: &Source, cid: Cid, n_bytes: &mut usize) -> Result<Self, Error> {
+    /// Reads all entries of a directory.
+    async fn read(source: &Source, cid: Cid, budget: &mut MemoryBudget) -> Result<Self, Error> {
         let UnixFs { mode, mtime, .. } = read(source, cid).await?;
         let listed = Entries::open(source, cid).await?;
         let mut listed = listed.ok_or_else(|| Error::message(format!("{cid} is not a directory")))?;
         let mut entries = Vec::new();
         while let Some(link) = listed.next().await? {
-            *n_bytes += size_of::<DirectoryEntry>() + link.name.len();
-            if *n_bytes > MAX_ENTRY_BYTES {
-                return Err(Error::message(format!(
-                    "the directories on this path are too large to change: their entries exceed the limit of {} MiB",
-                    MAX_ENTRY_BYTES >> 20
-                )));
-            }
+            budget.spend(size_of::<DirectoryEntry>() + link.name.len())?;
             entries.push(DirectoryEntry { name: link.name, cid: link.cid, tsize: link.tsize });
         }
-        Ok(Self { cid, entries, mode, mtime })
+        Ok(Self { entries, mode, mtime })
     }
 
     fn set(&mut self, name: &str, item: Option<Item>) {
@@ -194,20 +227,32 @@ impl Directory {
 
     /// Encodes the directory and appends its blocks to `out`, with the root block last.
     fn write(self, cid_format: &CidFormat, out: &mut Vec<Block>) -> Result<Item, Error> {
-        let mut nodes = adder::directory_of(self.entries, cid_format.version, &cid_format.hash)
+        let nodes = adder::directory_of(self.entries, cid_format.version, &cid_format.hash)
             .map_err(|cause| Error::message(cause.to_string()))?;
-        let Some((root, tsize)) = nodes.pop() else { return Err(Error::message("a directory has a root")) };
-        out.extend(nodes.into_iter().map(|(block, _)| block));
-        if self.mode.is_none() && self.mtime.is_none() {
-            out.push(root.clone());
-            return Ok(Item { cid: root.cid, tsize });
-        }
-        let block = with_meta(&root, self.mode, self.mtime)?;
-        let tsize = tsize - root.data.len() as u64 + block.data.len() as u64;
-        let cid = block.cid;
-        out.push(block);
-        Ok(Item { cid, tsize })
+        push_directory(nodes, self.mode, self.mtime, out)
     }
+}
+
+/// Appends the new blocks of a directory to `out`, and adds the metadata to the last one, which is the root. Each block
+/// is given with its cumulative size.
+fn push_directory(
+    mut nodes: Vec<(Block, u64)>,
+    mode: Option<u32>,
+    mtime: Option<(i64, u32)>,
+    out: &mut Vec<Block>,
+) -> Result<Item, Error> {
+    let Some((mut root, mut tsize)) = nodes.pop() else {
+        return Err(Error::message("a directory has a root"));
+    };
+    out.extend(nodes.into_iter().map(|(block, _)| block));
+    if mode.is_some() || mtime.is_some() {
+        tsize -= root.data.len() as u64;
+        root = with_meta(&root, mode, mtime)?;
+        tsize = tsize.saturating_add(root.data.len() as u64);
+    }
+    let cid = root.cid;
+    out.push(root);
+    Ok(Item { cid, tsize })
 }
 
 /// Re-encodes a UnixFS block with a different mode and modification time.
@@ -243,34 +288,54 @@ impl Edit {
     }
 
     /// Like [`Self::set`], but also stores `blocks`, which are the newly created blocks of `item`.
-    async fn put(&self, path: &str, item: Option<Item>, mut blocks: Vec<Block>) -> Result<(), Error> {
+    async fn put(&self, path: &str, mut item: Option<Item>, mut blocks: Vec<Block>) -> Result<(), Error> {
         let names = names(path);
-        let Some((name, ancestors)) = names.split_last() else {
-            let Some(item) = item else { return Err(Error::message("cannot delete root")) };
-            return self.write(blocks, item.cid).await;
-        };
-        let mut cid = root(&self.source).await?;
-        let mut n_bytes = 0;
-        let mut open = Vec::new();
-        for name in ancestors {
-            open.push((Directory::read(&self.source, cid, &mut n_bytes).await?, (*name).to_owned()));
-            cid = child(&self.source, cid, name).await?.ok_or_else(|| Error::message(MISSING))?;
-        }
-        open.push((Directory::read(&self.source, cid, &mut n_bytes).await?, (*name).to_owned()));
-        let rewritten = blocking(move || {
-            let mut item = item;
-            while let Some((mut directory, name)) = open.pop() {
-                directory.set(&name, item);
-                let cid_format = CidFormat::of(&directory.cid);
-                item = Some(directory.write(&cid_format, &mut blocks)?);
+        let mut directories: Vec<(Cid, &str)> = Vec::with_capacity(names.len());
+        for name in &names {
+            let cid = match directories.last() {
+                Some(&(parent, name)) => child(&self.source, parent, name).await?,
+                None => Some(root(&self.source).await?),
+            };
+            let cid = cid.ok_or_else(|| Error::message(MISSING))?;
+            check_codec(&cid)?;
+            if !is_directory(&self.source, cid).await? {
+                return Err(Error::message(format!("{cid} is not a directory")));
             }
-            Ok((item, blocks))
-        });
-        let (item, blocks) = rewritten.await?;
-        match item {
-            Some(root) => self.write(blocks, root.cid).await,
-            None => Ok(()),
+            directories.push((cid, *name));
         }
+        let mut budget = MemoryBudget::default();
+        for (cid, name) in directories.into_iter().rev() {
+            item = Some(self.set_entry(cid, name, item, &mut budget, &mut blocks).await?);
+        }
+        let Some(root) = item else { return Err(Error::message("cannot delete root")) };
+        self.write(blocks, root.cid).await
+    }
+
+    /// Sets or removes one entry of a directory. Appends the new blocks to `out`, and returns the new directory.
+    async fn set_entry(
+        &self,
+        cid: Cid,
+        name: &str,
+        item: Option<Item>,
+        budget: &mut MemoryBudget,
+        out: &mut Vec<Block>,
+    ) -> Result<Item, Error> {
+        let root = read(&self.source, cid).await?;
+        if root.kind == Kind::Hamt {
+            let sharded = Sharded { source: &self.source, sizes: &self.sizes, cid, root };
+            if let Some(changed) = sharded.set(&byte_text::to_bytes(name), item, budget, out).await? {
+                return Ok(changed);
+            }
+        }
+        let mut directory = Directory::read(&self.source, cid, budget).await?;
+        directory.set(name, item);
+        let encoded = compute(directory.entries.len() * size_of::<DirectoryEntry>(), move || {
+            let mut blocks = Vec::new();
+            Ok((directory.write(&CidFormat::of(&cid), &mut blocks)?, blocks))
+        });
+        let (changed, blocks) = encoded.await?;
+        out.extend(blocks);
+        Ok(changed)
     }
 
     async fn write(&self, blocks: Vec<Block>, root: Cid) -> Result<(), Error> {
@@ -336,7 +401,7 @@ impl Edit {
         }
         // The missing directories are built from the innermost to the outermost.
         let mut blocks = Vec::new();
-        let empty = || Directory { cid, entries: Vec::new(), mode: None, mtime: None };
+        let empty = || Directory { entries: Vec::new(), mode: None, mtime: None };
         let mut item = empty().write(&cid_format, &mut blocks)?;
         for name in names[n_existing + 1..].iter().rev() {
             let mut directory = empty();
@@ -408,7 +473,8 @@ impl Edit {
         if !is_directory(&self.source, cid).await? {
             return Err(Error::message("can only update directories"));
         }
-        let (directory, cid_format) = (Directory::read(&self.source, cid, &mut 0).await?, cid_format.clone());
+        let directory = Directory::read(&self.source, cid, &mut MemoryBudget::default()).await?;
+        let cid_format = cid_format.clone();
         let mut blocks = Vec::new();
         let (item, blocks) =
             blocking(move || Ok((directory.write(&cid_format, &mut blocks)?, blocks))).await?;

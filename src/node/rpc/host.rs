@@ -1,4 +1,4 @@
-//! Connects the UnixFS importer to the node's repository, for `add` and `files/write`.
+//! Connects the UnixFS importer to the node's repository, for `add`.
 
 use std::sync::Arc;
 

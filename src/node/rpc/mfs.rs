@@ -9,24 +9,21 @@ use cluster_compat::api::{EntryKind as PartKind, Upload as _};
 use cluster_compat::byte_text;
 use cluster_compat::go::json;
 use cluster_compat::go::query::lossy;
-use cluster_compat::rpc::call::Call;
+use cluster_compat::rpc::call::{Call, Files};
 use cluster_compat::rpc::reply::{Failure, Reply, enclosed};
-use cluster_compat::types::{AddParams, Block, Cid, Layout};
-use futures::{StreamExt as _, TryStreamExt as _, stream};
-use ipld::adder::import;
-use ipld::pb::{Node, PbLink};
+use cluster_compat::types::Cid;
+use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
+use ipld::pb::PbLink;
 use ipld::{DAG_PB, RAW, names};
 use serde::Serialize;
 
 use super::super::directory::Entries;
-use super::super::mfs::{self, CidFormat, Edit};
+use super::super::mfs::{self, CidFormat, Edit, WriteArgs, parent_dir};
 use super::super::source::Source;
 use super::super::unixfs::{self, EntryKind};
 use super::super::walk::{Fingerprint, LinkList, MAX_VISITED, Visited};
-use super::super::{Core, Error, blocking, path};
+use super::super::{Core, Error, path};
 use super::files::with_entries;
-use super::host::NodeHost;
-use super::patch::{Content, Patched};
 
 /// The `format` that Kubo's command line sends with every `files/stat` unless the user gives another.
 const DEFAULT_STAT_FORMAT: &str = "<hash>\nSize: <size>\nCumulativeSize: <cumulsize>\nChildBlocks: <childs>\n\
@@ -271,11 +268,6 @@ pub(super) async fn mkdir(core: Arc<Core>, call: Call) -> Result<Reply, Failure>
     Ok(no_output())
 }
 
-/// Returns the parent directory of a path, like Go's `path.Dir`.
-fn parent_dir(path: &str) -> &str {
-    path.rsplit_once('/').map_or("/", |(parent_dir, _)| if parent_dir.is_empty() { "/" } else { parent_dir })
-}
-
 /// Handles the `files/cp` endpoint.
 pub(super) async fn cp(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
     let source = core.source(call.is_offline());
@@ -486,73 +478,39 @@ pub(super) async fn write(core: Arc<Core>, call: Call) -> Result<Reply, Failure>
     let Ok(count) = call.number("count").map_or(Ok(u64::MAX), u64::try_from) else {
         return Err(Failure::new("cannot have negative byte count"));
     };
-    let edit = core.files.edit(source.clone(), None).await?;
-    if call.flag("parents") && parent_dir(&path) != "/" {
-        edit.mkdir(parent_dir(&path), true, cid_format.clone()).await?;
-    }
-    let (old, cid_format) = match mfs::lookup(&source, &path).await {
-        Ok(cid) => match unixfs::stat(&source, cid).await? {
-            entry if entry.kind == EntryKind::File => (Some(entry), CidFormat::of(&cid)),
-            _ => return Err(Failure::new(format!("{path} was not a file"))),
-        },
-        Err(cause) if mfs::is_missing(&cause) && call.flag("create") && !path.ends_with('/') => {
-            mfs::lookup(&source, parent_dir(&path)).await?;
-            // As in Kubo, a new file defaults to CIDv0 regardless of its directory's CID format.
-            (None, cid_format.unwrap_or_else(|| CidFormat { version: 0, hash: "sha2-256".to_owned() }))
-        }
-        Err(cause) => return Err(cause.into()),
+    let args = WriteArgs {
+        path,
+        offset,
+        create: call.flag("create"),
+        parents: call.flag("parents"),
+        truncate: call.flag("truncate"),
+        raw_leaves: call.optional_flag("raw-leaves"),
+        cid_format,
     };
-    let params = AddParams {
-        layout: Layout::Trickle,
-        raw_leaves: call.optional_flag("raw-leaves").unwrap_or(cid_format.version > 0),
-        cid_version: cid_format.version,
-        hash: cid_format.hash,
-        no_pin: true,
-        ..AddParams::default()
-    };
-    let truncates = call.flag("truncate");
-    let was_raw = old.as_ref().is_some_and(|entry| entry.cid.codec() == RAW);
-    let old = old.filter(|_| !truncates).map(|entry| (entry.cid, entry.size));
-    let mut files = call.files()?;
-    // Parts of the multipart body before the first file are skipped.
-    loop {
-        match files.next_entry().await.map_err(|cause| Failure::new(cause.message))? {
-            Some(entry) if entry.kind == PartKind::File => break,
-            Some(_) => {}
-            None => return Err(Failure::new("file argument 'data' is required")),
-        }
-    }
-    let upload =
-        Patched { is_started: false, content: Content::new(source.clone(), old, files, offset, count) };
-    let host = NodeHost::new(Arc::clone(&core), String::new());
-    let mut events = import(params, Box::new(upload), Arc::new(host));
-    let mut root = None;
-    while let Some(event) = events.next().await {
-        root = event.map_err(|cause| Failure::new(cause.to_string()))?.cid.or(root);
-    }
-    let Some(root) = root else { return Err(Failure::new("nothing was written")) };
-    let item = mfs::item(&source, collapse_raw_leaf(&source, root, was_raw).await?).await?;
-    edit.set(&path, Some(item)).await?;
+    let data = stream::once(first_file(call.files()?)).map_ok(|files| content(files, count)).try_flatten();
+    core.files.write(&source, &args, data.boxed(), &|cids| core.stored(cids)).await?;
     Ok(no_output())
 }
 
-/// Replaces a file node that has a single raw leaf by that leaf. A file that was a raw block and is now empty becomes
-/// an empty raw block. Go: boxo `mod.DagModifier`.
-async fn collapse_raw_leaf(source: &Source, root: Cid, was_raw: bool) -> Result<Cid, Failure> {
-    if root.codec() == RAW {
-        return Ok(root);
-    }
-    let node = Node::decode(&source.block(root).await?).map_err(Failure::new)?;
-    match &node.links[..] {
-        [only] if only.cid.codec() == RAW => Ok(only.cid),
-        [] if was_raw => {
-            let (code, len) = (root.hash().code(), root.hash().size());
-            let Some(hash) = ipld::hash::digest(code, len, b"") else { return Ok(root) };
-            let block = Block { cid: Cid::new_v1(RAW, hash), data: Bytes::new(), is_spare: false };
-            let (repo, cid) = (source.repo().clone(), block.cid);
-            blocking(move || repo.put(&[block])).await?;
-            Ok(cid)
+/// Skips the parts of a multipart body that precede its first file.
+async fn first_file(mut files: Files) -> Result<Files, Error> {
+    loop {
+        match files.next_entry().await.map_err(|cause| Error::message(cause.message))? {
+            Some(entry) if entry.kind == PartKind::File => return Ok(files),
+            Some(_) => {}
+            None => return Err(Error::message("file argument 'data' is required")),
         }
-        _ => Ok(root),
     }
+}
+
+/// Streams the first `count` bytes of the current file of a multipart body. The rest is read and discarded.
+fn content(files: Files, count: u64) -> impl Stream<Item = Result<Bytes, Error>> {
+    stream::try_unfold((files, count), |(mut files, n_left)| async move {
+        let piece = files.read().await.map_err(|cause| Error::message(cause.to_string()))?;
+        Ok(piece.map(|mut piece| {
+            piece.truncate(usize::try_from(n_left).unwrap_or(usize::MAX));
+            let n_left = n_left - piece.len() as u64;
+            (piece, (files, n_left))
+        }))
+    })
 }

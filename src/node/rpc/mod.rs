@@ -19,7 +19,6 @@ mod log;
 mod mfs;
 mod name;
 mod options;
-mod patch;
 mod peers;
 mod pin;
 mod provide;
