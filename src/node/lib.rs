@@ -81,6 +81,7 @@ use self::fetch::{Fetcher, Searcher};
 use self::mfs::Mfs;
 pub use self::monitor::{StoreMonitor, StoreStatus, rebuild_index};
 use self::names::Names;
+pub use self::names::keystore;
 use self::peer_lists::PeerLists;
 use self::peering::Peering;
 use self::repo::{Pin, PinKind, Repo};

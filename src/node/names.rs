@@ -1,15 +1,13 @@
 //! IPNS names: the keystore, and publishing and resolving records.
 //!
-//! Keys are stored in `keystore` in the node's directory. As in Kubo, each key is a file named `key_` plus the key's
-//! name in base32. The node's own key is called `self`. The repository holds the last published record of each key, and
-//! a background task republishes it before it expires. Resolved records are kept in `cache`.
+//! The node's own key is called `self`, and the others are in the [`keystore`]. The repository holds the last published
+//! record of each key, and a background task republishes it before it expires. Resolved records are kept in `cache`.
 
 mod cache;
+pub mod keystore;
 mod lookup;
 
 use std::collections::{HashMap, HashSet};
-use std::io::Write as _;
-use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path as FilePath, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
@@ -19,13 +17,13 @@ use cluster_compat::go::time::Time;
 use cluster_compat::types::{PeerId, parse_cid};
 use ipld::LIBP2P_KEY;
 use libp2p::identity::Keypair;
-use multibase::Base;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, info, warn};
 
 use self::cache::{Outcome, RecordCache};
+use self::keystore::{Keystore, MAX_KEY_NAME, PrivateKey};
 use self::lookup::Lookup;
 use super::dnslink::{DnsLinks, Resolution, UNRESOLVED};
 use super::ipns::{self, Record, SignedRecord};
@@ -50,13 +48,11 @@ const MAX_DEPTH: usize = 32;
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(60);
 /// Number of records after which a DHT search stops. Go: boxo `namesys`, `DefaultResolverDhtRecordCount`.
 const SEARCH_RECORDS: u64 = 16;
-/// Maximum length of a key's name in bytes, which keeps the encoded file name within file system limits.
-const MAX_KEY_NAME: usize = 120;
 
 /// The keystore, and the publisher and resolver of names. Clones share their state.
 #[derive(Clone)]
 pub(super) struct Names {
-    keystore: PathBuf,
+    keystore: Keystore,
     keypair: Keypair,
     repo: Repo,
     swarm: Swarm,
@@ -113,11 +109,6 @@ pub(super) struct PublishArgs {
     pub(super) is_offline: bool,
 }
 
-/// Returns the name of a key's file in the keystore.
-fn file_name(name: &str) -> String {
-    format!("key_{}", Base::Base32Lower.encode(name))
-}
-
 impl Names {
     /// Creates the name service for the node whose data is in the given directory.
     pub(super) fn new(
@@ -129,7 +120,7 @@ impl Names {
         tasks: &Tasks,
     ) -> Self {
         let (published, imported, changed) = (Arc::default(), Arc::default(), Arc::default());
-        let (keystore, search) = (dir.join("keystore"), Search::default());
+        let (keystore, search) = (Keystore::new(dir), Search::default());
         let (cache, tasks) = (RecordCache::default(), tasks.clone());
         Self { keystore, keypair, repo, swarm, links, cache, tasks, published, imported, changed, search }
     }
@@ -154,13 +145,8 @@ impl Names {
         if name == SELF {
             return Ok(Some(self.keypair.clone()));
         }
-        let path = self.keystore.join(file_name(name));
-        let read = blocking(move || match std::fs::read(&path) {
-            Ok(bytes) => Ok(Some(bytes)),
-            Err(cause) if cause.kind() == std::io::ErrorKind::NotFound => Ok(None),
-            Err(cause) => Err(Error::message(format!("{}: {cause}", path.display()))),
-        });
-        read.await?.map(|bytes| decode_key(&bytes)).transpose()
+        let (keystore, name) = (self.keystore.clone(), name.to_owned());
+        Ok(blocking(move || keystore.get(&name)).await?.map(|key| key.keypair))
     }
 
     /// Loads a key by its name or by its peer ID. Go: Kubo `keylookup`.
@@ -181,48 +167,15 @@ impl Names {
     /// Lists all keys: `self` first, and then the others sorted by name.
     pub(super) async fn all(&self) -> Result<Vec<(String, Keypair)>, Error> {
         let keystore = self.keystore.clone();
-        let mut others = blocking(move || {
-            let mut keys = Vec::new();
-            let files = match std::fs::read_dir(&keystore) {
-                Ok(files) => files,
-                Err(cause) if cause.kind() == std::io::ErrorKind::NotFound => return Ok(keys),
-                Err(cause) => return Err(Error::message(format!("{}: {cause}", keystore.display()))),
-            };
-            for file in files {
-                let file = file.map_err(|cause| Error::message(cause.to_string()))?;
-                let name =
-                    file.file_name().to_str().and_then(|name| name.strip_prefix("key_")).map(str::to_owned);
-                let name = name.and_then(|name| Base::Base32Lower.decode(name).ok());
-                // Files whose names are not encoded key names are ignored.
-                let Some(Ok(name)) = name.map(String::from_utf8) else { continue };
-                let bytes = std::fs::read(file.path()).map_err(|cause| Error::message(cause.to_string()))?;
-                keys.push((name, decode_key(&bytes)?));
-            }
-            Ok(keys)
-        })
-        .await?;
-        others.sort_by(|one, other| one.0.cmp(&other.0));
-        others.insert(0, (SELF.to_owned(), self.keypair.clone()));
-        Ok(others)
+        let others =
+            blocking(move || keystore.list()).await?.into_iter().map(|(name, key)| (name, key.keypair));
+        Ok(std::iter::once((SELF.to_owned(), self.keypair.clone())).chain(others).collect())
     }
 
     /// Stores a key durably under a name that is not in use.
-    pub(super) async fn store(&self, name: &str, key: &Keypair) -> Result<(), Error> {
-        if name.is_empty() {
-            return Err(Error::message("key name must be at least one character"));
-        }
-        if name.len() > MAX_KEY_NAME {
-            return Err(Error::message(format!(
-                "the name of a key has at most {MAX_KEY_NAME} bytes: {name}"
-            )));
-        }
-        if self.key(name).await?.is_some() {
-            return Err(Error::message(format!("key with name '{name}' already exists")));
-        }
-        let bytes = key.to_protobuf_encoding().map_err(|cause| Error::message(cause.to_string()))?;
-        let (keystore, file) = (self.keystore.clone(), file_name(name));
-        blocking(move || write(&keystore, &file, &bytes).map_err(|cause| Error::message(cause.to_string())))
-            .await
+    pub(super) async fn store(&self, name: &str, key: PrivateKey) -> Result<(), Error> {
+        let (keystore, name) = (self.keystore.clone(), name.to_owned());
+        blocking(move || keystore.insert(&name, &key)).await
     }
 
     /// Renames a key. Returns the key and whether it replaced an existing key.
@@ -250,7 +203,7 @@ impl Names {
         if replaces && !may_replace {
             return Err(Error::message("key by that name already exists, refusing to overwrite"));
         }
-        let (old, new) = (self.keystore.join(file_name(from)), self.keystore.join(file_name(to)));
+        let (old, new) = (self.keystore.path(from), self.keystore.path(to));
         blocking(move || std::fs::rename(old, new).map_err(|cause| Error::message(cause.to_string())))
             .await?;
         Ok((key, replaces))
@@ -267,7 +220,7 @@ impl Names {
             let key = key.ok_or_else(|| Error::message(format!("no key named {name} was found")))?;
             keys.push((name.clone(), key));
         }
-        let files: Vec<PathBuf> = names.iter().map(|name| self.keystore.join(file_name(name))).collect();
+        let files: Vec<PathBuf> = names.iter().map(|name| self.keystore.path(name)).collect();
         blocking(move || {
             for file in files {
                 std::fs::remove_file(file).map_err(|cause| Error::message(cause.to_string()))?;
@@ -558,22 +511,4 @@ pub(super) fn parse_ipns_name(text: &str) -> Option<PeerId> {
         PeerId::from_multihash(*cid.hash()).ok()
     };
     text.parse().ok().or_else(of_cid)
-}
-
-/// Decodes a private key from its libp2p protobuf encoding.
-pub(super) fn decode_key(bytes: &[u8]) -> Result<Keypair, Error> {
-    Keypair::from_protobuf_encoding(bytes).map_err(|cause| Error::message(cause.to_string()))
-}
-
-/// Writes a keystore file atomically and durably.
-fn write(keystore: &FilePath, file: &str, bytes: &[u8]) -> std::io::Result<()> {
-    use std::os::unix::fs::DirBuilderExt as _;
-    std::fs::DirBuilder::new().recursive(true).mode(0o700).create(keystore)?;
-    let part = keystore.join(format!(".{file}"));
-    let mut out =
-        std::fs::OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&part)?;
-    out.write_all(bytes)?;
-    out.sync_all()?;
-    std::fs::rename(part, keystore.join(file))?;
-    std::fs::File::open(keystore)?.sync_all()
 }

@@ -11,6 +11,7 @@ mod help;
 mod init;
 mod invitation;
 mod invite;
+mod key;
 mod node;
 mod prompt;
 mod run;
@@ -158,6 +159,7 @@ async fn dispatch(context: &Context, run: &Run) -> Result<(), Failure> {
         ["daemon"] => run::run(context, run).await,
         ["node"] => node::run(context).await,
         ["blockstore", "rebuild-index"] => blockstore::rebuild_index(context).await,
+        ["key", command] => key::run(context, run, command).await,
         ["demo"] => demo::run(run).await,
         ["state", "export"] => state::export(context, run).await,
         ["state", "import"] => state::import(context, run).await,
@@ -324,6 +326,7 @@ pub(super) fn app(folder: &Path) -> App {
             },
             state_commands(),
             blockstore::commands(),
+            key::commands(),
             Command {
                 name: "version",
                 usage: "Prints the ipfs-cluster version",

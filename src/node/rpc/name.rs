@@ -13,12 +13,10 @@ use libp2p::identity::{KeyType, Keypair};
 use multibase::Base;
 use serde::Serialize;
 
+use super::super::names::keystore::{KeyFormat, MAX_KEY_BYTES, PrivateKey};
 use super::super::names::{self, Names, PublishArgs, SELF};
 use super::super::{Core, ipns, path};
 use super::options::resolver;
-
-/// Maximum size of an imported key file.
-const MAX_KEY_BYTES: usize = 16 << 10;
 
 #[derive(Serialize)]
 struct Key {
@@ -82,7 +80,7 @@ pub(super) async fn generate(core: Arc<Core>, call: Call) -> Result<Reply, Failu
         "rsa" => return Err(Failure::new("this node makes no RSA keys; use ed25519, or import the key")),
         other => return Err(Failure::new(format!("unrecognized key type: {other}"))),
     };
-    core.names.store(&name, &key).await?;
+    core.names.store(&name, PrivateKey::of(key.clone())?).await?;
     Ok(Reply::one(&key_row(&call, name, &key)?))
 }
 
@@ -111,15 +109,14 @@ pub(super) async fn import(core: Arc<Core>, call: Call) -> Result<Reply, Failure
     if name == SELF {
         return Err(Failure::new("cannot import key with name 'self'"));
     }
-    let (format, wanted) = (call.text("format").to_owned(), "libp2p-protobuf-cleartext");
-    if format != wanted {
-        return Err(Failure::new(format!("unrecognized import format: {format}; this node reads {wanted}")));
-    }
+    let format = call.text("format");
+    let format = KeyFormat::parse(format)
+        .ok_or_else(|| Failure::new(format!("unrecognized import format: {format}")))?;
     encode_name(call.text("ipns-base"), &core.keypair.public().to_peer_id())?;
     let (bases, allows_any) = (call.text("ipns-base").to_owned(), call.flag("allow-any-key-type"));
     let bytes = call.file("a key", MAX_KEY_BYTES).await?;
-    let key = names::decode_key(&bytes);
-    let key = key.map_err(|cause| Failure::new(format!("unable to unmarshall format={wanted}: {cause}")))?;
+    let private = PrivateKey::decode(&bytes, format)?;
+    let key = private.keypair.clone();
     if !allows_any && !matches!(key.key_type(), KeyType::RSA | KeyType::Ed25519) {
         return Err(Failure::new(format!(
             "key type {} is not allowed to be imported, only RSA or Ed25519; use flag --allow-any-key-type if you are \
@@ -127,7 +124,7 @@ pub(super) async fn import(core: Arc<Core>, call: Call) -> Result<Reply, Failure
             key.key_type()
         )));
     }
-    core.names.store(&name, &key).await?;
+    core.names.store(&name, private).await?;
     core.names.mark_imported(&key);
     let id = encode_name(&bases, &key.public().to_peer_id())?;
     Ok(Reply::one(&Key { name, id }))
