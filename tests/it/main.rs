@@ -54,6 +54,7 @@ mod node_gateway;
 mod node_interop;
 mod node_lan;
 mod node_limits;
+mod node_mfs;
 mod node_options;
 mod node_public;
 mod node_retrieval;
