@@ -83,6 +83,11 @@ class Process:
         pages = int(Path(f"/proc/{self.process.pid}/statm").read_text().split()[1])
         return pages * os.sysconf("SC_PAGE_SIZE") / 2**20
 
+    def counter(self, file: str, name: str) -> int:
+        """Returns a number from /proc/PID/io or /proc/PID/status."""
+        lines = Path(f"/proc/{self.process.pid}/{file}").read_text().splitlines()
+        return next(int(line.split()[1]) for line in lines if line.startswith(f"{name}:"))
+
     def wait_until_idle(self) -> None:
         def is_idle() -> bool:
             before = self.cpu_seconds()
@@ -107,7 +112,8 @@ class Ipfs(Process):
         self.tcp, self.quic = f"/ip4/{ip}/tcp/{port + 2}", f"/ip4/{ip}/udp/{port + 2}/quic-v1"
         self.api, gateway = f"/unix{directory}/node-socket", f"/ip4/127.0.0.1/tcp/{port + 1}"
         if service:
-            settings = {"BOOTSTRAP": "", "MDNS": "false", "GATEWAYLISTENMULTIADDRESS": gateway,
+            settings = {"BOOTSTRAP": "", "MDNS": "false", "STORAGEMAXBYTES": str(10**11),
+                        "GATEWAYLISTENMULTIADDRESS": gateway,
                         "SWARMLISTENMULTIADDRESS": f"{self.tcp},{self.quic}"}
             env = {f"CLUSTER_EMBEDDED_{key}": value for key, value in settings.items()}
             command: list[str | Path] = [service, "-c", directory, "node"]

@@ -28,4 +28,37 @@ def node_local(lab: Lab) -> Figures:
     return figures | node.measure("gateway: the 256 MiB, 4 times", lambda: send_all(requests, 1))
 
 
-ROWS: list[Row] = [node_fetch, node_local]
+def node_writes(lab: Lab) -> Figures:
+    node, figures = Ipfs(lab, lab.service), {}
+    for n_mib, block_kib in ((256, 256), (32, 1)):
+        file, before = lab.random_file(n_mib), node.counter("io", "write_bytes")
+        node.run("add", "-Q", f"--chunker=size-{block_kib * 1024}", file)
+        node.wait_until_idle()
+        written = node.counter("io", "write_bytes") - before
+        figures[f"bytes written per byte, {block_kib} KiB blocks"] = written / (n_mib * 2**20)
+    return figures
+
+
+def node_collection(lab: Lab) -> Figures:
+    node = Ipfs(lab, lab.service)
+    for _ in range(10):
+        node.run("add", "-Q", lab.random_file(1024))
+    node.run("add", "-Q", "--pin=false", lab.random_file(16))
+    before = node.counter("io", "rchar")
+    figures = node.measure("collect 16 MiB beside 10 GiB", lambda: node.run("repo", "gc", "--silent"))
+    return figures | {"that collection: MiB read": (node.counter("io", "rchar") - before) / 2**20}
+
+
+def node_memory(lab: Lab) -> Figures:
+    """Kubo needs a file for each block, which takes too long, so it stores nothing here."""
+    node, sizes = Ipfs(lab, lab.service), []
+    for n_adds in (1, 9) if lab.service else (0, 0):
+        for _ in range(n_adds):
+            node.run("add", "-Q", "--raw-leaves", "--chunker=size-35", lab.random_file(10))
+        node.run("repo", "gc", "--silent")
+        node.wait_until_idle()
+        sizes.append(1024 * (node.counter("status", "RssAnon") + node.counter("status", "VmPTE")))
+    return {"memory and page tables from 300,000 to 3 million blocks, bytes per block": (sizes[1] - sizes[0]) / 2.7e6}
+
+
+ROWS: list[Row] = [node_fetch, node_local, node_writes, node_collection, node_memory]

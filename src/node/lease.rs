@@ -1,19 +1,19 @@
 //! Leases protect blocks that are being added and DAGs that are being pinned from concurrent garbage collection.
 //!
-//! Every repository transaction has a sequence number, and every block stores the number of the last transaction that
-//! wrote it. A [`Lease`] records the sequence number at which it was acquired. A collection removes only blocks written
+//! Every write gets a *stamp*: the time in microseconds, made strictly increasing. The index has the stamp of each
+//! block's last write, and a [`Lease`] records the stamp at which it was acquired. A collection removes only blocks written
 //! before its *horizon*, which is the start of the collection or of the oldest lease held at that time. Putting an
-//! existing block again under a lease updates the block's sequence number.
+//! existing block again updates its stamp.
 //!
 //! A traversal that finds its blocks locally writes nothing, so a lease may also name a root CID. A collection marks
 //! all blocks reachable from leased roots. While a collection runs, a pin traversal marks each block before reading it
-//! ([`Leases::mark`]). Marking waits for any sweep transaction in progress, so a block that is found after it was
+//! ([`Leases::mark`]). Marking waits for a batch of removals in progress, so a block that is found after it was
 //! marked will not be removed.
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use cluster_compat::types::Cid;
 use parking_lot::{Mutex, MutexGuard};
@@ -24,15 +24,16 @@ const MAX_LOCK_WAIT: Duration = Duration::from_secs(60);
 const LOCK_POLL_EVERY: Duration = Duration::from_millis(10);
 
 /// Registry of the active leases and of the marks of the running garbage collection.
+#[derive(Clone)]
 pub(super) struct Leases {
     inner: Arc<Inner>,
 }
 
 struct Inner {
-    /// Sequence number of the most recent repository transaction.
-    sequence: AtomicU64,
-    /// The active leases and the garbage collector's marks. The writer thread holds this lock for a whole sweep
-    /// transaction. It is never held across an await.
+    /// The latest stamp.
+    stamp: AtomicU64,
+    /// The active leases and the garbage collector's marks. A collection holds this lock while it removes a batch of
+    /// blocks. It is never held across an await.
     state: Mutex<State>,
 }
 
@@ -40,19 +41,15 @@ struct Inner {
 struct State {
     next_id: u64,
     leases: BTreeMap<u64, LeaseEntry>,
-    collection: Option<Collection>,
+    /// The blocks that other operations have marked during the running collection.
+    collection: Option<HashSet<u64>>,
 }
 
 struct LeaseEntry {
-    first_sequence: u64,
+    first_stamp: u64,
     root: Option<Cid>,
     /// Whether a collection must not start before this lease ends.
     is_gc_lock: bool,
-}
-
-struct Collection {
-    marks: HashSet<u64>,
-    start_sequence: u64,
 }
 
 /// Guard that protects all blocks written during its lifetime from garbage collection.
@@ -63,12 +60,12 @@ pub(super) struct Lease {
 
 /// The state of the leases at the start of a garbage collection.
 pub(super) struct CollectionStart {
-    /// Garbage collection keeps all blocks that were written by this repository transaction or a later one.
+    /// Garbage collection keeps all blocks that were written at this stamp or later.
     pub(super) horizon: u64,
     /// Roots of the DAGs that are being pinned, which garbage collection must keep.
     pub(super) roots: Vec<Cid>,
     /// Guard that ends the collection when it is dropped.
-    pub(super) guard: CollectionGuard,
+    _guard: CollectionGuard,
 }
 
 /// Guard that ends the running garbage collection when it is dropped.
@@ -76,12 +73,18 @@ pub(super) struct CollectionGuard {
     inner: Arc<Inner>,
 }
 
-/// Lock guard that prevents blocks from being marked as live while a garbage collection transaction deletes blocks.
+/// Lock guard that prevents blocks from being marked as live while a batch of blocks is removed.
 pub(super) struct SweepGuard<'a>(MutexGuard<'a, State>);
 
 /// Returns the storage key of a block, which is its multihash.
 pub(super) fn key(cid: &Cid) -> Vec<u8> {
     cid.hash().to_bytes()
+}
+
+/// Returns the stamp of the time that lies `age` in the past.
+pub(super) fn stamp_before(age: Duration) -> u64 {
+    let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+    u64::try_from(now.saturating_sub(age).as_micros()).unwrap_or(0)
 }
 
 /// Returns the last 64 bits of a multihash, which identify a block in the garbage collector's set of live blocks. A
@@ -91,14 +94,25 @@ fn mark_of(key: &[u8]) -> u64 {
 }
 
 impl Leases {
-    pub(super) fn new(sequence: u64) -> Self {
-        let inner = Inner { sequence: AtomicU64::new(sequence), state: Mutex::default() };
+    pub(super) fn new(stamp: u64) -> Self {
+        let inner = Inner { stamp: AtomicU64::new(stamp), state: Mutex::default() };
         Self { inner: Arc::new(inner) }
     }
 
-    /// Allocates the sequence number of the next transaction. Only the writer thread calls this.
-    pub(super) fn next_sequence(&self) -> u64 {
-        self.inner.sequence.fetch_add(1, Ordering::SeqCst) + 1
+    /// Returns the latest stamp.
+    pub(super) fn stamp(&self) -> u64 {
+        self.inner.stamp.load(Ordering::SeqCst)
+    }
+
+    /// Allocates a stamp that is greater than all earlier ones, even if the clock was set back.
+    pub(super) fn next_stamp(&self) -> u64 {
+        self.observe(stamp_before(Duration::ZERO));
+        self.inner.stamp.fetch_add(1, Ordering::SeqCst) + 1
+    }
+
+    /// Makes later stamps greater than a stored one.
+    pub(super) fn observe(&self, stamp: u64) {
+        self.inner.stamp.fetch_max(stamp, Ordering::SeqCst);
     }
 
     /// Acquires a lease, which protects the DAG below `root` and all blocks written from now on from garbage
@@ -107,8 +121,8 @@ impl Leases {
         let mut state = self.inner.state.lock();
         let id = state.next_id;
         state.next_id += 1;
-        let first_sequence = self.inner.sequence.load(Ordering::SeqCst) + 1;
-        state.leases.insert(id, LeaseEntry { first_sequence, root, is_gc_lock: false });
+        let first_stamp = self.stamp() + 1;
+        state.leases.insert(id, LeaseEntry { first_stamp, root, is_gc_lock: false });
         Lease { inner: Arc::clone(&self.inner), id }
     }
 
@@ -128,13 +142,9 @@ impl Leases {
         }
     }
 
-    /// Returns a transaction number below which stored blocks are not protected from garbage collection. If a block was
-    /// last written by an earlier transaction, putting it again must rewrite it to protect it.
-    pub(super) fn refresh_below(&self) -> u64 {
-        let state = self.inner.state.lock();
-        let leases = state.leases.values().map(|lease| lease.first_sequence).max().unwrap_or(0);
-        let start_sequence = state.collection.as_ref().map_or(0, |collection| collection.start_sequence);
-        leases.max(start_sequence)
+    /// Returns the first stamp that the oldest lease protects.
+    pub(super) fn oldest(&self) -> Option<u64> {
+        self.inner.state.lock().leases.values().next().map(|lease| lease.first_stamp)
     }
 
     /// Starts a garbage collection. Returns `None` if one is already running.
@@ -143,32 +153,25 @@ impl Leases {
         if state.collection.is_some() {
             return None;
         }
-        let start_sequence = self.inner.sequence.load(Ordering::SeqCst) + 1;
-        let horizon = state
-            .leases
-            .values()
-            .map(|lease| lease.first_sequence)
-            .min()
-            .unwrap_or(start_sequence)
-            .min(start_sequence);
+        let horizon = state.leases.values().map(|lease| lease.first_stamp).fold(self.stamp() + 1, u64::min);
         let roots = state.leases.values().filter_map(|lease| lease.root).collect();
-        state.collection = Some(Collection { marks: HashSet::new(), start_sequence });
-        Some(CollectionStart { horizon, roots, guard: CollectionGuard { inner: Arc::clone(&self.inner) } })
+        state.collection = Some(HashSet::new());
+        Some(CollectionStart { horizon, roots, _guard: CollectionGuard { inner: Arc::clone(&self.inner) } })
     }
 
     /// Marks blocks as live for the running garbage collection, if there is one.
     pub(super) fn mark<'c>(&self, cids: impl IntoIterator<Item = &'c Cid>) {
         if let Some(collection) = &mut self.inner.state.lock().collection {
-            collection.marks.extend(cids.into_iter().map(|cid| mark_of(&key(cid))));
+            collection.extend(cids.into_iter().map(|cid| mark_of(&key(cid))));
         }
     }
 
-    /// Returns whether a block is marked as live.
-    pub(super) fn is_marked(&self, key: &[u8]) -> bool {
-        is_marked(&self.inner.state.lock(), key)
+    /// Returns whether a garbage collection is running.
+    pub(super) fn is_collecting(&self) -> bool {
+        self.inner.state.lock().collection.is_some()
     }
 
-    /// Locks the set of live blocks for the duration of a transaction that deletes garbage.
+    /// Locks the set of live blocks while a batch of garbage is removed.
     pub(super) fn sweeping(&self) -> SweepGuard<'_> {
         SweepGuard(self.inner.state.lock())
     }
@@ -177,13 +180,8 @@ impl Leases {
 impl SweepGuard<'_> {
     /// Returns whether a block is marked as live.
     pub(super) fn is_marked(&self, key: &[u8]) -> bool {
-        is_marked(&self.0, key)
+        self.0.collection.as_ref().is_some_and(|marks| marks.contains(&mark_of(key)))
     }
-}
-
-/// Returns whether a block is marked as live. If no garbage collection is running, every block counts as marked.
-fn is_marked(state: &State, key: &[u8]) -> bool {
-    state.collection.as_ref().is_none_or(|collection| collection.marks.contains(&mark_of(key)))
 }
 
 impl Drop for Lease {

@@ -11,7 +11,8 @@
 //!
 //! # Map
 //!
-//! - Repository: `repo` stores blocks and pins in LMDB. One writer thread applies all changes with group commit.
+//! - Repository: `repo` stores blocks in pack files and pins in a journal. `upkeep` scrubs, compacts and converts it,
+//!   `heal` fetches lost blocks again, and `monitor` reports on both.
 //! - Pins: `pins` fetches a whole DAG and then records the pin. `mfs` is the mutable file system.
 //! - Garbage collection: `gc` marks and sweeps concurrently with other work, which `lease` protects.
 //! - Fetching: `source` reads a block from the repository or through `fetch`, which finds providers and uses Bitswap or
@@ -25,10 +26,10 @@
 //!
 //! - Acknowledged writes are durable: a block is on disk before `block/put` responds, and a pin before `pin/add` does.
 //! - Garbage collection never removes a block that is pinned, being added, or being pinned (see `lease`).
-//! - Blocks and IPNS records from the network are verified before they are used.
+//! - Blocks and IPNS records from the network, and blocks from the disk, are verified before they are used.
 //! - Request bodies and responses are streamed, and the DAG traversals of a request have memory limits (see `walk`). A
-//!   garbage collection needs an 8-byte mark and a 16-byte fingerprint per reachable block.
-//! - No CID or block causes a panic. At the storage limit, new blocks are rejected with Kubo's error message.
+//!   garbage collection keeps its marks on disk.
+//! - No CID or block causes a panic. At the storage limit, new blocks are rejected with an error that starts like Kubo's.
 
 mod car;
 mod directory;
@@ -36,9 +37,11 @@ mod dnslink;
 mod fetch;
 mod gateway;
 mod gc;
+mod heal;
 mod ipns;
 mod lease;
 mod listen;
+mod local_walk;
 mod mfs;
 mod monitor;
 mod names;
@@ -57,6 +60,7 @@ mod tar;
 #[cfg(test)]
 mod testing;
 mod unixfs;
+mod upkeep;
 mod walk;
 
 use std::os::unix::fs::PermissionsExt as _;
@@ -84,7 +88,8 @@ use self::names::Names;
 pub use self::names::keystore;
 use self::peer_lists::PeerLists;
 use self::peering::Peering;
-use self::repo::{Pin, PinKind, Repo};
+use self::repo::blocks::Coverage;
+use self::repo::{Pin, PinKind, Repo, RepoArgs};
 use self::rpc::Access;
 pub use self::rpc::rpc_signatures;
 use self::source::Source;
@@ -98,6 +103,8 @@ const IDENTITY: &str = "identity.json";
 const EMPTY_DIRECTORY: &[u8] = &[0x0a, 2, 8, 1];
 /// Maximum size of a request line and headers. The limit is high because RPC arguments are sent in the query string.
 const MAX_HEADER_BYTES: usize = 1 << 20;
+/// How long the start waits for the block index. A longer scan continues in the background.
+const INDEX_START_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(3);
 
 /// An error of the embedded node. Messages match Kubo's if Kubo has the same error.
 #[derive(Debug, Clone, thiserror::Error)]
@@ -111,10 +118,10 @@ pub enum Error {
     /// The database cannot be read.
     #[error("{0}")]
     Store(Arc<store::Error>),
-    /// A write transaction failed and none of its changes were stored.
+    /// A write failed or was refused.
     #[error("{0}")]
     Write(String),
-    /// The storage limit is reached or the disk is full. Go: Kubo `core/corerepo/gc.go`.
+    /// The start of the message of an [`Error::Write`] at the storage limit or on a full disk. Go: Kubo `core/corerepo/gc.go`.
     #[error("maximum storage limit exceeded. Try to unpin some files")]
     Full,
     /// The CID to unpin has no pin of its own. Go: boxo `pinning/pinner`.
@@ -253,7 +260,7 @@ impl Node {
     }
 
     /// Opens the repository, starts the swarm, and serves the RPC and the gateway.
-    pub async fn start_with(args: NodeArgs, _blockstore: Blockstore) -> Result<Self, Error> {
+    pub async fn start_with(args: NodeArgs, blockstore: Blockstore) -> Result<Self, Error> {
         let NodeArgs { mut config, folder: dir, keypair, is_alone } = args;
         let node_dir = config.path(&dir);
         cluster_compat::config::make_folder(&node_dir).map_err(Error::Start)?;
@@ -262,8 +269,9 @@ impl Node {
             None => identity(&node_dir)?,
         };
         let secret = swarm_key::load(&[&node_dir, &dir])?;
-        let max_bytes = config.storage_max_bytes;
-        let repo = blocking(move || open(&node_dir, max_bytes)).await?;
+        let scrub_interval = blockstore.scrub_interval.to_std();
+        let repo_args = RepoArgs::new(&config, blockstore, &dir, keypair.public().to_peer_id());
+        let repo = blocking(move || open(&repo_args)).await?;
         let peer_lists = PeerLists::open(&config.path(&dir), &config.bootstrap)?;
         config.swarm_listen_multiaddress = listen::swarm(&config.swarm_listen_multiaddress);
         let api_listeners = listen::apis(&config.api_listen_multiaddress).await?;
@@ -333,7 +341,10 @@ impl Node {
             let handler = gateway::handler(Arc::clone(&core));
             serving.spawn("node gateway", conn::serve(listener, handler, options, serving.token()));
         }
-        Ok(Self { core, socket, apis, gateways, serving, store: StoreMonitor::default() })
+        let store = StoreMonitor { repo: core.repo.downgrade(), damage: Arc::default() };
+        tasks.spawn_until_stopped("node repair", heal::run(Arc::clone(&core), Arc::clone(&store.damage)));
+        upkeep::start(&core.repo, scrub_interval, &tasks);
+        Ok(Self { core, socket, apis, gateways, serving, store })
     }
 
     /// Returns a handle for observing the block store.
@@ -395,25 +406,35 @@ impl Node {
         self.serving.stop();
         self.serving.join(GRACE).await;
         self.core.tasks.stop();
+        let repo = self.core.repo.clone();
+        if let Err(cause) = blocking(move || repo.stop()).await {
+            warn!(target: "node", "{cause}");
+        }
         self.core.tasks.join(GRACE).await;
     }
 }
 
 /// Opens the repository. Like Kubo, it stores and pins the empty directory in a new repository.
-fn open(dir: &Path, max_bytes: u64) -> Result<Repo, Error> {
-    let repo = Repo::open(dir, max_bytes)?;
-    let is_new = repo.stat().n_objects == 0 && repo.pins_after(None)?.is_empty();
-    if is_new {
-        let cid = Cid::new_v0(Code::Sha2_256.digest(EMPTY_DIRECTORY))
-            .map_err(|cause| Error::Start(cause.to_string()))?;
-        let block = Block { cid, data: Bytes::from_static(EMPTY_DIRECTORY), is_spare: false };
-        let pin = Pin { kind: PinKind::Recursive, name: String::new() };
+fn open(args: &RepoArgs) -> Result<Repo, Error> {
+    let repo = Repo::open(args)?;
+    repo.blocks().health.wait_for_within(Coverage::Complete, INDEX_START_TIMEOUT);
+    if repo.is_new() {
+        let (block, pin) = (empty_directory_block(), Pin { kind: PinKind::Recursive, name: String::new() });
         // A node without free space must still start, so that space can be freed.
-        if let Err(cause) = repo.put(&[block]).and_then(|()| repo.set_pin(cid, pin)) {
+        if let Err(cause) =
+            repo.put(std::slice::from_ref(&block)).and_then(|()| repo.pins().set(block.cid, pin))
+        {
             warn!(target: "node", "the empty directory is not stored: {cause}");
         }
     }
     Ok(repo)
+}
+
+/// Returns the block of the empty directory, with its CIDv0.
+fn empty_directory_block() -> Block {
+    let hash = Code::Sha2_256.digest(EMPTY_DIRECTORY);
+    let cid = Cid::new_v0(hash).unwrap_or_else(|_| Cid::new_v1(ipld::DAG_PB, hash));
+    Block { cid, data: Bytes::from_static(EMPTY_DIRECTORY), is_spare: false }
 }
 
 /// Loads the key pair from the node's directory, generating it on first use.

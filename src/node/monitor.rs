@@ -2,13 +2,16 @@
 
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 
 use cluster_compat::config::{Blockstore, Embedded};
 use cluster_compat::types::Cid;
 use tokio::sync::watch;
 
 use super::Error;
-use super::repo::Repo;
+use super::repo::blocks::Coverage;
+use super::repo::{Repo, RepoArgs, WeakRepo};
 
 /// Counters and faults of the block store.
 #[derive(Debug, Clone, Default)]
@@ -34,32 +37,75 @@ pub struct StoreStatus {
     pub faults: Vec<String>,
 }
 
-/// A handle for observing the block store.
+/// What the repair has found and done.
+#[derive(Default)]
+pub(super) struct Damage {
+    pub(super) pins: watch::Sender<Arc<[Cid]>>,
+    /// Number of damaged pins beyond those that are listed.
+    pub(super) n_unlisted_pins: AtomicU64,
+    pub(super) n_repaired_pins: AtomicU64,
+    pub(super) is_mfs_damaged: AtomicBool,
+}
+
+/// A handle for observing the block store. It does not keep the store open.
 #[derive(Clone, Default)]
 pub struct StoreMonitor {
-    damaged_pins: watch::Sender<Arc<[Cid]>>,
+    pub(super) repo: WeakRepo,
+    pub(super) damage: Arc<Damage>,
 }
 
 impl StoreMonitor {
     /// Returns the current counters and faults. Does not block.
     pub fn status(&self) -> StoreStatus {
-        StoreStatus::default()
+        let Some(repo) = self.repo.upgrade() else { return StoreStatus::default() };
+        let (blocks, health, damage) = (repo.blocks(), &repo.blocks().health, &self.damage);
+        let conditions = [
+            (
+                health.coverage() < Coverage::Packs,
+                "The block index is being built from the pack files, so some blocks cannot be read yet. The log shows the \
+                 progress.",
+            ),
+            (
+                repo.has_lost_pins(),
+                "The IPFS node's list of pins was damaged, so automatic garbage collection is suspended. The cluster pins \
+                 its content again. Restore any pins of your own and the MFS, and then run \"ipfs-cluster-ctl ipfs gc\".",
+            ),
+            (
+                damage.is_mfs_damaged.load(Relaxed),
+                "The MFS has lost blocks, which are being fetched. If no other node has them, add the content again or \
+                 remove it with \"ipfs files rm\".",
+            ),
+        ];
+        let mut faults = blocks.faults();
+        faults.extend(conditions.into_iter().filter(|(holds, _)| *holds).map(|(_, text)| text.to_owned()));
+        StoreStatus {
+            n_corrupt_blocks: health.n_corrupt_blocks.load(Relaxed),
+            n_damaged_pins: damage.pins.borrow().len() as u64 + damage.n_unlisted_pins.load(Relaxed),
+            n_repaired_pins: damage.n_repaired_pins.load(Relaxed),
+            n_index_rebuilds: health.n_index_rebuilds.load(Relaxed),
+            n_collections: repo.collector().n_collections.load(Relaxed),
+            collected_bytes: repo.collector().collected_bytes.load(Relaxed),
+            scrubbed_bytes: health.scrubbed_bytes.load(Relaxed),
+            unconverted_bytes: blocks.unconverted_bytes(),
+            faults,
+        }
     }
 
     /// Subscribes to the roots of the node's pins that lack blocks. The node fetches the missing blocks itself, and then
     /// publishes a shorter list.
     pub fn damaged_pins(&self) -> watch::Receiver<Arc<[Cid]>> {
-        self.damaged_pins.subscribe()
+        self.damage.pins.subscribe()
     }
 }
 
 /// Rebuilds the index of a stopped node's block store, and returns the number of blocks and their size in bytes.
 /// `folder` is the configuration directory. Performs blocking I/O.
-pub fn rebuild_index(
-    config: &Embedded,
-    _blockstore: &Blockstore,
-    folder: &Path,
-) -> Result<(u64, u64), Error> {
-    let stat = Repo::open(&config.path(folder), config.storage_max_bytes)?.stat();
+pub fn rebuild_index(config: &Embedded, blockstore: &Blockstore, folder: &Path) -> Result<(u64, u64), Error> {
+    let dir = config.path(folder);
+    if !dir.join("blocks").is_dir() {
+        return Err(Error::message(format!("there is no block store in {}", dir.display())));
+    }
+    let owner = super::identity(&dir)?.public().to_peer_id();
+    let stat = Repo::rebuild_index(&RepoArgs::new(config, blockstore.clone(), folder, owner))?;
     Ok((stat.n_objects, stat.n_bytes))
 }

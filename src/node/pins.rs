@@ -3,6 +3,7 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use cluster_compat::types::Cid;
 use futures::StreamExt as _;
@@ -10,10 +11,11 @@ use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use ipld::pb::PbLink;
 
-use super::repo::{Pin, PinKind};
+use super::lease::stamp_before;
+use super::repo::{Lookup, Pin, PinKind};
 use super::source::{Source, compute};
 use super::walk::{Fingerprint, LinkList, MAX_VISITED, Visited};
-use super::{Error, blocking};
+use super::{Error, blocking, gc};
 
 /// Maximum number of blocks looked up in the repository in one batch.
 const CHUNK: usize = 64;
@@ -24,6 +26,17 @@ const MAX_CHUNK_BYTES: usize = 4 << 20;
 const MAX_PENDING_BYTES: usize = 512 << 20;
 /// Maximum number of concurrent fetches for one pin. The fetcher separately limits the bytes of all fetches.
 const MAX_WANTS: usize = 512;
+/// Time after a write during which a new pin does not read the block again, so that an upload is hashed only once.
+const TRUST_LEAVES_FOR: Duration = Duration::from_secs(3600);
+
+/// Whether a traversal reads the stored blocks that have no links.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Leaves {
+    /// They are read and verified, unless they have just been written.
+    Verify,
+    /// It suffices that the index has them.
+    Trust,
+}
 
 /// Progress counters of a pin's DAG traversal.
 #[derive(Default)]
@@ -68,7 +81,12 @@ struct Step {
 
 /// Fetches all missing blocks of the DAG at `root`. The traversal is depth first, which keeps the frontier small.
 /// Fetches run concurrently with local lookups, so a slow block delays only its own descendants.
-pub(super) async fn walk(source: &Source, root: Cid, progress: &Progress) -> Result<(), Error> {
+pub(super) async fn walk(
+    source: &Source,
+    root: Cid,
+    leaves: Leaves,
+    progress: &Progress,
+) -> Result<(), Error> {
     source.set_root(root);
     let mut seen = Visited::with_limit(MAX_VISITED);
     let mut todo = LinkList::with_limit(MAX_PENDING_BYTES);
@@ -85,7 +103,7 @@ pub(super) async fn walk(source: &Source, root: Cid, progress: &Progress) -> Res
             {
                 chunk.push(link.cid);
             }
-            steps.push(Box::pin(lookup_local(source, chunk)));
+            steps.push(Box::pin(lookup_local(source, chunk, leaves)));
             has_lookup = true;
         }
         let Some(step) = steps.next().await.transpose()? else { return Ok(()) };
@@ -118,17 +136,21 @@ async fn fetch(source: &Source, cid: Cid) -> Result<Step, Error> {
     Ok(Step { blocks: vec![(cid, found)], was_local: false })
 }
 
-/// Looks up blocks in the repository, after marking them as live for any running garbage collection. For a raw block,
-/// only its size is read.
-async fn lookup_local(source: &Source, cids: Vec<Cid>) -> Result<Step, Error> {
+/// Looks up blocks in the repository, after marking them as live for any running garbage collection.
+async fn lookup_local(source: &Source, cids: Vec<Cid>, leaves: Leaves) -> Result<Step, Error> {
     let repo = source.repo().clone();
     blocking(move || {
         repo.leases().mark(&cids);
+        let trusted_from =
+            if leaves == Leaves::Verify { stamp_before(TRUST_LEAVES_FOR).max(repo.opened_at()) } else { 0 };
         let (mut blocks, mut n_bytes) = (Vec::with_capacity(cids.len()), 0);
         for cid in cids {
-            let found = if cid.codec() == ipld::RAW {
-                repo.size(&cid)?
-                    .map_or(BlockLookup::Missing, |size| BlockLookup::Block(size, LinkList::new()))
+            let leaf = match repo.lookup(&cid)? {
+                Lookup::Present(entry) => Some(entry).filter(|entry| entry.is_leaf(cid.codec())),
+                Lookup::Lost(_) | Lookup::Absent => None,
+            };
+            let found = if let Some(leaf) = leaf.filter(|leaf| leaf.touched >= trusted_from) {
+                BlockLookup::Block(leaf.n_bytes(), LinkList::new())
             } else if n_bytes > MAX_CHUNK_BYTES {
                 BlockLookup::Postponed
             } else if let Some(block) = repo.get(&cid)? {
@@ -149,11 +171,15 @@ pub(super) async fn pin(source: &Source, cid: Cid, pin: Pin, progress: Arc<Progr
     let _lease = source.repo().leases().acquire(Some(cid));
     let result = async {
         match pin.kind {
-            PinKind::Recursive => walk(source, cid, &progress).await?,
-            PinKind::Direct => drop(source.block(cid).await?),
+            PinKind::Recursive => walk(source, cid, Leaves::Verify, &progress).await?,
+            PinKind::Direct => {
+                let repo = source.repo().clone();
+                blocking(move || gc::protect(&repo, cid)).await?;
+                source.block(cid).await?;
+            }
         }
         let repo = source.repo().clone();
-        blocking(move || repo.set_pin(cid, pin)).await
+        blocking(move || repo.pins().set(cid, pin)).await
     };
     result.await.map_err(|cause| Error::message(format!("pin: {cause}")))
 }
@@ -161,7 +187,7 @@ pub(super) async fn pin(source: &Source, cid: Cid, pin: Pin, progress: Arc<Progr
 /// Pins `to` recursively, using the same pin name as `from`. If `unpins` is set, also unpins `from`.
 pub(super) async fn update(source: &Source, from: Cid, to: Cid, unpins: bool) -> Result<(), Error> {
     let repo = source.repo().clone();
-    let (is_from, is_to) = blocking(move || Ok((repo.pin_of(&from)?, repo.pin_of(&to)?))).await?;
+    let (is_from, is_to) = blocking(move || Ok((repo.pins().get(&from)?, repo.pins().get(&to)?))).await?;
     let is_recursive = |pin: Option<Pin>| pin.is_some_and(|pin| pin.kind == PinKind::Recursive);
     if !is_recursive(is_from) {
         return Err(Error::UpdateFrom);
@@ -173,9 +199,9 @@ pub(super) async fn update(source: &Source, from: Cid, to: Cid, unpins: bool) ->
         return Err(Error::UpdateTo);
     }
     let _lease = source.repo().leases().acquire(Some(to));
-    walk(source, to, &Progress::default()).await?;
+    walk(source, to, Leaves::Trust, &Progress::default()).await?;
     let repo = source.repo().clone();
-    blocking(move || repo.update_pin(from, to, unpins)).await
+    blocking(move || repo.pins().update(from, to, unpins)).await
 }
 
 /// Finds indirect pins. Returns each CID of `wanted` that a recursive pin reaches, paired with the root of one such
@@ -187,7 +213,7 @@ pub(super) fn find_indirect(
     let mut found: Vec<(Cid, Cid)> = Vec::new();
     let mut remaining: HashSet<Cid> = wanted.clone();
     let mut seen = HashSet::new();
-    for pin in repo.pins() {
+    for pin in repo.pins().all() {
         if remaining.is_empty() {
             break;
         }
@@ -230,4 +256,19 @@ pub(super) fn visit_descendants(
         }
     }
     Ok(())
+}
+
+/// Reads every block of a stored DAG. Fails at a block that is missing or corrupt.
+pub(super) fn verify(repo: &super::repo::Repo, root: Cid) -> Result<(), Error> {
+    let read_raw = |cid: Cid| match cid.codec() {
+        ipld::RAW => repo.get(&cid)?.map(drop).ok_or(Error::NotFound(cid)),
+        _ => Ok(()),
+    };
+    let mut leaves = read_raw(root);
+    visit_descendants(repo, root, &mut HashSet::new(), &mut |link| {
+        if leaves.is_ok() {
+            leaves = read_raw(link.cid);
+        }
+    })?;
+    leaves
 }

@@ -95,7 +95,7 @@ impl Iterator for Pins {
     type Item = Vec<(Cid, PinKind)>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        let page = readable(self.repo.pins_after(self.after.as_ref()));
+        let page = readable(self.repo.pins().after(self.after.as_ref()));
         self.after = Some(page.last()?.0);
         Some(page.into_iter().map(|(root, pin)| (root, pin.kind)).collect())
     }
@@ -200,8 +200,8 @@ mod tests {
         let blocks = [&leaf, &lone, &direct, &inner, &root];
         repo.put(&blocks.map(Clone::clone)).unwrap();
         let pin = |kind| Pin { kind, name: String::new() };
-        repo.set_pin(root.cid, pin(PinKind::Recursive)).unwrap();
-        repo.set_pin(direct.cid, pin(PinKind::Direct)).unwrap();
+        repo.pins().set(root.cid, pin(PinKind::Recursive)).unwrap();
+        repo.pins().set(direct.cid, pin(PinKind::Direct)).unwrap();
         repo.set_mfs_root(lone.cid).unwrap();
         let hashes = |pages: &mut dyn Iterator<Item = Vec<Cid>>| {
             let mut found: Vec<Vec<u8>> = pages.flatten().map(|cid| key(&cid)).collect();

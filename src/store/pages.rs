@@ -3,12 +3,15 @@
 //! LMDB trusts its pages, so a damaged page makes the process crash or miss rows. Row contents are not checked. The
 //! layouts are those of `MDB_page`, `MDB_node`, `MDB_db` and `MDB_meta` in LMDB's `mdb.c`.
 
+mod reader;
+
 use std::fs::File;
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+pub use self::reader::{Leaf, Reader, RowExtent};
 use super::disk::DATA_FILE;
 use super::{Error, Table};
 

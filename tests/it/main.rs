@@ -58,6 +58,7 @@ mod node_mfs;
 mod node_options;
 mod node_public;
 mod node_retrieval;
+mod node_store;
 mod node_websites;
 mod observability;
 mod open_swarm;

@@ -38,21 +38,21 @@ pub(crate) async fn start_with(change: impl Fn(usize, &mut Value)) -> Members {
 }
 
 /// Calls the RPC API of a member's node and returns the status code and body.
-async fn call_node(members: &Members, at: usize, path: &str) -> (u16, Vec<u8>) {
+pub(crate) async fn call_node(members: &Members, at: usize, path: &str) -> (u16, Vec<u8>) {
     let request = members.peers[at].client("node-socket").post(format!("http://node/api/v0/{path}"));
     let reply = request.send().await.unwrap();
     (reply.status().as_u16(), reply.bytes().await.unwrap().to_vec())
 }
 
 /// Returns the status of a pin on every member.
-async fn statuses(members: &Members, cid: &str) -> Vec<String> {
+pub(crate) async fn statuses(members: &Members, cid: &str) -> Vec<String> {
     let status = members.peers[0].rest("GET", &format!("/pins/{cid}")).await.documents().remove(0);
     let statuses = status["peer_map"].as_object().unwrap().values();
     statuses.map(|state| state["status"].as_str().unwrap().to_owned()).collect()
 }
 
 /// Connects the node of member `at` to the node of member `other`.
-async fn connect_node(members: &Members, at: usize, other: usize) {
+pub(crate) async fn connect_node(members: &Members, at: usize, other: usize) {
     let (_, id) = call_node(members, other, "id").await;
     let id: Value = serde_json::from_slice(&id).unwrap();
     let addr = id["Addresses"][0].as_str().unwrap();
@@ -61,7 +61,7 @@ async fn connect_node(members: &Members, at: usize, other: usize) {
 }
 
 /// Returns `n_bytes` of pseudo-random content.
-fn content(n_bytes: usize) -> Vec<u8> {
+pub(crate) fn content(n_bytes: usize) -> Vec<u8> {
     let mut state = 0x9e37_79b9_u32;
     let next = |_| {
         state ^= state << 13;
@@ -72,7 +72,7 @@ fn content(n_bytes: usize) -> Vec<u8> {
     (0..n_bytes).map(next).collect()
 }
 
-async fn add(peer: &Peer, query: &str, bytes: &[u8]) -> String {
+pub(crate) async fn add(peer: &Peer, query: &str, bytes: &[u8]) -> String {
     let request = with_file(peer.client("rest").post(format!("http://peer/add?{query}")), bytes);
     let text = request.send().await.unwrap().text().await.unwrap();
     let last: Value = serde_json::from_str(text.lines().last().unwrap()).unwrap();

@@ -138,6 +138,29 @@ async fn first_database_format_and_node_repository_are_read() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn node_repository_of_each_release_is_converted_despite_kills() {
+    for release in ["5df4f1c-crdt", "c789ec4-raft", "65613ce1-crdt"] {
+        let mut peer = unpack(release).await;
+        // The conversion takes a few milliseconds from the moment at which the file is moved aside.
+        for delay_ms in [0, 3, 10, 30] {
+            peer.spawn(&["daemon"]);
+            let until = std::time::Instant::now() + std::time::Duration::from_secs(60);
+            while !peer.path("ipfs/blocks/legacy").exists() && !peer.path("ipfs/blocks/packs").exists() {
+                assert!(std::time::Instant::now() < until, "{}", peer.log());
+                tokio::time::sleep(std::time::Duration::from_millis(1)).await;
+            }
+            tokio::time::sleep(std::time::Duration::from_millis(delay_ms)).await;
+            peer.kill();
+        }
+        peer.start().await;
+        eventually("the conversion ends", async || !peer.path("ipfs/blocks/legacy").exists()).await.unwrap();
+        assert_eq!(node(&peer, &format!("cat?arg={GREETING}&offline=true")).await, "hello\n");
+        assert!(node(&peer, "pin/ls?type=recursive").await.contains(GREETING));
+        assert!(!node(&peer, "pin/verify?verbose=true").await.contains("\"Ok\":false"));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn write_ahead_log_index_and_events_of_a_killed_peer_are_read() {
     let without_log = unpack("c789ec4-crdt-killed").await;
     std::fs::remove_file(without_log.path("lmdb/wal")).unwrap();

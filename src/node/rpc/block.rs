@@ -222,7 +222,7 @@ pub(super) async fn rm(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
 async fn remove(source: Source, cid: Cid, force: bool) -> Result<(), Error> {
     let repo = source.repo().clone();
     blocking(move || {
-        if let Some(pin) = repo.pin_of(&cid)? {
+        if let Some(pin) = repo.pins().get(&cid)? {
             let kind = match pin.kind {
                 PinKind::Recursive => "recursive",
                 PinKind::Direct => "direct",

@@ -67,14 +67,14 @@ impl Host for NodeHost {
     async fn pin(&self, pin: ClusterPin) -> Result<ClusterPin, adder::Error> {
         let (repo, cid) = (self.core.repo.clone(), pin.cid);
         let stored = Pin { kind: PinKind::Recursive, name: self.name.clone() };
-        blocking(move || repo.set_pin(cid, stored)).await.map_err(failed)?;
+        blocking(move || repo.pins().set(cid, stored)).await.map_err(failed)?;
         self.core.provide(&[cid]);
         Ok(pin)
     }
 
     async fn is_pinned(&self, cid: &Cid) -> Result<bool, adder::Error> {
         let (repo, cid) = (self.core.repo.clone(), *cid);
-        Ok(blocking(move || repo.pin_of(&cid)).await.map_err(failed)?.is_some())
+        Ok(blocking(move || repo.pins().get(&cid)).await.map_err(failed)?.is_some())
     }
 
     /// Does nothing. Only sharded imports create pins that may need a rollback, and the node never shards.

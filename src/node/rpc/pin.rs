@@ -120,7 +120,7 @@ pub(super) async fn rm(core: Arc<Core>, mut call: Call) -> Result<Reply, Failure
         let cid = root_of(&source, &arg).await?;
         pins.push(encoder.text(&cid));
         let repo = source.repo().clone();
-        blocking(move || repo.remove_pin(cid, recursive)).await?;
+        blocking(move || repo.pins().remove(cid, recursive)).await?;
     }
     Ok(Reply::one(&Pins { pins }))
 }
@@ -237,7 +237,7 @@ async fn of_args(
     let found = blocking(move || {
         let mut found: Vec<Option<(String, String)>> = Vec::with_capacity(requested.len());
         for cid in &requested {
-            let pin = repo.pin_of(cid)?.filter(|pin| wanted.includes(pin.kind));
+            let pin = repo.pins().get(cid)?.filter(|pin| wanted.includes(pin.kind));
             found.push(pin.map(|pin| (kind_word(pin.kind).to_owned(), pin.name)));
         }
         if matches!(wanted, PinFilter::Indirect | PinFilter::All) {
@@ -306,7 +306,7 @@ fn visit(
 ) -> Result<(), Error> {
     // Kubo lists recursive pins first.
     for kind in [PinKind::Recursive, PinKind::Direct].into_iter().filter(|kind| wanted.includes(*kind)) {
-        for pin in repo.pins() {
+        for pin in repo.pins().all() {
             let (cid, pin) = pin?;
             if pin.kind == kind && !send(encoder.text(&cid), Some(&pin), kind_word(kind)) {
                 return Ok(());
@@ -318,7 +318,7 @@ fn visit(
     }
     let mut seen = HashSet::new();
     let mut roots = Vec::new();
-    for pin in repo.pins() {
+    for pin in repo.pins().all() {
         let (cid, pin) = pin?;
         seen.insert(Fingerprint::of(&cid));
         if pin.kind == PinKind::Recursive {
@@ -368,7 +368,7 @@ pub(super) async fn verify(core: Arc<Core>, call: Call) -> Result<Reply, Failure
     let repo = core.source(true).repo().clone();
     let (rows, received) = mpsc::channel(MAX_QUEUED);
     let work = tokio::task::spawn_blocking(move || {
-        for pin in repo.pins() {
+        for pin in repo.pins().all() {
             let (root, pin) = match pin {
                 Ok(pin) => pin,
                 Err(cause) => {
@@ -379,7 +379,7 @@ pub(super) async fn verify(core: Arc<Core>, call: Call) -> Result<Reply, Failure
             if pin.kind != PinKind::Recursive {
                 continue;
             }
-            let checked = pins::visit_descendants(&repo, root, &mut HashSet::new(), &mut |_| {});
+            let checked = pins::verify(&repo, root);
             let bad_nodes: Vec<BadNode> = match &checked {
                 Err(Error::NotFound(cid)) => {
                     vec![BadNode { cid: encoder.text(cid), err: format!("ipld: could not find {cid}") }]

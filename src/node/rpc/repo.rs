@@ -4,24 +4,25 @@ use std::sync::Arc;
 
 use cluster_compat::rpc::call::Call;
 use cluster_compat::rpc::reply::{Failure, Reply};
-use cluster_compat::types::Cid;
 use cluster_compat::types::kubo::{Link, RemovedBlock, RepoDetails, RepoStat};
 use futures::stream;
 use serde::Serialize;
 use tokio::sync::mpsc;
 
+use super::super::repo::{Lookup, Repo};
 use super::super::{Core, blocking, gc};
 use super::options::time_limit;
 use super::system::REPO_VERSION;
 
 /// Number of output rows buffered before a slow client applies backpressure.
 const MAX_QUEUED: usize = 256;
+/// Kubo's description of a corrupt block.
+const MISMATCH: &str = "block in storage has different hash than requested";
 
-/// Handles `repo/stat` from counters, without a scan. The reported limit is capped by the available disk space, because
-/// cluster peers allocate pins by free space.
+/// Handles `repo/stat` from counters, without a scan.
 pub(super) async fn stat(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
     let repo = core.repo.clone();
-    let (stat, storage_max) = blocking(move || Ok((repo.stat(), repo.capacity_bytes()))).await?;
+    let (stat, storage_max) = blocking(move || Ok((repo.stat(), gc::reported_limit(&repo)))).await?;
     let is_short = call.flag("size-only");
     let details = match is_short {
         true => RepoDetails::default(),
@@ -85,11 +86,11 @@ struct Verified {
     progress: u64,
 }
 
-/// Handles `repo/verify`, which rehashes every stored block.
+/// Handles `repo/verify`, which rehashes every stored block. A corrupt block is dropped even without `drop`, as by every
+/// read.
 pub(super) async fn verify(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
     let heals = call.flag("heal");
     let heal_timeout = time_limit(&call, "heal-timeout")?;
-    let drops = heals || call.flag("drop");
     let repo = core.repo.clone();
     let source = core.source(call.is_offline());
     let runtime = tokio::runtime::Handle::current();
@@ -107,18 +108,15 @@ pub(super) async fn verify(core: Arc<Core>, call: Call) -> Result<Reply, Failure
             };
             let Some((last, _)) = page.last() else { break };
             after = Some(last.clone());
-            for (key, size) in page {
+            for (key, _) in page {
                 n += 1;
                 let Some(cid) = gc::raw_cid(&key) else { continue };
                 let mut msg = String::new();
-                if let Err(why) = check(&repo, &cid, size) {
+                if let Some(why) = check(&repo, &key) {
                     n_bad += 1;
                     msg = format!("block {cid} was corrupt ({why})");
-                    if drops {
-                        match repo.remove(&[cid]) {
-                            Ok(()) => msg.push_str(", removed"),
-                            Err(cause) => msg.push_str(&format!(", failed to remove ({cause})")),
-                        }
+                    if why == MISMATCH {
+                        msg.push_str(", removed");
                     }
                     if heals {
                         let fetched = async {
@@ -150,14 +148,12 @@ pub(super) async fn verify(core: Arc<Core>, call: Call) -> Result<Reply, Failure
     })))
 }
 
-/// Checks that a stored block matches its CID and its recorded size.
-fn check(repo: &super::super::repo::Repo, cid: &Cid, size: u64) -> Result<(), String> {
-    let block = repo.get(cid).map_err(|cause| cause.to_string())?.ok_or("its bytes are missing")?;
-    if block.len() as u64 != size {
-        return Err(format!("it has {} bytes instead of {size}", block.len()));
-    }
-    ipld::hash::verify(cid, &block).map_err(|found| match found {
-        Some(_) => "block in storage has different hash than requested".into(),
-        None => format!("the hash function {:#x} is not known", cid.hash().code()),
-    })
+/// Reads a listed block, and returns what is wrong with it.
+fn check(repo: &Repo, key: &[u8]) -> Option<String> {
+    let read = repo.blocks().get(key).and_then(|block| match block {
+        Some(_) => Ok(false),
+        // A block that a collection has removed meanwhile is absent.
+        None => Ok(matches!(repo.blocks().lookup(key)?, Lookup::Lost(_))),
+    });
+    read.map_or_else(|cause| Some(cause.to_string()), |is_lost| is_lost.then(|| MISMATCH.to_owned()))
 }

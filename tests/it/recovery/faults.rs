@@ -131,7 +131,7 @@ async fn data_directory_may_be_a_mount_point() {
 async fn unrecoverable_write_failure_stops_the_process() {
     let (daemon, directory) = (FakeKubo::start().await.unwrap(), tempfile::tempdir().unwrap());
     let (library, trigger) = (fault_library(directory.path()), directory.path().join("trigger"));
-    for database in ["lmdb", "raft", "blocks"] {
+    for database in ["lmdb", "raft"] {
         let program = directory.path().join(database);
         let variables = format!(
             "LD_PRELOAD='{}' FAULT_META_OF={database}/data.mdb FAULT_WHILE='{}'",
@@ -141,33 +141,19 @@ async fn unrecoverable_write_failure_stops_the_process() {
         write_script(&program, &format!("{variables} exec '{SERVICE}' \"$@\""));
         let mut peer = match database {
             "raft" => Peer::init_raft_program(program.into(), &daemon, SECRET, |_| {}),
-            "lmdb" => Peer::init_program(program.into(), &daemon, |_| {}),
-            _ => Peer::init_program(program.into(), &daemon, |config| {
-                config["ipfs_connector"]["embedded"] = serde_json::json!({
-                    "swarm_listen_multiaddress": [], "gateway_listen_multiaddress": [], "bootstrap": [], "mdns": false,
-                });
-            }),
+            _ => Peer::init_program(program.into(), &daemon, |_| {}),
         };
         // Even with `--leave`, a peer that exits because of a database failure must not leave its cluster and wipe its
         // state.
         peer.start_with(&["--leave"]).await;
-        let add = async |peer: &Peer, content: &[u8]| {
-            with_file(peer.client("rest").post("http://peer/add"), content).send().await?.text().await
-        };
-        match database {
-            "blocks" => drop(add(&peer, b"kept").await.unwrap()),
-            _ => assert_eq!(peer.rest("POST", &format!("/pins/{}", cid(0))).await.status, 200),
-        }
+        assert_eq!(peer.rest("POST", &format!("/pins/{}", cid(0))).await.status, 200);
         let before = peer.pins().await;
         assert_eq!(before.len(), 1);
 
         fs::write(&trigger, "").unwrap();
         // Send a write to trigger the database failure. Ignore the response, because the peer may exit before sending
         // it.
-        match database {
-            "blocks" => drop(add(&peer, b"lost").await),
-            _ => drop(send(&peer.client("rest"), "POST", &format!("/pins/{}", cid(1))).await),
-        }
+        drop(send(&peer.client("rest"), "POST", &format!("/pins/{}", cid(1))).await);
         assert_eq!(peer.wait_for_exit().await.code(), Some(1), "{}", peer.log());
         let line = format!("{database} cannot write any more (MDB_PANIC)");
         assert!(

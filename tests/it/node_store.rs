@@ -1,0 +1,101 @@
+//! Tests that a cluster notices damage to the files of an embedded node, reports it, and repairs it.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use cluster_compat::testing::chance::Chance;
+use serde_json::json;
+use test_support::{Members, eventually};
+
+use crate::node_cluster::{add, call_node, connect_node, content, start_with, statuses};
+
+/// Starts members that scrub their pack files all the time.
+async fn start() -> Members {
+    start_with(|_, config| config["ipfs_connector"]["blockstore"] = json!({"scrub_interval": "1s"})).await
+}
+
+/// Lists the files below a directory, sorted.
+fn files_in(dir: &Path) -> Vec<PathBuf> {
+    let mut paths: Vec<PathBuf> = fs::read_dir(dir).unwrap().map(|file| file.unwrap().path()).collect();
+    paths.sort();
+    paths.into_iter().flat_map(|path| if path.is_dir() { files_in(&path) } else { vec![path] }).collect()
+}
+
+async fn holds(members: &Members, at: usize, cid: &str, bytes: &[u8]) -> bool {
+    // `cat` would break off its response at a missing block.
+    let (_, bad_pins) = call_node(members, at, "pin/verify").await;
+    bad_pins.is_empty() && call_node(members, at, &format!("cat?arg={cid}&offline=true")).await.1 == bytes
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn changed_bit_in_the_only_replica_is_reported_until_the_content_is_added_again() {
+    let (members, bytes) = (start().await, content(600_000));
+    let query = format!("replication-min=1&replication-max=1&user-allocations={}", members.peers[0].id());
+    let cid = add(&members.peers[0], &query, &bytes).await;
+    let has_status =
+        async |wanted: &str| statuses(&members, &cid).await.iter().any(|status| status == wanted);
+    eventually("it is pinned", async || has_status("pinned").await).await.unwrap();
+
+    let find =
+        |path: PathBuf| Some((memchr::memmem::find(&fs::read(&path).unwrap(), &bytes[1000..1064])?, path));
+    let (at, pack) =
+        files_in(&members.peers[0].path("ipfs/blocks/packs")).into_iter().find_map(find).unwrap();
+    let pack = fs::File::options().write(true).open(pack).unwrap();
+    std::os::unix::fs::FileExt::write_all_at(&pack, &[bytes[1000] ^ 1], at as u64).unwrap();
+    eventually("the scrub finds it", async || has_status("pin_error").await).await.unwrap();
+    let summary = async || members.peers[1].rest("GET", "/health/summary").await.documents().remove(0);
+    eventually("another member reports it", async || summary().await["state"] == "data_unavailable")
+        .await
+        .unwrap();
+
+    assert_eq!(add(&members.peers[0], &query, &bytes).await, cid);
+    eventually("it is pinned again", async || has_status("pinned").await).await.unwrap();
+    assert!(holds(&members, 0, &cid, &bytes).await);
+    let is_reported = async || summary().await.to_string().contains("1 corrupt block");
+    eventually("the summary still names the corruption", is_reported).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn member_heals_from_other_replicas_after_random_damage_to_every_file() {
+    let (mut members, bytes) = (start().await, content(400_000));
+    let cid = add(&members.peers[0], "chunker=size-4096", &bytes).await;
+    for seed in 0..4 {
+        let is_pinned = async || statuses(&members, &cid).await == ["pinned"; 3];
+        eventually("every member pins it", is_pinned)
+            .await
+            .unwrap_or_else(|e| panic!("{e}\n{}", members.logs()));
+        let mut chance = Chance::new(seed);
+        if seed % 2 == 0 {
+            members.peers[2].kill();
+        } else {
+            assert!(members.peers[2].stop().await.success());
+        }
+        for path in files_in(&members.peers[2].path("ipfs/blocks"))
+            .into_iter()
+            .filter(|path| !path.ends_with("reserve"))
+        {
+            let mut file = fs::read(&path).unwrap();
+            let at = chance.below(file.len().max(1));
+            let end = file.len().min(at + 1 + chance.below(9000));
+            match chance.below(4) {
+                0 => file[at..end].iter_mut().for_each(|byte| *byte ^= 0x10),
+                1 => file[at..end].fill(0),
+                2 => file.truncate(at),
+                _ => {
+                    fs::remove_file(&path).unwrap();
+                    continue;
+                }
+            }
+            fs::write(&path, file).unwrap();
+        }
+        members.peers[2].start().await;
+        connect_node(&members, 2, 0).await;
+        let is_whole = async || {
+            call_node(&members, 2, &format!("pin/ls?arg={cid}")).await.0 == 200
+                && holds(&members, 2, &cid, &bytes).await
+        };
+        eventually("the member is whole", is_whole)
+            .await
+            .unwrap_or_else(|e| panic!("seed {seed}: {e}\n{}", members.logs()));
+    }
+}
