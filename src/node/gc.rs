@@ -39,6 +39,7 @@ pub(super) struct Collector {
     /// Held for a whole collection. It has the last automatic one if that did not free enough.
     running: Mutex<Option<auto::Attempt>>,
     is_requested: AtomicBool,
+    has_kept_garbage: AtomicBool,
     pub(super) n_collections: AtomicU64,
     pub(super) collected_bytes: AtomicU64,
 }
@@ -49,9 +50,15 @@ impl Collector {
             policy: auto::Policy::of(config),
             running: Mutex::default(),
             is_requested: AtomicBool::new(false),
+            has_kept_garbage: AtomicBool::new(false),
             n_collections: AtomicU64::new(0),
             collected_bytes: AtomicU64::new(0),
         }
+    }
+
+    /// Returns whether the last collection has met a missing DAG node.
+    pub(super) fn has_kept_garbage(&self) -> bool {
+        self.has_kept_garbage.load(Ordering::Relaxed)
     }
 
     pub(super) fn is_automatic(&self) -> bool {
@@ -222,6 +229,7 @@ impl<'a> Collection<'a> {
 
     /// Ends the collection, and returns the error about a missing DAG node.
     fn end(self) -> Option<Error> {
+        self.repo.collector().has_kept_garbage.store(self.gap.is_some(), Ordering::Relaxed);
         let (_, error) = self.gap?;
         // The repair may not know about the block yet.
         if !self.repo.blocks().health.needs_pin_check() {

@@ -30,7 +30,7 @@ const MAX_REPAIRS: usize = 16;
 const CHECK_EVERY: Duration = Duration::from_secs(2);
 /// Number of checks without progress after which a repair makes way for others.
 const MAX_STALLED_CHECKS: u32 = 15;
-/// Pause between two rounds.
+/// Minimum pause between two rounds.
 const PAUSE: Duration = Duration::from_millis(500);
 
 /// What a traversal has found to be missing.
@@ -51,8 +51,10 @@ pub(super) async fn run(core: Arc<Core>, damage: Arc<Damage>) {
             let _ = losses.changed().await;
             continue;
         }
-        let repo = core.repo.clone();
-        match blocking(move || survey(&repo)).await {
+        let (repo, started_at) = (core.repo.clone(), tokio::time::Instant::now());
+        let surveyed = blocking(move || survey(&repo)).await;
+        let took = started_at.elapsed();
+        match surveyed {
             Ok(survey) => {
                 let is_partial = survey.n_unlisted > 0 || !survey.mfs_blocks.is_empty();
                 publish(&damage, &survey);
@@ -65,7 +67,8 @@ pub(super) async fn run(core: Arc<Core>, damage: Arc<Damage>) {
             }
             Err(cause) => debug!(target: "node", "the pins cannot be checked yet: {cause}"),
         }
-        sleep(PAUSE).await;
+        // A traversal of a large store must not run all the time.
+        sleep(PAUSE.max(took)).await;
     }
 }
 
@@ -163,7 +166,7 @@ async fn repair_all(core: &Arc<Core>, damage: &Damage, survey: Survey) {
         };
         let before = root().await;
         while root().await == before {
-            sleep(CHECK_EVERY * MAX_STALLED_CHECKS).await;
+            sleep(CHECK_EVERY).await;
         }
     };
     tokio::select! {

@@ -55,7 +55,7 @@ pub struct StoreMonitor {
 }
 
 impl StoreMonitor {
-    /// Returns the current counters and faults. Does not block.
+    /// Returns the current counters and faults. Reads no file.
     pub fn status(&self) -> StoreStatus {
         let Some(repo) = self.repo.upgrade() else { return StoreStatus::default() };
         let (blocks, health, damage) = (repo.blocks(), &repo.blocks().health, &self.damage);

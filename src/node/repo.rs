@@ -137,7 +137,12 @@ impl Repo {
     pub(super) fn rebuild_index(args: &RepoArgs) -> Result<Stat, Error> {
         let inner = Inner::open(args, true)?;
         recovery::maintain(&inner.blocks, false)?;
-        Ok(inner.blocks.stat())
+        match inner.blocks.faults().first() {
+            Some(fault) => {
+                Err(Error::message(format!("the index was rebuilt, but lacks some blocks. {fault}")))
+            }
+            None => Ok(inner.blocks.stat()),
+        }
     }
 
     /// Ends the long jobs and saves the index, so that the next start need not scan the blocks that were written last.
@@ -215,7 +220,14 @@ impl Repo {
         }
         let Some(refusal) = self.blocks().put(&all)? else { return Ok(()) };
         gc::make_space(self, refusal.n_bytes);
-        self.blocks().put(&all)?.map_or(Ok(()), |refusal| Err(refusal.error))
+        match self.blocks().put(&all)? {
+            Some(refusal) if self.collector().has_kept_garbage() => Err(Error::Write(format!(
+                "{}; a pin or the MFS lacks blocks, which keeps older garbage from being collected, so add its content again or \
+         remove it (see `ipfs-cluster-ctl health summary`)",
+                refusal.error
+            ))),
+            refusal => refusal.map_or(Ok(()), |refusal| Err(refusal.error)),
+        }
     }
 
     /// Removes blocks, even if they are pinned.
@@ -331,13 +343,17 @@ impl Inner {
         }
         let reader = legacy::open(&dir)?;
         let ballast = Ballast::new(&dir, if cfg!(test) { 4096 } else { files::BALLAST_BYTES });
-        let is_first_start = !disk::is_initialized(&dir);
-        let catalog = Arc::new(Catalog::open(&dir, is_first_start, ballast.clone()).map_err(failed)?);
+        let mut other_dirs =
+            args.blockstore.directories.iter().map(|other| args.config_dir.join(&other.path));
+        other_dirs.clone().try_for_each(|other| disk::claim(&other, &args.owner)).map_err(Error::Start)?;
+        let has_packs = disk::has_packs(&dir) || other_dirs.any(|other| disk::has_packs(&other));
+        let (catalog, is_first_start) = Catalog::open(&dir, has_packs, ballast.clone()).map_err(failed)?;
+        let catalog = Arc::new(catalog);
         disk::initialize(&dir).map_err(failed)?;
         let others = args.blockstore.directories.iter().map(|other| prepare(args, other, &catalog));
         let others = others.collect::<Result<_, _>>()?;
         legacy::import(reader.as_ref(), &catalog, super::lease::stamp_before(Duration::ZERO))?;
-        let is_new = is_first_start && reader.is_none();
+        let is_new = is_first_start && !has_packs && reader.is_none();
         let blocks = Arc::new(
             Blocks::open(&dir, args.max_bytes, others, reader, ballast, is_first_start).map_err(failed)?,
         );
@@ -363,14 +379,11 @@ fn prepare(args: &RepoArgs, directory: &BlockDirectory, catalog: &Catalog) -> Re
             dir.display()
         )));
     }
-    let is_first_use = catalog.get(&key)?.is_none();
-    if is_first_use {
+    if catalog.get(&key)?.is_none() {
         disk::initialize(&dir).map_err(|cause| {
             Error::Start(format!("creating the block directory {}: {cause}", dir.display()))
         })?;
-    }
-    disk::claim(&dir, &args.owner).map_err(Error::Start)?;
-    if is_first_use {
+        disk::claim(&dir, &args.owner).map_err(Error::Start)?;
         catalog.set(vec![(key, Some(Vec::new()))])?;
     }
     Ok((dir, directory.max_bytes))

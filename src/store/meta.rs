@@ -144,14 +144,13 @@ pub const REMOVED_TIME_PREFIX: &[u8] = b"removed/at/";
 
 // The embedded IPFS node, which has a database of its own.
 
-/// Embedded node: the number of stored blocks (`u64`).
+/// Embedded node of earlier releases: the number of stored blocks (`u64`).
 pub const NODE_BLOCK_COUNT: &[u8] = b"node/objects";
 
-/// Embedded node: the total size of the stored blocks in bytes (`u64`).
+/// Embedded node of earlier releases: the total size of the stored blocks in bytes (`u64`).
 pub const NODE_BLOCK_BYTES: &[u8] = b"node/bytes";
 
-/// Embedded node: a logical clock (`u64`) that tells garbage collection which blocks were written during an operation
-/// that is still running.
+/// Embedded node of earlier releases: a logical clock (`u64`) for garbage collection.
 pub const NODE_SEQUENCE: &[u8] = b"node/sequence";
 
 /// Embedded node: the CID of the root of the mutable file system (MFS).

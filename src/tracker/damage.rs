@@ -14,6 +14,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tracing::error;
 
+use super::operation::Resumed;
 use super::retry::{Cause, Failure};
 use super::{Shared, Tracker};
 
@@ -25,9 +26,15 @@ pub(super) fn failure() -> Failure {
     Failure { cause: Cause::Damaged, text: "the node is fetching them again".to_owned() }
 }
 
+/// Returns whether a pin was on the list before a restart. It is retried at once, because its disk may be back.
+pub(super) fn was_listed(row: &Resumed) -> bool {
+    row.retry_state.reason.contains(&failure().text)
+}
+
 impl Tracker {
     /// Follows the IPFS node's list of the pins that lack blocks, starting with its current value. Call this only once.
     pub fn follow_damaged_pins(&self, mut list: watch::Receiver<Arc<[Cid]>>) {
+        self.shared.checks.get_or_init(super::vouch::Checks::new);
         let shared = Arc::clone(&self.shared);
         self.shared.tasks.spawn_until_stopped("tracker damaged pins", async move {
             loop {

@@ -52,6 +52,7 @@ mod spill;
 mod status;
 #[cfg(test)]
 mod tests;
+mod vouch;
 mod worker;
 
 use std::collections::{HashMap, HashSet};
@@ -194,6 +195,8 @@ struct Shared {
     probe_interval: Duration,
     reports: OnceLock<Reports>,
     replica_check: OnceLock<Arc<dyn ReplicaCheck>>,
+    /// The checks of replicas for other peers. It is set only if the daemon is the embedded IPFS node.
+    checks: OnceLock<vouch::Checks>,
     replica_retained: Notify,
     aborted_pins: aborted::AbortedPins,
     daemon_watch: DaemonWatch,
@@ -290,6 +293,7 @@ impl Tracker {
             probe_interval: Duration(args.max_retry_pause.0.min(NOT_TRIED_BACKOFF.0)),
             reports: OnceLock::new(),
             replica_check: OnceLock::new(),
+            checks: OnceLock::new(),
             replica_retained: Notify::new(),
             aborted_pins: aborted::AbortedPins::default(),
             released: Notify::new(),

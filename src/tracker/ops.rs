@@ -207,7 +207,7 @@ impl Ops {
             return;
         }
         // The stored retry time is capped, in case the clock was wrong when it was written.
-        let latest = now.add(self.limits.retry.max_pause);
+        let latest = if super::damage::was_listed(&row) { now } else { now.add(self.limits.retry.max_pause) };
         let next_at = row.retry_state.next_at.map(|at| if at < latest { at } else { latest });
         self.n_failures += 1;
         let retry_state = RetryState { next_at, number: self.n_failures, ..row.retry_state };

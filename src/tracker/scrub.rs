@@ -186,15 +186,25 @@ impl Shared {
         if is_elsewhere || self.ipfs.is_cluster() || self.lock().ops.get(&cid).is_some() {
             return Check::Skipped;
         }
-        match self.ipfs.verify(pin).await {
-            Ok(Verified::Whole) => debug!(target: "pintracker", %cid, "every block is there"),
+        match self.verify(pin).await {
             // A pin that the daemon has lost entirely is not handled here; background reconciliation pins it again.
-            Ok(Verified::NotPinned) => debug!(target: "pintracker", %cid, "not pinned on the daemon"),
-            Ok(Verified::Damaged(message)) => self.on_damaged(cid, message),
+            Ok(is_whole) => debug!(target: "pintracker", %cid, is_whole, "checked"),
             Err(cause @ kubo::Error::Unreachable { .. }) if !cause.is_late() => return Check::Failed,
             Err(cause) => debug!(target: "pintracker", %cid, "could not be checked: {cause}"),
         }
         Check::Ran
+    }
+
+    /// Makes the daemon read every block of a pin, and returns whether it has them all. A damaged pin is marked as failed.
+    pub(super) async fn verify(&self, pin: &Pin) -> Result<bool, kubo::Error> {
+        Ok(match self.ipfs.verify(pin).await? {
+            Verified::Whole => true,
+            Verified::NotPinned => false,
+            Verified::Damaged(message) => {
+                self.on_damaged(pin.cid, message);
+                false
+            }
+        })
     }
 
     /// Marks an allocated pin as failed and schedules its repair, unless the CID already has an operation.

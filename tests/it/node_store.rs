@@ -21,6 +21,16 @@ fn files_in(dir: &Path) -> Vec<PathBuf> {
     paths.into_iter().flat_map(|path| if path.is_dir() { files_in(&path) } else { vec![path] }).collect()
 }
 
+/// Changes one bit of a member's replica of a file.
+fn change_one_bit(members: &Members, member: usize, bytes: &[u8]) {
+    let find =
+        |path: PathBuf| Some((memchr::memmem::find(&fs::read(&path).unwrap(), &bytes[1000..1064])?, path));
+    let (at, pack) =
+        files_in(&members.peers[member].path("ipfs/blocks/packs")).into_iter().find_map(find).unwrap();
+    let pack = fs::File::options().write(true).open(pack).unwrap();
+    std::os::unix::fs::FileExt::write_all_at(&pack, &[bytes[1000] ^ 1], at as u64).unwrap();
+}
+
 async fn holds(members: &Members, at: usize, cid: &str, bytes: &[u8]) -> bool {
     // `cat` would break off its response at a missing block.
     let (_, bad_pins) = call_node(members, at, "pin/verify").await;
@@ -36,12 +46,7 @@ async fn changed_bit_in_the_only_replica_is_reported_until_the_content_is_added_
         async |wanted: &str| statuses(&members, &cid).await.iter().any(|status| status == wanted);
     eventually("it is pinned", async || has_status("pinned").await).await.unwrap();
 
-    let find =
-        |path: PathBuf| Some((memchr::memmem::find(&fs::read(&path).unwrap(), &bytes[1000..1064])?, path));
-    let (at, pack) =
-        files_in(&members.peers[0].path("ipfs/blocks/packs")).into_iter().find_map(find).unwrap();
-    let pack = fs::File::options().write(true).open(pack).unwrap();
-    std::os::unix::fs::FileExt::write_all_at(&pack, &[bytes[1000] ^ 1], at as u64).unwrap();
+    change_one_bit(&members, 0, &bytes);
     eventually("the scrub finds it", async || has_status("pin_error").await).await.unwrap();
     let summary = async || members.peers[1].rest("GET", "/health/summary").await.documents().remove(0);
     eventually("another member reports it", async || summary().await["state"] == "data_unavailable")
@@ -98,4 +103,22 @@ async fn member_heals_from_other_replicas_after_random_damage_to_every_file() {
             .await
             .unwrap_or_else(|e| panic!("seed {seed}: {e}\n{}", members.logs()));
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn lowering_the_factor_keeps_the_content_although_the_remaining_replica_is_corrupt() {
+    // Nothing reads the corrupt block before the other peers want to release their replicas.
+    let (members, bytes) = (start_with(|_, _| ()).await, content(600_000));
+    let cid = add(&members.peers[0], "", &bytes).await;
+    eventually("every member pins it", async || statuses(&members, &cid).await == ["pinned"; 3])
+        .await
+        .unwrap();
+    change_one_bit(&members, 0, &bytes);
+    let target =
+        format!("/pins/{cid}?replication-min=1&replication-max=1&user-allocations={}", members.peers[0].id());
+    assert_eq!(members.peers[0].rest("POST", &target).await.status, 200);
+    let is_released = async |at: usize| call_node(&members, at, &format!("pin/ls?arg={cid}")).await.0 == 500;
+    eventually("the others release it", async || is_released(1).await && is_released(2).await).await.unwrap();
+    assert_eq!(members.peers[0].rest("POST", "/ipfs/gc").await.status, 200);
+    assert!(holds(&members, 0, &cid, &bytes).await);
 }

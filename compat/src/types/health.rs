@@ -133,7 +133,7 @@ pub enum ProblemKind {
     PeerOffline,
     /// A member's IPFS daemon does not respond.
     DaemonDown,
-    /// A member's IPFS repository is full or nearly full, or its database is full.
+    /// A member's IPFS repository is full or nearly full, its database is full, or its block store has a fault.
     DiskFull,
     /// The Raft cluster has no leader.
     QuorumLost,

@@ -122,7 +122,7 @@ mod tests {
                 let random = hash(&step.to_be_bytes());
                 let name = (random % 150).to_string().into_bytes();
                 // The directory first grows, and then shrinks until it is almost empty.
-                let is_set = (random >> 32) % 4 > 0 && step < 600;
+                let is_set = !(random >> 32).is_multiple_of(4) && step < 600;
                 let target = is_set.then(|| (cids.raw(&step.to_be_bytes()), step));
                 let mut next = nodes.last().map(|root| root.block.cid);
                 blocks.extend(nodes.into_iter().map(|node| (node.block.cid, node.block.data)));

@@ -134,9 +134,18 @@ impl Blocks {
         self.index.pack(LEGACY_PACK).map_or(0, |pack| pack.live.n_bytes)
     }
 
-    /// Describes the directories that are out of use or have read errors.
+    /// Describes the directories that are out of use, cannot be emptied or have read errors.
     pub(crate) fn faults(&self) -> Vec<String> {
         let mut faults = Vec::from_iter(self.disks.iter().filter_map(Disk::fault));
+        for (i, disk) in self.disks.iter().enumerate() {
+            let n_left = self.used_on(i);
+            if disk.max_bytes == 0 && n_left > self.space() {
+                let (dir, n_left) = (disk.dir.display(), cluster_compat::go::size::bytes(n_left));
+                faults.push(format!(
+                    "The other block directories lack space for the {n_left} in {dir}. Raise their limits."
+                ));
+            }
+        }
         let packs = self.index.packs();
         if let Some(pack) =
             packs.by_id.values().find(|pack| pack.is_partly_indexed || !pack.unreadable.is_empty())

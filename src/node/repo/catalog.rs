@@ -81,10 +81,11 @@ impl Transaction<'_> {
 }
 
 impl Catalog {
-    /// Loads the catalog. Unless `is_new` is set, a missing journal counts as a loss.
-    pub(super) fn open(dir: &Path, is_new: bool, ballast: Ballast) -> io::Result<Self> {
+    /// Loads or creates the catalog, and also returns whether it was created. That counts as a loss if `has_blocks`.
+    pub(super) fn open(dir: &Path, has_blocks: bool, ballast: Ballast) -> io::Result<(Self, bool)> {
         let (rows, mut journal, has_loss) = load(dir)?;
-        if has_loss || (!is_new && journal.next_number == 0) {
+        let is_new = journal.next_number == 0;
+        if has_loss || (is_new && has_blocks) {
             error!(target: "node", "both copies of the catalog in {} are damaged, so pins may be lost", dir.display());
             rows.set_and_spill(LOSS_KEY.to_vec(), Some(Vec::new()));
         }
@@ -96,15 +97,8 @@ impl Catalog {
         }
         let has_loss = AtomicBool::new(rows.get(LOSS_KEY)?.is_some());
         let (rows, journal, jobs) = (RwLock::new(Arc::new(rows)), Mutex::new(journal), GroupCommit::new());
-        Ok(Self {
-            dir: dir.to_owned(),
-            rows,
-            journal,
-            jobs,
-            needs_reload: AtomicBool::new(false),
-            has_loss,
-            ballast,
-        })
+        let (dir, needs_reload) = (dir.to_owned(), AtomicBool::new(false));
+        Ok((Self { dir, rows, journal, jobs, needs_reload, has_loss, ballast }, is_new))
     }
 
     /// Returns whether records were lost from both copies. It does not block.

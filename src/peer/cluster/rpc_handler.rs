@@ -6,7 +6,7 @@ use async_trait::async_trait;
 use base::task::Tasks;
 use bytes::Bytes;
 use cluster_compat::config;
-use cluster_compat::types::{Cid, Party, PeerId, PinInfo, Replica, TrackerStatus, Version};
+use cluster_compat::types::{Cid, Party, PeerId, PinInfo, TrackerStatus, Version};
 use futures::stream::BoxStream;
 use futures::{FutureExt as _, StreamExt as _, TryFutureExt as _, stream};
 use net::rpc::{Arguments, Call, Failure, Handler, Outcome, Outcomes};
@@ -192,8 +192,8 @@ impl Handler for RpcHandler {
                 Ok(DONE.to_vec())
             }
             Call::Holds => {
-                let replica = Replica::of(&self.tracker.status(&cid(&argument)?).await.short);
-                Ok(Writer::one(|out| out.bool(replica.counts())))
+                let holds = self.tracker.vouches_for(&cid(&argument)?).await;
+                Ok(Writer::one(|out| out.bool(holds)))
             }
             Call::AddPeer => {
                 self.consensus.add_peer(peer(&argument)?).await.map_err(method)?;

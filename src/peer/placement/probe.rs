@@ -103,19 +103,19 @@ impl Probe {
         reply
     }
 
-    /// Returns whether a peer confirms that it has pinned a CID.
+    /// Returns whether a peer confirms that it has pinned a CID, and has verified the blocks if it can.
     async fn confirms(&self, peer: PeerId, cid: &Cid) -> bool {
         match self.status(peer, cid).await {
-            Ok(short) => Replica::of(&short).counts(),
-            // A peer that does not trust this one refuses `Status`, but still reveals through `Holds` whether it has
-            // the pin.
-            Err(rpc::Error::Authorization(_)) => match self.call_about(peer, Call::Holds, cid).await {
-                Ok(reply) => Reader::new(&reply).bool().unwrap_or(false),
-                // Go peers do not implement the `Holds` call. They are assumed to have the pin, because otherwise an
-                // untrusted peer could never remove its own replica.
-                Err(rpc::Error::Server(_)) => true,
-                Err(_) => false,
-            },
+            Ok(short) if Replica::of(&short).counts() => {}
+            // A peer that does not trust this one refuses `Status`, but still responds to `Holds`.
+            Err(rpc::Error::Authorization(_)) => {}
+            Ok(_) | Err(_) => return false,
+        }
+        match self.call_about(peer, Call::Holds, cid).await {
+            Ok(reply) => Reader::new(&reply).bool().unwrap_or(false),
+            // Go peers do not implement the `Holds` call. Even one that has refused `Status` is assumed to have the pin,
+            // because otherwise an untrusted peer could never remove its own replica.
+            Err(rpc::Error::Server(_)) => true,
             Err(_) => false,
         }
     }

@@ -8,7 +8,7 @@ use std::process::Command;
 
 use cluster_compat::testing::kubo::FakeKubo;
 use cluster_compat::testing::skip;
-use test_support::{Peer, SECRET, cid, eventually, send, service, with_file, write_script};
+use test_support::{Peer, SECRET, cid, eventually, send, service, write_script};
 
 use crate::backup::{MODES, exported, import, names, peer_of, pins_file, run, succeeded};
 

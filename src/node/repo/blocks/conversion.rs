@@ -43,8 +43,9 @@ pub(super) fn index_legacy(store: &Blocks) -> Result<(), Error> {
         store.check_running()?;
         let Leaf::Rows(_, rows) = leaf else {
             if leaf == Leaf::Damaged {
-store.health.record_unknown_loss();
-                warn!(target: "node", "a page of {} is damaged, so its blocks are lost", store.pack_path(LEGACY_PACK).display());
+                store.health.record_unknown_loss();
+                let path = store.pack_path(LEGACY_PACK);
+                warn!(target: "node", "a page of {} is damaged, so its blocks are lost", path.display());
             }
             return Ok(());
         };

@@ -26,9 +26,10 @@ pub(in crate::repo) fn legacy_dir(dir: &Path) -> PathBuf {
     dir.join("legacy")
 }
 
-/// Returns whether a directory has been prepared for packs.
-pub(in crate::repo) fn is_initialized(dir: &Path) -> bool {
-    dir.join(PACKS).exists()
+/// Returns whether a directory has pack files.
+pub(in crate::repo) fn has_packs(dir: &Path) -> bool {
+    let mut files = fs::read_dir(dir.join(PACKS)).into_iter().flatten().flatten();
+    files.any(|file| file.path().extension().is_some_and(|extension| extension == "pack"))
 }
 
 /// Creates the subdirectory for packs. A directory without it is offline, so that an empty mount point gets no blocks.

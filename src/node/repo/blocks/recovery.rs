@@ -32,7 +32,7 @@ pub(super) fn start(store: &Blocks, summary: Option<Summary>, is_new: bool) -> i
         Some(summary) if summary.needs_pin_check => store.health.request_pin_check(),
         Some(_) => {}
         None if has_packs => {
-            warn!(target: "node", "the block index is missing or damaged, and is rebuilt from the pack files");
+            warn!(target: "node", "there is no usable block index, so it is built from the pack files");
             store.health.start_rebuild();
         }
         // Without a manifest, a crash would look like the loss of the index. A full disk must not prevent the start.
@@ -86,10 +86,10 @@ pub(super) fn update_packs(store: &Blocks, writer: &mut Writer) -> io::Result<()
         }
     });
     if lost.n_objects > 0 {
-        error!(target: "node", "the pack files of {} blocks ({}) are missing", lost.n_objects, size::bytes(lost.n_bytes));
+        error!(target: "node", "the pack files of {} blocks ({}) are missing; check that all disks are mounted and listed in ipfs_connector.blockstore.directories", lost.n_objects, size::bytes(lost.n_bytes));
     }
     if lost.n_objects > 0 || has_lost_records {
-        store.health.record_loss(lost.n_objects);
+        store.health.record_loss(0);
     }
     writer.count_bytes(0);
     Ok(())

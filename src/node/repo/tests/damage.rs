@@ -29,7 +29,7 @@ fn damage(path: &Path, chance: &mut Chance) {
     let Ok(file) = File::options().write(true).open(path) else { return };
     let len = file.metadata().unwrap().len() as usize;
     let at = chance.below(len.max(1));
-    let n_bytes = (1 + chance.below(if at % 2 == 0 { 4 } else { 9000 })).min(len - at);
+    let n_bytes = (1 + chance.below(if at.is_multiple_of(2) { 4 } else { 9000 })).min(len - at);
     match chance.below(6) {
         0 | 1 => file
             .write_all_at(&Vec::from_iter((0..n_bytes).map(|_| chance.below(256) as u8)), at as u64)
@@ -171,4 +171,17 @@ fn catalog_takes_each_record_from_the_intact_copy_and_reports_a_loss_from_both()
     );
     gc::collect(&repo, |_| {}).unwrap();
     assert!(!repo.has_lost_pins() && repo.get(&lost.cid).unwrap().is_none());
+}
+
+#[test]
+fn pins_are_checked_after_the_loss_of_the_packs_together_with_the_index() {
+    let dir = tempfile::tempdir().unwrap();
+    let args = args(dir.path(), 1 << 30);
+    fill(&open(&args), &mut Chance::new(3));
+    for lost in ["blocks/packs", "blocks/index"] {
+        fs::remove_dir_all(dir.path().join(lost)).unwrap();
+    }
+    let repo = open(&args);
+    assert!(repo.blocks().health.needs_pin_check() && !repo.is_new());
+    assert_eq!(repo.pins().all().count(), 12);
 }

@@ -70,3 +70,13 @@ fn directory_of_another_node_and_a_directory_named_twice_are_refused() {
     args.blockstore.directories.push(BlockDirectory { path: "blocks/../other".into(), max_bytes: 1 });
     assert!(Repo::open(&args).err().unwrap().to_string().contains("already in use"));
 }
+
+#[test]
+fn loss_of_the_first_disk_suspends_the_collection_of_the_others() {
+    let dir = tempfile::tempdir().unwrap();
+    let args = two_disks(dir.path());
+    fill(&open(&args), 8);
+    fs::remove_dir_all(dir.path().join("blocks")).unwrap();
+    let repo = open(&args);
+    assert!(repo.has_lost_pins() && repo.stat().n_objects == 8);
+}

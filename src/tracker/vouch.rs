@@ -1,0 +1,93 @@
+//! Verifies a replica before another peer releases its own, because corruption stays unnoticed until a block is read.
+//!
+//! A large replica takes longer to read than the other peer waits. The check then continues in the background, and the
+//! other peer gets the result when it asks again.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use cluster_compat::types::{Cid, Replica};
+use parking_lot::Mutex;
+use tokio::sync::{Semaphore, watch};
+use tokio::time::{Instant, timeout};
+
+use super::Tracker;
+
+/// How long a question waits for the check.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
+/// Time after which a result is forgotten if nobody has asked for it. A peer that retains a replica asks every 10 s.
+const FORGET_AFTER: Duration = Duration::from_secs(30);
+/// Maximum number of replicas that are read at a time.
+const MAX_RUNNING: usize = 4;
+/// Maximum number of results that are kept.
+const MAX_KEPT: usize = 4096;
+
+/// The running and the recent checks.
+pub(super) struct Checks {
+    slots: Arc<Semaphore>,
+    /// The lock is never held across an await.
+    by_cid: Mutex<HashMap<Cid, Check>>,
+}
+
+struct Check {
+    is_whole: watch::Receiver<Option<bool>>,
+    asked_at: Instant,
+}
+
+impl Checks {
+    pub(super) fn new() -> Self {
+        Self { slots: Arc::new(Semaphore::new(MAX_RUNNING)), by_cid: Mutex::default() }
+    }
+
+    /// Returns a check that is running or has recently succeeded.
+    fn current(&self, cid: &Cid) -> Option<watch::Receiver<Option<bool>>> {
+        let mut by_cid = self.by_cid.lock();
+        let check = by_cid.get_mut(cid)?;
+        let is_current = check
+            .is_whole
+            .borrow()
+            .is_none_or(|is_whole| is_whole && check.asked_at.elapsed() < FORGET_AFTER);
+        is_current.then(|| {
+            check.asked_at = Instant::now();
+            check.is_whole.clone()
+        })
+    }
+
+    fn insert(&self, cid: Cid, is_whole: watch::Receiver<Option<bool>>) {
+        let mut by_cid = self.by_cid.lock();
+        if by_cid.len() >= MAX_KEPT {
+            by_cid.retain(|_, check| check.is_whole.borrow().is_none());
+        }
+        by_cid.insert(cid, Check { is_whole, asked_at: Instant::now() });
+    }
+}
+
+impl Tracker {
+    /// Returns whether another peer may rely on this peer's replica. The embedded IPFS node first reads all of its
+    /// blocks. Kubo is only asked for the pin, because it does not verify what it reads.
+    pub async fn vouches_for(&self, cid: &Cid) -> bool {
+        if !Replica::of(&self.status(cid).await.short).counts() {
+            return false;
+        }
+        let Some(checks) = self.shared.checks.get() else { return true };
+        let is_whole = async {
+            let mut result = match checks.current(cid) {
+                Some(result) => result,
+                None => {
+                    let pin = self.shared.pinset.get(cid).ok()??;
+                    let slot = Arc::clone(&checks.slots).acquire_owned().await.ok()?;
+                    let (shared, (done, result)) = (Arc::clone(&self.shared), watch::channel(None));
+                    checks.insert(*cid, result.clone());
+                    self.shared.tasks.spawn_until_stopped("tracker replica check", async move {
+                        done.send_replace(Some(matches!(shared.verify(&pin).await, Ok(true))));
+                        drop(slot);
+                    });
+                    result
+                }
+            };
+            *result.wait_for(Option::is_some).await.ok()?
+        };
+        timeout(RESPONSE_TIMEOUT, is_whole).await == Ok(Some(true))
+    }
+}
