@@ -217,6 +217,7 @@ pub(super) async fn build(mut args: RunArgs) -> Result<RunningPeer, Error> {
     cluster.set_gateways(node.as_ref().map_or(&[], Node::gateways));
     if let Some(node) = &node {
         node.set_holders(Box::new(cluster.holders()));
+        node.set_members(Box::new(cluster.member_daemons()));
         let store = node.store();
         cluster.set_store_report(move || super::embedded::store_report(store.status()));
     }

@@ -1,7 +1,7 @@
 //! Starts a peer's embedded IPFS node. The other components depend on it, so it starts first and stops last.
 
 use cluster_compat::config::Config;
-use node::{Node, NodeArgs, StoreStatus};
+use node::{Node, NodeArgs, NodeOptions, StoreStatus};
 use tracing::{info, warn};
 use wire::health::StoreReport;
 
@@ -24,7 +24,7 @@ pub(super) async fn start(args: &mut RunArgs) -> Result<Option<Node>, Error> {
         keypair: None,
         is_alone: false,
     };
-    let node = Node::start_with(node_args, config.blockstore.value.clone()).await;
+    let node = Node::start_with(node_args, NodeOptions::from(&*config)).await;
     let node = node.map_err(Error::step("starting the embedded IPFS node"))?;
     warn_of_other_daemons(config);
     config.ipfshttp.node_multiaddress = node.socket().clone();

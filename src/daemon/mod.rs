@@ -34,9 +34,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use cluster_compat::api::ClusterApi;
-use cluster_compat::config::{Blockstore, Config, Identity};
+use cluster_compat::config::{Config, Identity};
 use cluster_compat::types::Multiaddr;
-use node::{Node, NodeArgs};
+use node::{Node, NodeArgs, NodeOptions};
 use peer::cluster::End;
 use tracing::error;
 
@@ -142,18 +142,18 @@ async fn database_failure() -> Error {
 
 /// Runs an IPFS node without a cluster peer, until a signal or a shutdown request on its RPC API stops it.
 pub async fn run_node(args: NodeArgs, announce: impl FnOnce(&Node)) -> Result<(), Error> {
-    run_node_with(args, Blockstore::default(), announce).await
+    run_node_with(args, NodeOptions::default(), announce).await
 }
 
-/// Like [`run_node`], with settings for the block store.
+/// Like [`run_node`], with the other sections of the configuration.
 pub(crate) async fn run_node_with(
     args: NodeArgs,
-    blockstore: Blockstore,
+    options: NodeOptions,
     announce: impl FnOnce(&Node),
 ) -> Result<(), Error> {
     allow_open_files();
     let mut signals = signals::Signals::listen().map_err(Error::step("listening for signals"))?;
-    let node = Node::start_with(args, blockstore).await.map_err(Error::step("starting the IPFS node"))?;
+    let node = Node::start_with(args, options).await.map_err(Error::step("starting the IPFS node"))?;
     announce(&node);
     if let Err(cause) = notify::ready("The IPFS node is ready") {
         tracing::warn!(target: "service", "notifying systemd: {cause}");

@@ -69,7 +69,7 @@ use std::sync::Arc;
 
 use base::task::{GRACE, Tasks};
 use bytes::Bytes;
-use cluster_compat::config::{Blockstore, Embedded, Env, Identity};
+use cluster_compat::config::{Blockstore, Config, Embedded, Env, Identity, NodeNetwork};
 use cluster_compat::http::conn::{self, ConnOptions};
 use cluster_compat::http::listen::Listener;
 use cluster_compat::types::{Block, Cid, Multiaddr};
@@ -93,6 +93,7 @@ use self::repo::{Pin, PinKind, Repo, RepoArgs};
 use self::rpc::Access;
 pub use self::rpc::rpc_signatures;
 use self::source::Source;
+pub use self::swarm::Members;
 use self::swarm::{Swarm, SwarmArgs};
 
 /// File name of the RPC's Unix socket in the configuration directory.
@@ -180,9 +181,26 @@ pub struct NodeArgs {
     pub is_alone: bool,
 }
 
+/// The sections of the configuration that the node uses besides `ipfs_connector.embedded`.
+#[derive(Debug, Clone, Default)]
+#[non_exhaustive]
+pub struct NodeOptions {
+    /// The `ipfs_connector.blockstore` section.
+    pub blockstore: Blockstore,
+    /// The `ipfs_connector.network` section.
+    pub network: NodeNetwork,
+}
+
+impl From<&Config> for NodeOptions {
+    fn from(config: &Config) -> Self {
+        Self { blockstore: config.blockstore.value.clone(), network: config.network.value.clone() }
+    }
+}
+
 /// State of the node that all RPC and gateway requests share.
 struct Core {
     config: Embedded,
+    network: NodeNetwork,
     repo: Repo,
     swarm: Swarm,
     fetcher: Arc<Fetcher>,
@@ -254,13 +272,14 @@ pub struct Node {
 }
 
 impl Node {
-    /// Starts the node like [`Self::start_with`], with the default settings of the block store.
+    /// Starts the node like [`Self::start_with`], with the default options.
     pub async fn start(args: NodeArgs) -> Result<Self, Error> {
-        Self::start_with(args, Blockstore::default()).await
+        Self::start_with(args, NodeOptions::default()).await
     }
 
     /// Opens the repository, starts the swarm, and serves the RPC and the gateway.
-    pub async fn start_with(args: NodeArgs, blockstore: Blockstore) -> Result<Self, Error> {
+    pub async fn start_with(args: NodeArgs, options: NodeOptions) -> Result<Self, Error> {
+        let NodeOptions { blockstore, network } = options;
         let NodeArgs { mut config, folder: dir, keypair, is_alone } = args;
         let node_dir = config.path(&dir);
         cluster_compat::config::make_folder(&node_dir).map_err(Error::Start)?;
@@ -310,6 +329,7 @@ impl Node {
         let peering = Peering::start(swarm.clone(), &peer_lists.get().peering, tasks.clone())?;
         let core = Arc::new(Core {
             config,
+            network,
             repo,
             swarm,
             fetcher,
@@ -380,6 +400,11 @@ impl Node {
     /// Sets the function that names the IPFS nodes to ask first for a DAG. Only the first call has an effect.
     pub fn set_holders(&self, holders: Holders) {
         let _ = self.core.fetcher.holders.set(holders);
+    }
+
+    /// Sets the function that names the IPFS nodes of the other members. Only the first call has an effect.
+    pub fn set_members(&self, members: Members) {
+        self.core.swarm.set_members(members);
     }
 
     /// Returns the number of stored blocks and their total size in bytes.

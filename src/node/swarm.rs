@@ -1,6 +1,6 @@
 //! The node's libp2p swarm: a `net` instance that is open to all IPFS peers, and the operations that the node uses.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use base::task::Tasks;
@@ -38,6 +38,9 @@ const PING_BYTES: usize = 32;
 /// Timeout of one ping. Go: Kubo `ping.go`, `kPingTimeout`.
 const PING_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// Returns the IPFS nodes of the cluster's other online members. It must not block.
+pub type Members = Box<dyn Fn() -> Vec<Contact> + Send + Sync>;
+
 /// Arguments of [`Swarm::start`].
 pub(super) struct SwarmArgs {
     /// The node's libp2p identity.
@@ -65,6 +68,7 @@ pub(super) struct SwarmArgs {
 pub(super) struct Swarm {
     network: Network,
     announcer: Announcer,
+    members: Arc<OnceLock<Members>>,
 }
 
 impl Swarm {
@@ -84,7 +88,17 @@ impl Swarm {
         };
         let network = Network::start_open_announcing(args, announce).await?;
         let announcer = Announcer::start(&network, &announced, &tasks);
-        Ok(Self { network, announcer })
+        Ok(Self { network, announcer, members: Arc::default() })
+    }
+
+    /// Sets the function that names the members' IPFS nodes. Only the first call has an effect.
+    pub(super) fn set_members(&self, members: Members) {
+        let _ = self.members.set(members);
+    }
+
+    /// Returns the IPFS nodes of the cluster's other online members. A node without a cluster peer has none.
+    pub(super) fn members(&self) -> Vec<Contact> {
+        self.members.get().map(|members| members()).unwrap_or_default()
     }
 
     pub(super) const fn local_peer(&self) -> PeerId {

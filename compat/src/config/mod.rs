@@ -37,6 +37,7 @@ mod informer;
 mod ipfs;
 pub(crate) mod json;
 mod monitor;
+mod network;
 mod observe;
 pub mod peerstore;
 mod provide;
@@ -76,6 +77,7 @@ pub use self::informer::{Disk, DiskMetric, PinQueue, Tags};
 pub use self::ipfs::{ApiAuth, IpfsHttp};
 use self::json::{Json, Writer};
 pub use self::monitor::Pubsubmon;
+pub use self::network::NodeNetwork;
 pub use self::observe::{Metrics, Tracing};
 pub use self::provide::ProvideStrategy;
 pub use self::proxy::Proxy;
@@ -185,6 +187,8 @@ pub struct Config {
     pub embedded: Section<Embedded>,
     /// Settings of the embedded IPFS node's block store (`ipfs_connector.blockstore`).
     pub blockstore: Section<Blockstore>,
+    /// Settings of the embedded IPFS node's role in the IPFS network (`ipfs_connector.network`).
+    pub network: Section<NodeNetwork>,
     /// Settings of the client for an external IPFS daemon (`ipfs_connector.ipfshttp`).
     pub ipfshttp: Section<IpfsHttp>,
     /// Settings of the pin tracker (`pin_tracker.stateless`).
@@ -317,6 +321,7 @@ impl Config {
         }
         config.embedded.present = false;
         config.blockstore.present = false;
+        config.network.present = false;
         config.verify.present = false;
         config.undo.present = false;
         config.raft.present = consensus == Consensus::Raft;
@@ -469,6 +474,7 @@ impl Config {
             ipfsproxy: Section::default(),
             embedded: Section::default(),
             blockstore: Section::default(),
+            network: Section::default(),
             ipfshttp: Section::default(),
             stateless: Section::default(),
             verify: Section::default(),
@@ -512,6 +518,7 @@ impl Config {
             (2, &mut self.blockstore),
             (2, &mut self.embedded),
             (2, &mut self.ipfshttp),
+            (2, &mut self.network),
             (4, &mut self.stateless),
             (4, &mut self.undo),
             (4, &mut self.verify),

@@ -1,7 +1,7 @@
 //! The `node` command: runs the embedded IPFS node without a cluster peer.
 
 use cluster_compat::config::{Config, Consensus, Engine};
-use node::{Node, NodeArgs};
+use node::{Node, NodeArgs, NodeOptions};
 
 use super::{Context, release_lock};
 use crate::cli::exit::{Failure, failed, print};
@@ -11,13 +11,14 @@ pub(super) async fn run(context: &Context) -> Result<(), Failure> {
     let lock = context.lock()?;
     let result = async {
         let config = config(context).await?;
+        let options = NodeOptions::from(&config);
         let args = NodeArgs {
             config: config.embedded.value,
             folder: context.folder.clone(),
             keypair: None,
             is_alone: true,
         };
-        let ended = run_node_with(args, config.blockstore.value, announce).await;
+        let ended = run_node_with(args, options, announce).await;
         ended.map_err(|cause| Failure { line: cause.to_string(), code: 1 })
     };
     let result = result.await;
@@ -33,6 +34,7 @@ pub(super) async fn config(context: &Context) -> Result<Config, Failure> {
     let mut config = Config::defaults(Consensus::Crdt, Engine::Pebble, &context.folder);
     config.embedded.present = true;
     config.blockstore.present = true;
+    config.network.present = true;
     config.apply_env(&context.env, true).map_err(failed)?;
     Ok(config)
 }

@@ -218,6 +218,18 @@ impl MemberClient {
         pings.filter_map(|ping| Ping::parse(&ping.value).ipfs_id).collect()
     }
 
+    /// Returns the IPFS daemons of the other online members, with their addresses.
+    pub(crate) fn daemons(&self) -> Vec<net::Contact> {
+        let pings = self.monitor.latest_valid(PING).into_iter().filter(|ping| ping.peer != Some(self.peer));
+        let contact = |Ping { ipfs_id, ipfs_addresses: mut addrs, .. }: Ping| {
+            for addr in addrs.iter_mut().filter(|addr| addr.protocol_stack().last() == Some("p2p")) {
+                addr.pop();
+            }
+            Some(net::Contact { peer: ipfs_id?, addrs })
+        };
+        pings.filter_map(|ping| contact(Ping::parse(&ping.value))).collect()
+    }
+
     /// Returns the contents of a peer's last ping, or empty values if there is none.
     pub(crate) fn last_ping(&self, peer: &PeerId) -> Ping {
         let metric = self.monitor.latest_of(PING, peer);
