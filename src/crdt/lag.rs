@@ -47,6 +47,11 @@ pub(super) async fn wait_for_initial_sync(mut walking: Since, mut fetching: Sinc
     let _ = fetching.wait_for(Option::is_none).await;
 }
 
+/// Returns whether a DAG node has been merged, or `false` if the database cannot be read.
+pub(super) fn is_merged(db: &Db, node: &Cid) -> bool {
+    kv::read(db, |view| core::is_merged(&blocks::key(node), view)).unwrap_or(false)
+}
+
 /// Treats `heads` as an announcement of `source`, and waits until they and their ancestors have been merged.
 pub(super) async fn merge_heads(
     db: &Db,
@@ -55,9 +60,7 @@ pub(super) async fn merge_heads(
     source: Option<PeerId>,
     heads: &[Cid],
 ) {
-    let is_merged =
-        |head: &Cid| kv::read(db, |view| core::is_merged(&blocks::key(head), view)).unwrap_or(false);
-    let mut missing: Vec<Cid> = heads.iter().copied().filter(|head| !is_merged(head)).collect();
+    let mut missing: Vec<Cid> = heads.iter().copied().filter(|head| !is_merged(db, head)).collect();
     if !missing.is_empty() {
         inbox.put(&missing, source.as_slice());
     }
@@ -65,7 +68,7 @@ pub(super) async fn merge_heads(
     while !missing.is_empty() {
         sleep(pause).await;
         pause = max_pause.min(pause * 2);
-        missing.retain(|head| !is_merged(head));
+        missing.retain(|head| !is_merged(db, head));
     }
     // The wait fails only if the worker thread has stopped.
     let _ = fetching.wait_for(Option::is_none).await;

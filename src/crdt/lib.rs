@@ -70,6 +70,7 @@ use tokio::runtime::Handle;
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 use tokio::time::Instant;
 use tracing::{error, info};
+use wire::edit::PinVersion;
 use wire::{crdt_pb, key, pin_pb};
 
 use self::announce::Announcer;
@@ -378,6 +379,15 @@ impl Consensus for Crdt {
         });
         // If the database cannot be read, report version 0. The edit of the pin that follows will report the failure.
         Some(version.ok().flatten().unwrap_or(0))
+    }
+
+    fn pin_version(&self, cid: &Cid) -> Result<PinVersion, Error> {
+        store::kv::read(&self.db, |view| core::version(&key::of_cid(cid), view))
+            .map_err(|cause| Error::Message(cause.to_string()))
+    }
+
+    fn has_merged(&self, nodes: &[Cid]) -> bool {
+        nodes.iter().all(|node| lag::is_merged(&self.db, node))
     }
 
     async fn is_caught_up(&self) -> bool {

@@ -4,12 +4,42 @@
 use cluster_compat::go::query::Query;
 use cluster_compat::types::{Cid, PeerId, Pin, PinEdit};
 
-use super::msgpack::{Reader, Writer};
+use super::msgpack::{Reader, Record, Writer};
+use super::replicas::{read_cids, write_cids};
 use super::{Error, pin};
 
-const REQUEST_KEYS: [&str; 3] = ["c", "q", "v"];
-const UPPER_KEYS: [&str; 4] = ["p", "u", "r", "v"];
-const RESPONSE_KEYS: [&str; 2] = ["p", "v"];
+const REQUEST_KEYS: [&str; 4] = ["c", "q", "v", "n"];
+const UPPER_KEYS: [&str; 5] = ["p", "u", "r", "v", "n"];
+const RESPONSE_KEYS: [&str; 3] = ["p", "v", "n"];
+
+/// Maximum number of DAG nodes that are read from a version.
+const MAX_NODES: usize = 4096;
+
+/// What a CRDT replica has seen of a pin. It is empty in Raft mode.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct PinVersion {
+    /// The DAG height of the pin's value, or 0 if the pin is absent.
+    pub height: u64,
+    /// The DAG nodes that have written the pin or, if it is absent, the replica's heads. Older peers send none.
+    pub nodes: Vec<Cid>,
+}
+
+impl PinVersion {
+    fn write(&self, record: &mut Record<'_>) {
+        record.uint("v", self.height);
+        if !self.nodes.is_empty() {
+            write_cids(record.field("n"), &self.nodes);
+        }
+    }
+
+    fn read_field(&mut self, key: &str, reader: &mut Reader<'_>) -> Result<(), Error> {
+        match key {
+            "v" => self.height = reader.uint()?,
+            _ => self.nodes = read_cids(reader, MAX_NODES)?,
+        }
+        Ok(())
+    }
+}
 
 /// The argument of `Cluster.Edit`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -19,7 +49,7 @@ pub struct EditRequest {
     /// The change to apply to the pin.
     pub edit: PinEdit,
     /// The version of the pin at the sender. The receiver must have this version or a newer one to apply the edit.
-    pub version: u64,
+    pub version: PinVersion,
 }
 
 /// The argument of `Cluster.PinForUpper`, whose reply is that of `Cluster.Edit`.
@@ -32,11 +62,11 @@ pub struct UpperRequest {
     /// Whether the upper cluster no longer needs the pin.
     pub is_release: bool,
     /// The version of the pin at the sender.
-    pub version: u64,
+    pub version: PinVersion,
 }
 
 /// The pin after an edit, and its version at the peer that applied the edit.
-pub type Edited = (Pin, u64);
+pub type Edited = (Pin, PinVersion);
 
 /// Encodes the argument of `Cluster.Edit`.
 pub fn encode_request(request: &EditRequest) -> Vec<u8> {
@@ -44,20 +74,20 @@ pub fn encode_request(request: &EditRequest) -> Vec<u8> {
         let mut record = out.record();
         record.cid("c", Some(&request.cid));
         record.text("q", &request.edit.to_query().encode());
-        record.uint("v", request.version);
+        request.version.write(&mut record);
         record.end();
     })
 }
 
 /// Decodes the argument of `Cluster.Edit`.
 pub fn decode_request(data: &[u8]) -> Result<EditRequest, Error> {
-    let (mut cid, mut query, mut version) = (None, String::new(), 0);
+    let (mut cid, mut query, mut version) = (None, String::new(), PinVersion::default());
     let mut reader = Reader::new(data);
     reader.record(&REQUEST_KEYS, |r, index| {
         match REQUEST_KEYS[index] {
             "c" => cid = r.cid()?,
             "q" => query = r.text()?,
-            _ => version = r.uint()?,
+            key => version.read_field(key, r)?,
         }
         Ok(())
     })?;
@@ -73,21 +103,21 @@ pub fn encode_upper(request: &UpperRequest) -> Vec<u8> {
         record.bytes("p", &pin::encode(&request.pin));
         record.peer("u", Some(&request.through));
         record.bool("r", request.is_release);
-        record.uint("v", request.version);
+        request.version.write(&mut record);
         record.end();
     })
 }
 
 /// Decodes the argument of `Cluster.PinForUpper`.
 pub fn decode_upper(data: &[u8]) -> Result<UpperRequest, Error> {
-    let (mut wanted, mut through, mut is_release, mut version) = (None, None, false, 0);
+    let (mut wanted, mut through, mut is_release, mut version) = (None, None, false, PinVersion::default());
     let mut reader = Reader::new(data);
     reader.record(&UPPER_KEYS, |r, index| {
         match UPPER_KEYS[index] {
             "p" => wanted = Some(pin::decode(&r.bytes()?)?),
             "u" => through = r.peer()?,
             "r" => is_release = r.bool()?,
-            _ => version = r.uint()?,
+            key => version.read_field(key, r)?,
         }
         Ok(())
     })?;
@@ -103,7 +133,7 @@ pub fn encode_response(edited: Option<&Edited>) -> Vec<u8> {
         let mut record = out.record();
         if let Some((edited, version)) = edited {
             record.bytes("p", &pin::encode(edited));
-            record.uint("v", *version);
+            version.write(&mut record);
         }
         record.end();
     })
@@ -111,13 +141,33 @@ pub fn encode_response(edited: Option<&Edited>) -> Vec<u8> {
 
 /// Decodes the reply of `Cluster.Edit`.
 pub fn decode_response(data: &[u8]) -> Result<Option<Edited>, Error> {
-    let (mut edited, mut version) = (None, 0);
+    let (mut edited, mut version) = (None, PinVersion::default());
     Reader::new(data).record(&RESPONSE_KEYS, |r, index| {
         match RESPONSE_KEYS[index] {
             "p" => edited = Some(pin::decode(&r.bytes()?)?),
-            _ => version = r.uint()?,
+            key => version.read_field(key, r)?,
         }
         Ok(())
     })?;
     Ok(edited.map(|edited| (edited, version)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::crdt_pb::node_cid;
+
+    #[test]
+    fn version_survives_a_round_trip_with_and_without_nodes() {
+        let (cid, through) = (node_cid(b"pin"), cluster_compat::testing::samples::peer(1));
+        for nodes in [Vec::new(), vec![node_cid(b"a"), node_cid(b"b")]] {
+            let version = PinVersion { height: 7, nodes };
+            let edit = EditRequest { cid, edit: PinEdit::default(), version: version.clone() };
+            assert_eq!(decode_request(&encode_request(&edit)).unwrap(), edit);
+            let upper = UpperRequest { pin: Pin::new(cid), through, is_release: true, version: edit.version };
+            assert_eq!(decode_upper(&encode_upper(&upper)).unwrap().version, version);
+            let reply = encode_response(Some(&(upper.pin, upper.version)));
+            assert_eq!(decode_response(&reply).unwrap().unwrap().1, version);
+        }
+    }
 }

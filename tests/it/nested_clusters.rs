@@ -1,7 +1,7 @@
 //! Tests a cluster that uses another cluster's IPFS proxy as its daemon: requests propagate to the inner cluster, and
 //! failures to the outer one. If `IPFS_CLUSTER_GO` is set, Go peers are tested in both positions.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
 
 use cluster_compat::testing::kubo::{FakeKubo, Rule};
@@ -100,9 +100,13 @@ async fn outer_cluster_reports_and_recovers_failures_of_the_inner_one() {
     let refused = r#"{"Message":"no room","Code":0,"Type":"error"}"#;
     nested.daemon.set_rules(vec![Rule::reply("pin/add", "500 Internal Server Error", refused)]);
     assert_eq!(nested.outer.rest("POST", &format!("/pins/{cid}")).await.status, 200);
-    nested.wait_for_status(&cid, "pin_error").await;
-    let shown = nested.outer.rest("GET", &format!("/pins/{cid}")).await.text();
-    assert!(shown.contains("no room"), "{shown}");
+    // One response must have both the status and its cause, because a retry can start between two requests.
+    let shows_cause = async || {
+        let shown = nested.outer.rest("GET", &format!("/pins/{cid}")).await.text();
+        shown.contains("\"pin_error\"") && shown.contains("no room")
+    };
+    let seen = eventually("the outer peer reports the daemon's error", shows_cause).await;
+    seen.unwrap_or_else(|missing| panic!("{missing}\n{}\n{}", nested.outer.log(), nested.inner.log()));
     nested.daemon.set_rules(Vec::new());
     eventually("the outer peer recovers the pin", async || {
         nested.outer.rest("POST", &format!("/pins/{cid}/recover")).await;
@@ -169,7 +173,11 @@ async fn three_levels_pass_names_down_and_remove_only_their_own_pins() {
     }
     wait_for_pins(middle, &[]).await;
     wait_for_pins(bottom, &[(&shared, "own"), (&added, "added")]).await;
-    assert_eq!(pin_of(bottom, &shared).await, before);
+    // The releases of different CIDs reach the bottom level in any order.
+    let is_as_before = async || pin_of(bottom, &shared).await == before;
+    if let Err(missing) = eventually("the shared pin is as it was", is_as_before).await {
+        panic!("{missing}: {}, expected {before}", pin_of(bottom, &shared).await);
+    }
     let has_two_pins = async || n_node_pins().await == n_initial + 2;
     eventually("the node has only the bottom level's own pins", has_two_pins).await.unwrap();
 }
@@ -196,14 +204,26 @@ async fn simultaneous_pins_from_above_through_different_peers_keep_both_owners()
         expected.insert(cid, json!({ format!("pinned-for:cluster/{}", kept.id()): "true" }));
     }
     for peer in &members.peers {
-        let has_expected_owners = async || {
+        let owners = async || {
             let pins = peer.rest("GET", "/allocations").await.documents();
             let owners =
                 pins.iter().map(|pin| (pin["cid"].as_str().unwrap().to_owned(), pin["metadata"].clone()));
-            owners.collect::<BTreeMap<String, Value>>() == expected
+            owners.collect::<BTreeMap<String, Value>>()
         };
-        let seen = eventually("each pin has the owner that kept it", has_expected_owners).await;
-        seen.unwrap_or_else(|e| panic!("{e}\n{}", members.logs()));
+        let seen =
+            eventually("each pin has the owner that kept it", async || owners().await == expected).await;
+        if let Err(missing) = seen {
+            let actual = owners().await;
+            let cids: BTreeSet<&String> = expected.keys().chain(actual.keys()).collect();
+            let differences: Vec<String> = cids
+                .into_iter()
+                .filter(|cid| actual.get(*cid) != expected.get(*cid))
+                .map(|cid| {
+                    format!("{cid} has {}, expected {}", json!(actual.get(cid)), json!(expected.get(cid)))
+                })
+                .collect();
+            panic!("{missing}, on {}:\n{}\n{}", peer.id(), differences.join("\n"), members.logs());
+        }
     }
 }
 

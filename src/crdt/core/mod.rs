@@ -43,6 +43,7 @@ pub mod snapshot_merge;
 pub mod takeover;
 #[cfg(test)]
 mod tests;
+mod version;
 mod walk;
 
 use std::collections::VecDeque;
@@ -71,6 +72,7 @@ pub use self::reconcile::fetch_tip as reconcile_tip;
 use self::repair::Repair;
 pub use self::row::Row;
 use self::snapshot_merge::{SnapshotState, SplitEntry, Step};
+pub use self::version::version;
 use self::walk::Walk;
 
 /// Key in [`Table::Meta`] that is present while history compaction is on ([`State::is_compacted`]).

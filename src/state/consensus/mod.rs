@@ -6,6 +6,7 @@ pub mod operation;
 
 use async_trait::async_trait;
 use cluster_compat::types::{Cid, PeerId, Pin, RaftHealth};
+use wire::edit::PinVersion;
 
 pub use self::import::Overrides;
 pub use self::operation::operation;
@@ -99,12 +100,22 @@ pub trait Consensus: Send + Sync + 'static {
     async fn edit(&self, replacement: Replacement) -> Result<bool, Error> {
         Ok(self.replace(vec![replacement]).await? == [true])
     }
-    /// Returns a pin's version, which grows with each write and is comparable between members. An absent pin has
-    /// version 0. Returns `None` if this consensus mode needs no versions, because its compare-and-swap writes are
-    /// linearizable.
+    /// Returns the DAG height of a pin's value, which grows with each write but does not order concurrent ones. An
+    /// absent pin has height 0. Returns `None` if this consensus mode needs no versions, because its compare-and-swap
+    /// writes are linearizable.
     fn version_of(&self, cid: &Cid) -> Option<u64> {
         let _ = cid;
         None
+    }
+    /// Returns what this replica has seen of a pin, for another member to catch up with.
+    fn pin_version(&self, cid: &Cid) -> Result<PinVersion, Error> {
+        let _ = cid;
+        Ok(PinVersion::default())
+    }
+    /// Whether this replica has merged these DAG nodes. It may still lack their ancestors.
+    fn has_merged(&self, nodes: &[Cid]) -> bool {
+        let _ = nodes;
+        true
     }
     /// Whether this peer has applied all changes that it has heard of.
     async fn is_caught_up(&self) -> bool {

@@ -20,6 +20,7 @@ use state::consensus::{Consensus, Error, PinsetEvent, Replacement};
 use store::{blocks, kv};
 use tokio::sync::{Notify, Semaphore, mpsc, watch};
 use tokio::time::{Instant, sleep, timeout};
+use wire::edit::PinVersion;
 use wire::{crdt_pb, key, pin_pb};
 
 use super::network::{Port, Switch, latency};
@@ -208,6 +209,16 @@ impl Consensus for Replica {
         Some(version.unwrap())
     }
 
+    fn pin_version(&self, cid: &Cid) -> Result<PinVersion, Error> {
+        Ok(kv::read(&self.disk, |view| core::version(&key::of_cid(cid), view)).unwrap())
+    }
+
+    fn has_merged(&self, nodes: &[Cid]) -> bool {
+        nodes
+            .iter()
+            .all(|node| kv::read(&self.disk, |view| core::is_merged(&blocks::key(node), view)).unwrap())
+    }
+
     async fn is_caught_up(&self) -> bool {
         self.state.lock().n_unfinished() == 0
     }
@@ -217,12 +228,10 @@ impl Consensus for Replica {
     }
 
     async fn merge_heads(&self, _: Option<PeerId>, heads: &[Cid]) {
-        let is_merged =
-            |head: &Cid| kv::read(&self.disk, |view| core::is_merged(&blocks::key(head), view)).unwrap();
-        if !heads.iter().all(is_merged) {
+        if !self.has_merged(heads) {
             let _ = self.handle(Event::Announced(heads)).await;
         }
-        while !heads.iter().all(is_merged) {
+        while !self.has_merged(heads) {
             sleep(ANNOUNCE_EVERY).await;
         }
         let _ = self.is_fetching.subscribe().wait_for(|is_fetching| !is_fetching).await;

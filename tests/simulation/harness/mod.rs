@@ -174,6 +174,12 @@ impl Sim {
         self.ipfs.partition(side);
     }
 
+    /// Heals the network and connects two peers at once, before they can have exchanged any message.
+    pub(crate) fn reconnect(&self, a: usize, b: usize) {
+        self.partition(&[]);
+        self.switch.connect(self.ids[a], self.ids[b]);
+    }
+
     pub(crate) fn is_running(&self, at: usize) -> bool {
         self.machines[at].process.is_some()
     }

@@ -149,6 +149,10 @@ impl Switch {
         host.known
     }
 
+    pub(super) fn connect(&self, a: PeerId, b: PeerId) {
+        self.wiring.lock().connect(a, b).expect("both peers must be running");
+    }
+
     pub(super) fn partition(&self, apart: BTreeSet<PeerId>) {
         let mut wiring = self.wiring.lock();
         wiring.cut(|a, b| apart.contains(a) != apart.contains(b));

@@ -1,6 +1,7 @@
 //! Scripted situations, each with the result that an operator expects.
 
 mod claims;
+mod coordinators;
 mod drains;
 mod evidence;
 mod first_sync;

@@ -3,18 +3,24 @@
 //!
 //! In CRDT mode, the condition of an edit is checked on one peer only. And an upper cluster that moves a pin claims and
 //! releases it at the same time through different peers, which must not unpin it in between.
+//!
+//! Peers can disagree about the coordinator while connections change. So the coordinator first catches up with the
+//! sender's version of the pin, and the sender then with the coordinator's. A request therefore sees the result of each
+//! earlier request through the same peer, wherever that was applied.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_compat::api::{Error, PIN_NOT_FOUND, Result};
 use cluster_compat::types::{Cid, PeerId, Pin};
+use futures::future;
 use net::rpc::Call;
 use net::{SharedNetwork, rpc};
 use state::consensus::Consensus;
 use tokio::time::{sleep, timeout};
 use tracing::debug;
-use wire::edit::{EditRequest, UpperRequest};
+use wire::edit::{EditRequest, PinVersion, UpperRequest};
 
 use super::request::{Change, Request};
 use crate::cluster::handles::Handles;
@@ -46,7 +52,7 @@ impl Coordinators {
     }
 
     /// Returns the peers to which a request should go instead of this one, the closest first.
-    pub(super) fn of(&self, request: &Request) -> Vec<PeerId> {
+    pub(super) async fn of(&self, request: &Request) -> Vec<PeerId> {
         let cid = &request.cid;
         let needs_coordinator = match request.change {
             Change::Edit(_) => self.consensus.version_of(cid).is_some(),
@@ -56,8 +62,10 @@ impl Coordinators {
         if request.is_forwarded || !needs_coordinator {
             return Vec::new();
         }
-        let (mut members, connected) =
-            (self.placement.membership().live_members(), self.network.connected_peers());
+        let membership = self.placement.membership();
+        // Until their next periodic refresh, the peers would disagree about a member that has just joined.
+        Box::pin(membership.refresh()).await;
+        let (mut members, connected) = (membership.live_members(), self.network.connected_peers());
         members.retain(|peer| *peer == self.peer || connected.contains(peer));
         let all = members.clone();
         members.sort_by_cached_key(|peer| n_closer(cid, peer, &all));
@@ -67,7 +75,8 @@ impl Coordinators {
     /// Sends a request to the first of `peers` that accepts it, and waits until its result is visible on this peer.
     /// Returns `None` if none does.
     pub(super) async fn forward(&self, request: &Request, peers: &[PeerId]) -> Result<Option<Pin>> {
-        let (cid, version) = (request.cid, self.version_of(&request.cid));
+        let (cid, version) = (request.cid, self.version_of(&request.cid)?);
+        let sent_height = version.height;
         let (call, argument) = match (&request.change, request.party.upper_peer()) {
             (Change::Edit(edit), _) => {
                 (Call::Edit, wire::edit::encode_request(&EditRequest { cid, edit: edit.clone(), version }))
@@ -90,12 +99,12 @@ impl Coordinators {
             match response.await {
                 Ok(Some((pin, new))) => {
                     self.consensus.refresh().await;
-                    // A removed pin has version 0.
-                    self.wait_until(
-                        &cid,
-                        |own| if new == 0 { own != version || own == 0 } else { own >= new },
-                    )
-                    .await;
+                    // The pin may have been written again since the coordinator has removed it.
+                    let is_reached = |own| match new.height {
+                        0 => own == 0 || own != sent_height,
+                        height => own >= height,
+                    };
+                    self.catch_up(&cid, &new, Some(*peer), is_reached).await;
                     return Ok(Some(pin));
                 }
                 Ok(None) => debug!(target: "cluster", "{peer} declines to coordinate a write of {cid}"),
@@ -110,17 +119,46 @@ impl Coordinators {
         Ok(None)
     }
 
-    pub(super) fn version_of(&self, cid: &Cid) -> u64 {
-        self.consensus.version_of(cid).unwrap_or(0)
+    pub(super) fn version_of(&self, cid: &Cid) -> Result<PinVersion> {
+        self.consensus.pin_version(cid).map_err(internal_error)
     }
 
-    /// Waits until the local version of a pin satisfies a condition. Returns `false` on timeout.
-    pub(super) async fn wait_until(&self, cid: &Cid, is_reached: impl Fn(u64) -> bool) -> bool {
-        let caught_up = async {
-            while self.consensus.version_of(cid).is_some_and(|own| !is_reached(own)) {
+    /// Waits for the version of the pin that the sender of a request has. Returns whether this peer may coordinate it.
+    pub(super) async fn catch_up_with_sender(&self, request: &Request, version: &PinVersion) -> bool {
+        // An older peer sends only a height, which never arrives if this peer has just removed the pin.
+        let is_required = matches!(request.change, Change::Edit(_)) || !version.nodes.is_empty();
+        // The heads that stand for an absent pin depend on all other writes, so a busy peer can miss the time limit.
+        self.catch_up(&request.cid, version, None, |own| own >= version.height).await
+            || !is_required
+            || version.height == 0
+    }
+
+    /// Waits until this peer has seen the writes of a pin that another peer has seen. Returns `false` on timeout. If the
+    /// version names no DAG nodes, `is_height_reached` judges the local pin's height instead.
+    async fn catch_up(
+        &self,
+        cid: &Cid,
+        version: &PinVersion,
+        source: Option<PeerId>,
+        is_height_reached: impl Fn(u64) -> bool,
+    ) -> bool {
+        let is_reached = || match self.consensus.version_of(cid) {
+            None => true,
+            Some(own) if version.nodes.is_empty() => is_height_reached(own),
+            Some(own) if version.height == 0 => own == 0,
+            Some(_) => self.consensus.has_merged(&version.nodes),
+        };
+        let polled = pin!(async {
+            while !is_reached() {
                 sleep(VERSION_POLL_EVERY).await;
             }
-        };
-        timeout(VERSION_TIMEOUT, caught_up).await.is_ok()
+        });
+        let fetched = pin!(async {
+            match version.nodes.is_empty() {
+                true => future::pending().await,
+                false => self.consensus.merge_heads(source, &version.nodes).await,
+            }
+        });
+        timeout(VERSION_TIMEOUT, future::select(polled, fetched)).await.is_ok()
     }
 }

@@ -11,7 +11,7 @@ use state::consensus::{Consensus, Replacement, operation};
 use tokio::sync::Notify;
 use tracing::info;
 use tracker::Tracker;
-use wire::edit::Edited;
+use wire::edit::{Edited, PinVersion};
 use wire::pin_pb;
 
 use super::coordinator::Coordinators;
@@ -75,7 +75,7 @@ impl PinWriter {
         request.authorise()?;
         let (cid, is_claim) = (request.cid, request.wanted().is_some());
         let mut guard = request.protection.take().or_else(|| is_claim.then(|| self.protector.guard(cid)));
-        let coordinators = self.coordinators.of(&request);
+        let coordinators = self.coordinators.of(&request).await;
         if !coordinators.is_empty() {
             // The coordinator's refusal would reach the client as a server error.
             if let Err(cause) = Box::pin(self.plan(&request)).await
@@ -129,20 +129,16 @@ impl PinWriter {
     }
 
     /// Applies a request that another peer has forwarded together with its version of the pin. Returns `None` if this
-    /// peer is a follower, or does not receive the version that an edit needs in time.
-    pub(crate) async fn coordinate(&self, request: Request, version: u64) -> Result<Option<Edited>> {
+    /// peer is a follower, or does not receive that version in time.
+    pub(crate) async fn coordinate(&self, request: Request, version: PinVersion) -> Result<Option<Edited>> {
         let cid = request.cid;
-        // If this peer has just removed the pin, the sender's version never arrives.
-        if self.config.follower_mode
-            || !self.coordinators.wait_until(&cid, |own| own >= version).await
-                && matches!(request.change, Change::Edit(_))
-        {
+        if self.config.follower_mode || !self.coordinators.catch_up_with_sender(&request, &version).await {
             return Ok(None);
         }
         let pin = operation(self.apply(Request { is_forwarded: true, ..request })).await?;
         // A batched write has no version until it is committed.
         self.reader.get_submitted(&cid).await?;
-        Ok(Some((pin, self.coordinators.version_of(&cid))))
+        Ok(Some((pin, self.coordinators.version_of(&cid)?)))
     }
 
     /// Returns the existing pin, or the reason why [`Self::apply`] would refuse a request. Changes nothing.
