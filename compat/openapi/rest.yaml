@@ -1594,7 +1594,7 @@ components:
             additionalProperties: false
             required: [kind, severity, message, pins, examples, command]
             properties:
-              kind: { type: string, enum: [pins_unavailable, pins_under_replicated, pins_failing, pins_in_one_zone, peer_offline, daemon_down, disk_full, quorum_lost, repair_paused, clock_skew, drain_running, rebalance_running, pins_fetching] }
+              kind: { type: string, enum: [pins_unavailable, pins_under_replicated, pins_failing, pins_in_one_zone, peer_offline, daemon_down, disk_full, quorum_lost, repair_paused, clock_skew, drain_running, rebalance_running, pins_fetching, other] }
               severity: { type: string, enum: [critical, warning, info] }
               message: { type: string }
               peer: { type: string }

@@ -77,6 +77,13 @@ groups:
         annotations:
           summary: "The block store of {{ $labels.instance }} has a fault"
           description: Run ipfs-cluster-ctl health summary to see the fault and its remedy.
+      - alert: IPFSClusterNodeCutOff
+        expr: ipfscluster_dht_cut_off == 1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "The IPFS node of {{ $labels.instance }} is cut off from the IPFS network"
+          description: The public cannot find its content. Run ipfs-cluster-service doctor on that machine.
       - alert: IPFSClusterAddsLoseDestinations
         expr: increase(ipfscluster_add_failed_destinations[1h]) > 0
         labels: { severity: warning }

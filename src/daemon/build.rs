@@ -197,6 +197,7 @@ pub(super) async fn build(mut args: RunArgs) -> Result<RunningPeer, Error> {
         cluster: cluster.clone(),
         consensus: Arc::clone(&consensus),
         store: node.as_ref().map(Node::store),
+        connectivity: node.as_ref().map(Node::connectivity),
         is_traced: config.tracing.enable_tracing,
     };
 
@@ -217,9 +218,12 @@ pub(super) async fn build(mut args: RunArgs) -> Result<RunningPeer, Error> {
     cluster.set_gateways(node.as_ref().map_or(&[], Node::gateways));
     if let Some(node) = &node {
         node.set_holders(Box::new(cluster.holders()));
+        node.set_cluster(super::embedded::cluster_view(&cluster));
         node.set_members(Box::new(cluster.member_daemons()));
         let store = node.store();
         cluster.set_store_report(move || super::embedded::store_report(store.status()));
+        let connectivity = node.connectivity();
+        cluster.set_network_fault(move || connectivity.status().fault().to_owned());
     }
     let mut addresses = Addresses::default();
     for listener in &rest_listeners {

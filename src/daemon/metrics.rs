@@ -12,7 +12,7 @@ use cluster_compat::types::{HealthState, HealthSummary, PeerId, ProblemKind, Raf
 use http::header::{ALLOW, CONTENT_TYPE};
 use http::{HeaderValue, Method, StatusCode};
 use net::{Network, rpc};
-use node::{StoreMonitor, StoreStatus};
+use node::{ConnectivityMonitor, ConnectivityStatus, DhtState, StoreMonitor, StoreStatus};
 use peer::cluster::{Cluster, VERSION};
 use state::consensus::Consensus;
 use store::{Db, Table};
@@ -43,6 +43,8 @@ pub(super) struct Sources {
     pub(super) consensus: Arc<dyn Consensus>,
     /// The block store of the embedded IPFS node, if the peer has one.
     pub(super) store: Option<StoreMonitor>,
+    /// The embedded IPFS node's connection to the public DHT, if the peer has such a node.
+    pub(super) connectivity: Option<ConnectivityMonitor>,
     /// Whether tracing is enabled, which adds metrics for HTTP requests and RPC calls.
     pub(super) is_traced: bool,
 }
@@ -160,6 +162,9 @@ fn page(
     if let Some(store) = &sources.store {
         add_store_metrics(&mut page, &store.status());
     }
+    if let Some(connectivity) = &sources.connectivity {
+        add_dht_metrics(&mut page, &connectivity.status());
+    }
     page.counted();
     if sources.is_traced {
         page.traced(&rpc::method_names());
@@ -217,6 +222,18 @@ fn add_store_metrics(page: &mut Page, status: &StoreStatus) {
         ("unconverted_bytes", Gauge, "Bytes in the format of an earlier release", status.unconverted_bytes),
     ] {
         page.single(&format!("ipfscluster_blockstore_{name}"), kind, help, value);
+    }
+}
+
+/// Adds the metrics of the embedded IPFS node's connection to the public DHT.
+fn add_dht_metrics(page: &mut Page, status: &ConnectivityStatus) {
+    let is_cut_off = status.state == DhtState::CutOff;
+    for (name, help, value) in [
+        ("cut_off", "Whether the IPFS node should be connected to the DHT and is not", is_cut_off.into()),
+        ("servers", "Connected servers of the public DHT, without the members", status.n_servers),
+        ("saved_servers", "Saved servers that replace the bootstrap nodes", status.n_saved_servers()),
+    ] {
+        page.single(&format!("ipfscluster_dht_{name}"), Kind::Gauge, help, value);
     }
 }
 

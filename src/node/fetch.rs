@@ -11,6 +11,7 @@
 //! - A session uses the transport that delivered its last block. It adds the other one only if that fails or stalls.
 //! - Requests in flight are bounded by their estimated size, so thousands of small blocks or dozens of large blocks are
 //!   fetched concurrently. A stalled session takes nothing from the other sessions' budget.
+//! - A session that is limited to certain peers uses only Bitswap, asks no other peer, and does not search.
 //! - Dropping a fetch future cancels its requests.
 //! - Fetches have no timeout. The caller must apply one.
 
@@ -33,6 +34,7 @@ use tokio::time::Instant;
 
 use self::gateways::{Gateway, Miss};
 pub(super) use self::search::Searcher;
+pub use self::search::router_lists;
 use self::writer::{StoreBlocks, WriteQueue};
 use super::Error;
 use super::source::Remote;
@@ -81,6 +83,8 @@ pub(super) struct Session {
     byte_budget: Semaphore,
     /// Allows one provider search at a time.
     search_lock: Semaphore,
+    /// The only peers that may be asked, or `None` if any provider may be.
+    only: Option<Arc<[PeerId]>>,
 }
 
 struct SessionState {
@@ -128,6 +132,7 @@ impl Fetcher {
             state: Mutex::new(state),
             byte_budget: Semaphore::new(MAX_IN_FLIGHT_KIB),
             search_lock: Semaphore::new(1),
+            only: None,
         }
     }
 }
@@ -178,13 +183,18 @@ impl Remote for Session {
         let search = async {
             self.stall().await;
             shared_budget = None;
+            if self.only.is_some() {
+                return std::future::pending().await;
+            }
             missing.notify_one();
             self.search(cid, root).await
         };
         let (data, from) = tokio::select! {
             biased;
             fetched = self.over_bitswap(cid, &root, gateway.is_some(), &missing) => fetched?,
-            (data, gateway) = self.over_http(cid, gateway.as_ref(), &missing) => (data, Sender::Gateway(gateway)),
+            (data, gateway) = self.over_http(cid, gateway.as_ref(), &missing), if self.only.is_none() => {
+                (data, Sender::Gateway(gateway))
+            }
             (data, gateway) = search => (data, Sender::Gateway(gateway)),
         };
         self.state.lock().record_block(from, data.len());
@@ -194,6 +204,11 @@ impl Remote for Session {
 }
 
 impl Session {
+    /// Limits a new session to Bitswap requests to the given peers.
+    pub(super) fn limited_to(self, peers: Arc<[PeerId]>) -> Self {
+        Self { only: Some(peers), ..self }
+    }
+
     async fn over_bitswap(
         &self,
         cid: Cid,
@@ -208,7 +223,10 @@ impl Session {
         if let (true, Some(holders)) = (likely.is_empty(), self.fetcher.holders.get()) {
             likely = holders(root);
         }
-        let fetched = self.fetcher.swarm.fetch(cid, &likely, Arc::clone(missing)).await;
+        let fetched = match &self.only {
+            Some(only) => self.fetcher.swarm.fetch_only_from(cid, &likely, Arc::clone(only)).await,
+            None => self.fetcher.swarm.fetch(cid, &likely, Arc::clone(missing)).await,
+        };
         let fetched = fetched.map_err(|cause| Error::message(cause.to_string()))?;
         Ok((fetched.block, Sender::Peer(fetched.from.ok_or(Error::Stopped)?)))
     }

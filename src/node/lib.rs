@@ -18,8 +18,11 @@
 //! - Fetching: `source` reads a block from the repository or through `fetch`, which finds providers and uses Bitswap or
 //!   HTTP. `providers` announces local blocks to the DHTs.
 //! - Peers: `peering` redials chosen peers. `peer_lists` stores what RPC clients change about them and the bootstrap list.
+//!   `connectivity` keeps the node in the public DHT, and reports whether it is.
 //! - RPC: `rpc` dispatches Kubo's `/api/v0` endpoints from one table.
-//! - Gateway: `gateway` serves files, blocks and CARs over read-only HTTP.
+//! - Gateway: `gateway` serves files, blocks and CARs over read-only HTTP. `denylist` withholds content from it and
+//!   from Bitswap.
+//! - Cluster: `cluster` tells which blocks belong to the pinset, for the cluster-only gateway and `/routing/v1`.
 //! - Names: `names` manages keys and publishes and resolves `ipns` records. `dnslink` resolves domains.
 //!
 //! # Invariants
@@ -32,6 +35,9 @@
 //! - No CID or block causes a panic. At the storage limit, new blocks are rejected with an error that starts like Kubo's.
 
 mod car;
+mod cluster;
+mod connectivity;
+mod denylist;
 mod directory;
 mod dnslink;
 mod fetch;
@@ -79,13 +85,17 @@ use multihash_codetable::{Code, MultihashDigest as _};
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
+use self::denylist::{Denylist, ServedBlocks};
+use self::cluster::{Cluster, Content};
+pub use self::cluster::{ClusterView, Member};
+pub use self::connectivity::{ConnectivityMonitor, ConnectivityStatus, DhtState, Sighting, Visitor};
 use self::dnslink::DnsLinks;
-pub use self::fetch::Holders;
 use self::fetch::{Fetcher, Searcher};
+pub use self::fetch::{Holders, router_lists};
 use self::mfs::Mfs;
 pub use self::monitor::{StoreMonitor, StoreStatus, rebuild_index};
-use self::names::Names;
 pub use self::names::keystore;
+use self::names::{Names, Replicas};
 use self::peer_lists::PeerLists;
 use self::peering::Peering;
 use self::repo::blocks::Coverage;
@@ -201,9 +211,12 @@ impl From<&Config> for NodeOptions {
 struct Core {
     config: Embedded,
     network: NodeNetwork,
+    denylist: Option<Arc<Denylist>>,
     repo: Repo,
     swarm: Swarm,
     fetcher: Arc<Fetcher>,
+    cluster: Cluster,
+    content: Content,
     keypair: Keypair,
     files: Mfs,
     names: Names,
@@ -269,6 +282,7 @@ pub struct Node {
     gateways: Vec<Multiaddr>,
     serving: Tasks,
     store: StoreMonitor,
+    connectivity: ConnectivityMonitor,
 }
 
 impl Node {
@@ -288,6 +302,7 @@ impl Node {
             None => identity(&node_dir)?,
         };
         let secret = swarm_key::load(&[&node_dir, &dir])?;
+        let denylist = Denylist::open(&dir, &network.denylists).await?;
         let scrub_interval = blockstore.scrub_interval.to_std();
         let repo_args = RepoArgs::new(&config, blockstore, &dir, keypair.public().to_peer_id());
         let repo = blocking(move || open(&repo_args)).await?;
@@ -308,7 +323,7 @@ impl Node {
             announce: config.announce_multiaddress.clone(),
             bootstrap: peer_lists.get().bootstrap,
             mdns: config.mdns,
-            blocks: Arc::new(repo.clone()),
+            blocks: Arc::new(ServedBlocks { repo: repo.clone(), denylist: denylist.clone() }),
             announced: provide_strategy::content(
                 &repo,
                 config.provide_strategy,
@@ -323,16 +338,22 @@ impl Node {
         let fetcher =
             Fetcher::start(swarm.clone(), searcher, Arc::new(move |blocks| to_repo.put(blocks)), &tasks);
         let links = DnsLinks::new(&config.dnslinks);
+        let cluster = Cluster::new(swarm.clone(), is_alone);
+        let content = Content::new(cluster.clone(), repo.clone());
+        let replicas = Replicas::new(cluster.clone(), network.cluster_only_gateway || network.routing_api);
         let names =
-            Names::new(&config.path(&dir), keypair.clone(), repo.clone(), swarm.clone(), links, &tasks);
+            Names::new(&node_dir, keypair.clone(), repo.clone(), swarm.clone(), links, replicas, &tasks);
         tasks.spawn("names", names.clone().republish(tasks.token()));
         let peering = Peering::start(swarm.clone(), &peer_lists.get().peering, tasks.clone())?;
         let core = Arc::new(Core {
             config,
             network,
+            denylist,
             repo,
             swarm,
             fetcher,
+            cluster,
+            content,
             keypair,
             files: Mfs::new(),
             names: names.clone(),
@@ -342,12 +363,14 @@ impl Node {
             stop_requested: CancellationToken::new(),
             is_alone,
         });
+        cluster::start(&core)?;
+        let connectivity = connectivity::start(&core, &node_dir, secret.is_some(), &tasks);
         let serving = Tasks::new();
         let (socket, listener) = bind_socket(&dir).await?;
         let options =
             ConnOptions { max_header_bytes: MAX_HEADER_BYTES, large_bodies: true, ..ConnOptions::default() };
         let trusted = Access { token: String::new(), origins: Vec::new() };
-        let handler = rpc::handler(Arc::clone(&core), trusted);
+        let handler = connectivity.layer(rpc::handler(Arc::clone(&core), trusted));
         serving.spawn("node rpc", conn::serve(listener, handler, options, serving.token()));
         for listener in api_listeners {
             let addr = listener.local_addr();
@@ -363,13 +386,21 @@ impl Node {
         }
         let store = StoreMonitor { repo: core.repo.downgrade(), damage: Arc::default() };
         tasks.spawn_until_stopped("node repair", heal::run(Arc::clone(&core), Arc::clone(&store.damage)));
+        if let Some(denylist) = &core.denylist {
+            denylist.watch(&tasks);
+        }
         upkeep::start(&core.repo, scrub_interval, &tasks);
-        Ok(Self { core, socket, apis, gateways, serving, store })
+        Ok(Self { core, socket, apis, gateways, serving, store, connectivity })
     }
 
     /// Returns a handle for observing the block store.
     pub fn store(&self) -> StoreMonitor {
         self.store.clone()
+    }
+
+    /// Returns a handle for observing the connection to the public DHT.
+    pub fn connectivity(&self) -> ConnectivityMonitor {
+        self.connectivity.clone()
     }
 
     /// Returns the address of the Unix socket through which the cluster peer calls the RPC.
@@ -404,7 +435,16 @@ impl Node {
 
     /// Sets the function that names the IPFS nodes of the other members. Only the first call has an effect.
     pub fn set_members(&self, members: Members) {
-        self.core.swarm.set_members(members);
+        let members = Arc::new(members);
+        if let Some(denylist) = &self.core.denylist {
+            denylist.set_members(Arc::clone(&members));
+        }
+        self.core.swarm.set_members(Box::new(move || members()));
+    }
+
+    /// Gives the node access to the pinset and the members. Only the first call has an effect.
+    pub fn set_cluster(&self, view: ClusterView) {
+        self.core.cluster.set_view(view);
     }
 
     /// Returns the number of stored blocks and their total size in bytes.

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use tracing::info;
 
 use super::Error;
+use super::fetch::Searcher;
 use super::peering::{MAX_PEERS, contacts};
 use super::swarm::Swarm;
 
@@ -69,10 +70,11 @@ impl PeerLists {
         self.lists.lock().clone()
     }
 
-    /// Changes the lists, stores them, and gives the swarm the new bootstrap list. Performs blocking I/O.
+    /// Changes the lists, stores them, and passes the new bootstrap list on. Performs blocking I/O.
     pub(super) fn edit<R>(
         &self,
         swarm: &Swarm,
+        searcher: &Searcher,
         change: impl FnOnce(&mut Lists) -> Result<R, Error>,
     ) -> Result<R, Error> {
         let mut current = self.lists.lock();
@@ -91,6 +93,7 @@ impl PeerLists {
             save(&self.path, &edited).map_err(Error::Message)?;
             swarm.replace_bootstrap(&current.bootstrap, &edited.bootstrap);
             *current = edited;
+            searcher.select_routers(&current.bootstrap).map_err(Error::Message)?;
         }
         Ok(result)
     }

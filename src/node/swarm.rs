@@ -101,6 +101,11 @@ impl Swarm {
         self.members.get().map(|members| members()).unwrap_or_default()
     }
 
+    /// Returns the underlying network, for protocols of the node's own.
+    pub(super) const fn network(&self) -> &Network {
+        &self.network
+    }
+
     pub(super) const fn local_peer(&self) -> PeerId {
         self.network.local_peer()
     }
@@ -237,6 +242,35 @@ impl Swarm {
         missing: Arc<Notify>,
     ) -> Result<Fetched, net::Error> {
         self.network.fetch_block_from(cid, likely, Some(missing)).await
+    }
+
+    /// Fetches a block from the peers in `only`; see [`Network::fetch_block_only_from`].
+    pub(super) async fn fetch_only_from(
+        &self,
+        cid: Cid,
+        likely: &[PeerId],
+        only: Arc<[PeerId]>,
+    ) -> Result<Fetched, net::Error> {
+        self.network.fetch_block_only_from(cid, likely, only).await
+    }
+
+    /// Returns whether a connected peer has announced a protocol.
+    pub(super) fn speaks(&self, peer: &PeerId, protocol: &str) -> bool {
+        self.network.speaks(peer, protocol)
+    }
+
+    /// Opens a stream of a protocol to a peer.
+    pub(super) async fn open(&self, peer: PeerId, protocol: &'static str) -> Result<net::Stream, net::Error> {
+        Ok(self.network.open(peer, &[protocol]).await?.0)
+    }
+
+    /// Returns the queue of the inbound streams of a protocol; see [`Network::accept`].
+    pub(super) fn accept(
+        &self,
+        protocol: &'static str,
+        capacity: usize,
+    ) -> Result<mpsc::Receiver<(PeerId, net::Stream)>, net::Error> {
+        self.network.accept(&[protocol], capacity)
     }
 
     /// Returns Bitswap's wantlist, peers and traffic counters.

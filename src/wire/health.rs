@@ -6,7 +6,7 @@ use super::Error;
 use super::msgpack::{Reader, Writer};
 use super::replicas::{number_of, read_cids, read_replica, write_cids};
 
-const KEYS: [&str; 14] = ["m", "n", "b", "d", "u", "t", "x", "f", "e", "p", "c", "g", "s", "k"];
+const KEYS: [&str; 15] = ["m", "n", "b", "d", "u", "t", "x", "f", "e", "p", "c", "g", "s", "k", "w"];
 
 /// Maximum number of failing operations in a report.
 pub const MAX_LISTED: usize = 1000;
@@ -50,6 +50,9 @@ pub struct Report {
     pub mfs_gaps: String,
     /// The state of the embedded IPFS node's block store. It has the default value if the peer uses another daemon.
     pub store: StoreReport,
+    /// Why the embedded IPFS node is cut off from the IPFS network, as complete sentences with a remedy. Empty if it is
+    /// connected, is private on purpose, or does not exist.
+    pub network_fault: String,
 }
 
 /// Damage and faults in the block store of an embedded IPFS node.
@@ -88,6 +91,7 @@ pub fn encode(report: &Report) -> Vec<u8> {
         record.text("g", &report.gap);
         record.bool("s", report.is_database_full);
         record.text("m", &report.mfs_gaps);
+        record.text("w", &report.network_fault);
         if report.store != StoreReport::default() {
             write_store(record.field("k"), &report.store);
         }
@@ -127,6 +131,7 @@ pub fn decode(data: &[u8]) -> Result<Report, Error> {
             "s" => report.is_database_full = r.bool()?,
             "m" => report.mfs_gaps = read_text(r)?,
             "k" => report.store = read_store(r)?,
+            "w" => report.network_fault = r.text()?.chars().take(MAX_FAULT_CHARS).collect(),
             _ => r.skip()?,
         }
         Ok(())
@@ -222,6 +227,7 @@ mod tests {
             gap: String::new(),
             is_database_full: true,
             mfs_gaps: "/a".into(),
+            network_fault: "No bootstrap node responds.".into(),
             store: StoreReport {
                 n_corrupt_blocks: 1,
                 n_damaged_pins: 2,

@@ -6,6 +6,7 @@ mod addresses;
 mod joining;
 mod latency;
 mod nat;
+mod public_dht;
 
 use std::time::Duration;
 

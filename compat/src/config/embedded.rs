@@ -93,10 +93,11 @@ impl Embedded {
         resolve_data_path(config_dir, &self.folder)
     }
 
-    /// Returns the URLs of the delegated routers. `auto` gives the public router only if the node has a public bootstrap
-    /// node, so that a node which was kept off the public network does not reveal the CIDs that it looks for.
+    /// Returns the URLs of the delegated routers. `auto` gives the public router only if the bootstrap list names one of
+    /// the default bootstrap nodes, at any address. Other nodes may form a network of their own even if their addresses
+    /// are public, and a node that was kept off the public network must not reveal the CIDs that it looks for.
     pub fn router_urls(&self) -> Result<Vec<Url>, String> {
-        let is_public = self.bootstrap.iter().any(|addr| BOOTSTRAP.contains(&addr.to_string().as_str()));
+        let is_public = self.bootstrap.iter().any(is_default_bootstrap_node);
         let texts = self.delegated_routers.iter().filter(|text| is_public || *text != AUTO);
         let parse = |text: &String| {
             let url = Url::parse(if text == AUTO { PUBLIC_ROUTER } else { text }).ok();
@@ -111,6 +112,13 @@ impl Embedded {
     pub fn known_gateways(&self) -> BTreeMap<String, PublicGateway> {
         gateways::known(&self.public_gateways)
     }
+}
+
+/// Whether an address has the peer ID of a default bootstrap node, or is the name that stands for all of them.
+fn is_default_bootstrap_node(addr: &Multiaddr) -> bool {
+    let text = addr.to_string();
+    let mut ids = BOOTSTRAP.iter().filter_map(|known| known.rsplit('/').next());
+    text == "/dnsaddr/bootstrap.libp2p.io" || ids.any(|id| text.ends_with(id))
 }
 
 /// The codec of `provide_strategy`: words joined by `+`.
@@ -226,6 +234,11 @@ mod tests {
         };
         assert_eq!(routers("{}", &[]), ["https://cid.contact/"]);
         assert!(routers(r#"{"bootstrap": []}"#, &[]).is_empty());
+        let quic = "/ip4/104.131.131.82/udp/4001/quic-v1/p2p/QmaCpDMGvV2BGHeYERUEnRQAwe3N8SzbUtfsmvsqQLuvuJ";
+        let other = "/ip4/11.1.0.1/tcp/4001/p2p/12D3KooWQYhTNQdmr3ArTeUHRYzFg94BKyTkoWBDWez9kSCVe2Xo";
+        for (addr, n_routers) in [(quic, 1), ("/dnsaddr/bootstrap.libp2p.io", 1), (other, 0)] {
+            assert_eq!(routers("{}", &[("CLUSTER_EMBEDDED_BOOTSTRAP", addr)]).len(), n_routers, "{addr}");
+        }
         assert!(routers(r#"{"delegated_routers": []}"#, &[]).is_empty());
         assert!(routers("{}", &[("CLUSTER_EMBEDDED_DELEGATEDROUTERS", "")]).is_empty());
         let own = r#"{"bootstrap": [], "delegated_routers": ["auto", "http://10.0.0.1:8190"]}"#;

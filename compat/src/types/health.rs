@@ -147,7 +147,7 @@ pub enum ProblemKind {
     RebalanceRunning,
     /// Pins have no replica yet, because their peers are still fetching the content. It is a warning if that has failed.
     PinsFetching,
-    /// A kind that only a newer peer knows.
+    /// A problem that has no kind of its own, or a kind that only a newer peer knows.
     #[default]
     #[serde(other)]
     Other,

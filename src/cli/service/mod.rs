@@ -248,6 +248,11 @@ pub(super) fn app(folder: &Path) -> App {
                 name: "doctor",
                 usage: "Checks this peer and its connections, and suggests fixes",
                 description: help::DOCTOR,
+                flags: vec![Flag::string(
+                    "cid",
+                    "check only whether the public can find `CID` and fetch it from this node",
+                    "",
+                )],
                 ..Command::default()
             },
             Command {

@@ -102,6 +102,11 @@ impl Router {
         None
     }
 
+    /// Whether the last request failed.
+    pub(super) fn is_failing(&self) -> bool {
+        self.is_failing.load(Ordering::Relaxed)
+    }
+
     fn succeeded(&self) {
         if self.is_failing.swap(false, Ordering::Relaxed) {
             info!(target: "node", "the delegated router {} responds again", self.name);

@@ -6,14 +6,17 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use cluster_compat::config::Embedded;
-use cluster_compat::types::{Cid, Multiaddr};
+use cluster_compat::types::{Cid, Multiaddr, PeerId};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use futures::stream::{self, BoxStream, FuturesUnordered, StreamExt as _};
 use net::Contact;
+use parking_lot::Mutex;
+use reqwest::Url;
 use tokio::sync::Semaphore;
 use tracing::{debug, info, warn};
 
+use super::super::connectivity::may_be_public;
 use super::super::swarm::Swarm;
 use super::gateways::{Gateway, Gateways, is_http};
 use super::http::HttpClient;
@@ -37,11 +40,37 @@ const MAX_HTTP_ADDRS: usize = 4;
 /// An attempt to reach a provider. Only an attempt over HTTP can return the block.
 type Attempt<'a> = BoxFuture<'a, Option<(Bytes, Arc<Gateway>)>>;
 
+/// What the log and `doctor` say if a bootstrap list of public addresses turns the public router off.
+const AUTO_IS_OFF: &str = "The public delegated router is off, because the bootstrap list has none of the default \
+    nodes, so content that only this router knows is not found. To turn it on, set \
+    ipfs_connector.embedded.delegated_routers to [\"https://cid.contact\"]. To keep it off, set that key to [].";
+
+/// The delegated routers in use.
+#[derive(Default)]
+struct Routers {
+    urls: Vec<Url>,
+    all: Vec<Arc<Router>>,
+    /// Whether `auto` stands for no router although the node seems to be public.
+    is_auto_off: bool,
+}
+
+/// Returns whether the delegated router at `url` names `peer` as a provider of a block, or `None` if the router fails.
+pub async fn router_lists(url: &Url, cid: Cid, peer: PeerId) -> Option<bool> {
+    let router = Arc::new(Router::new(url));
+    let found = Arc::clone(&router).find(Arc::default(), cid);
+    let is_listed = found.any(|found| std::future::ready(found.contact.peer == peer));
+    let is_listed = tokio::time::timeout(SEARCH_TIMEOUT, is_listed).await.ok()?;
+    (is_listed || !router.is_failing()).then_some(is_listed)
+}
+
 /// Finds and contacts providers.
 pub(crate) struct Searcher {
     swarm: Swarm,
     http: Arc<HttpClient>,
-    routers: Vec<Arc<Router>>,
+    /// The configuration from which `routers` is derived. Its bootstrap list is the one at the start.
+    config: Embedded,
+    is_private: bool,
+    routers: Mutex<Routers>,
     /// The HTTP providers. It stays empty unless `uses_gateways` is set.
     pub(super) gateways: Gateways,
     pub(crate) uses_gateways: bool,
@@ -51,29 +80,60 @@ pub(crate) struct Searcher {
 impl Searcher {
     /// Creates a searcher. In a private network it never uses HTTP, which would reveal CIDs to outsiders.
     pub(crate) fn new(swarm: Swarm, config: &Embedded, is_private: bool) -> Result<Self, String> {
-        let mut urls = config.router_urls()?;
-        if is_private && config.delegated_routers != Embedded::default().delegated_routers && !urls.is_empty()
-        {
+        let has_routers = !config.router_urls()?.is_empty();
+        if is_private && config.delegated_routers != Embedded::default().delegated_routers && has_routers {
             warn!(target: "node", "delegated_routers is not used, because a swarm.key makes the node private");
         }
-        urls.retain(|_| !is_private);
-        for url in &urls {
-            info!(target: "node", "Delegated router: {}", url.origin().ascii_serialization());
-        }
         let http = Arc::<HttpClient>::default();
-        Ok(Self {
+        let searcher = Self {
             swarm,
-            routers: urls.iter().map(|url| Arc::new(Router::new(url))).collect(),
+            config: config.clone(),
+            is_private,
+            routers: Mutex::default(),
             gateways: Gateways::new(Arc::clone(&http)),
             uses_gateways: config.http_retrieval && !is_private,
             http,
             searches: Semaphore::new(MAX_SEARCHES),
-        })
+        };
+        searcher.select_routers(&config.bootstrap)?;
+        Ok(searcher)
+    }
+
+    /// Selects the routers for a bootstrap list, which decides what `auto` stands for. Logs the changes.
+    pub(crate) fn select_routers(&self, bootstrap: &[Multiaddr]) -> Result<(), String> {
+        if self.is_private {
+            return Ok(());
+        }
+        let config = Embedded { bootstrap: bootstrap.to_vec(), ..self.config.clone() };
+        let urls = config.router_urls()?;
+        let public = Embedded::default().router_urls()?;
+        let is_auto_off = config.delegated_routers.iter().any(|text| text == "auto")
+            && !public.iter().any(|auto| urls.iter().any(|url| url.origin() == auto.origin()))
+            && bootstrap.iter().any(may_be_public);
+        let mut routers = self.routers.lock();
+        for url in urls.iter().filter(|url| !routers.urls.contains(url)) {
+            info!(target: "node", "Delegated router: {}", url.origin().ascii_serialization());
+        }
+        for url in routers.urls.iter().filter(|url| !urls.contains(url)) {
+            let name = url.origin().ascii_serialization();
+            info!(target: "node", "the delegated router {name} is off, because the bootstrap list has changed");
+        }
+        if is_auto_off && !routers.is_auto_off {
+            warn!(target: "node", "{AUTO_IS_OFF}");
+        }
+        let all = urls.iter().map(|url| Arc::new(Router::new(url))).collect();
+        *routers = Routers { urls, all, is_auto_off };
+        Ok(())
+    }
+
+    /// Returns the sentences that say why the public router is off, or nothing if that is not a surprise.
+    pub(crate) fn auto_router_note(&self) -> String {
+        if self.routers.lock().is_auto_off { AUTO_IS_OFF.to_owned() } else { String::new() }
     }
 
     /// Returns the URLs of the routers in use, without paths or credentials.
-    pub(crate) fn router_names(&self) -> Vec<&str> {
-        self.routers.iter().map(|router| router.name.as_str()).collect()
+    pub(crate) fn router_names(&self) -> Vec<String> {
+        self.routers.lock().all.iter().map(|router| router.name.clone()).collect()
     }
 
     /// Yields the providers of a block from the DHTs and all routers as they are found, possibly more than once.
@@ -85,8 +145,8 @@ impl Searcher {
                 Some((Found { contact, is_from_local_router: false }, found))
             })
         });
-        let delegated =
-            self.routers.iter().map(|router| Arc::clone(router).find(Arc::clone(&self.http), cid));
+        let routers = self.routers.lock().all.clone();
+        let delegated = routers.into_iter().map(|router| router.find(Arc::clone(&self.http), cid));
         stream::select_all(delegated.chain([in_dht.boxed()])).boxed()
     }
 
@@ -124,7 +184,11 @@ impl Searcher {
         let Found { contact: Contact { peer, addrs }, is_from_local_router } = provider;
         let (http_addrs, addrs): (Vec<Multiaddr>, Vec<Multiaddr>) = addrs.into_iter().partition(is_http);
         let mut attempts: Vec<Attempt<'_>> = Vec::new();
-        for addr in http_addrs.iter().take(MAX_HTTP_ADDRS).filter(|_| self.uses_gateways) {
+        // A member's gateway is not asked. If it lacks the block too, it would search and ask this node's gateway.
+        let is_member = !http_addrs.is_empty()
+            && (peer == self.swarm.local_peer()
+                || self.swarm.members().iter().any(|member| member.peer == peer));
+        for addr in http_addrs.iter().take(MAX_HTTP_ADDRS).filter(|_| self.uses_gateways && !is_member) {
             match self.gateways.at(addr, is_from_local_router) {
                 None => {
                     debug!(target: "node", %peer, %cid, "the provider's address {addr} is not allowed")

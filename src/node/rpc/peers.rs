@@ -41,7 +41,7 @@ pub(super) async fn edit<R: Send + 'static>(
     core: Arc<Core>,
     change: impl FnOnce(&mut Lists) -> Result<R, Error> + Send + 'static,
 ) -> Result<R, Failure> {
-    Ok(blocking(move || core.peer_lists.edit(&core.swarm, change)).await?)
+    Ok(blocking(move || core.peer_lists.edit(&core.swarm, &core.fetcher.searcher, change)).await?)
 }
 
 /// Parses addresses that must end in a peer ID.

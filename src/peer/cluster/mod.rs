@@ -53,7 +53,7 @@ use base::memory::Memory;
 use base::task::Tasks;
 use cluster_compat::api::{Error, Items};
 use cluster_compat::config;
-use cluster_compat::types::{Alert, Cid, Multiaddr, Party, PeerId, Token};
+use cluster_compat::types::{Alert, Cid, Multiaddr, Party, PeerId, Pin, Token};
 use net::monitor::Monitor;
 use net::rpc::RpcStream;
 use net::{Network, SharedNetwork, rpc};
@@ -257,6 +257,12 @@ impl Cluster {
         self.inner.health.set_store(Box::new(report));
     }
 
+    /// Sets the function that tells the health summary why the embedded IPFS node is cut off from the IPFS network. It
+    /// returns nothing if the node is not, and must not block. Only the first call has an effect.
+    pub fn set_network_fault(&self, fault: impl Fn() -> String + Send + Sync + 'static) {
+        self.inner.health.set_network_fault(Box::new(fault));
+    }
+
     /// Returns a function that names the IPFS nodes of the other members to which a pin is allocated. The function does
     /// not keep the peer alive.
     pub fn holders(&self) -> impl Fn(&Cid) -> Vec<PeerId> + Send + Sync + use<> {
@@ -268,6 +274,21 @@ impl Cluster {
     pub fn member_daemons(&self) -> impl Fn() -> Vec<net::Contact> + Send + Sync + use<> {
         let members = Arc::downgrade(&self.inner.members);
         move || members.upgrade().map(|members| members.daemons()).unwrap_or_default()
+    }
+
+    /// Like [`Cluster::member_daemons`], but each daemon comes with the ID of its member and whether that is trusted.
+    pub fn daemons_by_member(&self) -> impl Fn() -> Vec<(PeerId, net::Contact, bool)> + Send + Sync + use<> {
+        let members = Arc::downgrade(&self.inner.members);
+        move || members.upgrade().map(|members| members.daemons_by_member()).unwrap_or_default()
+    }
+
+    /// Returns a function that looks a CID up in the local pinset. It does not keep the peer alive.
+    pub fn pin_lookup(&self) -> impl Fn(&Cid) -> Result<Option<Pin>, String> + Send + Sync + use<> {
+        let consensus = Arc::downgrade(&self.inner.consensus);
+        move |cid| {
+            let consensus = consensus.upgrade().ok_or("the cluster peer has stopped")?;
+            consensus.pinset().get(cid).map_err(|cause| cause.to_string())
+        }
     }
 
     /// Sets the scoped tokens that the APIs accept. Only the first call has an effect.

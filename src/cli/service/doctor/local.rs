@@ -132,7 +132,7 @@ fn free_space(directory: &Path, n_bytes: u64) -> Finding {
 }
 
 /// Returns the RPC socket of a running peer's embedded node, or `None` if the peer uses another daemon.
-fn node_socket(config: &Config) -> Option<Multiaddr> {
+pub(super) fn node_socket(config: &Config) -> Option<Multiaddr> {
     let socket = node::socket_address(&config.folder)?;
     let path = socket.iter().find_map(|part| match part {
         Protocol::Unix(path) => Some(Path::new("/").join(&*path)),

@@ -1,18 +1,21 @@
 //! The `doctor` command: checks a running or stopped peer, and prints a fix for each problem.
 //!
 //! `local` checks this machine, `go_data` the files of a Go peer, `members` the other peers, `daemons` their IPFS
-//! daemons, and `probe` one address. No check takes the directory's lock.
+//! daemons, `dht` the embedded node's connection to the public DHT, and `probe` one address. No check takes the
+//! directory's lock. With `--cid`, `public` runs instead of these checks.
 
 mod daemons;
+mod dht;
 mod go_data;
 mod local;
 mod members;
 mod probe;
+mod public;
 
 use std::net::{Ipv4Addr, Ipv6Addr};
 
 use cluster_compat::text::multiline;
-use cluster_compat::types::Multiaddr;
+use cluster_compat::types::{Cid, Multiaddr, parse_cid};
 
 use super::invite::{wildcard, with_ip};
 use super::run::check_sections;
@@ -87,15 +90,18 @@ pub(super) async fn run(context: &Context, run: &Run) -> Result<(), Failure> {
     if !run.args.is_empty() {
         return Err(Failure::new("checking the peer", "doctor takes no arguments"));
     }
+    let cid = run.flags.is_set("cid").then(|| run.flags.string("cid")).map(|text| {
+        parse_cid(text).map_err(|cause| Failure::new("checking the peer", format!("--cid {text:?}: {cause}")))
+    });
     let mut report = Report::default();
-    examine(context, &mut report).await;
+    examine(context, cid.transpose()?, &mut report).await;
     match report.n_failures {
         0 => Ok(()),
         n => Err(Failure::new("checking the peer", format!("{n} of the checks failed"))),
     }
 }
 
-async fn examine(context: &Context, report: &mut Report) {
+async fn examine(context: &Context, cid: Option<Cid>, report: &mut Report) {
     let path = context.service_json();
     let loaded = context.load().await.and_then(|loaded| check_sections(&loaded.0).map(|()| loaded));
     let (config, identity) = match loaded {
@@ -110,6 +116,9 @@ async fn examine(context: &Context, report: &mut Report) {
             return;
         }
     };
+    if let Some(cid) = cid {
+        return public::check(&config, cid, report).await;
+    }
     report.add(local::configuration(&config, &path));
     let is_running = match Lock::is_held(&context.folder) {
         Ok(is_running) => is_running,
@@ -124,7 +133,11 @@ async fn examine(context: &Context, report: &mut Report) {
     report.add(local::disks(&config));
     report.add(go_data::check(&config, is_running));
     report.add(local::daemon(&config, is_running).await);
-    report.add([local::privacy(&config, is_running), local::clock(&path)]);
+    report.add([local::privacy(&config, is_running)]);
+    if is_running {
+        report.add(dht::check(&config).await);
+    }
+    report.add([local::clock(&path)]);
     members::check(&config, identity.id, is_running, report).await;
 }
 

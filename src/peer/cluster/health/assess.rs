@@ -285,6 +285,12 @@ fn member_problems(member: &Member, pins: Option<u64>) -> Vec<HealthProblem> {
         problems.push(problem(ProblemKind::PinsFetching, Severity::Warning, message, "activity"));
     }
     problems.extend(member.report().into_iter().flat_map(|report| store_problems(&name, &report.store)));
+    if let Some(fault) = member.report().map(|report| &report.network_fault).filter(|text| !text.is_empty()) {
+        // The cluster still stores and replicates its pins, so this changes neither its state nor an exit code.
+        let message = format!("The IPFS node of {name} is cut off from the IPFS network. {fault}");
+        let cut_off = problem(ProblemKind::Other, Severity::Info, message, "");
+        problems.push(HealthProblem { command: "ipfs-cluster-service doctor".to_owned(), ..cut_off });
+    }
     if let (Some(used), Some(total)) = member.disk()
         && total.saturating_sub(used) <= total / NEARLY_FULL_DIVISOR
     {

@@ -31,7 +31,7 @@ use wire::health::Report;
 
 use self::assess::{Facts, Member, assess};
 use self::counter::PinCounter;
-use self::reports::{Reports, StoreReporter};
+use self::reports::{NetworkReporter, Reports, StoreReporter};
 use super::handles::Handles;
 use super::internal_error;
 use super::readiness::Readiness;
@@ -87,6 +87,11 @@ impl Health {
     pub(super) fn on_change(&self, cid: Option<&Cid>) {
         self.counter.on_change(cid);
         self.reports.on_change();
+    }
+
+    /// Sets the source of the IPFS node's network fault. Only the first call has an effect.
+    pub(super) fn set_network_fault(&self, fault: NetworkReporter) {
+        let _ = self.reports.network_fault.set(fault);
     }
 
     /// Sets the source of the block store's state. Only the first call has an effect.

@@ -71,6 +71,9 @@ pub(super) type Outcome = Result<Arc<MemberReport>, String>;
 /// Returns the current state of the embedded IPFS node's block store, without blocking.
 pub(crate) type StoreReporter = Box<dyn Fn() -> StoreReport + Send + Sync>;
 
+/// Returns why the embedded IPFS node is cut off from the IPFS network, or nothing if it is not. It does not block.
+pub(crate) type NetworkReporter = Box<dyn Fn() -> String + Send + Sync>;
+
 /// The state of the requests to one member.
 #[derive(Default)]
 struct Slot {
@@ -95,6 +98,8 @@ pub(super) struct Reports {
     mfs: Arc<MfsReplicator>,
     /// Unset if the peer has no embedded IPFS node.
     pub(super) store: OnceLock<StoreReporter>,
+    /// Unset if the peer has no embedded IPFS node.
+    pub(super) network_fault: OnceLock<NetworkReporter>,
     tasks: Tasks,
     /// The lock is never held across an await.
     slots: Mutex<HashMap<PeerId, Slot>>,
@@ -123,6 +128,7 @@ impl Reports {
             members: Arc::clone(members),
             mfs: Arc::clone(mfs),
             store: OnceLock::new(),
+            network_fault: OnceLock::new(),
             tasks: handles.tasks.clone(),
             slots: Mutex::default(),
             written_at: Mutex::default(),
@@ -168,6 +174,7 @@ impl Reports {
             report.gap = "its pinset lags behind".to_owned();
         }
         report.store = self.store.get().map(|report| report()).unwrap_or_default();
+        report.network_fault = self.network_fault.get().map(|fault| fault()).unwrap_or_default();
         report.mfs_gaps = self.mfs.gaps();
         report.is_database_full = matches!(is_full.await, Ok(Ok(true)));
         let mut failing = self.tracker.failing_after(FailureCursor::default(), MAX_LISTED);

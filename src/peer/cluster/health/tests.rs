@@ -174,3 +174,13 @@ fn damaged_pins_and_faults_degrade_the_cluster_but_repaired_damage_does_not() {
         assessed(StoreReport { faults: vec!["Mount /a.".into()], ..StoreReport::default() });
     assert_eq!((state, &*message), (HealthState::Degraded, "The block store of n0 has a fault. Mount /a."));
 }
+
+#[test]
+fn a_node_that_is_cut_off_is_listed_and_leaves_the_cluster_healthy() {
+    let mut facts = facts(&[PeerId::random()], &[]);
+    let report = Report { network_fault: "Check DNS.".into(), ..Report::default() };
+    facts.members[0].report = Ok(Arc::new(MemberReport { report, ..MemberReport::default() }));
+    let HealthSummary { state, problems, .. } = summary(&facts);
+    assert_eq!((state, problems.len()), (HealthState::Healthy, 1));
+    assert_eq!(problems[0].message, "The IPFS node of n0 is cut off from the IPFS network. Check DNS.");
+}
