@@ -55,3 +55,12 @@ fn warn_of_other_daemons(config: &Config) {
         }
     }
 }
+
+/// Returns the embedded node's view of the pinset and the members.
+pub(super) fn cluster_view(cluster: &peer::cluster::Cluster) -> node::ClusterView {
+    let daemons = cluster.daemons_by_member();
+    let member = |(peer, daemon, is_trusted)| node::Member::new(peer, daemon, is_trusted);
+    node::ClusterView::new(cluster.peer(), cluster.pin_lookup(), move || {
+        daemons().into_iter().map(member).collect()
+    })
+}

@@ -16,6 +16,8 @@
 
 mod block;
 mod car;
+mod cluster_only;
+mod denied;
 mod file;
 mod format;
 mod headers;
@@ -28,8 +30,10 @@ mod ranges;
 mod record;
 mod redirects;
 mod response;
+mod routing;
 mod sniff;
 mod tunnel;
+mod uri;
 mod website;
 
 use std::sync::Arc;
@@ -55,6 +59,7 @@ use self::format::{Format, accepts_html};
 use self::host::{Hosts, Origin, Route};
 use self::response::{GatewayError, TIMEOUT, redirect, text_response, without_body};
 use super::car::{ExportScope, ExportSpec, Walk};
+use super::denylist::Denylist;
 use super::path::{self, Path, Resolved};
 use super::source::Source;
 use super::unixfs::{self, EntryKind};
@@ -69,7 +74,7 @@ const MAX_QUERY_BYTES: usize = 16 << 10;
 const IMMUTABLE: HeaderValue = HeaderValue::from_static("public, max-age=29030400, immutable");
 const X_IPFS_PATH: HeaderName = HeaderName::from_static("x-ipfs-path");
 const X_IPFS_ROOTS: HeaderName = HeaderName::from_static("x-ipfs-roots");
-/// Characters that are percent-encoded in the `X-Ipfs-Path` header.
+/// Characters that are percent-encoded in the headers `X-Ipfs-Path` and `Ipfs-Uri`.
 const PATH_HEADER_ESCAPES: &AsciiSet =
     &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~').remove(b'/');
 
@@ -79,13 +84,14 @@ struct Gateway {
     hosts: Hosts,
     /// Limits the number of concurrent `CONNECT` tunnels.
     tunnels: Arc<Semaphore>,
+    router: routing::Router,
 }
 
 /// Returns the HTTP handler of the gateway.
 pub(super) fn handler(core: Arc<Core>) -> Handler {
     let hosts = Hosts::new(core.config.known_gateways(), !core.config.no_dnslink);
     let tunnels = Arc::new(Semaphore::new(tunnel::MAX_TUNNELS));
-    make_handler(Arc::new(Gateway { core, hosts, tunnels }))
+    make_handler(Arc::new(Gateway { router: routing::Router::new(Arc::clone(&core)), core, hosts, tunnels }))
 }
 
 fn make_handler(gateway: Arc<Gateway>) -> Handler {
@@ -95,7 +101,10 @@ fn make_handler(gateway: Arc<Gateway>) -> Handler {
             if *request.method() == Method::CONNECT {
                 return tunnel::open(&gateway, request, peer);
             }
-            let (head, _) = request.into_parts();
+            let (head, body) = request.into_parts();
+            if gateway.router.serves(&head) && !gateway.hosts.is_subdomain(&head) {
+                return gateway.router.respond(head, body).await;
+            }
             let result = tokio::time::timeout(TIMEOUT, gateway.handle(&head)).await;
             let timed_out =
                 || Err(GatewayError::new(StatusCode::GATEWAY_TIMEOUT, "the content was not found in time"));
@@ -243,6 +252,9 @@ impl Gateway {
         if let Ok(path) = HeaderValue::try_from(path) {
             response_headers.insert(X_IPFS_PATH, path);
         }
+        if let Some(uri) = uri::header(&request.path, request.text.ends_with('/')) {
+            response_headers.insert(uri::IPFS_URI, uri);
+        }
         Ok(response)
     }
 
@@ -254,13 +266,18 @@ impl Gateway {
                 format!("{} not in local datastore", cluster_compat::go::quote::quote_name(&request.text));
             GatewayError::new(StatusCode::PRECONDITION_FAILED, message)
         };
+        let filter = self.core.denylist.as_ref().map(Denylist::filter);
+        if let Some(filter) = &filter {
+            filter.enter(&request.path)?;
+        }
         if request.format == Some(Format::Record) {
             let has_peers = !self.core.swarm.connections().is_empty();
-            let result = record::serve(&self.core.names, is_offline || !has_peers, request).await;
+            let result =
+                record::serve(&cluster_only::names(&self.core), is_offline || !has_peers, request).await;
             let is_missing = |error: &GatewayError| is_cached && error.status.is_server_error();
             return result.map_err(|error| if is_missing(&error) { missing() } else { error });
         }
-        let source = self.core.gateway_source(is_offline).recording();
+        let source = cluster_only::source(&self.core, is_offline).filtered(filter).recording();
         if !is_cached {
             let found = resolve_request(&source, request).await?;
             return respond(source, found, request).await;
@@ -291,8 +308,13 @@ enum Lookup {
 async fn resolve_request(source: &Source, request: &ContentRequest<'_>) -> Result<Lookup, GatewayError> {
     let failed = |cause: &Error| GatewayError::unresolved(&request.text, cause);
     let (path, max_age) = path::follow(source, request.path.clone()).await.map_err(|cause| failed(&cause))?;
+    source.enter(&path)?;
+    cluster_only::check_root(source, &path).await?;
     let cause = match path::resolve(source, &path).await {
-        Ok(resolved) => return Ok(Lookup::Content(Resolved { max_age, ..resolved })),
+        Ok(resolved) => {
+            denied::check(source, &path, &resolved, request).await?;
+            return Ok(Lookup::Content(Resolved { max_age, ..resolved }));
+        }
         Err(cause) => cause,
     };
     if !matches!(cause, Error::NoPath(_)) {
@@ -305,9 +327,11 @@ async fn resolve_request(source: &Source, request: &ContentRequest<'_>) -> Resul
         match website::fallback(&source.unrecorded(), &path, request).await? {
             Some(website::Fallback::Response(response)) => return Ok(Lookup::Response(response)),
             Some(website::Fallback::Path(other)) => {
+                denied::enter_target(source, &other, request)?;
                 let resolved = path::resolve(source, &other).await;
                 let resolved =
                     resolved.map_err(|cause| GatewayError::unresolved(&other.to_string(), &cause))?;
+                denied::check(source, &other, &resolved, request).await?;
                 return Ok(Lookup::Content(Resolved { max_age, ..resolved }));
             }
             None => {}
@@ -466,16 +490,19 @@ fn is_only_if_cached(headers: &HeaderMap) -> bool {
 
 /// Returns whether the blocks for a response are stored locally. Checks at most [`MAX_CHECKED`] blocks.
 async fn is_local(source: &Source, resolved: &Resolved, request: &ContentRequest<'_>) -> bool {
-    let wanted = match request.format {
-        Some(Format::Car) => request.car.wanted(Vec::new(), resolved.cid, u64::MAX),
-        Some(Format::Tar) => car::Options::default().wanted(Vec::new(), resolved.cid, u64::MAX),
-        None | Some(Format::Json | Format::Cbor) => car::Options::default().entity_spec(resolved.cid),
-        Some(_) => ExportSpec {
-            rest: Some((resolved.cid, ExportScope::Block)),
-            ..car::Options::default().entity_spec(resolved.cid)
-        },
-    };
-    Walk::new(source.unrecorded(), wanted).is_local(MAX_CHECKED).await
+    Walk::new(source.unrecorded(), blocks_of(resolved.cid, request)).is_local(MAX_CHECKED).await
+}
+
+/// Returns the blocks that the response for `cid` consists of.
+fn blocks_of(cid: super::Cid, request: &ContentRequest<'_>) -> ExportSpec {
+    match request.format {
+        Some(Format::Car) => request.car.wanted(Vec::new(), cid, u64::MAX),
+        Some(Format::Tar) => car::Options::default().wanted(Vec::new(), cid, u64::MAX),
+        None | Some(Format::Json | Format::Cbor) => car::Options::default().entity_spec(cid),
+        Some(_) => {
+            ExportSpec { rest: Some((cid, ExportScope::Block)), ..car::Options::default().entity_spec(cid) }
+        }
+    }
 }
 
 /// Returns whether a request is trustless, which means that the client can verify the response from the path alone.

@@ -1,11 +1,13 @@
 //! IPNS names: the keystore, and publishing and resolving records.
 //!
 //! The node's own key is called `self`, and the others are in the [`keystore`]. The repository holds the last published
-//! record of each key, and a background task republishes it before it expires. Resolved records are kept in `cache`.
+//! record of each key, and a background task republishes it before it expires. Resolved records are kept in `cache`, and
+//! `replicas` shares records with the other members.
 
 mod cache;
 pub mod keystore;
 mod lookup;
+mod replicas;
 
 use std::collections::{HashMap, HashSet};
 use std::path::{Path as FilePath, PathBuf};
@@ -25,6 +27,7 @@ use tracing::{debug, info, warn};
 use self::cache::{Outcome, RecordCache};
 use self::keystore::{Keystore, MAX_KEY_NAME, PrivateKey};
 use self::lookup::Lookup;
+pub(super) use self::replicas::Replicas;
 use super::dnslink::{DnsLinks, Resolution, UNRESOLVED};
 use super::ipns::{self, Record, SignedRecord};
 use super::repo::Repo;
@@ -68,6 +71,9 @@ pub(super) struct Names {
     /// others.
     changed: Arc<Notify>,
     search: Search,
+    replicas: Replicas,
+    /// Whether names are resolved only from the records of this node and the other members.
+    is_within_cluster: bool,
 }
 
 /// How names are looked up.
@@ -117,12 +123,27 @@ impl Names {
         repo: Repo,
         swarm: Swarm,
         links: DnsLinks,
+        replicas: Replicas,
         tasks: &Tasks,
     ) -> Self {
         let (published, imported, changed) = (Arc::default(), Arc::default(), Arc::default());
         let (keystore, search) = (Keystore::new(dir), Search::default());
         let (cache, tasks) = (RecordCache::default(), tasks.clone());
-        Self { keystore, keypair, repo, swarm, links, cache, tasks, published, imported, changed, search }
+        Self {
+            keystore,
+            keypair,
+            repo,
+            swarm,
+            links,
+            cache,
+            tasks,
+            published,
+            imported,
+            changed,
+            search,
+            replicas,
+            is_within_cluster: false,
+        }
     }
 
     /// Returns a clone that looks names up as `search` says.
@@ -267,11 +288,17 @@ impl Names {
         publication: RecordContent,
     ) -> Result<Result<(), net::Error>, Error> {
         let (name, bytes) = (key.public().to_peer_id(), self.sign_and_store(key, publication).await?);
-        let published = self.swarm.put_value(ipns::routing_key(&name), bytes).await;
+        let published = self.distribute(name, bytes).await;
         if published.is_ok() {
             self.published.lock().insert(name, Instant::now());
         }
         Ok(published)
+    }
+
+    /// Sends a record to the members and the DHTs, and returns the outcome for the DHTs.
+    async fn distribute(&self, name: PeerId, bytes: Vec<u8>) -> Result<(), net::Error> {
+        let to_dhts = self.swarm.put_value(ipns::routing_key(&name), bytes.clone());
+        tokio::join!(to_dhts, self.replicas.send(name, bytes, false)).0
     }
 
     /// Signs and stores a record, and returns its bytes.
@@ -333,15 +360,29 @@ impl Names {
                 if self.search.skips_cache {
                     self.links.forget(name);
                 }
-                self.links.resolve(name).await
+                self.links.resolve(name).await.map_err(|cause| match cause {
+                    Error::Message(message) if self.is_within_cluster => Error::NoPath(message),
+                    cause => cause,
+                })
             }
         }
     }
 
     /// Resolves a name recursively, through at most [`MAX_DEPTH`] names. The result has the shortest TTL of the chain.
     pub(super) async fn resolve(&self, name: &str, is_offline: bool) -> Result<Resolution, Error> {
+        self.resolve_checked(name, is_offline, |_, _| Ok(())).await
+    }
+
+    /// Like [`Self::resolve`], but first calls `check` with each name of the chain and the path below that name.
+    pub(super) async fn resolve_checked(
+        &self,
+        name: &str,
+        is_offline: bool,
+        check: impl Fn(&str, &str) -> Result<(), Error>,
+    ) -> Result<Resolution, Error> {
         let (mut name, mut rest, mut max_age) = (name.to_owned(), String::new(), Duration::MAX);
         for _ in 0..MAX_DEPTH {
+            check(&name, &rest)?;
             let step = self.resolve_once(&name, is_offline).await?;
             max_age = max_age.min(step.max_age);
             let Some(next) = step.path.strip_prefix("/ipns/") else {
@@ -368,6 +409,9 @@ impl Names {
 
     /// Returns the newest unexpired record of a name. If `is_offline` is set, the DHTs are not searched.
     pub(super) async fn record(&self, name: &PeerId, is_offline: bool) -> Result<SignedRecord, Error> {
+        if self.is_within_cluster {
+            return self.cluster_record(name, is_offline).await;
+        }
         if !self.search.skips_cache
             && let Some(cached) = self.cache.get(name)
         {
@@ -388,6 +432,13 @@ impl Names {
 
     /// Sends the provisional result of a lookup to the waiting requests. A newer record that arrives later is cached.
     async fn run_shared_lookup(self, name: PeerId, outcome: watch::Sender<Outcome>) {
+        if let Some(known) = self.refresh_from_members(&name).await.transpose() {
+            outcome.send_replace(Some(known.clone()));
+            if let Ok(known) = known {
+                self.revalidate(name, &known).await;
+            }
+            return;
+        }
         match self.start_lookup(&name, SystemTime::now()).await {
             Ok(mut lookup) => {
                 let provisional = lookup.provisional().await;
@@ -427,7 +478,8 @@ impl Names {
     async fn valid_local_record(&self, name: &PeerId) -> Result<Option<SignedRecord>, Error> {
         let (repo, row) = (self.repo.clone(), name.to_bytes());
         let bytes = blocking(move || repo.name_record(&row)).await?;
-        Ok(bytes.and_then(|bytes| SignedRecord::read(name, bytes, SystemTime::now()).ok()))
+        let stored = bytes.and_then(|bytes| SignedRecord::read(name, bytes, SystemTime::now()).ok());
+        Ok(stored.or_else(|| self.replicas.guest(name)))
     }
 
     /// Verifies and stores an already signed IPNS record, and publishes it to the DHTs unless `is_offline` is set.
@@ -447,7 +499,7 @@ impl Names {
         if is_offline {
             return Ok(());
         }
-        match self.swarm.put_value(ipns::routing_key(name), signed.bytes).await {
+        match self.distribute(*name, signed.bytes).await {
             Err(net::Error::NoDhtPeers) if allow_offline => Ok(()),
             published => published.map_err(|cause| Error::message(cause.to_string())),
         }

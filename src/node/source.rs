@@ -3,12 +3,16 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use cluster_compat::byte_text;
 use cluster_compat::types::{Block, Cid};
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
+use super::cluster::Scope;
+use super::denylist::Filter;
 use super::dnslink::Resolution;
 use super::names::Names;
+use super::path::Path;
 use super::repo::Repo;
 use super::{Error, blocking};
 
@@ -54,6 +58,10 @@ pub(super) struct Source {
     inlined: Arc<Mutex<Vec<Block>>>,
     /// Allows one large block to be decoded at a time, because decoding can use many times the block's size in memory.
     decoding: Arc<Semaphore>,
+    /// Confines the request to the cluster's content.
+    scope: Option<Arc<Scope>>,
+    /// Refuses the blocks and names that are on the denylist.
+    filter: Option<Arc<Filter>>,
 }
 
 impl Source {
@@ -66,7 +74,42 @@ impl Source {
             path_blocks: None,
             inlined: Arc::default(),
             decoding: Arc::new(Semaphore::new(1)),
+            scope: None,
+            filter: None,
         }
+    }
+
+    /// Makes the source refuse what `filter` denies.
+    pub(super) fn filtered(self, filter: Option<Arc<Filter>>) -> Self {
+        Self { filter, ..self }
+    }
+
+    pub(super) fn filter(&self) -> Option<&Filter> {
+        self.filter.as_deref()
+    }
+
+    /// Fails if the denylist applies to this source and denies a block.
+    pub(super) fn check_block(&self, cid: &Cid) -> Result<(), Error> {
+        self.filter().map_or(Ok(()), |filter| filter.check_block(cid))
+    }
+
+    /// Fails if the denylist applies to this source and denies a path that leads to the requested content.
+    pub(super) fn enter(&self, path: &Path) -> Result<(), Error> {
+        self.filter().map_or(Ok(()), |filter| filter.enter(path))
+    }
+
+    /// Returns a clone of the source that fetches no blocks.
+    pub(super) fn local(&self) -> Self {
+        Self { remote: None, ..self.clone() }
+    }
+
+    /// Confines the source to the cluster's content. Other blocks are not found, even if they are stored.
+    pub(super) fn within(self, scope: Scope) -> Self {
+        Self { scope: Some(Arc::new(scope)), ..self }
+    }
+
+    pub(super) fn scope(&self) -> Option<&Scope> {
+        self.scope.as_deref()
     }
 
     /// Returns a clone of the source that records the CID of each requested block.
@@ -96,10 +139,18 @@ impl Source {
         inlined.iter().find(|block| block.cid == *cid).cloned()
     }
 
-    /// Resolves an IPNS name or a DNSLink domain to a content path.
-    pub(super) async fn follow(&self, name: &str) -> Result<Resolution, Error> {
+    /// Resolves an IPNS name or a DNSLink domain to a content path. `segments` are the rest of the requested path.
+    pub(super) async fn follow(&self, name: &str, segments: &[String]) -> Result<Resolution, Error> {
+        let check = |name: &str, below: &str| {
+            let below = byte_text::from_bytes(below.as_bytes());
+            let below = below.split('/').filter(|segment| !segment.is_empty()).map(str::to_owned);
+            self.enter(&Path::Mutable {
+                name: name.to_owned(),
+                segments: below.chain(segments.to_vec()).collect(),
+            })
+        };
         match &self.names {
-            Some((names, is_offline)) => names.resolve(name, *is_offline).await,
+            Some((names, is_offline)) => names.resolve_checked(name, *is_offline, check).await,
             None => Err(Error::message("could not resolve name")),
         }
     }
@@ -117,6 +168,16 @@ impl Source {
 
     /// Returns a block, fetching it if it is not stored locally.
     pub(super) async fn block(&self, cid: Cid) -> Result<Bytes, Error> {
+        let Some(scope) = &self.scope else { return self.load(cid).await };
+        // The futures are boxed so that they do not enlarge the futures of all other reads.
+        Box::pin(scope.check(cid)).await?;
+        let block = self.load(cid).await?;
+        Box::pin(scope.confirm_links(cid, &block)).await?;
+        Ok(block)
+    }
+
+    async fn load(&self, cid: Cid) -> Result<Bytes, Error> {
+        self.check_block(&cid)?;
         if let Some(path_blocks) = &self.path_blocks {
             path_blocks.lock().push(cid);
         }
@@ -178,6 +239,10 @@ impl Source {
 
     /// Returns the size of a block, fetching the block if it is not stored locally.
     pub(super) async fn size(&self, cid: Cid) -> Result<u64, Error> {
+        if let Some(scope) = &self.scope {
+            Box::pin(scope.check(cid)).await?;
+        }
+        self.check_block(&cid)?;
         let repo = self.repo.clone();
         match blocking(move || repo.size(&cid)).await? {
             Some(size) => Ok(size),

@@ -7,6 +7,8 @@
 //! peers. A peer is not slow as long as it delivers the blocks that were requested earlier. Peers that respond with HAVE are then asked for the
 //! block one at a time. The broadcast is repeated while the block is wanted, because a peer may have dropped the want
 //! or obtained the block since.
+//!
+//! A want may be limited to certain peers. No other peer is then sent anything about it.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet, VecDeque};
 use std::hash::{BuildHasher as _, RandomState};
@@ -90,6 +92,8 @@ impl Ended {
 #[derive(Debug)]
 struct WantState {
     likely: Vec<PeerId>,
+    /// The only peers that may be asked, or `None` for all.
+    only: Option<BTreeSet<PeerId>>,
     /// Sequence number of the want. Older wants have lower numbers.
     number: u64,
     requests: HashMap<PeerId, Request>,
@@ -98,6 +102,12 @@ struct WantState {
     is_missing: bool,
     check_at: Instant,
     rebroadcast_at: Instant,
+}
+
+impl WantState {
+    fn allows(&self, peer: &PeerId) -> bool {
+        self.only.as_ref().is_none_or(|only| only.contains(peer))
+    }
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -147,17 +157,27 @@ impl Wants {
         self.timers.first().map(|(at, _)| *at)
     }
 
-    /// Starts to fetch a block. If the block is already wanted, only adds the `likely` providers.
-    pub(super) fn wanted(&mut self, cid: Cid, likely: &[PeerId], now: Instant, out: &mut Vec<Effect>) {
+    /// Starts to fetch a block. If the block is already wanted, adds the `likely` providers and replaces the
+    /// limit `only`.
+    pub(super) fn wanted(
+        &mut self,
+        cid: Cid,
+        likely: &[PeerId],
+        only: Option<BTreeSet<PeerId>>,
+        now: Instant,
+        out: &mut Vec<Effect>,
+    ) {
         if let Some(wanted) = self.wants.get_mut(&cid) {
             for peer in likely {
                 if wanted.likely.len() < MAX_LIKELY && !wanted.likely.contains(peer) {
                     wanted.likely.push(*peer);
                 }
             }
+            self.limit(&cid, only, now, out);
             return;
         }
         let wanted = WantState {
+            only,
             likely: likely.iter().take(MAX_LIKELY).copied().collect(),
             number: self.n_wants,
             requests: HashMap::new(),
@@ -170,6 +190,37 @@ impl Wants {
         self.timers.insert((wanted.check_at, cid));
         self.wants.insert(cid, wanted);
         self.ask_preferred(&cid, now, out);
+    }
+
+    /// Changes the peers that may be asked for a block, and cancels the requests to all others.
+    pub(super) fn limit(
+        &mut self,
+        cid: &Cid,
+        only: Option<BTreeSet<PeerId>>,
+        now: Instant,
+        out: &mut Vec<Effect>,
+    ) {
+        let Some(wanted) = self.wants.get_mut(cid).filter(|wanted| wanted.only != only) else { return };
+        (wanted.only, wanted.is_missing) = (only, false);
+        let excluded: BTreeSet<PeerId> =
+            wanted.requests.keys().filter(|peer| !wanted.allows(peer)).copied().collect();
+        for peer in &excluded {
+            let (Some(ask), Some(known)) = (wanted.requests.remove(peer), self.peers.get_mut(peer)) else {
+                continue;
+            };
+            known.requests.remove(cid);
+            if let RequestState::DontHave(place) = ask.state {
+                known.denied.remove(&place);
+            }
+            out.push(Effect::Cancel { peer: *peer, cid: *cid });
+        }
+        if wanted.is_broadcast {
+            self.broadcast(cid, now, out);
+        }
+        self.advance_want(cid, now, out);
+        for peer in excluded {
+            self.drain_backlog(peer, now, out);
+        }
     }
 
     /// Stops fetching a block and cancels its outstanding requests.
@@ -228,7 +279,10 @@ impl Wants {
     fn check_missing(&mut self, cid: &Cid, out: &mut Vec<Effect>) {
         let Some(wanted) = self.wants.get_mut(cid) else { return };
         let is_denied = |ask: &Request| matches!(ask.state, RequestState::DontHave(_));
-        let is_missing = wanted.requests.len() >= self.peers.len() && wanted.requests.values().all(is_denied);
+        let n_allowed = wanted.only.as_ref().map_or(self.peers.len(), |only| {
+            only.iter().filter(|peer| self.peers.contains_key(peer)).count()
+        });
+        let is_missing = wanted.requests.len() >= n_allowed && wanted.requests.values().all(is_denied);
         if is_missing && !wanted.is_missing {
             wanted.is_missing = true;
             out.push(Effect::Missing { cid: *cid });
@@ -313,7 +367,8 @@ impl Wants {
     fn ask_preferred(&mut self, cid: &Cid, now: Instant, out: &mut Vec<Effect>) {
         let Some(wanted) = self.wants.get(cid) else { return };
         let answers = |peer: &&PeerId| {
-            !wanted.requests.contains_key(*peer)
+            wanted.allows(peer)
+                && !wanted.requests.contains_key(*peer)
                 && self.peers.get(*peer).is_some_and(|known| !known.is_silent)
         };
         let last_sender = self.last_sender.iter().filter(|_| wanted.requests.is_empty());
@@ -361,7 +416,8 @@ impl Wants {
 
     fn ask_for(&mut self, peer: PeerId, cid: &Cid, want: Want, now: Instant, out: &mut Vec<Effect>) {
         let Some(known) = self.peers.get_mut(&peer) else { return };
-        let Some(number) = self.wants.get(cid).map(|wanted| wanted.number) else { return };
+        let allowed = self.wants.get(cid).filter(|wanted| wanted.allows(&peer));
+        let Some(number) = allowed.map(|wanted| wanted.number) else { return };
         if !known.requests.contains(cid) && known.requests.len() >= MAX_REQUESTS_PER_PEER {
             let Some((_, other)) = known.denied.pop_first() else {
                 known.backlog.insert(number, *cid);

@@ -64,6 +64,11 @@ pub trait Blocks: Send + Sync {
     fn size(&self, cid: &Cid) -> Option<usize> {
         self.block(cid).map(|block| block.len())
     }
+
+    /// Returns whether a peer is told that a block is not stored locally, even if it is.
+    fn is_withheld(&self, _cid: &Cid, _peer: &PeerId) -> bool {
+        false
+    }
 }
 
 /// Computes the multihash of `data` for a hash code and digest length. Returns `None` if they are not supported.
@@ -131,6 +136,8 @@ struct Waiter {
     respond_to: oneshot::Sender<Fetched>,
     /// Notified if no connected peer has the block.
     missing: Option<Arc<Notify>>,
+    /// The only peers that may be asked for this caller, or `None` for all.
+    only: Option<Arc<[PeerId]>>,
 }
 
 /// The blocks and HAVE or DONT_HAVE responses of one received message.
@@ -239,13 +246,35 @@ impl Network {
         likely: &[PeerId],
         missing: Option<Arc<Notify>>,
     ) -> Result<Fetched, Error> {
+        self.fetch(cid, likely, missing, None).await
+    }
+
+    /// Like [`Network::fetch_block_from`], but sends the want only to the peers in `only`. Other peers are asked only
+    /// while another fetch of the same block allows it.
+    pub async fn fetch_block_only_from(
+        &self,
+        cid: Cid,
+        likely: &[PeerId],
+        only: Arc<[PeerId]>,
+    ) -> Result<Fetched, Error> {
+        self.fetch(cid, likely, None, Some(only)).await
+    }
+
+    async fn fetch(
+        &self,
+        cid: Cid,
+        likely: &[PeerId],
+        missing: Option<Arc<Notify>>,
+        only: Option<Arc<[PeerId]>>,
+    ) -> Result<Fetched, Error> {
         if cid.hash().code() == IDENTITY {
             return Ok(Fetched { block: Bytes::copy_from_slice(cid.hash().digest()), from: None });
         }
         self.check_verifiable(&cid)?;
         let bitswap = &self.shared.bitswap;
         let (respond_to, block) = oneshot::channel();
-        let event = Event::Fetch { cid, likely: likely.to_vec(), waiter: Waiter { respond_to, missing } };
+        let event =
+            Event::Fetch { cid, likely: likely.to_vec(), waiter: Waiter { respond_to, missing, only } };
         bitswap.events.send(event).await.map_err(|_| Error::Stopped)?;
         let mut waiting = FetchGuard { cancelled: &bitswap.cancelled, cid, block, is_done: false };
         let block = (&mut waiting.block).await;

@@ -1,6 +1,6 @@
 //! The bitswap worker, which drives all fetches, and the tasks that read messages from inbound streams.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -100,8 +100,9 @@ impl Worker {
             // The caller cancelled the fetch while the event was queued.
             Event::Fetch { waiter, .. } if waiter.respond_to.is_closed() => {}
             Event::Fetch { cid, likely, waiter } => {
-                self.waiting.entry(cid).or_default().push(waiter);
-                self.wants.wanted(cid, &likely, Instant::now(), &mut self.effects);
+                let waiting = self.waiting.entry(cid).or_default();
+                waiting.push(waiter);
+                self.wants.wanted(cid, &likely, allowed_peers(waiting), Instant::now(), &mut self.effects);
             }
             Event::Stat { respond_to } => {
                 let mut peers: Vec<PeerId> = self.peers.keys().copied().collect();
@@ -152,6 +153,8 @@ impl Worker {
             if waiting.is_empty() {
                 self.waiting.remove(&cid);
                 self.wants.cancelled(&cid, Instant::now(), &mut self.effects);
+            } else {
+                self.wants.limit(&cid, allowed_peers(waiting), Instant::now(), &mut self.effects);
             }
         }
     }
@@ -252,6 +255,12 @@ impl Worker {
             }
         }
     }
+}
+
+/// Returns the peers that at least one of the callers allows to be asked, or `None` for all peers.
+fn allowed_peers(waiting: &[Waiter]) -> Option<BTreeSet<PeerId>> {
+    let lists: Option<Vec<&[PeerId]>> = waiting.iter().map(|waiter| waiter.only.as_deref()).collect();
+    Some(lists?.into_iter().flatten().copied().collect())
 }
 
 async fn until(at: Option<Instant>) {

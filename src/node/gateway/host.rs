@@ -111,6 +111,12 @@ impl Hosts {
         Ok(Route::Content { path: path.to_owned(), origin: Origin::Shared, allows_deserialized: true })
     }
 
+    /// Returns whether a request is for a content subdomain, all of whose paths belong to the content.
+    pub(super) fn is_subdomain(&self, head: &Parts) -> bool {
+        let host = host_of(head);
+        check_host(&host).is_ok() && self.find(&host).is_none() && self.subdomain(&host).is_some()
+    }
+
     /// Finds the gateway settings for a host, with or without its port. In a pattern, `*` matches all or part of a
     /// label.
     fn find(&self, host: &str) -> Option<&PublicGateway> {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use cluster_compat::types::Cid;
+use tokio::sync::broadcast;
 
 use super::catalog::{Catalog, Transaction};
 use super::lsm::{Change, paged};
@@ -14,6 +15,9 @@ use crate::lease::Leases;
 const PINS: &[u8] = b"p";
 /// Key prefix of removed pins, followed by the complement of the stamp, so that the newest is first, and the CID.
 const UNPINS: &[u8] = b"u";
+
+/// Number of new pins by which a subscriber may fall behind.
+const MAX_UNREAD_PINS: usize = 4096;
 
 /// How much of a DAG a pin protects from garbage collection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -44,11 +48,18 @@ pub(crate) struct Pins {
     /// Whether removed pins are remembered, which only automatic collection needs.
     records_unpins: bool,
     n_unpins: AtomicU64,
+    new_roots: broadcast::Sender<Cid>,
 }
 
 impl Pins {
     pub(super) fn new(catalog: Arc<Catalog>, leases: Leases, records_unpins: bool) -> Self {
-        Self { catalog, leases, records_unpins, n_unpins: AtomicU64::new(0) }
+        let new_roots = broadcast::Sender::new(MAX_UNREAD_PINS);
+        Self { catalog, leases, records_unpins, n_unpins: AtomicU64::new(0), new_roots }
+    }
+
+    /// Subscribes to the CIDs that are pinned recursively from now on.
+    pub(crate) fn subscribe(&self) -> broadcast::Receiver<Cid> {
+        self.new_roots.subscribe()
     }
 
     /// Returns the direct or recursive pin of a CID. Indirect pins are not considered.
@@ -78,14 +89,19 @@ impl Pins {
 
     /// Stores the pin of a CID, replacing any previous pin. The caller must have stored the blocks.
     pub(crate) fn set(&self, cid: Cid, pin: Pin) -> Result<(), Error> {
-        let stamp = self.leases.next_stamp();
+        let (stamp, kind) = (self.leases.next_stamp(), pin.kind);
         self.catalog.write(move |transaction| {
             if pin.kind == PinKind::Direct && is_recursive(transaction, &cid)?.is_some() {
                 return Err(Error::PinnedRecursively(cid));
             }
             transaction.set(key(&cid), Some(encode(stamp, &pin)));
             Ok(())
-        })
+        })?;
+        if kind == PinKind::Recursive {
+            // Sending fails only if there is no subscriber.
+            let _ = self.new_roots.send(cid);
+        }
+        Ok(())
     }
 
     /// Pins `to` with the same pin name as `from`, which must be pinned recursively. If `unpins` is set, then unpins
@@ -106,6 +122,7 @@ impl Pins {
             Ok(())
         })?;
         self.n_unpins.fetch_add(unpins.into(), Ordering::Relaxed);
+        let _ = self.new_roots.send(to);
         Ok(())
     }
 

@@ -36,7 +36,7 @@ impl Harness {
     }
 
     fn wants(&mut self, cid: Cid, likely: &[PeerId]) -> &mut Self {
-        self.wants.wanted(cid, likely, self.now, &mut self.out);
+        self.wants.wanted(cid, likely, None, self.now, &mut self.out);
         self
     }
 
@@ -228,4 +228,30 @@ fn missing_block_is_reported_once_per_round() {
     assert_eq!(missed(&mut harness), 1);
     harness.wants.cancelled(&cid(1), harness.now, &mut harness.out);
     assert!(harness.wants.was_wanted(&cid(1)));
+}
+
+#[test]
+fn limited_want_reaches_other_peers_only_while_an_unlimited_fetch_shares_it() {
+    let [member, stranger, late] = peers();
+    let (mut harness, only) = (Harness::with(&[member, stranger]), Some(BTreeSet::from([member])));
+    let asked = |harness: &mut Harness| -> BTreeSet<PeerId> {
+        harness.now += 2 * REBROADCAST_EVERY;
+        harness.wants.on_timer(harness.now, &mut harness.out);
+        let peer = |effect| if let Effect::Request { peer, .. } = effect { Some(peer) } else { None };
+        harness.out.drain(..).filter_map(peer).collect()
+    };
+    // The stranger is both the last sender and a likely provider.
+    harness.wants(cid(0), &[stranger]).received(stranger, cid(0));
+    harness.out.clear();
+    harness.wants.wanted(cid(1), &[stranger], only.clone(), harness.now, &mut harness.out);
+    harness.on_presence(member, cid(1), false);
+    assert!(harness.out.contains(&Effect::Missing { cid: cid(1) }));
+    harness.wants.peer_up(late, harness.now, &mut harness.out);
+    assert_eq!(Some(asked(&mut harness)), only);
+
+    harness.wants(cid(1), &[]);
+    assert_eq!(asked(&mut harness).len(), 3);
+    harness.wants.limit(&cid(1), only.clone(), harness.now, &mut harness.out);
+    assert!(harness.out.contains(&Effect::Cancel { peer: stranger, cid: cid(1) }));
+    assert_eq!(Some(asked(&mut harness)), only);
 }

@@ -220,6 +220,11 @@ impl MemberClient {
 
     /// Returns the IPFS daemons of the other online members, with their addresses.
     pub(crate) fn daemons(&self) -> Vec<net::Contact> {
+        self.daemons_by_member().into_iter().map(|(_, daemon, _)| daemon).collect()
+    }
+
+    /// Returns each other online member with its IPFS daemon, and whether the member is trusted.
+    pub(crate) fn daemons_by_member(&self) -> Vec<(PeerId, net::Contact, bool)> {
         let pings = self.monitor.latest_valid(PING).into_iter().filter(|ping| ping.peer != Some(self.peer));
         let contact = |Ping { ipfs_id, ipfs_addresses: mut addrs, .. }: Ping| {
             for addr in addrs.iter_mut().filter(|addr| addr.protocol_stack().last() == Some("p2p")) {
@@ -227,7 +232,8 @@ impl MemberClient {
             }
             Some(net::Contact { peer: ipfs_id?, addrs })
         };
-        pings.filter_map(|ping| contact(Ping::parse(&ping.value))).collect()
+        let member = |peer, ping| Some((peer, contact(ping)?, self.consensus.is_trusted(&peer)));
+        pings.filter_map(|ping| member(ping.peer?, Ping::parse(&ping.value))).collect()
     }
 
     /// Returns the contents of a peer's last ping, or empty values if there is none.

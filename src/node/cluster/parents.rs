@@ -1,0 +1,303 @@
+//! A reverse index of the node's recursive pins: for each block, the DAG nodes that link to it.
+//!
+//! A link is part of a block's content, so a row never becomes wrong. Unpinning changes nothing here: a search follows
+//! the parents upwards and asks the pinset about each. DAGs that share blocks share their rows.
+//!
+//! The index is a temporary table that spills to disk. It is built at each start, extended with each new pin, and built
+//! again if unpinned DAGs may have doubled its size.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use cluster_compat::types::Cid;
+use parking_lot::Mutex;
+use tokio::sync::broadcast::error::{RecvError, TryRecvError};
+use tokio::sync::{Notify, broadcast, watch};
+use tracing::warn;
+
+use crate::local_walk::scratch_failed;
+use crate::repo::blocks::Coverage;
+use crate::repo::lsm::Lsm;
+use crate::repo::{Lookup, PinKind, Repo, inline};
+use crate::{Error, blocking};
+
+/// Maximum number of links that one search follows.
+const MAX_STEPS: usize = 20_000;
+
+/// Minimum number of unpins, or of new links, after which the index is built again.
+const MIN_STALE_UNPINS: u64 = 1024;
+const MIN_STALE_LINKS: u64 = 1 << 20;
+
+/// How long a search waits for the newest pins to be indexed.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Delay before a failed build is retried.
+const RETRY_AFTER: Duration = Duration::from_secs(30);
+
+/// Key prefix of a DAG node whose links are in the table. The node's CID follows.
+const EXPANDED: u8 = b'e';
+/// Key prefix of a block's newest parent. The block's CID follows. The value is the parent's number and CID.
+const NEWEST: u8 = b'n';
+/// Key prefix of a block's other parents. The block's CID and the parent's number follow. The value is as for `NEWEST`.
+const OLDER: u8 = b'o';
+
+/// The rows of the index. All CIDs are stored as CIDv1.
+pub(super) struct Table(Lsm);
+
+/// Returns the CIDv1 with the same codec and hash.
+pub(super) fn to_v1(cid: &Cid) -> Cid {
+    Cid::new_v1(cid.codec(), *cid.hash())
+}
+
+fn key(prefix: u8, cid: &Cid, suffix: &[u8]) -> Vec<u8> {
+    [&[prefix], &to_v1(cid).to_bytes()[..], suffix].concat()
+}
+
+impl Table {
+    fn new(repo: &Repo) -> Self {
+        Self(Lsm::temporary(&repo.scratch_dir()))
+    }
+
+    /// Returns a parent of a block with its number. Parents are numbered from 0, and `None` selects the newest.
+    fn parent(&self, cid: &Cid, number: Option<u64>) -> Result<Option<(u64, Cid)>, Error> {
+        let key =
+            number.map_or_else(|| key(NEWEST, cid, &[]), |number| key(OLDER, cid, &number.to_be_bytes()));
+        let Some(row) = self.0.get(&key).map_err(scratch_failed)? else { return Ok(None) };
+        let decoded = row
+            .split_first_chunk()
+            .and_then(|(number, parent)| Some((u64::from_be_bytes(*number), Cid::try_from(parent).ok()?)));
+        decoded.map(Some).ok_or_else(|| Error::message("a row of the index of pinned blocks is damaged"))
+    }
+
+    fn add_link(&self, parent: &Cid, child: &Cid) -> Result<(), Error> {
+        let row = |number: u64, parent: &Cid| Some([&number.to_be_bytes()[..], &parent.to_bytes()].concat());
+        let parent = to_v1(parent);
+        let number = match self.parent(child, None)? {
+            Some((_, newest)) if newest == parent => return Ok(()),
+            Some((number, newest)) => {
+                self.0.set_and_spill(key(OLDER, child, &number.to_be_bytes()), row(number, &newest));
+                number + 1
+            }
+            None => 0,
+        };
+        self.0.set_and_spill(key(NEWEST, child, &[]), row(number, &parent));
+        Ok(())
+    }
+
+    /// Adds the links of a stored DAG without reading its leaves, and returns their number. Performs blocking I/O.
+    fn add_dag(&self, repo: &Repo, root: Cid) -> Result<u64, Error> {
+        let (mut pending, mut n_links) = (vec![root], 0);
+        while let Some(cid) = pending.pop() {
+            repo.blocks().check_running()?;
+            let is_leaf = inline(&cid).is_none()
+                && matches!(repo.lookup(&cid)?, Lookup::Present(entry) if entry.is_leaf(cid.codec()));
+            if is_leaf || self.0.get(&key(EXPANDED, &cid, &[])).map_err(scratch_failed)?.is_some() {
+                continue;
+            }
+            let Some(block) = repo.get(&cid)? else { continue };
+            for link in links(&cid, &block) {
+                self.add_link(&cid, &link)?;
+                n_links += 1;
+                if link.codec() != ipld::RAW {
+                    pending.push(link);
+                }
+            }
+            self.0.set_and_spill(key(EXPANDED, &cid, &[]), Some(Vec::new()));
+        }
+        Ok(n_links)
+    }
+
+    /// Returns the first result of `select` for the ancestors of a block. Newer parents are tried first, because they
+    /// are more likely to be pinned still. Performs blocking I/O.
+    pub(super) fn find_ancestor<R>(
+        &self,
+        cid: &Cid,
+        mut select: impl FnMut(&Cid) -> Result<Option<R>, Error>,
+    ) -> Result<Option<R>, Error> {
+        let (mut pending, mut seen) = (vec![(*cid, None)], HashSet::new());
+        for _ in 0..MAX_STEPS {
+            let Some((child, number)) = pending.pop() else { break };
+            let Some((number, parent)) = self.parent(&child, number)? else { continue };
+            pending.extend(number.checked_sub(1).map(|older| (child, Some(older))));
+            if seen.insert(parent) {
+                if let Some(found) = select(&parent)? {
+                    return Ok(Some(found));
+                }
+                pending.push((parent, None));
+            }
+        }
+        Ok(None)
+    }
+}
+
+/// Returns the links of a verified block. If it cannot be decoded, nobody can follow its further links either.
+pub(super) fn links(cid: &Cid, block: &[u8]) -> Vec<Cid> {
+    let mut links = Vec::new();
+    let _ = ipld::each_link(cid, block, &mut |link| {
+        links.push(link.cid);
+        Ok(())
+    });
+    links
+}
+
+/// The index, and the means to wait until it is current.
+#[derive(Default)]
+pub(super) struct ParentIndex {
+    /// The table, once it has been built.
+    table: Mutex<Option<Arc<Table>>>,
+    /// The number of the last request to catch up, and that of the last request that was fulfilled.
+    requested: Mutex<u64>,
+    fulfilled: watch::Sender<u64>,
+    wake: Notify,
+}
+
+impl ParentIndex {
+    /// Returns the table, after waiting briefly for the pins made so far. Returns `None` during the first build.
+    pub(super) async fn current(&self) -> Option<Arc<Table>> {
+        let number = {
+            let mut requested = self.requested.lock();
+            *requested += 1;
+            *requested
+        };
+        self.wake.notify_one();
+        let mut fulfilled = self.fulfilled.subscribe();
+        let _ = tokio::time::timeout(CATCH_UP_TIMEOUT, fulfilled.wait_for(|last| *last >= number)).await;
+        self.table.lock().clone()
+    }
+
+    /// Maintains the index. Unless `is_eager` is set, it does nothing until the index is first used.
+    pub(super) async fn run(self: Arc<Self>, repo: Repo, is_eager: bool) {
+        if !is_eager {
+            self.wake.notified().await;
+        }
+        loop {
+            match self.build_and_extend(&repo).await {
+                Ok(()) => {}
+                Err(Error::Stopped) => return,
+                Err(cause) => {
+                    warn!(target: "node", "cannot index the blocks of the pins, and will try again: {cause}");
+                    tokio::time::sleep(RETRY_AFTER).await;
+                }
+            }
+        }
+    }
+
+    /// Builds a table and adds new pins to it. Returns when the table should be built again.
+    async fn build_and_extend(&self, repo: &Repo) -> Result<(), Error> {
+        let (mut new_pins, n_unpins_before) = (repo.pins().subscribe(), repo.pins().n_unpins());
+        let table = Arc::new(Table::new(repo));
+        let (n_pins, n_links) = add_pins(&table, repo, None).await?;
+        *self.table.lock() = Some(Arc::clone(&table));
+        let (mut n_new_links, mut roots) = (0, Some(Vec::new()));
+        loop {
+            let requested = *self.requested.lock();
+            let batch = drain(&mut new_pins, roots);
+            if batch.as_ref().is_none_or(|roots| !roots.is_empty()) {
+                n_new_links += add_pins(&table, repo, batch).await?.1;
+            }
+            self.fulfilled.send_replace(requested);
+            let n_unpins = repo.pins().n_unpins() - n_unpins_before;
+            if n_unpins > n_pins.max(MIN_STALE_UNPINS)
+                || (n_unpins > 0 && n_new_links > n_links.max(MIN_STALE_LINKS))
+            {
+                return Ok(());
+            }
+            roots = tokio::select! {
+                () = self.wake.notified() => Some(Vec::new()),
+                root = new_pins.recv() => match root {
+                    Ok(root) => Some(vec![root]),
+                    Err(RecvError::Lagged(_)) => None,
+                    Err(RecvError::Closed) => return Err(Error::Stopped),
+                },
+            };
+        }
+    }
+}
+
+/// Appends the queued pins to `roots`. `None` means that some were missed.
+fn drain(new_pins: &mut broadcast::Receiver<Cid>, mut roots: Option<Vec<Cid>>) -> Option<Vec<Cid>> {
+    for _ in 0..new_pins.len() {
+        match (new_pins.try_recv(), &mut roots) {
+            (Ok(root), Some(roots)) => roots.push(root),
+            (Err(TryRecvError::Lagged(_)), _) => roots = None,
+            (Ok(_), None) => {}
+            (Err(_), _) => break,
+        }
+    }
+    roots
+}
+
+/// Adds the DAGs at `roots`, or else those of all recursive pins. Returns the numbers of DAGs and of new links.
+async fn add_pins(table: &Arc<Table>, repo: &Repo, roots: Option<Vec<Cid>>) -> Result<(u64, u64), Error> {
+    let (table, repo) = (Arc::clone(table), repo.clone());
+    blocking(move || {
+        repo.blocks().wait_for(Coverage::Complete)?;
+        let add = |(n_dags, n_links), root| Ok((n_dags + 1, n_links + table.add_dag(&repo, root)?));
+        match roots {
+            Some(roots) => roots.into_iter().try_fold((0, 0), add),
+            None => repo.pins().all().try_fold((0, 0), |counts, pin| match pin? {
+                (root, pin) if pin.kind == PinKind::Recursive => add(counts, root),
+                _ => Ok(counts),
+            }),
+        }
+    })
+    .await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::repo::Pin;
+    use crate::testing::{block, node, repo};
+
+    fn is_below(table: &Table, cid: &Cid, root: &Cid) -> bool {
+        table.find_ancestor(cid, |parent| Ok((parent == root).then_some(()))).unwrap().is_some()
+    }
+
+    #[test]
+    fn shared_block_is_found_below_each_of_its_roots() {
+        let ((_dir, repo), leaf, cached) = (repo(), block(b"leaf"), block(b"cached"));
+        let shared = node(&[leaf.cid, leaf.cid]);
+        let roots: Vec<_> = (0..100u8).map(|n| node(&[shared.cid, block(&[n]).cid])).collect();
+        repo.put(&[&roots[..], &[leaf.clone(), cached.clone(), shared]].concat()).unwrap();
+        let table = Table::new(&repo);
+        let n_links: u64 = roots.iter().map(|root| table.add_dag(&repo, root.cid).unwrap()).sum();
+        assert_eq!(n_links, 2 + 2 * 100, "the shared node is read once");
+        assert!(roots.iter().all(|root| is_below(&table, &leaf.cid, &root.cid)));
+        assert!(is_below(&table, &block(&[1]).cid, &roots[1].cid));
+        assert!(!is_below(&table, &block(&[1]).cid, &roots[0].cid));
+        assert!(!is_below(&table, &cached.cid, &roots[0].cid));
+    }
+
+    #[tokio::test]
+    async fn index_covers_earlier_and_later_recursive_pins() {
+        let ((_dir, repo), index) = (repo(), Arc::<ParentIndex>::default());
+        let pin = |data: &[u8], kind| {
+            let (leaf, root) = (block(data), node(&[block(data).cid]));
+            repo.put(&[leaf.clone(), root.clone()]).unwrap();
+            repo.pins().set(root.cid, Pin { kind, name: String::new() }).unwrap();
+            (leaf.cid, root.cid)
+        };
+        let has =
+            async |(leaf, root)| index.current().await.is_some_and(|table| is_below(&table, &leaf, &root));
+        let (earlier, direct) = (pin(b"earlier", PinKind::Recursive), pin(b"direct", PinKind::Direct));
+        tokio::spawn(Arc::clone(&index).run(repo.clone(), false));
+        let indexed = async {
+            while !has(earlier).await {}
+            let later = pin(b"later", PinKind::Recursive);
+            while !has(later).await {}
+        };
+        tokio::time::timeout(Duration::from_secs(60), indexed).await.unwrap();
+        assert!(!has(direct).await);
+    }
+
+    #[test]
+    fn missed_pins_cause_a_full_scan() {
+        let ((sender, mut receiver), cid) = (broadcast::channel(2), block(b"a").cid);
+        sender.send(cid).unwrap();
+        assert_eq!(drain(&mut receiver, Some(Vec::new())), Some(vec![cid]));
+        (0..3).for_each(|_| assert!(sender.send(cid).is_ok()));
+        assert_eq!(drain(&mut receiver, Some(Vec::new())), None);
+    }
+}
