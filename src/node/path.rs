@@ -12,7 +12,7 @@ use cluster_compat::rpc::encoder::Encoder;
 use cluster_compat::types::Cid;
 use ipld::{LongCid, Value};
 
-pub(super) use self::text::{MAX_PATH_BYTES, Namespace, Path, check_limits, parse};
+pub(super) use self::text::{MAX_PATH_BYTES, Namespace, Path, check_limits, parse, parse_arg};
 use super::Error;
 use super::directory::{self, Child};
 use super::source::Source;
@@ -58,7 +58,7 @@ impl Resolved {
 /// Resolves the name at the start of a mutable path. Returns the immutable path and how long it may be cached.
 pub(super) async fn follow(source: &Source, path: Path) -> Result<(Path, Option<Duration>), Error> {
     let Path::Mutable { name, segments } = path else { return Ok((path, None)) };
-    let found = source.follow(&name).await?;
+    let found = source.follow(&name, &segments).await?;
     let mut text = byte_text::from_bytes(found.path.as_bytes());
     for segment in &segments {
         text.push('/');

@@ -1,5 +1,6 @@
 //! IPFS content paths, parsed like boxo's `path.NewPath`.
 
+use std::borrow::Cow;
 use std::fmt;
 
 use super::quote::quote;
@@ -49,6 +50,16 @@ impl<R> fmt::Display for ContentPath<'_, R> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.segments.iter().try_for_each(|segment| write!(f, "/{segment}"))?;
         f.write_str(if self.has_slash { "/" } else { "" })
+    }
+}
+
+/// Converts an IPFS URI such as `ipfs://CID/a` or `ipns:NAME` to the content path that it stands for, and returns any
+/// other text unchanged. The scheme is case-insensitive. As in Kubo, the rest is not percent-decoded.
+pub fn from_uri(text: &str) -> Cow<'_, str> {
+    let Some((scheme, rest)) = text.split_once(':') else { return text.into() };
+    match ["ipfs", "ipns", "ipld"].into_iter().find(|namespace| namespace.eq_ignore_ascii_case(scheme)) {
+        Some(namespace) => format!("/{namespace}/{}", rest.strip_prefix("//").unwrap_or(rest)).into(),
+        None => text.into(),
     }
 }
 

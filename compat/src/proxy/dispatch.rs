@@ -14,10 +14,11 @@ use super::put::{self, Put};
 use super::upper::{MERGES_PINS, requester};
 use super::{
     Shared, add, claims, error as reply, headers, kubo_mode, options, pin, pin_ls_status, reads, repo,
-    update, with_headers,
+    update, uri_args, with_headers,
 };
 use crate::access::{Caller, Refusal, is_cross_origin, rpc_refusal};
 use crate::api::{ClusterApi, MfsWrite, Requester};
+use crate::go::path::ContentPath;
 use crate::go::query::Query;
 use crate::http::conn::{PeerAddr, Request, boxed};
 use crate::http::mux::{self, Found, Mux, Route};
@@ -124,10 +125,11 @@ impl Dispatcher {
     }
 
     /// Each kind of request has its own boxed future, so that the common case, forwarding, needs a small allocation.
-    pub(super) fn handle(&self, request: Request, peer: PeerAddr) -> BoxFuture<'static, Response> {
+    pub(super) fn handle(&self, mut request: Request, peer: PeerAddr) -> BoxFuture<'static, Response> {
         if let Some(redirect) = mux::clean_redirect_of(&request) {
             return boxed(async { redirect });
         }
+        uri_args::rewrite(&mut request);
         let (shared, is_post) = (Arc::clone(&self.shared), request.method() == Method::POST);
         let (matched, read, is_version, writes_mfs) = {
             let path = mux::decoded_path(request.uri());
@@ -224,8 +226,7 @@ fn forward(shared: Arc<Shared>, request: Request, peer: PeerAddr) -> BoxFuture<'
 async fn write_mfs(shared: Arc<Shared>, request: Request, peer: PeerAddr) -> Response {
     let is_copy = request.uri().path().starts_with("/api/v0/files/cp");
     let source = Query::parse(request.uri().query().filter(|_| is_copy).unwrap_or_default());
-    let linked =
-        source.get("arg").strip_prefix("/ipfs/").and_then(|path| parse_cid(path.split('/').next()?).ok());
+    let linked = ContentPath::parse(source.get("arg"), parse_cid).ok().and_then(|path| path.root);
     shared.api.on_mfs_write(MfsWrite::Starting).await;
     let response = shared.forward.send(request, &peer).await;
     if let Some(cid) = linked.filter(|_| response.status() == StatusCode::OK) {

@@ -37,6 +37,7 @@ mod repo;
 mod to_files;
 mod update;
 mod upper;
+mod uri_args;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

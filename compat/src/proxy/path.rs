@@ -1,11 +1,11 @@
 //! Parsing of arguments that are CIDs or content paths. Go: `pathOrCidPath` in `api/ipfsproxy/ipfsproxy.go`.
 
-use crate::go::path::parse_below_ipfs;
+use crate::go::path::{from_uri, parse_below_ipfs};
 use crate::types::parse_cid;
 
-/// Parses `text` as a content path, or else with `/ipfs/` prepended. If both fail, returns the first error.
+/// Parses `text` as a content path or URI, or else with `/ipfs/` prepended. If both fail, returns the first error.
 pub(super) fn parse(text: &str) -> Result<String, String> {
-    parse_below_ipfs(text, true, parse_cid)
+    parse_below_ipfs(&from_uri(text), true, parse_cid)
 }
 
 #[cfg(test)]
@@ -22,6 +22,10 @@ mod tests {
             (format!("/ipfs/{CID}/"), format!("/ipfs/{CID}/")),
             (format!("/ipld/{CID}"), format!("/ipld/{CID}")),
             (format!("{CID}/a//b"), format!("/ipfs/{CID}/a/b")),
+            (format!("ipfs://{CID}/a%20b"), format!("/ipfs/{CID}/a%20b")),
+            (format!("IPFS:{CID}"), format!("/ipfs/{CID}")),
+            (format!("{CID}/ipfs:a"), format!("/ipfs/{CID}/ipfs:a")),
+            ("ipNs://Example.org/x/".to_string(), "/ipns/Example.org/x/".to_string()),
             ("/ipns/docs.ipfs.tech/x".to_string(), "/ipns/docs.ipfs.tech/x".to_string()),
         ] {
             assert_eq!(parse(&text), Ok(path));
@@ -38,8 +42,8 @@ mod tests {
             format!("invalid path \"ipfs/{CID}\": {too_short}")
         );
         assert_eq!(
-            parse(&format!("ipfs://{CID}")).unwrap_err(),
-            format!("invalid path \"ipfs://{CID}\": {too_short}")
+            parse(&format!("http://{CID}")).unwrap_err(),
+            format!("invalid path \"http://{CID}\": {too_short}")
         );
         assert_eq!(parse("/foo/bar").unwrap_err(), "invalid path \"/foo/bar\": unknown namespace: \"foo\"");
         let error = parse("/ipfs/foo").unwrap_err();

@@ -338,3 +338,14 @@ async fn malformed_requests_are_not_forwarded() {
     }
     assert_eq!(kubo.requests().len(), before);
 }
+
+#[tokio::test]
+async fn daemon_gets_paths_instead_of_uris() {
+    let echo: Handler = Arc::new(|request: Request, _| {
+        boxed(async move { http::Response::new(Body::whole(request.uri().to_string())) })
+    });
+    let (addr, _daemon) = daemon(echo).await;
+    let server = serve(addr).await;
+    let response = post(&server, &format!("/api/v0/cat?arg=ipfs://{ALPHA}/a&length=1")).await;
+    assert_eq!(text(&response), format!("/api/v0/cat?arg=%2Fipfs%2F{ALPHA}%2Fa&length=1"));
+}

@@ -427,3 +427,19 @@ async fn repo_stat_reports_cluster_sizes() {
     let response = post(&server, "/api/v0/repo/gc").await;
     assert_eq!((response.status, header(&response, "Trailer")), (200, Some("X-Stream-Error")));
 }
+
+#[tokio::test]
+async fn uri_arguments_are_treated_as_paths() {
+    let (server, _kubo) = with_kubo().await;
+    let response = post(&server, &format!("/api/v0/pin/add?arg=ipfs://{ALPHA}&arg=IPFS%3A{BRAVO}")).await;
+    assert_eq!(text(&response), format!("{{\"Pins\":[\"{ALPHA}\",\"{BRAVO}\"]}}"));
+    let response = post(&server, &format!("/api/v0/pin/ls?arg=ipfs://{ALPHA}")).await;
+    assert!(response.status == 200 && text(&response).contains(ALPHA), "{response:?}");
+    post(&server, &format!("/api/v0/pin/rm/ipfs:{ALPHA}")).await;
+    let form = format!(
+        "--b\r\nContent-Disposition: form-data; name=\"file\"; filename=\"stdin\"\r\n\
+         Content-Type: application/octet-stream\r\n\r\nipfs://{BRAVO}\r\n--b--\r\n"
+    );
+    send(&server, "POST", "/api/v0/pin/rm", FORM, form.as_bytes()).await;
+    assert!(server.fake.pins().is_empty());
+}

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use base::protobuf::{Fields, Value as Field, put_bytes, put_number};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use libp2p::identity::{KeyType, Keypair};
+use libp2p::identity::{KeyType, Keypair, secp256k1};
 use multibase::Base;
 
 use super::super::{Error, ipns};
@@ -23,11 +23,12 @@ pub(super) const MAX_KEY_NAME: usize = 120;
 
 const PEM_BEGIN: &str = "-----BEGIN PRIVATE KEY-----";
 const PEM_END: &str = "-----END PRIVATE KEY-----";
-/// DER tags, and the contents of the PKCS #8 algorithm identifiers of RFC 8410 and RFC 8017.
+/// DER tags, and the contents of the PKCS #8 algorithm identifiers of RFC 8410, RFC 8017 and RFC 5480.
 const INTEGER: u8 = 0x02;
 const OCTET_STRING: u8 = 0x04;
 const SEQUENCE: u8 = 0x30;
 const ED25519_ALGORITHM: &[u8] = b"\x06\x03\x2b\x65\x70";
+const SECP256K1_ALGORITHM: &[u8] = b"\x06\x07\x2a\x86\x48\xce\x3d\x02\x01\x06\x05\x2b\x81\x04\x00\x0a";
 const RSA_ALGORITHM: &[u8] = b"\x06\x09\x2a\x86\x48\x86\xf7\x0d\x01\x01\x01\x05\x00";
 
 /// The format of an exported key. Neither format is encrypted.
@@ -36,7 +37,7 @@ const RSA_ALGORITHM: &[u8] = b"\x06\x09\x2a\x86\x48\x86\xf7\x0d\x01\x01\x01\x05\
 pub enum KeyFormat {
     /// libp2p's `PrivateKey` message, which the keystore uses too.
     Protobuf,
-    /// PKCS #8 in PEM, for Ed25519 and RSA keys.
+    /// PKCS #8 in PEM, for Ed25519, secp256k1 and RSA keys.
     Pem,
 }
 
@@ -83,7 +84,7 @@ impl PrivateKey {
             }
             KeyFormat::Protobuf => bytes.to_vec(),
             KeyFormat::Pem => pem_to_protobuf(bytes).ok_or_else(|| {
-                invalid(&"expected an unencrypted Ed25519 or RSA key in a PRIVATE KEY block")
+                invalid(&"expected an unencrypted Ed25519, secp256k1 or RSA key in a PRIVATE KEY block")
             })?,
         };
         let keypair = Keypair::from_protobuf_encoding(&protobuf).map_err(|cause| invalid(&cause))?;
@@ -103,6 +104,11 @@ impl PrivateKey {
         }
         let (algorithm, key) = match (self.keypair.key_type(), data.first_chunk::<32>()) {
             (KeyType::Ed25519, Some(seed)) => (ED25519_ALGORITHM, der(OCTET_STRING, seed)),
+            // This is the `ECPrivateKey` of RFC 5915, without the optional public key.
+            (KeyType::Secp256k1, Some(secret)) => (
+                SECP256K1_ALGORITHM,
+                der(SEQUENCE, &[der(INTEGER, &[1]), der(OCTET_STRING, secret)].concat()),
+            ),
             (KeyType::RSA, _) => (RSA_ALGORITHM, data.to_vec()),
             (other, _) => {
                 let supported = KeyFormat::Protobuf.name();
@@ -149,6 +155,14 @@ fn pem_to_protobuf(pem: &[u8]) -> Option<Vec<u8>> {
         ED25519_ALGORITHM => {
             let seed = split_der(OCTET_STRING, key)?.0.to_vec();
             Keypair::ed25519_from_bytes(seed).ok()?.to_protobuf_encoding().ok()
+        }
+        SECP256K1_ALGORITHM => {
+            let ([1], rest) = split_der(INTEGER, split_der(SEQUENCE, key)?.0)? else { return None };
+            let (secret, _) = split_der(OCTET_STRING, rest)?;
+            // Some encoders drop the leading zeros of the secret.
+            let padded = [&vec![0; 32_usize.checked_sub(secret.len())?], secret].concat();
+            let secret = secp256k1::SecretKey::try_from_bytes(padded).ok()?;
+            Keypair::from(secp256k1::Keypair::from(secret)).to_protobuf_encoding().ok()
         }
         RSA_ALGORITHM => {
             let mut protobuf = Vec::new();
@@ -249,6 +263,13 @@ impl Keystore {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn secp256k1_key_survives_pem() {
+        let key = PrivateKey::of(Keypair::generate_secp256k1()).unwrap();
+        let pem = key.encode(KeyFormat::Pem).unwrap();
+        assert_eq!(PrivateKey::decode(&pem, KeyFormat::Pem).unwrap().protobuf, key.protobuf);
+    }
 
     #[test]
     fn damaged_pem_keys_cause_no_panic() {

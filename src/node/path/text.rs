@@ -1,7 +1,7 @@
 //! Parses and formats content paths such as `/ipfs/CID/a/b`.
 
 use cluster_compat::byte_text;
-use cluster_compat::go::path::ContentPath;
+use cluster_compat::go::path::{ContentPath, from_uri};
 use cluster_compat::types::{Block, Cid, parse_cid};
 use ipld::LongCid;
 
@@ -81,6 +81,11 @@ pub(crate) fn check_limits(text: &str) -> Result<(), Error> {
 pub(crate) fn parse(text: &str) -> Result<Path, Error> {
     check_limits(text)?;
     strict(text).or_else(|cause| strict(&format!("/ipfs/{text}")).map_err(|_| cause))
+}
+
+/// Parses an RPC argument, which may also be an `ipfs://` or `ipns://` URI. DNSLink and IPNS records may not hold URIs.
+pub(crate) fn parse_arg(text: &str) -> Result<Path, Error> {
+    parse(&from_uri(text))
 }
 
 fn strict(text: &str) -> Result<Path, Error> {

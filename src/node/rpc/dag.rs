@@ -38,7 +38,7 @@ pub(super) async fn get(core: Arc<Core>, mut call: Call) -> Result<Reply, Failur
     let codec = codec(call.text("output-codec"))?;
     let source = core.source(call.is_offline());
     let arg = call.take_args().await?.into_iter().next().unwrap_or_default();
-    let resolved = path::resolve(&source, &path::parse(&arg)?).await?;
+    let resolved = path::resolve(&source, &path::parse_arg(&arg)?).await?;
     let encoded = source.decode(resolved.cid, move |block| {
         let mut value = ipld::value(&resolved.cid, &block).map_err(Error::message)?;
         if resolved.cid.codec() == ipld::DAG_PB && codec != ipld::DAG_PB {
@@ -114,7 +114,7 @@ struct Resolved {
 pub(super) async fn resolve(core: Arc<Core>, mut call: Call) -> Result<Reply, Failure> {
     let source = core.source(call.is_offline());
     let arg = call.take_args().await?.into_iter().next().unwrap_or_default();
-    let resolved = path::resolve(&source, &path::parse(&arg)?).await?;
+    let resolved = path::resolve(&source, &path::parse_arg(&arg)?).await?;
     let rem_path =
         resolved.remainder.iter().map(|segment| format!("/{}", byte_text::printable(segment))).collect();
     Ok(Reply::one(&Resolved { cid: Link { cid: resolved.cid_text() }, rem_path }))
@@ -170,7 +170,7 @@ pub(super) async fn stat(core: Arc<Core>, mut call: Call) -> Result<Reply, Failu
         let mut redundant = 0u64;
         let mut all = Visited::with_limit(MAX_VISITED);
         for arg in &args {
-            let resolved = path::resolve(&source, &path::parse(arg)?).await?;
+            let resolved = path::resolve(&source, &path::parse_arg(arg)?).await?;
             if !resolved.remainder.is_empty() {
                 let message = "cannot return size for anything other than a DAG with a root CID";
                 return Err(Failure::new(message));

@@ -7,6 +7,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use bytes::Bytes;
 use cluster_compat::byte_text;
 use cluster_compat::go::json;
+use cluster_compat::go::path::from_uri;
 use cluster_compat::go::query::lossy;
 use cluster_compat::go::time::Time;
 use cluster_compat::rpc::call::Call;
@@ -32,7 +33,7 @@ const PREFETCH: usize = 16;
 
 /// Resolves a content path to a UnixFS entry. Fails if the path ends inside a block.
 async fn entry(source: &Source, text: &str) -> Result<Entry, Failure> {
-    let resolved = path::resolve(source, &path::parse(text)?).await?;
+    let resolved = path::resolve(source, &path::parse_arg(text)?).await?;
     if !resolved.remainder.is_empty() {
         return Err(Failure::new("got unixfs node with remaining path"));
     }
@@ -104,7 +105,8 @@ pub(super) async fn get(core: Arc<Core>, mut call: Call) -> Result<Reply, Failur
     let is_gzipped = compresses;
     let arg = call.take_args().await?.into_iter().next().unwrap_or_default();
     let entry = entry(&source, &arg).await?;
-    let name = byte_text::to_bytes(arg.trim_end_matches('/').rsplit('/').next().unwrap_or_default());
+    let name =
+        byte_text::to_bytes(from_uri(&arg).trim_end_matches('/').rsplit('/').next().unwrap_or_default());
     let size = entry.total;
     let pieces = if is_gzipped && !archives {
         if entry.kind != EntryKind::File {
@@ -225,7 +227,7 @@ pub(super) type Links = BoxStream<'static, Result<PbLink, Error>>;
 
 /// Streams the entries of a directory, or the links of any other DAG node.
 async fn links_of(source: &Source, text: &str, sorts: bool) -> Result<Links, Error> {
-    let cid = path::resolve(source, &path::parse(text)?).await?.cid;
+    let cid = path::resolve(source, &path::parse_arg(text)?).await?.cid;
     let directory = if cid.codec() == DAG_PB { Entries::open(source, cid).await? } else { None };
     Ok(match directory {
         Some(entries) if sorts => stream::iter(entries.sorted().await?).boxed(),

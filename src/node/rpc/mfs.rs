@@ -8,6 +8,7 @@ use bytes::Bytes;
 use cluster_compat::api::{EntryKind as PartKind, Upload as _};
 use cluster_compat::byte_text;
 use cluster_compat::go::json;
+use cluster_compat::go::path::from_uri;
 use cluster_compat::go::query::lossy;
 use cluster_compat::rpc::call::{Call, Files};
 use cluster_compat::rpc::reply::{Failure, Reply, enclosed};
@@ -76,10 +77,14 @@ fn cid_format(call: &Call) -> Result<Option<CidFormat>, Failure> {
     Ok(Some(CidFormat { version, hash }))
 }
 
-/// Resolves a path to a CID: as a content path if it starts with `/ipfs/`, and as an MFS path otherwise.
+/// Resolves a content path or an MFS path to a CID. Below `/ipns` and `/ipld`, an entry of MFS takes precedence.
 async fn node_at(source: &Source, text: &str) -> Result<Cid, Error> {
     if !text.starts_with("/ipfs/") {
-        return mfs::lookup(source, text).await;
+        let is_content_path = text.starts_with("/ipns/") || text.starts_with("/ipld/");
+        match mfs::lookup(source, text).await {
+            Err(cause) if is_content_path && mfs::is_missing(&cause) => {}
+            found => return found,
+        }
     }
     let resolved = path::resolve(source, &path::parse(text)?).await?;
     match resolved.remainder.is_empty() {
@@ -128,7 +133,7 @@ pub(super) async fn stat(core: Arc<Core>, call: Call) -> Result<Reply, Failure> 
         ));
     }
     let source = core.source(call.is_offline());
-    let cid = node_at(&source, &normalize_path(&call.args[0])?).await?;
+    let cid = node_at(&source, &normalize_path(&from_uri(&call.args[0]))?).await?;
     if cid.codec() != RAW && cid.codec() != DAG_PB {
         return Err(Failure::new("not unixfs node (proto or raw)"));
     }
@@ -272,7 +277,7 @@ pub(super) async fn mkdir(core: Arc<Core>, call: Call) -> Result<Reply, Failure>
 pub(super) async fn cp(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
     let source = core.source(call.is_offline());
     let cid_format = cid_format(&call)?;
-    let from = normalize_path(&call.args[0])?;
+    let from = normalize_path(&from_uri(&call.args[0]))?;
     let from = from.trim_end_matches('/');
     let mut to = normalize_path(&call.args[1])?;
     if to.ends_with('/') {

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use cluster_compat::go::path::from_uri;
 use cluster_compat::go::time::Duration as GoDuration;
 use cluster_compat::rpc::call::Call;
 use cluster_compat::rpc::encoder::base;
@@ -77,9 +78,14 @@ pub(super) async fn generate(core: Arc<Core>, call: Call) -> Result<Reply, Failu
     encode_name(call.text("ipns-base"), &core.keypair.public().to_peer_id())?;
     let key = match call.text("type") {
         "ed25519" => Keypair::generate_ed25519(),
+        "secp256k1" => Keypair::generate_secp256k1(),
         "rsa" => return Err(Failure::new("this node makes no RSA keys; use ed25519, or import the key")),
         other => return Err(Failure::new(format!("unrecognized key type: {other}"))),
     };
+    if let Some(size) = call.number("size").filter(|size| !matches!(size, -1 | 256)) {
+        let kind = call.text("type");
+        return Err(Failure::new(format!("invalid key size {size}: {kind} keys are always 256 bits")));
+    }
     core.names.store(&name, PrivateKey::of(key.clone())?).await?;
     Ok(Reply::one(&key_row(&call, name, &key)?))
 }
@@ -117,10 +123,10 @@ pub(super) async fn import(core: Arc<Core>, call: Call) -> Result<Reply, Failure
     let bytes = call.file("a key", MAX_KEY_BYTES).await?;
     let private = PrivateKey::decode(&bytes, format)?;
     let key = private.keypair.clone();
-    if !allows_any && !matches!(key.key_type(), KeyType::RSA | KeyType::Ed25519) {
+    if !allows_any && !matches!(key.key_type(), KeyType::RSA | KeyType::Ed25519 | KeyType::Secp256k1) {
         return Err(Failure::new(format!(
-            "key type {} is not allowed to be imported, only RSA or Ed25519; use flag --allow-any-key-type if you are \
-             sure of what you're doing",
+            "key type {} is not allowed to be imported, only RSA, Ed25519, or Secp256k1; use flag \
+             --allow-any-key-type if you are sure of what you're doing",
             key.key_type()
         )));
     }
@@ -138,22 +144,44 @@ struct Published {
     value: String,
 }
 
+/// The `ttl` that Kubo's command line sends up to version 0.42 if the user gives none.
+const IMPLICIT_TTL: &str = "5m0s";
+
+/// Returns the lifetime and the TTL of a new record. The default TTL is capped to the lifetime.
+fn validity(call: &Call) -> Result<(Duration, Duration), Failure> {
+    let lifetime = match call.text("lifetime") {
+        "" => names::LIFETIME,
+        text => match GoDuration::parse(text) {
+            Ok(lifetime) if lifetime.0 > 0 => lifetime.to_std(),
+            Ok(_) => return Err(Failure::new(format!("lifetime must be greater than zero, got {text}"))),
+            Err(cause) => return Err(Failure::new(format!("error parsing lifetime option: {cause}"))),
+        },
+    };
+    let text = call.text("ttl");
+    if matches!(text, "" | IMPLICIT_TTL) {
+        return Ok((lifetime, names::TTL.min(lifetime)));
+    }
+    let ttl = GoDuration::parse(text).map_err(Failure::new)?;
+    if ttl.0 < 0 {
+        return Err(Failure::new(format!("ttl must not be negative, got {text}")));
+    }
+    if ttl.to_std() > lifetime {
+        let lifetime = GoDuration(i64::try_from(lifetime.as_nanos()).unwrap_or(i64::MAX));
+        return Err(Failure::new(format!("ttl ({ttl}) must not be greater than lifetime ({lifetime})")));
+    }
+    Ok((lifetime, ttl.to_std()))
+}
+
 /// Handles the `name/publish` endpoint.
 pub(super) async fn publish(core: Arc<Core>, mut call: Call) -> Result<Reply, Failure> {
-    let time = |name: &str, default: Duration| match call.text(name) {
-        "" => Ok(default),
-        text => GoDuration::parse(text).map(GoDuration::to_std).map_err(|cause| cause.to_string()),
-    };
-    let lifetime = time("lifetime", names::LIFETIME)
-        .map_err(|cause| Failure::new(format!("error parsing lifetime option: {cause}")))?;
-    let ttl = time("ttl", names::TTL).map_err(Failure::new)?;
+    let (lifetime, ttl) = validity(&call)?;
     let sequence = call.number("sequence").map(u64::try_from).transpose();
     let sequence = sequence
         .map_err(|_| Failure::new(format!("sequence must be >= 0, but is {}", call.text("sequence"))))?;
     let (source, checks) = (core.source(call.is_offline()), call.flag("resolve"));
     let (key, allow_offline) = (call.text("key").to_owned(), call.flag("allow-offline"));
     let arg = call.take_args().await?.into_iter().next().unwrap_or_default();
-    let parsed = path::parse(&arg)?;
+    let parsed = path::parse_arg(&arg)?;
     if checks {
         let resolved = path::resolve(&source, &parsed).await?;
         source.block(resolved.cid).await?;
@@ -178,7 +206,11 @@ struct Path {
 pub(super) async fn resolve(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
     let own = || core.keypair.public().to_peer_id().to_base58();
     let arg = call.args.first().cloned().unwrap_or_else(own);
-    let arg = arg.strip_prefix("/ipns/").unwrap_or(&arg);
+    let path = from_uri(&arg);
+    if path.starts_with("/ipfs/") || path.starts_with("/ipld/") {
+        return Err(Failure::new(format!("{arg:?} is not an IPNS name")));
+    }
+    let arg = path.strip_prefix("/ipns/").unwrap_or(&path);
     let found = resolve_name(&resolver(&core, &call)?, arg, call.flag("recursive"), call.is_offline()).await;
     if !call.flag("stream") {
         return Ok(Reply::one(&Path { path: found? }));

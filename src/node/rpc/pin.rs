@@ -51,7 +51,7 @@ fn is_zero(number: &u64) -> bool {
 
 /// Resolves a path argument to the CID of its last block.
 pub(super) async fn root_of(source: &Source, text: &str) -> Result<Cid, Error> {
-    Ok(path::resolve(source, &path::parse(text)?).await?.cid)
+    Ok(path::resolve(source, &path::parse_arg(text)?).await?.cid)
 }
 
 fn check_name(name: &str) -> Result<(), Failure> {

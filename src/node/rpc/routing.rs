@@ -7,13 +7,14 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use cluster_compat::rpc::call::Call;
 use cluster_compat::rpc::reply::{Failure, Reply};
-use cluster_compat::types::{Cid, Multiaddr, PeerId};
+use cluster_compat::types::{Cid, Multiaddr, PeerId, parse_cid};
 use futures::{StreamExt as _, stream};
 use libp2p::multiaddr::Protocol;
 use net::Contact;
 use serde::Serialize;
 
 use super::super::names::{Search, parse_ipns_name};
+use super::super::path::{self, Path};
 use super::super::{Core, blocking, ipns};
 use super::options::require_online;
 use super::swarm::peer_id;
@@ -67,7 +68,14 @@ struct Value {
     extra: String,
 }
 
+/// Parses a CID, or a content path or URI that consists of only a CID.
 fn parse(text: &str) -> Result<Cid, Failure> {
+    if text.contains(['/', ':']) && parse_cid(text).is_err() {
+        return match path::parse_arg(text)? {
+            Path::Immutable { root, segments, .. } if segments.is_empty() => Ok(root),
+            _ => Err(Failure::new(format!("{text:?} is not a single CID; resolve it first"))),
+        };
+    }
     cluster_compat::types::check_id_length(text).map_err(|e| Failure::new(format!("invalid cid: {e}")))?;
     text.parse().map_err(|e| Failure::new(format!("invalid cid: {e}")))
 }

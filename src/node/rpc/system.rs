@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use cluster_compat::go::path::from_uri;
 use cluster_compat::rpc::call::Call;
 use cluster_compat::rpc::encoder::Encoder;
 use cluster_compat::rpc::reply::{Failure, Reply};
@@ -106,6 +107,7 @@ struct Path {
 pub(super) async fn resolve(core: Arc<Core>, mut call: Call) -> Result<Reply, Failure> {
     let source = core.source(call.is_offline());
     let arg = call.take_args().await?.into_iter().next().unwrap_or_default();
+    let arg = from_uri(&arg).into_owned();
     let (mut parsed, mut encoder) = (path::parse(&arg)?, call.encoder()?);
     if let Some(name) = arg.strip_prefix("/ipns/") {
         let is_recursive = call.flag("recursive");

@@ -198,8 +198,7 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
     endpoint!(
         "key/gen",
         [arg("name")],
-        // Only RSA keys have a size, and the node refuses to generate them.
-        [text(&["type", "t"], "ed25519"), int(&["size", "s"], "").satisfied(), IPNS_BASE],
+        [text(&["type", "t"], "ed25519"), int(&["size", "s"], ""), IPNS_BASE],
         name::generate
     ),
     endpoint!(
