@@ -281,3 +281,52 @@ async fn unavailable_content_does_not_block_other_pins() {
         () = other_pin => {}
     }
 }
+
+/// Starts a provider of `source`'s blocks that responds with `status` to the first `n_failures` requests for `failing`.
+async fn failing_gateway(
+    source: &LocalNode,
+    failing: &str,
+    n_failures: usize,
+    status: &'static str,
+) -> Server {
+    let (port, failing, n_requests) = (source.gateway_port(), failing.to_owned(), AtomicUsize::new(0));
+    let client = reqwest::Client::builder().no_proxy().build().unwrap();
+    Server::start(move |path| {
+        let fails = path.contains(&failing) && n_requests.fetch_add(1, Ordering::Relaxed) < n_failures;
+        let request = client.get(format!("http://127.0.0.1:{port}{path}")).send();
+        async move {
+            match fails {
+                true => (status.to_owned(), Vec::new()),
+                false => ("200 OK".to_owned(), request.await.unwrap().bytes().await.unwrap().to_vec()),
+            }
+        }
+    })
+    .await
+}
+
+#[tokio::test]
+async fn failing_block_does_not_pause_its_provider() {
+    let (source, cid, content) = source().await;
+    let lost = Cid::new_v1(0x55, Code::Sha2_256.digest(b"lost")).to_string();
+    let gateway = failing_gateway(&source, &lost, usize::MAX, "500 Error\r\nRetry-After: 600").await;
+    let addrs = [gateway.addr()];
+    let routers = (Server::router(&lost, &addrs).await, Server::router(&cid, &addrs).await);
+    let node = node_with(&[&routers.0, &routers.1]).await;
+    assert_does_not_pin(&node, &lost).await;
+    assert_eq!(gateway.n_requests(), 1, "Retry-After applies to the block");
+    let args = [("arg", cid.as_str()), ("timeout", "30s")];
+    assert!(node.rpc.call_raw("cat", &args).await.unwrap() == content);
+}
+
+#[tokio::test]
+async fn failed_block_is_retried_without_another_search() {
+    let (source, cid, content) = source().await;
+    for status in ["502 Bad Gateway", "429 Too Many Requests\r\nRetry-After: 1"] {
+        let gateway = failing_gateway(&source, &cid, 1, status).await;
+        let router = Server::router(&cid, &[gateway.addr()]).await;
+        let node = node_with(&[&router]).await;
+        within("the root", node.rpc.call("block/stat", &[("arg", &cid)])).await;
+        assert_eq!((router.n_requests(), gateway.n_requests()), (1, 2), "{status}");
+        assert_pins(&node, &cid, &content).await;
+    }
+}

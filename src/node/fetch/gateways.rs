@@ -3,10 +3,12 @@
 //! The protocol is <https://specs.ipfs.tech/http-gateways/trustless-gateway/>. Every block is verified against its CID.
 //! A gateway that has recently sent a block is asked for other blocks too, like a connected Bitswap peer.
 
-use std::collections::HashMap;
+mod backoff;
+
+use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use cluster_compat::types::{Cid, Multiaddr};
@@ -16,8 +18,9 @@ use parking_lot::Mutex;
 use reqwest::{StatusCode, Url, header};
 use tokio::sync::{Semaphore, watch};
 use tokio::time::Instant;
-use tracing::{info, warn};
+use tracing::{debug, info, warn};
 
+use self::backoff::{Backoff, MAX_RETRY_AFTER};
 use super::super::source::compute;
 use super::http::{HttpClient, describe, has_private_ip};
 
@@ -33,9 +36,8 @@ const MAX_RECENT: usize = 8;
 /// How long after its last block a gateway is asked for blocks that it has not announced.
 const RECENT_FOR: Duration = Duration::from_secs(120);
 
-/// The pause after a failed request. A gateway can ask for a longer one with `Retry-After`, up to the maximum.
-const MIN_PAUSE: Duration = Duration::from_secs(1);
-const MAX_PAUSE: Duration = Duration::from_secs(60);
+/// Maximum number of requests that are repeated although their gateway has sent no block recently.
+const MAX_RETRIES: usize = 64;
 
 /// How long a gateway that has sent wrong bytes is not contacted.
 const BAN: Duration = Duration::from_secs(3600);
@@ -47,6 +49,9 @@ pub(super) struct Gateways {
     known: Mutex<HashMap<String, Arc<Gateway>>>,
     /// The gateways that have sent a block, with the time of their last block. The latest is first.
     recent: watch::Sender<Vec<(Arc<Gateway>, Instant)>>,
+    /// Blocks for which a search got an error response, so that they are retried before the next search. The latest is
+    /// last. The lock is never held across an await.
+    retries: Mutex<VecDeque<(Cid, Arc<Gateway>)>>,
 }
 
 /// One HTTP provider.
@@ -54,9 +59,9 @@ pub(super) struct Gateway {
     /// The scheme, host and port.
     url: String,
     requests: Semaphore,
-    /// No request is sent before this time. The lock is never held across an await.
-    paused_until: Mutex<Instant>,
-    /// Whether a failure has been logged since the gateway's last block.
+    /// The lock is never held across an await.
+    backoff: Mutex<Backoff>,
+    /// Whether a pause has been logged since the gateway's last block.
     is_failing: AtomicBool,
 }
 
@@ -64,45 +69,61 @@ pub(super) struct Gateway {
 pub(super) enum Miss {
     /// The gateway does not have the block, or will not serve it.
     Absent,
-    /// The gateway is paused or banned, because of this request or an earlier one.
+    /// The gateway, or only this block of it, must wait because of this request or an earlier one.
     Paused,
+}
+
+/// The reason why a request failed.
+enum Failure {
+    Absent,
+    /// There was no response, or it broke off.
+    Transport(String),
+    /// An error status, with the delay that the response asks for.
+    Status(StatusCode, Duration),
+    /// A maintenance page is an outage, not a forgery.
+    WebPage,
+    WrongBytes,
 }
 
 impl Gateways {
     pub(super) fn new(http: Arc<HttpClient>) -> Self {
-        Self { http, known: Mutex::default(), recent: watch::Sender::default() }
+        Self { http, known: Mutex::default(), recent: watch::Sender::default(), retries: Mutex::default() }
     }
 
     /// Returns the gateway at an address, or `None` if the address must not be contacted.
     pub(super) fn at(&self, addr: &Multiaddr, allows_plain: bool) -> Option<Arc<Gateway>> {
         let url = url_of(addr, allows_plain)?;
         let mut known = self.known.lock();
-        if known.len() >= MAX_KNOWN {
+        if known.len() >= MAX_KNOWN && !known.contains_key(&url) {
             // The gateway whose pause ended first is forgotten, so bans are the last to go.
             let oldest = known.values().min_by_key(|gateway| gateway.paused_until())?.url.clone();
             known.remove(&oldest);
         }
         let gateway = known.entry(url).or_insert_with_key(|url| {
-            let (requests, paused_until) = (Semaphore::new(MAX_REQUESTS), Mutex::new(Instant::now()));
-            Arc::new(Gateway { url: url.clone(), requests, paused_until, is_failing: AtomicBool::new(false) })
+            let (requests, backoff) =
+                (Semaphore::new(MAX_REQUESTS), Mutex::new(Backoff::new(Instant::now())));
+            Arc::new(Gateway { url: url.clone(), requests, backoff, is_failing: AtomicBool::new(false) })
         });
         Some(Arc::clone(gateway))
     }
 
     /// Asks `own` and the gateways that have recently sent blocks, one at a time, and then those that send blocks later.
-    /// Returns only with the block.
+    /// A gateway that fails is asked again after its backoff. Returns only with the block.
     pub(super) async fn ask_recent(&self, cid: Cid, own: Option<&Arc<Gateway>>) -> (Bytes, Arc<Gateway>) {
         let (mut recent, mut lacking) = (self.recent.subscribe(), Vec::<String>::new());
         loop {
             let next = {
                 let recent = recent.borrow_and_update();
+                let retries = self.retries.lock();
+                let failed = retries.iter().filter(|(wanted, _)| *wanted == cid).map(|(_, gateway)| gateway);
                 let others =
                     recent.iter().filter(|(_, at)| at.elapsed() < RECENT_FOR).map(|(gateway, _)| gateway);
-                (own.into_iter().chain(others).filter(|gateway| !lacking.contains(&gateway.url)))
-                    .map(|gateway| {
-                        (Arc::clone(gateway), gateway.paused_until().duration_since(Instant::now()))
-                    })
-                    .min_by_key(|(_, pause)| *pause)
+                (own.into_iter()
+                    .chain(others)
+                    .chain(failed)
+                    .filter(|gateway| !lacking.contains(&gateway.url)))
+                .map(|gateway| (Arc::clone(gateway), gateway.ready_at(&cid).duration_since(Instant::now())))
+                .min_by_key(|(_, pause)| *pause)
             };
             match next {
                 Some((gateway, Duration::ZERO)) => match self.ask(&gateway, cid).await {
@@ -120,10 +141,19 @@ impl Gateways {
     /// Asks one gateway for a block, and verifies the block.
     pub(super) async fn ask(&self, gateway: &Arc<Gateway>, cid: Cid) -> Result<Bytes, Miss> {
         let _request = gateway.requests.acquire().await.map_err(|_| Miss::Paused)?;
-        if gateway.paused_until() > Instant::now() {
+        if gateway.ready_at(&cid) > Instant::now() {
             return Err(Miss::Paused);
         }
-        let block = gateway.download(&self.http, cid).await?;
+        let block = match gateway.download(&self.http, cid).await {
+            Ok(block) => block,
+            Err(failure) => {
+                let miss = gateway.back_off(cid, &failure);
+                self.set_retry(gateway, cid, matches!(failure, Failure::Status(..)));
+                return Err(miss);
+            }
+        };
+        self.set_retry(gateway, cid, false);
+        gateway.backoff.lock().succeed(&cid);
         gateway.is_failing.store(false, Ordering::Relaxed);
         self.recent.send_if_modified(|recent| {
             let is_new =
@@ -135,31 +165,47 @@ impl Gateways {
         });
         Ok(block)
     }
+
+    /// Sets whether [`Self::ask_recent`] repeats a request, even if the gateway has sent no block recently.
+    fn set_retry(&self, gateway: &Arc<Gateway>, cid: Cid, is_retried: bool) {
+        let is_new = {
+            let mut retries = self.retries.lock();
+            let n_before = retries.len();
+            retries.retain(|(other_cid, other)| *other_cid != cid || other.url != gateway.url);
+            retries.extend(is_retried.then(|| (cid, Arc::clone(gateway))));
+            let is_new = retries.len() > n_before;
+            if retries.len() > MAX_RETRIES {
+                retries.pop_front();
+            }
+            is_new
+        };
+        self.recent.send_if_modified(|_| is_new);
+    }
 }
 
 impl Gateway {
     /// Requests a block and verifies it.
-    async fn download(&self, http: &HttpClient, cid: Cid) -> Result<Bytes, Miss> {
+    async fn download(&self, http: &HttpClient, cid: Cid) -> Result<Bytes, Failure> {
         let url = format!("{}/ipfs/{cid}?format=raw", self.url);
-        let response = http.get(&url, "application/vnd.ipld.raw").await;
-        let mut response = response.map_err(|cause| self.pause(MIN_PAUSE, &cause))?;
+        let mut response = http.get(&url, "application/vnd.ipld.raw").await.map_err(Failure::Transport)?;
         let status = response.status();
         let header = |name| response.headers().get(name).and_then(|value| value.to_str().ok());
-        if status.is_client_error() && status != StatusCode::TOO_MANY_REQUESTS {
-            return Err(Miss::Absent);
+        if status.is_client_error()
+            && !matches!(status, StatusCode::TOO_MANY_REQUESTS | StatusCode::REQUEST_TIMEOUT)
+        {
+            return Err(Failure::Absent);
         }
         if status != StatusCode::OK {
-            let asked = Duration::from_secs(
-                header(header::RETRY_AFTER).and_then(|text| text.parse().ok()).unwrap_or(0),
-            );
-            return Err(self.pause(asked.clamp(MIN_PAUSE, MAX_PAUSE), &format!("it responded with {status}")));
+            let asked =
+                header(header::RETRY_AFTER).and_then(|text| backoff::retry_after(text, SystemTime::now()));
+            return Err(Failure::Status(status, asked.unwrap_or_default()));
         }
         let is_page = header(header::CONTENT_TYPE).is_some_and(|kind| kind.starts_with("text/html"));
         let mut block = Vec::new();
-        while let Some(chunk) = response.chunk().await.map_err(|e| self.pause(MIN_PAUSE, &describe(e)))? {
+        while let Some(chunk) = response.chunk().await.map_err(|e| Failure::Transport(describe(e)))? {
             if block.len() + chunk.len() > MAX_BLOCK_BYTES {
                 warn!(target: "node", %cid, "{} offers a block of more than {MAX_BLOCK_BYTES} bytes", self.url);
-                return Err(Miss::Absent);
+                return Err(Failure::Absent);
             }
             block.extend_from_slice(&chunk);
         }
@@ -167,31 +213,47 @@ impl Gateway {
         let data = block.clone();
         match compute(data.len(), move || Ok(ipld::hash::verify(&cid, &data).is_ok())).await {
             Ok(true) => Ok(block),
-            // A maintenance page is an outage, not a forgery.
-            _ if is_page => Err(self.pause(MIN_PAUSE, "it sent a web page instead of a block")),
-            _ => Err(self.ban(cid)),
+            _ if is_page => Err(Failure::WebPage),
+            _ => Err(Failure::WrongBytes),
         }
     }
 
     fn paused_until(&self) -> Instant {
-        *self.paused_until.lock()
+        self.backoff.lock().paused_until()
     }
 
-    fn pause(&self, duration: Duration, cause: &str) -> Miss {
-        if !self.is_failing.swap(true, Ordering::Relaxed) {
-            info!(target: "node", "pausing requests to the provider {} for {duration:?}: {cause}", self.url);
+    fn ready_at(&self, cid: &Cid) -> Instant {
+        self.backoff.lock().ready_at(cid)
+    }
+
+    /// Delays the block or the whole gateway after a failed request.
+    fn back_off(&self, cid: Cid, failure: &Failure) -> Miss {
+        let (now, mut backoff) = (Instant::now(), self.backoff.lock());
+        let (cause, asked) = match failure {
+            Failure::Absent => return Miss::Absent,
+            Failure::Transport(cause) => (cause.clone(), Duration::ZERO),
+            Failure::Status(status, asked) => (format!("it responded with {status}"), *asked),
+            Failure::WebPage => ("it sent a web page instead of a block".to_owned(), Duration::ZERO),
+            Failure::WrongBytes => {
+                if backoff.paused_until() <= now + MAX_RETRY_AFTER {
+                    warn!(target: "node", %cid, "dropping the provider {} for an hour: it sent wrong bytes", self.url);
+                }
+                self.is_failing.store(true, Ordering::Relaxed);
+                backoff.pause(now, BAN);
+                return Miss::Paused;
+            }
+        };
+        backoff.fail(&cid, now, asked);
+        if let Failure::Status(StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE, _) = failure {
+            backoff.pause(now, asked);
         }
-        let mut until = self.paused_until.lock();
-        *until = (*until).max(Instant::now() + duration);
+        let pause = backoff.paused_until().duration_since(now);
+        if pause.is_zero() {
+            debug!(target: "node", %cid, "the provider {} did not send a block: {cause}", self.url);
+        } else if !self.is_failing.swap(true, Ordering::Relaxed) {
+            info!(target: "node", "pausing requests to the provider {} for {pause:?}: {cause}", self.url);
+        }
         Miss::Paused
-    }
-
-    fn ban(&self, cid: Cid) -> Miss {
-        if self.paused_until() <= Instant::now() + MAX_PAUSE {
-            warn!(target: "node", %cid, "dropping the provider {} for an hour: it sent wrong bytes", self.url);
-        }
-        self.is_failing.store(true, Ordering::Relaxed);
-        self.pause(BAN, "wrong bytes")
     }
 }
 
