@@ -5,6 +5,8 @@
 //! round trip, and stored state must load again after any input.
 #![allow(clippy::expect_used, reason = "a fuzz target reports a bug by panicking")]
 
+#[path = "../../src/node/denylist/format.rs"]
+mod denylist;
 #[path = "../../src/node/gateway/sniff/mod.rs"]
 mod sniff;
 mod uploads;
@@ -53,6 +55,8 @@ pub const TARGETS: &[Target] = &[
     Target { name: "unixfs", run: uploads::block, seeds: uploads::blocks, max_growth: usize::MAX },
     Target { name: "peerstore", run: peerstore, seeds: peerstores, max_growth: 80 },
     Target { name: "media-type", run: media_type, seeds: file_starts, max_growth: 80 },
+    // YAML aliases in the header expand up to the YAML parser's own limit.
+    Target { name: "denylist", run: denylist_rules, seeds: denylists, max_growth: usize::MAX },
     Target { name: "wal", run: wal_record, seeds: wal_changes, max_growth: 40 },
     // Prefix compression lets a block grow to the reader's fixed limit, whatever its size.
     Target { name: "go-store", run: go_block, seeds: go_blocks, max_growth: usize::MAX },
@@ -97,6 +101,34 @@ fn file_starts() -> Vec<Vec<u8>> {
         b"\xd0\xcf\x11\xe0\xa1\xb1\x1a\xe1........................................\0\0\0\0",
     ];
     starts.map(<[u8]>::to_vec).into()
+}
+
+/// Checks that an error names a line of the list, and that line endings do not change the rules.
+fn denylist_rules(data: &[u8]) {
+    let parse = |list: &[u8]| {
+        let mut rules = Vec::new();
+        let parsed = denylist::parse(list, |rule| {
+            rules.push(rule);
+            Ok(())
+        });
+        parsed.map(|()| rules)
+    };
+    let lines: Vec<&[u8]> = data.split(|byte| *byte == b'\n').collect();
+    match (parse(data), parse(&lines.join(&b"\r\n"[..]))) {
+        (Err((line, _)), _) => assert!((1..=lines.len()).contains(&line), "there is no line {line}"),
+        (Ok(rules), Ok(with_crlf)) => assert_eq!(rules, with_crlf),
+        (Ok(_), Err(_)) => {}
+    }
+}
+
+fn denylists() -> Vec<Vec<u8>> {
+    let lists = [
+        "version: 1\nhints:\n  a: b\n---\n# comment\n/ipfs/bafkqaaa/a%20b/* c:d\n!/ipns/example.org/a\n",
+        "\u{feff}//QmX9dhRcQcKUw3Ws8485T5a9dtjrSCQaUAHnG4iK9i4ceM\r\n\
+         //d9d295bde21f422d471a90f2a37ec53049fdf3e5fa3ee2e8f20e10003da429e7\r\n",
+        "/ipns/k51qzi5uqu5dhmzyv3zac033i7rl9hkgczxyl81lwoukda2htteop7d3x0y1mf",
+    ];
+    lists.map(Vec::from).into()
 }
 
 fn crdt_heads(data: &[u8]) {

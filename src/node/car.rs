@@ -103,6 +103,27 @@ impl Walk {
         true
     }
 
+    /// Checks the first `n_cids` CIDs of the export against the source's denylist. To find them, it reads blocks until
+    /// they add up to `n_bytes`, and skips those that are missing.
+    pub(super) async fn check_ahead(&mut self, n_cids: usize, mut n_bytes: usize) -> Result<(), Error> {
+        /// What a read counts as at least, which limits the number of reads.
+        const MIN_READ_BYTES: usize = 4096;
+        for _ in 0..n_cids {
+            let Some((cid, scope, _)) = self.pop().await? else { break };
+            self.source.check_block(&cid)?;
+            tokio::task::coop::consume_budget().await;
+            if n_bytes == 0 || cid.codec() == ipld::RAW || scope == ExportScope::Block {
+                continue;
+            }
+            let block = self.source.block(cid).await.ok();
+            n_bytes = n_bytes.saturating_sub(block.as_ref().map_or(0, Bytes::len).max(MIN_READ_BYTES));
+            if let Some(block) = block {
+                self.follow(cid, block, scope).await?;
+            }
+        }
+        Ok(())
+    }
+
     /// Pops the next block that must be written or whose links must be followed. The flag is true if it must be
     /// written.
     async fn pop(&mut self) -> Result<Option<(Cid, ExportScope, bool)>, Error> {

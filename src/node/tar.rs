@@ -111,6 +111,10 @@ impl State {
             let was_done = std::mem::replace(&mut self.is_done, true);
             return Ok((!was_done).then(|| Bytes::from(vec![0; 2 * BLOCK])));
         };
+        // The first segment is the name of the archive's root.
+        if let (Some(filter), Some(at)) = (self.source.filter(), path.iter().position(|byte| *byte == b'/')) {
+            filter.check_below(&path[at + 1..])?;
+        }
         let entry = unixfs::stat(&self.source, cid).await?;
         self.check(&entry, &path)
             .map_err(|why| Error::message(format!("the entry {:?} cannot be packed: {why}", shown(&path))))?;

@@ -155,7 +155,7 @@ async fn respond(server: Arc<Server>, ledger: Arc<Ledger>, peer: PeerId, network
                 }
                 continue;
             }
-            let responses = look_up(&server, &ledger, items).await;
+            let responses = look_up(&server, &ledger, peer, items).await;
             if responses.is_empty() {
                 continue;
             }
@@ -194,12 +194,12 @@ async fn close(stream: Option<(Stream, &'static str)>) {
 }
 
 /// Looks up as many wants as fit into one response message. The remaining wants are queued again.
-async fn look_up(server: &Server, ledger: &Ledger, items: Vec<Item>) -> Vec<(Cid, Response)> {
+async fn look_up(server: &Server, ledger: &Ledger, peer: PeerId, items: Vec<Item>) -> Vec<(Cid, Response)> {
     let found = match server.blocks.get().cloned() {
         None => items.iter().map(|item| (*item, Response::DontHave)).collect(),
         Some(blocks) => {
             let looked_up = items.clone();
-            let found = tokio::task::spawn_blocking(move || read(&*blocks, &looked_up)).await;
+            let found = tokio::task::spawn_blocking(move || read(&*blocks, &peer, &looked_up)).await;
             found.unwrap_or_else(|e| {
                 error!(target: "bitswap", "cannot look up blocks: {e}");
                 items.iter().map(|item| (*item, Response::DontHave)).collect()
@@ -224,12 +224,16 @@ async fn look_up(server: &Server, ledger: &Ledger, items: Vec<Item>) -> Vec<(Cid
 }
 
 /// Reads the wanted blocks in order, and stops when one response message is full. Performs blocking I/O.
-fn read(blocks: &dyn Blocks, items: &[Item]) -> Vec<(Item, Response)> {
+fn read(blocks: &dyn Blocks, peer: &PeerId, items: &[Item]) -> Vec<(Item, Response)> {
     let mut responses = Vec::new();
     let mut n_bytes = 0;
     for item in items {
         if n_bytes >= TARGET_MESSAGE_BYTES {
             break;
+        }
+        if blocks.is_withheld(&item.cid, peer) {
+            responses.push((*item, Response::DontHave));
+            continue;
         }
         let wants_block = match item.want {
             Want::Block => true,

@@ -9,14 +9,15 @@ use futures::{Stream, StreamExt as _, stream};
 use http::StatusCode;
 use http::header::{
     ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS, ACCESS_CONTROL_ALLOW_ORIGIN,
-    ACCESS_CONTROL_EXPOSE_HEADERS, CONTENT_LENGTH, CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue,
-    LOCATION, X_CONTENT_TYPE_OPTIONS,
+    ACCESS_CONTROL_EXPOSE_HEADERS, CACHE_CONTROL, CONTENT_LENGTH, CONTENT_TYPE, HeaderMap, HeaderName,
+    HeaderValue, LOCATION, X_CONTENT_TYPE_OPTIONS,
 };
 use hyper::body::{Body as _, Frame};
 use tracing::debug;
 
 use super::pages;
 use crate::Error;
+use crate::denylist::is_denial;
 
 /// Timeout for the start of a response, and then for each further chunk. Go: Kubo `Gateway.RetrievalTimeout`.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(30);
@@ -28,7 +29,7 @@ const CORS_HEADERS: [(HeaderName, &str); 4] = [
     (ACCESS_CONTROL_ALLOW_ORIGIN, "*"),
     (
         ACCESS_CONTROL_EXPOSE_HEADERS,
-        "Content-Length, Content-Range, X-Chunked-Output, X-Ipfs-Path, X-Ipfs-Roots, X-Stream-Output",
+        "Content-Length, Content-Range, Ipfs-Uri, X-Chunked-Output, X-Ipfs-Path, X-Ipfs-Roots, X-Stream-Output",
     ),
 ];
 
@@ -58,11 +59,15 @@ impl GatewayError {
     /// Renders the error as an HTML page for browsers, or as a line of plain text for other clients.
     pub(super) fn into_response(self, accepts_html: bool) -> Response {
         let (status, message) = (self.status, cluster_compat::byte_text::printable(&self.message));
-        if !accepts_html {
-            return text_response(status, &message);
-        }
-        let mut response = pages::response(pages::error(status, &message));
+        let mut response = match accepts_html {
+            true => pages::response(pages::error(status, &message)),
+            false => text_response(status, &message),
+        };
         *response.status_mut() = status;
+        if status == StatusCode::GONE {
+            // Caches may keep a 410 indefinitely, but a rule of the denylist can be withdrawn.
+            response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
+        }
         response
     }
 }
@@ -72,6 +77,7 @@ impl From<&Error> for GatewayError {
         let status = match cause {
             Error::BadPath(_) => StatusCode::BAD_REQUEST,
             Error::NoPath(_) | Error::NotFound(_) => StatusCode::NOT_FOUND,
+            _ if is_denial(cause) => StatusCode::GONE,
             Error::Stopped => StatusCode::SERVICE_UNAVAILABLE,
             _ => StatusCode::INTERNAL_SERVER_ERROR,
         };

@@ -11,7 +11,7 @@ use percent_encoding::{AsciiSet, CONTROLS, percent_encode};
 
 use super::redirects::{self, Rule};
 use super::response::{GatewayError, prefetched_body, redirect};
-use super::{ContentRequest, headers};
+use super::{ContentRequest, denied, headers};
 use crate::path::Path;
 use crate::source::Source;
 use crate::unixfs::EntryKind;
@@ -120,6 +120,7 @@ async fn error_page(
     request: &ContentRequest<'_>,
 ) -> Result<Response, GatewayError> {
     let refused = |cause: Error| GatewayError::unresolved(&path.to_string(), &cause);
+    denied::enter_target(source, path, request).map_err(refused)?;
     let found = path::resolve(source, path).await.map_err(refused)?;
     let entry = unixfs::stat(source, found.cid).await.map_err(refused)?;
     if entry.kind != EntryKind::File {

@@ -1,0 +1,106 @@
+//! The denylist: content that the gateway and Bitswap do not serve to the public.
+//!
+//! ```text
+//!   files ─ format ─▶ rules ─┬─▶ filter: the names, paths and blocks of a gateway request
+//!                            └─▶ ServedBlocks: the blocks that Bitswap sends
+//! ```
+//!
+//! Invariants:
+//! - Pins are kept and replicated whatever the lists say. The RPC, fetching and Bitswap to members are not filtered.
+//! - The rules are replaced only if all lists are valid.
+
+mod files;
+mod filter;
+mod format;
+mod rules;
+#[cfg(test)]
+mod tests;
+
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, OnceLock};
+
+use base::task::Tasks;
+use cluster_compat::types::{Cid, PeerId};
+use parking_lot::RwLock;
+
+pub(super) use self::filter::{Filter, is_denial};
+use self::format::Root;
+use self::rules::{Rules, Verdict};
+use super::repo::Repo;
+use super::{Error, Members, blocking};
+
+/// The current rules of the configured lists.
+pub(super) struct Denylist {
+    /// The lock is never held across an await.
+    rules: RwLock<Arc<Rules>>,
+    members: OnceLock<Arc<Members>>,
+    paths: Arc<[PathBuf]>,
+    /// The files as they were at the start.
+    first_snapshot: files::Snapshot,
+}
+
+impl Denylist {
+    /// Loads the lists at `paths`, which are relative to `config_dir`. Returns `None` if there are no paths.
+    pub(super) async fn open(config_dir: &Path, paths: &[String]) -> Result<Option<Arc<Self>>, Error> {
+        if paths.is_empty() {
+            return Ok(None);
+        }
+        let paths: Arc<[PathBuf]> = paths.iter().map(|path| config_dir.join(path)).collect();
+        let opened = blocking(move || {
+            let first_snapshot = files::scan(&paths)?;
+            let rules = RwLock::new(Arc::new(files::load(&first_snapshot)?));
+            Ok(Some(Arc::new(Self { rules, members: OnceLock::new(), paths, first_snapshot })))
+        });
+        opened.await.map_err(|cause| Error::Start(format!("network.denylists: {cause}")))
+    }
+
+    /// Starts reloading the lists when their files change.
+    pub(super) fn watch(self: &Arc<Self>, tasks: &Tasks) {
+        let watching = files::watch(Arc::clone(self), Arc::clone(&self.paths), self.first_snapshot.clone());
+        tasks.spawn_until_stopped("denylist", watching);
+    }
+
+    /// Sets the function that names the IPFS nodes which still get denied blocks. Only the first call has an effect.
+    pub(super) fn set_members(&self, members: Arc<Members>) {
+        let _ = self.members.set(members);
+    }
+
+    /// Returns a filter for one gateway request.
+    pub(super) fn filter(self: &Arc<Self>) -> Arc<Filter> {
+        Arc::new(Filter::new(Arc::clone(self)))
+    }
+
+    fn verdict(&self, root: &Root, path: &[u8]) -> Verdict {
+        let rules = Arc::clone(&self.rules.read());
+        rules.verdict(root, path)
+    }
+
+    fn is_member(&self, peer: &PeerId) -> bool {
+        self.members.get().is_some_and(|members| members().iter().any(|member| member.peer == *peer))
+    }
+}
+
+/// The blocks that Bitswap serves.
+pub(super) struct ServedBlocks {
+    pub(super) repo: Repo,
+    pub(super) denylist: Option<Arc<Denylist>>,
+}
+
+impl net::Blocks for ServedBlocks {
+    fn block(&self, cid: &Cid) -> Option<Vec<u8>> {
+        net::Blocks::block(&self.repo, cid)
+    }
+
+    fn size(&self, cid: &Cid) -> Option<usize> {
+        net::Blocks::size(&self.repo, cid)
+    }
+
+    /// The rules are not searched for a block that the node lacks, because most wants are for such blocks.
+    fn is_withheld(&self, cid: &Cid, peer: &PeerId) -> bool {
+        self.denylist.as_ref().is_some_and(|denylist| {
+            self.size(cid).is_none()
+                || denylist.verdict(&Root::Block(*cid.hash()), b"") == Verdict::Denied
+                    && !denylist.is_member(peer)
+        })
+    }
+}

@@ -1,0 +1,193 @@
+//! Parses the compact denylist format of IPIP-383. See <https://specs.ipfs.tech/compact-denylist-format/>.
+//!
+//! The fuzz targets include this file, so it must not use the rest of the crate.
+
+use std::io::{BufRead, Read};
+
+use cluster_compat::types::{PeerId, check_id_length, excerpt, parse_cid};
+use multibase::Base;
+use multihash::Multihash;
+use percent_encoding::percent_decode_str;
+use serde_norway::Value;
+
+/// The format's limits for the header and for a line.
+const MAX_HEADER_BYTES: u64 = 1 << 20;
+const MAX_LINE_BYTES: usize = 2 << 20;
+/// Minimum digest length of a double hash. A shorter digest would match unrelated content.
+const MIN_DIGEST_BYTES: u8 = 16;
+const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
+
+/// What a content path starts with.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Root {
+    /// The multihash of a CID.
+    Block(Multihash<64>),
+    /// The multihash of an IPNS key.
+    Key(Multihash<64>),
+    /// A DNSLink domain, in lower case and without a final dot.
+    Domain(String),
+}
+
+impl Root {
+    /// Parses what follows `/ipns/`.
+    pub(crate) fn of_name(name: &str) -> Self {
+        let key = check_id_length(name).ok().and_then(|()| {
+            let of_cid = || parse_cid(name).ok().map(|cid| *cid.hash());
+            name.parse::<PeerId>().ok().map(Multihash::from).or_else(of_cid)
+        });
+        key.map_or_else(|| Self::Domain(name.trim_end_matches('.').to_ascii_lowercase()), Self::Key)
+    }
+}
+
+/// What a rule matches. A path is percent-decoded and has no slash at either end.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Pattern {
+    Exact(Root, Vec<u8>),
+    Prefix(Root, Vec<u8>),
+    /// The multihash of a root in base 58 and a path.
+    DoubleHash(Multihash<64>),
+    /// The SHA-256 digest of a CIDv1 in base 32 and a path.
+    LegacyHash([u8; 32]),
+}
+
+/// One line of a list.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Rule {
+    pub(crate) pattern: Pattern,
+    /// Whether the line starts with `!`.
+    pub(crate) allows: bool,
+}
+
+/// The number of a line, counted from 1, and what is wrong with it.
+pub(crate) type LineError = (usize, String);
+
+/// Passes each rule of a list to `add`, in order. Stops at the first invalid line. Performs blocking I/O.
+pub(crate) fn parse(
+    mut list: impl BufRead,
+    mut add: impl FnMut(Rule) -> Result<(), String>,
+) -> Result<(), LineError> {
+    let mut start = Vec::new();
+    list.by_ref().take(MAX_HEADER_BYTES).read_to_end(&mut start).map_err(|cause| (1, cause.to_string()))?;
+    let start = start.strip_prefix(BYTE_ORDER_MARK).unwrap_or(&start);
+    let (mut number, rest) = skip_header(start)?;
+    let (mut list, mut line) = (rest.chain(list), Vec::new());
+    loop {
+        number += 1;
+        line.clear();
+        let read = list.by_ref().take(MAX_LINE_BYTES as u64 + 1).read_until(b'\n', &mut line);
+        let added = match read {
+            Err(cause) => Err(cause.to_string()),
+            Ok(0) => return Ok(()),
+            Ok(len) if len > MAX_LINE_BYTES => Err(format!("the line has more than {MAX_LINE_BYTES} bytes")),
+            Ok(_) => parse_line(&line).and_then(|rule| rule.map_or(Ok(()), &mut add)),
+        };
+        added.map_err(|message| (number, message))?;
+    }
+}
+
+/// Checks the header, if there is one. Returns its number of lines and the bytes after it.
+fn skip_header(start: &[u8]) -> Result<(usize, &[u8]), LineError> {
+    let mut len = 0;
+    for (at, line) in start.split_inclusive(|byte| *byte == b'\n').enumerate() {
+        if line.trim_ascii_end() == b"---" {
+            check_header(&start[..len], at + 1)?;
+            return Ok((at + 1, &start[len + line.len()..]));
+        }
+        len += line.len();
+    }
+    Ok((0, start))
+}
+
+/// Checks the YAML before the `---` in line `end`. No field but `version` has an effect.
+fn check_header(header: &[u8], end: usize) -> Result<(), LineError> {
+    let fields = serde_norway::from_slice(header).map_err(|cause| {
+        (
+            cause.location().map_or(1, |at| at.line()).clamp(1, end),
+            format!("the header is not valid YAML: {cause}"),
+        )
+    })?;
+    let version = match &fields {
+        Value::Null => None,
+        Value::Mapping(fields) => fields.get("version"),
+        _ => {
+            return Err((
+                end,
+                "the lines before --- must be a YAML header; rules belong after it".to_owned(),
+            ));
+        }
+    };
+    if version.is_none_or(|version| version.as_u64() == Some(1) || version.as_str() == Some("1")) {
+        return Ok(());
+    }
+    let line = header.split(|byte| *byte == b'\n').position(|line| line.starts_with(b"version"));
+    Err((line.unwrap_or_default() + 1, "only version 1 of the format is supported".to_owned()))
+}
+
+/// Returns `None` for an empty line or a comment.
+fn parse_line(line: &[u8]) -> Result<Option<Rule>, String> {
+    let line = line.trim_ascii();
+    if line.is_empty() || line.starts_with(b"#") {
+        return Ok(None);
+    }
+    let line = str::from_utf8(line).map_err(|_| "the line is not UTF-8".to_owned())?;
+    let mut words = line.split_ascii_whitespace();
+    let item = words.next().unwrap_or_default();
+    // Hints have no effect. Any other word probably belongs to the path, and the rule would then miss its target.
+    if let Some(word) =
+        words.take_while(|word| !word.starts_with('#')).find(|word| !word.contains([':', '=']))
+    {
+        return Err(format!("{:?} is not a hint (key:value); write a space in a path as %20", excerpt(word)));
+    }
+    let (allows, text) = item.strip_prefix('!').map_or((false, item), |text| (true, text));
+    let pattern = text.strip_prefix("//").map_or_else(|| parse_path(text), parse_hash);
+    let pattern = pattern.map_err(|why| format!("invalid rule {:?}: {why}", excerpt(item)))?;
+    Ok(Some(Rule { pattern, allows }))
+}
+
+fn parse_hash(text: &str) -> Result<Pattern, String> {
+    // A real multihash in base 58 has a negligible chance of being 64 hexadecimal digits, so the forms do not overlap.
+    let mut digest = [0; 32];
+    if hex::decode_to_slice(text, &mut digest).is_ok() {
+        return Ok(Pattern::LegacyHash(digest));
+    }
+    check_id_length(text)?;
+    let hash = Base::Base58Btc.decode(text).ok().and_then(|bytes| Multihash::from_bytes(&bytes).ok());
+    let hash = hash.ok_or("expected a multihash in base 58, or a SHA-256 digest in hexadecimal")?;
+    let is_usable = hash.code() != ipld::names::IDENTITY
+        && hash.size() >= MIN_DIGEST_BYTES
+        && ipld::hash::digest(hash.code(), hash.size(), b"").is_some();
+    if !is_usable {
+        return Err(format!(
+            "the hash function {:#x} with {} bytes is not supported",
+            hash.code(),
+            hash.size()
+        ));
+    }
+    Ok(Pattern::DoubleHash(hash))
+}
+
+fn parse_path(text: &str) -> Result<Pattern, String> {
+    let unknown = "a rule starts with /ipfs/, /ipns/ or //";
+    let (namespace, rest) = text.strip_prefix('/').and_then(|text| text.split_once('/')).ok_or(unknown)?;
+    let (root, path) = rest.split_once('/').unwrap_or((rest, ""));
+    let root = match namespace {
+        "ipfs" | "ipld" => Root::Block(*parse_cid(root)?.hash()),
+        "ipns" => Root::of_name(root),
+        _ => return Err(unknown.to_owned()),
+    };
+    let is_domain_byte = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
+    if matches!(&root, Root::Domain(domain) if domain.is_empty() || !domain.bytes().all(is_domain_byte)) {
+        return Err("expected an IPNS key, or a domain in ASCII without wildcards".to_owned());
+    }
+    let (path, is_prefix) = path.strip_suffix('*').map_or((path, false), |path| (path, true));
+    let path: Vec<u8> = percent_decode_str(path).collect();
+    let segments: Vec<&[u8]> =
+        path.split(|byte| *byte == b'/').filter(|segment| !segment.is_empty()).collect();
+    // The last segment of a prefix is the start of a name, as in `/.*`.
+    let mut names = segments.iter().rev().skip(usize::from(is_prefix));
+    if names.any(|name| matches!(*name, b"." | b"..")) {
+        return Err("a path must not have the segments . and ..".to_owned());
+    }
+    let path = segments.join(&b'/');
+    Ok(if is_prefix { Pattern::Prefix(root, path) } else { Pattern::Exact(root, path) })
+}

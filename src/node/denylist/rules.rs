@@ -1,0 +1,194 @@
+//! The rules of all lists, in a form that is small and quick to search.
+//!
+//! Each rule is reduced to a 128-bit fingerprint of its pattern and to its position, which is 20 bytes. A lookup computes
+//! the fingerprint of each pattern that could match, and finds it by binary search. The last matching rule wins.
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+
+use cluster_compat::types::Cid;
+use multibase::Base;
+use multihash::Multihash;
+use sha2::{Digest as _, Sha256};
+
+use super::format::{Pattern, Root, Rule};
+
+/// Maximum number of rules in all lists together, which take 400 MB.
+const MAX_RULES: u32 = 20_000_000;
+/// Maximum number of hash functions in double hashes. Each lookup computes all of them.
+const MAX_HASH_FUNCTIONS: usize = 8;
+/// The codecs with which a legacy hash is tried, because a client can request the same bytes with any codec.
+const LEGACY_CODECS: [u64; 6] =
+    [ipld::DAG_PB, ipld::RAW, ipld::DAG_CBOR, ipld::DAG_JSON, ipld::CBOR, ipld::JSON];
+
+/// The first byte of the input of a fingerprint, for each kind of pattern.
+const EXACT: u8 = 0;
+const PREFIX: u8 = 1;
+const DOUBLE_HASH: u8 = 2;
+const LEGACY_HASH: u8 = 3;
+
+type Fingerprint = [u8; 16];
+
+/// The position of a rule, with its effect in the lowest bit. A later rule compares greater.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Rank(u32);
+
+impl Rank {
+    const fn denies(self) -> bool {
+        self.0 & 1 == 0
+    }
+}
+
+/// What the rules say about a path.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Verdict {
+    Allowed,
+    /// The root is denied, but a later rule allows this path below it.
+    Excepted,
+    Denied,
+}
+
+/// Collects rules in the order of the lists.
+#[derive(Default)]
+pub(super) struct Builder {
+    rules: Rules,
+    n_added: u32,
+}
+
+/// A searchable set of rules.
+#[derive(Default)]
+pub(super) struct Rules {
+    /// Sorted by fingerprint, with the last rule for each.
+    entries: Vec<(Fingerprint, Rank)>,
+    prefix_lengths: BTreeSet<usize>,
+    /// The multihash codes and digest lengths of the double hashes.
+    hash_functions: BTreeSet<(u64, u8)>,
+    has_legacy_hashes: bool,
+}
+
+impl Builder {
+    pub(super) fn add(&mut self, rule: Rule) -> Result<(), String> {
+        if self.n_added == MAX_RULES {
+            return Err(format!("the lists have more than {MAX_RULES} rules"));
+        }
+        let rules = &mut self.rules;
+        let hasher = match rule.pattern {
+            Pattern::Exact(root, path) => rooted(EXACT, &root).chain_update(path),
+            Pattern::Prefix(root, path) => {
+                rules.prefix_lengths.insert(path.len());
+                rooted(PREFIX, &root).chain_update(path)
+            }
+            Pattern::DoubleHash(hash) => {
+                rules.hash_functions.insert((hash.code(), hash.size()));
+                Sha256::new_with_prefix([DOUBLE_HASH]).chain_update(hash.to_bytes())
+            }
+            Pattern::LegacyHash(digest) => {
+                rules.has_legacy_hashes = true;
+                Sha256::new_with_prefix([LEGACY_HASH]).chain_update(digest)
+            }
+        };
+        if rules.hash_functions.len() > MAX_HASH_FUNCTIONS {
+            return Err(format!("the double hashes use more than {MAX_HASH_FUNCTIONS} hash functions"));
+        }
+        rules.entries.push((fingerprint(hasher), Rank(self.n_added * 2 + u32::from(rule.allows))));
+        self.n_added += 1;
+        Ok(())
+    }
+
+    pub(super) fn finish(self) -> Rules {
+        let mut rules = self.rules;
+        rules.entries.sort_unstable_by_key(|(fingerprint, rank)| (*fingerprint, Reverse(*rank)));
+        rules.entries.dedup_by_key(|(fingerprint, _)| *fingerprint);
+        rules.entries.shrink_to_fit();
+        rules
+    }
+}
+
+impl Rules {
+    /// Returns the number of distinct patterns.
+    pub(super) const fn n_rules(&self) -> usize {
+        self.entries.len()
+    }
+
+    /// Judges a path below `root`. A denied root denies every path below it, unless a later rule allows the path.
+    pub(super) fn verdict(&self, root: &Root, path: &[u8]) -> Verdict {
+        let root_denial = self.last_match(root, b"").filter(|rank| rank.denies());
+        let of_path = if path.is_empty() { None } else { self.last_match(root, path) };
+        match (root_denial, of_path) {
+            (_, Some(rank)) if rank.denies() => Verdict::Denied,
+            (None, _) => Verdict::Allowed,
+            (Some(denial), Some(exception)) if exception > denial => Verdict::Excepted,
+            (Some(_), _) => Verdict::Denied,
+        }
+    }
+
+    fn last_match(&self, root: &Root, path: &[u8]) -> Option<Rank> {
+        let mut last = self.find(rooted(EXACT, root).chain_update(path));
+        let (mut prefix, mut n_hashed) = (rooted(PREFIX, root), 0);
+        for &len in self.prefix_lengths.range(..=path.len()) {
+            prefix.update(&path[n_hashed..len]);
+            n_hashed = len;
+            last = last.max(self.find(prefix.clone()));
+        }
+        last.max(self.last_double_hash(root, path)).max(self.last_legacy_hash(root, path))
+    }
+
+    fn last_double_hash(&self, root: &Root, path: &[u8]) -> Option<Rank> {
+        if self.hash_functions.is_empty() {
+            return None;
+        }
+        let root = match root {
+            Root::Block(hash) | Root::Key(hash) => Base::Base58Btc.encode(hash.to_bytes()),
+            Root::Domain(domain) => format!("/ipns/{domain}"),
+        };
+        let separator: &[u8] = if path.is_empty() { b"" } else { b"/" };
+        let text = [root.as_bytes(), separator, path].concat();
+        let hashes =
+            self.hash_functions.iter().filter_map(|(code, len)| ipld::hash::digest(*code, *len, &text));
+        hashes
+            .filter_map(|hash| {
+                self.find(Sha256::new_with_prefix([DOUBLE_HASH]).chain_update(hash.to_bytes()))
+            })
+            .max()
+    }
+
+    fn last_legacy_hash(&self, root: &Root, path: &[u8]) -> Option<Rank> {
+        if !self.has_legacy_hashes {
+            return None;
+        }
+        let find = |root: &str| {
+            let digest = Sha256::new_with_prefix(root).chain_update("/").chain_update(path).finalize();
+            self.find(Sha256::new_with_prefix([LEGACY_HASH]).chain_update(digest))
+        };
+        let find_cid = |codec: u64, hash: &Multihash<64>| find(&Cid::new_v1(codec, *hash).to_string());
+        match root {
+            Root::Block(hash) => LEGACY_CODECS.into_iter().filter_map(|codec| find_cid(codec, hash)).max(),
+            Root::Key(hash) => find_cid(ipld::LIBP2P_KEY, hash),
+            Root::Domain(domain) => find(domain),
+        }
+    }
+
+    fn find(&self, hasher: Sha256) -> Option<Rank> {
+        let wanted = fingerprint(hasher);
+        let at = self.entries.binary_search_by_key(&wanted, |(fingerprint, _)| *fingerprint).ok()?;
+        Some(self.entries[at].1)
+    }
+}
+
+/// Starts the fingerprint of a pattern that has a root. The path follows.
+fn rooted(kind: u8, root: &Root) -> Sha256 {
+    let (namespace, code, bytes) = match root {
+        Root::Block(hash) => (0, hash.code(), hash.digest()),
+        Root::Key(hash) => (1, hash.code(), hash.digest()),
+        Root::Domain(domain) => (2, 0, domain.as_bytes()),
+    };
+    Sha256::new_with_prefix([kind, namespace])
+        .chain_update(code.to_le_bytes())
+        .chain_update(bytes.len().to_le_bytes())
+        .chain_update(bytes)
+}
+
+fn fingerprint(hasher: Sha256) -> Fingerprint {
+    let digest = hasher.finalize();
+    std::array::from_fn(|at| digest[at])
+}

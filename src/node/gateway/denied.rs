@@ -1,0 +1,76 @@
+//! Looks for denied content before a response starts, so that the client gets status 410 instead of a 304 or a body that
+//! breaks off. The request's `Source` refuses every denied block anyway.
+
+use super::format::Format;
+use super::{ContentRequest, blocks_of};
+use crate::Error;
+use crate::car::Walk;
+use crate::denylist::is_denial;
+use crate::path::{self, Namespace, Path, Resolved};
+use crate::source::Source;
+use crate::unixfs::{self, EntryKind};
+
+/// Maximum number of CIDs that are checked before a response starts.
+const MAX_CIDS: usize = 4096;
+/// Maximum number of bytes that are read to find these CIDs.
+const MAX_READ_BYTES: usize = 1 << 20;
+const INDEX: &str = "index.html";
+
+/// Fails if the content at a resolved `path` is denied, or one of the first blocks of the response.
+pub(super) async fn check(
+    source: &Source,
+    path: &Path,
+    resolved: &Resolved,
+    request: &ContentRequest<'_>,
+) -> Result<(), Error> {
+    let Some(filter) = source.filter() else { return Ok(()) };
+    let source = source.unrecorded();
+    // If each segment is one link, the rest of the path is also a path below each directory on the way.
+    if let Path::Immutable { segments, .. } = path
+        && resolved.roots.len() == segments.len() + 1
+    {
+        for (at, cid) in resolved.roots.iter().enumerate().skip(1) {
+            filter.check_path(cid, &segments[at..])?;
+            tokio::task::coop::consume_budget().await;
+        }
+    }
+    filter.check_block(&resolved.cid)?;
+    let mut target = resolved.cid;
+    filter.enter(&below(target, &[]))?;
+    if matches!(request.format, None | Some(Format::Json | Format::Cbor))
+        && target.codec() == ipld::DAG_PB
+        && resolved.remainder.is_empty()
+        && unixfs::stat(&source, target).await?.kind == EntryKind::Directory
+    {
+        target = match path::resolve(&source, &below(target, &[INDEX])).await {
+            Ok(index) => index.cid,
+            Err(Error::NoPath(_)) => return Ok(()),
+            Err(cause) => return Err(cause),
+        };
+        filter.check_below(INDEX.as_bytes())?;
+    }
+    let mut walk = Walk::new(source.local(), blocks_of(target, request));
+    match walk.check_ahead(MAX_CIDS, MAX_READ_BYTES).await {
+        Err(cause) if is_denial(&cause) => Err(cause),
+        // The response reports any other fault when it gets there.
+        _ => Ok(()),
+    }
+}
+
+/// Fails if the target of a `_redirects` rule is denied, either below the website's CID or below its name.
+pub(super) fn enter_target(
+    source: &Source,
+    target: &Path,
+    request: &ContentRequest<'_>,
+) -> Result<(), Error> {
+    let Some(filter) = source.filter() else { return Ok(()) };
+    if let (Path::Mutable { name, .. }, Path::Immutable { segments, .. }) = (&request.path, target) {
+        filter.enter(&Path::Mutable { name: name.clone(), segments: segments.clone() })?;
+    }
+    filter.enter(target)
+}
+
+fn below(root: crate::Cid, segments: &[&str]) -> Path {
+    let segments = segments.iter().map(|segment| (*segment).to_owned()).collect();
+    Path::Immutable { namespace: Namespace::Ipfs, root, inlined: None, segments }
+}
