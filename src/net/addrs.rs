@@ -13,6 +13,8 @@ use super::Error;
 pub(super) enum Listen {
     /// TCP, or WebSocket over TCP.
     Tcp,
+    /// WebSocket over TLS, which needs a certificate.
+    SecureWebSocket,
     /// QUIC. Like the Go implementation, the cluster's swarm accepts such an address but does not listen on it.
     Quic,
     /// Unsupported UDP transports: draft versions of QUIC, and protocols on top of QUIC.
@@ -29,6 +31,9 @@ pub(super) fn listen_kind(addr: &Multiaddr) -> Result<Listen, Error> {
             Protocol::Tcp(_) => is_tcp = true,
             Protocol::Ip4(_) | Protocol::Ip6(_) | Protocol::Ip6zone(_) => {}
             Protocol::P2p(_) | Protocol::Ws(_) if is_tcp => {}
+            Protocol::Tls | Protocol::Wss(_) if is_tcp && is_websocket(addr) => {
+                return Ok(Listen::SecureWebSocket);
+            }
             _ => return Err(Error::UnsupportedListenAddress { addr: addr.clone() }),
         }
     }
@@ -110,6 +115,31 @@ pub(super) fn is_dnsaddr(addr: &Multiaddr) -> bool {
     matches!(addr.iter().next(), Some(Protocol::Dnsaddr(_)))
 }
 
+/// Whether the address is that of a WebSocket, with or without TLS.
+pub(super) fn is_websocket(addr: &Multiaddr) -> bool {
+    addr.iter().any(|part| matches!(part, Protocol::Ws(_) | Protocol::Wss(_)))
+}
+
+/// Whether the address is that of a WebSocket with TLS.
+pub(super) fn is_secure_websocket(addr: &Multiaddr) -> bool {
+    is_websocket(addr) && addr.iter().any(|part| matches!(part, Protocol::Tls | Protocol::Wss(_)))
+}
+
+/// Whether an address has a host name or a public IP address.
+pub fn is_public(addr: &Multiaddr) -> bool {
+    ip(addr).is_none_or(|ip| reach(ip) == Reach::World)
+}
+
+/// Whether the address starts with a host and has no relay. An inbound relayed connection has neither host nor relay.
+pub(super) fn is_direct(addr: &Multiaddr) -> bool {
+    (ip(addr).is_some() || is_dns(addr)) && !is_relayed(addr)
+}
+
+/// Whether the address is an IP address with a transport on which the embedded node can listen without a certificate.
+pub(super) fn is_plain_socket(addr: &Multiaddr) -> bool {
+    ip(addr).is_some() && matches!(listen_kind(addr), Ok(Listen::Tcp | Listen::Quic))
+}
+
 /// Whether the address goes through a circuit relay.
 pub(super) fn is_relayed(addr: &Multiaddr) -> bool {
     addr.iter().any(|part| matches!(part, Protocol::P2pCircuit))
@@ -165,7 +195,12 @@ pub(super) fn reach(ip: IpAddr) -> Reach {
 
 /// Returns the first IP address in a multiaddress. For a relayed address, this is the IP address of the relay.
 pub(super) fn ip(addr: &Multiaddr) -> Option<IpAddr> {
-    addr.iter().find_map(|part| match part {
+    ips(addr).next()
+}
+
+/// Returns all IP addresses in a multiaddress.
+pub(super) fn ips(addr: &Multiaddr) -> impl Iterator<Item = IpAddr> {
+    addr.iter().filter_map(|part| match part {
         Protocol::Ip4(ip) => Some(ip.into()),
         Protocol::Ip6(ip) => Some(ip.into()),
         _ => None,
@@ -182,7 +217,7 @@ fn is_link_local(addr: &Multiaddr) -> bool {
 }
 
 /// Whether `rule` is a CIDR mask that covers `addr`.
-fn is_masked(addr: &Multiaddr, rule: &Multiaddr) -> bool {
+pub(super) fn is_masked(addr: &Multiaddr, rule: &Multiaddr) -> bool {
     let mut parts = rule.iter();
     let (network, bits) = match (parts.next(), parts.next(), parts.next()) {
         (Some(Protocol::Ip4(ip)), Some(Protocol::Ipcidr(bits)), None) => (IpAddr::V4(ip), bits),

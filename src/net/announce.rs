@@ -97,11 +97,11 @@ impl Network {
 /// Selects the addresses for a provider record. The WAN DHT gets no private addresses, unless there are no others:
 /// servers reject a record without any address.
 fn record_addrs(scope: Scope, mut own: Vec<Multiaddr>) -> Vec<Multiaddr> {
-    let is_public =
-        |addr: &Multiaddr| addrs::ip(addr).is_none_or(|ip| addrs::reach(ip) == addrs::Reach::World);
-    if scope == Scope::Wan && own.iter().any(is_public) {
-        own.retain(is_public);
+    if scope == Scope::Wan && own.iter().any(addrs::is_public) {
+        own.retain(addrs::is_public);
     }
+    // Host names come from the operator and are all that browsers can use, so they must survive the truncation.
+    own.sort_by_key(|addr| !addrs::is_dns(addr) || addrs::is_relayed(addr));
     own.truncate(MAX_ADDRS_PER_PEER);
     own
 }
@@ -138,10 +138,12 @@ mod tests {
 
     #[test]
     fn wan_records_have_private_addresses_only_if_there_are_no_others() {
-        let own = ["/ip4/10.0.0.7/tcp/1", "/ip4/11.1.0.1/tcp/1", "/dns4/example.com/tcp/1"];
+        let own = ["/dns4/example.com/tcp/1", "/ip4/11.1.0.1/tcp/1", "/ip4/10.0.0.7/tcp/1"];
         let own: Vec<Multiaddr> = own.iter().map(|text| text.parse().unwrap()).collect();
-        assert_eq!(record_addrs(Scope::Wan, own.clone()), own[1..]);
-        assert_eq!(record_addrs(Scope::Wan, own[..1].to_vec()), own[..1]);
+        assert_eq!(record_addrs(Scope::Wan, own.clone()), own[..2]);
+        assert_eq!(record_addrs(Scope::Wan, own[2..].to_vec()), own[2..]);
         assert_eq!(record_addrs(Scope::Lan, own.clone()), own);
+        let many = [vec![own[1].clone(); MAX_ADDRS_PER_PEER], own[..1].to_vec()].concat();
+        assert_eq!(record_addrs(Scope::Wan, many)[0], own[0]);
     }
 }

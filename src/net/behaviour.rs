@@ -34,6 +34,8 @@ const MAX_DIAL_BACKS_PER_PEER: usize = 3;
 pub(super) struct Behaviour {
     pub(super) limits: connection_limits::Behaviour,
     pub(super) identify: Identify,
+    /// It comes before `ping`, so that the `ping` module gets the inbound pings if it has asked for them.
+    pub(super) streams: streams::Behaviour,
     pub(super) ping: ping::Behaviour,
     pub(super) gossip: Toggle<gossip::Gossip>,
     pub(super) wan: Dht,
@@ -43,7 +45,6 @@ pub(super) struct Behaviour {
     pub(super) relay: Toggle<relay::Behaviour>,
     pub(super) relay_client: relay::client::Behaviour,
     pub(super) dcutr: dcutr::Behaviour,
-    pub(super) streams: streams::Behaviour,
 }
 
 impl Behaviour {
@@ -54,15 +55,16 @@ impl Behaviour {
     ) -> Result<Self, Error> {
         let keypair = &plan.keypair;
         let local_peer = keypair.public().to_peer_id();
-        // Listen addresses are hidden because the `addrs` module decides what is announced. The signed peer record lets
-        // Go peers pass our addresses on.
-        let identify =
-            identify::Config::new_with_signed_peer_record(plan.protocol_version.to_owned(), keypair)
-                .with_agent_version(plan.agent.to_owned())
-                .with_hide_listen_addrs(true)
-                .with_push_listen_addr_updates(true)
-                .with_cache_size(IDENTIFY_CACHE_PEERS);
+        // Listen addresses are hidden because the `addrs` module decides what is announced. No signed peer record is
+        // sent: libp2p signs it in a format of its own, which Go ignores and for which js-libp2p rejects the message.
+        let identify = identify::Config::new(plan.protocol_version.to_owned(), keypair.public())
+            .with_agent_version(plan.agent.to_owned())
+            .with_hide_listen_addrs(true)
+            .with_push_listen_addr_updates(true)
+            .with_cache_size(IDENTIFY_CACHE_PEERS);
         let autonat = autonat::v1::Config {
+            // The embedded node only serves this protocol. The `autonat` module tests its own addresses.
+            use_connected: plan.content.is_none(),
             throttle_clients_period: DIAL_BACK_PERIOD,
             throttle_clients_global_max: MAX_DIAL_BACKS,
             throttle_clients_peer_max: MAX_DIAL_BACKS_PER_PEER,

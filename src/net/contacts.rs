@@ -56,6 +56,8 @@ pub struct Identity {
 #[derive(Default)]
 pub(super) struct Contacts {
     by_id: RwLock<HashMap<ConnectionId, Connection>>,
+    /// The address at which the peer of each direct connection sees this node.
+    observed: RwLock<HashMap<ConnectionId, Multiaddr>>,
 }
 
 impl Contacts {
@@ -69,6 +71,17 @@ impl Contacts {
 
     pub(super) fn closed(&self, id: ConnectionId) {
         self.by_id.write().remove(&id);
+        self.observed.write().remove(&id);
+    }
+
+    pub(super) fn record_observed(&self, id: ConnectionId, addr: &Multiaddr) {
+        let addr = addrs::split_peer(addr).map_or_else(|| addr.clone(), |(_, addr)| addr);
+        self.observed.write().insert(id, addr);
+    }
+
+    /// Returns the addresses at which the connected peers see this node, one for each connection.
+    pub(super) fn observed(&self) -> Vec<Multiaddr> {
+        self.observed.read().values().cloned().collect()
     }
 
     pub(super) fn record_latency(&self, id: ConnectionId, latency: Duration) {
@@ -106,6 +119,12 @@ impl Network {
         let mut connections: Vec<Connection> = by_id.values().cloned().collect();
         connections.sort_by_cached_key(|known| (known.addr.to_string(), known.peer));
         connections
+    }
+
+    /// Returns the identify data of a peer that is connected to the embedded node's swarm.
+    pub fn identity_of(&self, peer: &PeerId) -> Option<Arc<Identity>> {
+        let by_id = self.shared.contacts.by_id.read();
+        by_id.values().filter(|known| known.peer == *peer).find_map(|known| known.identity.clone())
     }
 
     /// Returns all peers in the peerstore with their addresses, whether connected or not.

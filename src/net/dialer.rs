@@ -1,6 +1,8 @@
-//! The layer between the swarm and its sockets. It resolves DNS names and keeps a peer from connecting to itself.
+//! The layer between the swarm and its sockets. It resolves DNS names, applies the address filter, and keeps a peer
+//! from connecting to itself.
 
 use std::collections::HashSet;
+use std::io;
 use std::net::{Ipv4Addr, UdpSocket};
 use std::pin::Pin;
 use std::sync::Arc;
@@ -17,42 +19,52 @@ use libp2p::multiaddr::Protocol;
 use parking_lot::Mutex;
 use tracing::debug;
 
-use super::addrs;
+use super::{AddressFilter, addrs};
 
 /// How long a resolver and its cache are used. Containers get new addresses and new name servers at any time.
 const RESOLVER_LIFETIME: Duration = Duration::from_secs(2);
 
-/// Wraps a transport with a resolver that has the system's current configuration. If that names no server, the resolver
-/// uses the hosts file and a server on this machine, as the C library and Go do.
-pub(super) fn with_resolver<T>(inner: T) -> dns::tokio::Transport<T> {
-    let (config, options) = read_system_conf().unwrap_or_else(|cause| {
+/// Returns the system's current resolver configuration. If that names no server, the result uses the hosts file and a
+/// server on this machine, as the C library and Go do.
+pub(super) fn resolver_config() -> (ResolverConfig, ResolverOpts) {
+    read_system_conf().unwrap_or_else(|cause| {
         debug!(target: "swarm2", "no name server is configured: {cause}");
         let local = NameServerConfig::udp_and_tcp(Ipv4Addr::LOCALHOST.into());
         (ResolverConfig::from_parts(None, Vec::new(), vec![local]), ResolverOpts::default())
-    });
+    })
+}
+
+fn with_resolver<T>(inner: T) -> dns::tokio::Transport<T> {
+    let (config, options) = resolver_config();
     dns::tokio::Transport::custom(inner, config, options)
 }
 
-/// A transport that resolves DNS names, and replaces its resolver when that is too old.
+/// A transport that resolves DNS names, and replaces its resolvers when they are too old.
 pub(super) struct Dialer<T> {
+    /// The sockets, with the address filter.
     sockets: Sockets<T>,
+    /// Dials without the filter, and listens.
     resolving: dns::tokio::Transport<Sockets<T>>,
+    /// Dials with the filter. It is created on first use.
+    filtering: Option<dns::tokio::Transport<Sockets<T>>>,
     created_at: Instant,
 }
 
 impl<T> Dialer<T> {
-    pub(super) fn new(inner: T) -> Self {
-        let sockets = Sockets(Arc::new(Mutex::new(SocketState { inner, listening: HashSet::new() })));
-        Self { resolving: with_resolver(sockets.clone()), sockets, created_at: Instant::now() }
+    pub(super) fn new(inner: T, filter: AddressFilter) -> Self {
+        let state = Arc::new(Mutex::new(SocketState { inner, listening: HashSet::new() }));
+        let sockets = Sockets { state, filter };
+        let resolving = with_resolver(sockets.with(AddressFilter::default()));
+        Self { sockets, resolving, filtering: None, created_at: Instant::now() }
     }
 }
 
 impl<T> Transport for Dialer<T>
 where
-    T: Transport<Error: Send, Dial: Send> + Send + Unpin + 'static,
+    T: Transport<Error = io::Error, Dial: Send> + Send + Unpin + 'static,
 {
     type Output = T::Output;
-    type Error = dns::Error<T::Error>;
+    type Error = dns::Error<io::Error>;
     type ListenerUpgrade = <dns::tokio::Transport<Sockets<T>> as Transport>::ListenerUpgrade;
     type Dial = <dns::tokio::Transport<Sockets<T>> as Transport>::Dial;
 
@@ -70,9 +82,16 @@ where
         options: DialOpts,
     ) -> Result<Self::Dial, TransportError<Self::Error>> {
         if addrs::is_dns(&addr) && self.created_at.elapsed() > RESOLVER_LIFETIME {
-            (self.resolving, self.created_at) = (with_resolver(self.sockets.clone()), Instant::now());
+            self.resolving = with_resolver(self.sockets.with(AddressFilter::default()));
+            (self.filtering, self.created_at) = (None, Instant::now());
         }
-        self.resolving.dial(addr, options)
+        let filter = &self.sockets.filter;
+        if !filter.applies_to(&addr) {
+            return self.resolving.dial(addr, options);
+        }
+        let filtering =
+            self.filtering.get_or_insert_with(|| with_resolver(self.sockets.with(filter.clone())));
+        filtering.dial(addr, options)
     }
 
     fn poll(
@@ -84,35 +103,43 @@ where
 }
 
 /// The transport below the resolvers, which outlives each of them. The lock is held for one call at a time.
-pub(super) struct Sockets<T>(Arc<Mutex<SocketState<T>>>);
+pub(super) struct Sockets<T> {
+    state: Arc<Mutex<SocketState<T>>>,
+    filter: AddressFilter,
+}
 
 struct SocketState<T> {
     inner: T,
     listening: HashSet<Multiaddr>,
 }
 
-impl<T> Clone for Sockets<T> {
-    fn clone(&self) -> Self {
-        Self(Arc::clone(&self.0))
+impl<T> Sockets<T> {
+    /// Returns the same sockets with another filter.
+    fn with(&self, filter: AddressFilter) -> Self {
+        Self { state: Arc::clone(&self.state), filter }
     }
 }
 
-impl<T: Transport + Unpin> Transport for Sockets<T> {
+impl<T: Transport<Error = io::Error> + Unpin> Transport for Sockets<T> {
     type Output = T::Output;
-    type Error = T::Error;
+    type Error = io::Error;
     type ListenerUpgrade = T::ListenerUpgrade;
     type Dial = T::Dial;
 
     fn listen_on(&mut self, id: ListenerId, addr: Multiaddr) -> Result<(), TransportError<T::Error>> {
-        self.0.lock().inner.listen_on(id, addr)
+        self.state.lock().inner.listen_on(id, addr)
     }
 
     fn remove_listener(&mut self, id: ListenerId) -> bool {
-        self.0.lock().inner.remove_listener(id)
+        self.state.lock().inner.remove_listener(id)
     }
 
     fn dial(&mut self, addr: Multiaddr, mut options: DialOpts) -> Result<T::Dial, TransportError<T::Error>> {
-        let mut state = self.0.lock();
+        // A transport may use any of the IP addresses in a malformed multiaddress.
+        for ip in addrs::ips(&addr) {
+            self.filter.check(ip).map_err(|cause| TransportError::Other(io::Error::other(cause)))?;
+        }
+        let mut state = self.state.lock();
         let bare = addrs::split_peer(&addr).map_or_else(|| addr.clone(), |(_, bare)| bare);
         // Containers on different machines often have the same private address.
         if state.listening.contains(&bare) {
@@ -132,7 +159,7 @@ impl<T: Transport + Unpin> Transport for Sockets<T> {
         self: Pin<&mut Self>,
         cx: &mut Context<'_>,
     ) -> Poll<TransportEvent<T::ListenerUpgrade, T::Error>> {
-        let mut state = self.0.lock();
+        let mut state = self.state.lock();
         let event = ready!(Pin::new(&mut state.inner).poll(cx));
         match &event {
             TransportEvent::NewAddress { listen_addr, .. } => _ = state.listening.insert(listen_addr.clone()),

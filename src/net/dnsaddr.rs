@@ -1,23 +1,30 @@
 //! Resolves `/dnsaddr/<name>` addresses into peer ids and transport addresses.
 //!
-//! The swarm resolves such an address by itself when it dials a peer by id. An address without a peer id is resolved
-//! here, by running libp2p's DNS transport over a stub transport that records the addresses it is asked to dial.
+//! The name's TXT records become a list of addresses, which keep their own host names: a secure WebSocket needs its name
+//! for the TLS handshake. [`Expander`] dials that list concurrently, so a dead entry delays no other.
 
-use std::convert::Infallible;
-use std::future::Ready;
+use std::collections::VecDeque;
+use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
 use cluster_compat::types::{Multiaddr, PeerId};
-use libp2p::core::transport::{DialOpts, ListenerId, PortUse, TransportError, TransportEvent};
-use libp2p::core::{Endpoint, Transport};
+use futures::future::BoxFuture;
+use futures::stream::FuturesUnordered;
+use futures::{FutureExt as _, StreamExt as _};
+use hickory_resolver::TokioResolver;
+use hickory_resolver::net::runtime::TokioRuntimeProvider;
+use hickory_resolver::proto::rr::RData;
+use libp2p::core::Transport;
+use libp2p::core::transport::{Boxed, DialOpts, ListenerId, TransportError, TransportEvent};
+use libp2p::multiaddr::Protocol;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 use tracing::{error, info};
 
-use super::dialer::with_resolver;
+use super::dialer::resolver_config;
 use super::peerstore::RECENT_TTL;
 use super::{Cmd, Error, Network, addrs};
 
@@ -30,6 +37,12 @@ const RETRY_EVERY: Duration = Duration::from_secs(30);
 /// Maximum number of addresses that one name may resolve to.
 const MAX_ADDRS: usize = 64;
 
+/// Maximum number of TXT lookups for one name, whose records may name further `/dnsaddr` addresses.
+const MAX_LOOKUPS: usize = 32;
+
+/// Maximum number of a name's addresses that are dialled at the same time.
+const MAX_CONCURRENT_DIALS: usize = 16;
+
 /// Resolves `names` and reports their peers to the swarm. Retries each name until it yields at least one peer.
 pub(super) async fn import(mut names: Vec<Multiaddr>, network: Network, stop: CancellationToken) {
     loop {
@@ -37,7 +50,7 @@ pub(super) async fn import(mut names: Vec<Multiaddr>, network: Network, stop: Ca
         for name in names {
             let resolved = tokio::select! {
                 () = stop.cancelled() => return,
-                resolved = resolve(&name) => resolved,
+                resolved = expand(&name) => resolved,
             };
             let peers: Vec<_> = resolved.iter().filter_map(addrs::split_peer).collect();
             if peers.is_empty() {
@@ -79,63 +92,183 @@ impl Network {
             return self.add_addr(addr);
         }
         let mut last = None;
-        for resolved in resolve(addr).await {
+        for resolved in expand(addr).await {
             last = self.add_addr(&resolved).ok().or(last);
         }
         last.ok_or_else(|| Error::Unresolved { addr: addr.clone() })
     }
 }
 
-/// Resolves the DNS names in an address. Returns the addresses that were found before the timeout.
+/// Resolves the DNS names in an address, except the host name of a WebSocket. Returns the addresses that were found
+/// before the timeout.
 pub async fn resolve(name: &Multiaddr) -> Vec<Multiaddr> {
-    let recorder = RecordingTransport::default();
-    let options = DialOpts { role: Endpoint::Dialer, port_use: PortUse::New };
-    if let Ok(dial) = with_resolver(recorder.clone()).dial(name.clone(), options) {
-        // The dial always fails or times out, because the stub transport only records addresses.
-        let _ = tokio::time::timeout(TIMEOUT, dial).await;
-    }
-    std::mem::take(&mut *recorder.addrs.lock())
+    let expanded = expand(name).await;
+    let resolved = futures::future::join_all(expanded.into_iter().map(resolve_host)).await;
+    resolved.into_iter().flatten().take(MAX_ADDRS).collect()
 }
 
-/// A stub transport that records the addresses it is asked to dial. Each dial holds the lock briefly.
-#[derive(Debug, Clone, Default)]
-struct RecordingTransport {
-    addrs: Arc<Mutex<Vec<Multiaddr>>>,
+async fn resolve_host(addr: Multiaddr) -> Vec<Multiaddr> {
+    let (host, wants_v4, wants_v6) = match addr.iter().next() {
+        _ if addrs::is_websocket(&addr) => return vec![addr],
+        Some(Protocol::Dns(host)) => (host.into_owned(), true, true),
+        Some(Protocol::Dns4(host)) => (host.into_owned(), true, false),
+        Some(Protocol::Dns6(host)) => (host.into_owned(), false, true),
+        _ => return vec![addr],
+    };
+    let Ok(Ok(found)) = tokio::time::timeout(TIMEOUT, tokio::net::lookup_host((host, 0))).await else {
+        return Vec::new();
+    };
+    let wanted = found.filter(|socket| if socket.is_ipv4() { wants_v4 } else { wants_v6 });
+    wanted.filter_map(|socket| addr.replace(0, |_| Some(socket.ip().into()))).collect()
 }
 
-impl Transport for RecordingTransport {
-    type Output = Infallible;
-    type Error = std::io::Error;
-    type ListenerUpgrade = Ready<Result<Infallible, Self::Error>>;
-    type Dial = Ready<Result<Infallible, Self::Error>>;
-
-    fn listen_on(&mut self, _: ListenerId, addr: Multiaddr) -> Result<(), TransportError<Self::Error>> {
-        Err(TransportError::MultiaddrNotSupported(addr))
+/// Replaces a `/dnsaddr` address with those that its TXT records list. Any other address is returned as it is.
+async fn expand(name: &Multiaddr) -> Vec<Multiaddr> {
+    if !addrs::is_dnsaddr(name) {
+        return vec![name.clone()];
     }
+    let (config, options) = resolver_config();
+    let builder = TokioResolver::builder_with_config(config, TokioRuntimeProvider::default());
+    let Ok(resolver) = builder.with_options(options).build() else { return Vec::new() };
+    let look_up = async |host: String| {
+        let Ok(response) = resolver.txt_lookup(format!("_dnsaddr.{host}")).await else { return Vec::new() };
+        let texts = response.answers().iter().filter_map(|record| match &record.data {
+            RData::TXT(text) => String::from_utf8(text.txt_data.concat()).ok(),
+            _ => None,
+        });
+        texts.collect()
+    };
+    expand_with(name, &look_up).await
+}
 
-    fn remove_listener(&mut self, _: ListenerId) -> bool {
-        false
-    }
-
-    fn dial(&mut self, addr: Multiaddr, _: DialOpts) -> Result<Self::Dial, TransportError<Self::Error>> {
-        let mut addrs = self.addrs.lock();
-        if addrs.len() < MAX_ADDRS {
-            addrs.push(addr.clone());
+/// Like [`expand`], with a function that returns the TXT records of a host. Nested names are looked up concurrently.
+async fn expand_with<F>(name: &Multiaddr, look_up: &impl Fn(String) -> F) -> Vec<Multiaddr>
+where
+    F: Future<Output = Vec<String>>,
+{
+    let deadline = tokio::time::Instant::now() + TIMEOUT;
+    let (mut found, mut lookups, mut n_lookups) = (Vec::new(), FuturesUnordered::new(), 0);
+    let mut entries = vec![name.clone()];
+    loop {
+        for entry in entries {
+            match entry.iter().next() {
+                Some(Protocol::Dnsaddr(host)) if n_lookups < MAX_LOOKUPS => {
+                    n_lookups += 1;
+                    let suffix: Multiaddr = entry.iter().skip(1).collect();
+                    lookups.push(look_up(host.into_owned()).map(move |texts| matching(&texts, &suffix)));
+                }
+                Some(Protocol::Dnsaddr(_)) | None => {}
+                Some(_) if found.len() < MAX_ADDRS && !found.contains(&entry) => found.push(entry.clone()),
+                Some(_) => {}
+            }
         }
-        Err(TransportError::MultiaddrNotSupported(addr))
+        match tokio::time::timeout_at(deadline, lookups.next()).await {
+            Ok(Some(listed)) => entries = listed,
+            Ok(None) | Err(_) => return found,
+        }
+    }
+}
+
+/// Returns the addresses in TXT records that end in `suffix`, which is usually a peer ID or empty.
+fn matching(texts: &[String], suffix: &Multiaddr) -> Vec<Multiaddr> {
+    let listed = texts.iter().filter_map(|text| text.strip_prefix("dnsaddr=")?.parse::<Multiaddr>().ok());
+    let complete = listed.filter_map(|addr| match (addrs::split_peer(&addr), addrs::split_peer(suffix)) {
+        _ if addr.ends_with(suffix) => Some(addr),
+        (None, Some((peer, rest))) if rest.is_empty() => addr.with_p2p(peer).ok(),
+        _ => None,
+    });
+    complete.collect()
+}
+
+/// A transport that dials a `/dnsaddr` address at all the addresses that it stands for, and takes the first connection.
+/// The lock is held for one call at a time.
+pub(super) struct Expander<T>(Arc<Mutex<Boxed<T>>>);
+
+impl<T> Expander<T> {
+    pub(super) fn new(inner: Boxed<T>) -> Self {
+        Self(Arc::new(Mutex::new(inner)))
+    }
+}
+
+impl<T: Send + 'static> Transport for Expander<T> {
+    type Output = T;
+    type Error = io::Error;
+    type ListenerUpgrade = <Boxed<T> as Transport>::ListenerUpgrade;
+    type Dial = BoxFuture<'static, io::Result<T>>;
+
+    fn listen_on(&mut self, id: ListenerId, addr: Multiaddr) -> Result<(), TransportError<io::Error>> {
+        self.0.lock().listen_on(id, addr)
+    }
+
+    fn remove_listener(&mut self, id: ListenerId) -> bool {
+        self.0.lock().remove_listener(id)
+    }
+
+    fn dial(&mut self, addr: Multiaddr, options: DialOpts) -> Result<Self::Dial, TransportError<io::Error>> {
+        // The relay client dials its relay through the swarm, and so comes back here with the relay's own address.
+        if !addrs::is_dnsaddr(&addr) || addrs::is_relayed(&addr) {
+            return self.0.lock().dial(addr, options);
+        }
+        let inner = Arc::clone(&self.0);
+        Ok(Box::pin(async move {
+            let mut waiting = VecDeque::from(expand(&addr).await);
+            let mut dials = FuturesUnordered::new();
+            let mut failure = io::Error::other("the name has no dnsaddr record with a usable address");
+            loop {
+                while dials.len() < MAX_CONCURRENT_DIALS
+                    && let Some(addr) = waiting.pop_front()
+                {
+                    dials.extend(inner.lock().dial(addr, options).ok());
+                }
+                match dials.next().await {
+                    Some(Ok(connected)) => return Ok(connected),
+                    Some(Err(cause)) => failure = cause,
+                    None if waiting.is_empty() => return Err(failure),
+                    None => {}
+                }
+            }
+        }))
     }
 
     fn poll(
         self: Pin<&mut Self>,
-        _: &mut Context<'_>,
-    ) -> Poll<TransportEvent<Self::ListenerUpgrade, Self::Error>> {
-        Poll::Pending
+        cx: &mut Context<'_>,
+    ) -> Poll<TransportEvent<Self::ListenerUpgrade, io::Error>> {
+        Pin::new(&mut *self.0.lock()).poll(cx)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn nested_names_expand_to_the_wanted_peer_and_keep_their_host_names() {
+        let (wanted, other) = (PeerId::random(), PeerId::random());
+        let look_up = |host: String| {
+            let addrs = match host.as_str() {
+                "top.test" => vec![
+                    format!("/dnsaddr/inner.test/p2p/{wanted}"),
+                    format!("/dnsaddr/top.test/p2p/{wanted}"),
+                    format!("/ip4/11.0.0.1/tcp/1/p2p/{other}"),
+                    "/ip4/11.0.0.2/tcp/1".to_owned(),
+                    "not an address".to_owned(),
+                ],
+                _ => vec![format!("/dns4/host.test/tcp/443/wss/p2p/{wanted}")],
+            };
+            std::future::ready(addrs.iter().map(|addr| format!("dnsaddr={addr}")).collect())
+        };
+        let name = format!("/dnsaddr/top.test/p2p/{wanted}").parse().unwrap();
+        let found: Vec<String> = expand_with(&name, &look_up).await.iter().map(ToString::to_string).collect();
+        let expected = ["/ip4/11.0.0.2/tcp/1", "/dns4/host.test/tcp/443/wss"];
+        assert_eq!(found, expected.map(|addr| format!("{addr}/p2p/{wanted}")));
+    }
+
+    #[tokio::test]
+    async fn websocket_keeps_its_host_name() {
+        let addr: Multiaddr = "/dns4/localhost/tcp/1/tls/ws".parse().unwrap();
+        assert_eq!(resolve(&addr).await, [addr]);
+    }
 
     #[tokio::test]
     async fn ip_address_resolves_to_itself() {

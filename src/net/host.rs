@@ -31,7 +31,7 @@ use super::plan::CLUSTER_AGENT;
 use super::ports::check_free;
 use super::streams::{self, NegotiationError, Stream, Streams};
 use super::worker::reason;
-use super::{Error, addrs, transport};
+use super::{Error, OpenOptions, addrs, transport};
 
 /// Protocol id of HTTP over libp2p. Go: go-libp2p-http, `DefaultP2PProtocol`.
 pub const HTTP: &str = "/libp2p-http";
@@ -170,8 +170,15 @@ fn swarm(
     let (relayed, relay_client) = relay::client::new(local_peer);
     let traffic = Arc::new(Traffic::new(Instant::now()));
     let (dial_timeout, has_quic) = (DIAL_TIMEOUT, false);
-    let transport =
-        transport::build(transport::Args { keypair, secret, dial_timeout, has_quic, traffic, relayed })?;
+    let transport = transport::build(transport::Args {
+        keypair,
+        secret,
+        dial_timeout,
+        has_quic,
+        traffic,
+        relayed,
+        options: &OpenOptions::default(),
+    })?;
     let limits = ConnectionLimits::default()
         .with_max_pending_incoming(Some(MAX_PENDING))
         .with_max_established_per_peer(Some(MAX_PER_PEER))
@@ -195,6 +202,9 @@ async fn listen_on(swarm: &mut Swarm<Behaviour>, configured: &[Multiaddr]) -> Re
     let mut waiting: HashMap<ListenerId, Multiaddr> = HashMap::new();
     for addr in configured {
         match addrs::listen_kind(addr)? {
+            addrs::Listen::SecureWebSocket => {
+                return Err(Error::UnsupportedListenAddress { addr: addr.clone() });
+            }
             addrs::Listen::Tcp => {
                 check_free(addr)?;
                 let id = swarm

@@ -24,6 +24,7 @@ mod addrs;
 mod admission;
 mod announce;
 pub mod answer;
+mod autonat;
 mod bandwidth;
 mod behaviour;
 mod bitswap;
@@ -34,6 +35,8 @@ mod content;
 mod dht;
 mod dialer;
 mod dnsaddr;
+mod error;
+mod filter;
 mod gossip;
 pub mod host;
 mod limits;
@@ -41,6 +44,7 @@ mod mdns;
 pub mod monitor;
 mod observed;
 mod peerstore;
+mod ping;
 mod plan;
 pub mod ports;
 mod released;
@@ -51,17 +55,17 @@ mod streams;
 #[cfg(test)]
 mod testing;
 mod transport;
+mod websocket;
 mod worker;
 
 use std::collections::{BTreeSet, HashMap, HashSet};
-use std::io;
 use std::net::IpAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use base::task::Tasks;
 use cluster_compat::config;
-use cluster_compat::types::{Bandwidths, Cid, Multiaddr, PeerId};
+use cluster_compat::types::{Bandwidths, Multiaddr, PeerId};
 use libp2p::gossipsub::IdentTopic;
 use libp2p::identity::Keypair;
 use libp2p::kad::RecordKey as Key;
@@ -70,7 +74,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tracing::{error, warn};
 pub use wire::bitswap_pb::MAX_BLOCK_BYTES;
 
-pub use self::addrs::announced;
+pub use self::addrs::{announced, is_public};
 pub use self::admission::{Admission, Permit, Quota, Trust};
 use self::bandwidth::Traffic;
 use self::bitswap::Bitswap;
@@ -81,13 +85,16 @@ pub use self::contacts::{Connection, Contact, Identity};
 pub use self::content::Judge;
 pub use self::dht::Scope;
 pub use self::dnsaddr::resolve;
+pub use self::error::Error;
+pub use self::filter::{AddressFilter, Exemptions, Filtered};
 use self::mdns::Mdns;
 use self::peerstore::Peerstore;
-pub use self::plan::OpenArgs;
 use self::plan::{InitialAddr, Plan};
+pub use self::plan::{OpenArgs, OpenOptions};
 pub use self::stats::{Limits, Opened, Stats};
 use self::streams::Streams;
 pub use self::streams::{PeerEvent, Stream};
+pub use self::websocket::Certificate;
 use self::worker::Worker;
 
 /// Capacity of the command queue of the swarm's event loop. A burst of published messages can fill it.
@@ -95,143 +102,6 @@ const MAX_COMMANDS: usize = 1024;
 
 /// Capacity of a topic's subscriber queue. If the queue is full, messages are dropped and a warning is logged.
 const MAX_MESSAGES: usize = 1024;
-
-/// An error of a network operation.
-#[derive(Debug, thiserror::Error)]
-pub enum Error {
-    /// Another process already listens on the address.
-    #[error("listen address {addr} is already in use")]
-    AddressInUse {
-        /// The configured listen address.
-        addr: Multiaddr,
-    },
-    /// The operating system refused to listen on the address.
-    #[error("cannot listen on {addr}: {reason}")]
-    Listen {
-        /// The configured listen address.
-        addr: Multiaddr,
-        /// Why listening on the address failed.
-        reason: String,
-    },
-    /// The listen address uses an unsupported transport.
-    #[error(
-        "listen address {addr} is not supported: only /ip4 and /ip6 with /tcp, with /tcp and /ws, and for the embedded node with /udp and /quic-v1 are"
-    )]
-    UnsupportedListenAddress {
-        /// The configured listen address.
-        addr: Multiaddr,
-    },
-    /// None of the configured listen addresses is usable.
-    #[error("none of the listen addresses can be used: {addrs}")]
-    NoListenAddress {
-        /// The configured listen addresses, separated by commas.
-        addrs: String,
-    },
-    /// The system's resolver configuration cannot be read. This no longer keeps a swarm from starting.
-    #[error("cannot set up name resolution: {source}")]
-    Dns {
-        /// The underlying I/O error.
-        source: io::Error,
-    },
-    /// The identity key cannot be used for the Noise or TLS handshake.
-    #[error("cannot use the identity's key: {reason}")]
-    Keypair {
-        /// Why the identity key cannot be used.
-        reason: String,
-    },
-    /// `LIBP2P_FORCE_PNET` requires a private network, but no secret is set. Go: go-libp2p `core/pnet/error.go`.
-    #[error("private network was not configured but is enforced by the environment")]
-    NotPrivate,
-    /// The `cluster.pubsub` settings are inconsistent.
-    #[error("cluster.pubsub: {reason}")]
-    GossipSettings {
-        /// A description of the invalid setting.
-        reason: String,
-    },
-    /// The address of another peer lacks the `/p2p/<id>` suffix.
-    #[error("invalid p2p multiaddr: {addr} does not end in /p2p/<peer id>")]
-    NoPeerId {
-        /// The address that lacks a peer id.
-        addr: Multiaddr,
-    },
-    /// A `/dnsaddr` address did not resolve to any peer.
-    #[error("{addr}: no resolved addresses")]
-    Unresolved {
-        /// The `/dnsaddr` address that resolved to no peers.
-        addr: Multiaddr,
-    },
-    /// A peer could not be reached.
-    #[error("failed to dial {peer}: {reason}")]
-    Dial {
-        /// The peer that was dialled.
-        peer: PeerId,
-        /// Why the peer could not be dialled.
-        reason: String,
-    },
-    /// The caller tried to open a stream to the local peer.
-    #[error("cannot open a stream to ourselves")]
-    OpenToSelf,
-    /// A stream to a peer could not be opened.
-    #[error("cannot open a stream to {peer}: {reason}")]
-    Open {
-        /// The peer to which the stream could not be opened.
-        peer: PeerId,
-        /// The proposed protocols and the cause of the failure.
-        reason: String,
-    },
-    /// Opening a stream to a peer timed out.
-    #[error("cannot open a stream to {peer}: {protocols}: no answer in {limit:?}")]
-    OpenTimeout {
-        /// The remote peer.
-        peer: PeerId,
-        /// The proposed protocols, separated by commas.
-        protocols: String,
-        /// The timeout that expired.
-        limit: Duration,
-    },
-    /// The peer supports none of the proposed protocols.
-    #[error("{peer} does not speak {protocols}")]
-    Unsupported {
-        /// The remote peer.
-        peer: PeerId,
-        /// The proposed protocols, separated by commas.
-        protocols: String,
-    },
-    /// The protocol already has an acceptor for its inbound streams.
-    #[error("streams for {protocol} are accepted already")]
-    AlreadyAccepted {
-        /// The id of the protocol that is already registered.
-        protocol: &'static str,
-    },
-    /// The block cannot be fetched, because its hash cannot be verified.
-    #[error(
-        "cannot fetch {cid}: its hash function 0x{code:x}, or the length of its digest, is not supported"
-    )]
-    Unverifiable {
-        /// The CID of the block.
-        cid: Cid,
-        /// The multihash code of the CID.
-        code: u64,
-    },
-    /// The topic already has a local subscriber.
-    #[error("topic {topic} is subscribed already")]
-    AlreadySubscribed {
-        /// The name of the topic.
-        topic: String,
-    },
-    /// The routing tables of both DHTs are empty.
-    #[error("failed to find any peer in table")]
-    NoDhtPeers,
-    /// No DHT peer accepted the record.
-    #[error("no peer of the DHT took the record")]
-    NotProvided,
-    /// The command queue is full, or too many DHT announcements are in progress.
-    #[error("the network has {MAX_COMMANDS} requests waiting")]
-    Busy,
-    /// The peer is shutting down.
-    #[error("the network has stopped")]
-    Stopped,
-}
 
 /// Decides from a gossip message's signer and payload whether to accept the message. It runs on the swarm's event loop
 /// for every message, so it must be fast and must not wait for contended locks.
@@ -310,6 +180,8 @@ enum Cmd {
     Reserve {
         peers: Vec<PeerId>,
     },
+    /// Reports the result of testing the node's addresses.
+    Reachability(autonat::Verdict),
     /// Searches the DHTs for the providers of a block.
     FindProviders {
         key: Key,
@@ -393,8 +265,13 @@ impl Network {
 
     /// Like [`Network::start_open`]. If `announce` is not empty, it replaces the addresses that the swarm detects.
     pub async fn start_open_announcing(args: OpenArgs, announce: Vec<Multiaddr>) -> Result<Self, Error> {
+        Self::start_open_with(args, OpenOptions { announce, ..OpenOptions::default() }).await
+    }
+
+    /// Like [`Network::start_open`], with further settings.
+    pub async fn start_open_with(args: OpenArgs, options: OpenOptions) -> Result<Self, Error> {
         let mut plan = Plan::of_node(args);
-        plan.settings.announce = announce;
+        plan.settings.options = options;
         Self::run(plan).await
     }
 
@@ -417,9 +294,14 @@ impl Network {
         let (discovery, stop, tasks) = (plan.discovery, plan.tasks.token(), plan.tasks.clone());
         let (dnsaddrs, without_peer_id): (Vec<_>, Vec<_>) =
             without_peer_id.into_iter().partition(addrs::is_dnsaddr);
+        let is_node = plan.content.is_some();
         let mut worker = Worker::new(plan, without_peer_id, inbox, Arc::clone(&network.shared))?;
         // Bitswap must be registered before the first connection, on which identify announces it.
         bitswap::start(&network, of_bitswap, &tasks)?;
+        if is_node {
+            ping::start(&network, &tasks)?;
+            autonat::start(&network, &tasks)?;
+        }
         worker.listen().await?;
         if !dnsaddrs.is_empty() {
             let import = dnsaddr::import(dnsaddrs, network.clone(), stop.clone());

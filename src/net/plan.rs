@@ -14,7 +14,7 @@ use super::bootstrap::MAINTENANCE_EVERY;
 use super::content::{Content, Judge};
 use super::limits::{Resources, Watermarks};
 use super::mdns::Service;
-use super::{NetworkArgs, addrs, peerstore};
+use super::{AddressFilter, Certificate, NetworkArgs, addrs, peerstore};
 
 /// The identify agent version of a cluster peer. It is informational and not meant to be parsed.
 pub(super) const CLUSTER_AGENT: &str = concat!("ipfs-cluster-rs/", env!("CARGO_PKG_VERSION"), " (1.1.6)");
@@ -59,6 +59,20 @@ pub struct OpenArgs {
     pub tasks: base::task::Tasks,
 }
 
+/// Further settings of the embedded node's swarm, for [`super::Network::start_open_with`].
+#[derive(Clone, Default)]
+#[non_exhaustive]
+pub struct OpenOptions {
+    /// Addresses that replace the detected ones, unless the list is empty.
+    pub announce: Vec<Multiaddr>,
+    /// Addresses that are announced in addition.
+    pub append_announce: Vec<Multiaddr>,
+    /// The ranges that are not dialled.
+    pub filter: AddressFilter,
+    /// The certificate of the secure WebSocket listeners.
+    pub certificate: Option<Certificate>,
+}
+
 /// A peer address that is added to the peerstore at startup.
 pub(super) struct InitialAddr {
     pub(super) addr: Multiaddr,
@@ -100,7 +114,7 @@ pub(super) struct Settings {
     pub(super) is_loopback_only: bool,
     /// Whether the QUIC transport is enabled for listening and dialling.
     pub(super) has_quic: bool,
-    pub(super) announce: Vec<Multiaddr>,
+    pub(super) options: OpenOptions,
     pub(super) no_announce: Vec<Multiaddr>,
     pub(super) marks: Watermarks,
     /// Interval between checks of the number of connections.
@@ -169,7 +183,7 @@ impl Plan {
             is_loopback_only: is_local(&args.listen),
             listen: args.listen,
             has_quic: args.secret.is_none(),
-            announce: Vec::new(),
+            options: OpenOptions::default(),
             no_announce: Vec::new(),
             marks: NODE_MARKS,
             maintenance_every: MAINTENANCE_EVERY,
@@ -218,7 +232,7 @@ impl From<&config::Cluster> for Settings {
             listen: config.listen_multiaddress.clone(),
             is_loopback_only: false,
             has_quic: false,
-            announce: config.announce_multiaddress.clone(),
+            options: OpenOptions { announce: config.announce_multiaddress.clone(), ..OpenOptions::default() },
             no_announce: config.no_announce_multiaddress.clone(),
             marks: Watermarks {
                 high: usize::try_from(manager.high_water).unwrap_or(usize::MAX),

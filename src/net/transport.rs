@@ -10,11 +10,13 @@
 //! The stack is assembled manually because libp2p's builder cannot apply the pre-shared key. Relayed connections need
 //! the key too, because Go peers also encrypt them with it.
 
+mod frames;
+
 use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::{BoxFuture, Either};
+use futures::future::BoxFuture;
 use futures::{AsyncRead, AsyncWrite, FutureExt as _};
 use libp2p::core::muxing::StreamMuxerBox;
 use libp2p::core::transport::Boxed;
@@ -25,14 +27,17 @@ use libp2p::core::{ConnectedPoint, Endpoint};
 use libp2p::identity::Keypair;
 use libp2p::pnet::{PnetConfig, PnetError, PreSharedKey};
 use libp2p::tcp::tokio::TcpStream;
-use libp2p::{PeerId, Transport, noise, quic, relay, tcp, tls, websocket, yamux};
+use libp2p::{PeerId, Transport, noise, quic, relay, tcp, tls, yamux};
 use multistream_select::{Negotiated, NegotiationError, Version, dialer_select_proto, listener_select_proto};
 use socket2::{SockRef, TcpKeepalive};
 
-use super::Error;
+use self::frames::SplitFrames;
 use super::bandwidth::{Counted, Traffic};
 use super::dialer::Dialer;
+use super::dnsaddr::Expander;
 use super::secret_mismatch::SecretMismatchLog;
+use super::websocket::WebSockets;
+use super::{Error, OpenOptions};
 
 /// Handshake timeout of an inbound connection, as in Go. The handshake with a peer that has a different cluster secret
 /// hangs until this timeout.
@@ -50,10 +55,6 @@ const MAX_STREAMS: usize = 3072;
 
 /// Maximum number of concurrent streams on one QUIC connection. The remote peer waits if it reaches the limit.
 const MAX_QUIC_STREAMS: u32 = 1024;
-
-/// Maximum size of a WebSocket message, which is read before the peer is authenticated. Go peers send each write, at
-/// most 64 KiB, as one message.
-const MAX_WS_MESSAGE_BYTES: usize = 1 << 20;
 
 /// Environment variable that, if set to 1, forbids running without a secret. Go: go-libp2p `core/pnet/env.go`.
 const FORCE_PRIVATE: &str = "LIBP2P_FORCE_PNET";
@@ -75,6 +76,7 @@ pub(super) struct Args<'a> {
     pub(super) has_quic: bool,
     pub(super) traffic: Arc<Traffic>,
     pub(super) relayed: relay::client::Transport,
+    pub(super) options: &'a OpenOptions,
 }
 
 /// A transport that yields authenticated, multiplexed connections.
@@ -82,7 +84,7 @@ type Connected = Boxed<(PeerId, StreamMuxerBox)>;
 
 /// Builds the transport. If there is a secret, only peers that have it reach the security handshake.
 pub(super) fn build(args: Args<'_>) -> Result<Connected, Error> {
-    let Args { keypair, secret, dial_timeout, has_quic, traffic, relayed } = args;
+    let Args { keypair, secret, dial_timeout, has_quic, traffic, relayed, options } = args;
     if secret.is_none() && std::env::var_os(FORCE_PRIVATE).is_some_and(|value| value == "1") {
         return Err(Error::NotPrivate);
     }
@@ -98,25 +100,26 @@ pub(super) fn build(args: Args<'_>) -> Result<Connected, Error> {
         traffic,
         mismatch_log: (!has_quic).then(Arc::default),
     };
-    // The DNS transport must come last, because it claims every address that contains a host name.
-    let relayed = relayed.map(|socket, _| erased(socket));
-    let sockets = relayed.or_transport(web_sockets()).map(|socket, _| either(socket));
-    if !has_quic {
-        let sockets = sockets.or_transport(Dialer::new(plain())).map(|socket, _| either(socket));
-        return Ok(handshake.over(sockets.boxed()));
-    }
-    // DNS wraps both QUIC and TCP, because a name may resolve to either.
+    // DNS is resolved beneath the WebSockets, because the HTTP upgrade and TLS need the host name.
+    let web_sockets =
+        WebSockets::new(Dialer::new(sockets(), options.filter.clone()), options.certificate.clone());
+    let unresolved =
+        relayed.map(|socket, _| erased(socket)).or_transport(web_sockets.map(|socket, _| erased(socket)));
+    let unresolved = handshake.clone().over(unresolved.map(|socket, _| socket.into_inner()).boxed());
     let traffic = Arc::clone(&handshake.traffic);
-    let on_udp = quic::tokio::Transport::new(quic_config(keypair, dial_timeout))
-        .map(move |(peer, muxer), _| (peer, StreamMuxerBox::new(Counted::new(muxer, Arc::clone(&traffic)))));
-    let any = on_udp.or_transport(handshake.clone().over(plain()));
-    let any = Dialer::new(any.map(|connected, _| connected.into_inner()));
-    let all = handshake.over(sockets.boxed()).or_transport(any);
-    Ok(all
-        .map(|connected, _| match connected {
-            Either::Left(connected) | Either::Right(connected) => connected,
-        })
-        .boxed())
+    let mut direct = handshake.over(sockets().map(|socket, _| erased(socket)).boxed());
+    if has_quic {
+        let on_udp =
+            quic::tokio::Transport::new(quic_config(keypair, dial_timeout)).map(move |(peer, muxer), _| {
+                (peer, StreamMuxerBox::new(Counted::new(muxer, Arc::clone(&traffic))))
+            });
+        direct = on_udp.or_transport(direct).map(|connected, _| connected.into_inner()).boxed();
+    }
+    // The DNS transport must come last, because it claims every address that contains a host name.
+    let direct = Dialer::new(direct, options.filter.clone());
+    let direct = TransportTimeout::with_outgoing_timeout(direct, 2 * dial_timeout);
+    let all = unresolved.or_transport(direct).map(|connected, _| connected.into_inner());
+    Ok(Expander::new(all.boxed()).boxed())
 }
 
 fn quic_config(keypair: &Keypair, dial_timeout: Duration) -> quic::Config {
@@ -137,12 +140,6 @@ fn erased(socket: impl Duplex + 'static) -> Socket {
     Box::new(socket)
 }
 
-fn either(socket: Either<Socket, Socket>) -> Socket {
-    match socket {
-        Either::Left(socket) | Either::Right(socket) => socket,
-    }
-}
-
 /// Builds the TCP transport, whose sockets notice a peer that has vanished.
 fn sockets() -> Map<tcp::tokio::Transport, fn(TcpStream, ConnectedPoint) -> TcpStream> {
     tcp::tokio::Transport::new(tcp::Config::default().nodelay(true)).map(|stream: TcpStream, _| {
@@ -154,19 +151,6 @@ fn sockets() -> Map<tcp::tokio::Transport, fn(TcpStream, ConnectedPoint) -> TcpS
         let _ = socket.set_tcp_user_timeout(Some(DEAD_AFTER));
         stream
     })
-}
-
-/// Builds the WebSocket transport. DNS is resolved beneath it, because the HTTP upgrade and TLS need the host name.
-fn web_sockets() -> Boxed<Socket> {
-    let mut over = websocket::Config::new(Dialer::new(sockets()));
-    over.set_max_data_size(MAX_WS_MESSAGE_BYTES);
-    over.map(|socket, _| erased(socket)).boxed()
-}
-
-/// Builds a TCP transport that also dials WebSockets, because a `/dnsaddr` name may resolve to either.
-fn plain() -> Boxed<Socket> {
-    let tcp = sockets().map(|socket, _| erased(socket));
-    web_sockets().or_transport(tcp).map(|socket, _| either(socket)).boxed()
 }
 
 /// The upgrade from a socket to an authenticated, multiplexed connection. It is cloned for each connection.
@@ -261,6 +245,7 @@ impl Handshake {
         let (protocol, socket) = within(deadline, negotiate(role, socket, &[YAMUX]))
             .await?
             .map_err(|_| HandshakeError::NoMuxer)?;
+        let socket = SplitFrames::new(socket);
         let muxer = match role {
             Endpoint::Dialer => self.muxer.upgrade_outbound(socket, protocol).await,
             Endpoint::Listener => self.muxer.upgrade_inbound(socket, protocol).await,

@@ -108,6 +108,7 @@ impl Worker {
             has_quic: plan.settings.has_quic,
             traffic: Arc::clone(&shared.traffic),
             relayed,
+            options: &plan.settings.options,
         })?;
         let behaviour = Behaviour::new(&plan, relay_client, Arc::clone(&shared.streams))?;
         // With libp2p's own executor, a panic in a connection task closes only that connection.
@@ -168,6 +169,7 @@ impl Worker {
             Cmd::Reserve { peers } => {
                 peers.iter().for_each(|peer| self.swarm.behaviour_mut().limits.bypass_peer_id(peer));
             }
+            Cmd::Reachability(verdict) => self.on_verdict(verdict),
             Cmd::FindProviders { key, found } => self.on_find_providers(&key, found),
             Cmd::PutValue { key, value, respond_to } => self.on_put_value(&key, &value, respond_to),
             Cmd::GetValues { key, found } => self.on_get_values(&key, found),
@@ -316,7 +318,12 @@ impl Worker {
         let Some(Remote { addr: seen, is_dialled, .. }) = self.seen.get(&connection).cloned() else { return };
         let now = Instant::now();
         // On the public network, only AutoNAT may confirm an address.
-        if !self.has_contacts && !addrs::is_relayed(&seen) && self.shared.streams.has_trusted_quota(&peer) {
+        if self.has_contacts && addrs::is_direct(&seen) {
+            self.shared.contacts.record_observed(connection, &info.observed_addr);
+        } else if !self.has_contacts
+            && !addrs::is_relayed(&seen)
+            && self.shared.streams.has_trusted_quota(&peer)
+        {
             self.on_observed(&info.observed_addr, is_dialled, now);
         }
         self.shared.contacts.identified(peer, &info);

@@ -62,6 +62,7 @@ mod rpc;
 mod source;
 mod swarm;
 pub mod swarm_key;
+mod swarm_options;
 mod tar;
 #[cfg(test)]
 mod testing;
@@ -85,10 +86,10 @@ use multihash_codetable::{Code, MultihashDigest as _};
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
-use self::denylist::{Denylist, ServedBlocks};
 use self::cluster::{Cluster, Content};
 pub use self::cluster::{ClusterView, Member};
 pub use self::connectivity::{ConnectivityMonitor, ConnectivityStatus, DhtState, Sighting, Visitor};
+use self::denylist::{Denylist, ServedBlocks};
 use self::dnslink::DnsLinks;
 use self::fetch::{Fetcher, Searcher};
 pub use self::fetch::{Holders, router_lists};
@@ -220,7 +221,7 @@ struct Core {
     keypair: Keypair,
     files: Mfs,
     names: Names,
-    peer_lists: PeerLists,
+    peer_lists: Arc<PeerLists>,
     peering: Peering,
     tasks: Tasks,
     /// Cancelled when an RPC client asks the node to shut down.
@@ -306,7 +307,7 @@ impl Node {
         let scrub_interval = blockstore.scrub_interval.to_std();
         let repo_args = RepoArgs::new(&config, blockstore, &dir, keypair.public().to_peer_id());
         let repo = blocking(move || open(&repo_args)).await?;
-        let peer_lists = PeerLists::open(&config.path(&dir), &config.bootstrap)?;
+        let peer_lists = Arc::new(PeerLists::open(&config.path(&dir), &config.bootstrap)?);
         config.swarm_listen_multiaddress = listen::swarm(&config.swarm_listen_multiaddress);
         let api_listeners = listen::apis(&config.api_listen_multiaddress).await?;
         let gateway_listeners = listen::gateways(&config.gateway_listen_multiaddress).await?;
@@ -320,8 +321,9 @@ impl Node {
             keypair: keypair.clone(),
             secret,
             listen: config.swarm_listen_multiaddress.clone(),
-            announce: config.announce_multiaddress.clone(),
-            bootstrap: peer_lists.get().bootstrap,
+            options: swarm_options::load(&config, &network, &dir, &tasks).await?,
+            peer_lists: Arc::clone(&peer_lists),
+            is_alone,
             mdns: config.mdns,
             blocks: Arc::new(ServedBlocks { repo: repo.clone(), denylist: denylist.clone() }),
             announced: provide_strategy::content(

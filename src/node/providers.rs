@@ -7,23 +7,27 @@
 //! The WAN and the LAN DHT each have a provider of their own, which is idle while no server of its DHT responds. The
 //! three modules know the network only through the trait `sweep::Dht`, so `sim` can run them against a simulated DHT.
 
+mod members;
 mod schedule;
 #[cfg(test)]
 mod sim;
 mod sort;
 mod sweep;
 
-use std::sync::Arc;
+use std::collections::BTreeSet;
+use std::sync::{Arc, OnceLock};
 
 use base::task::Tasks;
-use cluster_compat::types::Cid;
+use cluster_compat::types::{Cid, Multiaddr};
 use net::{Contact, Network, Scope};
 use tracing::debug;
 
+use self::members::MemberServers;
 use self::schedule::Provider;
 pub(super) use self::schedule::{Content, INTERVAL, Listing, Progress};
 use self::sweep::{Dht, Records, position};
 pub(super) use self::sweep::{REPLICATION, WORKERS};
+use super::Members;
 
 /// Handle for announcing content to both DHTs. Clones share the queues.
 #[derive(Clone)]
@@ -33,10 +37,19 @@ pub(super) struct Announcer {
 }
 
 impl Announcer {
-    /// Starts one task for each DHT.
-    pub(super) fn start(network: &Network, content: &Content, tasks: &Tasks) -> Self {
+    /// Starts one task for each DHT. `members` is `None` for a node without a cluster peer.
+    pub(super) fn start(
+        network: &Network,
+        content: &Content,
+        members: Option<&Arc<OnceLock<Members>>>,
+        tasks: &Tasks,
+    ) -> Self {
         let start = |name, scope| {
-            let dht = NetworkDht { network: network.clone(), scope };
+            let dht = NetworkDht {
+                network: network.clone(),
+                scope,
+                members: members.cloned().map(MemberServers::new),
+            };
             let provider = Arc::new(Provider::new(name, dht, content.clone()));
             let (running, stop) = (Arc::clone(&provider), tasks.token());
             tasks.spawn("provider records", async move { running.run(stop).await });
@@ -75,6 +88,7 @@ impl Announcer {
 struct NetworkDht {
     network: Network,
     scope: Scope,
+    members: Option<MemberServers>,
 }
 
 impl Dht for NetworkDht {
@@ -87,10 +101,20 @@ impl Dht for NetworkDht {
     }
 
     async fn send(&self, server: &Contact, keys: Records<'_>) -> bool {
+        if let Some(members) = &self.members
+            && members.needs_no_records(&self.network, self.scope, server.peer, keys.clone()).await
+        {
+            return true;
+        }
         let sent = self.network.add_provider(self.scope, server, keys).await;
         if let Err(cause) = &sent {
             debug!(target: "provider", peer = %server.peer, "provider records not confirmed: {cause}");
         }
         sent.is_ok()
+    }
+
+    fn public_addrs(&self) -> BTreeSet<Multiaddr> {
+        let addrs = self.network.listen_addrs().into_iter();
+        addrs.filter(|addr| self.scope == Scope::Wan && net::is_public(addr)).collect()
     }
 }

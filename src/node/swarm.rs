@@ -7,11 +7,12 @@ use base::task::Tasks;
 use cluster_compat::types::{Bandwidths, Cid, Multiaddr, PeerId};
 use futures::{AsyncReadExt as _, AsyncWriteExt as _};
 use libp2p::identity::Keypair;
-use net::{Blocks, Connection, Contact, Fetched, Network, OpenArgs};
+use net::{AddressFilter, Blocks, Connection, Contact, Fetched, Network, OpenArgs, OpenOptions};
 use rand::Rng as _;
 use tokio::sync::{Notify, mpsc};
 
 use super::ipns;
+use super::peer_lists::PeerLists;
 use super::providers::{Announcer, Content, Progress};
 
 /// Protocol ID of libp2p ping. Go: `go-libp2p/p2p/protocol/ping`.
@@ -28,6 +29,7 @@ const PROTOCOLS: &[&str] = &[
     "/ipfs/lan/kad/1.0.0",
     PING,
     "/libp2p/autonat/1.0.0",
+    "/libp2p/autonat/2/dial-back",
     "/libp2p/circuit/relay/0.2.0/stop",
     "/libp2p/dcutr",
 ];
@@ -38,8 +40,13 @@ const PING_BYTES: usize = 32;
 /// Timeout of one ping. Go: Kubo `ping.go`, `kPingTimeout`.
 const PING_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Returns the IPFS nodes of the cluster's other online members. It must not block.
+/// Returns the IPFS nodes of the cluster's other trusted members that are online. It must not block.
 pub type Members = Box<dyn Fn() -> Vec<Contact> + Send + Sync>;
+
+/// Returns the members' IPFS nodes, or none if the cluster peer has not started yet.
+pub(super) fn list_members(members: &OnceLock<Members>) -> Vec<Contact> {
+    members.get().map(|members| members()).unwrap_or_default()
+}
 
 /// Arguments of [`Swarm::start`].
 pub(super) struct SwarmArgs {
@@ -49,10 +56,12 @@ pub(super) struct SwarmArgs {
     pub(super) secret: Option<[u8; 32]>,
     /// Addresses on which the swarm listens.
     pub(super) listen: Vec<Multiaddr>,
-    /// Addresses to announce instead of the detected ones.
-    pub(super) announce: Vec<Multiaddr>,
-    /// Addresses of the bootstrap peers.
-    pub(super) bootstrap: Vec<Multiaddr>,
+    /// The addresses to announce, the address filter and the certificate.
+    pub(super) options: OpenOptions,
+    /// The bootstrap peers, and the peers to stay connected to.
+    pub(super) peer_lists: Arc<PeerLists>,
+    /// Whether the node runs without a cluster peer, and so never has members.
+    pub(super) is_alone: bool,
     /// Whether to discover peers on the local network through mDNS.
     pub(super) mdns: bool,
     /// The block store that Bitswap serves to other peers.
@@ -69,12 +78,32 @@ pub(super) struct Swarm {
     network: Network,
     announcer: Announcer,
     members: Arc<OnceLock<Members>>,
+    pub(super) filter: AddressFilter,
 }
 
 impl Swarm {
     /// Starts listening. Bootstrapping and announcements continue in the background.
     pub(super) async fn start(args: SwarmArgs) -> Result<Self, net::Error> {
-        let SwarmArgs { keypair, secret, listen, announce, bootstrap, mdns, blocks, announced, tasks } = args;
+        let SwarmArgs {
+            keypair,
+            secret,
+            listen,
+            options,
+            peer_lists,
+            is_alone,
+            mdns,
+            blocks,
+            announced,
+            tasks,
+        } = args;
+        let (bootstrap, filter) = (peer_lists.get().bootstrap, options.filter.clone());
+        let members = Arc::<OnceLock<Members>>::default();
+        let of_filter = Arc::clone(&members);
+        filter.exempt(Box::new(move || {
+            let (lists, members) = (peer_lists.get(), list_members(&of_filter));
+            let of_members = members.into_iter().flat_map(|member| member.addrs);
+            of_members.chain(lists.bootstrap).chain(lists.peering).collect()
+        }));
         let args = OpenArgs {
             keypair,
             secret,
@@ -86,9 +115,9 @@ impl Swarm {
             digest: ipld::hash::digest,
             tasks: tasks.clone(),
         };
-        let network = Network::start_open_announcing(args, announce).await?;
-        let announcer = Announcer::start(&network, &announced, &tasks);
-        Ok(Self { network, announcer, members: Arc::default() })
+        let network = Network::start_open_with(args, options).await?;
+        let announcer = Announcer::start(&network, &announced, (!is_alone).then_some(&members), &tasks);
+        Ok(Self { network, announcer, members, filter })
     }
 
     /// Sets the function that names the members' IPFS nodes. Only the first call has an effect.
@@ -98,7 +127,7 @@ impl Swarm {
 
     /// Returns the IPFS nodes of the cluster's other online members. A node without a cluster peer has none.
     pub(super) fn members(&self) -> Vec<Contact> {
-        self.members.get().map(|members| members()).unwrap_or_default()
+        list_members(&self.members)
     }
 
     /// Returns the underlying network, for protocols of the node's own.

@@ -22,7 +22,7 @@ const MAX_DROP_POLLS: u32 = 200;
 const NAMES: [&str; 5] = ["chromium", "chromium-browser", "google-chrome", "google-chrome-stable", "chrome"];
 
 /// Returns the executable named by `CHROMIUM_BIN`, or else the first Chromium on `PATH`.
-fn program() -> Option<PathBuf> {
+pub(crate) fn program() -> Option<PathBuf> {
     if let Some(path) = std::env::var_os("CHROMIUM_BIN") {
         return Some(path.into());
     }

@@ -1,6 +1,8 @@
 //! Tests the embedded node on a simulated public network, in which real Kubo daemons are the DHT, the delegated router
 //! and the providers. It needs `KUBO_BIN` and network namespaces.
 
+mod reachability;
+
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::Stdio;

@@ -101,7 +101,7 @@ impl Lab {
         let pid = namespace.pid();
         self.0.hosts.lock().unwrap().push(namespace);
         self.plug(pid, "eth0", bridge, address);
-        Host { lab: self.clone(), pid, ip: address.split('/').next().unwrap().to_owned() }
+        Host { lab: self.clone(), pid, router_pid: None, ip: address.split('/').next().unwrap().to_owned() }
     }
 
     /// Creates a host behind a NAT router of its own, which has the address `outer` on `bridge`.
@@ -130,7 +130,7 @@ impl Lab {
         self.run(router.pid, &format!("echo 1 > /proc/sys/net/ipv4/ip_forward && nft '{rules}'"));
         let host = self.host(&inner_bridge, "172.17.0.2/24");
         self.run(host.pid, "ip route add default via 172.17.0.1");
-        host
+        Host { router_pid: Some(router.pid), ..host }
     }
 
     /// Replaces the `/etc/hosts` of all hosts with pairs of a name and an IP address. Running programs see the change.
@@ -186,6 +186,8 @@ pub struct Host {
     lab: Lab,
     /// The process that holds the host's namespace.
     pid: u32,
+    /// The process that holds the namespace of its NAT router, if it has one.
+    router_pid: Option<u32>,
     ip: String,
 }
 
@@ -205,6 +207,12 @@ impl Host {
     /// Gives the host another address, such as `10.1.0.2/24`.
     pub fn add_address(&self, address: &str) {
         self.lab.run(self.pid, &format!("ip address add {address} dev eth0"));
+    }
+
+    /// Replaces the public address of the host's NAT router, as an internet provider may do at any time.
+    pub fn renumber_router(&self, outer: &str) {
+        let script = format!("ip address flush dev eth0 && ip address add {outer} dev eth0");
+        self.lab.run(self.router_pid.unwrap(), &script);
     }
 
     /// Disconnects the host permanently. Other hosts are not notified, so their connections to it stay open.

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use base::task::Tasks;
 use cluster_compat::types::{Cid, PeerId, max_block_bytes};
-use futures::AsyncReadExt as _;
+use futures::{AsyncReadExt as _, AsyncWriteExt as _};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
@@ -29,8 +29,9 @@ const MAX_REPLACED_BYTES: usize = 1024;
 /// Maximum number of wants that are looked up in one batch.
 const MAX_LOOK_UPS: usize = 256;
 
-/// Idle time after which the response stream to a peer is closed.
-const RESPONSE_IDLE_TIMEOUT: Duration = Duration::from_secs(30);
+/// Idle time after which a stream is closed if its loss could go unnoticed. Helia resets a stream that has been idle
+/// for 10 seconds, and a message that is on its way at that moment is lost.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Initial and maximum backoff before a broken stream is reopened.
 const FIRST_BACKOFF: Duration = Duration::from_millis(250);
@@ -148,7 +149,7 @@ async fn respond(server: Arc<Server>, ledger: Arc<Ledger>, peer: PeerId, network
         loop {
             let items = ledger.wantlist().take(MAX_LOOK_UPS);
             if items.is_empty() {
-                if tokio::time::timeout(RESPONSE_IDLE_TIMEOUT, ledger.wake.notified()).await.is_err() {
+                if tokio::time::timeout(IDLE_TIMEOUT, ledger.wake.notified()).await.is_err() {
                     // Close the idle stream gracefully, because dropping an open stream resets it.
                     close(stream.take()).await;
                     ledger.wake.notified().await;
@@ -189,7 +190,7 @@ async fn respond(server: Arc<Server>, ledger: Arc<Ledger>, peer: PeerId, network
 
 async fn close(stream: Option<(Stream, &'static str)>) {
     if let Some((mut stream, _)) = stream {
-        let _ = tokio::time::timeout(RESPONSE_IDLE_TIMEOUT, futures::AsyncWriteExt::close(&mut stream)).await;
+        let _ = tokio::time::timeout(IDLE_TIMEOUT, stream.close()).await;
     }
 }
 
@@ -411,50 +412,63 @@ impl Outbox {
 /// Sends our wantlist updates to a peer until cancelled. Returns only if the peer does not support bitswap.
 pub(super) async fn send_wants(network: Network, peer: PeerId, outbox: Arc<Outbox>) {
     let mut backoff = FIRST_BACKOFF;
-    // Only a reopened stream starts with a full wantlist. On the first stream, the peer has no old list to replace.
-    let mut is_first = true;
+    // Only the successor of a broken stream starts with a full wantlist. Otherwise the peer's list is up to date.
+    let mut was_broken = false;
     loop {
         while !outbox.has_pending() {
             outbox.wake.notified().await;
         }
-        let (mut stream, protocol) = match network.open_connected(peer, &PROTOCOLS).await {
-            Ok(open) => open,
-            Err(Error::Unsupported { .. }) => return,
-            Err(e) => {
-                debug!(target: "bitswap", %peer, "cannot send what we want: {e}");
-                tokio::time::sleep(backoff).await;
-                backoff = MAX_BACKOFF.min(backoff * 2);
-                continue;
-            }
-        };
         let opened_at = tokio::time::Instant::now();
-        let mut is_new_stream = !std::mem::take(&mut is_first);
-        let end = loop {
-            if let Some(message) = outbox.message(protocol, is_new_stream) {
-                if let Err(e) = frames::write(&mut stream, &message).await {
-                    break e.to_string();
+        let failure = match network.open_connected(peer, &PROTOCOLS).await {
+            Ok((mut stream, protocol)) => match write_wants(&mut stream, protocol, &outbox, was_broken).await
+            {
+                Ok(()) => {
+                    close(Some((stream, protocol))).await;
+                    (backoff, was_broken) = (FIRST_BACKOFF, false);
+                    continue;
                 }
-                is_new_stream = false;
-                continue;
-            }
-            // The peer never writes on this stream. Reading only detects that the stream has ended.
-            let mut nothing = [0];
-            tokio::select! {
-                () = outbox.wake.notified() => {}
-                read = stream.read(&mut nothing) => match read {
-                    Ok(0) => break "closed".into(),
-                    Ok(_) => {}
-                    Err(e) => break e.to_string(),
-                },
-            }
+                Err(e) => {
+                    outbox.resend_all();
+                    was_broken = true;
+                    if opened_at.elapsed() > MAX_BACKOFF {
+                        backoff = FIRST_BACKOFF;
+                    }
+                    e.to_string()
+                }
+            },
+            Err(Error::Unsupported { .. }) => return,
+            Err(e) => e.to_string(),
         };
-        debug!(target: "bitswap", %peer, "the stream for our wants broke: {end}");
-        outbox.resend_all();
-        if opened_at.elapsed() > MAX_BACKOFF {
-            backoff = FIRST_BACKOFF;
-        }
+        debug!(target: "bitswap", %peer, "cannot send our wants: {failure}");
         tokio::time::sleep(backoff).await;
         backoff = MAX_BACKOFF.min(backoff * 2);
+    }
+}
+
+/// Writes wantlist updates to a stream until it breaks, or until it is idle after the peer has closed its side.
+async fn write_wants(
+    stream: &mut Stream,
+    protocol: &str,
+    outbox: &Outbox,
+    mut sends_all: bool,
+) -> std::io::Result<()> {
+    let mut is_half_closed = false;
+    loop {
+        if let Some(message) = outbox.message(protocol, sends_all) {
+            frames::write(stream, &message).await?;
+            sends_all = false;
+            continue;
+        }
+        // The peer never writes on this stream. Reading only detects that it has reset or closed its side.
+        let mut nothing = [0];
+        tokio::select! {
+            () = outbox.wake.notified() => {}
+            () = tokio::time::sleep(IDLE_TIMEOUT), if is_half_closed => return Ok(()),
+            read = stream.read(&mut nothing), if !is_half_closed => if read? == 0 {
+                // A reset reads as EOF too, but fails an empty write. Helia closes its side at once and keeps reading.
+                is_half_closed = tokio::time::timeout(IDLE_TIMEOUT, stream.write(&[])).await?? == 0;
+            },
+        }
     }
 }
 

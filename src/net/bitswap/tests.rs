@@ -458,3 +458,24 @@ async fn want_flood_does_not_block_other_peers() {
         () = repeat_want => {}
     }
 }
+
+#[tokio::test]
+async fn stream_that_the_peer_has_half_closed_keeps_carrying_wants() {
+    let (target, _) = peer().await;
+    let (raw, mut wantlists) = scripted(&target).await;
+    for n in 0..20_u8 {
+        let cid = cid_of(&[n]);
+        let respond = async {
+            if n == 0 {
+                let (_, mut stream) = within("a stream", wantlists.streams.recv()).await.unwrap();
+                stream.close().await.unwrap();
+                wantlists.open = Some(Reader::new(stream, Allowance::new(), Arc::default()));
+            }
+            // A full wantlist would mean that the stream was taken for broken.
+            let (is_full, lines) = wantlists.next().await;
+            assert!(!is_full && lines[0].cid == cid, "{n}: {lines:?}");
+            send_message(&raw, &target, block(&cid, &[n])).await;
+        };
+        assert_eq!(tokio::join!(fetched(&target, cid, &[]), respond).0, [n][..]);
+    }
+}

@@ -47,9 +47,9 @@ impl Drop for Transfer {
     }
 }
 
-/// Whether a protocol keeps idle streams open. Bitswap does, so it reports activity per block instead of per stream.
+/// Whether a protocol keeps idle streams open. Ping does. So does Bitswap, which reports activity per block instead.
 pub(super) fn is_long_lived(protocol: &str) -> bool {
-    protocol.starts_with("/ipfs/bitswap")
+    protocol.starts_with("/ipfs/bitswap") || protocol == crate::ping::PROTOCOL
 }
 
 #[cfg(test)]

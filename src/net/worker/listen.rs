@@ -12,7 +12,7 @@ use tracing::{debug, error, info, warn};
 use super::{Worker, udp_buffers};
 use crate::peerstore::RECENT_TTL;
 use crate::ports::{check_free, port};
-use crate::{Error, addrs};
+use crate::{Error, OpenOptions, addrs};
 
 /// Timeout for all listeners to report their first address.
 const LISTEN_TIMEOUT: Duration = Duration::from_secs(5);
@@ -28,6 +28,17 @@ impl Worker {
         for addr in &configured {
             match addrs::listen_kind(addr)? {
                 addrs::Listen::Tcp => usable.push(addr),
+                addrs::Listen::SecureWebSocket if self.config.options.certificate.is_some() => {
+                    usable.push(addr)
+                }
+                addrs::Listen::SecureWebSocket if self.has_contacts => {
+                    let reason =
+                        "a secure WebSocket needs ssl_cert_file and ssl_key_file in ipfs_connector.network";
+                    return Err(Error::Listen { addr: addr.clone(), reason: reason.to_owned() });
+                }
+                addrs::Listen::SecureWebSocket => {
+                    return Err(Error::UnsupportedListenAddress { addr: addr.clone() });
+                }
                 addrs::Listen::Quic if self.config.has_quic => usable.push(addr),
                 addrs::Listen::Quic if self.has_contacts => {
                     warn!(target: "node", "not listening on {addr}: private networks have no QUIC");
@@ -112,8 +123,16 @@ impl Worker {
 
     /// Recomputes the addresses that are announced to other peers and shown by `id`.
     pub(super) fn announce(&mut self) {
-        let detected = self.listening.iter().chain(&self.reach.confirmed).chain(self.observed.keys());
-        let announced = addrs::announced(detected, &self.config.announce, &self.config.no_announce);
+        let detected = self
+            .listening
+            .iter()
+            .chain(&self.reach.confirmed)
+            .chain(&self.reach.tested)
+            .chain(self.observed.keys());
+        let OpenOptions { announce, append_announce, .. } = &self.config.options;
+        let mut announced = addrs::announced(detected, announce, &self.config.no_announce);
+        announced.retain(|addr| !append_announce.contains(addr));
+        announced.extend_from_slice(append_announce);
         let expired: Vec<Multiaddr> =
             self.swarm.external_addresses().filter(|addr| !announced.contains(addr)).cloned().collect();
         for addr in &expired {

@@ -17,6 +17,7 @@ use tracing::{debug, error, info};
 use super::Worker;
 use crate::addrs;
 use crate::addrs::Reach;
+use crate::autonat::Verdict;
 
 /// Protocol id that identifies a peer as a circuit relay.
 const HOP_PROTOCOL: StreamProtocol = StreamProtocol::new("/libp2p/circuit/relay/0.2.0/hop");
@@ -35,6 +36,8 @@ const MAX_CONFIRMED: usize = 16;
 pub(super) struct Reachability {
     /// External addresses confirmed by AutoNAT, a UPnP gateway or a relay.
     pub(super) confirmed: BTreeSet<Multiaddr>,
+    /// The addresses of the embedded node that the `autonat` module has found reachable.
+    pub(super) tested: BTreeSet<Multiaddr>,
     /// Whether AutoNAT found this peer unreachable, so that it needs relays.
     is_private: bool,
     /// The connected peers that offer a relay service, with one address each.
@@ -112,6 +115,24 @@ impl Worker {
             NatStatus::Private => self.make_private(),
             NatStatus::Unknown => self.set_public(false),
         }
+    }
+
+    /// Announces the addresses that tests have confirmed, in place of the earlier ones.
+    pub(super) fn on_verdict(&mut self, Verdict { reachable, is_private }: Verdict) {
+        for addr in reachable.difference(&self.reach.tested) {
+            info!(target: "autonat", "other IPFS nodes reach this node at {addr}");
+        }
+        for addr in self.reach.tested.difference(&reachable) {
+            info!(target: "autonat", "other IPFS nodes no longer reach this node at {addr}");
+        }
+        self.reach.tested = reachable;
+        if is_private {
+            info!(target: "autonat", "other IPFS nodes cannot dial this node, so it looks for a relay");
+            return self.make_private();
+        }
+        self.reach.is_private = false;
+        self.set_public(!self.reach.tested.is_empty());
+        self.announce();
     }
 
     /// Marks this peer as unreachable, stops announcing confirmed direct addresses, and looks for relays.

@@ -1,11 +1,12 @@
 //! The HTTP client for delegated routers and HTTP providers.
 
 use std::error::Error as _;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::OnceLock;
 use std::time::Duration;
 
-use reqwest::{Client, ClientBuilder, Response, Url, header, redirect};
+use net::AddressFilter;
+use reqwest::{Client, ClientBuilder, Response, Url, dns, header, redirect};
 
 /// Timeout for connecting. Go: boxo `httpnet.DefaultDialTimeout`.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -22,15 +23,43 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(120);
 #[derive(Default)]
 pub(super) struct HttpClient {
     plain: OnceLock<Result<Client, String>>,
-    /// The client for HTTPS. Only this one honours the proxy environment variables.
+    /// The client for HTTPS. Only this one honours the proxy environment variables, and only without a filter.
     secure: OnceLock<Result<Client, String>>,
+    filter: Option<AddressFilter>,
+}
+
+/// Resolves host names, and refuses a name that has an address in a filtered range.
+struct FilteredNames(AddressFilter);
+
+impl dns::Resolve for FilteredNames {
+    fn resolve(&self, name: dns::Name) -> dns::Resolving {
+        let filter = self.0.clone();
+        Box::pin(async move {
+            let found: Vec<SocketAddr> = tokio::net::lookup_host((name.as_str(), 0)).await?.collect();
+            found.iter().try_for_each(|socket| filter.check(socket.ip()))?;
+            Ok(Box::new(found.into_iter()) as dns::Addrs)
+        })
+    }
 }
 
 impl HttpClient {
+    /// Creates a client for URLs that strangers name. It connects to no address in the filter's ranges.
+    pub(super) fn filtered(filter: &AddressFilter) -> Self {
+        Self { filter: (!filter.is_empty()).then(|| filter.clone()), ..Self::default() }
+    }
+
     pub(super) async fn get(&self, url: &str, accept: &'static str) -> Result<Response, String> {
+        if let (Some(filter), Some(ip)) = (&self.filter, Url::parse(url).ok().as_ref().and_then(host_ip)) {
+            filter.check(ip).map_err(|cause| cause.to_string())?;
+        }
+        // A proxy would resolve the name itself, out of the filter's sight.
+        let builder = || match self.filter.clone() {
+            Some(filter) => Client::builder().no_proxy().dns_resolver(FilteredNames(filter)),
+            None => Client::builder(),
+        };
         let client = match url.starts_with("https:") {
-            true => self.secure.get_or_init(|| build(Client::builder())),
-            false => self.plain.get_or_init(|| build(Client::builder().no_proxy().tls_certs_only([]))),
+            true => self.secure.get_or_init(|| build(builder())),
+            false => self.plain.get_or_init(|| build(builder().no_proxy().tls_certs_only([]))),
         };
         let client = client.as_ref().map_err(String::clone)?;
         let send = || client.get(url).header(header::ACCEPT, accept).send();
@@ -64,9 +93,32 @@ pub(super) fn describe(error: reqwest::Error) -> String {
 /// Whether the host of a URL is a loopback or private IP address. Link-local addresses are not, because cloud machines
 /// serve their credentials at one.
 pub(super) fn has_private_ip(url: &Url) -> bool {
-    match url.host_str().unwrap_or_default().trim_matches(['[', ']']).parse() {
-        Ok(IpAddr::V4(ip)) => ip.is_loopback() || ip.is_private(),
-        Ok(IpAddr::V6(ip)) => ip.is_loopback() || ip.is_unique_local(),
-        Err(_) => false,
+    match host_ip(url) {
+        Some(IpAddr::V4(ip)) => ip.is_loopback() || ip.is_private(),
+        Some(IpAddr::V6(ip)) => ip.is_loopback() || ip.is_unique_local(),
+        None => false,
+    }
+}
+
+fn host_ip(url: &Url) -> Option<IpAddr> {
+    url.host_str()?.trim_matches(['[', ']']).parse().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn filtered_client_connects_neither_by_address_nor_by_name() {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        listener.set_nonblocking(true).unwrap();
+        let port = listener.local_addr().unwrap().port();
+        let ranges = ["/ip4/127.0.0.0/ipcidr/8", "/ip6/::1/ipcidr/128"].map(|range| range.parse().unwrap());
+        let client = HttpClient::filtered(&AddressFilter::new(ranges.to_vec()));
+        for host in ["127.0.0.1", "localhost", "[::ffff:127.0.0.1]", "2130706433"] {
+            let refusal = client.get(&format!("http://{host}:{port}/"), "*/*").await.unwrap_err();
+            assert!(refusal.contains("address_filters"), "{host}: {refusal}");
+        }
+        assert_eq!(listener.accept().unwrap_err().kind(), std::io::ErrorKind::WouldBlock);
     }
 }

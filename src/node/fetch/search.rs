@@ -86,11 +86,11 @@ impl Searcher {
         }
         let http = Arc::<HttpClient>::default();
         let searcher = Self {
+            gateways: Gateways::new(Arc::new(HttpClient::filtered(&swarm.filter))),
             swarm,
             config: config.clone(),
             is_private,
             routers: Mutex::default(),
-            gateways: Gateways::new(Arc::clone(&http)),
             uses_gateways: config.http_retrieval && !is_private,
             http,
             searches: Semaphore::new(MAX_SEARCHES),

@@ -2,8 +2,9 @@
 //!
 //! Three loops run concurrently, so that none waits for a long job of another: one announces new roots, one the blocks
 //! below them, and one all content in periodic rounds. A round announces the roots first and then all blocks. Its
-//! progress is saved in a file, from which it resumes after a restart.
+//! progress is saved in a file, from which it resumes after a restart. A new public address starts a round too.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -33,6 +34,12 @@ pub(super) const MAX_QUEUED: usize = 65_536;
 
 /// A round of at most this many keys is repeated after a restart: it is cheap, and the addresses may have changed.
 const SMALL_ROUND: u64 = 1000;
+
+/// Interval at which the node's addresses are compared with those of the last round.
+const CHECK_ADDRS_EVERY: Duration = Duration::from_secs(3);
+
+/// Minimum time between two rounds that new addresses cause, unless the rounds are small. Relays can change often.
+const ADDR_ROUND_EVERY: Duration = Duration::from_secs(60 * 60);
 
 /// Delay before keys are listed again after a disk error.
 const DISK_RETRY_DELAY: Duration = Duration::from_secs(10 * 60);
@@ -70,6 +77,9 @@ pub(crate) struct Round {
     pub(crate) started_at: SystemTime,
     pub(crate) roots: Phase,
     pub(crate) blocks: Phase,
+    /// The node's public addresses at the start of the round.
+    #[serde(default)]
+    addrs: BTreeSet<String>,
 }
 
 /// The progress of one half of a round.
@@ -228,6 +238,7 @@ impl<D: Dht> Provider<D> {
             () = self.announce_new_roots() => {}
             () = self.announce_new_dags() => {}
             () = self.run_rounds(age) => {}
+            () = self.watch_addrs() => {}
         }
         let is_due = self.state.lock().is_round_due;
         self.save(!is_due && self.progress().n_queued == 0).await;
@@ -264,6 +275,31 @@ impl<D: Dht> Provider<D> {
         }
     }
 
+    fn public_addrs(&self) -> BTreeSet<String> {
+        self.sweeper.dht.public_addrs().iter().map(ToString::to_string).collect()
+    }
+
+    /// Requests a round if the node has an address that the last round lacked. Losing an address needs none: the others
+    /// still work, and every restart loses the confirmed addresses for a moment.
+    async fn watch_addrs(&self) {
+        let (mut previous, mut next_large_at) = (BTreeSet::new(), Instant::now());
+        loop {
+            sleep(CHECK_ADDRS_EVERY).await;
+            let addrs = self.public_addrs();
+            // Addresses are confirmed one after the other, and one round should have them all.
+            let is_stable = addrs == std::mem::replace(&mut previous, addrs.clone());
+            let outdated = {
+                let state = self.state.lock();
+                state.round.clone().filter(|round| !state.is_round_due && !addrs.is_subset(&round.addrs))
+            };
+            let Some(round) = outdated.filter(|_| is_stable) else { continue };
+            if round.n_keys() <= SMALL_ROUND || Instant::now() >= next_large_at {
+                next_large_at = Instant::now() + ADDR_ROUND_EVERY;
+                self.request_round();
+            }
+        }
+    }
+
     /// Runs the rounds. `age` is the time since the start of the loaded round, if there is one.
     async fn run_rounds(&self, age: Option<Duration>) {
         let mut next_at = Instant::now() + INTERVAL.saturating_sub(age.unwrap_or(INTERVAL));
@@ -281,8 +317,9 @@ impl<D: Dht> Provider<D> {
             self.sweeper.until_online().await;
             next_at = Instant::now() + INTERVAL;
             let (roots, blocks) = Default::default();
+            let addrs = self.public_addrs();
             let mut state = self.state.lock();
-            state.round = Some(Round { started_at: SystemTime::now(), roots, blocks });
+            state.round = Some(Round { started_at: SystemTime::now(), roots, blocks, addrs });
             state.is_round_due = false;
         }
     }

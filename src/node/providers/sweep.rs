@@ -4,11 +4,12 @@
 //! all its keys. A few lookups find these servers, and each of them then gets all its records on one stream. The number
 //! of lookups therefore depends on the size of the DHT and not on the number of keys.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::Duration;
 
+use cluster_compat::types::Multiaddr;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use sha2::{Digest as _, Sha256};
@@ -57,6 +58,11 @@ pub(super) trait Dht: Send + Sync {
 
     /// Sends provider records to a server. Returns whether the server has confirmed all of them.
     fn send(&self, server: &Self::Server, keys: Records<'_>) -> impl Future<Output = bool> + Send;
+
+    /// Returns the addresses in this node's records that strangers can dial. A new one makes the records outdated.
+    fn public_addrs(&self) -> BTreeSet<Multiaddr> {
+        BTreeSet::new()
+    }
 }
 
 /// Returns the first 64 bits of the Kademlia identifier of a multihash or a peer ID.
@@ -145,7 +151,7 @@ pub(super) struct Counters {
 
 /// Announces keys to one DHT.
 pub(super) struct Sweeper<D> {
-    dht: D,
+    pub(super) dht: D,
     /// Whether the last lookup found a server.
     is_online: AtomicBool,
     /// Whether the last lookup found [`REPLICATION`] servers.

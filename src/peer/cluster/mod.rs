@@ -270,7 +270,7 @@ impl Cluster {
         move |cid| members.upgrade().map(|members| members.daemons_holding(cid)).unwrap_or_default()
     }
 
-    /// Returns a function that lists the IPFS daemons of the other online members. It does not keep the peer alive.
+    /// Returns a function that lists the daemons of the other trusted online members. It does not keep the peer alive.
     pub fn member_daemons(&self) -> impl Fn() -> Vec<net::Contact> + Send + Sync + use<> {
         let members = Arc::downgrade(&self.inner.members);
         move || members.upgrade().map(|members| members.daemons()).unwrap_or_default()

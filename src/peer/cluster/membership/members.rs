@@ -218,9 +218,12 @@ impl MemberClient {
         pings.filter_map(|ping| Ping::parse(&ping.value).ipfs_id).collect()
     }
 
-    /// Returns the IPFS daemons of the other online members, with their addresses.
+    /// Returns the IPFS daemons of the other trusted members that are online, with their addresses.
     pub(crate) fn daemons(&self) -> Vec<net::Contact> {
-        self.daemons_by_member().into_iter().map(|(_, daemon, _)| daemon).collect()
+        self.daemons_by_member()
+            .into_iter()
+            .filter_map(|(_, daemon, is_trusted)| is_trusted.then_some(daemon))
+            .collect()
     }
 
     /// Returns each other online member with its IPFS daemon, and whether the member is trusted.

@@ -1,0 +1,234 @@
+//! Asks one server to dial one address, with AutoNAT version 2, or version 1 if the server has only that.
+//! See <https://github.com/libp2p/specs/tree/master/autonat>.
+
+use std::collections::HashMap;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use base::task::Tasks;
+use cluster_compat::types::{Multiaddr, PeerId};
+use futures::{AsyncReadExt as _, AsyncWriteExt as _, StreamExt as _};
+use parking_lot::Mutex;
+use prost::Message;
+use tokio::time::timeout;
+
+use crate::{Error, Network, Stream, addrs};
+
+/// The protocols of a request, in order of preference.
+pub(super) const REQUESTS: [&str; 2] = ["/libp2p/autonat/2/dial-request", "/libp2p/autonat/1.0.0"];
+const DIAL_BACK: &str = "/libp2p/autonat/2/dial-back";
+
+/// Timeout of a test. Servers give up a dial after at most 15 seconds.
+const TEST_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Timeout for handling a dial-back, and the number that are handled at the same time.
+const DIAL_BACK_TIMEOUT: Duration = Duration::from_secs(5);
+const MAX_DIAL_BACKS: usize = 32;
+
+/// The most data that a server may demand before it dials, which it does against amplification, and the size of a part.
+const MAX_PADDING_BYTES: u64 = 100_000;
+const PADDING_PART_BYTES: usize = 4000;
+
+/// Status codes. `DIAL_ERROR` is the same in both versions.
+const V1_OK: i32 = 0;
+const V2_OK: i32 = 200;
+const DIAL_ERROR: i32 = 100;
+
+/// The result of a test.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Outcome {
+    Reached,
+    /// The server has dialled the address without success.
+    Failed,
+    /// The server has refused or has not responded, which says nothing about the address.
+    Untested,
+}
+
+/// The nonces of the running tests, and whether each has come back. The lock is held only briefly.
+type Nonces = Arc<Mutex<HashMap<u64, bool>>>;
+
+/// Runs tests, and receives the connections that servers make for them.
+pub(super) struct Client {
+    network: Network,
+    nonces: Nonces,
+}
+
+impl Client {
+    pub(super) fn start(network: &Network, tasks: &Tasks) -> Result<Self, Error> {
+        let (mut streams, nonces) = (network.accept(&[DIAL_BACK], MAX_DIAL_BACKS)?, Nonces::default());
+        let expected = Arc::clone(&nonces);
+        tasks.spawn_until_stopped("autonat dial-backs", async move {
+            let streams = futures::stream::poll_fn(|cx| streams.poll_recv(cx));
+            let respond =
+                async |(_, stream)| drop(timeout(DIAL_BACK_TIMEOUT, dial_back(stream, &expected)).await);
+            streams.for_each_concurrent(MAX_DIAL_BACKS, respond).await;
+        });
+        Ok(Self { network: network.clone(), nonces })
+    }
+
+    pub(super) async fn test(&self, server: PeerId, addr: &Multiaddr) -> Outcome {
+        let nonce: u64 = rand::random();
+        self.nonces.lock().insert(nonce, false);
+        let exchange = async {
+            let opened = self.network.open_connected(server, &REQUESTS).await;
+            let (mut stream, protocol) = opened.map_err(io::Error::other)?;
+            let outcome = match protocol == REQUESTS[0] {
+                true => self.request(&mut stream, addr, nonce).await?,
+                false => self.request_v1(&mut stream, addr).await?,
+            };
+            // The result is known, whether or not the stream closes in order.
+            let _ = stream.close().await;
+            io::Result::Ok(outcome)
+        };
+        let outcome = timeout(TEST_TIMEOUT, exchange).await;
+        self.nonces.lock().remove(&nonce);
+        outcome.ok().and_then(Result::ok).unwrap_or(Outcome::Untested)
+    }
+
+    async fn request(&self, stream: &mut Stream, addr: &Multiaddr, nonce: u64) -> io::Result<Outcome> {
+        let request = Some(DialRequest { addrs: vec![addr.to_vec()], nonce });
+        write(stream, &V2Message { request, ..V2Message::default() }).await?;
+        let mut message: V2Message = read(stream).await?;
+        if let Some(PaddingRequest { n_bytes: n_bytes @ ..=MAX_PADDING_BYTES }) = message.padding_request {
+            let padding = Some(Padding { data: vec![0; PADDING_PART_BYTES] });
+            let part = V2Message { padding, ..V2Message::default() };
+            for _ in 0..n_bytes.div_ceil(PADDING_PART_BYTES as u64) {
+                write(stream, &part).await?;
+            }
+            message = read(stream).await?;
+        }
+        // Only the nonce proves that the server has connected.
+        let has_nonce = self.nonces.lock().get(&nonce) == Some(&true);
+        Ok(match message.response {
+            Some(DialResponse { status: V2_OK, .. }) if has_nonce => Outcome::Reached,
+            Some(DialResponse { status: V2_OK, dial_status: DIAL_ERROR }) => Outcome::Failed,
+            _ => Outcome::Untested,
+        })
+    }
+
+    async fn request_v1(&self, stream: &mut Stream, addr: &Multiaddr) -> io::Result<Outcome> {
+        let local_peer = self.network.local_peer();
+        let peer = Some(V1Peer { id: local_peer.to_bytes(), addrs: vec![addr.to_vec()] });
+        write(stream, &V1Message { kind: Some(0), dial: Some(V1Dial { peer }), response: None }).await?;
+        let Some(V1Response { status, addr: dialled }) = read::<V1Message>(stream).await?.response else {
+            return Ok(Outcome::Untested);
+        };
+        // A version 1 server dials the IP address that it observes, whichever one the request names.
+        let dialled =
+            Multiaddr::try_from(dialled).ok().and_then(|addr| addrs::claimed_by(&local_peer, &addr));
+        Ok(match status {
+            V1_OK if dialled.as_ref() == Some(addr) => Outcome::Reached,
+            V1_OK | DIAL_ERROR => Outcome::Failed,
+            _ => Outcome::Untested,
+        })
+    }
+}
+
+/// Notes the nonce of a server's dial-back, and acknowledges it if a test expects it.
+async fn dial_back(mut stream: Stream, expected: &Nonces) -> io::Result<()> {
+    let DialBack { nonce } = read(&mut stream).await?;
+    let is_expected = expected.lock().get_mut(&nonce).map(|has_come| *has_come = true).is_some();
+    if is_expected {
+        // The acknowledgement has only a status, whose value for success is the default.
+        write(&mut stream, &()).await?;
+        stream.close().await?;
+    }
+    Ok(())
+}
+
+async fn write(stream: &mut Stream, message: &impl Message) -> io::Result<()> {
+    stream.write_all(&message.encode_length_delimited_to_vec()).await?;
+    stream.flush().await
+}
+
+/// Reads a message whose length prefix has at most two bytes, which limits it to 16 KiB.
+async fn read<M: Message + Default>(stream: &mut Stream) -> io::Result<M> {
+    let mut length = [0; 2];
+    stream.read_exact(&mut length[..1]).await?;
+    if length[0] >= 0x80 {
+        stream.read_exact(&mut length[1..]).await?;
+    }
+    let n_bytes = prost::decode_length_delimiter(length.as_slice()).map_err(io::Error::other)?;
+    let mut bytes = vec![0; n_bytes];
+    stream.read_exact(&mut bytes).await?;
+    M::decode(bytes.as_slice()).map_err(io::Error::other)
+}
+
+#[derive(Message)]
+struct V2Message {
+    #[prost(message, optional, tag = "1")]
+    request: Option<DialRequest>,
+    #[prost(message, optional, tag = "2")]
+    response: Option<DialResponse>,
+    #[prost(message, optional, tag = "3")]
+    padding_request: Option<PaddingRequest>,
+    #[prost(message, optional, tag = "4")]
+    padding: Option<Padding>,
+}
+
+#[derive(Message)]
+struct DialRequest {
+    #[prost(bytes = "vec", repeated, tag = "1")]
+    addrs: Vec<Vec<u8>>,
+    #[prost(fixed64, tag = "2")]
+    nonce: u64,
+}
+
+#[derive(Message)]
+struct DialResponse {
+    #[prost(int32, tag = "1")]
+    status: i32,
+    #[prost(int32, tag = "3")]
+    dial_status: i32,
+}
+
+#[derive(Message)]
+struct PaddingRequest {
+    #[prost(uint64, tag = "2")]
+    n_bytes: u64,
+}
+
+#[derive(Message)]
+struct Padding {
+    #[prost(bytes = "vec", tag = "1")]
+    data: Vec<u8>,
+}
+
+#[derive(Message)]
+struct DialBack {
+    #[prost(fixed64, tag = "1")]
+    nonce: u64,
+}
+
+#[derive(Message)]
+struct V1Message {
+    #[prost(int32, optional, tag = "1")]
+    kind: Option<i32>,
+    #[prost(message, optional, tag = "2")]
+    dial: Option<V1Dial>,
+    #[prost(message, optional, tag = "3")]
+    response: Option<V1Response>,
+}
+
+#[derive(Message)]
+struct V1Dial {
+    #[prost(message, optional, tag = "1")]
+    peer: Option<V1Peer>,
+}
+
+#[derive(Message)]
+struct V1Peer {
+    #[prost(bytes = "vec", tag = "1")]
+    id: Vec<u8>,
+    #[prost(bytes = "vec", repeated, tag = "2")]
+    addrs: Vec<Vec<u8>>,
+}
+
+#[derive(Message)]
+struct V1Response {
+    #[prost(int32, tag = "1")]
+    status: i32,
+    #[prost(bytes = "vec", tag = "3")]
+    addr: Vec<u8>,
+}
