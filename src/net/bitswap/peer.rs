@@ -499,7 +499,7 @@ mod tests {
             let item = |want| Item { cid, want, wants_dont_have: true };
             let (block, have) = (item(Want::Block), item(Want::Have));
             let responses = |extra, items: &[Item]| -> Vec<(Cid, Response)> {
-                read(&Largest(extra), items)
+                read(&Largest(extra), &PeerId::random(), items)
                     .into_iter()
                     .map(|(item, response)| (item.cid, response))
                     .collect()

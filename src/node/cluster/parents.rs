@@ -282,7 +282,8 @@ mod tests {
         let has =
             async |(leaf, root)| index.current().await.is_some_and(|table| is_below(&table, &leaf, &root));
         let (earlier, direct) = (pin(b"earlier", PinKind::Recursive), pin(b"direct", PinKind::Direct));
-        tokio::spawn(Arc::clone(&index).run(repo.clone(), false));
+        let tasks = base::task::Tasks::new();
+        tasks.spawn_until_stopped("index", Arc::clone(&index).run(repo.clone(), false));
         let indexed = async {
             while !has(earlier).await {}
             let later = pin(b"later", PinKind::Recursive);
