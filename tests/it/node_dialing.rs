@@ -110,12 +110,21 @@ async fn unusable_certificate_settings_stop_the_start() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn filtered_range_is_not_dialled_except_at_the_addresses_of_members() {
+async fn filtered_range_is_not_dialled_except_at_a_bootstrap_address() {
     let mut members = start_with(|_, _| ()).await;
+    let first = node_id(&members, 0).await;
     members.peers[2].stop().await;
-    members.peers[2]
-        .reconfigure(|config| config["ipfs_connector"]["network"] = json!({"address_filters": ["server"]}));
+    members.peers[2].reconfigure(|config| {
+        config["ipfs_connector"]["network"] = json!({"address_filters": ["server"]});
+        config["ipfs_connector"]["embedded"]["bootstrap"] = first["Addresses"].clone();
+    });
     members.peers[2].start().await;
+    let has_dialled = async || {
+        let peers = call_node(&members, 2, "swarm/peers").await.1;
+        let addr = first["Addresses"][0].as_str().unwrap().split("/p2p/").next().unwrap();
+        String::from_utf8_lossy(&peers).contains(&format!("\"{addr}\""))
+    };
+    eventually("the bootstrap node is connected", has_dialled).await.unwrap();
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     listener.set_nonblocking(true).unwrap();
     let (port, stranger) = (listener.local_addr().unwrap().port(), PeerId::random());
