@@ -253,7 +253,8 @@ mod tests {
         let above = "/ip4/0.0.0.0/udp/9096/quic-v1/webtransport";
         assert_eq!(listen_kind(&addrs(&[above])[0]).unwrap(), Listen::Ignored);
         assert_eq!(listen_kind(&addrs(&["/ip6/::/tcp/9096/ws"])[0]).unwrap(), Listen::Tcp);
-        for text in ["/ip4/0.0.0.0/tcp/9096/wss", "/ip4/1.2.3.4", "/ip4/1.2.3.4/ws", "/dns4/a.b/tcp/1"] {
+        assert_eq!(listen_kind(&addrs(&["/ip6/::/tcp/9096/wss"])[0]).unwrap(), Listen::SecureWebSocket);
+        for text in ["/ip4/0.0.0.0/tcp/9096/tls", "/ip4/1.2.3.4", "/ip4/1.2.3.4/ws", "/dns4/a.b/tcp/1"] {
             assert!(listen_kind(&addrs(&[text])[0]).is_err(), "{text}");
         }
     }
