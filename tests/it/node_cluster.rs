@@ -55,7 +55,8 @@ pub(crate) async fn statuses(members: &Members, cid: &str) -> Vec<String> {
 pub(crate) async fn connect_node(members: &Members, at: usize, other: usize) {
     let (_, id) = call_node(members, other, "id").await;
     let id: Value = serde_json::from_slice(&id).unwrap();
-    let addr = id["Addresses"][0].as_str().unwrap();
+    let mut addrs = id["Addresses"].as_array().unwrap().iter().filter_map(Value::as_str);
+    let addr = addrs.find(|addr| !addr.contains("/ws/") && !addr.contains("/http")).unwrap();
     let (status, response) = call_node(members, at, &format!("swarm/connect?arg={addr}")).await;
     assert_eq!(status, 200, "{}", String::from_utf8_lossy(&response));
 }

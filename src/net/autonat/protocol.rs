@@ -1,4 +1,4 @@
-//! Asks one server to dial one address, with AutoNAT version 2, or version 1 if the server has only that.
+//! Asks one server to dial one address, with AutoNAT version 2, or else version 1.
 //! See <https://github.com/libp2p/specs/tree/master/autonat>.
 
 use std::collections::HashMap;
@@ -67,11 +67,20 @@ impl Client {
         Ok(Self { network: network.clone(), nonces })
     }
 
+    /// Tests an address. A Go server refuses UDP addresses in version 2 until its own UDP dials have succeeded, so a
+    /// refusal is followed by a request in version 1.
     pub(super) async fn test(&self, server: PeerId, addr: &Multiaddr) -> Outcome {
+        match self.test_with(server, addr, &REQUESTS[..1]).await {
+            Outcome::Untested => self.test_with(server, addr, &REQUESTS[1..]).await,
+            outcome => outcome,
+        }
+    }
+
+    async fn test_with(&self, server: PeerId, addr: &Multiaddr, protocols: &[&'static str]) -> Outcome {
         let nonce: u64 = rand::random();
         self.nonces.lock().insert(nonce, false);
         let exchange = async {
-            let opened = self.network.open_connected(server, &REQUESTS).await;
+            let opened = self.network.open_connected(server, protocols).await;
             let (mut stream, protocol) = opened.map_err(io::Error::other)?;
             let outcome = match protocol == REQUESTS[0] {
                 true => self.request(&mut stream, addr, nonce).await?,

@@ -120,14 +120,14 @@ impl Worker {
     /// Announces the addresses that tests have confirmed, in place of the earlier ones.
     pub(super) fn on_verdict(&mut self, Verdict { reachable, is_private }: Verdict) {
         for addr in reachable.difference(&self.reach.tested) {
-            info!(target: "autonat", "other IPFS nodes reach this node at {addr}");
+            info!(target: "node", "other IPFS nodes reach this node at {addr}");
         }
         for addr in self.reach.tested.difference(&reachable) {
-            info!(target: "autonat", "other IPFS nodes no longer reach this node at {addr}");
+            info!(target: "node", "other IPFS nodes no longer reach this node at {addr}");
         }
         self.reach.tested = reachable;
         if is_private {
-            info!(target: "autonat", "other IPFS nodes cannot dial this node, so it looks for a relay");
+            info!(target: "node", "other IPFS nodes cannot dial this node, so it looks for a relay");
             return self.make_private();
         }
         self.reach.is_private = false;
