@@ -55,9 +55,15 @@ impl Behaviour {
     ) -> Result<Self, Error> {
         let keypair = &plan.keypair;
         let local_peer = keypair.public().to_peer_id();
-        // Listen addresses are hidden because the `addrs` module decides what is announced. No signed peer record is
-        // sent: libp2p signs it in a format of its own, which Go ignores and for which js-libp2p rejects the message.
-        let identify = identify::Config::new(plan.protocol_version.to_owned(), keypair.public())
+        // libp2p signs the peer record in a format of its own, for which js-libp2p rejects the whole message. So the
+        // embedded node sends none.
+        let version = plan.protocol_version.to_owned();
+        let identify = match plan.content {
+            Some(_) => identify::Config::new(version, keypair.public()),
+            None => identify::Config::new_with_signed_peer_record(version, keypair),
+        };
+        // Listen addresses are hidden because the `addrs` module decides what is announced.
+        let identify = identify
             .with_agent_version(plan.agent.to_owned())
             .with_hide_listen_addrs(true)
             .with_push_listen_addr_updates(true)
