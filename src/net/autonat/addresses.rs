@@ -77,6 +77,8 @@ pub(super) struct Addresses {
     tested: BTreeMap<Multiaddr, State>,
     /// Whether the last verdict was that the node is private. A new candidate does not change that until it is reached.
     is_private: bool,
+    /// The IP addresses at which the connected peers see the node.
+    observed: BTreeSet<IpAddr>,
 }
 
 #[derive(Debug)]
@@ -114,6 +116,11 @@ impl Addresses {
         }
     }
 
+    /// Replaces the addresses at which the connected peers see the node.
+    pub(super) fn observe(&mut self, observed: &[Multiaddr]) {
+        self.observed = observed.iter().filter_map(addrs::ip).collect();
+    }
+
     /// Returns the addresses whose test is due, the longest waiting first.
     pub(super) fn due(&self, now: Instant) -> Vec<Multiaddr> {
         let mut due: Vec<_> = self.tested.iter().filter(|(_, state)| state.due_at <= now).collect();
@@ -130,7 +137,14 @@ impl Addresses {
         }
         state.due_at = now + MAX_BACKOFF.min(FIRST_BACKOFF * (1 << state.n_attempts.min(8)));
         state.n_attempts = state.n_attempts.saturating_add(1);
-        state.n_failures = state.n_failures.saturating_add(u32::from(outcome == Outcome::Failed));
+        // Servers refuse many tests of an IP address that they do not see the node at. If nobody sees it there any more,
+        // the address needs a successful test to stay.
+        let has_left = state.confirmed_at.is_some()
+            && addrs::ip(addr).is_some_and(|ip| {
+                !self.observed.contains(&ip)
+                    && self.observed.iter().any(|seen| seen.is_ipv4() == ip.is_ipv4())
+            });
+        state.n_failures = state.n_failures.saturating_add(u32::from(outcome == Outcome::Failed || has_left));
         if state.n_failures >= MAX_FAILURES {
             state.confirmed_at = None;
         }
@@ -205,6 +219,19 @@ mod tests {
         round(&mut addresses, &[TCP], &[TCP], start);
         round(&mut addresses, &new, &new, start + FIRST_BACKOFF);
         assert_eq!(round(&mut addresses, &new, &new, start + 2 * FIRST_BACKOFF).reachable, parse(&new));
+    }
+
+    #[test]
+    fn refused_tests_withdraw_an_address_only_if_peers_see_the_node_elsewhere() {
+        for (seen, stays) in [(QUIC, true), ("/ip6/2a00::1/tcp/1", true), ("/ip4/11.2.0.1/tcp/1", false)] {
+            let (mut addresses, now) = (Addresses::default(), Instant::now());
+            round(&mut addresses, &[TCP], &[TCP], now);
+            addresses.observe(&parse::<Vec<_>>(&[seen]));
+            for _ in 0..MAX_FAILURES {
+                addresses.record(&TCP.parse().unwrap(), Outcome::Untested, now);
+            }
+            assert_eq!(!addresses.verdict(now).reachable.is_empty(), stays, "{seen}");
+        }
     }
 
     #[test]

@@ -44,6 +44,7 @@ async fn run(network: Network, client: Client) {
     loop {
         tokio::time::sleep(ROUND_EVERY).await;
         let observed = network.shared.contacts.observed();
+        addresses.observe(&observed);
         addresses.update(candidates(&observed, &network.sockets(), &network.listen_addrs()), Instant::now());
         let tests =
             assign(addresses.due(Instant::now()), &network).into_iter().map(async |(addr, server)| {
