@@ -12,7 +12,7 @@ use cluster_compat::types::{Cid, Multiaddr, PeerId};
 use futures::future::join_all;
 use futures::{AsyncReadExt as _, AsyncWriteExt as _};
 use libp2p::identity::Keypair;
-use net::{Contact, Network, OpenArgs, Scope};
+use net::{AddressFilter, Contact, Network, OpenArgs, OpenOptions, Scope};
 use prost::Message as _;
 use tokio::time::{sleep, timeout};
 
@@ -69,6 +69,7 @@ pub struct Sighting {
 /// A node with a new identity, no blocks and no listening port. It stops when it is dropped.
 pub struct Visitor {
     network: Network,
+    filter: AddressFilter,
     tasks: Tasks,
 }
 
@@ -87,7 +88,7 @@ impl Drop for Visitor {
 }
 
 impl Visitor {
-    async fn start(bootstrap: Vec<Multiaddr>) -> Result<Self, String> {
+    async fn start(bootstrap: Vec<Multiaddr>, filter: AddressFilter) -> Result<Self, String> {
         let tasks = Tasks::new();
         let args = OpenArgs {
             keypair: Keypair::generate_ed25519(),
@@ -100,12 +101,22 @@ impl Visitor {
             digest: ipld::hash::digest,
             tasks: tasks.clone(),
         };
-        Ok(Self { network: Network::start_open(args).await.map_err(|cause| cause.to_string())?, tasks })
+        let mut options = OpenOptions::default();
+        options.filter = filter.clone();
+        let network = Network::start_open_with(args, options).await.map_err(|cause| cause.to_string())?;
+        Ok(Self { network, filter, tasks })
     }
 
-    /// Joins the public DHT through `entries`. The node `examined` does not count as a server.
-    pub async fn join(entries: &[Multiaddr], examined: PeerId) -> Result<Self, String> {
-        let visitor = Self::start(entries.to_vec()).await?;
+    /// Joins the public DHT through `entries`. The node `examined` does not count as a server. Apart from the
+    /// entries, no address in the `filtered` ranges is dialled.
+    pub async fn join(
+        entries: &[Multiaddr],
+        examined: PeerId,
+        filtered: Vec<Multiaddr>,
+    ) -> Result<Self, String> {
+        let (filter, exempt) = (AddressFilter::new(filtered), entries.to_vec());
+        filter.exempt(Box::new(move || exempt.clone()));
+        let visitor = Self::start(entries.to_vec(), filter).await?;
         let (network, servers) = (&visitor.network, contacts(entries));
         let dials = async {
             join_all(servers.iter().take(64).map(|server| network.dial_at(server))).await;
@@ -185,8 +196,8 @@ impl Visitor {
     }
 
     /// Connects to `peer` at exactly one address, as a new visitor that knows no other.
-    pub async fn dial(peer: PeerId, addr: &Multiaddr) -> Result<Self, String> {
-        let visitor = Self::start(Vec::new()).await?;
+    pub async fn dial(&self, peer: PeerId, addr: &Multiaddr) -> Result<Self, String> {
+        let visitor = Self::start(Vec::new(), self.filter.clone()).await?;
         let dialled = visitor.network.dial_at(&Contact { peer, addrs: vec![addr.clone()] }).await;
         dialled.map_err(|cause| cause.to_string())?;
         Ok(visitor)

@@ -26,7 +26,8 @@ async fn steps(config: &Config, cid: Cid, report: &mut Report) -> Result<(), Fin
     let no_dht =
         |cause| Finding::failure("dht", format!("cannot use the public DHT: {cause}"), CHECK_THE_NETWORK);
     let entries = [&status.bootstrap[..], &status.saved[..]].concat();
-    let visitor = Visitor::join(&entries, peer).await.map_err(no_dht)?;
+    let filtered = config.network.filtered_ranges().map_err(no_dht)?;
+    let visitor = Visitor::join(&entries, peer, filtered).await.map_err(no_dht)?;
     let record = visitor.find_record(&cid, peer).await.map_err(no_dht)?;
     report.add([Finding::ok("dht", "a node with a new identity has joined the public DHT")]);
     let text = format!(
@@ -63,8 +64,7 @@ async fn steps(config: &Config, cid: Cid, report: &mut Report) -> Result<(), Fin
     if addrs.is_empty() {
         addrs = visitor.find_peer(peer).await.map_err(no_dht)?.addrs;
     }
-    drop(visitor);
-    let connected = dial(peer, &addrs, report).await?;
+    let connected = dial(&visitor, peer, &addrs, report).await?;
     let n_bytes = connected.fetch(cid, peer).await.map_err(|cause| {
         let fix = "Check that no denylist names the CID, read the peer's log, and run the check again.";
         Finding::failure("fetch", format!("the block did not come from the node: {cause}"), fix)
@@ -105,7 +105,12 @@ async fn examine_node(config: &Config, cid: &Cid) -> Result<(PeerId, Connectivit
 }
 
 /// Dials each address separately, and returns a connected visitor. A direct connection is preferred.
-async fn dial(peer: PeerId, addrs: &[Multiaddr], report: &mut Report) -> Result<Visitor, Finding> {
+async fn dial(
+    visitor: &Visitor,
+    peer: PeerId,
+    addrs: &[Multiaddr],
+    report: &mut Report,
+) -> Result<Visitor, Finding> {
     if addrs.is_empty() {
         return Err(Finding::failure(
             "address",
@@ -114,8 +119,7 @@ async fn dial(peer: PeerId, addrs: &[Multiaddr], report: &mut Report) -> Result<
         ));
     }
     let (mut direct, mut relayed) = (None, None);
-    for (addr, outcome) in
-        addrs.iter().zip(join_all(addrs.iter().map(|addr| Visitor::dial(peer, addr))).await)
+    for (addr, outcome) in addrs.iter().zip(join_all(addrs.iter().map(|addr| visitor.dial(peer, addr))).await)
     {
         let is_relayed = addr.protocol_stack().any(|name| name == "p2p-circuit");
         report.add([match outcome {
