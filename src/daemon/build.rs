@@ -219,7 +219,6 @@ pub(super) async fn build(mut args: RunArgs) -> Result<RunningPeer, Error> {
     if let Some(node) = &node {
         node.set_holders(Box::new(cluster.holders()));
         node.set_cluster(super::embedded::cluster_view(&cluster));
-        node.set_members(Box::new(cluster.member_daemons()));
         let store = node.store();
         cluster.set_store_report(move || super::embedded::store_report(store.status()));
         let connectivity = node.connectivity();

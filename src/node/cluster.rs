@@ -30,7 +30,7 @@ pub(super) use self::scope::Scope;
 pub(super) use self::server::start;
 use super::Error;
 use super::repo::{PinKind, Repo};
-use super::swarm::Swarm;
+use super::swarm::{Members, Swarm};
 
 /// Another member of the cluster that is online.
 #[derive(Debug, Clone)]
@@ -53,7 +53,7 @@ type PinLookup = Box<dyn Fn(&Cid) -> Result<Option<Pin>, String> + Send + Sync>;
 pub struct ClusterView {
     peer: PeerId,
     pin: PinLookup,
-    members: Box<dyn Fn() -> Vec<Member> + Send + Sync>,
+    members: Arc<dyn Fn() -> Vec<Member> + Send + Sync>,
 }
 
 impl ClusterView {
@@ -64,7 +64,15 @@ impl ClusterView {
         pin: impl Fn(&Cid) -> Result<Option<Pin>, String> + Send + Sync + 'static,
         members: impl Fn() -> Vec<Member> + Send + Sync + 'static,
     ) -> Self {
-        Self { peer, pin: Box::new(pin), members: Box::new(members) }
+        Self { peer, pin: Box::new(pin), members: Arc::new(members) }
+    }
+
+    /// Returns a function that lists the IPFS nodes of the trusted members.
+    pub(super) fn trusted_nodes(&self) -> Members {
+        let members = Arc::clone(&self.members);
+        Box::new(move || {
+            members().into_iter().filter(|member| member.is_trusted).map(|member| member.node).collect()
+        })
     }
 }
 

@@ -27,13 +27,14 @@ pub(super) use self::filter::{Filter, is_denial};
 use self::format::Root;
 use self::rules::{Rules, Verdict};
 use super::repo::Repo;
-use super::{Error, Members, blocking};
+use super::swarm::Members;
+use super::{Error, blocking};
 
 /// The current rules of the configured lists.
 pub(super) struct Denylist {
     /// The lock is never held across an await.
     rules: RwLock<Arc<Rules>>,
-    members: OnceLock<Arc<Members>>,
+    members: OnceLock<Members>,
     paths: Arc<[PathBuf]>,
     /// The files as they were at the start.
     first_snapshot: files::Snapshot,
@@ -61,7 +62,7 @@ impl Denylist {
     }
 
     /// Sets the function that names the IPFS nodes which still get denied blocks. Only the first call has an effect.
-    pub(super) fn set_members(&self, members: Arc<Members>) {
+    pub(super) fn set_members(&self, members: Members) {
         let _ = self.members.set(members);
     }
 

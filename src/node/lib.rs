@@ -104,7 +104,7 @@ use self::repo::{Pin, PinKind, Repo, RepoArgs};
 use self::rpc::Access;
 pub use self::rpc::rpc_signatures;
 use self::source::Source;
-pub use self::swarm::Members;
+
 use self::swarm::{Swarm, SwarmArgs};
 
 /// File name of the RPC's Unix socket in the configuration directory.
@@ -435,17 +435,12 @@ impl Node {
         let _ = self.core.fetcher.holders.set(holders);
     }
 
-    /// Sets the function that names the IPFS nodes of the other members. Only the first call has an effect.
-    pub fn set_members(&self, members: Members) {
-        let members = Arc::new(members);
-        if let Some(denylist) = &self.core.denylist {
-            denylist.set_members(Arc::clone(&members));
-        }
-        self.core.swarm.set_members(Box::new(move || members()));
-    }
-
     /// Gives the node access to the pinset and the members. Only the first call has an effect.
     pub fn set_cluster(&self, view: ClusterView) {
+        if let Some(denylist) = &self.core.denylist {
+            denylist.set_members(view.trusted_nodes());
+        }
+        self.core.swarm.set_members(view.trusted_nodes());
         self.core.cluster.set_view(view);
     }
 

@@ -41,7 +41,7 @@ const PING_BYTES: usize = 32;
 const PING_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Returns the IPFS nodes of the cluster's other trusted members that are online. It must not block.
-pub type Members = Box<dyn Fn() -> Vec<Contact> + Send + Sync>;
+pub(super) type Members = Box<dyn Fn() -> Vec<Contact> + Send + Sync>;
 
 /// Returns the members' IPFS nodes, or none if the cluster peer has not started yet.
 pub(super) fn list_members(members: &OnceLock<Members>) -> Vec<Contact> {

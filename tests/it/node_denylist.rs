@@ -161,7 +161,8 @@ async fn bitswap_sends_a_denied_block_only_to_members() {
     let bad = cid_at(&node, &format!("{root}/bad")).await.to_string();
     let node = restart(node, &format!("/ipfs/{bad}"), &[]).await;
     let peer = member.node.peer();
-    node.node.set_members(Box::new(move || vec![net::Contact { peer, addrs: Vec::new() }]));
+    let members = move || vec![node::Member::new(peer, net::Contact { peer, addrs: Vec::new() }, true)];
+    node.node.set_cluster(node::ClusterView::new(node.node.peer(), |_| Ok(None), members));
     stranger.connect(&node).await;
     within("an allowed block", stranger.rpc.call_raw("cat", &[("arg", &format!("{root}/good"))]))
         .await

@@ -14,7 +14,7 @@ use tracing::debug;
 use super::Cluster;
 use crate::ipns;
 
-pub(super) const PROTOCOL: &str = "/ipfs-cluster/node/1.0.0";
+pub(super) const PROTOCOL: &str = "/ipfs-cluster-rs/ipfs-node/1.0.0";
 
 /// Timeout for a request and its response.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(2);

@@ -270,13 +270,8 @@ impl Cluster {
         move |cid| members.upgrade().map(|members| members.daemons_holding(cid)).unwrap_or_default()
     }
 
-    /// Returns a function that lists the daemons of the other trusted online members. It does not keep the peer alive.
-    pub fn member_daemons(&self) -> impl Fn() -> Vec<net::Contact> + Send + Sync + use<> {
-        let members = Arc::downgrade(&self.inner.members);
-        move || members.upgrade().map(|members| members.daemons()).unwrap_or_default()
-    }
-
-    /// Like [`Cluster::member_daemons`], but each daemon comes with the ID of its member and whether that is trusted.
+    /// Returns a function that lists each other online member with its daemon, and whether it is trusted. It does not
+    /// keep the peer alive.
     pub fn daemons_by_member(&self) -> impl Fn() -> Vec<(PeerId, net::Contact, bool)> + Send + Sync + use<> {
         let members = Arc::downgrade(&self.inner.members);
         move || members.upgrade().map(|members| members.daemons_by_member()).unwrap_or_default()

@@ -218,14 +218,6 @@ impl MemberClient {
         pings.filter_map(|ping| Ping::parse(&ping.value).ipfs_id).collect()
     }
 
-    /// Returns the IPFS daemons of the other trusted members that are online, with their addresses.
-    pub(crate) fn daemons(&self) -> Vec<net::Contact> {
-        self.daemons_by_member()
-            .into_iter()
-            .filter_map(|(_, daemon, is_trusted)| is_trusted.then_some(daemon))
-            .collect()
-    }
-
     /// Returns each other online member with its IPFS daemon, and whether the member is trusted.
     pub(crate) fn daemons_by_member(&self) -> Vec<(PeerId, net::Contact, bool)> {
         let pings = self.monitor.latest_valid(PING).into_iter().filter(|ping| ping.peer != Some(self.peer));
