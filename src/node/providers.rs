@@ -27,7 +27,7 @@ use self::schedule::Provider;
 pub(super) use self::schedule::{Content, INTERVAL, Listing, Progress};
 use self::sweep::{Dht, Records, position};
 pub(super) use self::sweep::{REPLICATION, WORKERS};
-use super::Members;
+use super::swarm::Members;
 
 /// Handle for announcing content to both DHTs. Clones share the queues.
 #[derive(Clone)]
