@@ -66,6 +66,11 @@ async fn ctl_reports_an_offline_daemon_on_stderr_only() {
             format!("error asking the IPFS daemons: alpha: dial tcp {port}: connect: connection refused\n");
         assert_eq!(ctl(&peer, args), (Some(2), String::new(), expected), "{args:?}");
     }
+    let (code, stdout, stderr) = ctl(&peer, &["ipfs", "gc"]);
+    assert!(
+        code == Some(1) && stdout.contains("ERROR") && stderr.contains("1 of 1 peers"),
+        "{stdout}{stderr}"
+    );
     let file = large_file(&peer);
     let (code, stdout, stderr) = ctl(&peer, &["add", &file]);
     let failure = "An error occurred:\n  Code: 500\n  Message: failed to put block on all destinations\n";

@@ -7,11 +7,10 @@ use serde_json::json;
 
 use super::request::Payload;
 use super::{Items, RestClient, Result};
-use crate::api::Upload;
 use crate::go::query::{Query, escape, path_escape};
 use crate::types::{
-    About, Activity, AddedOutput, Alert, AuditRow, Bandwidths, Cid, ConnectGraph, CreatedToken, Drain, Event,
-    EventFilter, Fetching, GlobalPinInfo, GlobalRepoGc, HealthSummary, Id, Maintenance, Metric, MissingPeer,
+    About, Activity, Alert, AuditRow, Bandwidths, Cid, ConnectGraph, CreatedToken, Drain, Event, EventFilter,
+    Fetching, GlobalPinInfo, GlobalRepoGc, HealthSummary, Id, ListedToken, Maintenance, Metric, MissingPeer,
     MoveProgress, Orphan, Page, PeerId, Pin, PinAtRisk, PinEdit, PinMove, PinOptions, PinQuery, RaftHealth,
     Revocation, Summary, Token, TokenRequest, Version, Why,
 };
@@ -314,6 +313,11 @@ impl RestClient {
         self.document(Method::GET, "/tokens").await
     }
 
+    /// Lists the scoped tokens with their creators (`GET /tokens`).
+    pub async fn listed_tokens(&self) -> Result<Vec<ListedToken>> {
+        self.document(Method::GET, "/tokens").await
+    }
+
     /// Revokes the tokens with the given name or ID (`DELETE /tokens/{token}`).
     pub async fn revoke_token(&self, name_or_id: &str) -> Result<Revocation> {
         self.document(Method::DELETE, &format!("/tokens/{}", path_escape(name_or_id))).await
@@ -359,12 +363,6 @@ impl RestClient {
     /// Returns the names of the known metrics (`GET /monitor/metrics`).
     pub async fn metric_names(&self) -> Result<Option<Vec<String>>> {
         self.document(Method::GET, "/monitor/metrics").await
-    }
-
-    /// Uploads files and pins their root (`POST /add`). Build `query` with
-    /// [`AddParams::to_query`](crate::types::AddParams::to_query).
-    pub fn add(&self, query: &Query, upload: Box<dyn Upload>) -> Items<AddedOutput> {
-        self.stream(Method::POST, format!("/add?{}", query.encode()), Payload::Files(upload))
     }
 }
 

@@ -11,6 +11,7 @@
 //! - A failure without a response has [`Error::code`] 0 and a message in Go's format, `Get "<url>": <cause>`.
 //! - Long responses are streamed. An error that occurs mid-stream arrives in the `X-Stream-Error` trailer.
 
+mod add;
 mod calls;
 mod dry_run;
 mod local;

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
 use futures::stream::{self, StreamExt};
-use http::header::{AUTHORIZATION, CONTENT_TYPE, HOST, TRANSFER_ENCODING, USER_AGENT};
-use http::{HeaderMap, HeaderValue, Method, Request, StatusCode};
+use http::header::{AUTHORIZATION, CONTENT_TYPE, HOST, SERVER, TRAILER, TRANSFER_ENCODING, USER_AGENT, VIA};
+use http::{HeaderValue, Method, Request, StatusCode};
 use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt, Empty, Full, StreamBody};
 use serde::Deserialize;
@@ -19,6 +19,7 @@ use super::{Error, Items, RestClient, Result};
 use crate::api::{self, PREFERS_REASONS, Upload};
 use crate::http::client::{Link, Reply};
 use crate::http::log::CONSOLE_HEADER;
+use crate::http::relay::{HALF_DUPLEX, PREFERENCE_APPLIED, STREAM_END, StreamEnd};
 use crate::http::respond::X_NEXT_CURSOR;
 use crate::types::Page;
 
@@ -30,9 +31,6 @@ const AGENT: HeaderValue = HeaderValue::from_static("ipfs-cluster-rs");
 
 /// Log facility of the client. Go: `api/rest/client/client.go`.
 const LOG: &str = "apiclient";
-
-/// Name of the trailer that carries an error that occurred mid-stream. Go: `api/common`.
-const STREAM_ERROR: &str = "X-Stream-Error";
 
 type Body = UnsyncBoxBody<Bytes, api::Error>;
 
@@ -48,6 +46,10 @@ struct OpenResponse {
     status: StatusCode,
     /// Cursor of the next page, if the response is one page of a list.
     next: Option<String>,
+    /// Whether the peer has promised a [`StreamEnd`] line.
+    has_end_line: bool,
+    /// Whether the headers show the work of a reverse proxy, which may also drop trailers.
+    is_proxied: bool,
     body: Reply<Body>,
     context: ErrorContext,
     deadline: Option<Instant>,
@@ -138,7 +140,12 @@ impl RestClient {
         Ok(Page { items, next })
     }
 
-    async fn documents(&self, method: Method, target: &str, payload: Payload) -> Result<Documents> {
+    pub(super) async fn documents(
+        &self,
+        method: Method,
+        target: &str,
+        payload: Payload,
+    ) -> Result<Documents> {
         let response = self.open(method, target, payload).await?;
         let status = response.status;
         if status != StatusCode::OK && status != StatusCode::NO_CONTENT {
@@ -148,7 +155,7 @@ impl RestClient {
             let message = "expected streaming response with code 200/204".into();
             return Err(Error { code: status.as_u16(), message });
         }
-        Ok(Documents { response, buffer: BytesMut::new(), searched: 0, trailers: None, is_at_end: false })
+        Ok(Documents { response, buffer: BytesMut::new(), searched: 0, end: None, is_at_end: false })
     }
 
     /// Sends a request to each endpoint in turn until one responds.
@@ -198,7 +205,19 @@ impl RestClient {
                     debug!(target: LOG, "{}", head.status);
                     let next = head.headers.get(X_NEXT_CURSOR).and_then(|next| next.to_str().ok());
                     let (status, next) = (head.status, next.map(str::to_owned));
-                    return Ok(OpenResponse { status, next, body, context, deadline });
+                    let has = |name| head.headers.contains_key(name);
+                    let is_proxied = has(SERVER) || has(VIA) || !has(TRAILER);
+                    let has_end_line =
+                        head.headers.get(PREFERENCE_APPLIED).is_some_and(|one| one == STREAM_END);
+                    return Ok(OpenResponse {
+                        status,
+                        next,
+                        has_end_line,
+                        is_proxied,
+                        body,
+                        context,
+                        deadline,
+                    });
                 }
                 Ok(Err(error)) => last = context.failed(&error.to_string()),
                 Err(timeout_message) => return Err(context.failed(timeout_message)),
@@ -219,7 +238,8 @@ impl RestClient {
             .method(method)
             .uri(endpoint.request_target(target))
             .header(HOST, endpoint.authority())
-            .header(USER_AGENT, AGENT);
+            .header(USER_AGENT, AGENT)
+            .header("Prefer", STREAM_END);
         if self.is_console {
             request = request.header(CONSOLE_HEADER, "1");
         }
@@ -236,7 +256,7 @@ impl RestClient {
                 request
                     .header(CONTENT_TYPE, format!("multipart/form-data; boundary={boundary}"))
                     .header(TRANSFER_ENCODING, "chunked")
-                    .header("Prefer", PREFERS_REASONS)
+                    .header("Prefer", format!("{PREFERS_REASONS}, {HALF_DUPLEX}"))
                     .body(StreamBody::new(frames(upload, boundary, failure.clone())).boxed_unsync())
             }
         }
@@ -319,17 +339,18 @@ fn too_long(status: StatusCode) -> Error {
 }
 
 /// Decoder for a newline-delimited JSON response body.
-struct Documents {
+pub(super) struct Documents {
     response: OpenResponse,
     buffer: BytesMut,
     /// Number of leading bytes of the buffer that have already been searched for a line feed.
     searched: usize,
-    trailers: Option<HeaderMap>,
+    /// The outcome of the stream, from its last line or its trailers.
+    end: Option<StreamEnd>,
     is_at_end: bool,
 }
 
 impl Documents {
-    async fn next<T: DeserializeOwned>(&mut self) -> Result<Option<T>> {
+    pub(super) async fn next<T: DeserializeOwned>(&mut self) -> Result<Option<T>> {
         // Yield regularly, or a fast server would starve the caller's other work, such as handling Ctrl-C.
         tokio::task::coop::consume_budget().await;
         loop {
@@ -338,6 +359,10 @@ impl Documents {
                 self.buffer.advance(1);
                 self.searched = 0;
                 if line.trim_ascii().is_empty() {
+                    continue;
+                }
+                if line.starts_with(StreamEnd::PREFIX) {
+                    self.end = Some(decode(&line, self.response.status)?);
                     continue;
                 }
                 return decode(&line, self.response.status).map(Some);
@@ -358,24 +383,31 @@ impl Documents {
                 None => self.is_at_end = true,
                 Some(frame) => match frame.into_data() {
                     Ok(data) => self.buffer.extend_from_slice(&data),
-                    Err(frame) => self.trailers = frame.into_trailers().ok(),
+                    Err(frame) if self.end.is_none() => {
+                        self.end = frame.trailers_ref().map(StreamEnd::from_trailers);
+                    }
+                    Err(_) => {}
                 },
             }
         }
     }
 
-    /// Fails if reading the upload failed, or if the response's `X-Stream-Error` trailer holds an error.
-    fn check_stream_error(&mut self) -> Result<()> {
+    /// Returns whether the stream may have ended with an error that a reverse proxy has dropped. That can happen only
+    /// with peers that send no [`StreamEnd`] line.
+    pub(super) fn may_hide_error(&self) -> bool {
+        self.end.is_none() && self.response.is_proxied
+    }
+
+    /// Fails if reading the upload failed, or if the stream has ended with an error or prematurely.
+    fn check_stream_error(&self) -> Result<()> {
         if self.response.context.failure.get().is_some() {
             return Err(self.response.context.failed(""));
         }
-        let trailers = self.trailers.take().unwrap_or_default();
-        let texts: Vec<String> = trailers
-            .get_all(STREAM_ERROR)
-            .iter()
-            .map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned())
-            .filter(|text| !text.is_empty())
-            .collect();
-        if texts.is_empty() { Ok(()) } else { Err(Error { code: 500, message: texts.join("; ") }) }
+        let message = match &self.end {
+            Some(end) if !end.errors.is_empty() => end.errors.join("; "),
+            None if self.response.has_end_line => "the response is incomplete; try again".to_owned(),
+            _ => return Ok(()),
+        };
+        Err(Error { code: 500, message })
     }
 }

@@ -141,7 +141,7 @@ fn entry(path: &[u8], kind: EntryKind) -> Entry {
 
 #[tokio::test]
 async fn files_are_sent_as_multipart_form() {
-    let reply = "HTTP/1.1 200 OK\r\nContent-Length: 24\r\n\r\n{\"name\":\"a\",\"cid\":null}\n";
+    let reply = "HTTP/1.1 200 OK\r\nTrailer: X-Stream-Error\r\n\r\n{\"name\":\"a\",\"cid\":\"bafkqaaa\"}\n";
     let (address, served) = serve(reply, "\r\n0\r\n\r\n").await;
     let files = Files(
         VecDeque::from([
@@ -185,6 +185,33 @@ to
 --B--
 ";
     assert_eq!(body.replace(boundary, "B"), expected);
+}
+
+#[tokio::test]
+async fn stream_without_its_promised_last_line_is_an_error() {
+    let reply = "HTTP/1.1 200 OK\r\nPreference-Applied: stream-end\r\n\r\n{\"peername\":\"a\"}\n";
+    let (address, _served) = serve(reply, "\r\n\r\n").await;
+    let items: Vec<_> = client(&[address]).await.peers().collect().await;
+    assert!(matches!(&items[..], [Ok(_), Err(error)] if error.message.contains("incomplete")), "{items:?}");
+}
+
+#[tokio::test]
+async fn add_through_a_proxy_to_a_go_peer_needs_a_pinned_root() {
+    for (reply, expected) in [
+        ("HTTP/1.1 200 OK\r\nServer: nginx\r\n\r\n", "without a root"),
+        (
+            "HTTP/1.1 200 OK\r\nServer: nginx\r\n\r\n{\"name\":\"d/a\",\"cid\":\"bafkqaaa\"}\n",
+            "without a root",
+        ),
+        ("HTTP/1.1 200 OK\r\nServer: nginx\r\n\r\n{\"name\":\"d\",\"cid\":\"bafkqaaa\"}\n", "cannot confirm"),
+    ] {
+        let (address, _served) = serve(reply, "\r\n0\r\n\r\n").await;
+        let files = Box::new(Files(VecDeque::from([(entry(b"d", EntryKind::Directory), vec![])]), None));
+        let outputs: Vec<_> =
+            client(&[address]).await.add(&AddParams::default().to_query(), files).collect().await;
+        let error = outputs.last().unwrap().as_ref().unwrap_err();
+        assert!(error.message.contains(expected) && !error.message.contains("bafk"), "{error}");
+    }
 }
 
 #[tokio::test]

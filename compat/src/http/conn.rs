@@ -25,10 +25,13 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, error};
 
+use super::admission::{Client, Gate};
 use super::conn_limit::ConnectionLimiter;
+use super::cutoff::Cutoff;
 use super::exchange::{Exchange, HIDDEN_TRAILER, RENAMED_TRAILER, Rewrite, Shared};
 use super::listen::Listener;
 pub use super::options::{ConnOptions, limit_connections};
+use super::relay::Relay;
 use super::respond::{self, Body, Response, Subscription, UnannouncedTrailers};
 pub use super::stream::PeerAddr;
 use super::tls;
@@ -148,6 +151,7 @@ async fn serve_shared<S>(
 ) where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
+    let client = Client(Arc::clone(&shared));
     let wire = Wire::new(stream, Arc::clone(&shared), options);
     let service = service_fn(move |request: http::Request<Incoming>| {
         let exchange = shared.exchange();
@@ -162,16 +166,19 @@ async fn serve_shared<S>(
         .serve_connection(TokioIo::new(wire), service)
         .with_upgrades();
     let mut connection = std::pin::pin!(connection);
-    let ended = tokio::select! {
-        ended = connection.as_mut() => ended,
-        () = stop.cancelled() => {
-            connection.as_mut().graceful_shutdown();
-            connection.await
+    let served = async {
+        let ended = tokio::select! {
+            ended = connection.as_mut() => ended,
+            () = stop.cancelled() => {
+                connection.as_mut().graceful_shutdown();
+                connection.as_mut().await
+            }
+        };
+        if let Err(e) = ended {
+            debug!("http: connection ended: {e}");
         }
     };
-    if let Err(e) = ended {
-        debug!("http: connection ended: {e}");
-    }
+    client.serve(std::pin::pin!(served)).await;
 }
 
 /// Handles one request, with the processing that Go's server does before and after a handler.
@@ -183,6 +190,10 @@ async fn handle_request(
 ) -> Result<http::Response<ResponseBody>, std::convert::Infallible> {
     let (is_head, is_connect) = (request.method() == Method::HEAD, request.method() == Method::CONNECT);
     let version = request.version();
+    let relay = Relay::detect(request.headers());
+    if relay != Relay::default() {
+        request.extensions_mut().insert(relay);
+    }
     if version == Version::HTTP_11 {
         remove_injected_te(request.headers_mut());
     }
@@ -190,6 +201,9 @@ async fn handle_request(
         request.extensions_mut().insert(RawTarget(raw.clone()));
     }
     let unread = UnreadBody::default();
+    if request.body().is_end_stream() {
+        unread.0.finished.cancel();
+    }
     let expects = request.headers().get(EXPECT).is_some_and(|value| !value.is_empty());
     let expects_continue = request
         .headers()
@@ -207,6 +221,15 @@ async fn handle_request(
     } else {
         handler(request, peer).await
     };
+    // This must precede everything that polls the response body or reads the request body.
+    if let Some(cutoff) = response.extensions_mut().remove::<Cutoff>() {
+        exchange.set_cutoff(cutoff);
+    }
+
+    if relay != Relay::default() {
+        // The future is boxed so that it does not enlarge the tasks of direct clients.
+        Box::pin(relay.adapt(&mut response, &unread.0.finished)).await;
+    }
 
     // If `100 Continue` was never sent, the client may or may not send the body, so the connection cannot be reused.
     let is_reusable = if expects_continue { !unread.has_body() } else { unread.drain().await };
@@ -216,11 +239,12 @@ async fn handle_request(
     set_reason_phrase(&mut response);
     let status = response.status();
     exchange.set_upgraded(status == StatusCode::SWITCHING_PROTOCOLS || (is_connect && status.is_success()));
-    exchange.set_subscribed(response.extensions().get::<Subscription>().is_some());
+    let is_subscription = response.extensions().get::<Subscription>().is_some();
+    exchange.set_subscribed(is_subscription);
     if let Some(rewrite) = order_headers(&mut response, is_head, version) {
         exchange.set_rewrite(rewrite);
     }
-    Ok(response.map(|body| ResponseBody { body, _exchange: exchange }))
+    Ok(response.map(|body| ResponseBody { body, gate: Gate::new(is_subscription), exchange }))
 }
 
 /// Sets Go's reason phrase on a response if it differs from hyper's.
@@ -303,6 +327,8 @@ struct UnreadBodyState {
     body: Mutex<Option<Incoming>>,
     /// Whether reading the body failed or timed out, so that the start of the next request cannot be found.
     is_broken: AtomicBool,
+    /// Cancelled when the handler has read the body to its end, or has dropped it.
+    finished: CancellationToken,
 }
 
 impl UnreadBody {
@@ -372,7 +398,12 @@ impl http_body::Body for RequestBody {
         let this = &mut *self;
         match &mut this.inner {
             Inner::Incoming(body) => {
-                let polled = Pin::new(body).poll_frame(cx);
+                let polled = Pin::new(&mut *body).poll_frame(cx);
+                if let Some(unread) = &this.unread
+                    && (matches!(polled, Poll::Ready(None | Some(Err(_)))) || body.is_end_stream())
+                {
+                    unread.0.finished.cancel();
+                }
                 if let (Poll::Ready(Some(Err(_))), Some(unread)) = (&polled, &this.unread) {
                     unread.0.is_broken.store(true, Ordering::Release);
                 }
@@ -408,6 +439,9 @@ impl Drop for RequestBody {
         {
             unread.put(body);
         }
+        if let Some(unread) = &self.unread {
+            unread.0.finished.cancel();
+        }
     }
 }
 
@@ -415,7 +449,8 @@ impl Drop for RequestBody {
 /// is dropped.
 struct ResponseBody {
     body: Body,
-    _exchange: Exchange,
+    gate: Gate,
+    exchange: Exchange,
 }
 
 impl http_body::Body for ResponseBody {
@@ -426,11 +461,18 @@ impl http_body::Body for ResponseBody {
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, respond::BodyError>>> {
-        Pin::new(&mut self.body).poll_frame(cx)
+        // A buffered body was complete before the cutoff, or is the refusal that reports it.
+        if !self.body.is_buffered()
+            && let Poll::Ready(end) = self.exchange.poll_cutoff(cx)
+        {
+            return Poll::Ready(end.err().map(|cause| Err(cause.into())));
+        }
+        let Self { body, gate, .. } = &mut *self;
+        gate.poll_frame(body, cx)
     }
 
     fn is_end_stream(&self) -> bool {
-        self.body.is_end_stream()
+        self.body.is_end_stream() && !self.gate.is_delaying()
     }
 
     fn size_hint(&self) -> SizeHint {

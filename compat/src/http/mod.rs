@@ -14,6 +14,7 @@
 //! - Memory per connection is bounded: headers have a size limit, and bodies are streamed with backpressure.
 //! - Dropping a response body, for example because the client disconnected, cancels the work that produces it.
 
+pub mod admission;
 pub mod attentive;
 pub mod auth;
 pub mod client;
@@ -32,6 +33,7 @@ pub mod tls;
 pub(crate) mod access;
 mod client_error;
 mod conn_limit;
+mod cutoff;
 mod exchange;
 mod head;
 mod media_type;
@@ -40,6 +42,7 @@ mod paced;
 mod pool;
 mod redact;
 mod refusal;
+pub(crate) mod relay;
 mod stream;
 mod tls_hello;
 mod upstream;
@@ -55,6 +58,7 @@ use std::io;
 
 use multiaddr::{Multiaddr, Protocol};
 
+pub(crate) use self::cutoff::Cutoff;
 pub(crate) use self::stream::writes_through;
 use crate::go::system::error_text;
 /// Alias of [`error_text`], kept for code that uses the former name.

@@ -17,6 +17,7 @@ use crate::api::{self, ErrorKind, Items, LocalBlocks, PREFERS_REASONS};
 use crate::go::json;
 use crate::go::quote::quote;
 use crate::http::multipart::Multipart;
+use crate::http::relay::{Relay, prefers};
 use crate::http::respond::{
     self, Body, BodyError, Lines, MAX_COLLECTED_BYTES, Response, X_STREAM_ERROR, header_safe,
 };
@@ -48,7 +49,7 @@ pub(super) async fn add(call: Call) -> Answer {
         }
     };
     let mut outputs: Items<AddedOutput> = events.map(|event| Ok(event?.output)).boxed();
-    if !prefers_reasons(&head.headers) {
+    if !prefers(&head.headers, PREFERS_REASONS) {
         outputs = api::without_reasons(outputs);
     }
     let mut response = if !is_streamed {
@@ -58,9 +59,13 @@ pub(super) async fn add(call: Call) -> Answer {
         // of "100 Continue".
         streamed(None, outputs)
     } else {
-        // A client error that occurs before the first result gets a normal error response.
+        // A client error that occurs before the first result gets a normal error response. So does any other error, if
+        // a reverse proxy would drop the trailer.
+        let hides_errors = head.extensions.get::<Relay>().is_some_and(|relay| relay.hides_errors);
         match outputs.next().await {
-            Some(Err(error)) if error.kind == ErrorKind::BadRequest => return Err(error.into()),
+            Some(Err(error)) if hides_errors || error.kind == ErrorKind::BadRequest => {
+                return Err(error.into());
+            }
             first => streamed(Some(first), outputs),
         }
     };
@@ -70,12 +75,6 @@ pub(super) async fn add(call: Call) -> Answer {
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
     response.extensions_mut().insert(ReplacesConfigured);
     Ok(response)
-}
-
-/// Returns whether the client sent `Prefer: reasons` to request details in error messages.
-fn prefers_reasons(headers: &HeaderMap) -> bool {
-    let preferred = headers.get_all("prefer").into_iter().filter_map(|value| value.to_str().ok());
-    preferred.flat_map(|value| value.split(',')).any(|one| one.trim().eq_ignore_ascii_case(PREFERS_REASONS))
 }
 
 /// Builds a response that streams the results of an add request. Any error is reported in the HTTP trailer.

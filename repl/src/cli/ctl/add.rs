@@ -86,6 +86,7 @@ pub(super) async fn add(request: &Request<'_>, output: &mut Output<'_>) -> Resul
     let quiet = flags.bool("quiet") || is_last_only;
     let is_buffered = flags.bool("no-stream");
     let is_car = flags.string("format") == "car";
+    // Nothing is printed before the upload has succeeded, because scripts take a CID as proof that it is pinned.
     let mut buffered: Vec<Added> = Vec::new();
     // `--wait` waits for the last root, for all roots of a CAR file, or for all shards and the cluster DAG of a sharded
     // add.
@@ -109,10 +110,8 @@ pub(super) async fn add(request: &Request<'_>, output: &mut Output<'_>) -> Resul
                     if !is_shard_metadata {
                         buffered = vec![added];
                     }
-                } else if is_buffered {
-                    buffered.push(added);
                 } else {
-                    output.show(&added)?;
+                    buffered.push(added);
                 }
             }
             Err(error) => result = Err(Failure::from(error)),
@@ -121,13 +120,11 @@ pub(super) async fn add(request: &Request<'_>, output: &mut Output<'_>) -> Resul
     if let Some(bar) = bar {
         bar.finish_and_clear();
     }
-    // Print the items that were added even if the upload then failed.
-    match &buffered[..] {
-        [] => {}
-        [last] if !is_buffered => output.show(last)?,
-        all => output.list(Some(all))?,
-    }
     result?;
+    match is_buffered {
+        true => output.list(Some(&buffered[..]))?,
+        false => buffered.iter().try_for_each(|added| output.show(added))?,
+    }
     if flags.bool("wait") {
         let timeout = flags.duration("wait-timeout").to_std();
         let (client, requested) = (&request.client, params.options.replication_factor_min);

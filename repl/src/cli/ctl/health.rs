@@ -3,6 +3,7 @@
 use std::io::Write as _;
 
 use cluster_compat::go::system::error_text;
+use cluster_compat::types::GlobalRepoGc;
 
 use super::graph::dot;
 use super::output::{Failure, Output};
@@ -62,7 +63,24 @@ pub(super) async fn assume_synced(request: &Request<'_>, output: &mut Output<'_>
 
 /// Runs the `ipfs gc` command.
 pub(super) async fn gc(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
-    output.show(&request.client.repo_gc(request.local()).await?)
+    let gc = request.client.repo_gc(request.local()).await?;
+    output.show(&gc)?;
+    check_gc(&gc)
+}
+
+/// Fails if the garbage collection failed on a peer, entirely or for some blocks.
+fn check_gc(gc: &GlobalRepoGc) -> Result<(), Failure> {
+    let failed = gc
+        .peer_map
+        .values()
+        .filter(|peer| !peer.error.is_empty() || peer.keys.iter().flatten().any(|key| !key.error.is_empty()));
+    match failed.count() {
+        0 => Ok(()),
+        n => Err(Failure::new(
+            "collecting garbage",
+            format!("{n} of {} peers reported errors", gc.peer_map.len()),
+        )),
+    }
 }
 
 /// Creates or truncates a file and writes `content` to it.
