@@ -172,6 +172,11 @@ pub(crate) fn has_database(config: &config::Config) -> bool {
     store::exists(&data::path(config))
 }
 
+/// Checks and opens the database as a start would. The caller holds the lock of the configuration directory.
+pub(crate) fn check_start(config: &config::Config) -> Result<(), store::Error> {
+    data::check(config, Scope::Start).and_then(|()| data::open(config)).map(drop)
+}
+
 /// Replaces the pinset of a stopped CRDT peer with pins read as JSON. See [`import`].
 pub(crate) fn import_crdt(
     config: &config::Config,

@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 use node::keystore::{KeyFormat, Keystore, MAX_KEY_BYTES, PrivateKey};
 
 use super::Context;
+use super::owner::as_caller;
 use crate::cli::exit::{Failure, failed, print};
 use crate::cli::table::{Command, Flag, Run};
 
@@ -110,7 +111,7 @@ fn export(keystore: &Keystore, run: &Run) -> Result<String, String> {
         "" => PathBuf::from(format!("{}.{extension}", name.replace('/', "_"))),
         path => PathBuf::from(path),
     };
-    write_private(&path, &bytes).map_err(|cause| match cause.kind() {
+    as_caller(|| write_private(&path, &bytes)).map_err(|cause| match cause.kind() {
         ErrorKind::AlreadyExists => format!("{} exists; name another file with --output", path.display()),
         _ => format!("{}: {cause}", path.display()),
     })?;
@@ -126,7 +127,8 @@ fn write_private(path: &Path, bytes: &[u8]) -> io::Result<()> {
 fn import(keystore: &Keystore, run: &Run) -> Result<String, String> {
     let [name, path] = &run.args[..] else { return Err("give a name for the key, and its file".into()) };
     let (name, format, mut bytes) = (name.to_string_lossy(), key_format(run)?, Vec::new());
-    let read = File::open(path).and_then(|file| file.take(MAX_KEY_BYTES as u64).read_to_end(&mut bytes));
+    let read = as_caller(|| File::open(path))
+        .and_then(|file| file.take(MAX_KEY_BYTES as u64).read_to_end(&mut bytes));
     read.map_err(|cause| format!("{}: {cause}", path.display()))?;
     let key = PrivateKey::decode(&bytes, format).map_err(|cause| format!("{}: {cause}", path.display()))?;
     keystore.insert(&name, &key).map_err(|cause| cause.to_string())?;

@@ -13,11 +13,13 @@ mod invitation;
 mod invite;
 mod key;
 mod node;
+mod owner;
 mod prompt;
 mod run;
 mod shell;
 mod state;
 mod storage;
+mod system;
 mod up;
 
 use std::ffi::OsString;
@@ -129,11 +131,11 @@ fn start(run: &Run, env: &dyn Fn(&str) -> Option<String>) -> Result<(), Failure>
         "" if run.path == ["demo"] => "error",
         levels => levels,
     };
-    let folder = paths::absolute(run.globals.string("config"));
+    let context = context(run);
     let has_shell = run.path == ["daemon"] && run.flags.bool("shell");
-    let log_env = |name: &str| match (env(name), name, &folder) {
+    let log_env = |name: &str| match (env(name), name, &context) {
         // The shell uses the terminal, so the log goes to a file.
-        (None, "GOLOG_FILE", Ok(folder)) if has_shell => Some(shell::log_file(folder)),
+        (None, "GOLOG_FILE", Ok(context)) if has_shell => Some(shell::log_file(&context.folder)),
         (value, ..) => value,
     };
     let log = LogArgs { program: Program::Service, levels, debug: run.globals.bool("debug"), env: &log_env };
@@ -144,10 +146,20 @@ fn start(run: &Run, env: &dyn Fn(&str) -> Option<String>) -> Result<(), Failure>
         exit::print(&version(&run.flags));
         return Ok(());
     }
-    let folder = folder.map_err(failed("finding the configuration folder"))?;
-    let context = Context { folder, env: Env::process() };
+    let context = context?;
     let runtime = tokio::runtime::Runtime::new().map_err(failed("starting the runtime"))?;
     runtime.block_on(dispatch(&context, run))
+}
+
+/// Finds the configuration directory, and makes root act as its owner. No other thread may exist yet.
+fn context(run: &Run) -> Result<Context, Failure> {
+    let folder = paths::absolute(run.globals.string("config"));
+    let folder = folder.map_err(failed("finding the configuration folder"))?;
+    let (context, is_service) = system::context(folder, run.globals.is_set("config"), &run.path)?;
+    if !matches!(run.path[..], ["demo" | "version"]) {
+        owner::assume(&context.folder, is_service, &run.path)?;
+    }
+    Ok(context)
 }
 
 async fn dispatch(context: &Context, run: &Run) -> Result<(), Failure> {

@@ -7,9 +7,11 @@ use std::path::{Path, PathBuf};
 
 use cluster_compat::backup::may_hold_pins;
 use cluster_compat::config::{Config, Consensus, go_error};
+use cluster_compat::file::open_private;
 use cluster_compat::types::{PeerId, parse_peer_id};
 use state::consensus::Overrides;
 
+use super::owner::as_caller;
 use super::{Context, prompt, release_lock};
 use crate::cli::exit::{Failure, failed, print};
 use crate::cli::table::Run;
@@ -28,7 +30,8 @@ pub(super) async fn export(context: &Context, run: &Run) -> Result<(), Failure> 
         let mut source = Exported::open(&config)?;
         let file = run.flags.string("file");
         let is_empty = source.is_empty().map_err(failed(operation))?;
-        if is_empty && !run.flags.bool("allow-empty") && may_hold_pins(Path::new(file)) {
+        let holds_pins = || as_caller(|| Ok(may_hold_pins(Path::new(file)))).map_err(failed(operation));
+        if is_empty && !run.flags.bool("allow-empty") && holds_pins()? {
             let cause = format!(
                 "the pinset is empty, so {file} was not replaced; choose another file, or use --allow-empty"
             );
@@ -39,7 +42,7 @@ pub(super) async fn export(context: &Context, run: &Run) -> Result<(), Failure> 
             && !peer.is_synced().map_err(failed(operation))?
         {
             let cause = "this peer has not received the pinset since its state was created or cleaned";
-            if may_hold_pins(Path::new(file)) {
+            if holds_pins()? {
                 return Err(Failure::new(
                     operation,
                     format!("{cause}, so {file} was not replaced; choose another file"),
@@ -48,7 +51,7 @@ pub(super) async fn export(context: &Context, run: &Run) -> Result<(), Failure> 
             tracing::warn!(target: "service", "{cause}, so the export may be incomplete");
         }
         let n_pins = source.write(output(file)?).map_err(failed(operation))?;
-        sync_output(Path::new(file)).map_err(failed(operation))?;
+        as_caller(|| sync_output(Path::new(file))).map_err(failed(operation))?;
         tracing::info!(target: "service", n_pins, "state successfully exported");
         Ok(())
     };
@@ -224,9 +227,9 @@ fn open_to_write(config: &Config) -> Result<Offline, Failure> {
 }
 
 fn open_import(path: &Path) -> Result<File, Failure> {
-    let file = File::open(path)
+    let file = as_caller(|| File::open(path))
         .map_err(|reason| Failure::new("reading import file", go_error("open", path, &reason)))?;
-    if path.is_dir() {
+    if file.metadata().is_ok_and(|file| file.is_dir()) {
         return Err(Failure::new("importing state", format!("read {}: is a directory", path.display())));
     }
     Ok(file)
@@ -237,7 +240,7 @@ fn output(path: &str) -> Result<Box<dyn Write>, Failure> {
     if path.is_empty() {
         return Ok(Box::new(BufWriter::with_capacity(OUTPUT_BUFFER_BYTES, std::io::stdout())));
     }
-    let created = File::create(path);
+    let created = as_caller(|| open_private(File::options().write(true).truncate(true), Path::new(path)));
     let file = created
         .map_err(|reason| Failure::new("creating output file", go_error("open", Path::new(path), &reason)))?;
     Ok(Box::new(BufWriter::with_capacity(OUTPUT_BUFFER_BYTES, file)))

@@ -6,6 +6,7 @@
 use std::io::Read as _;
 
 use cluster_compat::config::{Config, Consensus, Embedded, Engine, Env};
+use cluster_compat::http::cors::NO_ORIGIN;
 use cluster_compat::text;
 use cluster_compat::types::{Multiaddr, PeerId, parse_multiaddr};
 use libp2p::multiaddr::Protocol;
@@ -91,7 +92,8 @@ fn create(context: &Context, request: &Request) -> Result<(), Failure> {
     let invitation = request.invitation.as_ref();
     let consensus = invitation.map(|invitation| invitation.consensus).or(request.consensus);
     let mut config = Config::defaults(consensus.unwrap_or(Consensus::Crdt), Engine::Pebble, &context.folder);
-    recommend(&mut config);
+    let hosts = own_hosts(&config);
+    recommend(&mut config, &hosts);
     match &request.kubo {
         Some(addr) => {
             config.ipfshttp.node_multiaddress = addr.clone();
@@ -101,6 +103,8 @@ fn create(context: &Context, request: &Request) -> Result<(), Failure> {
             init::embed(&mut config);
             config.blockstore.present = true;
             config.blockstore.auto_gc = true;
+            config.network.present = true;
+            config.network.gateway_allowed_origins = vec![NO_ORIGIN.to_owned()];
         }
     }
     if let Some(invitation) = invitation {
@@ -125,6 +129,10 @@ fn create(context: &Context, request: &Request) -> Result<(), Failure> {
     if key.is_some() && config.embedded.bootstrap == Embedded::default().bootstrap {
         config.embedded.bootstrap.clear();
     }
+    // A public gateway serves DNSLink websites under any name, and has nothing to hide from a rebound page.
+    if key.is_some() && config.network.gateway_allowed_hosts.is_empty() {
+        config.network.gateway_allowed_hosts = hosts;
+    }
     let listeners = &mut config.embedded.swarm_listen_multiaddress;
     if key.is_some() && *listeners == Embedded::default().swarm_listen_multiaddress {
         // Private networks have no QUIC.
@@ -142,16 +150,24 @@ fn create(context: &Context, request: &Request) -> Result<(), Failure> {
 }
 
 /// Applies the settings in which `up` differs from `init` to a default configuration.
-fn recommend(config: &mut Config) {
+fn recommend(config: &mut Config, hosts: &[String]) {
     config.cluster.disable_repinning = false;
     "kubo".clone_into(&mut config.ipfsproxy.mode);
-    // The default peer name is the machine's host name. IP addresses are always allowed.
-    let mut hosts = vec!["localhost".to_owned(), config.cluster.peername.clone()];
+    config.restapi.allowed_hosts = hosts.to_vec();
+    config.pinsvcapi.allowed_hosts = hosts.to_vec();
+    config.ipfsproxy.allowed_hosts = hosts.to_vec();
+    config.restapi.cors_allowed_origins = vec![NO_ORIGIN.to_owned()];
+    config.pinsvcapi.cors_allowed_origins = vec![NO_ORIGIN.to_owned()];
+    config.ipfsproxy.cors_allowed_origins = vec![NO_ORIGIN.to_owned()];
+}
+
+/// Returns the names by which clients may address a new peer. IP addresses are always allowed.
+fn own_hosts(defaults: &Config) -> Vec<String> {
+    // The default peer name is the machine's host name.
+    let mut hosts = vec!["localhost".to_owned(), defaults.cluster.peername.clone()];
     hosts.retain(|host| is_host_name(host));
     hosts.dedup();
-    config.restapi.allowed_hosts.clone_from(&hosts);
-    config.pinsvcapi.allowed_hosts.clone_from(&hosts);
-    config.ipfsproxy.allowed_hosts = hosts;
+    hosts
 }
 
 impl Request {
@@ -294,7 +310,8 @@ fn read_token(flags: &Values, env: &Env) -> Result<Option<String>, String> {
         (None, Some(path)) => {
             // The limit leaves space for the rest of the line that `invite` prints.
             let (mut bytes, limit) = (Vec::new(), 2 * invitation::MAX_BYTES as u64);
-            match std::fs::File::open(path).and_then(|file| file.take(limit).read_to_end(&mut bytes)) {
+            let file = super::owner::as_caller(|| std::fs::File::open(path));
+            match file.and_then(|file| file.take(limit).read_to_end(&mut bytes)) {
                 Ok(_) => Ok(Some(String::from_utf8_lossy(&text::to_utf8(bytes)).into_owned())),
                 Err(_) if path.contains(invitation::PREFIX) => {
                     Err("a token was given in place of a file name; use --join or IPFS_CLUSTER_JOIN".into())
@@ -332,6 +349,9 @@ fn summary(config: &Config, peer: PeerId, has_key: bool, invitation: Option<&Inv
         (-1, _) => "Every peer stores every pin.".to_owned(),
         (min, max) => format!("Each pin is stored on at least {min} and at most {max} peers."),
     });
+    if config.cluster.disable_repinning {
+        lines.push("Repair is off. To turn it on, set cluster.disable_repinning to false.".to_owned());
+    }
     let is_restricted = config.consensus() == Some(Consensus::Crdt) && !config.crdt.trust_all;
     if let Some(invitation) = invitation {
         // These settings may change after the join, so a difference must not prevent a restart.

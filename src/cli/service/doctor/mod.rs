@@ -1,10 +1,13 @@
 //! The `doctor` command: checks a running or stopped peer, and prints a fix for each problem.
 //!
-//! `local` checks this machine, `go_data` the files of a Go peer, `members` the other peers, `daemons` their IPFS
-//! daemons, `dht` the embedded node's connection to the public DHT, and `probe` one address. No check takes the
-//! directory's lock. With `--cid`, `public` runs instead of these checks.
+//! `local` checks this machine, `browsers` what web pages can read,
+//! `database` the peer's files, `go_data` those of a Go peer, `members` the other peers,
+//! `daemons` their IPFS daemons, `dht` the embedded node's connection to the public DHT, and `probe` one address. Only
+//! `database` takes the directory's lock. With `--cid`, `public` runs instead of these checks.
 
+mod browsers;
 mod daemons;
+mod database;
 mod dht;
 mod go_data;
 mod local;
@@ -120,6 +123,7 @@ async fn examine(context: &Context, cid: Option<Cid>, report: &mut Report) {
         return public::check(&config, cid, report).await;
     }
     report.add(local::configuration(&config, &path));
+    report.add(browsers::check(&config));
     let is_running = match Lock::is_held(&context.folder) {
         Ok(is_running) => is_running,
         Err(cause) => {
@@ -131,6 +135,7 @@ async fn examine(context: &Context, cid: Option<Cid>, report: &mut Report) {
     report.add([Finding::ok("peer", format!("{} is {state}", identity.id))]);
     report.add(local::ports(&config, identity.id, is_running).await);
     report.add(local::disks(&config));
+    report.add(database::check(&config, is_running));
     report.add(go_data::check(&config, is_running));
     report.add(local::daemon(&config, is_running).await);
     report.add([local::privacy(&config, is_running)]);

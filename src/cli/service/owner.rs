@@ -1,0 +1,98 @@
+//! Makes root act as the user who owns the peer, so that `sudo` leaves no files that the peer cannot open.
+//!
+//! The process changes its user before it starts other threads, which inherit the change. It keeps root as its saved
+//! user ID, and uses that only to open the files that the command line names.
+
+use std::io;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use rustix::fs::Access;
+use rustix::process::{Gid, Uid, getegid, geteuid, getuid};
+
+use crate::cli::exit::{Failure, print_error};
+
+const OPERATION: &str = "acting as the owner of the configuration folder";
+
+/// Whether root started the process, which now runs as another user.
+static HAS_SWITCHED: AtomicBool = AtomicBool::new(false);
+
+/// If the process runs as root and another user owns the peer in `folder`, continues as that user. `is_service` says
+/// that the directory is that of the systemd unit. Must be called before the process starts threads.
+pub(super) fn assume(folder: &Path, is_service: bool, command: &[&str]) -> Result<(), Failure> {
+    if !geteuid().is_root() {
+        return Ok(());
+    }
+    // The identity shows who created the peer. Root may run its own peer in a volume that another user owns.
+    let identity = folder.join("identity.json").metadata().ok().filter(|_| !is_service);
+    let Some(owner) = identity.or_else(|| folder.metadata().ok()).filter(|owner| owner.uid() != 0) else {
+        return Ok(());
+    };
+    let (uid, gid, directory) = (owner.uid(), owner.gid(), folder.display());
+    let failed = |cause: io::Error| {
+        Failure::new(OPERATION, format!("{cause}; run the command as user {uid}, who owns {directory}"))
+    };
+    let (root_gid, root_groups) = (getegid(), rustix::process::getgroups().unwrap_or_default());
+    set_groups(Gid::from_raw(gid), &[]).and_then(|()| set_user(Uid::from_raw(uid))).map_err(failed)?;
+    // `doctor` reports such files itself.
+    let Some(path) = first_inaccessible(folder).filter(|_| command != ["doctor"]) else {
+        HAS_SWITCHED.store(true, Ordering::Relaxed);
+        return Ok(());
+    };
+    let problem = format!(
+        "user {uid} owns the peer, but cannot use {}. Run `chown -R USER: {directory}` with the user that runs the peer",
+        path.display()
+    );
+    if is_service && command != ["state", "export"] || matches!(command, ["state", "import" | "cleanup"]) {
+        return Err(Failure::new(OPERATION, problem));
+    }
+    // Root may always have run this peer, which must continue to work.
+    print_error(&format!("Warning: continuing as root, because {problem}.\n"));
+    set_user(Uid::ROOT).and_then(|()| set_groups(root_gid, &root_groups)).map_err(failed)
+}
+
+/// Runs `open` with the rights of the user who started the process. It is for files that the command line names.
+pub(super) fn as_caller<T>(open: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+    if !HAS_SWITCHED.load(Ordering::Relaxed) {
+        return open();
+    }
+    let owner = getuid();
+    set_user(Uid::ROOT)?;
+    let result = open();
+    set_user(owner)?;
+    result
+}
+
+/// Returns the first of a peer's main files and directories that exists, and that the current user cannot use.
+fn first_inaccessible(folder: &Path) -> Option<PathBuf> {
+    let (read, write) = (Access::READ_OK, Access::READ_OK | Access::WRITE_OK);
+    let needs =
+        [("", write), ("service.json", read), ("identity.json", read), ("lmdb", write), ("raft", write)];
+    needs.into_iter().find_map(|(name, access)| {
+        let path = folder.join(name);
+        (rustix::fs::access(&path, access) == Err(rustix::io::Errno::ACCESS)).then_some(path)
+    })
+}
+
+/// Sets the real and effective user of this thread and of those that it starts.
+#[cfg(target_os = "linux")]
+fn set_user(uid: Uid) -> io::Result<()> {
+    Ok(rustix::thread::set_thread_res_uid(uid, uid, Uid::ROOT)?)
+}
+
+#[cfg(target_os = "linux")]
+fn set_groups(gid: Gid, supplementary: &[Gid]) -> io::Result<()> {
+    rustix::thread::set_thread_groups(supplementary)?;
+    Ok(rustix::thread::set_thread_res_gid(gid, gid, gid)?)
+}
+
+#[cfg(not(target_os = "linux"))]
+fn set_user(_: Uid) -> io::Result<()> {
+    Err(io::ErrorKind::Unsupported.into())
+}
+
+#[cfg(not(target_os = "linux"))]
+fn set_groups(_: Gid, _: &[Gid]) -> io::Result<()> {
+    Err(io::ErrorKind::Unsupported.into())
+}
