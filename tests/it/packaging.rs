@@ -189,6 +189,9 @@ fn debian_package_contains_binaries_unit_and_scripts() {
         "usr/share/bash-completion/completions/ipfs-cluster-ctl",
         "usr/share/man/man1/ipfs-cluster-follow.1.gz",
         "system/ipfs-cluster.service",
+        "usr/share/ipfs-cluster/monitoring/alerts.yaml",
+        "usr/share/ipfs-cluster/monitoring/grafana.json",
+        "usr/share/ipfs-cluster/proxy/nginx.conf",
         "docs/how-to/migrate.md",
         "docs/reference/commands/ctl.md",
     ] {
@@ -220,41 +223,36 @@ fn symlink_name_selects_the_program() {
     }
 }
 
-/// Returns the value of a key in the systemd unit, with `$$` unescaped as systemd does.
-fn unit_value(key: &str) -> String {
+/// Runs the unit's `ExecStart` with stubs, and returns the arguments of the service.
+fn start_unit(image: &Image, env: &[(&str, &str)]) -> String {
     let unit = std::fs::read_to_string(repo_root().join("packaging/systemd/ipfs-cluster.service")).unwrap();
-    let line = unit.lines().find_map(|line| line.strip_prefix(key)?.strip_prefix('=')).unwrap();
-    line.replace("$$", "$")
+    let unit = unit.replace("\\\n", " ").replace("$$", "$");
+    let command = unit.lines().find_map(|line| line.strip_prefix("ExecStart=")).unwrap();
+    let command = command.replace("/usr/bin/", &format!("{}/", image.bin().display()));
+    let (shell, line) = command.split_once(" -c ").unwrap();
+    let mut start = Command::new(shell);
+    start.args(["-c", line.trim_matches('\'')]).env_clear().envs(env.iter().copied());
+    assert!(
+        start.env("PATH", image.bin()).env("IPFS_CLUSTER_PATH", image.data()).status().unwrap().success()
+    );
+    image.calls().concat().replace("ipfs-cluster-service ", "")
 }
 
 #[test]
-fn systemd_unit_initialises_an_embedded_node_if_kubo_is_absent() {
-    if std::net::TcpStream::connect("127.0.0.1:5001").is_ok() {
-        skip("a daemon runs on this machine");
-        return;
-    }
+fn systemd_unit_creates_a_private_peer_unless_told_otherwise() {
     let image = Image::new(1000);
-    let command = unit_value("ExecStartPre").replace("/usr/bin/", &format!("{}/", image.bin().display()));
-    let (shell, line) = command.split_once(" -c ").unwrap();
-    let line = line.trim_matches('\'');
-    let run = |kubo: Option<&str>| {
-        let mut start = Command::new(shell);
-        start.args(["-c", line]).env_clear().env("PATH", image.bin()).env("IPFS_CLUSTER_PATH", image.data());
-        if let Some(address) = kubo {
-            start.env("CLUSTER_IPFSHTTP_NODEMULTIADDRESS", address);
-        }
-        let done = start.output().unwrap();
-        assert!(done.status.success(), "{}", text(&done.stderr));
-        image.calls()
-    };
-    let without = run(None);
-    assert_eq!(without, ["ipfs-cluster-service [init] [--embedded]"]);
-    assert!(run(Some("/ip4/10.0.0.1/tcp/5001")).is_empty());
-    std::fs::write(image.data().join("service.json"), "{}").unwrap();
-    assert!(run(None).is_empty(), "a configuration stays as it is");
-    std::fs::remove_file(image.data().join("service.json")).unwrap();
+    for name in ["IPFS_CLUSTER_JOIN", "IPFS_CLUSTER_JOIN_FILE", "CLUSTER_IPFSHTTP_NODEMULTIADDRESS"] {
+        assert_eq!(start_unit(&image, &[(name, "x")]), "[up]");
+    }
+    let flags = ("IPFS_CLUSTER_UP_FLAGS", "--private=false --storage 1GB");
+    assert_eq!(start_unit(&image, &[flags]), "[up] [--private] [--private=false] [--storage] [1GB]");
+    assert_eq!(start_unit(&image, &[(flags.0, "--kubo x")]), "[up] [--kubo] [x]");
+    match std::net::TcpStream::connect("127.0.0.1:5001") {
+        Ok(_) => skip("a daemon runs on this machine"),
+        Err(_) => assert_eq!(start_unit(&image, &[]), "[up] [--private]"),
+    }
     image.stub("ipfs", "");
-    assert!(run(None).is_empty(), "an installed Kubo is used");
+    assert_eq!(start_unit(&image, &[]), "[up] [--kubo] [/ip4/127.0.0.1/tcp/5001]");
 }
 
 #[test]
@@ -273,21 +271,13 @@ fn entrypoint_leaves_the_configuration_to_up_and_never_traces_a_token() {
 }
 
 #[test]
-fn systemd_unit_joins_if_it_has_a_token() {
+fn systemd_unit_keeps_the_settings_of_an_existing_peer() {
     let image = Image::new(1000);
-    let run = |key: &str, env: &[(&str, &str)]| {
-        let command = unit_value(key).replace("/usr/bin/", &format!("{}/", image.bin().display()));
-        let (shell, line) = command.split_once(" -c ").unwrap();
-        let mut start = Command::new(shell);
-        start.args(["-c", line.trim_matches('\'')]).env_clear().envs(env.iter().copied());
-        assert!(start.env("IPFS_CLUSTER_PATH", image.data()).status().unwrap().success());
-        image.calls()
-    };
-    assert_eq!(run("ExecStart", &[]), ["ipfs-cluster-service [daemon] [--init]"]);
-    for token in [("IPFS_CLUSTER_JOIN", "join1_x"), ("IPFS_CLUSTER_JOIN_FILE", "/token")] {
-        assert!(run("ExecStartPre", &[token]).is_empty());
-        assert_eq!(run("ExecStart", &[token]), ["ipfs-cluster-service [up]"]);
-    }
+    std::fs::write(image.data().join("service.json"), "{}").unwrap();
+    let kubo = ("CLUSTER_IPFSHTTP_NODEMULTIADDRESS", "x");
+    assert_eq!(start_unit(&image, &[("IPFS_CLUSTER_UP_FLAGS", "--private")]), "[up]");
+    assert_eq!(start_unit(&image, &[kubo]), "[daemon]");
+    assert_eq!(start_unit(&image, &[kubo, ("IPFS_CLUSTER_JOIN", "join1_x")]), "[up]");
 }
 
 #[test]
