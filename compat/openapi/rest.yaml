@@ -1497,6 +1497,7 @@ components:
         created_at: { $ref: "#/components/schemas/Time" }
         expires_at: { type: string, format: date-time, nullable: true }
         revoked_at: { type: string, format: date-time, nullable: true }
+        created_by: { type: string, description: "Only in the list of tokens, if known: user:NAME, token:NAME or anonymous" }
     BackupHeader:
       type: object
       required: [ipfs_cluster_backup, peer, created_at, warning]

@@ -10,10 +10,12 @@
 //!   before routing, so a request that matches no route is checked too.
 //! - An API without configured credentials gives anonymous callers full access. Even on such an API, a request that
 //!   presents a scoped token is limited to the token's scope.
+//! - A request with a scoped token ends when the token is revoked or expires, whatever state the request is in.
+//! - The guard removes the query parameter `api-auth`, so that no handler can pass it on.
 //! - Secrets are compared by digest and in constant time, to prevent timing attacks.
 
 pub use crate::http::access::{
-    Caller, Guard, Permission, Refusal, Reject, Secret, command_scope, redact, rpc_commands, rpc_permission,
-    rpc_refusal,
+    Caller, Guard, Permission, Refusal, Reject, Secret, command_scope, is_host_allowed, redact,
+    requested_host, rpc_commands, rpc_permission, rpc_refusal,
 };
 pub(crate) use crate::http::access::{host_layer, is_cross_origin};

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use futures::future;
+use futures::future::{self, BoxFuture};
 use futures::stream::{self, BoxStream, StreamExt};
 
 pub use self::error::{
@@ -25,9 +25,10 @@ use crate::go::time::Duration;
 use crate::types::{
     About, Activity, AddParams, AddedOutput, Alert, AuditRow, Bandwidths, Cid, ConnectGraph, CreatedToken,
     Drain, EventBatch, Fetching, FileMetadata, GlobalPinInfo, GlobalRepoGc, HealthSummary, Id, ImportEvent,
-    ImportOptions, IpfsRepoStat, Maintenance, Metric, MissingPeer, MoveProgress, NOT_UTF8, Orphan, Page,
-    Party, PeerId, Pin, PinAtRisk, PinEdit, PinMove, PinOptions, PinQuery, PinTypes, RaftHealth, RemovedPin,
-    RestoredPin, Revocation, Shortlist, Summary, Token, TokenRequest, TrackerStatus, Version, Why,
+    ImportOptions, IpfsRepoStat, ListedToken, Maintenance, Metric, MissingPeer, MoveProgress, NOT_UTF8,
+    Orphan, Page, Party, PeerId, Pin, PinAtRisk, PinEdit, PinMove, PinOptions, PinQuery, PinTypes,
+    RaftHealth, RemovedPin, RestoredPin, Revocation, Shortlist, Summary, Token, TokenRequest, TrackerStatus,
+    Version, Why,
 };
 
 /// Strips the appended causes from the error messages of an add request, because the Go implementation sends none.
@@ -481,6 +482,16 @@ pub trait ClusterApi: Send + Sync + 'static {
         no_tokens()
     }
 
+    /// Creates a scoped token and records its creator. The default implementation calls `create_token`.
+    async fn create_token_as(&self, request: TokenRequest, _creator: &str) -> Result<CreatedToken> {
+        self.create_token(request).await
+    }
+
+    /// Like [`ClusterApi::tokens`], with the creator of each token. The default implementation knows no creators.
+    async fn listed_tokens(&self) -> Result<Vec<ListedToken>> {
+        Ok(self.tokens().await?.into_iter().map(|token| ListedToken::new(token, String::new())).collect())
+    }
+
     /// Revokes the tokens that have the given name, ID or secret.
     async fn revoke_token(&self, _name_or_id: &str) -> Result<Revocation> {
         no_tokens()
@@ -489,6 +500,12 @@ pub trait ClusterApi: Send + Sync + 'static {
     /// Verifies the secret of a scoped token and returns a session for the token.
     async fn authenticate(&self, _secret: &str) -> Result<Session> {
         no_tokens()
+    }
+
+    /// On the API of a [`Session`], waits until its token is revoked or expires, and returns the message for the client.
+    /// The HTTP servers then end the session's request. The default implementation waits forever.
+    fn session_ended(&self) -> BoxFuture<'static, String> {
+        Box::pin(future::pending())
     }
 
     /// Records that a client with a scoped token sent a request that may change state. The argument is the HTTP method
@@ -521,6 +538,11 @@ pub trait ClusterApi: Send + Sync + 'static {
         _upload: Box<dyn Upload>,
     ) -> Items<ImportEvent> {
         not_offered("keeping the options of a pin")
+    }
+
+    /// Returns the admission control that the HTTP APIs apply to their requests, if there is any.
+    fn admission(&self) -> Option<Arc<crate::http::admission::Admission>> {
+        None
     }
 
     /// Like [`add`](Self::add), with the options of Kubo's `add` that [`AddParams`] lacks. The default implementation

@@ -1,11 +1,15 @@
-//! Atomic and durable replacement of files.
+//! Atomic and durable replacement of files, and files that only their owner may read.
 
-use std::fs::{self, File};
+use std::fs::{self, File, OpenOptions, Permissions};
 use std::io::{self, BufWriter, ErrorKind, Write};
+use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
 /// Size of the write buffer.
 const BUFFER_BYTES: usize = 64 << 10;
+
+/// Mode of a file that only its owner may read and write.
+const PRIVATE_MODE: u32 = 0o600;
 
 /// A writer that replaces a file atomically. Data goes to a temporary file, so the target keeps its old content until
 /// [`AtomicFile::commit`]. Dropping the writer removes the temporary file. All methods perform blocking I/O.
@@ -18,6 +22,15 @@ pub struct AtomicFile {
 impl AtomicFile {
     /// Starts replacing `path`. A symbolic link is followed, and an existing file keeps its permissions.
     pub fn create(path: &Path) -> io::Result<Self> {
+        Self::start(path, false)
+    }
+
+    /// Like [`AtomicFile::create`], but with the permissions that [`open_private`] gives.
+    pub fn create_private(path: &Path) -> io::Result<Self> {
+        Self::start(path, true)
+    }
+
+    fn start(path: &Path, is_private: bool) -> io::Result<Self> {
         let target = fs::canonicalize(path).or_else(|_| std::path::absolute(path))?;
         let existing = fs::metadata(&target).ok();
         if existing.as_ref().is_some_and(|existing| !existing.is_file()) {
@@ -25,9 +38,12 @@ impl AtomicFile {
         }
         let mut temporary = target.clone().into_os_string();
         temporary.push(format!(".{:08x}.tmp", rand::random::<u32>()));
-        let file = BufWriter::with_capacity(BUFFER_BYTES, File::create_new(&temporary)?);
+        let mode = if is_private { PRIVATE_MODE } else { 0o666 };
+        let file = File::options().write(true).create_new(true).mode(mode).open(&temporary)?;
+        let file = BufWriter::with_capacity(BUFFER_BYTES, file);
         let this = Self { file, temporary: temporary.into(), target };
         if let Some(existing) = existing
+            && !(is_private && is_open_to_all(&existing))
             && existing.permissions() != this.file.get_ref().metadata()?.permissions()
         {
             this.file.get_ref().set_permissions(existing.permissions())?;
@@ -61,6 +77,23 @@ impl Drop for AtomicFile {
     }
 }
 
+/// Opens a file, or creates it with mode 0600. An existing file that is open to all users gets that mode too, but one
+/// that is shared only with a group keeps its mode. Performs blocking I/O.
+pub fn open_private(options: &mut OpenOptions, path: &Path) -> io::Result<File> {
+    let file = options.create(true).mode(PRIVATE_MODE).open(path)?;
+    // Devices and symbolic links keep their mode, because `/dev/stdout` leads to a file that belongs to the caller.
+    if fs::symlink_metadata(path).is_ok_and(|found| found.is_file() && is_open_to_all(&found))
+        && let Err(cause) = file.set_permissions(Permissions::from_mode(PRIVATE_MODE))
+    {
+        tracing::warn!("other users can open {}; run chmod 600 on it: {cause}", path.display());
+    }
+    Ok(file)
+}
+
+fn is_open_to_all(file: &fs::Metadata) -> bool {
+    file.permissions().mode() & 0o007 != 0
+}
+
 /// Syncs a directory's entries to disk, if the file system supports that. Performs blocking I/O.
 pub fn sync_directory(directory: &Path) -> io::Result<()> {
     match File::open(directory)?.sync_all() {
@@ -71,9 +104,28 @@ pub fn sync_directory(directory: &Path) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use std::os::unix::fs::{PermissionsExt as _, symlink};
+    use std::os::unix::fs::symlink;
 
     use super::*;
+
+    #[test]
+    fn private_file_is_closed_to_other_users_but_may_be_shared_with_a_group() {
+        let writers: [fn(&Path); 2] = [
+            |path| AtomicFile::create_private(path).unwrap().commit().unwrap(),
+            |path| drop(open_private(File::options().append(true), path).unwrap()),
+        ];
+        for write in writers {
+            let directory = tempfile::tempdir().unwrap();
+            let path = directory.path().join("file");
+            for (before, after) in [(None, 0o600), (Some(0o644), 0o600), (Some(0o640), 0o640)] {
+                if let Some(mode) = before {
+                    fs::set_permissions(&path, Permissions::from_mode(mode)).unwrap();
+                }
+                write(&path);
+                assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, after);
+            }
+        }
+    }
 
     #[test]
     fn file_changes_only_on_commit_and_keeps_symlink_and_permissions() {

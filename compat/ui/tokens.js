@@ -9,8 +9,9 @@ import { action, daysToHours, el, field, fill, formDialog, named, renewing, sure
 /** @param {import('./types.js').View} view */
 export function tokens({ root, signal }) {
   const secret = el('div', { role: 'status' });
-  const list = table('Tokens', ['Name', 'Scope', 'Created', 'Expires', 'Action'], (/** @type {Token} */ token) => token.id, (token) => [
-    named(token.name), token.scope, time(token.created_at), token.expires_at ? time(token.expires_at) : 'never',
+  const list = table('Tokens', ['Name', 'Scope', 'Created', 'Created by', 'Expires', 'Action'], (/** @type {Token} */ token) => token.id, (token) => [
+    named(token.name), token.scope, time(token.created_at), token.created_by ?? 'unknown',
+    token.expires_at ? time(token.expires_at) : 'never',
     token.revoked_at ? 'revoked' : action('Revoke', renew, () => revoke(token), 'danger'),
   ]);
   const renew = renewing(signal, 200, async () => {

@@ -21,6 +21,9 @@ pub struct Record {
     pub token: Token,
     /// SHA-256 of the token's secret, in hexadecimal.
     pub sha256: String,
+    /// Who created the token. Empty if that is unknown: earlier releases neither set this key nor pass it on.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub created_by: String,
 }
 
 /// The first message of a token exchange, sent by the initiator.

@@ -1,9 +1,12 @@
 //! Tests access control on peer processes: credentials, scopes, tokens, browsers and the pin size limit.
 
 mod browsers;
+mod credentials;
 mod daemons;
+mod fairness;
 mod limits;
 mod replication;
+mod revocation;
 mod scopes;
 
 use cluster_compat::testing::kubo::FakeKubo;

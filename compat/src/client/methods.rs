@@ -11,9 +11,9 @@ use crate::go::time::Duration;
 use crate::types::{
     About, Activity, AddParams, AddedOutput, Alert, AuditRow, Bandwidths, Cid, ConnectGraph, CreatedToken,
     Drain, EventBatch, EventFilter, Fetching, GlobalPinInfo, GlobalRepoGc, HealthSummary, Id, IpfsRepoStat,
-    Maintenance, Metric, MissingPeer, MoveProgress, Orphan, Page, PeerId, Pin, PinAtRisk, PinEdit, PinMove,
-    PinOptions, PinQuery, PinTypes, RaftHealth, RemovedPin, RestoredPin, Revocation, Summary, Token,
-    TokenRequest, TrackerStatus, Version, Why,
+    ListedToken, Maintenance, Metric, MissingPeer, MoveProgress, Orphan, Page, PeerId, Pin, PinAtRisk,
+    PinEdit, PinMove, PinOptions, PinQuery, PinTypes, RaftHealth, RemovedPin, RestoredPin, Revocation,
+    Summary, Token, TokenRequest, TrackerStatus, Version, Why,
 };
 
 /// Converts the errors in a stream from client errors to [`api::Error`].
@@ -248,6 +248,10 @@ impl ClusterApi for RestClient {
 
     async fn tokens(&self) -> Result<Vec<Token>> {
         Ok(RestClient::tokens(self).await?)
+    }
+
+    async fn listed_tokens(&self) -> Result<Vec<ListedToken>> {
+        Ok(RestClient::listed_tokens(self).await?)
     }
 
     async fn revoke_token(&self, name_or_id: &str) -> Result<Revocation> {

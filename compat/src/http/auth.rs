@@ -68,6 +68,11 @@ pub struct User {
 }
 
 impl User {
+    /// Returns the user's name in `basic_auth_credentials`.
+    pub(super) fn name(&self) -> &str {
+        &self.name
+    }
+
     /// Returns a JWT for this user. The token is deterministic and stays valid until the password changes.
     pub fn token(&self) -> String {
         let claims = match self.name.as_str() {

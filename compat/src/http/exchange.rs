@@ -3,13 +3,19 @@
 //! There is one [`Shared`] per connection, and one [`Exchange`] per request until its response is complete.
 
 use std::collections::VecDeque;
+use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicUsize, Ordering};
+use std::task::{Context, Poll};
 
 use bytes::Bytes;
 use futures::task::AtomicWaker;
 use parking_lot::Mutex;
 use tokio::time::Instant;
+
+use super::admission::ClientState;
+
+use super::cutoff::Cutoff;
 
 /// Temporary name for a `Trailer` header that hyper would drop. `wire` restores the real name.
 pub(super) const RENAMED_TRAILER: &str = "x-kept-trailer";
@@ -67,11 +73,25 @@ pub(super) struct Shared {
     pub(super) is_subscribed: AtomicBool,
     /// Whether at least one response has been completed on this connection.
     pub(super) has_been_served: AtomicBool,
+    /// Who the client is, and the capacity that its current request holds.
+    pub(super) admission: ClientState,
+    /// The cutoff of the latest request. It outlives the [`Exchange`], because a request body or an upgraded connection
+    /// can outlive the response. The lock is never held across an await.
+    cutoff: Mutex<Option<Cutoff>>,
 }
 
 impl Shared {
+    /// Fails if the latest request has lost its authorisation. Otherwise the task is woken when that happens.
+    pub(super) fn check_cutoff(&self, cx: &mut Context<'_>) -> io::Result<()> {
+        match self.cutoff.lock().as_ref().map(|cutoff| cutoff.poll_due(cx)) {
+            Some(Poll::Ready(reason)) => Err(io::Error::new(io::ErrorKind::PermissionDenied, reason)),
+            _ => Ok(()),
+        }
+    }
+
     /// Starts the [`Exchange`] for the next request that the service receives.
     pub(super) fn exchange(self: &Arc<Self>) -> Exchange {
+        *self.cutoff.lock() = None;
         let raw_target = self.targets.lock().pop_front().flatten();
         Exchange { shared: Arc::clone(self), raw_target }
     }
@@ -85,6 +105,22 @@ pub(super) struct Exchange {
 }
 
 impl Exchange {
+    /// Makes the connection enforce the request's cutoff from now on.
+    pub(super) fn set_cutoff(&self, cutoff: Cutoff) {
+        *self.shared.cutoff.lock() = Some(cutoff);
+        self.shared.reader.wake();
+    }
+
+    /// Returns the end of a streaming response whose cutoff is due: an error, so that the client does not take the
+    /// response for complete, or `Ok` for a subscription, which never is.
+    pub(super) fn poll_cutoff(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        match self.shared.check_cutoff(cx) {
+            Ok(()) => Poll::Pending,
+            Err(_) if self.shared.is_subscribed.load(Ordering::Acquire) => Poll::Ready(Ok(())),
+            Err(cause) => Poll::Ready(Err(cause)),
+        }
+    }
+
     /// Records whether the response about to be sent upgrades the connection to another protocol.
     pub(super) fn set_upgraded(&self, switches: bool) {
         let mode = if switches { MODE_RAW } else { MODE_HTTP };
@@ -107,6 +143,7 @@ impl Exchange {
 
 impl Drop for Exchange {
     fn drop(&mut self) {
+        self.shared.admission.end_request();
         self.shared.has_been_served.store(true, Ordering::Release);
         self.shared.in_flight.fetch_sub(1, Ordering::AcqRel);
         self.shared.reader.wake();

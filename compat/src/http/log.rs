@@ -9,7 +9,7 @@
 use std::borrow::Cow;
 use std::cell::RefCell;
 use std::fmt::Write as _;
-use std::fs::{File, OpenOptions};
+use std::fs::File;
 use std::io::{self, Write as _};
 use std::ops::Range;
 use std::path::Path;
@@ -22,6 +22,7 @@ use tracing::{debug, info};
 
 use super::conn::{Handler, PeerAddr, RawTarget, Request};
 use super::redact::redact;
+use crate::file::open_private;
 
 /// The request header with which the web UI and the shell identify themselves.
 pub(crate) const CONSOLE_HEADER: &str = "x-cluster-console";
@@ -56,18 +57,12 @@ pub enum Facility {
 }
 
 impl AccessLog {
-    /// Opens an access log that appends to `file` (created with mode 0644), or that writes to `facility` if `file` is
+    /// Opens an access log that appends to `file` (created with mode 0600), or that writes to `facility` if `file` is
     /// `None`.
     pub fn open(file: Option<&Path>, facility: Facility) -> io::Result<Self> {
         let sink = match file {
             None => Sink::Facility(facility),
-            Some(path) => {
-                let mut options = OpenOptions::new();
-                options.create(true).append(true);
-                #[cfg(unix)]
-                std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o644);
-                Sink::File(Mutex::new(options.open(path)?))
-            }
+            Some(path) => Sink::File(Mutex::new(open_private(File::options().append(true), path)?)),
         };
         Ok(Self(Arc::new(sink)))
     }

@@ -119,6 +119,11 @@ impl Body {
         self
     }
 
+    /// Returns whether the rest of the body is in memory, so that sending it needs no more work.
+    pub(super) fn is_buffered(&self) -> bool {
+        matches!(self.inner, Inner::Empty | Inner::Buffered(_) | Inner::Ended)
+    }
+
     fn end(&mut self) {
         if let Some(finish) = self.finish.take() {
             finish(self.bytes);

@@ -269,6 +269,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
     fn poll_body(&mut self, cx: &mut Context<'_>, out: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let before = out.filled().len();
         let polled = Pin::new(&mut self.io).poll_read(cx, out);
+        self.shared.admission.set_paused(polled.is_pending() && !matches!(self.input, Input::Raw));
         match polled {
             Poll::Pending => {
                 let at = first_set(&[self.options.read_timeout]).map(|limit| self.head_since + limit);
@@ -349,9 +350,15 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
         Poll::Ready(Ok(()))
     }
 
-    fn check_write_timeout(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
+    /// Enforces the request's cutoff and the write timeout.
+    fn check_writable(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
+        let authorised = self.shared.check_cutoff(cx);
         if self.shared.mode.load(Ordering::Acquire) == MODE_RAW {
-            return Ok(());
+            return authorised;
+        }
+        // After the cutoff, only a client that keeps reading gets the refusal or the end of its subscription.
+        if self.is_stalled {
+            authorised?;
         }
         match &mut self.write_timer {
             Some(timer) => match timer.as_mut().poll(cx) {
@@ -410,6 +417,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for Wire<S> {
         let this = self.get_mut();
         this.shared.reader.register(cx.waker());
         loop {
+            // A request head that is ready belongs to the next request, to which the cutoff does not apply.
+            if this.ready == 0 && matches!(this.input, Input::Sized(_) | Input::Chunked(_) | Input::Raw) {
+                this.shared.check_cutoff(cx)?;
+            }
             if this.ready > 0 {
                 let n = this.ready.min(out.remaining());
                 out.put_slice(&this.buffer[..n]);
@@ -443,7 +454,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for Wire<S> {
 impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Wire<S> {
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         let this = self.get_mut();
-        this.check_write_timeout(cx)?;
+        this.check_writable(cx)?;
         ready!(this.poll_output(cx))?;
         if let Some((from, to)) = Rewrite::from_bits(this.shared.rewrite.load(Ordering::Acquire)) {
             if let Some(at) = find(bytes, from) {
@@ -475,7 +486,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Wire<S> {
             return self.poll_write(cx, first);
         }
         let this = self.get_mut();
-        this.check_write_timeout(cx)?;
+        this.check_writable(cx)?;
         let given = slices.iter().map(|slice| slice.len()).sum();
         let polled = Pin::new(&mut this.io).poll_write_vectored(cx, slices);
         this.record_write(polled, given)

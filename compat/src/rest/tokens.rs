@@ -6,7 +6,7 @@ use http::header::{CACHE_CONTROL, HeaderValue};
 use super::error::Failure;
 use super::{Answer, Call};
 use crate::access::Caller;
-use crate::http::respond;
+use crate::http::{Cutoff, respond};
 use crate::types::TokenRequest;
 
 const OPEN_API: &str = "this API accepts requests without credentials, so a client can simply omit the token; set \
@@ -14,7 +14,7 @@ const OPEN_API: &str = "this API accepts requests without credentials, so a clie
 
 /// Handles `GET /tokens`: lists the scoped access tokens.
 pub(super) async fn list(call: Call) -> Answer {
-    Ok(respond::json(StatusCode::OK, &call.api.tokens().await?))
+    Ok(respond::json(StatusCode::OK, &call.api.listed_tokens().await?))
 }
 
 /// Handles `POST /tokens`: creates a scoped access token.
@@ -27,7 +27,8 @@ pub(super) async fn create(call: Call) -> Answer {
         )));
     }
     let request = TokenRequest::parse(query.get("name"), query.get("scope"), query.get("expire-in"));
-    let mut created = call.api.create_token(request.map_err(Failure::bad_request)?).await?;
+    let creator = Caller::creator(&call.request);
+    let mut created = call.api.create_token_as(request.map_err(Failure::bad_request)?, &creator).await?;
     if Caller::of(&call.request).is_none() {
         let separator = if created.warning.is_empty() { "" } else { "; also, " };
         created.warning = format!("{OPEN_API}{separator}{}", created.warning);
@@ -39,5 +40,7 @@ pub(super) async fn create(call: Call) -> Answer {
 
 /// Handles `DELETE /tokens/{token}`: revokes a scoped access token.
 pub(super) async fn revoke(call: Call) -> Answer {
+    // A client that revokes its own token must learn whether the other peers have stored the revocation.
+    Cutoff::lift(&call.request);
     Ok(respond::json(StatusCode::OK, &call.api.revoke_token(call.params.get("token")).await?))
 }

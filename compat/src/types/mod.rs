@@ -30,6 +30,7 @@ mod moves;
 mod options;
 mod orphan;
 mod owner;
+mod page_size;
 mod party;
 mod peer;
 mod pin;
@@ -74,6 +75,8 @@ pub use self::moves::{Drain, Maintenance, MoveProgress, PinAtRisk, PinMove};
 pub use self::options::{NOT_UTF8, PinMode, PinOptions};
 pub use self::orphan::Orphan;
 pub use self::owner::Owner;
+pub(crate) use self::page_size::FirstPage;
+pub use self::page_size::{MAX_PAGE_EXCESS_BYTES, USUAL_PIN_BYTES};
 pub use self::party::{Party, PartyKind};
 pub use self::peer::{PeerId, parse_peer_id};
 pub use self::pin::{Pin, PinDepth, PinType, PinTypes};
@@ -88,7 +91,7 @@ pub use self::replica::Replica;
 pub use self::retention::Retention;
 pub use self::status::TrackerStatus;
 pub use self::token::{
-    CreatedToken, Revocation, Scope, TOKEN_PREFIX, Token, TokenRequest, check_token_name, parse_span,
-    token_id_of,
+    CreatedToken, ListedToken, Revocation, Scope, TOKEN_PREFIX, Token, TokenRequest, check_token_name,
+    parse_span, token_id_of,
 };
 pub use self::why::{About, Choice, Fetching, MissingPeer, Summary, Why, WhyPeer};

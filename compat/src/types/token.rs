@@ -87,6 +87,26 @@ impl Token {
     }
 }
 
+/// A token in the list of all tokens.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct ListedToken {
+    /// The token's ID, name, scope and times.
+    #[serde(flatten)]
+    pub details: Token,
+    /// Who created the token: `user:NAME`, `token:NAME` or `anonymous`. Empty if that is unknown, because an earlier
+    /// release created the token or passed it on.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub created_by: String,
+}
+
+impl ListedToken {
+    /// Combines a token with its creator.
+    pub fn new(details: Token, created_by: String) -> Self {
+        Self { details, created_by }
+    }
+}
+
 /// A newly created token. Its secret cannot be retrieved again later.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct CreatedToken {

@@ -101,6 +101,7 @@ pub fn parse_flags(
             },
         };
         values.set(flag, name, &value).map_err(Stop::Usage)?;
+        values.mark_as_argument(flag);
         typed.entry(flag.name()).or_default().push(name.to_owned());
     }
     rest.extend(args);

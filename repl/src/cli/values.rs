@@ -13,6 +13,8 @@ pub struct Values {
     /// Maps each flag name and alias to the canonical name.
     names: BTreeMap<&'static str, &'static str>,
     values: BTreeMap<&'static str, FlagValue>,
+    /// The canonical names of the flags that were given on the command line.
+    arguments: Vec<&'static str>,
 }
 
 #[derive(Debug, Clone)]
@@ -62,6 +64,16 @@ impl Values {
     /// Returns whether the flag was set on the command line or by its environment variable.
     pub fn is_set(&self, name: &str) -> bool {
         self.names.get(name).and_then(|name| self.values.get(name)).is_some_and(|entry| entry.is_set)
+    }
+
+    /// Returns whether the flag was given on the command line, and not only by its environment variable.
+    pub(crate) fn is_argument(&self, name: &str) -> bool {
+        self.names.get(name).is_some_and(|name| self.arguments.contains(name))
+    }
+
+    /// Records that `flag` was given on the command line.
+    pub(crate) fn mark_as_argument(&mut self, flag: &Flag) {
+        self.arguments.push(flag.name());
     }
 
     /// Returns the value of a boolean flag, or `false` if there is no such flag.

@@ -50,7 +50,8 @@ pub(super) async fn export(context: &Context, run: &Run) -> Result<(), Failure> 
             }
             tracing::warn!(target: "service", "{cause}, so the export may be incomplete");
         }
-        let n_pins = source.write(output(file)?).map_err(failed(operation))?;
+        let create = |path: &Path| open_private(File::options().write(true).truncate(true), path);
+        let n_pins = source.write(output(file, create)?).map_err(failed(operation))?;
         as_caller(|| sync_output(Path::new(file))).map_err(failed(operation))?;
         tracing::info!(target: "service", n_pins, "state successfully exported");
         Ok(())
@@ -178,7 +179,7 @@ fn run_crdt_command(config: &Config, run: &Run, command: &str) -> Result<(), Fai
             ));
         }
         "dot" => {
-            let out = output(run.flags.string("file"))?;
+            let out = output(run.flags.string("file"), |path| File::create(path))?;
             open(config)?.dot(out).map_err(failed("generating graph"))?;
         }
         "mark-dirty" => {
@@ -235,12 +236,12 @@ fn open_import(path: &Path) -> Result<File, Failure> {
     Ok(file)
 }
 
-/// Creates the output file, or returns standard output if `path` is empty.
-fn output(path: &str) -> Result<Box<dyn Write>, Failure> {
+/// Creates the output file with `create`, or returns standard output if `path` is empty.
+fn output(path: &str, create: fn(&Path) -> std::io::Result<File>) -> Result<Box<dyn Write>, Failure> {
     if path.is_empty() {
         return Ok(Box::new(BufWriter::with_capacity(OUTPUT_BUFFER_BYTES, std::io::stdout())));
     }
-    let created = as_caller(|| open_private(File::options().write(true).truncate(true), Path::new(path)));
+    let created = as_caller(|| create(Path::new(path)));
     let file = created
         .map_err(|reason| Failure::new("creating output file", go_error("open", Path::new(path), &reason)))?;
     Ok(Box::new(BufWriter::with_capacity(OUTPUT_BUFFER_BYTES, file)))

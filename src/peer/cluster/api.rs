@@ -8,13 +8,15 @@ use cluster_compat::api::{
     PinRequest, Requester, Result, Session, Upload,
 };
 use cluster_compat::go::time::Duration;
+use cluster_compat::http::admission::Admission;
 use cluster_compat::types::{
     About, Activity, AddParams, AddedOutput, Alert, AuditRow, Bandwidths, Cid, ConnectGraph, CreatedToken,
     Drain, Event, Fetching, GlobalPinInfo, GlobalRepoGc, HealthSummary, Id, ImportEvent, ImportOptions,
-    IpfsRepoStat, Maintenance, Metric, MissingPeer, MoveProgress, Multiaddr, Orphan, Page, Party, PeerId,
-    Pin, PinAtRisk, PinEdit, PinMove, PinOptions, PinQuery, PinTypes, RaftHealth, RemovedPin, RestoredPin,
-    Revocation, Scope, Summary, Token, TokenRequest, TrackerStatus, Version, Why,
+    IpfsRepoStat, ListedToken, Maintenance, Metric, MissingPeer, MoveProgress, Multiaddr, Orphan, Page,
+    Party, PeerId, Pin, PinAtRisk, PinEdit, PinMove, PinOptions, PinQuery, PinTypes, RaftHealth, RemovedPin,
+    RestoredPin, Revocation, Scope, Summary, Token, TokenRequest, TrackerStatus, Version, Why,
 };
+use futures::future::{self, BoxFuture};
 use futures::{StreamExt as _, TryStreamExt as _};
 use state::consensus::operation;
 use tracing::error;
@@ -65,8 +67,17 @@ impl Cluster {
 
     /// Builds a list response once [`LIST_BYTES`] of memory are available for it.
     fn list<T: Send + 'static>(&self, make: impl FnOnce(&Self) -> Items<T> + Send + 'static) -> Items<T> {
-        let cluster = self.clone();
-        with_memory(&self.inner.list_memory, LIST_BYTES, move || make(&cluster))
+        self.list_of_size(LIST_BYTES, make)
+    }
+
+    /// Builds a list response once `n_bytes` of memory and streams to the other members are available for it.
+    fn list_of_size<T: Send + 'static>(
+        &self,
+        n_bytes: u64,
+        make: impl FnOnce(&Self) -> Items<T> + Send + 'static,
+    ) -> Items<T> {
+        let (cluster, transfers) = (self.clone(), Arc::clone(&self.inner.transfers));
+        with_memory(&self.inner.list_memory, n_bytes, move || transfers.list(move || make(&cluster)))
     }
 }
 
@@ -234,9 +245,8 @@ impl ClusterApi for Cluster {
         // Memory is reserved per pin, because a pin that the IPFS daemon lists is buffered until the scan of the pinset
         // reaches it.
         let n_pins = self.inner.consensus.pinset().len().unwrap_or(0);
-        let cluster = self.clone();
-        let make = move || cluster.inner.statuses.status_all(filter, local);
-        with_memory(&self.inner.list_memory, LIST_BYTES + n_pins * LISTED_PIN_BYTES, make)
+        let n_bytes = LIST_BYTES + n_pins * LISTED_PIN_BYTES;
+        self.list_of_size(n_bytes, move |cluster| cluster.inner.statuses.status_all(filter, local))
     }
 
     fn differing(&self, peer: PeerId) -> Items<GlobalPinInfo> {
@@ -248,7 +258,7 @@ impl ClusterApi for Cluster {
     }
 
     fn recover_all(&self, local: bool) -> Items<GlobalPinInfo> {
-        self.inner.statuses.recover_all(local)
+        self.list(move |cluster| cluster.inner.statuses.recover_all(local))
     }
 
     async fn repo_gc(&self, local: bool) -> Result<GlobalRepoGc> {
@@ -410,20 +420,23 @@ impl ClusterApi for Cluster {
     }
 
     async fn events(&self, after: Option<u64>) -> Result<EventFeed> {
-        let mut feed = self.inner.feed.follow(after).await;
-        if let Some(token) = &self.caller {
-            feed.batches =
-                feed.batches.take_until(self.token_registry()?.clone().ended(token.id.clone())).boxed();
-        }
-        Ok(feed)
+        Ok(self.inner.feed.follow(after).await)
     }
 
     async fn create_token(&self, request: TokenRequest) -> Result<CreatedToken> {
+        self.create_token_as(request, "").await
+    }
+
+    async fn create_token_as(&self, request: TokenRequest, creator: &str) -> Result<CreatedToken> {
         refuse_follower(&self.inner.config)?;
-        self.token_registry()?.create(request).await
+        self.token_registry()?.create(request, creator).await
     }
 
     async fn tokens(&self) -> Result<Vec<Token>> {
+        Ok(self.token_registry()?.list().into_iter().map(|token| token.details).collect())
+    }
+
+    async fn listed_tokens(&self) -> Result<Vec<ListedToken>> {
         Ok(self.token_registry()?.list())
     }
 
@@ -447,10 +460,22 @@ impl ClusterApi for Cluster {
         Ok(Session { token, api })
     }
 
+    fn session_ended(&self) -> BoxFuture<'static, String> {
+        match (&self.caller, self.token_registry()) {
+            (None, _) => Box::pin(future::pending()),
+            (Some(token), Ok(tokens)) => Box::pin(tokens.clone().ended(token.id.clone())),
+            (Some(_), Err(cause)) => Box::pin(future::ready(cause.message)),
+        }
+    }
+
     fn record_write(&self, request: &str) {
         if let Some(token) = &self.caller {
             self.inner.feed.record(Event::write(&token.name, request));
         }
+    }
+
+    fn admission(&self) -> Option<Arc<Admission>> {
+        self.inner.admission.get().cloned()
     }
 
     async fn about(&self) -> Result<About> {

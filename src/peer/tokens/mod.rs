@@ -18,7 +18,9 @@ use base::task::Tasks;
 use cluster_compat::api::{Error, ErrorKind, Result};
 use cluster_compat::go::quote::quote;
 use cluster_compat::go::time::Time;
-use cluster_compat::types::{CreatedToken, PeerId, Revocation, Token, TokenRequest, token_id_of};
+use cluster_compat::types::{
+    CreatedToken, ListedToken, PeerId, Revocation, Token, TokenRequest, token_id_of,
+};
 use net::{Network, Stream};
 use state::consensus::Consensus;
 use store::Kv;
@@ -37,6 +39,9 @@ const PUBLISH_TIMEOUT: Duration = Duration::from_secs(3);
 /// After startup, token verification waits at most this long for the peer to fetch the revocations that it missed while
 /// offline.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Longest wait before an expiry time is compared with the wall clock again, which may have jumped.
+const EXPIRY_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Dependencies of [`Tokens`].
 pub struct TokensArgs<'a> {
@@ -81,8 +86,10 @@ impl Tokens {
         Ok(Self { registry, syncer, knows_peers, catch_up_until: Instant::now() + CATCH_UP_TIMEOUT })
     }
 
-    pub async fn create(&self, request: TokenRequest) -> Result<CreatedToken> {
-        let (record, secret) = set::issue(&request, std::array::from_fn(|_| rand::random()), Time::now());
+    /// Creates a token. `creator` is empty if it is unknown.
+    pub async fn create(&self, request: TokenRequest, creator: &str) -> Result<CreatedToken> {
+        let (record, secret) =
+            set::issue(&request, creator, std::array::from_fn(|_| rand::random()), Time::now());
         let details = record.token.clone();
         let (_, warning) = self
             .change(move |set| {
@@ -106,10 +113,10 @@ impl Tokens {
     }
 
     /// Returns all tokens, oldest first.
-    pub fn list(&self) -> Vec<Token> {
-        let mut tokens: Vec<Token> =
-            self.registry.snapshot().set.records().map(|record| record.token.clone()).collect();
-        tokens.sort_by(|a, b| (a.created_at, &a.name).cmp(&(b.created_at, &b.name)));
+    pub fn list(&self) -> Vec<ListedToken> {
+        let listed = |record: &Record| ListedToken::new(record.token.clone(), record.created_by.clone());
+        let mut tokens: Vec<ListedToken> = self.registry.snapshot().set.records().map(listed).collect();
+        tokens.sort_by_cached_key(|token| (token.details.created_at, token.details.name.clone()));
         tokens
     }
 
@@ -118,8 +125,8 @@ impl Tokens {
         let name_or_id = token_id_of(given).unwrap_or(given);
         let (wanted, is_id) = (name_or_id.to_owned(), self.registry.snapshot().set.get(name_or_id).is_some());
         let is_wanted = move |token: &Token| wanted == if is_id { &token.id } else { &token.name }.as_str();
-        let mut matching = self.list();
-        matching.retain(&is_wanted);
+        let matching: Vec<Token> =
+            self.list().into_iter().map(|token| token.details).filter(&is_wanted).collect();
         if matching.is_empty() {
             let shown: String = name_or_id.chars().take(24).collect();
             let message = format!("no token has the name or id {}; `token ls` lists them", quote(&shown));
@@ -150,27 +157,25 @@ impl Tokens {
             let mut is_current = self.syncer.is_current.subscribe();
             let _ = timeout_at(self.catch_up_until, is_current.wait_for(|is_current| *is_current)).await;
         }
-        let now = Time::now();
-        let message = match self.registry.snapshot().set.find(secret) {
-            Some(token) if token.is_active(now) => return Ok(token.clone()),
-            Some(token) => format!("the token {} is {}", quote(&token.name), token.state(now)),
-            None => "invalid token".to_owned(),
-        };
-        Err(Error { kind: ErrorKind::Unauthorized, message })
+        let verified = active(self.registry.snapshot().set.find(secret), Time::now());
+        verified.map_err(|message| Error { kind: ErrorKind::Unauthorized, message })
     }
 
-    /// Waits until the token with this id is revoked or has expired.
-    pub async fn ended(self, id: String) {
+    /// Waits until the token with this id is revoked or has expired, and returns the message for its client.
+    pub async fn ended(self, id: String) -> String {
         let mut changes = self.registry.subscribe();
         loop {
             let now = Time::now();
-            let Some(token) =
-                changes.borrow_and_update().set.get(&id).filter(|token| token.is_active(now)).cloned()
-            else {
-                return;
+            let expires_at = match active(changes.borrow_and_update().set.get(&id), now) {
+                Ok(token) => token.expires_at,
+                Err(message) => return message,
             };
-            let n_secs = token.expires_at.map_or(i64::MAX, |at| at.unix() - now.unix()).clamp(1, 3600);
-            let _ = timeout(Duration::from_secs(n_secs.unsigned_abs()), changes.changed()).await;
+            // An expiry beyond the range of `unix_nanos` is only checked at the interval.
+            let is_near = |at: &Time| at.unix() - now.unix() <= 60;
+            let left = expires_at.filter(is_near).map_or(Duration::MAX, |at| {
+                Duration::from_nanos((at.unix_nanos() - now.unix_nanos()).unsigned_abs())
+            });
+            let _ = timeout(left.min(EXPIRY_CHECK_INTERVAL), changes.changed()).await;
         }
     }
 
@@ -192,5 +197,14 @@ impl Tokens {
             }
         };
         Ok((changed, format!("{warning}; a Rust peer gets it when it is connected, if it trusts this peer")))
+    }
+}
+
+/// Returns the token if it exists and is active, or else the message for its client.
+fn active(token: Option<&Token>, now: Time) -> Result<Token, String> {
+    match token {
+        Some(token) if token.is_active(now) => Ok(token.clone()),
+        Some(token) => Err(format!("the token {} is {}", quote(&token.name), token.state(now))),
+        None => Err("invalid token".to_owned()),
     }
 }

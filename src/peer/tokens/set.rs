@@ -1,7 +1,7 @@
 //! The set of tokens, as a state-based CRDT. It reads no clock and no disk.
 //!
-//! A record never changes, except that it becomes revoked, and a revocation is never undone. Merging is therefore
-//! commutative and idempotent, and peers converge in whatever order they exchange their sets.
+//! A record never changes, except that it becomes revoked or its unknown creator becomes known. Neither is ever undone.
+//! Merging is therefore commutative and idempotent, and peers converge in whatever order they exchange their sets.
 
 use std::collections::BTreeMap;
 
@@ -17,6 +17,9 @@ pub(super) const MAX_MERGED: usize = 2 * MAX_TOKENS;
 /// How long an expired token is still listed. The period also allows for clock skew between peers.
 const RETENTION: Duration = Duration::from_hours(7 * 24);
 
+/// Maximum length of `created_by`. It keeps a record within its share of a message, which is 512 bytes.
+const MAX_CREATOR_BYTES: usize = 72;
+
 const ID_BYTES: usize = 8;
 const SECRET_BYTES: usize = 32;
 
@@ -27,6 +30,7 @@ pub(super) struct TokenSet(BTreeMap<String, Record>);
 /// Creates a token record and its secret from random bytes.
 pub(super) fn issue(
     request: &TokenRequest,
+    creator: &str,
     random: [u8; ID_BYTES + SECRET_BYTES],
     now: Time,
 ) -> (Record, String) {
@@ -42,7 +46,14 @@ pub(super) fn issue(
         expires_at,
         revoked_at: None,
     };
-    (Record { token, sha256: hash(&secret) }, secret)
+    (Record { token, sha256: hash(&secret), created_by: creator.to_owned() }, secret)
+}
+
+/// Shortens a creator's name, and replaces the characters that JSON or a terminal would need to escape.
+fn plain_creator(creator: &str) -> String {
+    let is_plain = |c: char| c.is_alphanumeric() || "-_.:@+ ".contains(c);
+    let chars = creator.char_indices().take_while(|(at, c)| at + c.len_utf8() <= MAX_CREATOR_BYTES);
+    chars.map(|(_, c)| if is_plain(c) { c } else { '_' }).collect()
 }
 
 /// Hashes a secret. A secret has 256 random bits, so a fast hash without a salt cannot be reversed.
@@ -54,7 +65,7 @@ fn is_obsolete(record: &Record, now: Time) -> bool {
     record.token.expires_at.is_some_and(|at| at.add(RETENTION) < now)
 }
 
-fn is_well_formed(Record { token, sha256 }: &Record) -> bool {
+fn is_well_formed(Record { token, sha256, .. }: &Record) -> bool {
     let is_hex = |text: &str, n_bytes: usize| hex::decode(text).is_ok_and(|bytes| bytes.len() == n_bytes);
     is_hex(&token.id, ID_BYTES) && is_hex(sha256, 32) && check_token_name(&token.name).is_ok()
 }
@@ -80,21 +91,30 @@ impl TokenSet {
     /// Merges records into the set, and returns those that have changed.
     pub(super) fn merge(&mut self, records: Vec<Record>, now: Time) -> Vec<Record> {
         let mut changed = Vec::new();
-        for record in records.into_iter().filter(|record| is_well_formed(record) && !is_obsolete(record, now))
-        {
+        for mut record in records {
+            if !is_well_formed(&record) || is_obsolete(&record, now) {
+                continue;
+            }
+            record.created_by = plain_creator(&record.created_by);
             let has_capacity = self.0.len() < MAX_MERGED;
-            match (self.0.get_mut(&record.token.id), record.token.revoked_at) {
-                (Some(existing), Some(at))
-                    if existing.token.revoked_at.is_none_or(|known_at| at < known_at) =>
-                {
-                    existing.token.revoked_at = Some(at);
-                    changed.push(existing.clone());
+            match self.0.get_mut(&record.token.id) {
+                Some(existing) => {
+                    let revoked_at =
+                        existing.token.revoked_at.into_iter().chain(record.token.revoked_at).min();
+                    let learns_creator = existing.created_by.is_empty() && !record.created_by.is_empty();
+                    if learns_creator {
+                        existing.created_by = record.created_by;
+                    }
+                    if learns_creator || revoked_at != existing.token.revoked_at {
+                        existing.token.revoked_at = revoked_at;
+                        changed.push(existing.clone());
+                    }
                 }
-                (None, _) if has_capacity => {
+                None if has_capacity => {
                     self.0.insert(record.token.id.clone(), record.clone());
                     changed.push(record);
                 }
-                _ => {}
+                None => {}
             }
         }
         changed
@@ -129,6 +149,7 @@ mod tests {
     fn issued(rng: &mut StdRng, expire_in: &str) -> (Record, String) {
         issue(
             &TokenRequest::parse("ci", "add", expire_in).unwrap(),
+            "user:admin",
             std::array::from_fn(|_| rng.random()),
             NOW,
         )
@@ -162,6 +183,17 @@ mod tests {
         assert_eq!(set.merge(vec![revoked(record.clone(), NOW)], NOW).len(), 1);
         assert_eq!(set.merge(vec![record], NOW), []);
         assert_eq!(set.find(&secret).unwrap().state(NOW), "revoked");
+    }
+
+    #[test]
+    fn creator_that_an_earlier_release_dropped_is_filled_in_but_never_replaced() {
+        let (record, _) = issued(&mut StdRng::seed_from_u64(4), "");
+        let by = |creator: &str| Record { created_by: creator.to_owned(), ..record.clone() };
+        let mut set = TokenSet::default();
+        set.merge(vec![by("")], NOW);
+        let learned = set.merge(vec![by(&format!("user:a\n{}", "ü".repeat(100)))], NOW);
+        assert_eq!(learned[0].created_by, format!("user:a_{}", "ü".repeat(32)));
+        assert_eq!(set.merge(vec![by(""), by("user:other")], NOW), []);
     }
 
     #[test]

@@ -13,12 +13,15 @@ use subtle::ConstantTimeEq as _;
 
 pub use self::commands::{command_scope, rpc_commands, rpc_permission, rpc_refusal};
 pub(crate) use self::hosts::host_layer;
+pub use self::hosts::{is_host_allowed, requested_host};
 pub(crate) use self::origins::{is_cross_origin, refuse_cross_origin_writes};
 use super::auth::{self, Credentials, Document, User};
 use super::conn::{Handler, Request};
+use super::cutoff::Cutoff;
 use super::log::LoggedUser;
 use super::mux;
 pub use super::redact::redact;
+use super::redact::remove_api_auth;
 pub use super::refusal::{Refusal, Reject};
 use crate::api::{ClusterApi, Session};
 use crate::config::Authorizations;
@@ -72,6 +75,12 @@ impl Caller {
         }
     }
 
+    /// Returns the cutoff for a request of this caller. Other credentials than scoped tokens change only at a restart.
+    fn cutoff(&self) -> Option<Cutoff> {
+        let Self::Token(session) = self else { return None };
+        Some(Cutoff::new(session.api.session_ended()))
+    }
+
     fn authorise(&self, needed: Scope, path: &[u8]) -> Result<(), Refusal> {
         match self {
             Self::Token(Session { token, .. }) if token.scope < needed => Err(Refusal::Forbidden(format!(
@@ -83,10 +92,21 @@ impl Caller {
         }
     }
 
-    /// Returns the caller's name for the access log. Password users get none, as in the Go implementation.
+    /// Returns the sender of a request as it is recorded in the tokens that it creates.
+    pub(crate) fn creator(request: &Request) -> String {
+        match Self::of(request) {
+            Some(Self::User(user)) => format!("user:{}", user.name()),
+            caller => {
+                caller.and_then(Self::logged_name).map_or_else(|| "anonymous".to_owned(), |name| name.0)
+            }
+        }
+    }
+
+    /// Returns the caller's name for the access log.
     fn logged_name(&self) -> Option<LoggedUser> {
         match self {
-            Self::Anonymous | Self::User(_) => None,
+            Self::Anonymous => None,
+            Self::User(user) => (!user.name().is_empty()).then(|| LoggedUser(user.name().to_owned())),
             Self::Secret(secret) => Some(LoggedUser(format!("secret:{}", secret.name))),
             Self::Token(session) => Some(LoggedUser(format!("token:{}", session.token.name))),
         }
@@ -119,6 +139,11 @@ impl Secret {
         let headers = [format!("Bearer {token}"), basic(format!(":{token}")), basic(token.to_owned())];
         let headers = headers.iter().filter(|_| !token.is_empty());
         headers.map(|header| Self::new("api_token", header, vec![String::new()])).collect()
+    }
+
+    /// Returns the name that the secret has in the configuration.
+    pub(crate) fn name(&self) -> &str {
+        &self.name
     }
 
     /// Returns the party of this secret's own claims, or `None` if the secret may access `path`.
@@ -178,6 +203,7 @@ impl Guard {
     ) -> Handler {
         let guard = Arc::new(self);
         Arc::new(move |mut request, peer| {
+            remove_api_auth(&mut request);
             if guard.is_open() && !request.headers().contains_key(AUTHORIZATION) {
                 return handler(request, peer);
             }
@@ -194,8 +220,19 @@ impl Guard {
                         if let Caller::User(user) = &caller {
                             request.extensions_mut().insert(user.clone());
                         }
+                        let cutoff = caller.cutoff();
                         request.extensions_mut().insert(caller);
-                        handler(request, peer).await
+                        match cutoff {
+                            None => handler(request, peer).await,
+                            Some(cutoff) => {
+                                request.extensions_mut().insert(cutoff.clone());
+                                let handled = cutoff.run(handler(request, peer)).await;
+                                let mut response =
+                                    handled.unwrap_or_else(|reason| reject(Refusal::BadScopedToken(reason)));
+                                response.extensions_mut().insert(cutoff);
+                                response
+                            }
+                        }
                     }
                     Err(refusal) => reject(refusal),
                 };

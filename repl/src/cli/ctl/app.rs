@@ -227,6 +227,8 @@ requires authorization. implies --https, which you can disable with --force-http
             "",
         )
         .env("CLUSTER_TOKEN"),
+        Flag::string("token-file", "file that holds the token, to keep it out of the process list", "")
+            .env("CLUSTER_TOKEN_FILE"),
     ]
 }
 

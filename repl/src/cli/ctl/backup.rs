@@ -46,7 +46,7 @@ pub(super) async fn backup(request: &Request<'_>, output: &mut Output<'_>) -> Re
     };
     let unwritable =
         |cause| Failure::new(ERROR_CONTEXT, format!("writing {}: {}", path.display(), error_text(&cause)));
-    let mut file = AtomicFile::create(path).map_err(unwritable)?;
+    let mut file = AtomicFile::create_private(path).map_err(unwritable)?;
     let (mut lines, mut verifier) = (request.client.backup(), Verifier::default());
     while let Some(line) = lines.next().await {
         let line = line.map_err(|error| match error.code {

@@ -120,7 +120,7 @@ pub async fn connect(globals: &Values, dialer: DialerOf<'_>) -> Result<RestClien
         Some((username, password)) => (username, password),
         None => (globals.string("basic-auth"), ""),
     };
-    let token = globals.string("token");
+    let token = tokens::given(globals).map_err(|error| Failure::new("reading the token", error))?;
     let has_credentials = !username.is_empty() || !token.is_empty();
     let implies_https = has_credentials && !globals.bool("force-http");
     let https = globals.bool("https") || implies_https;
@@ -177,7 +177,7 @@ pub async fn connect(globals: &Values, dialer: DialerOf<'_>) -> Result<RestClien
     let client = RestClient::with_hosts(options, hosts)
         .await
         .map_err(|error| Failure::new("creating configs", error))?;
-    match token {
+    match token.as_str() {
         "" => Ok(client),
         token => client.with_token(token).map_err(|error| Failure::new("reading the token", error)),
     }

@@ -1,14 +1,20 @@
-//! Scoped API tokens: `token create`, `token ls` and `token revoke`.
+//! Scoped API tokens: `token create`, `token ls`, `token revoke`, and the token that ctl itself sends.
+
+use std::io::Read as _;
 
 use cluster_compat::go::time::Time;
-use cluster_compat::types::{CreatedToken, Token, TokenRequest, token_id_of};
+use cluster_compat::text;
+use cluster_compat::types::{CreatedToken, ListedToken, TOKEN_PREFIX, Token, TokenRequest, token_id_of};
 
 use super::format::{Lines, Text, put_line};
 use super::output::{Failure, Output};
 use super::request::Request;
 use crate::answer::{Cell, Rows};
 use crate::cli::declare::{command, group};
-use crate::cli::table::{Command, Flag};
+use crate::cli::table::{Command, Flag, Values};
+
+/// Maximum size of a token file. The API refuses longer headers by default.
+const MAX_FILE_BYTES: usize = 8192;
 
 /// Declares the `token` command and its subcommands.
 pub(super) fn command_group() -> Command {
@@ -36,14 +42,14 @@ Each scope includes those above it:
         "ls",
         " ",
         "List the tokens",
-        "\nLists all tokens with their scopes and states, without their secrets.\n",
+        "\nLists all tokens with their scopes, states and creators, without their secrets.\n",
         vec![],
     );
     let revoke = command(
         "revoke",
         "<name, id or secret>",
         "Revoke a token",
-        "\nThe token stops working on running peers within seconds, and on offline peers when they return.\n",
+        "\nThe token stops working on running peers within seconds, and on offline peers when they return.\nIts running requests end too.\n",
         vec![],
     );
     group("token", "Manage scoped API tokens", vec![create, ls, revoke])
@@ -70,7 +76,7 @@ pub(super) async fn ls(request: &Request<'_>, output: &mut Output<'_>) -> Result
     if !request.args.is_empty() {
         return Err(Failure::new("", "token ls takes no argument"));
     }
-    output.list(Some(&request.client.tokens().await?))
+    output.list(Some(&request.client.listed_tokens().await?))
 }
 
 /// Runs the `token revoke` command.
@@ -86,9 +92,42 @@ pub(super) async fn revoke(request: &Request<'_>, output: &mut Output<'_>) -> Re
     Ok(())
 }
 
+/// Returns the token that `--token` or `--token-file` gives, or an empty string. A flag takes precedence over the
+/// environment variable of the other flag.
+pub(super) fn given(globals: &Values) -> Result<String, String> {
+    let (token, path) = (globals.string("token"), globals.string("token-file"));
+    let (has_token_flag, has_file_flag) = (globals.is_argument("token"), globals.is_argument("token-file"));
+    if has_token_flag == has_file_flag && !token.is_empty() && !path.is_empty() {
+        return Err("both a token and a token file are given; use one of them".to_owned());
+    }
+    if has_file_flag || (!has_token_flag && !path.is_empty()) {
+        read_file(path)
+    } else {
+        Ok(token.to_owned())
+    }
+}
+
+/// Reads a token from a file. The errors quote neither the content nor a token that was given as the path.
+fn read_file(path: &str) -> Result<String, String> {
+    let (mut bytes, limit) = (Vec::new(), MAX_FILE_BYTES as u64 + 1);
+    if let Err(cause) = std::fs::File::open(path).and_then(|file| file.take(limit).read_to_end(&mut bytes)) {
+        return Err(match path.starts_with(TOKEN_PREFIX) {
+            true => "a token was given in place of a file name; use --token or CLUSTER_TOKEN".to_owned(),
+            false => format!("cannot read the token file {path:?}: {cause}"),
+        });
+    }
+    let is_complete = bytes.len() <= MAX_FILE_BYTES;
+    let bytes = text::to_utf8(bytes);
+    let token = bytes.trim_ascii();
+    if !is_complete || token.is_empty() || !token.iter().all(u8::is_ascii_graphic) {
+        return Err(format!("the token file {path:?} must hold one token and nothing else"));
+    }
+    Ok(String::from_utf8_lossy(token).into_owned())
+}
+
 fn warn(output: &mut Output<'_>, warning: &str) {
     if !warning.is_empty() {
-        output.note(&format!("Warning: {}", cluster_compat::text::one_line(warning)));
+        output.note(&format!("Warning: {}", text::one_line(warning)));
     }
 }
 
@@ -96,15 +135,43 @@ fn expiry(token: &Token) -> String {
     token.expires_at.map_or("never".to_owned(), |at| at.truncate_to_secs().to_string())
 }
 
+fn line(token: &Token, now: Time) -> String {
+    let Token { id, name, scope, .. } = token;
+    format!("{id} | {name} | {scope} | {} | Expires: {}", token.state(now), expiry(token))
+}
+
+/// The table columns of a token. Only a [`ListedToken`] has the last one.
+const COLUMNS: [&str; 6] = ["name", "scope", "state", "expires", "id", "creator"];
+
+fn cells(token: &Token) -> Vec<Cell> {
+    [&token.name, token.scope.as_str(), token.state(Time::now()), &expiry(token), &token.id]
+        .map(Cell::text)
+        .into()
+}
+
+fn creator(token: &ListedToken) -> &str {
+    if token.created_by.is_empty() { "unknown" } else { &token.created_by }
+}
+
 impl Text for Token {
     fn text(&self, now: Time, out: &mut Lines) {
-        let Self { id, name, scope, .. } = self;
-        put_line!(out, "{id} | {name} | {scope} | {} | Expires: {}", self.state(now), expiry(self));
+        put_line!(out, "{}", line(self, now));
     }
 
     fn rows(&self, _: bool) -> Option<Rows> {
-        let cells = [&self.name, self.scope.as_str(), self.state(Time::now()), &expiry(self), &self.id];
-        Some(Rows::one(&["name", "scope", "state", "expires", "id"], cells.map(Cell::text).into()))
+        Some(Rows::one(&COLUMNS[..5], cells(self)))
+    }
+}
+
+impl Text for ListedToken {
+    fn text(&self, now: Time, out: &mut Lines) {
+        put_line!(out, "{} | Created by: {}", line(&self.details, now), creator(self));
+    }
+
+    fn rows(&self, _: bool) -> Option<Rows> {
+        let mut cells = cells(&self.details);
+        cells.push(Cell::text(creator(self)));
+        Some(Rows::one(&COLUMNS, cells))
     }
 }
 
