@@ -14,6 +14,7 @@
 //! - Content cannot act on behalf of another web origin: a website's redirect rules and error pages apply only on its
 //!   own subdomain or DNSLink domain.
 
+mod access;
 mod block;
 mod car;
 mod cluster_only;
@@ -55,6 +56,7 @@ use multibase::Base;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, percent_encode};
 use tokio::sync::Semaphore;
 
+use self::access::Access;
 use self::format::{Format, accepts_html};
 use self::host::{Hosts, Origin, Route};
 use self::response::{GatewayError, TIMEOUT, redirect, text_response, without_body};
@@ -81,6 +83,7 @@ const PATH_HEADER_ESCAPES: &AsciiSet =
 /// State shared by the requests to one gateway listener.
 struct Gateway {
     core: Arc<Core>,
+    access: Arc<Access>,
     hosts: Hosts,
     /// Limits the number of concurrent `CONNECT` tunnels.
     tunnels: Arc<Semaphore>,
@@ -91,11 +94,14 @@ struct Gateway {
 pub(super) fn handler(core: Arc<Core>) -> Handler {
     let hosts = Hosts::new(core.config.known_gateways(), !core.config.no_dnslink);
     let tunnels = Arc::new(Semaphore::new(tunnel::MAX_TUNNELS));
-    make_handler(Arc::new(Gateway { router: routing::Router::new(Arc::clone(&core)), core, hosts, tunnels }))
+    let access = Arc::new(Access::new(&core.config, &core.network));
+    let router = routing::Router::new(Arc::clone(&core));
+    make_handler(Arc::new(Gateway { core, access, hosts, tunnels, router }))
 }
 
 fn make_handler(gateway: Arc<Gateway>) -> Handler {
-    Arc::new(move |request: Request, peer: PeerAddr| {
+    let access = Arc::clone(&gateway.access);
+    access.layer(Arc::new(move |request: Request, peer: PeerAddr| {
         let gateway = Arc::clone(&gateway);
         async move {
             if *request.method() == Method::CONNECT {
@@ -115,7 +121,7 @@ fn make_handler(gateway: Arc<Gateway>) -> Handler {
             if head.method == Method::HEAD { without_body(response) } else { response }
         }
         .boxed()
-    })
+    }))
 }
 
 /// A parsed gateway request for content.
@@ -368,6 +374,10 @@ async fn respond(
             _ => serve_unixfs(&source, &resolved, request).await?,
         },
     };
+    let is_inlined = resolved.long_cid.is_some() || resolved.cid.hash().code() == ipld::names::IDENTITY;
+    if is_inlined && request.origin == Origin::Shared {
+        response.extensions_mut().insert(access::Inlined);
+    }
     let headers = response.headers_mut();
     if !headers.contains_key(LOCATION) && !headers.contains_key(ETAG) {
         if let Some(etag) = etags.first().and_then(|etag| HeaderValue::from_str(etag).ok()) {

@@ -220,6 +220,61 @@ async fn token_carries_name_trust_and_replication() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn new_peer_is_closed_to_web_pages_and_doctor_tells_how_to_close_an_old_one() {
+    let mut machine = Machine::new();
+    machine.up(&["--private"], &[]).await;
+    let content = format!("/ipfs/{}", machine.add("confidential").await);
+    let (rest, gateway) = (machine.rest_port, machine.gateway_port);
+    let get = async |port: u16, path: &str, headers: &[(&str, &str)]| {
+        let request = client().get(format!("http://127.0.0.1:{port}{path}"));
+        let request = headers.iter().fold(request, |request, (name, value)| request.header(*name, *value));
+        request.send().await.unwrap()
+    };
+    let allowed_origin = async |port: u16, path: &str, origin: &str| {
+        let response = get(port, path, &[("Origin", origin)]).await.error_for_status().unwrap();
+        response.headers().get("access-control-allow-origin").map(|value| value.to_str().unwrap().to_owned())
+    };
+    assert_eq!(allowed_origin(rest, "/allocations", "http://site.test").await, None);
+    assert_eq!(allowed_origin(gateway, &content, "http://site.test").await, None);
+    for section in ["pinsvcapi", "ipfsproxy"] {
+        assert_eq!(machine.json("service.json")["api"][section]["cors_allowed_origins"], json!(["none"]));
+    }
+    for (headers, status) in [
+        (&[("Host", "rebound.test")][..], 403),
+        (&[("Host", "rebound.test"), ("X-Forwarded-Host", "127.0.0.1")], 403),
+        (&[("X-Forwarded-Host", "rebound.test")], 403),
+        (&[("Host", "bafkqaaa.ipfs.localhost")], 200),
+    ] {
+        assert_eq!(get(gateway, "/", headers).await.status(), status, "{headers:?}");
+    }
+    assert_eq!(get(gateway, "/ipfs/bafkqaaa", &[]).await.headers()["content-security-policy"], "sandbox");
+    assert!(!get(gateway, &content, &[]).await.headers().contains_key("content-security-policy"));
+    machine.wait_for_doctor(0, "ok    browsers").await;
+
+    let own = [
+        ("CLUSTER_NETWORK_GATEWAYALLOWEDORIGINS", "https://app.test"),
+        ("CLUSTER_NETWORK_GATEWAYALLOWEDHOSTS", "Files.test"),
+    ];
+    machine.up(&[], &own).await;
+    assert_eq!(allowed_origin(gateway, &content, "https://app.test").await.unwrap(), "https://app.test");
+    assert_eq!(allowed_origin(gateway, &content, "http://site.test").await, None);
+    assert_eq!(get(gateway, &content, &[("Host", "files.test:1")]).await.status(), 200);
+
+    // An earlier release wrote this configuration, and it keeps its effect.
+    let mut config = machine.json("service.json");
+    config["ipfs_connector"].as_object_mut().unwrap().remove("network");
+    config["api"]["restapi"]["cors_allowed_origins"] = json!(["*"]);
+    std::fs::write(machine.dir.path().join("service.json"), config.to_string()).unwrap();
+    machine.up(&[], &[]).await;
+    assert_eq!(allowed_origin(gateway, &content, "http://site.test").await.unwrap(), "*");
+    let report =
+        machine.wait_for_doctor(0, "any web page can read from the REST API, the private gateway").await;
+    for key in ["api.restapi.cors_allowed_origins", "gateway_allowed_origins", "gateway_allowed_hosts"] {
+        assert!(report.contains(key), "{report}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn up_uses_the_daemon_that_kubo_names() {
     let (daemon, mut machine) = (FakeKubo::start().await.unwrap(), Machine::new());
     let addr = daemon.multiaddr().to_string();

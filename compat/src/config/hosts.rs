@@ -9,13 +9,18 @@ use crate::go::quote::quote;
 
 /// Validates `allowed_hosts`: returns an error for an entry that no `Host` header can match.
 pub(crate) fn check_allowed_hosts(section: &str, hosts: &[String]) -> Result<(), String> {
+    check_hosts(&format!("{section}.allowed_hosts"), hosts)
+}
+
+/// Like [`check_allowed_hosts`], for the list at the path `key`.
+pub(super) fn check_hosts(key: &str, hosts: &[String]) -> Result<(), String> {
     let is_valid = |host: &str| {
         let name = host.strip_prefix("*.").unwrap_or(host);
         name.parse::<IpAddr>().is_ok() || (name.parse::<Authority>().is_ok() && !name.contains(['*', '@']))
     };
     match hosts.iter().find(|host| !is_valid(host)) {
         Some(host) => Err(format!(
-            "{section}.allowed_hosts: {} is not a host name; write it as cluster.example.org or *.example.org",
+            "{key}: {} is not a host name; write it as cluster.example.org or *.example.org",
             quote(host)
         )),
         None => Ok(()),

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use multiaddr::Protocol;
 
 use super::declare::{AddrList, IfPresent, Plain, section};
+use super::hosts::check_hosts;
 use super::section::{Component, default_addr, require};
 use crate::types::{Multiaddr, parse_multiaddr};
 
@@ -56,6 +57,11 @@ section! {
         pub routing_api: bool = false => "RoutingAPI" IfPresent unless_default;
         /// Denylist files in the compact format of IPIP-383, or directories of such files. Default empty.
         pub denylists: Vec<String> = Vec::new() => "Denylists" IfPresent unless_default;
+        /// Origins of the web pages that may read the gateway's responses, or `none`. Default empty, which allows all.
+        pub gateway_allowed_origins: Vec<String> = Vec::new() => "GatewayAllowedOrigins" IfPresent unless_default;
+        /// Host names that requests to the gateway may use, besides IP addresses, `localhost` and the hosts of
+        /// `public_gateways` and `dnslinks`. Default empty, which allows every name.
+        pub gateway_allowed_hosts: Vec<String> = Vec::new() => "GatewayAllowedHosts" IfPresent unless_default;
     }
 }
 
@@ -97,6 +103,7 @@ impl Component for NodeNetwork {
 
     fn validate(&self) -> Result<(), String> {
         self.filtered_ranges()?;
+        check_hosts("network.gateway_allowed_hosts", &self.gateway_allowed_hosts)?;
         require(!self.denylists.iter().any(String::is_empty), "network.denylists has an empty path")?;
         let has_both = self.ssl_cert_file.is_empty() == self.ssl_key_file.is_empty();
         require(has_both, "network.ssl_cert_file and network.ssl_key_file must be set together")
@@ -133,6 +140,10 @@ mod tests {
             (r#"{"address_filters": ["/ip4/10.0.0.0/ipcidr/33"]}"#, "ipcidr/33\" is neither"),
             (r#"{"ssl_key_file": "key.pem"}"#, "must be set together"),
             (r#"{"denylists": [""]}"#, "an empty path"),
+            (
+                r#"{"gateway_allowed_hosts": ["http://a"]}"#,
+                "network.gateway_allowed_hosts: \"http://a\" is not",
+            ),
         ] {
             let message = parse(section).unwrap_err();
             assert!(message.contains(expected), "{section}: {message}");

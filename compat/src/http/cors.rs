@@ -13,6 +13,10 @@ use http::{Method, StatusCode};
 use super::conn::Handler;
 use super::respond::{self, Response};
 
+/// The entry of a list of origins that matches no origin. An empty list cannot say that, because it allows them all. No
+/// browser sends this origin, so Go peers and earlier releases treat the entry in the same way.
+pub const NO_ORIGIN: &str = "none";
+
 /// The `cors_*` keys of a configuration section. An empty list selects the default of rs/cors.
 #[derive(Debug, Clone, Default)]
 pub struct CorsOptions {
@@ -58,6 +62,7 @@ impl Cors {
         for origin in options.allowed_origins.iter().map(|origin| origin.to_lowercase()) {
             match origin.split_once('*') {
                 _ if origin == "*" => all_origins = true,
+                _ if origin == NO_ORIGIN => {}
                 Some((before, after)) => patterns.push((before.to_string(), after.to_string())),
                 None => origins.push(origin),
             }
@@ -174,7 +179,13 @@ impl Cors {
             && self.allows_method(method.as_str())
     }
 
-    pub(crate) fn allows_origin(&self, origin: &HeaderValue) -> bool {
+    /// Returns whether web pages of every origin are allowed.
+    pub fn allows_all_origins(&self) -> bool {
+        self.all_origins
+    }
+
+    /// Returns whether a web page from `origin` is allowed.
+    pub fn allows_origin(&self, origin: &HeaderValue) -> bool {
         if self.all_origins {
             return true;
         }

@@ -111,6 +111,11 @@ impl Hosts {
         Ok(Route::Content { path: path.to_owned(), origin: Origin::Shared, allows_deserialized: true })
     }
 
+    /// Returns whether a host is a configured gateway or one of its content subdomains.
+    pub(super) fn is_configured(&self, host: &str) -> bool {
+        check_host(host).is_ok() && (self.find(host).is_some() || self.subdomain(host).is_some())
+    }
+
     /// Returns whether a request is for a content subdomain, all of whose paths belong to the content.
     pub(super) fn is_subdomain(&self, head: &Parts) -> bool {
         let host = host_of(head);

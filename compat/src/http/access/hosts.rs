@@ -21,7 +21,7 @@ pub(crate) fn host_layer(handler: Handler, allowed: &[String], reject: Reject) -
     let allowed: Vec<String> = allowed.iter().map(|host| host.to_ascii_lowercase()).collect();
     Arc::new(move |request, peer| {
         let host = requested_host(&request);
-        if !matches!(peer, PeerAddr::Ip(_)) || is_allowed(&host, &allowed) {
+        if !matches!(peer, PeerAddr::Ip(_)) || is_host_allowed(&host, &allowed) {
             return handler(request, peer);
         }
         let response =
@@ -30,15 +30,16 @@ pub(crate) fn host_layer(handler: Handler, allowed: &[String], reject: Reject) -
     })
 }
 
-fn requested_host(request: &Request) -> String {
+/// Returns the host that a request names in its target or its `Host` header, in lower case.
+pub fn requested_host(request: &Request) -> String {
     let in_target = request.uri().authority().map(|authority| authority.as_str().as_bytes());
     let host = in_target.or(request.headers().get(HOST).map(|host| host.as_bytes()));
     String::from_utf8_lossy(host.unwrap_or_default()).to_ascii_lowercase()
 }
 
-/// Checks a request's host against `allowed`. An entry without a port matches every port. An empty host is allowed,
-/// because browsers always send one.
-fn is_allowed(host: &str, allowed: &[String]) -> bool {
+/// Checks a request's host against `allowed`. Both must be in lower case. An entry without a port matches every port.
+/// An empty host is allowed, because browsers always send one.
+pub fn is_host_allowed(host: &str, allowed: &[String]) -> bool {
     let Ok(authority) = host.parse::<Authority>() else { return host.is_empty() };
     let name = authority.host().trim_end_matches('.');
     let matches = |entry: &String| {
@@ -69,12 +70,12 @@ mod tests {
             "[::1]:9",
             "10.0.0.1",
         ] {
-            assert!(is_allowed(host, &allowed), "{host}");
+            assert!(is_host_allowed(host, &allowed), "{host}");
         }
         for host in
             ["xa.example", "a.example.evil.test", "xb.example", "c.example", "localhost.evil.test", "a b"]
         {
-            assert!(!is_allowed(host, &allowed), "{host}");
+            assert!(!is_host_allowed(host, &allowed), "{host}");
         }
     }
 

@@ -1,0 +1,99 @@
+//! Protects the gateway from the web pages of strangers: `gateway_allowed_hosts` and `gateway_allowed_origins`.
+//!
+//! A page has three ways to read what a gateway on the user's machine serves:
+//!
+//! - It fetches it across origins. Only allowed origins get CORS headers.
+//! - It points its own domain at the machine (DNS rebinding). Only allowed hosts are served.
+//! - It links to an identity CID that contains its script, which then runs in the gateway's own origin. If origins are
+//!   restricted, such content is sandboxed.
+
+use std::sync::Arc;
+
+use cluster_compat::access::{is_host_allowed, requested_host};
+use cluster_compat::config::{Embedded, NodeNetwork};
+use cluster_compat::go::quote::quote;
+use cluster_compat::http::conn::{Handler, PeerAddr, Request, boxed};
+use cluster_compat::http::cors::{Cors, CorsOptions};
+use cluster_compat::http::respond::Response;
+use http::StatusCode;
+use http::header::{ACCESS_CONTROL_ALLOW_ORIGIN, CONTENT_SECURITY_POLICY, HeaderValue, ORIGIN, VARY};
+
+use super::host::Hosts;
+use super::response::text_response;
+
+/// A response extension for content that is part of its own URL, and is served in the gateway's shared origin.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Inlined;
+
+/// The hosts and origins that may use the gateway.
+pub(super) struct Access {
+    /// The allowed host names, in lower case. Empty allows all.
+    hosts: Vec<String>,
+    /// The hosts of `public_gateways`, which are always allowed.
+    gateways: Hosts,
+    origins: Cors,
+}
+
+impl Access {
+    pub(super) fn new(config: &Embedded, network: &NodeNetwork) -> Self {
+        let mut hosts = network.gateway_allowed_hosts.clone();
+        if !hosts.is_empty() {
+            // Nobody can register a name below `localhost`.
+            hosts.push("*.localhost".to_owned());
+            hosts.extend(config.dnslinks.keys().cloned());
+        }
+        let allowed_origins = network.gateway_allowed_origins.clone();
+        Self {
+            hosts: hosts.iter().map(|host| host.to_ascii_lowercase()).collect(),
+            gateways: Hosts::new(config.known_gateways(), false),
+            origins: Cors::new(&CorsOptions { allowed_origins, ..CorsOptions::default() }),
+        }
+    }
+
+    /// Wraps a `handler` whose responses allow every origin.
+    pub(super) fn layer(self: Arc<Self>, handler: Handler) -> Handler {
+        if self.hosts.is_empty() && self.origins.allows_all_origins() {
+            return handler;
+        }
+        Arc::new(move |request: Request, peer: PeerAddr| {
+            if let Some(host) = self.refused_host(&request).filter(|_| matches!(peer, PeerAddr::Ip(_))) {
+                let message = format!("forbidden: the host {} is not in gateway_allowed_hosts", quote(&host));
+                return boxed(std::future::ready(text_response(StatusCode::FORBIDDEN, &message)));
+            }
+            let origin = request.headers().get(ORIGIN).cloned();
+            let (access, pending) = (Arc::clone(&self), handler(request, peer));
+            boxed(async move { access.restrict(pending.await, origin) })
+        })
+    }
+
+    /// Returns a host of the request that is not allowed. `X-Forwarded-Host` cannot replace the check of `Host`,
+    /// because a rebound page can set it.
+    fn refused_host(&self, request: &Request) -> Option<String> {
+        if self.hosts.is_empty() {
+            return None;
+        }
+        let forwarded = request.headers().get("x-forwarded-host");
+        let forwarded = forwarded.map(|host| String::from_utf8_lossy(host.as_bytes()).to_ascii_lowercase());
+        let mut hosts = std::iter::once(requested_host(request)).chain(forwarded);
+        hosts.find(|host| !is_host_allowed(host, &self.hosts) && !self.gateways.is_configured(host))
+    }
+
+    /// Limits a response to the allowed origins.
+    fn restrict(&self, mut response: Response, origin: Option<HeaderValue>) -> Response {
+        if self.origins.allows_all_origins() {
+            return response;
+        }
+        let is_inlined = response.extensions().get::<Inlined>().is_some();
+        let headers = response.headers_mut();
+        headers.append(VARY, HeaderValue::from_static("Origin"));
+        if is_inlined {
+            headers.append(CONTENT_SECURITY_POLICY, HeaderValue::from_static("sandbox"));
+        }
+        if headers.remove(ACCESS_CONTROL_ALLOW_ORIGIN).is_some()
+            && let Some(origin) = origin.filter(|origin| self.origins.allows_origin(origin))
+        {
+            headers.insert(ACCESS_CONTROL_ALLOW_ORIGIN, origin);
+        }
+        response
+    }
+}
