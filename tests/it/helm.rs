@@ -28,6 +28,7 @@ fn render(values: &str) -> Vec<Value> {
         .args(["template", NAME, concat!(env!("CARGO_MANIFEST_DIR"), "/packaging/helm/ipfs-cluster")])
         .args(["--namespace", "test", "--set", values])
         .args(["--set", "image.repository=unused,ipfs.private=true,env.CLUSTER_MONITORPINGINTERVAL=5s"])
+        .args(["--set", "preStop.delaySeconds=0"])
         .output()
         .unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
@@ -128,6 +129,16 @@ impl Release {
         Process(command.stdout(log.try_clone().unwrap()).stderr(log).spawn().unwrap())
     }
 
+    fn start_pre_stop_hook(&self, ordinal: usize) -> Process {
+        let mut container = self.peer_container().clone();
+        container["command"] = container["lifecycle"]["preStop"]["exec"]["command"].clone();
+        self.start(&self.pods[&ordinal].0, ordinal, &container)
+    }
+
+    fn log(&self) -> String {
+        String::from_utf8_lossy(&fs::read(self.lab.dir().join("log")).unwrap()).into_owned()
+    }
+
     /// Starts a pod at an address that no pod has had before.
     fn create_pod(&mut self, ordinal: usize) {
         self.last_address += 1;
@@ -191,7 +202,7 @@ impl Release {
         })
         .await;
         if let Err(cause) = result {
-            panic!("{cause}\n{}", fs::read_to_string(self.lab.dir().join("log")).unwrap());
+            panic!("{cause}\n{}", self.log());
         }
     }
 
@@ -219,9 +230,13 @@ impl Release {
     /// Runs one of the Jobs of an upgrade to completion.
     async fn run_job(&mut self, upgrade: &[Value], step: &str) {
         let job = first_container(find(upgrade, "Job", &format!("{NAME}-{step}")));
-        let mut process = self.start(&self.pods[&1].0, 1, job);
+        let process = self.start(&self.pods[&1].0, 1, job);
+        self.wait_for_success(step, process).await;
+    }
+
+    async fn wait_for_success(&mut self, step: &str, mut process: Process) {
         self.wait_until(step, |_| process.0.try_wait().unwrap().is_some()).await;
-        assert!(process.0.wait().unwrap().success(), "the {step} Job failed");
+        assert!(process.0.wait().unwrap().success(), "{step} failed");
     }
 }
 
@@ -261,6 +276,56 @@ async fn survives_restarts_and_scales_down(consensus: &str) {
     release
         .wait_until("pod 2 is no member", |release| !release.ctl(0, &["peers", "ls"]).contains(&removed))
         .await;
+}
+
+async fn scales_back_after_a_pod_never_started(consensus: &str) {
+    let Some(mut release) = Release::install(consensus) else { return };
+    release.wait_until_ready().await;
+
+    let upgrade = render(&format!("consensus={consensus},scaleDown.from=4"));
+    release.run_job(&upgrade, "drain").await;
+    release.run_job(&upgrade, "remove").await;
+    release
+        .wait_until("no drain is left for a later pod 3", |release| {
+            let output = release.exec(0, &["ipfs-cluster-ctl", "--force-http", "peers", "ls"]);
+            output.status.success() && !String::from_utf8_lossy(&output.stderr).contains("drained")
+        })
+        .await;
+}
+
+#[tokio::test]
+async fn crdt_release_scales_back_after_a_pod_never_started() {
+    scales_back_after_a_pod_never_started("crdt").await;
+}
+
+#[tokio::test]
+async fn raft_release_scales_back_after_a_pod_never_started() {
+    scales_back_after_a_pod_never_started("raft").await;
+}
+
+#[tokio::test]
+async fn raft_pod_does_not_stop_until_the_others_are_a_quorum() {
+    let Some(mut release) = Release::install("raft") else { return };
+    release.wait_until_ready().await;
+    release
+        .wait_until("all pods vote", |release| {
+            release.ctl(2, &["health", "raft"]).matches("| follower | Behind").count() == 2
+        })
+        .await;
+
+    release.delete_pod(1);
+    // The hook does not wait without a leader, and an election can be slow on a busy machine. So it may need another try.
+    let mut hook = release.start_pre_stop_hook(2);
+    release
+        .wait_until("the hook waits", |release| {
+            if hook.0.try_wait().unwrap().is_some() {
+                hook = release.start_pre_stop_hook(2);
+            }
+            release.log().contains("Waiting for another Raft member")
+        })
+        .await;
+    release.create_pod(1);
+    release.wait_for_success("the preStop hook", hook).await;
 }
 
 #[tokio::test]

@@ -1,4 +1,5 @@
-# docs/how-to/kubernetes.md explains how to install, scale and repair the cluster.
+# docs/how-to/kubernetes.md explains how to install the cluster, and kubernetes-upgrade.md how to change it.
+# `helm upgrade --reuse-values` ignores this file, so the templates repeat the default of each key that chart 0.1.0 lacks.
 
 image:
   # Required: the repository to which you pushed the image of packaging/Dockerfile.
@@ -20,16 +21,18 @@ ipfs:
   node: embedded
   # If true, the IPFS nodes connect only to each other. Otherwise they join the public IPFS network.
   private: false
+  # public or private. To change the value above after the installation, confirm the new network here.
+  switchTo: ""
   # The most bytes of blocks on each node. Keep it below the size of the volume.
   storageMaxBytes: 40000000000
 
 kubo:
   image:
     repository: ipfs/kubo
-    tag: v0.42.0
+    tag: v0.43.1
   resources: {}
 
-# The volume of each pod. It must not be a network file system.
+# The volume of each pod. It must not be a network file system. See the manual before you change these values.
 storage:
   size: 50Gi
   # If empty, the default storage class is used.
@@ -42,6 +45,29 @@ api:
   serviceType: ClusterIP
   # Host names that requests may use besides those of the Services, such as the name of an Ingress.
   allowedHosts: []
+
+# The Service NAME-proxy leads to the IPFS proxy of one pod, because MFS and IPNS keys belong to one peer.
+proxy:
+  pod: 0
+  serviceType: ClusterIP
+
+# Port 4001, on which other IPFS nodes connect.
+swarm:
+  # If this is set, each pod gets a Service NAME-swarm-N of this type: LoadBalancer, NodePort or ClusterIP.
+  serviceType: ""
+  annotations: {}
+  # One entry for each pod: the multiaddresses of its Service, separated by commas. The node announces them.
+  announce: []
+
+upgrade:
+  # The upgrade that creates this revision restarts the pods even if some are down. Later ones are checked again.
+  forceRevision: 0
+
+preStop:
+  # How long a stopping peer keeps serving, so that Services and Ingresses have time to stop using it.
+  delaySeconds: 10
+  # How long a stopping Raft peer waits for another member to return, if the quorum would be lost without it.
+  quorumWaitSeconds: 600
 
 scaleDown:
   # The number of peers before this upgrade. With 0, the chart reads it from the running StatefulSet.

@@ -2,9 +2,26 @@
 umask 077
 mkdir -p "$IPFS_CLUSTER_PATH"
 cd "$IPFS_CLUSTER_PATH"
-if [ -e service.json ] && ! grep -q "\"$CONSENSUS\": {" service.json; then
-    echo "This volume does not belong to a $CONSENSUS cluster. Restore the previous value of consensus." >&2
+fail() {
+    echo "$1" >&2
     exit 1
+}
+
+# The chart checks these choices too, but `helm rollback` and `helm template` bypass it.
+if [ -e service.json ]; then
+    grep -q "\"$CONSENSUS\": {" service.json ||
+        fail "This volume does not belong to a $CONSENSUS cluster. Restore the previous value of consensus."
+    if grep -q '"embedded": {' service.json; then node=embedded; else node=kubo; fi
+    [ "$node" = "$IPFS_NODE" ] || fail "The content of this volume needs ipfs.node=$node, not $IPFS_NODE. Restore that value."
+fi
+if [ "$IPFS_PRIVATE" = true ]; then
+    touch swarm.key.required
+    # The key is derived from the cluster secret, and does not reveal it.
+    printf '/key/swarm/psk/1.0.0/\n/base16/\n%s\n' "$(echo "ipfs $CLUSTER_SECRET" | sha256sum | cut -c 1-64)" >swarm.key
+elif [ -e swarm.key ] || [ -e swarm.key.required ]; then
+    [ "$IPFS_SWITCH_TO" = public ] ||
+        fail "This volume belongs to a private cluster. Set ipfs.private=true, or ipfs.switchTo=public to publish its content."
+    rm -f swarm.key swarm.key.required
 fi
 
 # IDENTITIES has one line for each pod, so every peer knows the addresses of the others before they run.
@@ -21,10 +38,8 @@ done <<END
 $IDENTITIES
 END
 unset IDENTITIES
-if [ -z "$identity" ]; then
-    echo "The Secret has no identity for $CLUSTER_PEERNAME. Scale with helm upgrade, or add one to your own Secret." >&2
-    exit 1
-fi
+[ -n "$identity" ] ||
+    fail "The Secret has no identity for $CLUSTER_PEERNAME. Scale with helm upgrade, or add one to your own Secret."
 echo "$identity" >identity.json
 
 set -- --force --consensus "$CONSENSUS"
@@ -34,10 +49,11 @@ fi
 CLUSTER_PEERADDRESSES=$others ipfs-cluster-service init "$@"
 echo "$others" | tr , '\n' >peerstore
 
-# The key is derived from the cluster secret, and does not reveal it.
-rm -f swarm.key
-if [ "$IPFS_PRIVATE" = true ]; then
-    printf '/key/swarm/psk/1.0.0/\n/base16/\n%s\n' "$(echo "ipfs $CLUSTER_SECRET" | sha256sum | cut -c 1-64)" >swarm.key
+# SWARM_ANNOUNCE has one line for each pod.
+announce=$(echo "$SWARM_ANNOUNCE" | sed -n "$((ordinal + 1))p")
+if [ -n "$announce" ] && [ "$IPFS_NODE" = embedded ]; then
+    announce=$announce${CLUSTER_NETWORK_APPENDANNOUNCEMULTIADDRESS:+,$CLUSTER_NETWORK_APPENDANNOUNCEMULTIADDRESS}
+    export CLUSTER_NETWORK_APPENDANNOUNCEMULTIADDRESS="$announce"
 fi
 
 # A Raft peer with --bootstrap never founds a cluster, so pod 0 has none. It founds one only after all peers in its

@@ -8,8 +8,13 @@
 {{ include "cluster.name" . }}-peers.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
 {{- end -}}
 
+{{/* A value as text. Helm reads stored numbers as floats, and would print 20000000 as 2e+07. */}}
+{{- define "cluster.text" -}}
+{{ kindIs "string" . | ternary . (toJson .) }}
+{{- end -}}
+
 {{- define "cluster.image" -}}
-{{ required "Set image.repository to the repository that has your image." .Values.image.repository }}:{{ .Values.image.tag }}
+{{ required "Set image.repository to the repository that has your image." .Values.image.repository }}:{{ include "cluster.text" .Values.image.tag }}
 {{- end -}}
 
 {{- define "cluster.selector" -}}
@@ -17,10 +22,13 @@ app.kubernetes.io/name: {{ .Chart.Name }}
 app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- end -}}
 
+{{- define "cluster.secretName" -}}
+{{ .Values.existingSecret | default (include "cluster.name" .) }}
+{{- end -}}
+
 {{/* The source of an environment variable. Takes the root context and a key of the Secret. */}}
 {{- define "cluster.fromSecret" -}}
-{{- $root := first . -}}
-{secretKeyRef: {name: {{ $root.Values.existingSecret | default (include "cluster.name" $root) | quote }}, key: {{ last . }}}}
+{secretKeyRef: {name: {{ include "cluster.secretName" (first .) | quote }}, key: {{ last . }}}}
 {{- end -}}
 
 {{/* The settings that the pods of the peers and of the Jobs share. */}}
@@ -35,12 +43,13 @@ tolerations: {{ toJson .Values.tolerations }}
 {{- end -}}
 
 {{/*
-A new Ed25519 identity: the peer ID, a space and the private key, both encoded as in identity.json.
+The Ed25519 identity of a 32-byte seed: the peer ID, a space and the private key, both encoded as in identity.json.
 Helm has no function that returns a public key, so it is read from a certificate, where it follows a fixed DER header.
 */}}
-{{- define "cluster.newIdentity" -}}
-{{- $pem := genPrivateKey "ed25519" -}}
-{{- $seed := regexReplaceAll "-----[A-Z ]+-----|\\s" $pem "" | b64dec | substr 16 48 -}}
+{{- define "cluster.identity" -}}
+{{- $seed := . -}}
+{{- $pkcs8 := print "\x30\x2e\x02\x01\x00\x30\x05\x06\x03\x2b\x65\x70\x04\x22\x04\x20" $seed | b64enc -}}
+{{- $pem := printf "-----BEGIN %[1]s-----\n%[2]s\n-----END %[1]s-----\n" "PRIVATE KEY" $pkcs8 -}}
 {{- $certificate := regexReplaceAll "-----[A-Z ]+-----|\\s" (genSelfSignedCertWithKey "peer" nil nil 1 $pem).Cert "" | b64dec -}}
 {{- $public := index (splitList "\x30\x05\x06\x03\x2b\x65\x70\x03\x21\x00" $certificate) 1 | substr 0 32 -}}
 {{- include "cluster.base58" (print "\x24\x08\x01\x12\x20" $public) | print "1" }} {{ print "\x08\x01\x12\x40" $seed $public | b64enc -}}

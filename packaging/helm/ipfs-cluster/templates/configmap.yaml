@@ -4,5 +4,12 @@ kind: ConfigMap
 metadata:
   name: {{ include "cluster.name" . }}
   labels: {{- include "cluster.selector" . | nindent 4 }}
+  annotations:
+    # The volumes outlive the release, so a new installation is checked against these choices too.
+    helm.sh/resource-policy: keep
 data:
+  consensus: {{ .Values.consensus }}
+  ipfs.node: {{ .Values.ipfs.node }}
+  ipfs.private: {{ .Values.ipfs.private | quote }}
+  secret: {{ include "cluster.secretName" . | quote }}
   replicas: {{ .Values.replicas | quote }}

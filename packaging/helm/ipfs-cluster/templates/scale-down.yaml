@@ -1,10 +1,17 @@
 {{- /* These Jobs exist only in an upgrade that lowers replicas, so a rolling restart never drains a peer. */}}
 {{- $name := include "cluster.name" . }}
 {{- $replicas := int .Values.replicas }}
-{{- $previous := .Values.scaleDown.from | default (lookup "apps/v1" "StatefulSet" .Release.Namespace $name | dig "spec" "replicas" 0) | int }}
+{{- $previous := .Values.scaleDown.from | default (include "cluster.liveReplicas" .) | int }}
 {{- if gt $previous $replicas }}
-{{- if and (eq .Values.consensus "raft") (le (mul $replicas 2) $previous) }}
-{{- fail (printf "%d of %d Raft peers are no quorum. Keep more than half of the peers in each upgrade." $replicas $previous) }}
+{{- if eq .Values.consensus "raft" }}
+{{- /* A pending pod may never have become a member. The drain Job checks the real membership. */}}
+{{- $members := $replicas }}
+{{- range untilStep $replicas $previous 1 }}
+{{- if ne (include "cluster.podState" (list $ .)) "pending" }}{{ $members = add1 $members }}{{ end }}
+{{- end }}
+{{- if le (mul $replicas 2) $members }}
+{{- fail (printf "%d of %d Raft peers are no quorum. Keep more than half of the peers in each upgrade." $replicas $members) }}
+{{- end }}
 {{- end }}
 {{- range $step, $hook := dict "drain" "pre-upgrade" "remove" "post-upgrade" }}
 ---
@@ -28,9 +35,10 @@ spec:
           command:
             - sh
             - -ec
-            - | {{- $.Files.Get "scripts/scale-down.sh" | trim | nindent 14 }}
+            - | {{- print ($.Files.Get "scripts/members.sh") "\n" ($.Files.Get "scripts/scale-down.sh") | trim | nindent 14 }}
           env:
             - {name: STEP, value: {{ $step }}}
+            - {name: CONSENSUS, value: {{ $.Values.consensus }}}
             - {name: STATEFUL_SET, value: {{ $name }}}
             - {name: PEER_DOMAIN, value: {{ include "cluster.peerDomain" $ }}}
             - {name: REPLICAS, value: {{ quote $replicas }}}

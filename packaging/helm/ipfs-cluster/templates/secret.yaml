@@ -1,9 +1,16 @@
 {{- if not .Values.existingSecret }}
-{{- /* An upgrade keeps every value, and adds identities for new pods. */}}
-{{- $old := (lookup "v1" "Secret" .Release.Namespace (include "cluster.name" .)).data | default dict }}
+{{- /*
+An upgrade keeps every value. `helm rollback` restores the Secret of an earlier revision, so:
+- the Secret has spare identities from the start, and scaling to 32 pods does not change it;
+- each identity is derived from the first, so that one which a rollback has removed is generated again.
+Helm cannot decode hexadecimal. The digest is decoded as base 64 instead, which leaves 170 of its bits in the seed.
+*/}}
+{{- $old := (include "cluster.live" (list . "v1" "Secret" (include "cluster.name" .)) | fromJson).data | default dict }}
 {{- $identities := get $old "identities" | b64dec | splitList "\n" | compact }}
-{{- range untilStep (len $identities) (int .Values.replicas) 1 }}
-{{- $identities = append $identities (include "cluster.newIdentity" $) }}
+{{- $identities = $identities | default (include "cluster.identity" (randBytes 32 | b64dec) | list) }}
+{{- range untilStep (len $identities) (max 32 .Values.replicas | int) 1 }}
+{{- $seed := printf "identity %d %s" . (first $identities) | sha256sum | b64dec | substr 0 32 }}
+{{- $identities = append $identities (include "cluster.identity" $seed) }}
 {{- end }}
 apiVersion: v1
 kind: Secret
