@@ -165,7 +165,7 @@ impl Client {
     }
 
     /// Returns whether the daemon is the IPFS proxy of a lower cluster that keeps the options of existing pins.
-    fn merges_pins(&self) -> bool {
+    pub fn merges_pins(&self) -> bool {
         self.inner.daemon.merges_pins.load(Ordering::Relaxed)
     }
 

@@ -271,6 +271,12 @@ impl Worker {
         let jitter = base::task::jitter();
         let mut state = self.shared.lock();
         state.running.remove(&job.id);
+        // A running pin absorbs changes to its options, but a lower cluster learns a new name only from a new request.
+        let is_renamed =
+            state.ops.by_id(job.id).is_some_and(|now| now.pin.options.name != job.pin.options.name);
+        if is_renamed && job.kind == Kind::Pin && failure.is_none() && self.shared.ipfs.merges_pins() {
+            return state.ops.yielded(job.id, Time::now());
+        }
         if job.kind == Kind::Remote {
             self.shared.remote_finished.notify_one();
         }

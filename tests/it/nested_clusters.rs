@@ -159,6 +159,8 @@ async fn three_levels_pass_names_down_and_remove_only_their_own_pins() {
     let shared = add(bottom, "name=own&meta-k=v", b"shared").await;
     let before = pin_of(bottom, &shared).await;
     assert_eq!(add(top, "name=theirs", b"shared").await, shared);
+    // The next upload removes the name from the top level, so it must have been passed down by then.
+    wait_for_pins(middle, &[(&shared, "theirs")]).await;
     assert_eq!(add(top, "", b"shared").await, shared);
     let added = add(top, "name=added", b"added").await;
     let put = command(top, "proxy", "block/put?pin=true", Some(b"put")).await.documents().remove(0);

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use cluster_compat::testing::kubo::Rule;
+
 use super::*;
 
 #[tokio::test]
@@ -166,4 +168,21 @@ async fn statuses_of_held_pins_take_one_request_and_a_lost_one_is_still_found() 
     for lost in [5, 6] {
         assert_eq!(statuses(&[1, lost, 2]).await, ["pinned", "unexpectedly_unpinned", "pinned"]);
     }
+}
+
+#[tokio::test]
+async fn name_that_arrives_during_a_pin_request_reaches_a_lower_cluster() {
+    let lab = lab().await;
+    let head = "500 Internal Server Error\r\nX-Cluster-Merges-Pins: true";
+    let not_pinned = r#"{"Message":"not pinned","Code":0,"Type":"error"}"#;
+    lab.daemon.kubo.set_rules(vec![Rule::reply("pin/ls", head, not_pinned)]);
+    lab.stall([1]);
+    lab.add(pin(1)).await;
+    lab.daemon.kubo.wait_for("pin/add", 1).await;
+    let mut renamed = pin(1);
+    renamed.options.name = "renamed".into();
+    lab.add(renamed).await;
+    lab.daemon.release();
+    lab.daemon.kubo.wait_for("name=renamed", 1).await;
+    assert!(lab.daemon.lock().aborted.is_empty(), "the first request must not be aborted");
 }
