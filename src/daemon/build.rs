@@ -9,6 +9,7 @@ use base::observe::trace;
 use base::task::Tasks;
 use cluster_compat::api::ClusterApi;
 use cluster_compat::config::{Config, HttpApi, Section, go_error, peerstore};
+use cluster_compat::http::admission::Admission;
 use cluster_compat::http::conn::Layer;
 use cluster_compat::http::listen::Listener;
 use cluster_compat::pinsvc::PinSvc;
@@ -35,7 +36,7 @@ use super::takeover::{self, GoDatastore};
 use super::tunnel::Tunnel;
 use super::{Error, RunArgs, data, metrics, notify, ports, usage};
 
-/// The pin tracker's queues may use `memory_limit` divided by this number. The rest is for uploads and pin listings.
+/// The pin tracker's queues may use `memory_limit` divided by this number. The rest is for the requests of clients.
 const QUEUE_MEMORY_DIVISOR: u64 = 4;
 
 /// Capacity of the channel that carries pinset changes to the tracker. Bursts of writes and long imports fill it.
@@ -170,6 +171,9 @@ pub(super) async fn build(mut args: RunArgs) -> Result<RunningPeer, Error> {
         bootstrap: args.bootstrap.clone(),
         rebroadcast_interval: config.crdt.rebroadcast_interval.to_std(),
     };
+    let memory =
+        Memory::new(config.cluster.memory_limit - config.cluster.memory_limit / QUEUE_MEMORY_DIVISOR);
+    let admission = Admission::new(memory.pool(), config.limits.value.clone());
     let peer_args = PeerArgs {
         config: config.cluster.clone(),
         allocate_by: config.balanced.allocate_by.clone(),
@@ -184,7 +188,7 @@ pub(super) async fn build(mut args: RunArgs) -> Result<RunningPeer, Error> {
         alerts,
         informers,
         daemon_seen,
-        memory: Memory::new(config.cluster.memory_limit - config.cluster.memory_limit / QUEUE_MEMORY_DIVISOR),
+        memory,
         calls,
         closed: rpc::closed_calls(args.follows, config.cluster.follower_mode),
         tasks: jobs.clone(),
@@ -215,6 +219,7 @@ pub(super) async fn build(mut args: RunArgs) -> Result<RunningPeer, Error> {
         tasks: &jobs,
     });
     cluster.set_tokens(tokens.map_err(Error::step("setting up API tokens"))?);
+    cluster.set_admission(admission);
     cluster.set_gateways(node.as_ref().map_or(&[], Node::gateways));
     if let Some(node) = &node {
         node.set_holders(Box::new(cluster.holders()));

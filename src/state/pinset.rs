@@ -4,7 +4,9 @@ use std::ops::ControlFlow;
 use std::path::Path;
 use std::sync::Arc;
 
-use cluster_compat::types::{Cid, MAX_PAGE_PINS, Page, Pin, PinQuery, PinType, PinTypes};
+use cluster_compat::types::{
+    Cid, MAX_PAGE_EXCESS_BYTES, MAX_PAGE_PINS, Page, Pin, PinQuery, PinType, PinTypes,
+};
 use futures::stream::{self, BoxStream, StreamExt, TryStreamExt as _};
 use store::kv::read;
 use store::{Reads, Table};
@@ -15,6 +17,9 @@ use super::{Error, Sorted, Sorter, index};
 
 /// Number of pins per page of a stream. A page takes a few hundred microseconds to read, and a stream buffers two.
 const PAGE_PINS: usize = 512;
+
+/// A page of a stream ends early once its pins have this many [excess bytes](Pin::excess_bytes).
+const PAGE_EXCESS_BYTES: usize = 512 << 10;
 
 /// Maximum number of scans, each of limited work, that are run to fill one result page. This is enough for a substring
 /// search over ten million names.
@@ -115,16 +120,16 @@ impl Pinset {
         Ok(self.len()? == 0)
     }
 
-    /// Returns up to `limit` pins after a cursor, and the next cursor, which is `None` at the end. Performs blocking
-    /// I/O.
+    /// Returns up to `limit` pins after a cursor, and the next cursor, which is `None` at the end. A page of large
+    /// pins is shorter. Performs blocking I/O.
     pub fn page(&self, after: Option<Cursor>, limit: usize) -> Result<(Vec<Pin>, Option<Cursor>), Error> {
         let mut pins = Vec::with_capacity(limit.min(PAGE_PINS));
-        let mut last = None;
+        let (mut last, mut n_excess_bytes) = (None, 0);
         read(&*self.source, |view| {
             let after = after.as_ref().map(|cursor| cursor.0.as_slice());
             view.scan(Table::Values, b"", after, &mut |key, value| {
-                pins.extend(read_pin(key, value));
-                if pins.len() < limit {
+                pins.extend(read_pin(key, value).inspect(|pin| n_excess_bytes += pin.excess_bytes()));
+                if pins.len() < limit && n_excess_bytes < PAGE_EXCESS_BYTES {
                     return ControlFlow::Continue(());
                 }
                 last = Some(Cursor(key.to_vec()));
@@ -169,8 +174,10 @@ impl Pinset {
             });
             let Some(page) = found? else { return Ok(None) };
             items.extend(page.items);
+            let n_excess_bytes: usize = items.iter().map(Pin::excess_bytes).sum();
+            let has_space = items.len() < limit && n_excess_bytes < MAX_PAGE_EXCESS_BYTES;
             match page.next {
-                Some(next) if items.len() < limit && n_scans < MAX_SCANS => query.cursor = next,
+                Some(next) if has_space && n_scans < MAX_SCANS => query.cursor = next,
                 next => return Ok(Some(Page { items, next })),
             }
         }

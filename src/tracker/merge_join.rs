@@ -34,6 +34,9 @@ const JOIN_DELAY: Duration = Duration::from_millis(20);
 /// Number of pins that are processed in one step.
 const N_PER_PAGE: usize = 256;
 
+/// A step ends early once its pins have this many [excess bytes](Pin::excess_bytes).
+const MAX_EXCESS_BYTES: usize = 512 << 10;
+
 /// Number of pages of a long daemon listing that a separate task parses ahead.
 const PAGES_AHEAD: usize = 16;
 
@@ -126,8 +129,7 @@ impl MergeJoin {
     /// Reads the next items from either the daemon's listing or the pinset.
     pub(super) async fn next(&mut self, shared: &Shared) -> Next {
         if !self.found.is_empty() {
-            let found = std::mem::take(&mut self.found);
-            return read(shared, found);
+            return read(shared, &mut self.found);
         }
         let Some(listed) = &mut self.listed else { return self.next_after_listing(shared).await };
         let may_begin = !self.is_joining && !self.first.is_empty();
@@ -168,7 +170,8 @@ impl MergeJoin {
         self.is_joining = true;
         self.listed =
             self.listed.take().map(|listed| shared.tasks.read_ahead("tracker list", listed, PAGES_AHEAD));
-        let next = read(shared, std::mem::take(&mut self.first));
+        // Those that do not fit into this step are emitted when the pinset scan reaches them.
+        let next = read(shared, &mut std::mem::take(&mut self.first));
         if let Next::Pins(pins) = &next {
             self.emitted_early = pins.iter().map(|pin| pin.cid).collect();
         }
@@ -213,9 +216,8 @@ impl MergeJoin {
     /// pinset.
     async fn next_after_listing(&mut self, shared: &Shared) -> Next {
         if !self.waiting.is_empty() {
-            let batch: Vec<Cid> = self.waiting.iter().take(N_PER_PAGE).copied().collect();
-            batch.iter().for_each(|cid| _ = self.waiting.remove(cid));
-            return read(shared, batch);
+            self.found.extend(std::iter::from_fn(|| self.waiting.pop_first()).take(N_PER_PAGE));
+            return read(shared, &mut self.found);
         }
         let Some(pages) = &mut self.pages else { return Next::End };
         match pages.next().await {
@@ -225,11 +227,17 @@ impl MergeJoin {
     }
 }
 
-/// Reads the current pins for `cids`, skipping CIDs that have left the pinset.
-fn read(shared: &Shared, cids: Vec<Cid>) -> Next {
-    let pins: Result<Vec<Option<Pin>>, _> = cids.iter().map(|cid| shared.pinset.get(cid)).collect();
-    match pins {
-        Ok(pins) => Next::Pins(pins.into_iter().flatten().collect()),
-        Err(cause) => Next::PinsetFailed(cause),
+/// Removes as many of the first `cids` as fit into one step, and reads their current pins. Skips CIDs that have left the
+/// pinset.
+fn read(shared: &Shared, cids: &mut Vec<Cid>) -> Next {
+    let (mut pins, mut n_read, mut n_excess_bytes) = (Vec::new(), 0, 0);
+    while n_read < cids.len() && n_excess_bytes < MAX_EXCESS_BYTES {
+        match shared.pinset.get(&cids[n_read]) {
+            Ok(pin) => pins.extend(pin.inspect(|pin| n_excess_bytes += pin.excess_bytes())),
+            Err(cause) => return Next::PinsetFailed(cause),
+        }
+        n_read += 1;
     }
+    cids.drain(..n_read);
+    Next::Pins(pins)
 }

@@ -19,6 +19,7 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 
 use super::authorizations::Authorizations;
+use super::limits::TokenLimits;
 use super::section::{Table, addr_texts, parse_addr, parse_addrs, set_duration};
 use super::value::{Map, Nested, Optional, Size, StringOrList, Value};
 use crate::go::time::Duration;
@@ -121,7 +122,7 @@ macro_rules! identity_codecs {
     };
 }
 
-identity_codecs!(String, i64, u64, f64, bool, Vec<String>, Authorizations);
+identity_codecs!(String, i64, u64, f64, bool, Vec<String>, Authorizations, TokenLimits);
 
 impl Codec<BTreeMap<String, String>> for Plain {
     type Stored = Map<String>;

@@ -36,6 +36,7 @@ mod identity;
 mod informer;
 mod ipfs;
 pub(crate) mod json;
+mod limits;
 mod monitor;
 mod network;
 mod observe;
@@ -76,6 +77,7 @@ pub use self::identity::Identity;
 pub use self::informer::{Disk, DiskMetric, PinQueue, Tags};
 pub use self::ipfs::{ApiAuth, IpfsHttp};
 use self::json::{Json, Writer};
+pub use self::limits::{Limits, TokenLimits};
 pub use self::monitor::Pubsubmon;
 pub use self::network::NodeNetwork;
 pub use self::observe::{Metrics, Tracing};
@@ -183,6 +185,8 @@ pub struct Config {
     pub pinsvcapi: Section<HttpApi>,
     /// Settings of the IPFS proxy (`api.ipfsproxy`).
     pub ipfsproxy: Section<Proxy>,
+    /// Limits on the requests of scoped tokens (`api.limits`).
+    pub limits: Section<Limits>,
     /// Settings of the embedded IPFS node (`ipfs_connector.embedded`).
     pub embedded: Section<Embedded>,
     /// Settings of the embedded IPFS node's block store (`ipfs_connector.blockstore`).
@@ -324,6 +328,7 @@ impl Config {
         config.network.present = false;
         config.verify.present = false;
         config.undo.present = false;
+        config.limits.present = false;
         config.raft.present = consensus == Consensus::Raft;
         config.crdt.present = consensus == Consensus::Crdt;
         let chosen = |other| config.crdt.present && engine == other;
@@ -472,6 +477,7 @@ impl Config {
             restapi: Section { present: false, value: HttpApi::rest() },
             pinsvcapi: Section { present: false, value: HttpApi::pinsvc() },
             ipfsproxy: Section::default(),
+            limits: Section::default(),
             embedded: Section::default(),
             blockstore: Section::default(),
             network: Section::default(),
@@ -513,6 +519,7 @@ impl Config {
             (0, &mut self.crdt),
             (0, &mut self.raft),
             (1, &mut self.ipfsproxy),
+            (1, &mut self.limits),
             (1, &mut self.pinsvcapi),
             (1, &mut self.restapi),
             (2, &mut self.blockstore),

@@ -17,6 +17,8 @@ use super::exchange::{MODE_HTTP, Shared};
 /// How long a client may delay its first request, or leave a response unread, before its connection is among the first
 /// to be closed at the connection limit.
 const GRACE: Duration = Duration::from_secs(1);
+/// How long a request may wait for its body or for capacity before its connection may be closed at the connection limit.
+const MAX_WAIT: Duration = Duration::from_secs(10);
 /// Interval between searches for a connection to close while the listener is at its connection limit.
 const EVICTION_INTERVAL: Duration = Duration::from_millis(20);
 /// Minimum length of the connection list before finished connections are pruned from it.
@@ -41,7 +43,7 @@ struct Connection {
 /// How disruptive it is to close a connection in order to admit a new one. `Low` connections are closed first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum EvictionCost {
-    /// The connection is idle, its client has stopped reading, or it carries a resumable subscription.
+    /// The connection is idle, its request makes no progress, or it carries a resumable subscription.
     Low,
     /// The connection is idle but new, so its first request may still arrive.
     High,
@@ -53,6 +55,7 @@ impl Connection {
         let shared = self.shared.upgrade()?;
         let blocked_since = *shared.blocked_since.lock();
         if blocked_since.is_some_and(|since| now >= since + GRACE)
+            || shared.admission.waiting_since().is_some_and(|since| now >= since + MAX_WAIT)
             || shared.is_subscribed.load(Ordering::Acquire)
         {
             return Some(EvictionCost::Low);

@@ -20,6 +20,10 @@ const BACKLOG: i32 = 4096;
 /// Idle time before TCP keepalive probes are sent to a client, as in Go.
 const KEEPALIVE: Duration = Duration::from_secs(15);
 
+/// Maximum bytes of a response that wait in the kernel to be sent. Bytes that are in flight do not count.
+#[cfg(target_os = "linux")]
+const MAX_UNSENT_BYTES: u32 = 128 << 10;
+
 /// A listening socket. Connections wait in its backlog until [`serve`](super::conn::serve) accepts them.
 #[derive(Debug)]
 pub struct Listener {
@@ -91,6 +95,9 @@ impl Listener {
                 // TCP keepalive detects dead clients, whose long polls would otherwise never end.
                 let keepalive = socket2::TcpKeepalive::new().with_time(KEEPALIVE);
                 let _ = socket2::SockRef::from(&stream).set_tcp_keepalive(&keepalive);
+                // Otherwise the kernel takes megabytes for a client that does not read, and a slow client looks stalled.
+                #[cfg(target_os = "linux")]
+                let _ = socket2::SockRef::from(&stream).set_tcp_notsent_lowat(MAX_UNSENT_BYTES);
                 Ok((Stream::Tcp(stream), PeerAddr::Ip(peer.ip())))
             }
             Socket::Unix(listener, _) => {

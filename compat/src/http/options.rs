@@ -27,7 +27,7 @@ pub struct ConnOptions {
     /// Whether to use vectored writes, which suit large response bodies such as the IPFS proxy's.
     pub large_bodies: bool,
     /// Maximum number of open connections per listener. At the limit, a new connection replaces the oldest one that is
-    /// idle, is not being read by its client, or is an event subscription. If there is none, the new connection waits.
+    /// idle, makes no progress, or is an event subscription. If there is none, the new connection waits.
     pub max_connections: usize,
     /// The local and remote socket addresses, for error messages. The server sets them for each connection.
     pub ends: Option<(SocketAddr, SocketAddr)>,

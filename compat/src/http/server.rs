@@ -19,6 +19,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
 use super::access::{self, Caller, Guard, Permission, Reject};
+use super::admission::{self, Admission};
 use super::auth::{self, Credentials, Document, User};
 use super::conn::{self, ConnOptions, Handler, Layer, PeerAddr, Request};
 use super::cors::{Cors, CorsOptions};
@@ -165,6 +166,7 @@ impl Server {
         cluster: Option<Arc<dyn ClusterApi>>,
         permissions: impl Iterator<Item = (&'static str, &'static str, Permission)>,
     ) -> Result<Self, Error> {
+        let admission = cluster.as_ref().and_then(|cluster| cluster.admission());
         let guard = Guard::default()
             .with_passwords(config.basic_auth_credentials.clone().map(Credentials::new))
             .with_tokens(cluster, config.require_token);
@@ -188,7 +190,7 @@ impl Server {
             tls: tls.transpose()?,
             facility: site.facility,
             is_authenticated: !guard.is_open(),
-            handler: log.layer(handler(config, site, guard, permissions)),
+            handler: log.layer(handler(config, site, guard, admission, permissions)),
         })
     }
 
@@ -279,6 +281,7 @@ fn handler<E: Copy + Send + Sync>(
     config: &HttpApi,
     site: Site<E>,
     guard: Guard,
+    admission: Option<Arc<Admission>>,
     permissions: Mux<Permission>,
 ) -> Handler {
     let routes = site.routes.iter().map(|&(method, pattern, target)| Route { method, pattern, target });
@@ -293,6 +296,12 @@ fn handler<E: Copy + Send + Sync>(
         allow_credentials: config.cors_allow_credentials,
         max_age: config.cors_max_age.to_std(),
     }));
+    let (document, error_headers) = (site.document, Arc::clone(&custom));
+    let error = move |status: StatusCode, message: &str| {
+        let mut response = respond::document(status, document(status, message));
+        respond::add_custom(&mut response, &error_headers);
+        response
+    };
     let router = Router {
         mux: Mux::new(routes).with_additions_from(first_added.unwrap_or(site.routes.len())),
         answer: site.answer,
@@ -310,7 +319,8 @@ fn handler<E: Copy + Send + Sync>(
         _ if request.method() == Method::OPTIONS => Permission::Public,
         _ => Permission::Needs(Scope::Read),
     };
-    let handler = cors.shared_layer(Arc::new(move |request, _| router.route(request)));
+    let handler = admission::layer(Arc::new(move |request, _| router.route(request)), admission, error);
+    let handler = cors.shared_layer(handler);
     let handler = guard.layer(handler, permission_of, Arc::clone(&reject));
     let handler = match site.front {
         None => handler,

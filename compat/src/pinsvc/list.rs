@@ -32,7 +32,7 @@ use crate::api::{self, Items};
 use crate::go::json;
 use crate::go::time::{Duration, Time};
 use crate::http::respond::{self, Body, BodyError, Coalesce, Response};
-use crate::types::{Cid, GlobalPinInfo, MAX_PAGE_PINS, Multiaddr, PinQuery, TrackerStatus};
+use crate::types::{Cid, FirstPage, GlobalPinInfo, MAX_PAGE_PINS, Multiaddr, PinQuery, TrackerStatus};
 
 /// Maximum number of concurrent status lookups per request.
 const MAX_CONCURRENT: usize = 64;
@@ -42,6 +42,9 @@ const MAX_PAGE: usize = 1000;
 
 /// A pin that was written within this time may not have reached its allocated peers.
 const RECENT: Duration = Duration::from_secs(10);
+
+/// Pins with more excess bytes are listed only by a scan, which bounds the size of a page, and never from cached keys.
+const MAX_CACHED_EXCESS_BYTES: usize = 4096;
 
 /// Cost of looking up one pin's status, relative to the cost per pin of a full scan.
 const LOOKUP_COST: usize = 8;
@@ -201,12 +204,14 @@ fn scan(lookup: &Lookup, filters: &Filters) -> Items<GlobalPinInfo> {
     let listing = async move {
         let mut recent = Vec::new();
         if filters.status.contains(Status::QUEUED) {
-            let query = PinQuery {
-                after: Time::now().add(Duration(-RECENT.0)),
-                limit: Some(MAX_PAGE),
-                ..PinQuery::default()
-            };
-            recent.extend(lookup.api.find_pins(query).await?.items.iter().map(|pin| pin.cid));
+            let mut query = PinQuery { after: Time::now().add(Duration(-RECENT.0)), ..PinQuery::default() };
+            while recent.len() < MAX_PAGE {
+                query.limit = Some(MAX_PAGE - recent.len());
+                let page = lookup.api.find_pins(query.clone()).await?;
+                recent.extend(page.items.iter().map(|pin| pin.cid));
+                let Some(cursor) = page.next else { break };
+                query.cursor = cursor;
+            }
         }
         let unlisted = Arc::new(Mutex::new(HashSet::<Cid>::from_iter(recent)));
         let (seen, correcting) = (Arc::clone(&unlisted), lookup.clone());
@@ -244,8 +249,8 @@ async fn search(
 ) -> Result<SearchResult, Failure> {
     let is_paged = page_size <= MAX_PAGE;
     let n_cached = if is_paged && page_size > 0 { page_size + MAX_CACHED_KEYS } else { 0 };
-    let mut page: TopK<SortKey, GlobalPinInfo> = TopK::new(page_size.min(MAX_PAGE));
-    let mut keys: TopK<SortKey, ()> = TopK::new(n_cached);
+    let mut page: FirstPage<SortKey, GlobalPinInfo> = FirstPage::new(page_size.min(MAX_PAGE), true);
+    let mut keys: TopK<SortKey, bool> = TopK::new(n_cached);
     let mut times: TopK<i64, ()> = TopK::new(if is_paged { 0 } else { page_size });
     let mut count = 0;
     let mut items = match search_index(shared, lookup, &options.filters, options.before).await? {
@@ -260,15 +265,15 @@ async fn search(
         }
         count += 1;
         times.push(at.unix_nanos(), ());
-        keys.push((at, cid), ());
-        if page.wants((at, cid)) {
-            page.push((at, cid), info);
-        }
+        let n_excess_bytes = info.excess_bytes();
+        keys.push((at, cid), n_excess_bytes <= MAX_CACHED_EXCESS_BYTES);
+        page.push((at, cid), info, n_excess_bytes);
     }
     let results: Vec<PinStatus> =
         page.into_sorted().into_iter().filter_map(|((_, cid), info)| to_pin_status(cid, info)).collect();
     if is_paged && let Some(last) = results.last() {
-        let next = keys.into_sorted().into_iter().skip(results.len()).map(|(key, ())| key).collect();
+        let later = keys.into_sorted().into_iter().skip(results.len());
+        let next = later.map_while(|(key, is_small)| is_small.then_some(key)).collect();
         let n_left = count - results.len() as u64;
         let list = CachedListing { filters: options.filters.clone(), boundary: last.created, next, n_left };
         shared.cache.put(list, Instant::now());

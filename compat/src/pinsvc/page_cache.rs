@@ -42,7 +42,7 @@ impl<K: Ord + Copy, T> TopK<K, T> {
     }
 
     /// Returns whether an item with `key` could be among the `limit` items with the greatest keys.
-    pub(super) fn wants(&self, key: K) -> bool {
+    fn wants(&self, key: K) -> bool {
         self.limit > 0 && self.floor.is_none_or(|floor| key > floor)
     }
 

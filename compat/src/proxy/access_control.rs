@@ -21,6 +21,7 @@ use crate::access::{self, Caller, Guard, Permission, Refusal, Reject, Secret};
 use crate::api::ClusterApi;
 use crate::config;
 use crate::go::quote::quote;
+use crate::http::admission::{self, Admission};
 use crate::http::auth::{self, Credentials};
 use crate::http::conn::{Handler, PeerAddr, Request};
 use crate::http::cors::{Cors, CorsOptions};
@@ -42,7 +43,13 @@ pub(super) fn guard(config: &config::Proxy, daemon: &Daemon, api: &Arc<dyn Clust
 }
 
 /// Wraps `handler` in the proxy's access control.
-pub(super) fn layer(handler: Handler, config: &config::Proxy, daemon: &Daemon, guard: Guard) -> Handler {
+pub(super) fn layer(
+    handler: Handler,
+    config: &config::Proxy,
+    daemon: &Daemon,
+    guard: Guard,
+    admission: Option<Arc<Admission>>,
+) -> Handler {
     let secret = daemon.secret.clone();
     let reject = reject(!config.basic_auth_credentials.is_empty());
     let with_secret: Handler = Arc::new(move |mut request, peer| {
@@ -56,7 +63,8 @@ pub(super) fn layer(handler: Handler, config: &config::Proxy, daemon: &Daemon, g
         }
         handler(request, peer)
     });
-    let handler = guard.layer(with_secret, access::rpc_permission, Arc::clone(&reject));
+    let admitted = admission::layer(with_secret, admission, super::error::with_status);
+    let handler = guard.layer(admitted, access::rpc_permission, Arc::clone(&reject));
     let handler = origin_layer(handler, &config.cors_allowed_origins, Arc::clone(&reject));
     access::host_layer(handler, &config.allowed_hosts, reject)
 }

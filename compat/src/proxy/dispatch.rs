@@ -20,6 +20,7 @@ use crate::access::{Caller, Refusal, is_cross_origin, rpc_refusal};
 use crate::api::{ClusterApi, MfsWrite, Requester};
 use crate::go::path::ContentPath;
 use crate::go::query::Query;
+use crate::http::admission;
 use crate::http::conn::{PeerAddr, Request, boxed};
 use crate::http::mux::{self, Found, Mux, Route};
 use crate::http::respond::Response;
@@ -150,7 +151,7 @@ impl Dispatcher {
         };
         match (matched, read) {
             (Some(matched), _) => self.intercept(matched, request, peer),
-            (None, Some(path)) => boxed(reads::read(shared, path, request, peer)),
+            (None, Some(path)) => admission::download(boxed(reads::read(shared, path, request, peer))),
             _ if is_version => boxed(reads::version(shared, request, peer)),
             _ if writes_mfs && shared.is_kubo_mode => boxed(write_mfs(shared, request, peer)),
             _ => forward(shared, request, peer),

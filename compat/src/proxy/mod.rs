@@ -189,7 +189,7 @@ impl Proxy {
         });
         let (dispatcher, is_open) = (Dispatcher::new(Arc::clone(&shared)), guard.is_open());
         let handler: Handler = Arc::new(move |request, peer| dispatcher.handle(request, peer));
-        let handler = log.layer(access_control::layer(handler, config, rules, guard));
+        let handler = log.layer(access_control::layer(handler, config, rules, guard, shared.api.admission()));
         let mut options = ConnOptions {
             read_header_timeout: config.read_header_timeout.to_std(),
             read_timeout: config.read_timeout.to_std(),

@@ -12,7 +12,10 @@ use super::error::{Failure, document};
 use super::{Answer, Call};
 use crate::api::{ClusterApi, Error, Items, Result};
 use crate::http::respond::{self, X_NEXT_CURSOR};
-use crate::types::{Cid, Document, GlobalPinInfo, Page, Pin, PinQuery, PinTypes, Shortlist, TrackerStatus};
+use crate::types::{
+    Cid, Document, GlobalPinInfo, MAX_PAGE_EXCESS_BYTES, Page, Pin, PinQuery, PinTypes, Shortlist,
+    TrackerStatus,
+};
 
 /// Number of pins read from the pinset at a time while streaming a list that has no limit.
 const PAGE_PINS: usize = 1000;
@@ -51,13 +54,15 @@ pub(super) async fn statuses(call: Call, mut query: PinQuery, filter: TrackerSta
     let Some(limit) = query.limit else {
         return Ok(page_response(source.every_page(query).map_ok(infos_of).try_flatten().boxed(), None).await);
     };
-    let (mut infos, mut n_scanned) = (Vec::new(), 0);
+    let (mut infos, mut n_scanned) = (Vec::<Result<GlobalPinInfo>>::new(), 0);
     loop {
         let page = source.page(PinQuery { limit: Some(limit - infos.len()), ..query.clone() }).await?;
         n_scanned += page.items.len();
         infos.extend(infos_of(page.items).collect::<Vec<_>>().await);
+        let n_excess_bytes: usize = infos.iter().flatten().map(GlobalPinInfo::excess_bytes).sum();
+        let has_space = infos.len() < limit && n_excess_bytes < MAX_PAGE_EXCESS_BYTES;
         match page.next {
-            Some(cursor) if infos.len() < limit && n_scanned < MAX_SCANNED_PINS => query.cursor = cursor,
+            Some(cursor) if has_space && n_scanned < MAX_SCANNED_PINS => query.cursor = cursor,
             next => return Ok(page_response(stream::iter(infos).boxed(), next).await),
         }
     }

@@ -10,7 +10,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use sha2::{Digest, Sha256};
 
-use super::{Cid, GlobalPinInfo, PeerId, Pin, PinTypes, excerpt, parse_peer_id};
+use super::{Cid, FirstPage, GlobalPinInfo, PeerId, Pin, PinTypes, excerpt, parse_peer_id};
 use crate::go::query::Query;
 use crate::go::quote::quote;
 use crate::go::time::Time;
@@ -484,9 +484,7 @@ pub struct Shortlist<'q> {
     query: &'q PinQuery,
     order: PinSort,
     start_after: Option<Vec<u8>>,
-    limit: usize,
-    found: BTreeMap<Vec<u8>, Pin>,
-    has_more: bool,
+    found: FirstPage<Vec<u8>, Pin>,
 }
 
 impl<'q> Shortlist<'q> {
@@ -494,11 +492,11 @@ impl<'q> Shortlist<'q> {
     pub fn new(query: &'q PinQuery) -> Result<Self, String> {
         let limit = query.limit.unwrap_or(MAX_PAGE_PINS);
         let (order, start_after) = (query.order(), query.position()?);
-        Ok(Self { query, order, start_after, limit, found: BTreeMap::new(), has_more: false })
+        Ok(Self { query, order, start_after, found: FirstPage::new(limit, query.is_descending) })
     }
 
-    /// Adds `pin` to the page if it matches the query, sorts after the cursor and is among the first `limit` such pins
-    /// seen so far.
+    /// Adds `pin` to the page if it matches the query, sorts after the cursor and is among the first such pins seen so
+    /// far that fit into a page.
     pub fn push(&mut self, pin: Pin) {
         if !self.query.matches(&pin) {
             return;
@@ -509,22 +507,15 @@ impl<'q> Shortlist<'q> {
         if !self.start_after.as_ref().is_none_or(is_after) {
             return;
         }
-        self.found.insert(place, pin);
-        if self.found.len() > self.limit {
-            self.has_more = true;
-            let _ = if is_descending { self.found.pop_first() } else { self.found.pop_last() };
-        }
+        let n_excess_bytes = pin.excess_bytes();
+        self.found.push(place, pin, n_excess_bytes);
     }
 
     /// Returns the selected page.
     pub fn finish(self) -> Page<Pin> {
-        let last =
-            if self.query.is_descending { self.found.first_key_value() } else { self.found.last_key_value() };
-        let next = last.filter(|_| self.has_more).map(|(place, _)| self.query.cursor_at(place));
-        let mut items: Vec<Pin> = self.found.into_values().collect();
-        if self.query.is_descending {
-            items.reverse();
-        }
-        Page { items, next }
+        let has_more = self.found.has_more();
+        let found = self.found.into_sorted();
+        let next = found.last().filter(|_| has_more).map(|(place, _)| self.query.cursor_at(place));
+        Page { items: found.into_iter().map(|(_, pin)| pin).collect(), next }
     }
 }

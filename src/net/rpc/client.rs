@@ -79,9 +79,13 @@ impl Client {
         let (network, method) = (self.network.clone(), self.method_for(&peer, call));
         let mut span = traced::span(Kind::Client, call.method(), &peer);
         let is_traced = span.context().is_some();
+        // Only a stream that is open in both directions can be reset, which cancels the call. Go peers need the end of
+        // the arguments, and do not speak the token protocol.
+        let stays_open = matches!(call, Call::Query | Call::FetchAndPin)
+            || (call == Call::StatusAll && network.speaks(&peer, wire::tokens::PROTOCOL));
         let opened = async move {
             match open(&network, peer).await {
-                Ok(stream) => streaming(stream, &method, arguments),
+                Ok(stream) => streaming(stream, &method, arguments, stays_open),
                 Err(cause) => stream::iter([Err(cause)]).boxed(),
             }
         };
@@ -176,6 +180,7 @@ struct Streaming<S> {
     /// The encoded header of a successful reply, which is identical for Go and Rust peers.
     success: Vec<u8>,
     method: Method,
+    stays_open: bool,
     /// The future that sends the method name and the arguments, and then closes the write side. `None` once it has
     /// completed.
     sending: Option<BoxFuture<'static, (WriteHalf<S>, std::io::Result<()>)>>,
@@ -185,10 +190,12 @@ struct Streaming<S> {
     unsent: Option<std::io::Error>,
 }
 
+/// Runs a streaming call. With `stays_open`, the write side is closed only after the last reply.
 pub(super) fn streaming<S: RpcStream>(
     stream: S,
     method: &Method,
     mut arguments: BoxStream<'static, Bytes>,
+    stays_open: bool,
 ) -> Replies {
     let ((reader, mut writer), method) = (tokio::io::split(stream), *method);
     let sending = async move {
@@ -199,6 +206,9 @@ pub(super) fn streaming<S: RpcStream>(
                 writer.write_all(&argument).await?;
                 writer.flush().await?;
             }
+            if stays_open {
+                return Ok(());
+            }
             // A Go server closes its side of the stream only after the client has closed its side.
             writer.shutdown().await
         };
@@ -207,7 +217,8 @@ pub(super) fn streaming<S: RpcStream>(
     };
     let (incoming, sending) = (Incoming::new(reader), Some(sending.boxed()));
     let success = Response { service: service_id(&method), ..Response::default() }.encode();
-    let state = Streaming { incoming, head: None, success, method, sending, writer: None, unsent: None };
+    let state =
+        Streaming { incoming, head: None, success, method, stays_open, sending, writer: None, unsent: None };
     stream::unfold(Some(state), |state| async move { state?.next().await }).boxed()
 }
 
@@ -245,7 +256,11 @@ impl<S: RpcStream> Streaming<S> {
             return Err(Error::Broken(cause.into()));
         }
         // The call failed if the replies ended before all arguments were sent.
-        let writer = self.writer.ok_or(Error::NoAnswer)?;
+        let mut writer = self.writer.ok_or(Error::NoAnswer)?;
+        if self.stays_open {
+            // All replies have arrived, and a lost connection is detected below.
+            let _ = writer.shutdown().await;
+        }
         let mut stream = self.incoming.into_reader().unsplit(writer);
         if stream.is_cut().await { Err(Error::NoAnswer) } else { Ok(()) }
     }

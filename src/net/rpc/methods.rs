@@ -245,6 +245,16 @@ impl Method {
 }
 
 impl Call {
+    /// The calls that last as long as a client of the caller wants. Each has its own quota of concurrent calls.
+    pub(super) const TRANSFERS: [Self; 6] = [
+        Self::BlockStream,
+        Self::Query,
+        Self::FetchAndPin,
+        Self::StatusAll,
+        Self::RecoverAllLocal,
+        Self::Orphans,
+    ];
+
     /// Returns the description of the method.
     pub fn method(self) -> &'static Method {
         // A test checks that the table is in the order of the enum variants.

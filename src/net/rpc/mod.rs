@@ -11,6 +11,7 @@
 //! Invariants:
 //! - Every value has a size limit, and memory grows with the bytes received, not with a declared length.
 //! - Each caller has a quota of concurrent calls, and untrusted callers never use the quota of trusted callers.
+//! - Transfers for clients never use the quota of control calls.
 //! - A call is cancelled if the caller resets its stream.
 //! - The caller's trust is checked on every call.
 //! - A peer never calls itself through RPC. Local calls go directly to the implementation.

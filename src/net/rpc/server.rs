@@ -23,9 +23,10 @@ use super::codec::{self, Incoming};
 use super::methods::{self, Call, Kind, Lookup, Method, Policy};
 use super::traced::Served;
 use super::{MAX_HEAD_BYTES, RpcStream, TYPE_AUTHORIZATION, TYPE_SERVER};
-use crate::{Admission, Quota};
+use crate::{Admission, Permit, Quota};
 
-/// Quotas of concurrent calls. Further calls wait, bounded by the network's stream limits.
+/// Quotas of concurrent calls. Further calls wait, bounded by the network's stream limits. Control calls share one such
+/// quota, and each of [`Call::TRANSFERS`] has another.
 const TRUSTED_CALLS: Quota = Quota::each(64);
 const UNTRUSTED_CALLS: Quota = Quota { per_peer: 8, total: 64 };
 
@@ -95,13 +96,21 @@ pub trait Handler: Send + Sync + 'static {
 /// Serves RPC calls from other peers.
 pub struct Server {
     handler: Arc<dyn Handler>,
-    admission: Arc<Admission>,
+    quotas: Arc<Quotas>,
+}
+
+struct Quotas {
+    /// Every call starts in this quota, because its method is not known yet.
+    control: Admission,
+    transfers: [(Call, Admission); Call::TRANSFERS.len()],
 }
 
 impl Server {
     /// Creates a server that dispatches calls to `handler`.
     pub fn new(handler: Arc<dyn Handler>) -> Self {
-        Self { handler, admission: Arc::new(Admission::new(TRUSTED_CALLS, UNTRUSTED_CALLS)) }
+        let quota = || Admission::new(TRUSTED_CALLS, UNTRUSTED_CALLS);
+        let quotas = Quotas { control: quota(), transfers: Call::TRANSFERS.map(|call| (call, quota())) };
+        Self { handler, quotas: Arc::new(quotas) }
     }
 
     /// Serves inbound streams until `stop` is cancelled, then waits briefly for running calls.
@@ -134,8 +143,8 @@ impl Server {
                 Some(ended) = calls.join_next() => on_end(ended),
                 stream = streams.recv() => {
                     let Some((peer, stream)) = stream else { break };
-                    let (handler, admission) = (Arc::clone(&self.handler), Arc::clone(&self.admission));
-                    let call = admit_and_serve(open(stream), peer, handler, admission);
+                    let (handler, quotas) = (Arc::clone(&self.handler), Arc::clone(&self.quotas));
+                    let call = admit_and_serve(open(stream), peer, handler, quotas);
                     calls.spawn(wake_order::apply(Box::pin(call)));
                 }
             }
@@ -157,15 +166,23 @@ fn on_end(ended: Result<(), tokio::task::JoinError>) {
     }
 }
 
-async fn admit_and_serve<S>(stream: S, peer: PeerId, handler: Arc<dyn Handler>, admission: Arc<Admission>)
+async fn admit_and_serve<S>(stream: S, peer: PeerId, handler: Arc<dyn Handler>, quotas: Arc<Quotas>)
 where
     S: AsyncRead + AsyncWrite + Send + 'static,
 {
     let is_trusted = handler.is_trusted(&peer);
-    let Some(_permit) = admission.admit(peer, is_trusted, 1).await else { return };
+    let Some(permit) = quotas.control.admit(peer, is_trusted, 1).await else { return };
+    let quotas = &*quotas;
+    let readmit = move |call: Call| async move {
+        let Some((_, quota)) = quotas.transfers.iter().find(|(transfer, _)| *transfer == call) else {
+            return Some(permit);
+        };
+        drop(permit);
+        quota.admit(peer, is_trusted, 1).await
+    };
     let answered = tokio::select! {
         biased;
-        answered = serve_call(stream, peer, &*handler) => answered,
+        answered = serve_call(stream, peer, &*handler, readmit) => answered,
         () = tokio::time::sleep(UNTRUSTED_TIMEOUT), if !is_trusted => {
             Err(std::io::Error::from(std::io::ErrorKind::TimedOut).into())
         }
@@ -175,9 +192,15 @@ where
     }
 }
 
-/// Reads, authorizes and dispatches one call, and writes its response.
-pub(super) async fn serve_call<S>(stream: S, peer: PeerId, handler: &dyn Handler) -> Result<(), codec::Error>
+/// Reads, authorizes and dispatches one call, and writes its response. `admit` returns the permit for the method.
+pub(super) async fn serve_call<S, P>(
+    stream: S,
+    peer: PeerId,
+    handler: &dyn Handler,
+    admit: impl FnOnce(Call) -> P,
+) -> Result<(), codec::Error>
 where
+    P: Future<Output = Option<Permit>>,
     S: AsyncRead + AsyncWrite + Send + 'static,
 {
     let (reader, writer) = tokio::io::split(stream);
@@ -222,6 +245,11 @@ where
             outgoing.error(Response { service, error, error_type: TYPE_AUTHORIZATION }, NIL);
             return outgoing.finish().await;
         }
+    };
+    let _permit = tokio::select! {
+        biased;
+        permit = admit(method.call) => permit,
+        cause = outgoing.wait_for_reset() => return Err(cause.into()),
     };
     let served = Served::begin(method, &peer);
     outgoing.served.clone_from(&served);

@@ -91,7 +91,7 @@ impl Handler for Fake {
     fn stream(&self, call: Call, mut arguments: Arguments) -> Outcomes {
         let id = self.id.clone();
         match call {
-            Call::Peers => {
+            Call::Peers | Call::Query => {
                 let (started, released) =
                     (Arc::clone(&self.started), NotifyOnDrop(Arc::clone(&self.released)));
                 stream::once(async move {
@@ -143,7 +143,7 @@ fn serve(handler: Arc<Fake>) -> DuplexStream {
     let (ours, theirs) = tokio::io::duplex(1 << 16);
     let tasks = Tasks::new();
     tasks.spawn("answer", async move {
-        let _ = serve_call(theirs, PeerId::random(), &*handler).await;
+        let _ = serve_call(theirs, PeerId::random(), &*handler, |_| async { None }).await;
     });
     ours
 }
@@ -258,7 +258,7 @@ async fn a_streaming_call_ends_its_side_and_reads_to_the_end() {
     let handler = Arc::new(Fake::default());
     let arguments: Vec<Bytes> = (0..1000).map(|n| Writer::one(|out| out.uint(n)).into()).collect();
     let sent = stream::iter(arguments.clone()).boxed();
-    let replies = client::streaming(serve(handler), Call::BlockStream.method(), sent);
+    let replies = client::streaming(serve(handler), Call::BlockStream.method(), sent, false);
     let replies: Vec<Bytes> =
         tokio::time::timeout(LIMIT, replies.map(|reply| reply.unwrap()).collect()).await.unwrap();
     assert_eq!(replies, arguments);
@@ -267,7 +267,7 @@ async fn a_streaming_call_ends_its_side_and_reads_to_the_end() {
 #[tokio::test]
 async fn errors_of_a_stream_come_after_its_replies() {
     let handler = Arc::new(Fake::default());
-    let replies = client::streaming(serve(handler), Call::StatusAll.method(), stream::empty().boxed());
+    let replies = client::streaming(serve(handler), Call::StatusAll.method(), stream::empty().boxed(), false);
     let replies: Vec<_> = tokio::time::timeout(LIMIT, replies.collect::<Vec<_>>()).await.unwrap();
     assert!(matches!(&replies[..], [Err(Error::Method(text))] if text == IPFS_DOWN));
 
@@ -278,7 +278,7 @@ async fn errors_of_a_stream_come_after_its_replies() {
         let (ours, mut theirs) = tokio::io::duplex(1 << 16);
         theirs.write_all(sent).await.unwrap();
         theirs.shutdown().await.unwrap();
-        let mut replies = client::streaming(ours, Call::Peers.method(), stream::empty().boxed());
+        let mut replies = client::streaming(ours, Call::Peers.method(), stream::empty().boxed(), false);
         let error = replies.next().await.unwrap().unwrap_err().to_string();
         assert!(error.contains(expected), "{error}");
         assert!(replies.next().await.is_none());
@@ -317,7 +317,14 @@ async fn dropping_client_future_cancels_remote_call() {
     let addr = callee.listen_addrs()[0].clone().with(libp2p::multiaddr::Protocol::P2p(peer));
     caller.add_addr(&addr).unwrap();
     let client = Client::new(caller);
-    // This test uses a unary call, because a streaming call has half-closed its stream and cannot reset it.
+    // Most streaming calls have half-closed their stream and cannot reset it. A relayed read can.
+    let mut replies = client.stream(peer, Call::Query, stream::empty().boxed());
+    tokio::select! {
+        _ = replies.next() => panic!("nobody answers"),
+        started = tokio::time::timeout(LIMIT, handler.started.notified()) => started.unwrap(),
+    }
+    drop(replies);
+    tokio::time::timeout(LIMIT, handler.released.notified()).await.unwrap();
     tokio::select! {
         _ = client.call(peer, Call::Id, vec![0x80], None) => panic!("nobody answers"),
         started = tokio::time::timeout(LIMIT, handler.started.notified()) => started.unwrap(),
@@ -371,6 +378,25 @@ async fn call_flood_does_not_starve_other_callers() {
     assert!(reply.is_ok());
     stop.cancel();
     tasks.join(LIMIT).await;
+}
+
+#[tokio::test]
+async fn transfers_leave_the_quota_of_control_calls_free() {
+    let (tx, rx) = mpsc::channel(8);
+    let (tasks, peer) = (Tasks::new(), PeerId::random());
+    tasks.spawn("server", Server::new(Arc::new(Fake::default())).serve(rx, |stream| stream, tasks.token()));
+    let mut open = Vec::new();
+    for call in [Call::Query, Call::BlockStream, Call::StatusAll].repeat(70) {
+        let (mut ours, theirs) = tokio::io::duplex(256);
+        let name = ServiceId { service: call.method().service.into(), method: call.method().name.into() };
+        ours.write_all(&name.encode()).await.unwrap();
+        tx.send((peer, theirs)).await.unwrap();
+        open.push(ours);
+    }
+    let (ours, theirs) = tokio::io::duplex(256);
+    tx.send((peer, theirs)).await.unwrap();
+    tokio::time::timeout(LIMIT, client::unary(ours, Call::Version.method(), NOTHING)).await.unwrap().unwrap();
+    tasks.stop();
 }
 
 #[tokio::test(start_paused = true)]
@@ -432,12 +458,15 @@ async fn mutated_requests_and_responses_always_terminate() {
             for item in &items {
                 let sent: Vec<u8> = item["sent"].as_array().unwrap().iter().flat_map(bytes).collect();
                 let values: Vec<u8> = item["values"].as_array().unwrap().iter().flat_map(bytes).collect();
-                let _ = serve_call(of(mutated(&sent, &mut rng)), PeerId::random(), &*handler).await;
+                let _ =
+                    serve_call(of(mutated(&sent, &mut rng)), PeerId::random(), &*handler, |_| async { None })
+                        .await;
                 let reply = mutated(&values, &mut rng);
                 let call = if round % 2 == 0 { Call::Id } else { Call::Status };
                 let _ = client::unary(of(reply.clone()), call.method(), &[0x80]).await;
                 let stream = tokio::io::join(std::io::Cursor::new(reply), tokio::io::sink());
-                let replies = client::streaming(stream, Call::StatusAll.method(), stream::empty().boxed());
+                let replies =
+                    client::streaming(stream, Call::StatusAll.method(), stream::empty().boxed(), false);
                 for reply in replies.collect::<Vec<_>>().await.into_iter().flatten() {
                     let _ = wire::status::decode(&reply, PeerId::random());
                     let _ = wire::id::decode(&reply);

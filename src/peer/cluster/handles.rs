@@ -15,6 +15,7 @@ use tracker::Tracker;
 
 use super::DaemonSeen;
 use super::feed::Feed;
+use super::transfers::Transfers;
 use super::writes::pending::PendingWrites;
 use crate::pinset_sync::PinsetSync;
 use crate::placement::Placement;
@@ -42,5 +43,6 @@ pub(crate) struct Handles {
     /// The memory budget for list responses: the peer's general budget if that is limited, and otherwise a separate
     /// fixed one.
     pub(super) list_memory: Memory,
+    pub(super) transfers: Arc<Transfers>,
     pub(super) tasks: Tasks,
 }

@@ -15,6 +15,7 @@
 //! | `ipfs` | The members' daemons: queries, connections, repositories, orphans, GC locks, temporary pins and MFS. |
 //! | `membership` | Joining, removing and calling members; pings, metrics and alerts. |
 //! | `reports`, `health` | Statuses, audits, diagnostics and the health summary. |
+//! | `transfers` | The limits on the streams to other peers that clients keep open. |
 //! | `feed` | The event log. |
 //! | `lifecycle`, `readiness` | Startup, self-initiated shutdown and the readiness probe. |
 //!
@@ -43,6 +44,7 @@ mod pins;
 mod readiness;
 mod reports;
 mod rpc_handler;
+mod transfers;
 mod uploads;
 mod wiring;
 mod writes;
@@ -53,6 +55,7 @@ use base::memory::Memory;
 use base::task::Tasks;
 use cluster_compat::api::{Error, Items};
 use cluster_compat::config;
+use cluster_compat::http::admission::Admission;
 use cluster_compat::types::{Alert, Cid, Multiaddr, Party, PeerId, Pin, Token};
 use net::monitor::Monitor;
 use net::rpc::RpcStream;
@@ -77,9 +80,8 @@ const FOLLOWER: &str = "this peer is configured to be in follower mode. Write op
 /// Memory reserved for one streamed list response, regardless of its length.
 const LIST_BYTES: u64 = 8 << 20;
 
-/// Maximum number of concurrent list responses if no `memory_limit` is set. Each response can keep an RPC stream open
-/// to every other member.
-const MAX_LISTS: u64 = 64;
+/// The memory for list responses if no `memory_limit` is set.
+const DEFAULT_LIST_MEMORY_BYTES: u64 = 64 * LIST_BYTES;
 
 /// The reason why a peer shuts itself down.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -246,6 +248,11 @@ impl Cluster {
         *self.inner.lifecycle.end().borrow()
     }
 
+    /// Sets the admission control of the HTTP APIs. Only the first call has an effect.
+    pub fn set_admission(&self, admission: Admission) {
+        let _ = self.inner.admission.set(Arc::new(admission));
+    }
+
     /// Sets the gateway addresses of the embedded IPFS node. Only the first call has an effect.
     pub fn set_gateways(&self, gateways: &[Multiaddr]) {
         let _ = self.inner.gateways.set(gateways.to_vec());
@@ -319,9 +326,8 @@ fn with_memory<T: Send + 'static>(
     n_bytes: u64,
     make: impl FnOnce() -> Items<T> + Send + 'static,
 ) -> Items<T> {
-    let stalled =
-        || Err(Error::internal("the client stopped reading while other requests were waiting for memory"));
-    memory.stream(n_bytes, make, stalled)
+    let memory = memory.clone();
+    transfers::with_share(async move { memory.take(n_bytes).await }, make)
 }
 
 /// Converts an error of a lower layer into an internal API error with the same message.

@@ -4,6 +4,7 @@ use std::sync::{Arc, OnceLock};
 
 use base::memory::Memory;
 use cluster_compat::config;
+use cluster_compat::http::admission::Admission;
 use cluster_compat::types::{Multiaddr, PeerId};
 use net::monitor::Monitor;
 use net::rpc::RpcStream;
@@ -42,11 +43,12 @@ use super::reports::audit::Auditor;
 use super::reports::diagnostics::Diagnostics;
 use super::reports::status::StatusQueries;
 use super::rpc_handler::RpcHandler;
+use super::transfers::Transfers;
 use super::uploads::add::Uploads;
 use super::uploads::blocks::BlockSender;
 use super::writes::PinWriter;
 use super::writes::fetch::PinFetcher;
-use super::{Contacts, LIST_BYTES, MAX_LISTS, PeerArgs};
+use super::{Contacts, DEFAULT_LIST_MEMORY_BYTES, PeerArgs};
 use crate::pinset_sync::PinsetSync;
 use crate::placement::{Placement, PlacementArgs};
 use crate::tokens::Tokens;
@@ -62,6 +64,7 @@ pub(super) struct Components {
     pub(super) sync: Arc<PinsetSync>,
     pub(super) feed: Feed,
     pub(super) list_memory: Memory,
+    pub(super) transfers: Arc<Transfers>,
     pub(super) members: Arc<MemberClient>,
     pub(super) reader: Arc<PinReader>,
     pub(super) ipfs: kubo::Client,
@@ -87,6 +90,8 @@ pub(super) struct Components {
     pub(super) backups: Arc<Backups>,
     /// The gateway addresses of the embedded IPFS node. Set once during startup.
     pub(super) gateways: OnceLock<Vec<Multiaddr>>,
+    /// The admission control of the HTTP APIs. Set once during startup.
+    pub(super) admission: OnceLock<Arc<Admission>>,
     /// The scoped API tokens. Set once during startup.
     pub(super) tokens: OnceLock<Tokens>,
 }
@@ -141,7 +146,8 @@ impl Components {
             pending: Arc::default(),
             connect_daemons: Arc::default(),
             daemon_seen: args.daemon_seen,
-            list_memory: args.memory.or_limit(MAX_LISTS * LIST_BYTES),
+            list_memory: args.memory.or_limit(DEFAULT_LIST_MEMORY_BYTES),
+            transfers: Arc::new(Transfers::new()),
             memory: args.memory,
             tasks: args.tasks,
         };
@@ -231,6 +237,7 @@ impl Components {
             sync: handles.sync,
             feed: handles.feed,
             list_memory: handles.list_memory,
+            transfers: handles.transfers,
             members,
             reader,
             ipfs: handles.ipfs,
@@ -255,6 +262,7 @@ impl Components {
             alerts,
             backups,
             gateways: OnceLock::new(),
+            admission: OnceLock::new(),
             tokens: OnceLock::new(),
         }
     }

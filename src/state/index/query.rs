@@ -15,7 +15,8 @@
 use std::ops::ControlFlow;
 
 use cluster_compat::types::{
-    MAX_PAGE_PINS, Page, Pin, PinQuery, PinSort, PinType, is_cut, place, sorted_text, sorted_time,
+    MAX_PAGE_EXCESS_BYTES, MAX_PAGE_PINS, Page, Pin, PinQuery, PinSort, PinType, is_cut, place, sorted_text,
+    sorted_time,
 };
 use memchr::memmem;
 use store::{KvRead, Table};
@@ -110,13 +111,14 @@ struct PageScan<'q> {
     page: Page<Pin>,
     n_rows: usize,
     n_misses: usize,
+    n_excess_bytes: usize,
 }
 
 impl<'q> PageScan<'q> {
     fn new(query: &'q PinQuery, order: PinSort, position: Option<&'q [u8]>) -> Self {
         let limit = query.limit.unwrap_or(MAX_PAGE_PINS);
         let page = Page { items: Vec::new(), next: None };
-        Self { query, order, position, limit, page, n_rows: 0, n_misses: 0 }
+        Self { query, order, position, limit, page, n_rows: 0, n_misses: 0, n_excess_bytes: 0 }
     }
 
     /// Whether a sort position comes after the query's cursor, in the direction of the scan.
@@ -135,11 +137,12 @@ impl<'q> PageScan<'q> {
             self.n_misses += 1;
             return ControlFlow::Continue(());
         }
-        if self.page.items.len() == self.limit {
+        if self.page.items.len() == self.limit || self.n_excess_bytes >= MAX_PAGE_EXCESS_BYTES {
             let last = self.page.items.last().and_then(|pin| self.order.place(pin));
             self.page.next = last.map(|last| self.query.cursor_at(&last));
             return ControlFlow::Break(());
         }
+        self.n_excess_bytes += pin.excess_bytes();
         self.page.items.push(pin);
         debug_assert!(self.page.items.len() <= self.limit, "a page never exceeds its limit");
         ControlFlow::Continue(())

@@ -5,7 +5,7 @@
 
 use std::ops::ControlFlow;
 
-use cluster_compat::types::{Page, Pin, PinQuery, cid_begins, is_cut, sorted_text};
+use cluster_compat::types::{MAX_PAGE_EXCESS_BYTES, Page, Pin, PinQuery, cid_begins, is_cut, sorted_text};
 use memchr::memmem;
 use store::{KvRead, Table};
 use wire::key;
@@ -72,6 +72,7 @@ pub(super) fn search(
         page: Page { items: Vec::new(), next: None },
         n_rows: 0,
         n_misses: 0,
+        n_excess_bytes: 0,
     };
     let first_pass = position.as_ref().map_or(CIDS, |position| position.pass);
     for pass in first_pass..=METADATA {
@@ -91,6 +92,7 @@ struct Search<'q> {
     page: Page<Pin>,
     n_rows: usize,
     n_misses: usize,
+    n_excess_bytes: usize,
 }
 
 impl Search<'_> {
@@ -141,8 +143,9 @@ impl Search<'_> {
                 self.n_misses += 1;
                 continue;
             }
+            self.n_excess_bytes += pin.excess_bytes();
             self.page.items.push(pin);
-            if self.page.items.len() == self.limit {
+            if self.page.items.len() == self.limit || self.n_excess_bytes >= MAX_PAGE_EXCESS_BYTES {
                 return Ok(self.stop(&Position { pass, row: row.to_vec(), key }));
             }
         }

@@ -5,10 +5,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use crate::placement::Placement;
+use base::memory::{Memory, Share};
 use base::task::Tasks;
 use bytes::Bytes;
 use cluster_compat::api::{DaemonResponse, Error, Result};
 use cluster_compat::config;
+use cluster_compat::http::admission::TRANSFER_BYTES;
 use cluster_compat::types::ContentState;
 use cluster_compat::types::{Cid, PeerId};
 use futures::stream::FuturesUnordered;
@@ -23,6 +25,7 @@ use crate::cluster::handles::Handles;
 use crate::cluster::internal_error;
 use crate::cluster::membership::members::MemberClient;
 use crate::cluster::pins::allocate::PING;
+use crate::cluster::transfers::{Transfer, Transfers, holding};
 
 /// The commands that a trusted peer may run on this peer's daemon with any options. None of them changes anything.
 const COMMANDS: [&str; 13] = [
@@ -40,6 +43,9 @@ const COMMANDS: [&str; 13] = [
     "resolve",
     "version",
 ];
+
+/// The commands whose output can be long. So can that of `pin/ls` without an argument.
+const DOWNLOADS: [&str; 7] = ["block/get", "cat", "dag/export", "dag/get", "get", "ls", "refs"];
 
 /// The only request for the daemon's configuration that is allowed, because other sections contain secrets.
 const IMPORT_SETTINGS: &str = "config?arg=Import";
@@ -61,6 +67,8 @@ pub(crate) struct Daemons {
     tasks: Tasks,
     connect_daemons: Arc<Notify>,
     members: Arc<MemberClient>,
+    memory: Memory,
+    transfers: Arc<Transfers>,
     /// Whether a task is about to store the empty block.
     is_preparing: AtomicBool,
 }
@@ -77,6 +85,8 @@ impl Daemons {
             tasks: handles.tasks.clone(),
             connect_daemons: Arc::clone(&handles.connect_daemons),
             members: Arc::clone(members),
+            memory: handles.memory.clone(),
+            transfers: Arc::clone(&handles.transfers),
             is_preparing: AtomicBool::new(false),
         })
     }
@@ -112,6 +122,14 @@ impl Daemons {
         if peer == self.peer {
             return self.query_own(command).await;
         }
+        let (name, options) = command.split_once('?').unwrap_or((command, ""));
+        let (memory, transfer) =
+            if DOWNLOADS.contains(&name) || (name == "pin/ls" && !options.contains("arg=")) {
+                (self.memory.take(TRANSFER_BYTES).await, Transfer::Download)
+            } else {
+                (Share::default(), Transfer::Lookup)
+            };
+        let slot = self.transfers.take(peer, transfer).await;
         let argument = wire::daemon::encode_bytes(command.as_bytes());
         let mut replies = self.members.request_list(peer, Call::Query, vec![argument]).map_err(peer_error);
         let head =
@@ -126,7 +144,7 @@ impl Daemons {
             replies.map(|reply| wire::daemon::decode_bytes(&reply?).map(Bytes::from).map_err(internal_error));
         Ok(DaemonResponse::Output {
             headers: HEADERS.into_iter().filter_map(header).collect(),
-            body: body.boxed(),
+            body: holding(memory, holding(slot, body.boxed())),
         })
     }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use base::memory::Memory;
 use cluster_compat::api::{Error, Items, Result, page_among};
 use cluster_compat::go::time::Time;
-use cluster_compat::types::{Cid, Page, Pin, PinQuery, PinSort, PinTypes};
+use cluster_compat::types::{Cid, MAX_PAGE_PINS, Page, Pin, PinQuery, PinSort, PinTypes, USUAL_PIN_BYTES};
 use futures::{StreamExt as _, TryStreamExt as _, future, stream};
 use state::Stored;
 use state::consensus::Consensus;
@@ -81,9 +81,14 @@ impl PinReader {
     /// Returns one page of a query's results. It uses the index, or scans the whole pinset while the index is being
     /// built.
     pub(crate) async fn find_pins(&self, query: PinQuery) -> Result<Page<Pin>> {
+        let n_bytes = query.limit.unwrap_or(MAX_PAGE_PINS).saturating_mul(USUAL_PIN_BYTES) as u64;
+        let _share = self.list_memory.take(LIST_BYTES.saturating_add(n_bytes)).await;
         match self.indexed(&query).await? {
             Some(page) => Ok(page),
-            None => page_among(self.allocations(query.types), &query).await,
+            None => {
+                let pins = self.consensus.pinset().of_types(query.types);
+                page_among(pins.map_err(internal_error).boxed(), &query).await
+            }
         }
     }
 

@@ -28,6 +28,10 @@ pub(crate) type Rows = BoxStream<'static, Result<PinInfo, RowError>>;
 /// missing for the oldest CID are polled.
 const MAX_UNFINISHED: usize = 65_536;
 
+/// The same threshold for the [excess bytes](GlobalPinInfo::excess_bytes) of those CIDs. A member's turn also ends after
+/// rows with this many.
+const MAX_EXCESS_BYTES: usize = 512 << 10;
+
 /// Maximum number of rows read from one member before the next member is polled.
 const ROWS_PER_TURN: usize = 64;
 
@@ -64,6 +68,7 @@ pub(crate) fn merge_rows(
         },
         n_active: members.len(),
         n_own_rows: 0,
+        n_excess_bytes: 0,
         emits_early,
         members: members
             .into_iter()
@@ -92,6 +97,8 @@ struct Merge<F> {
     active: u128,
     n_active: usize,
     n_own_rows: usize,
+    /// The excess bytes of the `unfinished` entries.
+    n_excess_bytes: usize,
     emits_early: bool,
     failed: Vec<(usize, PeerId, String)>,
     unfinished: HashMap<Cid, Entry>,
@@ -107,6 +114,7 @@ struct Entry {
     /// Bit set of the members that have sent their row for this CID.
     sent_by: u128,
     has_own: bool,
+    n_excess_bytes: usize,
 }
 
 impl<F: Fn(&PeerId, String) -> PinInfoShort> Merge<F> {
@@ -124,21 +132,26 @@ impl<F: Fn(&PeerId, String) -> PinInfoShort> Merge<F> {
 
     /// Reads the rows that are available without waiting. Returns `Ready` if any member made progress.
     fn poll_members(&mut self, cx: &mut Context<'_>) -> Poll<()> {
-        let lagging = if self.unfinished.len() > MAX_UNFINISHED { self.lagging() } else { u128::MAX };
+        let is_full = self.unfinished.len() > MAX_UNFINISHED || self.n_excess_bytes > MAX_EXCESS_BYTES;
+        let lagging = if is_full { self.lagging() } else { u128::MAX };
         let mut progress = Poll::Pending;
         for index in 0..self.members.len() {
             if lagging >> (index % MAX_TRACKED_MEMBERS) & 1 == 0 {
                 continue;
             }
+            let mut n_excess_bytes = 0;
             for _ in 0..ROWS_PER_TURN {
                 let Some(rows) = &mut self.members[index].rows else { break };
                 match rows.poll_next_unpin(cx) {
                     Poll::Pending => break,
-                    Poll::Ready(Some(Ok(row))) => self.on_row(index, row),
+                    Poll::Ready(Some(Ok(row))) => n_excess_bytes += self.on_row(index, row),
                     Poll::Ready(Some(Err(ended))) => self.on_end(index, Some(ended)),
                     Poll::Ready(None) => self.on_end(index, None),
                 }
                 progress = Poll::Ready(());
+                if n_excess_bytes > MAX_EXCESS_BYTES {
+                    break;
+                }
             }
         }
         progress
@@ -157,7 +170,8 @@ impl<F: Fn(&PeerId, String) -> PinInfoShort> Merge<F> {
         u128::MAX
     }
 
-    fn on_row(&mut self, index: usize, row: PinInfo) {
+    /// Adds a row to its entry, and returns the excess bytes of that entry.
+    fn on_row(&mut self, index: usize, row: PinInfo) -> usize {
         self.members[index].n_rows += 1;
         if self.members[index].peer == self.own {
             self.n_own_rows += 1;
@@ -166,7 +180,8 @@ impl<F: Fn(&PeerId, String) -> PinInfoShort> Merge<F> {
         if self.members[index].n_rows > max {
             let error = format!("a list of more than {max} rows");
             error!(target: "cluster", "{}: error in broadcast response from {}: {error}", self.own, self.members[index].peer);
-            return self.on_end(index, Some(RowError::Failed(error)));
+            self.on_end(index, Some(RowError::Failed(error)));
+            return 0;
         }
         let cid = row.cid;
         let entry = self.unfinished.entry(cid).or_insert_with(|| {
@@ -181,10 +196,15 @@ impl<F: Fn(&PeerId, String) -> PinInfoShort> Merge<F> {
         } else {
             entry.has_own = row.peer == self.own;
             entry.info.add(row);
+            self.n_excess_bytes -= entry.n_excess_bytes;
+            entry.n_excess_bytes = entry.info.excess_bytes();
+            self.n_excess_bytes += entry.n_excess_bytes;
         }
+        let n_excess_bytes = entry.n_excess_bytes;
         if self.emits_early && entry.sent_by & self.active == self.active {
             self.finish(&cid);
         }
+        n_excess_bytes
     }
 
     fn on_end(&mut self, index: usize, ended: Option<RowError>) {
@@ -207,7 +227,10 @@ impl<F: Fn(&PeerId, String) -> PinInfoShort> Merge<F> {
     }
 
     fn finish(&mut self, cid: &Cid) {
-        let Some(Entry { mut info, sent_by, .. }) = self.unfinished.remove(cid) else { return };
+        let Some(Entry { mut info, sent_by, n_excess_bytes, .. }) = self.unfinished.remove(cid) else {
+            return;
+        };
+        self.n_excess_bytes -= n_excess_bytes;
         if self.oldest.front() == Some(cid) {
             self.oldest.pop_front();
         }

@@ -1,6 +1,7 @@
 //! Sends the blocks of an upload to their destinations: directly to the local IPFS daemon, and by one RPC stream to
 //! each other peer.
 
+use std::collections::BTreeSet;
 use std::panic::AssertUnwindSafe;
 use std::pin::pin;
 use std::sync::Arc;
@@ -24,6 +25,7 @@ use tracing::error;
 
 use crate::cluster::handles::Handles;
 use crate::cluster::membership::members::{MemberClient, REQUEST_TIMEOUT, WaitBudget};
+use crate::cluster::transfers::{Transfer, Transfers};
 
 /// Capacity of each destination's queue, in batches. A batch is 128 KiB or a single block.
 const QUEUE_BATCHES: usize = 2;
@@ -57,6 +59,7 @@ pub(crate) struct BlockSender {
     ipfs: kubo::Client,
     tasks: Tasks,
     members: Arc<MemberClient>,
+    transfers: Arc<Transfers>,
 }
 
 impl BlockSender {
@@ -69,6 +72,7 @@ impl BlockSender {
             ipfs: handles.ipfs.clone(),
             tasks: handles.tasks.clone(),
             members: Arc::clone(members),
+            transfers: Arc::clone(&handles.transfers),
         })
     }
 
@@ -80,6 +84,12 @@ impl BlockSender {
         hold: Option<Arc<dyn Hold>>,
         blocks: mpsc::Receiver<Batch>,
     ) -> Result<(), Error> {
+        let others: BTreeSet<PeerId> =
+            destinations.iter().copied().filter(|peer| *peer != self.peer).collect();
+        let mut slots = Vec::new();
+        for peer in others {
+            slots.push(self.transfers.take(peer, Transfer::Upload).await);
+        }
         let (respond_to, response) = oneshot::channel();
         let this = Arc::clone(self);
         let stop = CancellationToken::new();

@@ -29,6 +29,7 @@ use crate::cluster::internal_error;
 use crate::cluster::ipfs::daemons::{Daemons, daemon_error, peer_error};
 use crate::cluster::membership::members::MemberClient;
 use crate::cluster::pins::allocate::PinAllocator;
+use crate::cluster::transfers::{Transfer, Transfers};
 
 /// Kubo's error message for a pin that exceeded its `timeout`.
 const TIMED_OUT: &str = "pin: context deadline exceeded";
@@ -46,6 +47,7 @@ pub(crate) struct PinFetcher {
     allocator: Arc<PinAllocator>,
     writer: Arc<PinWriter>,
     daemons: Arc<Daemons>,
+    transfers: Arc<Transfers>,
 }
 
 /// Who has asked for a pin.
@@ -81,6 +83,7 @@ impl PinFetcher {
             allocator: Arc::clone(allocator),
             writer: Arc::clone(writer),
             daemons: Arc::clone(daemons),
+            transfers: Arc::clone(&handles.transfers),
         })
     }
 
@@ -212,8 +215,12 @@ impl PinFetcher {
             if !matches!(timeout(PEER_TIMEOUT, self.daemons.query(peer, "version")).await, Ok(Ok(_))) {
                 continue;
             }
-            let left = request.limits.timeout.map(|limit| limit.saturating_sub(started_at.elapsed()));
-            let limits = FetchLimits { timeout: left, ..request.limits };
+            let left = || request.limits.timeout.map(|limit| limit.saturating_sub(started_at.elapsed()));
+            let slot = self.transfers.take(peer, Transfer::Fetch);
+            let Ok(_slot) = timeout(left().unwrap_or(Duration::MAX), slot).await else {
+                return Some(Err(Error::internal(TIMED_OUT)));
+            };
+            let limits = FetchLimits { timeout: left(), ..request.limits };
             let result = self.fetch_on(peer, &FetchRequest { limits, ..request.clone() }, progress).await;
             if result.is_ok() || !limits.is_offline {
                 return Some(result);

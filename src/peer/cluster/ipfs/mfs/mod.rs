@@ -525,9 +525,15 @@ impl MfsReplicator {
             let is_current = claim.party == own && current.contains(&pin.cid);
             claim.party.kind() == PartyKind::Mfs && (is_named && !is_current || pin.cid.to_string() == peer)
         };
-        let query = PinQuery { text: "pinned-for:mfs/".into(), ..PinQuery::default() };
-        let mut pins = self.writer.reader.find_pins(query).await?.items;
-        pins.retain(|pin| pin.claims().iter().any(|claim| is_wanted(pin, claim)));
+        let mut query = PinQuery { text: "pinned-for:mfs/".into(), ..PinQuery::default() };
+        let mut pins = Vec::new();
+        loop {
+            let mut page = self.writer.reader.find_pins(query.clone()).await?;
+            page.items.retain(|pin| pin.claims().iter().any(|claim| is_wanted(pin, claim)));
+            pins.append(&mut page.items);
+            let Some(cursor) = page.next else { break };
+            query.cursor = cursor;
+        }
         pins.sort_by_key(|pin| Reverse(pin.timestamp));
         let Some(pin) = self.newest_with_replica(&pins).await else {
             return Err(match pins.first() {

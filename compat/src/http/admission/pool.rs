@@ -1,0 +1,295 @@
+//! A resource, such as bytes of memory or streams to a peer, that principals share fairly.
+//!
+//! - A quarter of the pool is headroom, which only principals that use little may take. So no single principal can make
+//!   the others wait.
+//! - The waiting principal that uses the least is served first (max-min fairness).
+//! - A waiting request closes the connections of stalled clients: those of its own principal, and those of principals
+//!   that use more. A client is stalled if it does not read its response, or does not send its request body.
+//! - A principal's requests are served in arrival order. While connections are being closed, the newest is served first
+//!   (adaptive LIFO), because the older ones are probably stalled too.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::sync::oneshot;
+use tokio::time::{Instant, timeout};
+use tracing::warn;
+
+use super::Principal;
+use super::client::Client;
+
+/// The headroom is the capacity divided by this number.
+const HEADROOM_DIVISOR: u64 = 4;
+
+/// How long a client may stall while requests wait.
+const MAX_STALL: Duration = Duration::from_secs(10);
+
+/// For a new request, [`MAX_STALL`] is divided by the length of its principal's queue, down to this value. Clients that
+/// share credentials then get past many stalled ones quickly.
+const MIN_STALL: Duration = Duration::from_secs(1);
+
+/// How long a waiting request counts as new.
+const NEW_FOR: Duration = Duration::from_secs(3);
+
+/// Interval between searches for stalled clients.
+const CHECK_EVERY: Duration = Duration::from_millis(250);
+
+/// Waiting requests take turns to search. Each waits one more interval for this many others in the queues.
+const WAITERS_PER_CHECK: u32 = 16;
+
+/// A fairly shared resource. Clones refer to the same resource.
+#[derive(Clone)]
+pub struct Pool(Arc<Mutex<State>>);
+
+/// A part of a [`Pool`], which is released on drop. The default is a share of nothing.
+#[derive(Default)]
+#[must_use = "the capacity is released when the share is dropped"]
+pub struct Share(Option<(Pool, u64)>);
+
+/// The lock around this state is never held across an await.
+struct State {
+    /// What the pool contains, for the log.
+    resource: &'static str,
+    capacity: u64,
+    used: u64,
+    next_ticket: u64,
+    /// The admitted requests, by ticket.
+    holders: BTreeMap<u64, Claim>,
+    /// The principals that hold or wait for a share.
+    accounts: BTreeMap<Principal, Account>,
+    /// The principal of each waiting request, by ticket.
+    waiting: BTreeMap<u64, Principal>,
+    checked_at: Option<Instant>,
+    evicted_at: Option<Instant>,
+}
+
+#[derive(Default)]
+struct Account {
+    used: u64,
+    /// The waiting requests, by ticket.
+    queue: BTreeMap<u64, (Claim, oneshot::Sender<()>)>,
+}
+
+struct Claim {
+    principal: Principal,
+    client: Option<Client>,
+    amount: u64,
+    /// When the request arrived, or when it was admitted.
+    since: Instant,
+}
+
+/// Marks a client as queued until it is dropped.
+struct Queued<'a>(&'a Client);
+
+impl Drop for Queued<'_> {
+    fn drop(&mut self) {
+        self.0.set_queued(false);
+    }
+}
+
+impl Pool {
+    /// Creates a pool of `capacity` units. `resource` names them in the log.
+    pub fn new(resource: &'static str, capacity: u64) -> Self {
+        Self(Arc::new(Mutex::new(State {
+            resource,
+            capacity: capacity.max(1),
+            used: 0,
+            next_ticket: 0,
+            holders: BTreeMap::new(),
+            accounts: BTreeMap::new(),
+            waiting: BTreeMap::new(),
+            checked_at: None,
+            evicted_at: None,
+        })))
+    }
+
+    /// Waits for `amount` units. A request for more than one principal may use gets as much as it may use.
+    ///
+    /// The caller must not hold another share of this pool, or it may wait forever.
+    pub async fn take(&self, amount: u64) -> Share {
+        let client = Client::current();
+        let principal = client.as_ref().map(Client::principal).unwrap_or_default();
+        let claim = Claim { principal, client: client.clone(), amount, since: Instant::now() };
+        let (admit, mut admitted) = oneshot::channel();
+        let ticket = self.0.lock().enqueue(claim, admit);
+        // Dropping the share also leaves the queue.
+        let share = Share(Some((self.clone(), ticket)));
+        if admitted.try_recv().is_ok() {
+            return share;
+        }
+        let _queued = client.as_ref().inspect(|client| client.set_queued(true)).map(Queued);
+        loop {
+            let pause = self.0.lock().check();
+            if timeout(pause, &mut admitted).await.is_ok() {
+                return share;
+            }
+            // A stalled response has filled its buffers, so it must not keep them while it waits.
+            let is_stalled =
+                |client: &&Client| client.blocked_since().is_some_and(|at| at.elapsed() >= MAX_STALL);
+            if let Some(client) = client.as_ref().filter(is_stalled) {
+                client.close();
+            }
+        }
+    }
+
+    /// Like [`Self::take`], but a client's request keeps the units until its response is complete, because the response
+    /// may still use them. A request waits only once. Later calls raise its reservation to `amount` at once.
+    pub async fn reserve(&self, amount: u64) -> Share {
+        let Some(client) = Client::current() else { return self.take(amount).await };
+        match client.reservation_in(self) {
+            Some(ticket) => self.0.lock().raise(ticket, amount),
+            None => client.keep(self.take(amount).await),
+        }
+        Share::default()
+    }
+}
+
+impl Share {
+    pub(super) fn ticket_in(&self, pool: &Pool) -> Option<u64> {
+        self.0.as_ref().filter(|(own, _)| Arc::ptr_eq(&own.0, &pool.0)).map(|(_, ticket)| *ticket)
+    }
+}
+
+impl Drop for Share {
+    fn drop(&mut self) {
+        if let Some((pool, ticket)) = &self.0 {
+            // The claim refers to its connection, which may own other shares, so it is dropped outside the lock.
+            let claim = pool.0.lock().release(*ticket);
+            drop(claim);
+        }
+    }
+}
+
+impl State {
+    const fn headroom(&self) -> u64 {
+        self.capacity / HEADROOM_DIVISOR
+    }
+
+    fn enqueue(&mut self, mut claim: Claim, admit: oneshot::Sender<()>) -> u64 {
+        claim.amount = claim.amount.clamp(1, self.capacity - self.headroom());
+        let ticket = self.next_ticket;
+        self.next_ticket += 1;
+        self.waiting.insert(ticket, claim.principal.clone());
+        self.accounts.entry(claim.principal.clone()).or_default().queue.insert(ticket, (claim, admit));
+        self.admit_waiting();
+        ticket
+    }
+
+    fn raise(&mut self, ticket: u64, amount: u64) {
+        let amount = amount.min(self.capacity - self.headroom());
+        let Some(claim) = self.holders.get_mut(&ticket) else { return };
+        let more = amount.saturating_sub(claim.amount);
+        claim.amount += more;
+        self.used += more;
+        self.accounts.entry(claim.principal.clone()).or_default().used += more;
+    }
+
+    /// Removes a request, whether it is admitted or still waits.
+    fn release(&mut self, ticket: u64) -> Option<Claim> {
+        let claim = match self.waiting.remove(&ticket) {
+            Some(principal) => self.accounts.get_mut(&principal)?.queue.remove(&ticket)?.0,
+            None => {
+                let claim = self.holders.remove(&ticket)?;
+                self.used -= claim.amount;
+                self.accounts.get_mut(&claim.principal)?.used -= claim.amount;
+                claim
+            }
+        };
+        if self.accounts.get(&claim.principal).is_some_and(|own| own.used == 0 && own.queue.is_empty()) {
+            self.accounts.remove(&claim.principal);
+        }
+        self.admit_waiting();
+        Some(claim)
+    }
+
+    fn admit_waiting(&mut self) {
+        while let Some(ticket) = self.next_to_admit() {
+            let Some(principal) = self.waiting.remove(&ticket) else { return };
+            let account = self.accounts.entry(principal).or_default();
+            let Some((claim, admit)) = account.queue.remove(&ticket) else { return };
+            account.used += claim.amount;
+            self.used += claim.amount;
+            self.holders.insert(ticket, Claim { since: Instant::now(), ..claim });
+            // If the request is gone, its share is about to be dropped.
+            let _ = admit.send(());
+        }
+    }
+
+    /// Returns the oldest request that fits, among the next requests of the waiting principals that use the least.
+    fn next_to_admit(&self) -> Option<u64> {
+        let waiting = || self.accounts.values().filter(|account| !account.queue.is_empty());
+        let least = waiting().map(|account| account.used).min()?;
+        let is_evicting = self.evicted_at.is_some_and(|at| at.elapsed() < MAX_STALL);
+        let fitting = waiting().filter(|account| account.used == least).filter_map(|account| {
+            let next =
+                if is_evicting { account.queue.last_key_value() } else { account.queue.first_key_value() };
+            let (ticket, (claim, _)) = next?;
+            let uses_little = least == 0 || least + claim.amount <= self.headroom();
+            let limit = if uses_little { self.capacity } else { self.capacity - self.headroom() };
+            (self.used.saturating_add(claim.amount) <= limit).then_some(*ticket)
+        });
+        fitting.min()
+    }
+
+    /// Evicts stalled clients unless that was just tried. Returns how long the caller should wait before its next call.
+    fn check(&mut self) -> Duration {
+        if self.checked_at.is_none_or(|at| at.elapsed() >= CHECK_EVERY / 2) {
+            self.checked_at = Some(Instant::now());
+            let n_closed = self.evict();
+            if n_closed > 0 {
+                self.evicted_at = Some(Instant::now());
+            }
+        }
+        let n_waiting = u32::try_from(self.waiting.len()).unwrap_or(u32::MAX);
+        (CHECK_EVERY * (1 + n_waiting / WAITERS_PER_CHECK)).min(MIN_STALL)
+    }
+
+    /// Closes as many stalled connections as the waiting requests need, and returns their number.
+    fn evict(&self) -> usize {
+        let (mut stalled, mut freed) = (Vec::new(), 0);
+        for (claim, client) in self.holders.values().filter_map(|claim| Some((claim, claim.client.as_ref()?)))
+        {
+            // A client may have waited for its admission before it sends more.
+            let duration = client.stalled_for().min(claim.since.elapsed());
+            if client.is_closed() {
+                freed += claim.amount;
+            } else if duration >= MIN_STALL {
+                stalled.push((duration, claim, client));
+            }
+        }
+        stalled.sort_by_key(|(duration, ..)| Reverse(*duration));
+        let used_by = |principal: &Principal| self.accounts.get(principal).map_or(0, |account| account.used);
+        let mut closed: BTreeMap<&Principal, usize> = BTreeMap::new();
+        for (principal, account) in &self.accounts {
+            let n_queued = u32::try_from(account.queue.len()).unwrap_or(u32::MAX);
+            'queue: for (waiter, _) in account.queue.values().rev() {
+                let own_limit =
+                    if waiter.since.elapsed() < NEW_FOR { MAX_STALL / n_queued } else { MAX_STALL };
+                while freed < waiter.amount {
+                    let victim =
+                        stalled.iter().position(|(duration, claim, _)| match claim.principal == *principal {
+                            true => *duration >= own_limit,
+                            false => *duration >= MAX_STALL && used_by(&claim.principal) > account.used,
+                        });
+                    let Some(at) = victim else { break 'queue };
+                    let (_, claim, client) = stalled.remove(at);
+                    client.close();
+                    freed += claim.amount;
+                    *closed.entry(&claim.principal).or_default() += 1;
+                }
+                freed -= waiter.amount;
+            }
+        }
+        for (principal, n_closed) in &closed {
+            let (name, resource) = (principal.name(), self.resource);
+            warn!(target: "cluster", "closing {n_closed} stalled connections of {name}, because other requests wait for {resource}");
+        }
+        closed.values().sum()
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,122 @@
+//! Tests the fairness of a pool and its eviction of stalled clients, on a paused clock.
+
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use tokio::task::JoinSet;
+use tokio::time::sleep;
+
+use super::*;
+
+/// Requests that each take a share of one pool and never end.
+struct Requests {
+    pool: Pool,
+    tasks: JoinSet<()>,
+}
+
+/// The states of a request.
+const WAITING: usize = 0;
+const ADMITTED: usize = 1;
+
+struct Request {
+    client: Client,
+    state: Arc<AtomicUsize>,
+}
+
+impl Request {
+    fn is_admitted(&self) -> bool {
+        self.state.load(Ordering::SeqCst) == ADMITTED
+    }
+}
+
+impl Requests {
+    fn new(capacity: u64) -> Self {
+        Self { pool: Pool::new("memory", capacity), tasks: JoinSet::new() }
+    }
+
+    async fn start(&mut self, principal: &str, n_requests: usize, is_stalled: bool) -> Vec<Request> {
+        let mut requests = Vec::new();
+        for _ in 0..n_requests {
+            let (client, state) = (Client(Arc::default()), Arc::new(AtomicUsize::new(WAITING)));
+            client.begin_request(Principal(Some(principal.into())), None, None);
+            client.0.admission.set_paused(is_stalled);
+            let (pool, seen) = (self.pool.clone(), Arc::clone(&state));
+            self.tasks.spawn(client.clone().serve(Box::pin(async move {
+                let _share = pool.take(1).await;
+                seen.store(ADMITTED, Ordering::SeqCst);
+                std::future::pending::<()>().await;
+            })));
+            requests.push(Request { client, state });
+            sleep(Duration::from_millis(1)).await;
+        }
+        requests
+    }
+}
+
+fn n_admitted(requests: &[Request]) -> usize {
+    requests.iter().filter(|request| request.is_admitted()).count()
+}
+
+fn n_closed(requests: &[Request]) -> usize {
+    requests.iter().filter(|request| request.client.is_closed()).count()
+}
+
+#[tokio::test(start_paused = true)]
+async fn greedy_principal_leaves_headroom_and_is_served_last() {
+    let mut requests = Requests::new(8);
+    let greedy = requests.start("greedy", 100, false).await;
+    assert_eq!(n_admitted(&greedy), 6);
+    assert_eq!(n_admitted(&requests.start("modest", 2, false).await), 2);
+    let late = requests.start("late", 1, false).await;
+    sleep(MAX_STALL * 10).await;
+    assert_eq!((n_admitted(&late), n_closed(&greedy)), (0, 0), "clients that make progress are never closed");
+    greedy[0].client.close();
+    sleep(CHECK_EVERY).await;
+    assert_eq!((n_admitted(&late), n_admitted(&greedy)), (1, 6));
+
+    requests.tasks.shutdown().await;
+    let state = requests.pool.0.lock();
+    assert!(state.used == 0 && state.accounts.is_empty() && state.waiting.is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn stalled_client_is_closed_only_if_another_request_needs_its_share() {
+    let mut requests = Requests::new(4);
+    let stalled = [requests.start("a", 3, true).await, requests.start("b", 1, true).await];
+    sleep(MAX_STALL * 10).await;
+    assert_eq!(stalled.each_ref().map(|requests| n_closed(requests)), [0, 0]);
+    assert_eq!(n_admitted(&requests.start("c", 1, false).await), 1);
+    assert_eq!(stalled.each_ref().map(|requests| n_closed(requests)), [1, 0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn greedy_principal_cannot_close_the_connections_of_a_modest_one() {
+    let mut requests = Requests::new(8);
+    let modest = requests.start("modest", 1, true).await;
+    requests.start("greedy", 100, false).await;
+    sleep(MAX_STALL * 10).await;
+    assert_eq!(n_closed(&modest), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn new_request_passes_the_stalled_requests_of_its_own_principal() {
+    let mut requests = Requests::new(8);
+    requests.start("shared", 400, true).await;
+    sleep(NEW_FOR * 2).await;
+    let new = requests.start("shared", 1, false).await;
+    sleep(MIN_STALL * 2).await;
+    assert_eq!((n_admitted(&new), n_closed(&new)), (1, 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn request_has_one_reservation_until_it_ends() {
+    let (pool, client) = (Pool::new("memory", 8), Client(Arc::default()));
+    let reserve = async {
+        for amount in [2, u64::MAX, 1] {
+            drop(pool.reserve(amount).await);
+        }
+    };
+    client.clone().serve(Box::pin(reserve)).await;
+    assert_eq!(pool.0.lock().used, 6);
+    client.0.admission.end_request();
+    assert_eq!(pool.0.lock().used, 0);
+}
