@@ -34,6 +34,7 @@ pub(in crate::http) struct ClientState {
 #[derive(Default)]
 struct RequestState {
     principal: Principal,
+    began_at: Option<Instant>,
     memory: Option<Pool>,
     /// The shares that last until the response is complete, at most one of each pool.
     reservations: Vec<Share>,
@@ -74,13 +75,20 @@ impl Client {
     }
 
     pub(super) fn begin_request(&self, principal: Principal, memory: Option<Pool>, running: Option<Running>) {
-        let request = RequestState { principal, memory, reservations: Vec::new(), _running: running };
+        let began_at = Some(Instant::now());
+        let request =
+            RequestState { principal, began_at, memory, reservations: Vec::new(), _running: running };
         let earlier = std::mem::replace(&mut *self.0.admission.request.lock(), request);
         drop(earlier);
     }
 
     pub(super) fn principal(&self) -> Principal {
         self.0.admission.request.lock().principal.clone()
+    }
+
+    /// Returns when the current request arrived.
+    pub(super) fn began_at(&self) -> Option<Instant> {
+        self.0.admission.request.lock().began_at
     }
 
     /// Returns the pool of `memory_limit`, if there is a limit.

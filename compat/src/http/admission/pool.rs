@@ -112,7 +112,9 @@ impl Pool {
     pub async fn take(&self, amount: u64) -> Share {
         let client = Client::current();
         let principal = client.as_ref().map(Client::principal).unwrap_or_default();
-        let claim = Claim { principal, client: client.clone(), amount, since: Instant::now() };
+        // A request that has already waited in another pool is not new here.
+        let since = client.as_ref().and_then(Client::began_at).unwrap_or_else(Instant::now);
+        let claim = Claim { principal, client: client.clone(), amount, since };
         let (admit, mut admitted) = oneshot::channel();
         let ticket = self.0.lock().enqueue(claim, admit);
         // Dropping the share also leaves the queue.
