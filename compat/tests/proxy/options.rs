@@ -45,7 +45,8 @@ async fn every_option_of_kubo_is_forwarded_or_declared() {
             let intercepted = INTERCEPTED.iter().find(|signature| signature.path == command.path);
             let Some(signature) = intercepted.filter(|_| mode == "kubo" || command.path != "pin/verify")
             else {
-                let names = command.options.iter().map(|names| names[0]);
+                // `api-auth` holds a credential, so it is removed on arrival.
+                let names = command.options.iter().map(|names| names[0]).filter(|name| *name != "api-auth");
                 let query: Vec<String> = names.map(|name| format!("{name}={}", value_of(name))).collect();
                 let target = format!("/api/v0/{}?{}", command.path, query.join("&"));
                 post(&server, &target).await;
