@@ -56,7 +56,14 @@ impl Peer {
     }
 
     async fn pins(&self) -> usize {
-        self.crdt.pinset().page(None, usize::MAX >> 16).unwrap().0.len()
+        let (mut n_pins, mut cursor) = (0, None);
+        loop {
+            let (page, next) = self.crdt.pinset().page(cursor, 10_000).unwrap();
+            (n_pins, cursor) = (n_pins + page.len(), next);
+            if cursor.is_none() {
+                return n_pins;
+            }
+        }
     }
 }
 
