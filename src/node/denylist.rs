@@ -81,6 +81,11 @@ impl Denylist {
     }
 }
 
+/// Fails if a node with the denylists at `paths`, which are relative to `config_dir`, would not start.
+pub async fn check_denylists(config_dir: &Path, paths: &[String]) -> Result<(), Error> {
+    Denylist::open(config_dir, paths).await.map(drop)
+}
+
 /// The blocks that Bitswap serves.
 pub(super) struct ServedBlocks {
     pub(super) repo: Repo,

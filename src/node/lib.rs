@@ -89,6 +89,7 @@ use tracing::{info, warn};
 use self::cluster::{Cluster, Content};
 pub use self::cluster::{ClusterView, Member};
 pub use self::connectivity::{ConnectivityMonitor, ConnectivityStatus, DhtState, Sighting, Visitor};
+pub use self::denylist::check_denylists;
 use self::denylist::{Denylist, ServedBlocks};
 use self::dnslink::DnsLinks;
 use self::fetch::{Fetcher, Searcher};

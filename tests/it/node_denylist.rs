@@ -206,3 +206,16 @@ async fn missing_or_invalid_list_prevents_the_start() {
     let error = start_in(dir, &[]).await.err().unwrap();
     assert!(error.contains("lists/a.deny:2: "), "{error}");
 }
+
+#[tokio::test]
+async fn doctor_reports_a_list_that_prevents_the_start() {
+    let daemon = cluster_compat::testing::kubo::FakeKubo::start().await.unwrap();
+    let peer = test_support::Peer::init(&daemon, |config| {
+        crate::proxy_cluster::use_embedded_node(config);
+        config["ipfs_connector"]["network"] = serde_json::json!({"denylists": ["a.deny"]});
+    });
+    std::fs::write(peer.path("a.deny"), "nonsense\n").unwrap();
+    let output = peer.service(&["doctor"]);
+    let report = String::from_utf8_lossy(&output.stdout);
+    assert!(!output.status.success() && report.contains("a.deny:1: "), "{report}");
+}

@@ -67,8 +67,8 @@ pub(super) async fn check(config: &Config, own_id: PeerId, is_running: bool, rep
                     "the list of members, their clocks and their IPFS nodes are not checked, because the REST API \
                      is unusable: {cause}"
                 );
-                let fix =
-                    "Read the peer's log, which reports problems with members, and request /health/ready.";
+                let fix = "If the API requires a token, set CLUSTER_TOKEN. Otherwise read the peer's log, which reports \
+                           problems with members, and request /health/ready.";
                 report.add([Finding::warning("members", text, fix)]);
             }
         }
@@ -131,7 +131,10 @@ async fn ask_peer(config: &Config, report: &mut Report) -> Result<(RestClient, V
         credentials.map(|(user, password)| (user.clone(), password.clone())).unwrap_or_default();
     let hosts = rest.http_listen_multiaddress.iter().map(dialable).collect();
     let options = Options { hosts, username, password, timeout: Some(API_TIMEOUT), ..Options::default() };
-    let client = RestClient::new(options).await?;
+    let mut client = RestClient::new(options).await?;
+    if let Some(token) = std::env::var("CLUSTER_TOKEN").ok().filter(|token| !token.is_empty()) {
+        client = client.with_token(&token)?;
+    }
     match client.check_ready().await {
         Ok(()) => report.add([Finding::ok("peer", "it is ready for requests")]),
         Err(cause) if cause.code == 503 && cause.message.contains("has not received the pinset") => report.add([Finding::failure(

@@ -123,6 +123,7 @@ async fn examine(context: &Context, cid: Option<Cid>, report: &mut Report) {
         return public::check(&config, cid, report).await;
     }
     report.add(local::configuration(&config, &path));
+    report.add(local::denylists(&config).await);
     report.add(browsers::check(&config));
     let is_running = match Lock::is_held(&context.folder) {
         Ok(is_running) => is_running,
