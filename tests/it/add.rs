@@ -174,7 +174,9 @@ async fn add_fails_if_the_only_destination_that_stored_the_blocks_loses_them() {
     members.daemons[0].set_rules(vec![failure("dag/import"), failure("pin/add")]);
     members.daemons[1].set_rules(vec![failure("block/put")]);
     let response = exchange(&members.peers[0].path("rest"), "/add", CONTENT_TYPE, &three_files()).await;
-    assert!(response.failure().is_some_and(|text| text.contains("block is lost")), "{response:?}");
+    // If the upload outlasts one segment of the GC lock, the local daemon already fails as a destination.
+    let is_expected = |text: &str| text.contains("block is lost") || text.contains("on all destinations");
+    assert!(response.failure().is_some_and(is_expected), "{response:?}");
     assert!(members.pins(0).await.is_empty());
 }
 

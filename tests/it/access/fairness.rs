@@ -55,12 +55,17 @@ async fn unread_relayed_downloads_leave_the_calls_between_peers_free() {
     eventually("the peer relays the file", is_relayed).await.unwrap();
     let created = peer.rest("POST", "/tokens?name=reader&scope=read").await;
     let reader = format!("Bearer {}", created.documents()[0]["token"].as_str().unwrap());
-    let mut unread = Vec::new();
-    for _ in 0..70 {
-        unread.push(send(peer, "proxy", &format!("POST /api/v0/{cat}"), &reader, "\r\n").await);
-    }
-    let has_closed = async || peer.log().contains("stalled connections of token \"reader\"");
-    eventually("the peer closes unread downloads", has_closed).await.unwrap();
+    // A download that ends early on a busy machine frees its slot, so more follow every second.
+    let (mut unread, start) = (Vec::new(), std::time::Instant::now());
+    let has_closed = async || {
+        while (unread.len() as u64) < 70 + 3 * start.elapsed().as_secs() {
+            unread.push(send(peer, "proxy", &format!("POST /api/v0/{cat}"), &reader, "\r\n").await);
+        }
+        peer.log().contains("stalled connections of token \"reader\"")
+    };
+    eventually("the peer closes unread downloads", has_closed)
+        .await
+        .unwrap_or_else(|e| panic!("{e}\n{}", peer.log()));
     let is_served = async || {
         let status = peer.rest("GET", &format!("/pins/{cid}")).await.documents().remove(0);
         status["peer_map"][holder.id()]["status"] == "pinned" && is_relayed().await
