@@ -121,10 +121,11 @@ impl Addresses {
         self.observed = observed.iter().filter_map(addrs::ip).collect();
     }
 
-    /// Returns the addresses whose test is due, the longest waiting first.
+    /// Returns the addresses whose test is due. Announced ones come first, because each failing test occupies a server
+    /// for many seconds. Then come new ones, and then the longest waiting.
     pub(super) fn due(&self, now: Instant) -> Vec<Multiaddr> {
         let mut due: Vec<_> = self.tested.iter().filter(|(_, state)| state.due_at <= now).collect();
-        due.sort_by_key(|(_, state)| (state.n_attempts > 0, state.due_at));
+        due.sort_by_key(|(_, state)| (!state.is_reachable(now), state.n_attempts > 0, state.due_at));
         due.into_iter().map(|(addr, _)| addr.clone()).collect()
     }
 
@@ -232,6 +233,14 @@ mod tests {
             }
             assert_eq!(!addresses.verdict(now).reachable.is_empty(), stays, "{seen}");
         }
+    }
+
+    #[test]
+    fn doubtful_announced_address_is_tested_before_other_candidates() {
+        let (mut addresses, start) = (Addresses::default(), Instant::now());
+        round(&mut addresses, &[TCP, QUIC], &[TCP], start);
+        addresses.record(&TCP.parse().unwrap(), Outcome::Failed, start + FIRST_BACKOFF);
+        assert_eq!(addresses.due(start + 2 * FIRST_BACKOFF), parse::<Vec<_>>(&[TCP, QUIC]));
     }
 
     #[test]
