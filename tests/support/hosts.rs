@@ -211,7 +211,12 @@ impl Host {
 
     /// Replaces the public address of the host's NAT router, as an internet provider may do at any time.
     pub fn renumber_router(&self, outer: &str) {
-        let script = format!("ip address flush dev eth0 && ip address add {outer} dev eth0");
+        // Neighbours still have the old address in their ARP caches, and the forwarding rules would accept it.
+        let ip = outer.split('/').next().unwrap();
+        let script = format!(
+            "ip address flush dev eth0 && ip address add {outer} dev eth0 && \
+             nft insert rule ip nat inbound iifname eth0 ip daddr != {ip} drop"
+        );
         self.lab.run(self.router_pid.unwrap(), &script);
     }
 
