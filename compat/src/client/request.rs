@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
 use futures::stream::{self, StreamExt};
-use http::header::{AUTHORIZATION, CONTENT_TYPE, HOST, SERVER, TRAILER, TRANSFER_ENCODING, USER_AGENT, VIA};
+use http::header::{
+    AUTHORIZATION, CONTENT_TYPE, HOST, RETRY_AFTER, SERVER, TRAILER, TRANSFER_ENCODING, USER_AGENT, VIA,
+};
 use http::{HeaderValue, Method, Request, StatusCode};
 use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt, Empty, Full, StreamBody};
@@ -20,11 +22,14 @@ use crate::api::{self, PREFERS_REASONS, Upload};
 use crate::http::client::{Link, Reply};
 use crate::http::log::CONSOLE_HEADER;
 use crate::http::relay::{HALF_DUPLEX, PREFERENCE_APPLIED, STREAM_END, StreamEnd};
-use crate::http::respond::X_NEXT_CURSOR;
+use crate::http::respond::{X_FILTERED, X_NEXT_CURSOR};
 use crate::types::Page;
 
 /// Maximum size of one JSON document in a response. The status of a CID on thousands of peers is far smaller.
 const MAX_DOCUMENT_BYTES: usize = 256 * 1024 * 1024;
+
+/// Longest time for which a request is repeated while it is refused with 429.
+const RETRY_FOR: Duration = Duration::from_secs(10);
 
 /// Value of the `User-Agent` header.
 const AGENT: HeaderValue = HeaderValue::from_static("ipfs-cluster-rs");
@@ -37,8 +42,22 @@ type Body = UnsyncBoxBody<Bytes, api::Error>;
 /// The body of a request.
 pub(super) enum Payload {
     None,
+    /// No body, and this `Range` header.
+    Range(String),
     Document(Vec<u8>),
     Files(Box<dyn Upload>),
+}
+
+impl Payload {
+    /// Returns a copy to send again, or `None` for an upload, which can be read only once.
+    fn copy(&self) -> Option<Self> {
+        match self {
+            Self::None => Some(Self::None),
+            Self::Range(range) => Some(Self::Range(range.clone())),
+            Self::Document(bytes) => Some(Self::Document(bytes.clone())),
+            Self::Files(_) => None,
+        }
+    }
 }
 
 /// A response whose headers have arrived and whose body is still unread.
@@ -46,10 +65,14 @@ struct OpenResponse {
     status: StatusCode,
     /// Cursor of the next page, if the response is one page of a list.
     next: Option<String>,
+    /// Whether the peer says that it has applied the query.
+    is_filtered: bool,
     /// Whether the peer has promised a [`StreamEnd`] line.
     has_end_line: bool,
     /// Whether the headers show the work of a reverse proxy, which may also drop trailers.
     is_proxied: bool,
+    /// How long to wait, if the request was refused with 429 and `Retry-After`.
+    retry_after: Option<Duration>,
     body: Reply<Body>,
     context: ErrorContext,
     deadline: Option<Instant>,
@@ -112,30 +135,53 @@ impl RestClient {
         target: String,
         payload: Payload,
     ) -> Items<T> {
+        self.stream_matching(method, target, payload, |_| true)
+    }
+
+    /// Like [`Self::stream`], for a query. A Go peer ignores the query and sends all items, so `is_match` selects them
+    /// unless the peer has.
+    pub(super) fn stream_matching<T: DeserializeOwned + Send + 'static>(
+        &self,
+        method: Method,
+        target: String,
+        payload: Payload,
+        is_match: impl Fn(&T) -> bool + Clone + Send + 'static,
+    ) -> Items<T> {
         let client = self.clone();
         let opened = async move { client.documents(method, &target, payload).await };
         stream::once(opened)
-            .flat_map(|opened| match opened {
+            .flat_map(move |opened| match opened {
                 Err(error) => stream::once(async { Err(error) }).boxed(),
-                Ok(documents) => stream::unfold(Some(documents), |documents| async move {
-                    let mut documents = documents?;
-                    match documents.next().await {
-                        Ok(Some(item)) => Some((Ok(item), Some(documents))),
-                        Ok(None) => None,
-                        Err(error) => Some((Err(error), None)),
-                    }
-                })
-                .boxed(),
+                Ok(documents) => {
+                    let (is_filtered, is_match) = (documents.response.is_filtered, is_match.clone());
+                    let items = stream::unfold(Some(documents), |documents| async move {
+                        let mut documents = documents?;
+                        match documents.next().await {
+                            Ok(Some(item)) => Some((Ok(item), Some(documents))),
+                            Ok(None) => None,
+                            Err(error) => Some((Err(error), None)),
+                        }
+                    });
+                    let is_wanted =
+                        move |item: &Result<T>| is_filtered || item.as_ref().map_or(true, &is_match);
+                    items.filter(move |item| std::future::ready(is_wanted(item))).boxed()
+                }
             })
             .boxed()
     }
 
-    /// Fetches one page of a list, with the cursor of the next page.
-    pub(super) async fn page<T: DeserializeOwned>(&self, target: &str) -> Result<Page<T>> {
+    /// Fetches one page of a list, with the cursor of the next page. `is_match` is as in [`Self::stream_matching`].
+    pub(super) async fn page<T: DeserializeOwned>(
+        &self,
+        target: &str,
+        is_match: impl Fn(&T) -> bool,
+    ) -> Result<Page<T>> {
         let mut documents = self.documents(Method::GET, target, Payload::None).await?;
         let (mut items, next) = (Vec::new(), documents.response.next.take());
         while let Some(item) = documents.next().await? {
-            items.push(item);
+            if documents.response.is_filtered || is_match(&item) {
+                items.push(item);
+            }
         }
         Ok(Page { items, next })
     }
@@ -158,19 +204,63 @@ impl RestClient {
         Ok(Documents { response, buffer: BytesMut::new(), searched: 0, end: None, is_at_end: false })
     }
 
-    /// Sends a request to each endpoint in turn until one responds.
+    /// Streams the bytes of a response.
+    pub(super) async fn download(&self, target: &str, payload: Payload) -> Result<Items<Bytes>> {
+        let expected =
+            if matches!(payload, Payload::Range(_)) { StatusCode::PARTIAL_CONTENT } else { StatusCode::OK };
+        let response = self.open(Method::GET, target, payload).await?;
+        let status = response.status;
+        if status != expected {
+            if status.as_u16() >= 400 {
+                check_status(status, &response.collect().await?)?;
+            }
+            return Err(Error {
+                code: status.as_u16(),
+                message: format!("expected the status {expected}, but got {status}"),
+            });
+        }
+        let pieces = stream::try_unfold(response, |mut response| async move {
+            let frame = response.frame().await?;
+            Ok::<_, Error>(frame.map(|frame| (frame.into_data().unwrap_or_default(), response)))
+        });
+        Ok(pieces.boxed())
+    }
+
+    /// Sends a request, and repeats it while the response asks for that. A request that got 429 has had no effect.
     async fn open(&self, method: Method, target: &str, payload: Payload) -> Result<OpenResponse> {
         if let Some(rehearsal) = self.rehearsal.as_ref().filter(|_| method != Method::GET) {
             return Err(rehearsal.record(&method, target, &payload));
         }
         let deadline =
             self.timeout.filter(|limit| *limit > Duration::ZERO).map(|limit| Instant::now() + limit);
+        let last_retry_at = deadline.into_iter().fold(Instant::now() + RETRY_FOR, Instant::min);
+        while let Some(copy) = payload.copy() {
+            let response = self.send(&method, target, copy, deadline).await?;
+            match response.retry_after {
+                Some(pause) if pause < last_retry_at.saturating_duration_since(Instant::now()) => {
+                    drop(response);
+                    tokio::time::sleep(pause).await;
+                }
+                _ => return Ok(response),
+            }
+        }
+        self.send(&method, target, payload, deadline).await
+    }
+
+    /// Sends a request to each endpoint in turn until one responds.
+    async fn send(
+        &self,
+        method: &Method,
+        target: &str,
+        payload: Payload,
+        deadline: Option<Instant>,
+    ) -> Result<OpenResponse> {
         let mut payload = Some(payload);
         let mut last = Error { code: 0, message: "no API endpoint is configured".into() };
         for endpoint in &self.endpoints {
             let failure = UploadError::default();
             let context = ErrorContext {
-                name: format!("{} \"{}\"", go_method_name(&method), endpoint.url(target)),
+                name: format!("{} \"{}\"", go_method_name(method), endpoint.url(target)),
                 failure,
             };
             debug!(target: LOG, "{method}: {}", endpoint.url(target));
@@ -183,20 +273,10 @@ impl RestClient {
                 }
                 Err(timeout_message) => return Err(context.failed(timeout_message)),
             };
-            // An upload can be read only once, but a JSON body can be resent to the next endpoint.
-            let body = match payload.take() {
-                Some(Payload::Document(bytes)) => {
-                    payload = Some(Payload::Document(bytes.clone()));
-                    Payload::Document(bytes)
-                }
-                Some(Payload::None) => {
-                    payload = Some(Payload::None);
-                    Payload::None
-                }
-                Some(files) => files,
-                None => break,
+            let Some(body) = payload.as_ref().and_then(Payload::copy).or_else(|| payload.take()) else {
+                break;
             };
-            let request = self.request(endpoint, &method, target, body, &context.failure);
+            let request = self.request(endpoint, method, target, body, &context.failure);
             let request = request.map_err(|error| context.failed(&error.to_string()))?;
             let exchange = async { Link::over(stream).await?.send(request).await };
             match with_deadline(deadline, exchange).await {
@@ -209,9 +289,15 @@ impl RestClient {
                     let is_proxied = has(SERVER) || has(VIA) || !has(TRAILER);
                     let has_end_line =
                         head.headers.get(PREFERENCE_APPLIED).is_some_and(|one| one == STREAM_END);
+                    let retry_after = (head.headers.get(RETRY_AFTER))
+                        .filter(|_| status == StatusCode::TOO_MANY_REQUESTS)
+                        .and_then(|seconds| seconds.to_str().ok()?.parse().ok())
+                        .map(|seconds: u64| Duration::from_secs(seconds.max(1)));
                     return Ok(OpenResponse {
                         status,
+                        retry_after,
                         next,
+                        is_filtered: has(X_FILTERED),
                         has_end_line,
                         is_proxied,
                         body,
@@ -246,8 +332,13 @@ impl RestClient {
         if let Some(value) = endpoint.authorization.as_ref().or(self.authorization.as_ref()) {
             request = request.header(AUTHORIZATION, value);
         }
+        if let Payload::Range(range) = &payload {
+            request = request.header(http::header::RANGE, range);
+        }
         match payload {
-            Payload::None => request.body(Empty::new().map_err(|never| match never {}).boxed_unsync()),
+            Payload::None | Payload::Range(_) => {
+                request.body(Empty::new().map_err(|never| match never {}).boxed_unsync())
+            }
             Payload::Document(bytes) => {
                 request.body(Full::from(bytes).map_err(|never| match never {}).boxed_unsync())
             }

@@ -1,6 +1,8 @@
 //! Tests that one client cannot starve the others, and the request limits of tokens.
 
+use cluster_compat::client::{Options, RestClient};
 use cluster_compat::testing::wait::within;
+use cluster_compat::types::parse_multiaddr;
 use test_support::cid;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::UnixStream;
@@ -131,4 +133,11 @@ async fn token_above_its_limits_gets_429_on_every_api() {
     let is_refused = async || has_status(&hasty, 429).await || has_status(&hasty, 429).await;
     eventually("the rate is limited", is_refused).await.unwrap();
     eventually("the rate allows another request", async || has_status(&hasty, 200).await).await.unwrap();
+
+    let hosts = vec![parse_multiaddr(&format!("/unix{}", peer.path("rest").display())).unwrap()];
+    let client = RestClient::new(Options { hosts, ..Options::default() }).await.unwrap();
+    let client = client.with_token(&hasty.replace("Bearer ", "")).unwrap();
+    for _ in 0..3 {
+        client.version().await.expect("the client waits until the rate allows its request");
+    }
 }
