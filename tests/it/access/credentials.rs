@@ -46,6 +46,27 @@ async fn ctl_reads_a_token_file_and_lists_who_created_each_token() {
 }
 
 #[tokio::test]
+async fn doctor_uses_the_token_file_of_the_environment() {
+    let daemon = FakeKubo::start().await.unwrap();
+    let mut peer = protected_peer(&daemon, |_| ());
+    start(&mut peer).await;
+    std::fs::write(peer.path("token"), bearer(&peer, "name=ops&scope=read").await.replace("Bearer ", ""))
+        .unwrap();
+    let cases = [("token", "it is ready for requests"), ("missing", "cannot read the token file")];
+    for (file, expected) in cases {
+        let mut doctor = tokio::process::Command::new(env!("CARGO_BIN_EXE_ipfs-cluster-service"));
+        doctor
+            .env_clear()
+            .env("CLUSTER_TOKEN_FILE", peer.path(file))
+            .arg("-c")
+            .arg(peer.path(""))
+            .arg("doctor");
+        let text = String::from_utf8(doctor.output().await.unwrap().stdout).unwrap();
+        assert!(text.contains(expected), "{text}");
+    }
+}
+
+#[tokio::test]
 async fn access_log_names_the_password_user_and_is_as_private_as_backups() {
     let daemon = FakeKubo::start().await.unwrap();
     let mut peer =

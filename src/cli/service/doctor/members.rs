@@ -67,8 +67,8 @@ pub(super) async fn check(config: &Config, own_id: PeerId, is_running: bool, rep
                     "the list of members, their clocks and their IPFS nodes are not checked, because the REST API \
                      is unusable: {cause}"
                 );
-                let fix = "If the API requires a token, set CLUSTER_TOKEN. Otherwise read the peer's log, which reports \
-                           problems with members, and request /health/ready.";
+                let fix = "If the API requires a token, set CLUSTER_TOKEN or CLUSTER_TOKEN_FILE. Otherwise read the peer's \
+                           log, which reports problems with members, and request /health/ready.";
                 report.add([Finding::warning("members", text, fix)]);
             }
         }
@@ -132,7 +132,8 @@ async fn ask_peer(config: &Config, report: &mut Report) -> Result<(RestClient, V
     let hosts = rest.http_listen_multiaddress.iter().map(dialable).collect();
     let options = Options { hosts, username, password, timeout: Some(API_TIMEOUT), ..Options::default() };
     let mut client = RestClient::new(options).await?;
-    if let Some(token) = std::env::var("CLUSTER_TOKEN").ok().filter(|token| !token.is_empty()) {
+    let token = cluster_repl::cli::ctl::token_from_env()?;
+    if !token.is_empty() {
         client = client.with_token(&token)?;
     }
     match client.check_ready().await {
