@@ -1,4 +1,4 @@
-//! Tests that `docs/reference/configuration.md` lists every key with its default and environment variable.
+//! Tests that `docs/reference/configuration.md` lists every effective key with its default and environment variable.
 //!
 //! The page has a heading with each component's path, followed by a table of its keys. The default and the variable
 //! come from the code, and the last column is maintained in the page. `BLESS=1` regenerates the tables and keeps the
@@ -13,10 +13,13 @@ use super::section::{Component, Key, Table as _};
 use super::value::Value;
 use super::{Config, section};
 
-/// The header rows of the two kinds of tables: for keys that have an effect, and for keys that have none.
-const TABLE_HEADERS: [&str; 2] = ["| key | default | variable | meaning |", "| key | default | variable |"];
+const TABLE_HEADER: &str = "| key | default | variable | meaning |";
 
-/// Maximum length of a default that the manual shows. Pebble's `levels` exceeds it.
+/// Components that the page describes in a sentence, because their keys repeat those of the REST API or have no effect.
+const WITHOUT_TABLE: [&str; 5] =
+    ["api.pinsvcapi", "datastore.pebble", "datastore.badger3", "datastore.badger", "datastore.leveldb"];
+
+/// Maximum length of a default that the manual shows. The list of bootstrap nodes exceeds it.
 const MAX_DEFAULT: usize = 200;
 
 /// One row of a table in the configuration manual.
@@ -104,6 +107,7 @@ fn components() -> BTreeMap<String, Vec<ManualRow>> {
 /// headings and key descriptions that are missing from it.
 fn rewritten(page: &str) -> (String, Vec<String>) {
     let mut components = components();
+    components.retain(|name, _| !WITHOUT_TABLE.contains(&name.as_str()));
     let (mut lines, mut missing) = (Vec::new(), Vec::new());
     let mut component = None;
     let mut rest = page.lines().peekable();
@@ -112,7 +116,9 @@ fn rewritten(page: &str) -> (String, Vec<String>) {
         if line.starts_with('#') {
             component = line.split('`').nth(1);
         }
-        let Some(head) = TABLE_HEADERS.iter().position(|head| *head == line) else { continue };
+        if line != TABLE_HEADER {
+            continue;
+        }
         let name = component.take().expect("a heading that names the component must precede each table");
         let keys = components.remove(name).unwrap_or_else(|| panic!("{name} is no component"));
         let mut meanings = BTreeMap::new();
@@ -120,7 +126,7 @@ fn rewritten(page: &str) -> (String, Vec<String>) {
             let cells: Vec<&str> = row.trim_matches('|').splitn(4, " | ").map(str::trim).collect();
             meanings.insert(cells[0].trim_matches('`'), cells.get(3).copied().unwrap_or_default());
         }
-        lines.push("| --- ".repeat(head_cells(head)) + "|");
+        lines.push("| --- | --- | --- | --- |".to_owned());
         for ManualRow { name: key, default, variable } in keys {
             let default = match default.as_str() {
                 "" => "none".to_owned(),
@@ -128,23 +134,15 @@ fn rewritten(page: &str) -> (String, Vec<String>) {
                 text if text.contains(' ') && !text.contains(", ") => text.to_owned(),
                 text => format!("`{}`", text.replace(", ", "`, `")),
             };
-            let mut row = format!("| `{key}` | {default} | `{variable}` |");
-            if head == 0 {
-                let meaning = meanings.get(key.as_str()).copied().unwrap_or_default();
-                if meaning.is_empty() {
-                    missing.push(format!("{name}.{key} has no meaning"));
-                }
-                row += &format!(" {meaning} |");
+            let meaning = meanings.get(key.as_str()).copied().unwrap_or_default();
+            if meaning.is_empty() {
+                missing.push(format!("{name}.{key} has no meaning"));
             }
-            lines.push(row);
+            lines.push(format!("| `{key}` | {default} | `{variable}` | {meaning} |"));
         }
     }
     missing.extend(components.keys().map(|name| format!("{name} has no heading with a table")));
     (lines.join("\n") + "\n", missing)
-}
-
-fn head_cells(head: usize) -> usize {
-    TABLE_HEADERS[head].matches(" |").count()
 }
 
 #[test]
