@@ -426,6 +426,8 @@ paths:
       operationId: fetching
       tags: [pins]
       summary: How far the peers are that fetch the content of a pin
+      parameters:
+        - { name: percent, in: query, description: Whether to add the sizes and a percentage, schema: { type: boolean } }
       responses:
         "200": { description: The peers whose daemons fetch it, content: { application/json: { schema: { type: array, items: { $ref: "#/components/schemas/Fetching" } } } } }
         "400": { $ref: "#/components/responses/Refused" }
@@ -467,6 +469,84 @@ paths:
       summary: Resolves a path and unpins it
       responses:
         "200": { description: The pin that was removed, content: { application/json: { schema: { $ref: "#/components/schemas/Pin" } } } }
+        "400": { $ref: "#/components/responses/Refused" }
+        "401": { $ref: "#/components/responses/Unauthorized" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "404": { $ref: "#/components/responses/NotFound" }
+        "500": { $ref: "#/components/responses/Failed" }
+  /files:
+    get:
+      operationId: files
+      tags: [pins]
+      summary: Lists pins with the size, kind and file name of their content
+      description: Conditions and pages work as for `/allocations`.
+      parameters:
+        - { name: filter, in: query, description: Types of pins as for `/allocations`, schema: { type: string }, example: pin }
+        - { $ref: "#/components/parameters/find-name" }
+        - { $ref: "#/components/parameters/find-match" }
+        - { $ref: "#/components/parameters/find-meta" }
+        - { $ref: "#/components/parameters/find-text" }
+        - { $ref: "#/components/parameters/find-peer" }
+        - { $ref: "#/components/parameters/find-everywhere" }
+        - { $ref: "#/components/parameters/find-after" }
+        - { $ref: "#/components/parameters/find-before" }
+        - { $ref: "#/components/parameters/limit" }
+        - { $ref: "#/components/parameters/cursor" }
+        - { name: file_name, in: query, description: A file name under which the content was added, schema: { type: string } }
+        - { name: kind, in: query, description: The kind of the content, schema: { type: string, enum: [file, directory, symlink, other] } }
+        - { name: min_size, in: query, description: The smallest size in bytes, schema: { type: integer, minimum: 0 } }
+        - { name: max_size, in: query, description: The largest size in bytes, schema: { type: integer, minimum: 0 } }
+        - { name: sort, in: query, description: The order. Pins without the sorted value are left out., schema: { type: string, enum: [cid, -cid, name, -name, created, -created, expires, -expires, size, -size, kind, -kind, file_name, -file_name] } }
+        - { name: cids, in: query, description: "Up to 100 CIDs, separated by commas, in place of all other parameters", schema: { type: string } }
+      responses:
+        "200":
+          description: One document for each pin
+          headers: { X-Stream-Error: { $ref: "#/components/headers/StreamError" }, X-Next-Cursor: { $ref: "#/components/headers/NextCursor" } }
+          x-newline-separated: true
+          content: { application/json: { schema: { $ref: "#/components/schemas/FilePin" } } }
+        "204": { $ref: "#/components/responses/Nothing" }
+        "400": { $ref: "#/components/responses/Refused" }
+        "401": { $ref: "#/components/responses/Unauthorized" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "404": { $ref: "#/components/responses/NotFound" }
+        "500": { $ref: "#/components/responses/Failed" }
+  /files/{hash}:
+    parameters:
+      - { $ref: "#/components/parameters/hash" }
+    get:
+      operationId: file
+      tags: [pins]
+      summary: Returns one pin with the size, kind and file name of its content
+      responses:
+        "200": { description: The pin, content: { application/json: { schema: { $ref: "#/components/schemas/FilePin" } } } }
+        "400": { $ref: "#/components/responses/Refused" }
+        "401": { $ref: "#/components/responses/Unauthorized" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "404": { $ref: "#/components/responses/NotFound" }
+        "500": { $ref: "#/components/responses/Failed" }
+    put:
+      operationId: setFileName
+      tags: [pins]
+      summary: Replaces the file names of a pin
+      description: Needs the scope `write`.
+      parameters:
+        - { name: name, in: query, required: true, description: At most 255 bytes. An empty name removes the file names., schema: { type: string }, example: report.pdf }
+      responses:
+        "200": { description: The pin, content: { application/json: { schema: { $ref: "#/components/schemas/FilePin" } } } }
+        "400": { $ref: "#/components/responses/Refused" }
+        "401": { $ref: "#/components/responses/Unauthorized" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "404": { $ref: "#/components/responses/NotFound" }
+        "500": { $ref: "#/components/responses/Failed" }
+  /health/capacity:
+    get:
+      operationId: capacity
+      tags: [health]
+      summary: Returns the raw and the usable storage capacity
+      parameters:
+        - { name: replication, in: query, description: The number of replicas. The default is that of a new pin., schema: { type: integer, minimum: 1 } }
+      responses:
+        "200": { description: The capacity of the trusted peers that are online and not drained, content: { application/json: { schema: { $ref: "#/components/schemas/Capacity" } } } }
         "400": { $ref: "#/components/responses/Refused" }
         "401": { $ref: "#/components/responses/Unauthorized" }
         "403": { $ref: "#/components/responses/Forbidden" }
@@ -540,6 +620,44 @@ paths:
         "401": { $ref: "#/components/responses/Unauthorized" }
         "403": { $ref: "#/components/responses/Forbidden" }
         "404": { $ref: "#/components/responses/NotFound" }
+        "500": { $ref: "#/components/responses/Failed" }
+  /content/{path}:
+    parameters:
+      - { name: path, in: path, required: true, description: "A CID, and optionally a path below it", schema: { type: string } }
+      - { name: format, in: query, description: "Without it, the bytes of a file", schema: { type: string, enum: [stat, ls, tar, car, raw] } }
+      - { name: filename, in: query, description: The name of the download and of the root of a tar archive, schema: { type: string } }
+      - { name: limit, in: query, description: "With `format=ls`, the maximum number of entries", schema: { type: integer, minimum: 1 } }
+      - { name: blocks, in: query, description: "With `format=car`, up to 100 comma-separated CIDs of the only blocks to send", schema: { type: string } }
+    get:
+      operationId: readContent
+      tags: [pins]
+      summary: Lists or downloads stored content from the peers that have it
+      description: A file can be read in ranges. A response that fails after its headers is aborted.
+      responses:
+        "200": { $ref: "#/components/responses/Content" }
+        "204": { $ref: "#/components/responses/Nothing" }
+        "206": { $ref: "#/components/responses/Content" }
+        "400": { $ref: "#/components/responses/Refused" }
+        "401": { $ref: "#/components/responses/Unauthorized" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "404": { $ref: "#/components/responses/NotFound" }
+        "410": { description: The content is on a denylist, content: { application/json: { schema: { $ref: "#/components/schemas/Error" } } } }
+        "416": { description: The range starts after the end of the file, content: { application/json: { schema: { $ref: "#/components/schemas/Error" } } } }
+        "500": { $ref: "#/components/responses/Failed" }
+    head:
+      operationId: headContent
+      tags: [pins]
+      summary: Returns only the headers of a download
+      responses:
+        "200": { $ref: "#/components/responses/Content" }
+        "204": { $ref: "#/components/responses/Nothing" }
+        "206": { $ref: "#/components/responses/Content" }
+        "400": { $ref: "#/components/responses/Refused" }
+        "401": { $ref: "#/components/responses/Unauthorized" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "404": { $ref: "#/components/responses/NotFound" }
+        "410": { description: The content is on a denylist, content: { application/json: { schema: { $ref: "#/components/schemas/Error" } } } }
+        "416": { description: The range starts after the end of the file, content: { application/json: { schema: { $ref: "#/components/schemas/Error" } } } }
         "500": { $ref: "#/components/responses/Failed" }
   /ipfs/gc:
     post:
@@ -754,6 +872,88 @@ paths:
         "401": { $ref: "#/components/responses/Unauthorized" }
         "403": { $ref: "#/components/responses/Forbidden" }
         "500": { $ref: "#/components/responses/Failed" }
+  /names:
+    get:
+      operationId: publishedNames
+      tags: [pins]
+      summary: Lists the published names with their versions
+      responses:
+        "200": { description: The names, content: { application/json: { schema: { type: array, items: { $ref: "#/components/schemas/PublishedName" } } } } }
+        "401": { $ref: "#/components/responses/Unauthorized" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "500": { $ref: "#/components/responses/Failed" }
+  /names/{name}:
+    parameters:
+      - { name: name, in: path, required: true, schema: { type: string, pattern: "^[a-z0-9][a-z0-9._-]{0,62}$" } }
+    get:
+      operationId: publishedName
+      tags: [pins]
+      summary: Returns a published name with its versions
+      responses:
+        "200": { description: The name, content: { application/json: { schema: { $ref: "#/components/schemas/PublishedName" } } } }
+        "400": { $ref: "#/components/responses/Refused" }
+        "401": { $ref: "#/components/responses/Unauthorized" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "404": { $ref: "#/components/responses/NotFound" }
+        "500": { $ref: "#/components/responses/Failed" }
+    post:
+      operationId: publish
+      tags: [pins]
+      summary: Adds a version to a name
+      description: >-
+        Needs the scope `write`, or a token for this name. An upload has the parameters of `/add` and one root. A pin name, an
+        expiry and shards are refused. The version is pending until it has its minimum of replicas.
+      parameters:
+        - { name: keep, in: query, description: "Versions to keep. By default as many as before, or 5", schema: { type: integer, minimum: 1, maximum: 100 } }
+        - { name: cid, in: query, description: The content to publish in place of an upload, schema: { type: string } }
+        - { $ref: "#/components/parameters/replication-min" }
+        - { $ref: "#/components/parameters/replication-max" }
+        - { $ref: "#/components/parameters/user-allocations" }
+      requestBody:
+        required: false
+        content:
+          multipart/form-data:
+            schema: { type: object, properties: { file: { type: string, format: binary } } }
+      responses:
+        "200": { description: The new version, content: { application/json: { schema: { $ref: "#/components/schemas/NameVersion" } } } }
+        "400": { $ref: "#/components/responses/Refused" }
+        "401": { $ref: "#/components/responses/Unauthorized" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "404": { $ref: "#/components/responses/NotFound" }
+        "500": { $ref: "#/components/responses/Failed" }
+    delete:
+      operationId: removeName
+      tags: [pins]
+      summary: Releases all versions of a name, or one that is not current
+      description: >-
+        Needs the scope `write`.
+      parameters:
+        - { name: version, in: query, description: "The number, the ID or the CID of a version", schema: { type: string } }
+      responses:
+        "200": { description: The versions as they were, content: { application/json: { schema: { type: array, items: { $ref: "#/components/schemas/NameVersion" } } } } }
+        "400": { $ref: "#/components/responses/Refused" }
+        "401": { $ref: "#/components/responses/Unauthorized" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "404": { $ref: "#/components/responses/NotFound" }
+        "500": { $ref: "#/components/responses/Failed" }
+  /names/{name}/rollback:
+    parameters:
+      - { name: name, in: path, required: true, schema: { type: string, pattern: "^[a-z0-9][a-z0-9._-]{0,62}$" } }
+    post:
+      operationId: rollback
+      tags: [pins]
+      summary: Switches a name to an earlier version
+      description: >-
+        Needs the scope `write`, or a token for this name. The version is pending until its replicas are confirmed.
+      parameters:
+        - { name: version, in: query, description: "The number, the ID or the CID of a version", schema: { type: string } }
+      responses:
+        "200": { description: The version, content: { application/json: { schema: { $ref: "#/components/schemas/NameVersion" } } } }
+        "400": { $ref: "#/components/responses/Refused" }
+        "401": { $ref: "#/components/responses/Unauthorized" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "404": { $ref: "#/components/responses/NotFound" }
+        "500": { $ref: "#/components/responses/Failed" }
   /tokens:
     get:
       operationId: tokens
@@ -770,7 +970,8 @@ paths:
       summary: Creates a scoped token
       parameters:
         - { name: name, in: query, required: true, schema: { type: string, pattern: "^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$" } }
-        - { name: scope, in: query, required: true, schema: { $ref: "#/components/schemas/Scope" } }
+        - { name: scope, in: query, description: Required without `publish`, schema: { $ref: "#/components/schemas/Scope" } }
+        - { name: publish, in: query, description: "In place of a scope, up to 8 comma-separated names that the token may publish", schema: { type: string } }
         - { name: expire-in, in: query, description: "A lifetime such as 12h or 30d. Without it the token does not expire.", schema: { type: string } }
       responses:
         "200":
@@ -858,6 +1059,29 @@ paths:
       responses:
         "200":
           description: The pin of the MFS root that was copied.
+          content: { application/json: { schema: { $ref: "#/components/schemas/Pin" } } }
+        "400": { $ref: "#/components/responses/Refused" }
+        "401": { $ref: "#/components/responses/Unauthorized" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "500": { $ref: "#/components/responses/Failed" }
+  /restore:
+    post:
+      operationId: restoreArchived
+      tags: [pins]
+      summary: Stores the content of an archived pin, and adds its claims that the pinset lacks
+      requestBody:
+        required: true
+        content:
+          multipart/form-data:
+            schema:
+              type: object
+              required: [pin]
+              properties:
+                pin: { type: string, format: binary, description: "The first file: the pin in JSON, as in a backup." }
+                content: { type: string, format: binary, description: "The second file: a CAR file with the pin as its root." }
+      responses:
+        "200":
+          description: The pin as it is in the pinset now.
           content: { application/json: { schema: { $ref: "#/components/schemas/Pin" } } }
         "400": { $ref: "#/components/responses/Refused" }
         "401": { $ref: "#/components/responses/Unauthorized" }
@@ -1078,7 +1302,7 @@ components:
     replication-min: { name: replication-min, in: query, description: "Fewest copies; -1 everywhere, 0 the default", schema: { type: integer }, example: -1 }
     replication-max: { name: replication-max, in: query, description: "Most copies; -1 everywhere, 0 the default", schema: { type: integer }, example: -1 }
     shard-size: { name: shard-size, in: query, description: Bytes of a shard, schema: { type: integer, minimum: 0 } }
-    user-allocations: { name: user-allocations, in: query, description: "Peers to prefer, separated by commas; unreadable ones are ignored", schema: { type: string } }
+    user-allocations: { name: user-allocations, in: query, description: "IDs or names of online peers to prefer, separated by commas. An ambiguous name is refused; other words are ignored", schema: { type: string } }
     expire-at: { name: expire-at, in: query, description: "When it expires, RFC 3339", schema: { type: string, format: date-time }, example: "2999-01-01T00:00:00Z" }
     expire-in: { name: expire-in, in: query, description: "When it expires, from now: `72h3m`; a second at least", schema: { type: string }, example: 72h }
     pin-update: { name: pin-update, in: query, description: The CID whose pin this one begins as, schema: { type: string } }
@@ -1094,7 +1318,7 @@ components:
       schema: { type: object, additionalProperties: { type: string } }
       example: { meta-key: value }
     find-name: { name: name, in: query, description: "The name, or a part of it: see `match`", schema: { type: string } }
-    find-text: { name: text, in: query, description: "A part of the name or of the metadata, whatever the case, or the beginning of the CID", schema: { type: string } }
+    find-text: { name: text, in: query, description: "A part of the name, the file name or the metadata, whatever the case, or the beginning of the CID", schema: { type: string } }
     find-match: { name: match, in: query, description: How names are compared, schema: { type: string, enum: [exact, iexact, partial, ipartial, prefix, iprefix] } }
     find-meta:
       name: meta
@@ -1118,6 +1342,14 @@ components:
     Unauthorized: { description: Credentials are missing or wrong, content: { application/json: { schema: { $ref: "#/components/schemas/Error" } } } }
     Forbidden: { description: "The scope of the token, the origin or the host is not allowed", content: { application/json: { schema: { $ref: "#/components/schemas/Error" } } } }
     NotFound: { description: There is no such thing, content: { application/json: { schema: { $ref: "#/components/schemas/Error" } } } }
+    Content:
+      description: The bytes of a file, an archive or a block; or one entry a line
+      x-newline-separated: true
+      content:
+        application/json: { schema: { $ref: "#/components/schemas/ContentEntry" } }
+        application/octet-stream: { schema: { type: string, format: binary } }
+        application/x-tar: { schema: { type: string, format: binary } }
+        application/vnd.ipld.car: { schema: { type: string, format: binary } }
     Orphans:
       description: One document a pin, or a peer that could not be asked
       headers: { X-Stream-Error: { $ref: "#/components/headers/StreamError" } }
@@ -1125,6 +1357,18 @@ components:
       content: { application/json: { schema: { $ref: "#/components/schemas/Orphan" } } }
     Failed: { description: The cluster could not do it, content: { application/json: { schema: { $ref: "#/components/schemas/Error" } } } }
   schemas:
+    ContentEntry:
+      type: object
+      required: [name, segment, cid, kind, size]
+      properties:
+        name: { type: string }
+        segment: { type: string, description: "The exact bytes of the name, percent-encoded" }
+        cid: { type: string }
+        kind: { type: string, enum: [file, directory, symlink, other, unknown] }
+        size: { type: integer, description: "The bytes of a file, or of all blocks of a directory" }
+        target: { type: string, description: "The target of a symbolic link, percent-encoded" }
+        mode: { type: integer }
+        mtime: { type: integer, description: Unix seconds }
     Boolean: { type: string, enum: ["1", t, T, "TRUE", "true", "True", "0", f, F, "FALSE", "false", "False"] }
     Cid: { type: string, minLength: 2 }
     PeerId: { type: string, minLength: 2 }
@@ -1198,7 +1442,7 @@ components:
       required: [party, kind, description, name, replication_factor_min, replication_factor_max, expire_at, metadata]
       properties:
         party: { type: string, description: "The party that needs the pin, such as `user` or `token/ci`" }
-        kind: { type: string, enum: [users, token, secret, upper_cluster, mfs, mfs_link, successor, upload, other] }
+        kind: { type: string, enum: [users, token, secret, upper_cluster, mfs, mfs_link, successor, upload, name, other] }
         description: { type: string, description: The party in words }
         name: { type: string }
         replication_factor_min: { type: integer, description: 0 if the party has no preference }
@@ -1384,6 +1628,48 @@ components:
         next_try: { nullable: true, allOf: [ { $ref: "#/components/schemas/Time" } ] }
         last_seen: { nullable: true, allOf: [ { $ref: "#/components/schemas/Time" } ] }
         retained: { $ref: "#/components/schemas/Retention" }
+    FilePin:
+      type: object
+      additionalProperties: false
+      required: [replication_factor_min, replication_factor_max, name, mode, shard_size, user_allocations, expire_at, metadata, pin_update, origins, cid, type, allocations, max_depth, reference, timestamp, file]
+      properties:
+        replication_factor_min: { type: integer }
+        replication_factor_max: { type: integer }
+        name: { type: string }
+        mode: { type: string, enum: [recursive, direct] }
+        shard_size: { type: integer, minimum: 0 }
+        user_allocations: { type: array, nullable: true, items: { $ref: "#/components/schemas/PeerId" } }
+        expire_at: { $ref: "#/components/schemas/Time" }
+        metadata: { type: object, nullable: true, additionalProperties: { type: string } }
+        pin_update: { type: string, nullable: true }
+        origins: { type: array, nullable: true, items: { $ref: "#/components/schemas/Multiaddr" } }
+        cid: { $ref: "#/components/schemas/Cid" }
+        type: { type: string, enum: [pin, meta-pin, clusterdag-pin, shard-pin, bad-type, all] }
+        allocations: { type: array, nullable: true, items: { $ref: "#/components/schemas/PeerId" } }
+        max_depth: { type: integer }
+        reference: { type: string, nullable: true }
+        timestamp: { $ref: "#/components/schemas/Time" }
+        file:
+          type: object
+          additionalProperties: false
+          required: [name, other_names, kind, size, dag_size]
+          properties:
+            name: { type: string, description: The first file name. Empty if unknown. }
+            other_names: { type: array, items: { type: string }, description: The names under which the same content was added later }
+            kind: { type: string, nullable: true, description: "`file`, `directory`, `symlink` or `other`" }
+            size: { type: integer, minimum: 0, nullable: true, description: "The length of a file, and otherwise `dag_size`" }
+            dag_size: { type: integer, minimum: 0, nullable: true, description: The total size of the blocks }
+    Capacity:
+      type: object
+      additionalProperties: false
+      required: [peers, replicas, raw_total_bytes, raw_free_bytes, usable_total_bytes, usable_free_bytes]
+      properties:
+        peers: { type: integer, minimum: 0 }
+        replicas: { type: integer, minimum: 0 }
+        raw_total_bytes: { type: integer, minimum: 0 }
+        raw_free_bytes: { type: integer, minimum: 0 }
+        usable_total_bytes: { type: integer, minimum: 0 }
+        usable_free_bytes: { type: integer, minimum: 0 }
     Fetching:
       type: object
       additionalProperties: false
@@ -1391,6 +1677,9 @@ components:
       properties:
         peer: { type: string }
         blocks: { type: integer, minimum: 0, description: Blocks that the daemon has so far }
+        bytes: { type: integer, minimum: 0, nullable: true, description: "With `percent`, the size of those blocks" }
+        total_bytes: { type: integer, minimum: 0, nullable: true, description: "With `percent`, the size of all blocks" }
+        percent: { type: integer, minimum: 0, maximum: 99, nullable: true }
     MissingPeer:
       type: object
       additionalProperties: false
@@ -1498,6 +1787,37 @@ components:
         expires_at: { type: string, format: date-time, nullable: true }
         revoked_at: { type: string, format: date-time, nullable: true }
         created_by: { type: string, description: "Only in the list of tokens, if known: user:NAME, token:NAME or anonymous" }
+        publish: { type: array, items: { type: string }, description: "If present, the token can only publish these names, and its scope does not apply" }
+    PublishedName:
+      type: object
+      required: [name, keep, current, versions]
+      properties:
+        name: { type: string }
+        keep: { type: integer }
+        current: { nullable: true, allOf: [{ $ref: "#/components/schemas/NameVersion" }] }
+        versions: { type: array, description: The highest number first, items: { $ref: "#/components/schemas/NameVersion" } }
+        ipns:
+          type: object
+          description: The IPNS record with which this peer follows the name. Absent if the peer has no key for it.
+          required: [key, name, cid, error]
+          properties:
+            key: { type: string, description: The key's name in the keystore of the IPFS daemon }
+            name: { type: string, description: The IPNS name. Empty until the daemon has listed the key. }
+            cid: { type: string, nullable: true, description: The CID that the peer has last published since it started }
+            error: { type: string, description: Why the last attempt failed. Empty if it succeeded. }
+    NameVersion:
+      type: object
+      required: [name, version, id, cid, state, published_at, stamp, replication_factor_min, replication_factor_max]
+      properties:
+        name: { type: string }
+        version: { type: integer, description: Concurrent versions can have the same number }
+        id: { type: string }
+        cid: { type: string }
+        state: { type: string, enum: [current, pending, previous, superseded, releasing] }
+        published_at: { type: string, format: date-time }
+        stamp: { type: integer, format: int64, description: Orders the publications and rollbacks of a name }
+        replication_factor_min: { type: integer }
+        replication_factor_max: { type: integer }
     BackupHeader:
       type: object
       required: [ipfs_cluster_backup, peer, created_at, warning]

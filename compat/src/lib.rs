@@ -71,6 +71,7 @@ pub mod rpc;
 pub mod testing;
 pub mod text;
 pub mod types;
+pub mod values;
 mod version;
 
 pub use self::version::{build, set_build_commit};

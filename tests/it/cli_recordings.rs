@@ -397,8 +397,13 @@ fn replay(name: &str) {
         if expected.is_null() || DEVIATIONS.contains(&(name, number)) {
             continue;
         }
-        let got = comparable(&without_extra_offers(result, expected), step);
-        let wanted = comparable(expected, step);
+        let mut expected = expected.clone();
+        // A mistyped value gets Go's first line, but no help page.
+        if expected["first"].as_str().is_some_and(|line| line.ends_with(": parse error")) {
+            expected["offers"] = json!([]);
+        }
+        let got = comparable(&without_extra_offers(result, &expected), step);
+        let wanted = comparable(&expected, step);
         if got != wanted {
             wrong.push_str(&format!("step {number}: {} {}\n", step["do"], step["args"]));
             let lost = wanted.iter().filter(|line| !got.contains(line)).map(|line| format!("  - {line}\n"));

@@ -58,6 +58,11 @@ impl Duration {
     /// Parses a duration such as `1h30m`, `1.5s`, `-2ms` or `0`, like Go's `time.ParseDuration`. Errors are Go's
     /// messages.
     pub fn parse(text: &str) -> Result<Self, String> {
+        Self::parse_with_units(text, &[])
+    }
+
+    /// Like [`Self::parse`], with further units and their lengths in nanoseconds.
+    pub(crate) fn parse_with_units(text: &str, further: &[(&str, u64)]) -> Result<Self, String> {
         let invalid = || format!("time: invalid duration {}", quote_bytes(text));
         let (negative, mut rest) = match text.as_bytes().first() {
             Some(b'-') => (true, &text[1..]),
@@ -93,7 +98,7 @@ impl Duration {
             if unit.is_empty() {
                 return Err(format!("time: missing unit in duration {}", quote_bytes(text)));
             }
-            let Some((_, nanos)) = UNITS.iter().find(|(name, _)| *name == unit) else {
+            let Some((_, nanos)) = UNITS.iter().chain(further).find(|(name, _)| *name == unit) else {
                 return Err(format!(
                     "time: unknown unit {} in duration {}",
                     quote_bytes(unit),

@@ -51,7 +51,7 @@ pub(super) async fn add(context: Context, request: Request) -> Response {
         true => parse_like_kubo(&context).await,
         false => parse_like_go(&context.query),
     };
-    let (AddRequest { params, import, to_files, output, .. }, deadline) = match parsed {
+    let (AddRequest { mut params, import, to_files, output, .. }, deadline) = match parsed {
         Ok(parsed) => parsed,
         Err(refusal) => return refusal,
     };
@@ -59,6 +59,11 @@ pub(super) async fn add(context: Context, request: Request) -> Response {
         return error::from_api(&Error::forbidden(
             "to-files changes MFS, which needs a token with the scope write",
         ));
+    }
+    let cluster = &*context.api;
+    if let Err(cause) = crate::values::resolve_allocations(cluster, &context.query, &mut params.options).await
+    {
+        return error::from_api(&cause);
     }
     let provide = Provide::of(&context.query);
     // Unpinned blocks and MFS depend on this daemon, so it is used for them even if it was too slow for the access check.

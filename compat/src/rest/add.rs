@@ -34,6 +34,7 @@ pub(super) async fn add(call: Call) -> Answer {
     let (upload, _) = Multipart::new(&head.headers, body).map_err(Failure::bad_request)?;
     let mut params = AddParams::from_query(&call.query).map_err(Failure::bad_request)?;
     let options = rest_options(&call.query, &mut params).map_err(Failure::bad_request)?;
+    crate::values::resolve_allocations(&*call.api, &call.query, &mut params.options).await?;
     let is_streamed = params.stream_channels;
     let upload = Box::new(upload);
     let events = match call.query.get("existing") {

@@ -9,11 +9,13 @@ use crate::api;
 use crate::go::path::ContentPath;
 use crate::http::respond;
 use crate::types::{Cid, NOT_UTF8, Pin, PinEdit, PinOptions, parse_cid};
+use crate::values::resolve_allocations;
 
 /// Handles `POST /pins/{hash}`: adds the CID to the pinset.
 pub(super) async fn pin(call: Call) -> Answer {
-    let (cid, options) = target(&call)?;
+    let (cid, mut options) = target(&call)?;
     check_utf8(&call)?;
+    resolve_allocations(&*call.api, &call.query, &mut options).await?;
     let pin = call.api.pin(Pin::with_options(cid, options)).await?;
     Ok(respond::json(StatusCode::OK, &pin))
 }
@@ -35,8 +37,9 @@ pub(super) async fn unpin(call: Call) -> Answer {
 
 /// Handles `POST /pins/{keyType}/{path}`: pins the CID that an IPFS path resolves to.
 pub(super) async fn pin_path(call: Call) -> Answer {
-    let (path, options) = path_target(&call)?;
+    let (path, mut options) = path_target(&call)?;
     check_utf8(&call)?;
+    resolve_allocations(&*call.api, &call.query, &mut options).await?;
     let pin = call.api.pin_path(&path, options).await?;
     Ok(respond::json(StatusCode::OK, &pin))
 }

@@ -34,7 +34,7 @@ pub(super) async fn forget(call: Call) -> Answer {
 fn since(call: &Call) -> Result<Option<Duration>, Failure> {
     match (call.query.get("since"), call.query.contains("since")) {
         (_, false) => Ok(None),
-        (text, true) => Duration::parse(text).ok().filter(|span| span.0 > 0).map(Some).ok_or_else(|| {
+        (text, true) => crate::types::parse_span(text).filter(|span| span.0 > 0).map(Some).ok_or_else(|| {
             Failure::bad_request(format!(
                 "parameter since must be a positive duration such as 1h, not {}",
                 quote(text)

@@ -13,6 +13,9 @@ pub const TOKEN_PREFIX: &str = "ipfsc_";
 /// Maximum length of a token name.
 const MAX_NAME_BYTES: usize = 64;
 
+/// Maximum number of names that one token can be limited to.
+const MAX_PUBLISHABLE_NAMES: usize = 8;
+
 /// The permissions of a token. Each scope includes all narrower ones.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -98,12 +101,15 @@ pub struct ListedToken {
     /// release created the token or passed it on.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub created_by: String,
+    /// The names that the token is limited to publishing. If there are any, its scope does not apply.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub publish: Vec<String>,
 }
 
 impl ListedToken {
     /// Combines a token with its creator.
     pub fn new(details: Token, created_by: String) -> Self {
-        Self { details, created_by }
+        Self { details, created_by, publish: Vec::new() }
     }
 }
 
@@ -155,6 +161,14 @@ impl TokenRequest {
     }
 }
 
+/// Rejects an invalid list of the names that a token is limited to publishing.
+pub fn check_publishable_names(names: &[String]) -> Result<(), String> {
+    if !(1..=MAX_PUBLISHABLE_NAMES).contains(&names.len()) {
+        return Err(format!("a token can publish 1 to {MAX_PUBLISHABLE_NAMES} names, not {}", names.len()));
+    }
+    names.iter().try_for_each(|name| super::check_published_name(name))
+}
+
 /// Rejects token names that are too long or would need quoting in a log line, URL path or command.
 pub fn check_token_name(name: &str) -> Result<(), String> {
     let is_plain = name.starts_with(|c: char| c.is_ascii_alphanumeric())
@@ -170,10 +184,9 @@ pub fn check_token_name(name: &str) -> Result<(), String> {
     ))
 }
 
-/// Parses a Go duration or a whole number of days, such as `30d`.
+/// Parses a duration like [`parse_duration`](crate::values::parse_duration), without the error.
 pub fn parse_span(text: &str) -> Option<Duration> {
-    let n_days = text.strip_suffix('d').and_then(|days| days.parse::<u16>().ok());
-    n_days.map(|n| Duration::from_hours(24 * i64::from(n))).or(Duration::parse(text).ok())
+    crate::values::parse_duration(text).ok()
 }
 
 /// Parses the lifetime of a token. Empty text yields `None`.

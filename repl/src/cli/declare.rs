@@ -65,7 +65,7 @@ pub enum Kind {
     String(String),
     /// An integer, which may have one of Go's base prefixes such as `0x`.
     Int(i64),
-    /// A duration in Go syntax, such as `1h30m`.
+    /// A duration, such as `1h30m` or `30d`.
     Duration(Duration),
     /// A list of strings, with one element for each occurrence of the flag.
     List,
@@ -90,6 +90,35 @@ impl Flag {
     /// Declares a duration flag with a default value.
     pub fn duration(names: &'static str, usage: &'static str, default: Duration) -> Self {
         Self::new(names, usage, Kind::Duration(default))
+    }
+
+    /// Declares a flag that takes a number of bytes, with or without a unit. Its name must end in `size` or `bytes`.
+    pub fn size(names: &'static str, usage: &'static str, default: u64) -> Self {
+        let flag = Self::int(names, usage, i64::try_from(default).unwrap_or(i64::MAX));
+        debug_assert!(flag.is_size(), "{names} is not the name of a size flag");
+        flag
+    }
+
+    /// Returns whether the flag takes a number of bytes. [`Kind`] is released, so it has no variant for that.
+    pub(super) fn is_size(&self) -> bool {
+        matches!(self.kind, Kind::Int(_)) && ["size", "bytes"].iter().any(|end| self.name().ends_with(end))
+    }
+
+    /// Returns whether the flag takes a number of seconds, for which a duration can also be given.
+    pub(super) fn is_seconds(&self) -> bool {
+        matches!(self.kind, Kind::Int(_)) && self.name() == "timeout"
+    }
+
+    /// Describes the values that the flag takes.
+    pub(super) fn expected(&self) -> &'static str {
+        match self.kind {
+            Kind::Bool => "true or false",
+            Kind::Int(_) if self.is_size() => "a size such as 4096, 50GB or 1.5GiB",
+            Kind::Int(_) if self.is_seconds() => "a number of seconds, or a duration such as 5m",
+            Kind::Int(_) => "a whole number",
+            Kind::Duration(_) => "a duration with a unit, such as 90s, 12h or 30d",
+            Kind::String(_) | Kind::List => "text",
+        }
     }
 
     /// Declares a string flag that can be repeated.

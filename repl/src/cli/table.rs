@@ -53,6 +53,19 @@ pub enum Stop {
     Usage(String),
     /// The same flag was given under two of its names.
     TwoForms(String),
+    /// A flag has an invalid value. No help page is printed.
+    Value {
+        /// Go's message, which names the flag and the value.
+        reason: String,
+        /// A sentence about the values that the flag takes.
+        advice: String,
+    },
+}
+
+impl Stop {
+    fn value(flag: &Flag, reason: String) -> Self {
+        Self::Value { reason, advice: format!("--{} takes {}", flag.name(), flag.expected()) }
+    }
 }
 
 /// Parses the flags in `args` into `values` and returns the remaining arguments. Unless `anywhere` is set, the first
@@ -100,7 +113,7 @@ pub fn parse_flags(
                 None => return Err(Stop::Usage(format!("flag needs an argument: -{name}"))),
             },
         };
-        values.set(flag, name, &value).map_err(Stop::Usage)?;
+        values.set(flag, name, &value).map_err(|reason| Stop::value(flag, reason))?;
         values.mark_as_argument(flag);
         typed.entry(flag.name()).or_default().push(name.to_owned());
     }
@@ -124,7 +137,7 @@ pub fn apply_env(
 ) -> Result<(), Stop> {
     for flag in flags {
         if let Some(text) = flag.env.and_then(env) {
-            values.set(flag, flag.name(), &text).map_err(Stop::Usage)?;
+            values.set(flag, flag.name(), &text).map_err(|reason| Stop::value(flag, reason))?;
         }
     }
     Ok(())
@@ -226,8 +239,14 @@ impl App {
 
     fn stop_output(&self, stop: Stop, page: &Page<'_>) -> Done {
         let help = self.page(page);
+        let mark = if matches!(page, Page::Leaf(_)) { ':' } else { '.' };
         match stop {
             Stop::Help => printed(help),
+            Stop::Value { reason, advice } => Done {
+                stdout: format!("Incorrect Usage{mark} {reason}\n{advice}.\n"),
+                code: 1,
+                ..Done::default()
+            },
             Stop::TwoForms(text) => {
                 let stdout = match page {
                     Page::Leaf(_) => format!("Incorrect Usage: {text}\n\n{help}"),
@@ -236,7 +255,6 @@ impl App {
                 Done { stdout, code: 1, ..Done::default() }
             }
             Stop::Usage(reason) => {
-                let mark = if matches!(page, Page::Leaf(_)) { ':' } else { '.' };
                 let stdout = format!("Incorrect Usage{mark} {reason}\n\n{help}");
                 Done { stdout, code: 1, ..Done::default() }
             }
@@ -308,6 +326,8 @@ mod tests {
                         Flag::int("replication-min, rmin", "how many", 0),
                         Flag::duration("wait-timeout, wt", "how long", Duration::ZERO),
                         Flag::list("metadata", "key=value"),
+                        Flag::size("max-bytes", "how much", 0),
+                        Flag::int("timeout", "how many seconds", 0),
                     ],
                     ..Command::default()
                 },
@@ -381,6 +401,35 @@ mod tests {
     }
 
     #[test]
+    fn durations_and_sizes_take_units() {
+        assert_eq!(run("add -wt 30d").flags.duration("wt"), Duration::from_hours(720));
+        for (text, bytes) in [("50GB", 50_000_000_000), ("1.5KiB", 1536), ("0x1b", 27), ("0GB", 0)] {
+            assert_eq!(run(&format!("add --max-bytes {text}")).flags.size("max-bytes"), bytes, "{text}");
+        }
+        for (text, seconds) in [("90", 90), ("2m", 120), ("1ms", 1)] {
+            assert_eq!(run(&format!("add --timeout {text}")).flags.int("timeout"), seconds, "{text}");
+        }
+    }
+
+    #[test]
+    fn mistyped_value_gets_two_lines_that_name_it() {
+        for (flag, text, advice) in [
+            ("wait-timeout", "30days", "a duration"),
+            ("max-bytes", "5XB", "a size"),
+            ("max-bytes", "-1", "a size"),
+            ("max-bytes", "1.5", "a size"),
+            ("max-bytes", "0.5B", "a size"),
+            ("max-bytes", "10EB", "a size"),
+            ("replication-min", "2k", "a whole number"),
+        ] {
+            let done = done(&format!("add --{flag} {text}"));
+            let lines: Vec<&str> = done.stdout.lines().collect();
+            assert_eq!((done.code, lines.len()), (1, 2), "{lines:?}");
+            assert!(lines[0].contains(text) && lines[1].starts_with(&format!("--{flag} takes {advice}")));
+        }
+    }
+
+    #[test]
     fn flag_overrides_environment_variable() {
         let host = |line, host| match parse_with(line, host) {
             Parsed::Run(run) => run.globals.string("host").to_owned(),
@@ -401,11 +450,11 @@ mod tests {
             ("-dl add", "Incorrect Usage. flag provided but not defined: -dl\n\n"),
             (
                 "--debug=maybe add",
-                "Incorrect Usage. invalid boolean value \"maybe\" for -debug: parse error\n\n",
+                "Incorrect Usage. invalid boolean value \"maybe\" for -debug: parse error\n",
             ),
             ("add --name", "Incorrect Usage: flag needs an argument: -name\n\nNAME:\n   prog add - adds"),
-            ("add -rmin x", "Incorrect Usage: invalid value \"x\" for flag -rmin: parse error\n\n"),
-            ("add -wt 5", "Incorrect Usage: invalid value \"5\" for flag -wt: parse error\n\n"),
+            ("add -rmin x", "Incorrect Usage: invalid value \"x\" for flag -rmin: parse error\n"),
+            ("add -wt 5", "Incorrect Usage: invalid value \"5\" for flag -wt: parse error\n"),
             ("add ---x", "Incorrect Usage: bad flag syntax: ---x\n\n"),
             (
                 "add -n a --name b",

@@ -1,9 +1,10 @@
-//! Flag values, parsed by the rules of Go's `flag` package.
+//! Flag values, parsed by the rules of Go's `flag` package. Durations and sizes take further units.
 
 use std::collections::BTreeMap;
 
 use cluster_compat::go::number::{NumberError, parse_integer};
 use cluster_compat::go::time::Duration;
+use cluster_compat::values::{parse_duration, parse_size};
 
 use super::declare::{Flag, Kind};
 
@@ -97,6 +98,11 @@ impl Values {
         }
     }
 
+    /// Returns the value of a size flag in bytes, or 0 if there is no such flag.
+    pub fn size(&self, name: &str) -> u64 {
+        u64::try_from(self.int(name)).unwrap_or(0)
+    }
+
     /// Returns the value of a duration flag, or zero if there is no such flag.
     pub fn duration(&self, name: &str) -> Duration {
         match self.get(name) {
@@ -133,11 +139,11 @@ impl Values {
                     .ok_or_else(|| format!("invalid boolean value {text:?} for -{typed}: parse error"))?,
             ),
             Kind::String(_) => Value::String(text.to_owned()),
-            Kind::Int(_) => Value::Int(parse_integer(text, true).map_err(|reason| match reason {
+            Kind::Int(_) => Value::Int(integer(flag, text).map_err(|reason| match reason {
                 NumberError::Syntax => invalid("parse error"),
                 NumberError::Range => invalid("value out of range"),
             })?),
-            Kind::Duration(_) => Value::Duration(Duration::parse(text).map_err(|_| invalid("parse error"))?),
+            Kind::Duration(_) => Value::Duration(parse_duration(text).map_err(|_| invalid("parse error"))?),
             Kind::List => {
                 let mut texts = self.list(flag.name()).to_vec();
                 texts.push(text.to_owned());
@@ -146,6 +152,28 @@ impl Values {
         };
         self.values.insert(flag.name(), FlagValue { value, is_set: true });
         Ok(())
+    }
+}
+
+/// Parses the value of an integer flag. Go's syntax comes first, so `0x1b` is 27 and `010` is 8.
+fn integer(flag: &Flag, text: &str) -> Result<i64, NumberError> {
+    match parse_integer(text, true) {
+        Ok(..0) if flag.is_size() => Err(NumberError::Range),
+        Err(NumberError::Syntax) if flag.is_size() && text.ends_with(char::is_alphabetic) => {
+            let bytes = parse_size(text).map_err(|_| NumberError::Syntax)?;
+            // Zero often means "no limit", so a fraction of a byte must not become zero.
+            let is_fraction = bytes == 0 && text.contains(|c: char| ('1'..='9').contains(&c));
+            i64::try_from(bytes).ok().filter(|_| !is_fraction).ok_or(NumberError::Range)
+        }
+        Err(NumberError::Syntax) if flag.is_seconds() => {
+            let nanos = parse_duration(text).map_err(|_| NumberError::Syntax)?.0;
+            if nanos < 0 {
+                Err(NumberError::Range)
+            } else {
+                Ok(nanos.saturating_add(999_999_999) / 1_000_000_000)
+            }
+        }
+        other => other,
     }
 }
 

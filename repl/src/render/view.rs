@@ -7,9 +7,9 @@ use std::collections::HashMap;
 use std::fmt::Write as _;
 use std::sync::Arc;
 
-use cluster_compat::go::size;
 use cluster_compat::go::time::Time;
 use cluster_compat::types::{PeerId, TrackerStatus};
+use cluster_compat::values::{format_duration, format_size};
 use crossterm::style::{Color, Stylize as _};
 use unicode_width::{UnicodeWidthChar as _, UnicodeWidthStr as _};
 
@@ -119,23 +119,11 @@ pub(crate) fn truncate_middle(text: &str, max: usize) -> String {
 /// Formats a time relative to `now`, for example `3 m ago` or `in 2 h`.
 pub(crate) fn relative(now: Time, then: Time) -> String {
     let seconds = now.unix().saturating_sub(then.unix());
-    let text = span(seconds.unsigned_abs());
+    let text = format_duration(seconds.unsigned_abs());
     match seconds {
         0 => "now".into(),
         1.. => format!("{text} ago"),
         _ => format!("in {text}"),
-    }
-}
-
-/// Formats a duration with a single unit, for example `59 s`, `3 m`, `2 h`, `5 d` or `3 y`.
-pub(crate) fn span(seconds: u64) -> String {
-    const DAY: u64 = 24 * 3600;
-    match seconds {
-        0..60 => format!("{seconds} s"),
-        60..3600 => format!("{} m", seconds / 60),
-        3600..172_800 => format!("{} h", seconds / 3600),
-        172_800..63_072_000 => format!("{} d", seconds / DAY),
-        _ => format!("{} y", seconds / (365 * DAY)),
     }
 }
 
@@ -181,7 +169,7 @@ impl View {
                 text
             }
             Cell::Time(time) => self.time(*time),
-            Cell::Bytes(bytes) => size::ibytes(*bytes),
+            Cell::Bytes(bytes) => format_size(*bytes),
             other => other.plain(),
         }
     }

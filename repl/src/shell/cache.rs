@@ -7,12 +7,12 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use cluster_compat::client::RestClient;
-use cluster_compat::types::{Metric, PeerId};
 use futures::{Stream, StreamExt as _};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
+use crate::cli::ctl::peer_names::{expired_names, member_names, ping_names};
 use crate::escape::clean;
 use crate::render::view::Names;
 
@@ -30,9 +30,6 @@ const NAMES_MAX_AGE: Duration = Duration::from_secs(3);
 
 /// How long a command waits for the first fetch of peer names.
 const NAMES_TIMEOUT: Duration = Duration::from_millis(300);
-
-/// Timeout for each request of [`member_names`].
-const MEMBERS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A snapshot of the cached peer names and pins.
 #[derive(Debug, Clone, Default)]
@@ -143,33 +140,13 @@ impl CacheSnapshot {
 }
 
 async fn fetch_names(client: RestClient, snapshot: Arc<watch::Sender<CacheSnapshot>>) {
-    // The names of offline peers come from the alerts about their expired ping metrics.
-    let (pings, alerts) = tokio::join!(client.metrics("ping"), client.alerts());
-    let mut pings = pings.ok().flatten().unwrap_or_default();
-    let expired = alerts.ok().flatten().unwrap_or_default().into_iter().map(|alert| alert.metric);
-    pings.extend(expired.filter(|metric| metric.name == "ping"));
+    let (pings, expired) = tokio::join!(client.metrics("ping"), expired_names(&client));
+    let online = ping_names(&pings.ok().flatten().unwrap_or_default());
     snapshot.send_modify(|snapshot| {
         let mut all = HashMap::clone(&snapshot.names);
-        all.extend(names(&pings));
+        all.extend(expired.into_iter().chain(online));
         (snapshot.has_fetched_names, snapshot.names) = (true, Arc::new(all));
     });
-}
-
-/// Returns the escaped names of all members, including offline ones. The result is empty for a Go peer.
-pub(crate) async fn member_names(client: &RestClient) -> HashMap<PeerId, String> {
-    let (summary, missing) = tokio::join!(
-        tokio::time::timeout(MEMBERS_TIMEOUT, client.health_summary()),
-        tokio::time::timeout(MEMBERS_TIMEOUT, client.missing_peers())
-    );
-    let mut members: Vec<(PeerId, String)> = Vec::new();
-    if let Ok(Ok(missing)) = missing {
-        members.extend(missing.into_iter().map(|peer| (peer.id, peer.peername)));
-    }
-    if let Ok(Ok(summary)) = summary {
-        members.extend(summary.peers.into_iter().map(|peer| (peer.id, peer.name)));
-    }
-    let named = members.into_iter().filter(|(_, name)| !name.is_empty());
-    named.map(|(id, name)| (id, clean(&name).into_owned())).collect()
 }
 
 /// Streams the CID and escaped name of up to [`MAX_PINS`] pins.
@@ -182,14 +159,4 @@ async fn fetch_pins(client: RestClient, snapshot: Arc<watch::Sender<CacheSnapsho
     if let Ok(pins) = tokio::time::timeout(PINS_TIMEOUT, pins(&client).collect::<Vec<_>>()).await {
         snapshot.send_modify(|snapshot| snapshot.pins = Arc::new(pins));
     }
-}
-
-/// Extracts the escaped peer names from ping metrics.
-pub(crate) fn names(pings: &[Metric]) -> HashMap<PeerId, String> {
-    let named = pings.iter().filter_map(|ping| {
-        let value: serde_json::Value = serde_json::from_str(&ping.value).ok()?;
-        let name = value.get("peer_name")?.as_str()?;
-        Some((ping.peer?, clean(name).into_owned())).filter(|(_, name)| !name.is_empty())
-    });
-    named.collect()
 }

@@ -2,8 +2,6 @@
 
 use std::ffi::OsString;
 
-use cluster_compat::go::size;
-
 use crate::cli::ctl;
 use crate::cli::declare::command;
 use crate::cli::table::{App, Command, Flag, Run, Stop, Values, nearest, parse_flags};
@@ -25,7 +23,7 @@ Exit codes: 0 (success), 1 (a command failed), 2 (invalid syntax or flag).
 ";
 
 /// Commands of ctl that the shell omits because they are useless there or have replacements.
-const EXCLUDED: [&str; 6] = ["commands", "sync", "member", "completion", "man", "shell"];
+const EXCLUDED: [&str; 7] = ["archive", "commands", "sync", "member", "completion", "man", "shell"];
 
 const FORMATS: &str = "
 table  a table that fits the terminal, with peer names and relative times
@@ -218,11 +216,14 @@ pub(crate) fn writes(path: &[&str]) -> bool {
         path,
         ["add" | "repin"]
             | ["pin", "add" | "rm" | "update" | "edit" | "move" | "restore" | "forget"]
+            | ["pin", "import"]
             | ["orphans", "rm"]
             | ["recover"]
             | ["peers", "rm" | "drain" | "undrain" | "replace" | "maintenance"]
             | ["moves", "cancel"]
             | ["token", "create" | "revoke"]
+            | ["publish"]
+            | ["names", "rollback" | "rm"]
             | ["rebalance"]
             | ["health", "assume-synced"]
             | ["ipfs", "gc" | "restore-mfs"]
@@ -237,7 +238,8 @@ pub(crate) fn is_write(run: &Run) -> bool {
 /// Returns whether the shell adds `--dry-run` to a command. This includes `errors`, because `errors retry` writes.
 pub(crate) fn supports_dry_run(path: &[&str]) -> bool {
     // `rebalance` has its own `--dry-run` flag, which the peer implements.
-    writes(path) && path != ["rebalance"] || path == ["errors"]
+    // So has `pin import`.
+    writes(path) && path != ["pin", "import"] && path != ["rebalance"] || path == ["errors"]
 }
 
 /// Looks up the command that `words` name and parses its flags. Errors are one-line messages.
@@ -291,7 +293,7 @@ pub(crate) fn resolve(app: &App, words: &[Word]) -> Result<Action, String> {
     }
     let is_watch = path == ["watch"];
     let mut values = Values::defaults(&flags);
-    let args: Vec<OsString> = expand_sizes(&flags, args);
+    let args: Vec<OsString> = args.iter().map(OsString::from).collect();
     let parsed = if is_watch {
         parse_watch_flags(&flags, &mut values, args)
     } else {
@@ -303,33 +305,14 @@ pub(crate) fn resolve(app: &App, words: &[Word]) -> Result<Action, String> {
             Ok(Action::Run(Run { path, globals: Values::default(), flags: values, args }))
         }
         Err(Stop::Help) => Ok(Action::Help(path.iter().map(|name| (*name).to_owned()).collect())),
+        Err(Stop::Value { reason, advice }) => {
+            Err(format!("{}: {}; {advice}", path.join(" "), excerpt(&reason, 200)))
+        }
         Err(Stop::Usage(reason) | Stop::TwoForms(reason)) => {
             let name = path.join(" ");
             Err(format!("{name}: {}; help {name} shows its flags", excerpt(&reason, 200)))
         }
     }
-}
-
-/// The flags whose value is a number of bytes.
-const SIZE_FLAGS: [&str; 2] = ["max-bytes", "shard-size"];
-
-/// Replaces sizes such as `50GB` in the values of [`SIZE_FLAGS`] with numbers of bytes.
-fn expand_sizes(flags: &[Flag], args: &[String]) -> Vec<OsString> {
-    let takes_size = |arg: &str| {
-        let name = arg.trim_start_matches('-');
-        arg.starts_with('-') && SIZE_FLAGS.contains(&name) && flags.iter().any(|flag| flag.name() == name)
-    };
-    // A plain number is left to the flag parser, which also knows octal and hexadecimal.
-    let bytes = |text: &str| size::parse_bytes(text).filter(|_| text.ends_with(char::is_alphabetic));
-    let expand = |(at, arg): (usize, &String)| {
-        let expanded = match arg.split_once('=') {
-            Some((flag, value)) if takes_size(flag) => bytes(value).map(|n| format!("{flag}={n}")),
-            _ if at > 0 && takes_size(&args[at - 1]) => bytes(arg).map(|n| n.to_string()),
-            _ => None,
-        };
-        OsString::from(expanded.unwrap_or_else(|| arg.clone()))
-    };
-    args.iter().enumerate().map(expand).collect()
 }
 
 fn is_help(word: &str) -> bool {
@@ -407,21 +390,11 @@ mod tests {
         }
     }
 
-    #[test]
-    fn size_flags_accept_units() {
-        let app = app();
-        let rebalance = app.commands.iter().find(|command| command.name == "rebalance").unwrap();
-        let args =
-            ["--max-bytes", "50GB", "--max-bytes=1KiB", "--max-bytes", "0x1b", "1GB"].map(str::to_owned);
-        let expected = ["--max-bytes", "50000000000", "--max-bytes=1024", "--max-bytes", "0x1b", "1GB"];
-        assert_eq!(expand_sizes(&rebalance.flags, &args), expected.map(OsString::from));
-    }
-
     /// A new command fails this test until it is listed here as read-only or in [`writes`].
     #[test]
     fn every_command_is_read_only_or_has_dry_run() {
         let read_only = "id version status why audit backup activity events top watch pins find diff \
-                         ls safe-to-stop graph metrics alerts bandwidth raft summary removed";
+                         ls cat get safe-to-stop graph metrics alerts bandwidth raft summary removed";
         let app = app();
         for command in app.commands.iter().filter(|command| !SESSION_COMMANDS.contains(&command.name)) {
             let mut paths: Vec<Vec<&str>> =

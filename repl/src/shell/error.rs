@@ -4,6 +4,7 @@ use cluster_compat::client;
 
 use crate::answer::essence;
 use crate::cli::ctl::output::Failure;
+use crate::cli::ctl::peer_names::Unresolved;
 
 /// The exit codes with which ctl reports the result of a check.
 const FINDING_CODES: std::ops::RangeInclusive<u8> = 4..=9;
@@ -26,6 +27,15 @@ pub(crate) enum CommandError {
 impl From<client::Error> for CommandError {
     fn from(error: client::Error) -> Self {
         Self::Message(describe_call_error(&error))
+    }
+}
+
+impl From<Unresolved> for CommandError {
+    fn from(error: Unresolved) -> Self {
+        match error {
+            Unresolved::Name(error) => Self::Usage(error.to_string()),
+            Unresolved::Lookup(error) => error.into(),
+        }
     }
 }
 

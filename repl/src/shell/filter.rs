@@ -8,7 +8,8 @@ mod pushdown;
 use std::collections::BTreeMap;
 
 use cluster_compat::go::time::Time;
-use cluster_compat::types::{Cid, GlobalPinInfo, PeerId, Pin, PinMode, TrackerStatus, parse_peer_id};
+use cluster_compat::types::{Cid, GlobalPinInfo, PeerId, Pin, PinMode, TrackerStatus, parse_span};
+use cluster_compat::values::find_peer;
 use regex::Regex;
 
 use crate::render::view::{Names, excerpt};
@@ -164,21 +165,22 @@ impl Filter {
         walk(&self.node, wanted)
     }
 
-    /// Returns the first peer name in the expression that does not belong to a known peer.
-    pub(crate) fn unknown_peer(&self, names: &Names) -> Option<String> {
-        let mut found = None;
+    /// Returns an error for the first peer in the expression that is unknown or ambiguous.
+    pub(crate) fn peer_error(&self, names: &Names) -> Option<String> {
+        let mut error = None;
         self.any(&mut |comparison| {
-            let Value::Text(text) = &comparison.value else { return false };
-            let is_known = comparison.field != Field::Peer
-                || names.is_empty()
-                || names.values().any(|name| name == text)
-                || parse_peer_id(text).is_ok_and(|peer| peer.to_string() == *text);
-            if !is_known {
-                found = Some(text.clone());
-            }
-            !is_known
+            let (Field::Peer, Value::Text(text)) = (&comparison.field, &comparison.value) else {
+                return false;
+            };
+            error = match find_peer(text, names) {
+                _ if names.is_empty() => None,
+                Err(error) => Some(error.to_string()),
+                Ok(peer) if names.get(&peer) == Some(text) || peer.to_string() == *text => None,
+                Ok(peer) => Some(format!("in a condition, write the peer {} as {peer}", excerpt(text, 60))),
+            };
+            error.is_some()
         });
-        found
+        error
     }
 
     /// Returns the set of statuses that a pin can have if it matches the expression. `UNDEFINED` means any status.
@@ -513,7 +515,9 @@ fn value(field: &Field, name: &str, op: Op, text: String) -> Result<Value, Strin
             Value::Nanos(time.unix_nanos())
         }
         Field::Age => Value::Nanos(
-            parse_duration_nanos(&text)
+            parse_span(&text)
+                .map(|span| span.0)
+                .filter(|nanos| *nanos >= 0)
                 .ok_or_else(|| format!("\"{shown}\" is not a duration: {name} takes 30m, 12h, 7d"))?,
         ),
         Field::Copies | Field::Min | Field::Max => Value::Number(
@@ -546,21 +550,6 @@ fn parse_date(text: &str) -> Option<Time> {
         _ => text.to_owned(),
     };
     Time::parse_rfc3339(&timestamp).ok()
-}
-
-/// Parses a duration such as `30s`, `30m`, `12h`, `7d` or `2w` into nanoseconds.
-pub(crate) fn parse_duration_nanos(text: &str) -> Option<i64> {
-    let at = text.find(|c: char| !c.is_ascii_digit())?;
-    let n: i64 = text[..at].parse().ok()?;
-    let seconds = match &text[at..] {
-        "s" => 1,
-        "m" => 60,
-        "h" => 3600,
-        "d" => 86_400,
-        "w" => 604_800,
-        _ => return None,
-    };
-    n.checked_mul(seconds)?.checked_mul(1_000_000_000)
 }
 
 #[cfg(test)]

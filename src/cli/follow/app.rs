@@ -130,6 +130,9 @@ fn is_help(word: &str) -> bool {
 fn stopped(stop: Stop, page: &Page<'_>) -> Done {
     match stop {
         Stop::Help => printed(pages::page(page)),
+        Stop::Value { reason, advice } => {
+            Done { stdout: format!("Incorrect Usage: {reason}\n{advice}.\n"), code: 1, ..Done::default() }
+        }
         Stop::Usage(reason) | Stop::TwoForms(reason) => {
             let stdout = format!("Incorrect Usage: {reason}\n\n{}", pages::after_usage_error(page));
             Done { stdout, code: 1, ..Done::default() }

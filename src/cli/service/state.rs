@@ -116,12 +116,11 @@ async fn replace(context: &Context, run: &Run, input: impl BufRead) -> Result<()
         }
     };
     check_datastore(&config, operation)?;
-    let peers = run.flags.string("allocations").split(',');
+    let allocations = allocations(run.flags.string("allocations")).map_err(failed(operation))?;
     let overrides = Overrides {
         replication_factor_min: run.flags.int("replication-min"),
         replication_factor_max: run.flags.int("replication-max"),
-        // Invalid peer ids are ignored, as in the Go implementation.
-        allocations: peers.filter_map(|peer| parse_peer_id(peer).ok()).collect(),
+        allocations,
     };
     let n_pins = offline::import(&config, peer, reader, &overrides).map_err(failed(operation))?;
     if n_pins == 0 {
@@ -130,6 +129,19 @@ async fn replace(context: &Context, run: &Run, input: impl BufRead) -> Result<()
     let message = "state successfully imported.  Make sure all peers have consistent states";
     tracing::info!(target: "service", n_pins, "{message}");
     Ok(())
+}
+
+/// Parses `--allocations`. A stopped peer cannot look up names. As in Go, a list with some valid IDs is accepted.
+fn allocations(list: &str) -> Result<Vec<PeerId>, String> {
+    let entries = list.split(',').map(str::trim).filter(|text| !text.is_empty());
+    let peers: Vec<PeerId> = entries.clone().filter_map(|text| parse_peer_id(text).ok()).collect();
+    for text in entries.filter(|text| parse_peer_id(text).is_err()) {
+        if peers.is_empty() {
+            return Err(format!("{text:?} is not a peer ID; --allocations takes no names here"));
+        }
+        tracing::warn!(target: "service", "ignoring {text:?} in --allocations, because it is not a peer ID");
+    }
+    Ok(peers)
 }
 
 pub(super) async fn cleanup(context: &Context, run: &Run) -> Result<(), Failure> {

@@ -101,15 +101,5 @@ fn read<T>(section: &Value, key: &str, convert: impl Fn(&Value) -> Option<T>) ->
 
 /// Parses a size such as `256KiB`, `1.5 MB` or `1,024`. Go: `go-humanize`.
 fn parse_bytes(text: &str) -> Option<u64> {
-    let end = text.find(|c: char| !c.is_ascii_digit() && c != '.' && c != ',').unwrap_or(text.len());
-    let number: f64 = text[..end].replace(',', "").parse().ok()?;
-    let unit = text[end..].trim().to_ascii_lowercase();
-    let unit = unit.strip_suffix('b').unwrap_or(&unit);
-    let (prefix, base) = match unit.strip_suffix('i') {
-        Some(prefix) if !prefix.is_empty() => (prefix, 1024_f64),
-        _ => (unit, 1000_f64),
-    };
-    let power = ["", "k", "m", "g", "t", "p", "e"].iter().position(|known| *known == prefix)?;
-    let bytes = number * base.powi(power as i32);
-    (bytes < u64::MAX as f64).then_some(bytes as u64)
+    crate::go::size::parse_bytes(&text.replace(',', ""))
 }

@@ -2,12 +2,12 @@
 
 use cluster_compat::go::time::Time;
 use cluster_compat::types::{Activity, Waiting};
+use cluster_compat::values::format_duration;
 
 use super::format::{Lines, Text, put, put_line};
 use super::output::{Failure, Output};
 use super::request::Request;
 use crate::answer::{Cell, Rows};
-use crate::render::view::span;
 
 const COLUMNS: [&str; 11] =
     ["peer", "cid", "name", "blocks", "per second", "since", "new", "retries", "unpins", "failed", "error"];
@@ -18,7 +18,7 @@ pub(super) async fn activity(request: &Request<'_>, output: &mut Output<'_>) -> 
 }
 
 fn name(activity: &Activity) -> String {
-    if activity.peername.is_empty() { activity.peer.to_string() } else { activity.peername.clone() }
+    super::peer_names::label(&activity.peername, activity.peer)
 }
 
 /// Returns the seconds from `from` to `to`, or 0 if `to` is earlier.
@@ -51,7 +51,7 @@ impl Text for Activity {
                 pin.name,
                 pin.blocks,
                 pin.blocks_per_second,
-                span(seconds_between(pin.since, now)),
+                format_duration(seconds_between(pin.since, now)),
                 pin.attempt
             );
         }

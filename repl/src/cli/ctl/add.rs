@@ -5,7 +5,7 @@ use std::time::Duration;
 use cluster_compat::client::Wait;
 use cluster_compat::go::query::Query;
 use cluster_compat::go::time::Time;
-use cluster_compat::types::{AddParams, AddedOutput, Cid, PinOptions, TrackerStatus, parse_peer_id};
+use cluster_compat::types::{AddParams, AddedOutput, Cid, PinOptions, TrackerStatus};
 use futures::{StreamExt, TryStreamExt, stream};
 use indicatif::{ProgressBar, ProgressStyle};
 use serde::{Serialize, Serializer};
@@ -121,6 +121,10 @@ pub(super) async fn add(request: &Request<'_>, output: &mut Output<'_>) -> Resul
         bar.finish_and_clear();
     }
     result?;
+    if let Some(root) = buffered.last().filter(|_| !params.shard && !params.local) {
+        let wanted = params.options.user_allocations.as_deref();
+        super::peer_names::warn_unallocated(wanted, &root.output.allocations, output);
+    }
     match is_buffered {
         true => output.list(Some(&buffered[..]))?,
         false => buffered.iter().try_for_each(|added| output.show(added))?,
@@ -154,18 +158,12 @@ pub(super) fn is_shard_metadata(output: &AddedOutput, name: &str) -> bool {
 
 /// Converts the flags into add parameters and the URL query to send. Layout and format are sent unchecked, because the
 /// peer validates them.
-fn parameters(request: &Request<'_>) -> Result<(AddParams, Query), Failure> {
+pub(super) fn parameters(request: &Request<'_>) -> Result<(AddParams, Query), Failure> {
     let flags = request.flags;
-    let user_allocations = match flags.string("allocations") {
-        "" => None,
-        // Invalid peer IDs in `--allocations` are silently dropped, as in Go (`main.go:541`).
-        text => Some(text.split(',').filter_map(|text| parse_peer_id(text).ok()).collect()),
-    };
+    let user_allocations = super::peer_names::ids(flags.string("allocations"))?;
     let defaults = AddParams::default();
     let no_copy = flags.bool("nocopy");
-    let shard_size = flags.int("shard-size");
-    let shard_size = u64::try_from(shard_size)
-        .map_err(|_| Failure::new("", format!("shard-size {shard_size} is less than 0")))?;
+    let shard_size = flags.size("shard-size");
     let cid_version = if flags.string("hash") == DEFAULT_HASH { flags.int("cid-version") } else { 1 };
     let params = AddParams {
         options: PinOptions {
@@ -197,8 +195,8 @@ fn parameters(request: &Request<'_>) -> Result<(AddParams, Query), Failure> {
     Ok((params, query))
 }
 
-/// Creates the upload progress bar on standard error. It shows the remaining time if `total` is known.
-fn progress_bar(total: Option<u64>) -> ProgressBar {
+/// Creates the progress bar of a transfer on standard error. It shows the remaining time if `total` is known.
+pub(super) fn progress_bar(total: Option<u64>) -> ProgressBar {
     let template = match total {
         Some(_) => "{bar:30} {bytes} of {total_bytes}, {bytes_per_sec}, {eta} left",
         None => "{spinner} {bytes} sent, {bytes_per_sec}",

@@ -25,16 +25,17 @@ for a comma-separated list: the first peer that responds is used. A host is a
 multiaddress, host:port, or a URL such as https://example.org/cluster. If a name
 has several addresses, each of them is tried.
 
-The commands status, recover, why, pin ls, pin edit, pin move and moves cancel
-accept the name of a pin in place of its CID.
+The commands status, recover, why, pin ls, pin rm, pin edit, pin move and moves cancel
+accept the name of a pin or of an added file in place of its CID.
 
 \"ipfs-cluster-ctl help <command>\" describes a command.
 ";
 
 const WAIT: &str = "Wait for the pin to reach the minimum replication factor before returning";
+const WAIT_RM: &str = "Wait until every peer has unpinned the content before returning";
 const WAIT_LIMIT: &str = "How many peers should reach the desired status to finish waiting";
-const WAIT_TIMEOUT: &str = "How long to --wait (in seconds). Default: forever";
-const ALLOCATIONS: &str = "Optional comma-separated list of peer IDs";
+const WAIT_TIMEOUT: &str = "How long to --wait, such as 90s or 1d. Default: forever";
+const ALLOCATIONS: &str = "Optional comma-separated list of peer IDs or names";
 const METADATA: &str = "Pin metadata: key=value. Can be added multiple times";
 
 /// Returns the declaration of `ipfs-cluster-ctl` with all its commands and flags.
@@ -62,7 +63,13 @@ pub fn app() -> App {
             group(
                 "pin",
                 "Pin and unpin and list items in IPFS Cluster",
-                [pin(), moves::pin_subcommands(), removed::pin_subcommands()].concat(),
+                [
+                    pin(),
+                    moves::pin_subcommands(),
+                    removed::pin_subcommands(),
+                    super::import::pin_subcommands(),
+                ]
+                .concat(),
             ),
             status(),
             command(
@@ -111,10 +118,16 @@ be reached), 2 (the peer returned an error).
 ",
                 vec![Flag::bool("all", "list every pin")],
             ),
+            super::content::ls_command(),
+            super::content::cat_command(),
+            super::content::get_command(),
             moves::rebalance_command(),
             moves::moves_command(),
+            super::publish::publish_command(add()),
+            super::publish::names_command(),
             super::tokens::command_group(),
             super::backup::backup_command(),
+            super::archive::command_group(),
             command(
                 "activity",
                 "[PEER]",
@@ -147,7 +160,7 @@ Each event has an ID. Use --after to resume where an earlier run ended.
                         "",
                     ),
                     Flag::string("cid", "comma-separated CIDs", ""),
-                    Flag::string("peer", "comma-separated peer IDs", ""),
+                    Flag::string("peer", "comma-separated peer IDs or names", ""),
                     Flag::string("after", "resume after the event with this ID", ""),
                 ],
             ),
@@ -339,15 +352,15 @@ A replication factor of -1 means all peers, and 0 means the cluster's default.
             Flag::bool("progress, p", "Show on standard error how much has been sent"),
             Flag::string("stdin-name", "File name for the content of standard input (path -)", ""),
             Flag::bool("shard", "Spread the content over shards, each allocated on its own (experimental)"),
-            Flag::int("shard-size", "Maximum size of a shard in bytes", DEFAULT_SHARD_SIZE as i64),
+            Flag::size("shard-size", "Maximum size of a shard, such as 100MiB", DEFAULT_SHARD_SIZE),
         ],
     )
 }
 
-fn wait_flags(no_status: &'static str) -> [Flag; 4] {
+fn wait_flags(wait: &'static str, no_status: &'static str) -> [Flag; 4] {
     [
         Flag::bool("no-status, ns", no_status),
-        Flag::bool("wait, w", WAIT),
+        Flag::bool("wait, w", wait),
         Flag::int("wait-limit, wl", WAIT_LIMIT, 0),
         Flag::duration("wait-timeout, wt", WAIT_TIMEOUT, Duration::ZERO),
     ]
@@ -364,7 +377,7 @@ fn pin() -> Vec<Command> {
         Flag::string("expire-in", "Duration after which pin should be unpinned automatically", ""),
         Flag::list("metadata", METADATA),
     ];
-    add.extend(wait_flags("Prevents fetching pin status after pinning (faster, quieter)"));
+    add.extend(wait_flags(WAIT, "Prevents fetching pin status after pinning (faster, quieter)"));
     let mut update = vec![
         Flag::string("name, n", "Sets a name for this updated pin", ""),
         Flag::string(
@@ -373,7 +386,7 @@ fn pin() -> Vec<Command> {
             "",
         ),
     ];
-    update.extend(wait_flags("Prevents fetching pin status after updating (faster, quieter)"));
+    update.extend(wait_flags(WAIT, "Prevents fetching pin status after updating (faster, quieter)"));
     vec![
         command(
             "add",
@@ -393,14 +406,14 @@ Peers named with --allocations are preferred, within those factors.
             "<CID|Path>",
             "Unpin an item from the cluster",
             "
-Removes a CID, or the target of a path, from the pinset. It disappears from
-\"pin ls\" at once, and the IPFS daemons unpin it soon afterwards.
+Removes a CID, the target of a path, or the one pin with a name from the pinset. It
+disappears from \"pin ls\" at once, and the IPFS daemons unpin it soon afterwards.
 
 The pin is removed even if a token, an upper cluster or an MFS needs it; \"why\"
 shows who does. \"pin restore\" restores the pin, but not content that garbage
 collection has deleted in the meantime.
 ",
-            wait_flags("Prevents fetching pin status after unpinning (faster, quieter)").into(),
+            wait_flags(WAIT_RM, "Prevents fetching pin status after unpinning (faster, quieter)").into(),
         ),
         command(
             "update",
@@ -432,6 +445,7 @@ Types for --filter, without effect on a single CID:
             [
                 vec![Flag::string("filter", "Comma separated list of pin types. See help above.", "all")],
                 query::flags(),
+                super::file_info::flags(),
             ]
             .concat(),
         ),
@@ -445,6 +459,7 @@ pin. If the replication factor is lowered, some peers release their replicas.
 ",
             vec![
                 Flag::string("name, n", "New name; \"\" removes the name", ""),
+                Flag::string("file-name", "New file name; \"\" removes the file names", ""),
                 Flag::int("replication, r", "New replication factor (overrides -rmax and -rmin)", 0),
                 Flag::int("replication-min, rmin", "New minimum replication factor", 0),
                 Flag::int("replication-max, rmax", "New maximum replication factor", 0),
@@ -529,6 +544,16 @@ ping can make the cluster allocate that peer's pins to other peers.
             "Lists bandwidth stats for libp2p protocols",
             "\nShows bytes and rates, by libp2p protocol, of the contacted peer.\n",
             vec![],
+        ),
+        command(
+            "capacity",
+            "",
+            "Show the raw and the usable storage capacity",
+            "
+Adds up the storage limits of the trusted peers that are online and not drained.
+Usable capacity is the content that fits if each replica is on another peer.
+",
+            vec![Flag::int("replication, r", "number of replicas; by default that of a new pin", 0)],
         ),
         command(
             "summary",

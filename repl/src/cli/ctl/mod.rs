@@ -9,28 +9,34 @@
 //!   missing replicas, or a peer is not safe to stop), 62 (`--wait` timed out).
 //!   `health summary` exits with 4 if data is unavailable, 5 if the cluster is degraded and 6 if its health is unknown.
 //!   `pin restore` exits with 4 if content is missing and 5 if a pin could not be restored.
-//! - All arguments are parsed before the first request is sent, except for the lookup of pin names.
+//! - All arguments are parsed before the first request is sent, except for the lookup of pin and peer names.
 //! - These modules do not import the shell. The shell runs them with an [`Output`] that writes to its pipeline.
 
 mod activity;
 mod add;
 mod app;
+mod archive;
 mod audit;
 mod backup;
+mod content;
 mod empty_list;
 mod events;
+mod file_info;
 mod files;
 pub(crate) mod format;
 mod graph;
 mod health;
+mod import;
 mod maintenance;
 mod mfs;
 mod moves;
-mod names;
+pub(crate) mod names;
 mod orphans;
 pub mod output;
+pub(crate) mod peer_names;
 mod peers;
 mod pin;
+mod publish;
 mod query;
 mod removed;
 mod request;
@@ -53,11 +59,13 @@ pub use self::app::app;
 pub(crate) use self::app::script_flags;
 use self::output::{Failure, Output};
 use self::request::Request;
+pub use self::tokens::from_env as token_from_env;
 use crate::cli::table::{Command, Run, Values};
 
 /// Runs a parsed ctl command against the peer that `client` connects to.
 pub async fn run_command(client: RestClient, run: &Run, output: &mut Output<'_>) -> Result<(), Failure> {
-    let args = names::resolve_pins(&client, run, output).await?;
+    let run = &peer_names::resolve_peers(&client, run, output).await?;
+    let args = Box::pin(names::resolve_pins(&client, run, output)).await?;
     let request = Request { client, flags: &run.flags, args: &args };
     match run.path[..] {
         ["id"] => peers::id(&request, output).await,
@@ -65,11 +73,15 @@ pub async fn run_command(client: RestClient, run: &Run, output: &mut Output<'_>)
         ["peers", "rm"] => peers::rm(&request, output).await,
         ["version"] => peers::version(&request, output).await,
         ["add"] => add::add(&request, output).await,
+        ["ls"] => Box::pin(content::ls(&request, output)).await,
+        ["cat"] => Box::pin(content::cat(&request, output)).await,
+        ["get"] => Box::pin(content::get(&request, output)).await,
         ["pin", "add"] => pin::add(&request, output).await,
         ["pin", "rm"] => pin::rm(&request, output).await,
         ["pin", "update"] => pin::update(&request, output).await,
         ["pin", "ls"] => pin::ls(&request, output).await,
         ["pin", "edit"] => pin::edit(&request, output).await,
+        ["pin", "import"] => import::import(&request, output).await,
         ["pin", "removed"] => removed::ls(&request, output).await,
         ["pin", "restore"] => removed::restore(&request, output).await,
         ["pin", "forget"] => removed::forget(&request, output).await,
@@ -81,6 +93,7 @@ pub async fn run_command(client: RestClient, run: &Run, output: &mut Output<'_>)
         ["health", "alerts"] => health::alerts(&request, output).await,
         ["health", "bandwidth"] => health::bandwidth(&request, output).await,
         ["health", "summary"] => summary::summary(&request, output).await,
+        ["health", "capacity"] => file_info::capacity(&request, output).await,
         ["health", "raft"] => health::raft(&request, output).await,
         ["health", "assume-synced"] => health::assume_synced(&request, output).await,
         ["ipfs", "gc"] => health::gc(&request, output).await,
@@ -98,6 +111,10 @@ pub async fn run_command(client: RestClient, run: &Run, output: &mut Output<'_>)
         ["moves", "cancel"] => moves::cancel(&request, output).await,
         ["peers", "maintenance"] => maintenance::set(&request, output).await,
         ["peers", "safe-to-stop"] => maintenance::safe_to_stop(&request, output).await,
+        ["publish"] => publish::publish(&request, output).await,
+        ["names", "ls"] => publish::ls(&request, output).await,
+        ["names", "rollback"] => publish::rollback(&request, output).await,
+        ["names", "rm"] => publish::rm(&request, output).await,
         ["token", "create"] => tokens::create(&request, output).await,
         ["token", "ls"] => tokens::ls(&request, output).await,
         ["token", "revoke"] => tokens::revoke(&request, output).await,
@@ -213,6 +230,10 @@ pub(crate) fn is_extension(name: &str) -> bool {
     let session = ["sync", "member", "completion", "man", "why", "shell", "events", "token", "summary"];
     let repair = ["raft", "audit", "edit", "activity", "orphans", "backup", "restore-mfs", "assume-synced"];
     session.contains(&name)
+        || name == "archive"
+        || name == "capacity"
+        || name == "import"
+        || ["publish", "names"].contains(&name)
         || repair.contains(&name)
         || moves::NAMES.contains(&name)
         || removed::NAMES.contains(&name)
@@ -222,6 +243,10 @@ pub(crate) fn is_extension(name: &str) -> bool {
 fn commands() -> String {
     fn walk(parent: &str, commands: &[Command], out: &mut String) {
         for command in commands.iter().filter(|command| !is_extension(command.name)) {
+            // The Go implementation has subcommands with some of these names.
+            if !parent.contains(' ') && content::NAMES.contains(&command.name) {
+                continue;
+            }
             let path = format!("{parent} {}", command.name);
             out.push_str(&path);
             out.push('\n');

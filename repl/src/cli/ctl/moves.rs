@@ -83,7 +83,7 @@ replication factor -1 stay. \"moves ls\" shows the progress, \"moves cancel\" st
 ",
         vec![
             Flag::bool("dry-run", "list the moves without making them"),
-            Flag::int("max-bytes", "maximum number of bytes to move. Default: no limit", 0),
+            Flag::size("max-bytes", "maximum size to move, such as 50GB. Default: no limit", 0),
         ],
     )
 }
@@ -156,13 +156,7 @@ pub(super) async fn move_pin(request: &Request<'_>, output: &mut Output<'_>) -> 
 
 /// Runs the `rebalance` command.
 pub(super) async fn rebalance(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
-    let max_bytes = match request.flags.int("max-bytes") {
-        0 => None,
-        limit => Some(
-            u64::try_from(limit)
-                .map_err(|_| Failure::new("", format!("--max-bytes must not be negative: {limit}")))?,
-        ),
-    };
+    let max_bytes = Some(request.flags.size("max-bytes")).filter(|limit| *limit > 0);
     let is_dry_run = request.flags.bool("dry-run");
     let (mut n_moves, mut n_bytes) = (0_u64, 0_u64);
     let moves = request.client.rebalance(is_dry_run, max_bytes);
@@ -193,10 +187,11 @@ pub(super) fn line(drain: &Drain) -> String {
 
 fn progress(drain: &Drain) -> String {
     let pins = |n: u64| if n == 1 { "1 pin".to_owned() } else { format!("{n} pins") };
+    // Scripts, including those of released Helm charts, search this line for "drained".
     let mut text = match drain.left {
-        None => "drained, its pins are being counted".to_owned(),
+        None => "being drained, its pins are being counted".to_owned(),
         Some(0) => "drained, no pin is left to move".to_owned(),
-        Some(n) => format!("drained, {} left to move", pins(n)),
+        Some(n) => format!("being drained, {} left to move", pins(n)),
     };
     if let Some(to) = drain.to {
         let _ = write!(text, " to {to}");

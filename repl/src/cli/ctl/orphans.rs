@@ -37,7 +37,7 @@ pub(super) async fn rm(request: &Request<'_>, output: &mut Output<'_>) -> Result
 
 impl Text for Orphan {
     fn text(&self, _: Time, out: &mut Lines) {
-        let peer = if self.peername.is_empty() { self.peer.to_string() } else { self.peername.clone() };
+        let peer = super::peer_names::label(&self.peername, self.peer);
         match &self.cid {
             Some(cid) => {
                 let origin = if self.from_cluster { "cluster" } else { "others" };

@@ -7,7 +7,7 @@ use cluster_compat::api::split_reason;
 use cluster_compat::client::{self, WaitError};
 use cluster_compat::go::json;
 use cluster_compat::go::time::Time;
-use cluster_compat::text::one_line;
+use cluster_compat::text::{multiline, one_line};
 use futures::{Stream, StreamExt};
 use indicatif::ProgressBar;
 use serde::Serialize;
@@ -89,6 +89,9 @@ const NO_REMOVAL_ERROR: &str = "crdt consensus component cannot remove peers";
 const NO_REMOVAL_ADVICE: &str = "Stop the peer, and try again when \"peers ls\" shows it as missing (after 30 \
                                  seconds by default). If it is not listed at all, nothing is left to remove.";
 
+/// Length at which a line of a stored file is printed although it has not ended.
+const MAX_LINE_BYTES: usize = 1 << 20;
+
 /// Time without a new item after which the shell flushes its buffered output.
 const IDLE_FLUSH_DELAY: Duration = Duration::from_millis(120);
 
@@ -121,7 +124,10 @@ impl<'a> Output<'a> {
     /// Prints a remark for the user to standard error.
     pub(super) fn note(&mut self, text: &str) {
         match &mut self.to {
-            Destination::Bytes(_) => print_error_line(text),
+            Destination::Bytes(_) => match &self.bar {
+                Some(bar) => bar.suspend(|| print_error_line(text)),
+                None => print_error_line(text),
+            },
             Destination::Sink(sink) => sink.note(text),
         }
     }
@@ -224,6 +230,27 @@ impl<'a> Output<'a> {
                 if sink.take(answer) { Ok(()) } else { Err(Failure::Gone) }
             }),
         }
+    }
+
+    /// Prints the next piece of a stored file, or with `None` ends it. A terminal and the shell's stages get escaped text
+    /// line by line, so `rest` keeps an unfinished line between calls.
+    pub(super) fn content(&mut self, rest: &mut Vec<u8>, piece: Option<&[u8]>) -> Result<(), Failure> {
+        let bytes = piece.unwrap_or_default();
+        let is_open = match &mut self.to {
+            Destination::Bytes(_) if std::io::stdout().is_terminal() => None,
+            Destination::Bytes(writer) => Some(writer.write_all(bytes).and_then(|()| writer.flush()).is_ok()),
+            Destination::Sink(sink) => sink.take_bytes(bytes),
+        };
+        if let Some(is_open) = is_open {
+            return if is_open { Ok(()) } else { Err(Failure::Gone) };
+        }
+        rest.extend_from_slice(bytes);
+        let end = match rest.iter().rposition(|byte| *byte == b'\n') {
+            _ if piece.is_none() || rest.len() > MAX_LINE_BYTES => rest.len(),
+            last => last.map_or(0, |at| at + 1),
+        };
+        let text = String::from_utf8_lossy(rest.drain(..end).as_slice()).replace("\r\n", "\n");
+        self.raw(&multiline(&text))
     }
 
     fn document<T: Serialize>(&mut self, answer: &T) -> Result<(), Failure> {

@@ -5,11 +5,12 @@ use std::time::Duration;
 use cluster_compat::client;
 use cluster_compat::text::one_line;
 use cluster_compat::types::{Cid, PeerId, parse_peer_id};
+use cluster_compat::values::PeerError;
 use futures::TryStreamExt as _;
 
 use super::output::{Failure, Output};
+use super::peer_names::{PeerResolver, Unresolved};
 use super::request::Request;
-use crate::shell::cache::member_names;
 
 /// How long `peers rm` looks for last replicas before it removes the peer.
 const LAST_REPLICA_TIMEOUT: Duration = Duration::from_secs(30);
@@ -46,16 +47,14 @@ pub(super) async fn ls(request: &Request<'_>, output: &mut Output<'_>) -> Result
 pub(super) async fn rm(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
     let text = request.arg(0);
     let peer = match parse_peer_id(&text) {
-        Ok(peer) => peer,
-        // Text that names no member gets the same error as in the Go implementation.
-        Err(error) => match member_named(request, &text).await[..] {
-            [peer] => peer,
-            [] => return Err(Failure::new("parsing peer ID", error)),
-            _ => {
-                let cause = format!("several peers are called {text:?}; use an ID from \"peers ls\"");
-                return Err(Failure::new("finding the peer", cause));
+        Err(error) if text.is_empty() => return Err(Failure::new("parsing peer ID", error)),
+        _ => PeerResolver::new(&request.client).find(&text).await.map_err(|error| match error {
+            Unresolved::Name(unknown @ PeerError::Unknown { .. }) => {
+                output.note(&unknown.to_string());
+                Failure::new("parsing peer ID", parse_peer_id(&text).err().unwrap_or_default())
             }
-        },
+            other => other.into(),
+        })?,
     };
     let mut found = LastReplicas::default();
     let failure = match tokio::time::timeout(LAST_REPLICA_TIMEOUT, found.count(request, peer)).await {
@@ -109,13 +108,4 @@ impl LastReplicas {
         }
         Ok(())
     }
-}
-
-/// Returns the IDs of the members that have the given name.
-async fn member_named(request: &Request<'_>, text: &str) -> Vec<PeerId> {
-    if text.is_empty() {
-        return Vec::new();
-    }
-    let names = member_names(&request.client).await;
-    names.into_iter().filter(|(_, name)| name == text).map(|(id, _)| id).collect()
 }

@@ -3,12 +3,12 @@
 use std::time::Duration as StdDuration;
 
 use cluster_compat::client::{Wait, parse_path};
-use cluster_compat::go::time::{Duration, Time};
-use cluster_compat::types::{
-    PeerId, Pin, PinEdit, PinMode, PinOptions, PinTypes, TrackerStatus, parse_cid, parse_peer_id,
-};
+use cluster_compat::go::time::Time;
+use cluster_compat::types::{Pin, PinEdit, PinMode, PinOptions, PinTypes, TrackerStatus, parse_cid};
+use cluster_compat::values::parse_duration;
 
 use super::output::{Failure, Output};
+use super::peer_names;
 use super::query;
 use super::request::{Request, cid, metadata};
 
@@ -22,18 +22,7 @@ pub(super) async fn add(request: &Request<'_>, output: &mut Output<'_>) -> Resul
     if flags.int("replication") != 0 {
         (min, max) = (flags.int("replication"), flags.int("replication"));
     }
-    let user_allocations = match flags.string("allocations") {
-        "" => None,
-        text => {
-            let texts: Vec<&str> = text.split(',').map(str::trim).collect();
-            let peers: Vec<PeerId> = texts.iter().filter_map(|text| parse_peer_id(text).ok()).collect();
-            if peers.len() != texts.len() {
-                let cause = "some peer IDs could not be decoded";
-                return Err(Failure::new("decoding allocations", cause));
-            }
-            Some(peers)
-        }
-    };
+    let user_allocations = peer_names::ids(flags.string("allocations"))?;
     let options = PinOptions {
         replication_factor_min: min,
         replication_factor_max: max,
@@ -46,18 +35,22 @@ pub(super) async fn add(request: &Request<'_>, output: &mut Output<'_>) -> Resul
     };
     let path = path(&request.arg(0))?;
     let pin = request.client.pin_path(&path, &options).await?;
+    let allocated = pin.allocations.as_deref().unwrap_or_default();
+    peer_names::warn_unallocated(options.user_allocations.as_deref(), allocated, output);
     finish_write(request, output, &pin, TrackerStatus::PINNED).await
 }
 
 /// Runs the `pin rm` command.
 pub(super) async fn rm(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
-    let text = request.arg(0);
-    let path = path(&text).inspect_err(|_| {
-        if !text.is_empty() && !text.contains(['/', '…']) {
-            output.note("\"pin rm\" does not take a name; \"pin ls NAME\" shows the CID of a pin");
-        }
-    })?;
+    let path = path(&request.arg(0))?;
     let pin = request.client.unpin_path(&path).await?;
+    if let Some(version) = pin.version_claims().next() {
+        let (cid, number, name) = (pin.cid, version.number, version.name);
+        output.note(&format!(
+            "The other claims have ended, but {cid} stays pinned as version {number} of {name}."
+        ));
+        return output.show(&request.client.allocation(cid).await?);
+    }
     finish_write(request, output, &pin, TrackerStatus::UNPINNED).await
 }
 
@@ -82,14 +75,21 @@ pub(super) async fn ls(request: &Request<'_>, output: &mut Output<'_>) -> Result
         text => {
             let cid = cid(text)?;
             query::warn_ignored(request.flags, output);
-            output.show(&request.client.allocation(cid).await?)
+            match request.flags.bool("long") {
+                true => output.show(&request.client.file(cid).await?),
+                false => output.show(&request.client.allocation(cid).await?),
+            }
         }
     }
 }
 
 async fn list(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
     let filter = request.flags.string("filter");
-    match query::from_flags(request.flags, PinTypes::parse(filter).unwrap_or_default())? {
+    let pin_types = PinTypes::parse(filter).unwrap_or_default();
+    if let Some(query) = super::file_info::from_flags(request.flags, pin_types)? {
+        return super::file_info::list(request, &query, output).await;
+    }
+    match query::from_flags(request.flags, pin_types)? {
         Some(query) if query.limit.is_some() => {
             query::show(request.client.find_pins(&query).await?, output).await
         }
@@ -121,6 +121,15 @@ pub(super) async fn edit(request: &Request<'_>, output: &mut Output<'_>) -> Resu
         metadata: removed.chain(set).collect(),
         origins: None,
     };
+    if flags.is_set("file-name") {
+        if !edit.is_empty() {
+            return Err(Failure::new(
+                "",
+                "--file-name cannot be combined with other changes; run two commands",
+            ));
+        }
+        return output.show(&request.client.set_file_name(cid, flags.string("file-name")).await?);
+    }
     if edit.is_empty() {
         return Err(Failure::new("", "no change was requested; \"pin edit --help\" lists the options"));
     }
@@ -175,7 +184,7 @@ pub(super) fn expire_at(expire_in: &str) -> Result<Time, Failure> {
     if expire_in.is_empty() {
         return Ok(Time::ZERO);
     }
-    let span = Duration::parse(expire_in).map_err(|error| Failure::new("parsing expire-in", error))?;
+    let span = parse_duration(expire_in).map_err(|error| Failure::new("parsing expire-in", error))?;
     Ok(Time::now().add(span))
 }
 

@@ -24,11 +24,11 @@ pub(super) fn flags() -> Vec<Flag> {
         ),
         Flag::string(
             "text",
-            "only pins with this text in their name or metadata, or whose CID begins with it",
+            "only pins with this text in their name, file name or metadata, or whose CID begins with it",
             "",
         ),
         Flag::list("metadata", "only pins with this metadata: key=value"),
-        Flag::string("peer", "only pins that are allocated to this peer ID", ""),
+        Flag::string("peer", "only pins that are allocated to this peer (ID or name)", ""),
         Flag::bool("everywhere", "only pins that are allocated to all peers"),
         Flag::string(
             "after",
@@ -44,6 +44,12 @@ pub(super) fn flags() -> Vec<Flag> {
 
 /// Builds the pin query from the flags. Returns `None` if no query flag is set.
 pub(super) fn from_flags(flags: &Values, types: PinTypes) -> Result<Option<PinQuery>, Failure> {
+    let query = PinQuery::from_query(&parameters(flags)?).map_err(|cause| Failure::new("", cause))?;
+    Ok(query.map(|query| PinQuery { types, ..query }))
+}
+
+/// Converts the query flags to the parameters of the API.
+pub(super) fn parameters(flags: &Values) -> Result<Query, Failure> {
     let mut query = Query::default();
     for name in VERBATIM_FLAGS {
         query.set(name, flags.string(name));
@@ -57,13 +63,13 @@ pub(super) fn from_flags(flags: &Values, types: PinTypes) -> Result<Option<PinQu
     for (key, value) in metadata(flags.list("metadata"))? {
         query.set(format!("meta-{key}"), value);
     }
-    let query = PinQuery::from_query(&query).map_err(|cause| Failure::new("", cause))?;
-    Ok(query.map(|query| PinQuery { types, ..query }))
+    Ok(query)
 }
 
 /// Warns about query flags that were given together with a CID and therefore have no effect.
 pub(super) fn warn_ignored(given: &Values, output: &mut Output<'_>) {
-    let names = flags().into_iter().map(|flag| flag.name()).filter(|name| given.is_set(name));
+    let names = flags().into_iter().chain(super::file_info::flags()).map(|flag| flag.name());
+    let names = names.filter(|name| *name != "long" && given.is_set(name));
     let ignored: Vec<String> = names.map(|name| format!("--{name}")).collect();
     if !ignored.is_empty() {
         output.note(&format!("ignored because a CID is given: {}", ignored.join(", ")));

@@ -24,7 +24,7 @@ const OTHER: &str = "12D3KooWKuJ8LPTyHbyX4nt4C7uWmUobzFsiceTVoFw7HpmoNakM";
 const CID: &str = "QmZULkCELmmk5XNfCgTnCyFgAVxBRBXyDHGGMVoLFLiXEN";
 
 /// Serves the REST API of `cluster` and returns its address. The server stops when the guard is dropped.
-async fn serve(cluster: &FakeCluster) -> (String, tokio_util::sync::DropGuard) {
+pub(super) async fn serve(cluster: &FakeCluster) -> (String, tokio_util::sync::DropGuard) {
     let listener = Listener::bind(&"/ip4/127.0.0.1/tcp/0".parse().unwrap()).await.unwrap();
     let address = listener.local_addr().to_string();
     let rest = Rest::new(&HttpApi::rest(), Path::new("/"), Arc::new(cluster.clone())).unwrap();
@@ -39,7 +39,7 @@ fn failing_dialer() -> Dialer {
 }
 
 /// Runs a ctl command line and returns its exit code and output.
-async fn ctl(host: &str, line: &[&str]) -> (u8, String) {
+pub(super) async fn ctl(host: &str, line: &[&str]) -> (u8, String) {
     let args = ["--host", host].iter().chain(line).map(Into::into).collect();
     let run = match app().parse(args, &|_| None) {
         Parsed::Run(run) => run,
@@ -86,12 +86,14 @@ async fn pins_are_found_by_name_and_by_abbreviated_cid() {
         assert!(code == 0 && text.starts_with(&format!("{CID} | my pin")), "{text}");
     }
     assert_eq!(ctl(&host, &["status", CID, "my"]).await, (1, String::new()));
-    assert_ne!(ctl(&host, &["pin", "rm", "--ns", "my pin"]).await.0, 0);
 
     assert_eq!(ctl(&host, &["pin", "add", "--ns", "-n", "my pin", "bafkqabdsnuqgc"]).await.0, 0);
     assert_eq!(ctl(&host, &["status", "my pin"]).await, (1, String::new()));
+    assert_eq!(ctl(&host, &["pin", "rm", "--ns", "my pin"]).await, (1, String::new()));
     assert_eq!(ctl(&host, &["pin", "rm", "--ns", "QmZULk…LiXEN"]).await.0, 0);
     assert_eq!(cluster.pins().len(), 1);
+    assert_eq!(ctl(&host, &["pin", "rm", "--ns", "my pin"]).await.0, 0);
+    assert!(cluster.pins().is_empty());
 }
 
 #[tokio::test]
@@ -204,7 +206,6 @@ async fn invalid_arguments_are_rejected_before_any_request() {
         &["pin", "add", "x"],
         &["pin", "add", "--expire-in", "soon", CID],
         &["pin", "add", "--metadata", "x", CID],
-        &["pin", "add", "--allocations", "x", CID],
         &["status", "--filter", "nosuch"],
         &["peers", "rm", ""],
         &["add", "nothere"],
@@ -290,9 +291,9 @@ async fn peers_are_drained_and_pins_moved_by_name_or_id() {
     let cluster = FakeCluster::new();
     let (host, _guard) = serve(&cluster).await;
     ctl(&host, &["pin", "add", "--ns", "--allocations", PEER, "-r", "1", CID]).await;
-    let line = format!("{PEER} |  | drained, 1 pin left to move\n");
+    let line = format!("{PEER} |  | being drained, 1 pin left to move\n");
     assert_eq!(ctl(&host, &["peers", "drain", "peer0"]).await, (0, line));
-    let line = format!("{PEER} |  | drained, 1 pin left to move to {OTHER}\n");
+    let line = format!("{PEER} |  | being drained, 1 pin left to move to {OTHER}\n");
     assert_eq!(ctl(&host, &["peers", "replace", PEER, OTHER]).await, (0, line));
     assert_eq!(ctl(&host, &["peers", "undrain", "peer0"]).await, (0, String::new()));
     let refused = "An error occurred:\n  Code: 400\n  Message: no member is called nobody\n";

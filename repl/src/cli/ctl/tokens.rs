@@ -31,10 +31,13 @@ Each scope includes those above it:
   add    add content and create pins, but never remove or shorten a pin
   write  change and remove pins
   admin  manage peers, tokens and the IPFS daemons
+
+A token with --publish can only publish, list and roll back the given names.
 ",
         vec![
             Flag::string("name, n", "Name of the token in logs and events (required)", ""),
-            Flag::string("scope", "read, add, write or admin (required)", ""),
+            Flag::string("scope", "read, add, write or admin (required without --publish)", ""),
+            Flag::list("publish", "A name that the token may publish, in place of a scope. Can be repeated"),
             Flag::string("expire-in", "Lifetime, for example 12h or 30d. Default: until it is revoked", ""),
         ],
     );
@@ -58,14 +61,23 @@ Each scope includes those above it:
 /// Runs the `token create` command.
 pub(super) async fn create(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
     let flag = |name: &str| request.flags.string(name);
-    if !request.args.is_empty() || flag("name").is_empty() || flag("scope").is_empty() {
+    let names = request.flags.list("publish");
+    if !names.is_empty() && !flag("scope").is_empty() {
+        return Err(Failure::new("", "a token has either --scope or --publish; give one of them"));
+    }
+    let scope = if names.is_empty() { flag("scope") } else { "read" };
+    if !request.args.is_empty() || flag("name").is_empty() || scope.is_empty() {
         return Err(Failure::new(
             "",
             "usage: token create --name NAME --scope read|add|write|admin [--expire-in 30d]",
         ));
     }
-    let wanted = TokenRequest::parse(flag("name"), flag("scope"), flag("expire-in"));
-    let created = request.client.create_token(&wanted.map_err(|cause| Failure::new("", cause))?).await?;
+    let wanted = TokenRequest::parse(flag("name"), scope, flag("expire-in"));
+    let wanted = wanted.map_err(|cause| Failure::new("", cause))?;
+    let created = match names {
+        [] => request.client.create_token(&wanted).await?,
+        names => request.client.create_token_for_names(&wanted.name, names, wanted.expire_in).await?,
+    };
     output.show(&created)?;
     warn(output, &created.warning);
     Ok(())
@@ -95,8 +107,21 @@ pub(super) async fn revoke(request: &Request<'_>, output: &mut Output<'_>) -> Re
 /// Returns the token that `--token` or `--token-file` gives, or an empty string. A flag takes precedence over the
 /// environment variable of the other flag.
 pub(super) fn given(globals: &Values) -> Result<String, String> {
-    let (token, path) = (globals.string("token"), globals.string("token-file"));
-    let (has_token_flag, has_file_flag) = (globals.is_argument("token"), globals.is_argument("token-file"));
+    let [token, file] = ["token", "token-file"].map(|flag| (globals.string(flag), globals.is_argument(flag)));
+    choose(token, file)
+}
+
+/// Returns the token that `CLUSTER_TOKEN` or `CLUSTER_TOKEN_FILE` gives, or an empty string. Performs blocking I/O.
+pub fn from_env() -> Result<String, String> {
+    let [token, path] =
+        ["CLUSTER_TOKEN", "CLUSTER_TOKEN_FILE"].map(|name| std::env::var(name).unwrap_or_default());
+    choose((&token, false), (&path, false))
+}
+
+fn choose(
+    (token, has_token_flag): (&str, bool),
+    (path, has_file_flag): (&str, bool),
+) -> Result<String, String> {
     if has_token_flag == has_file_flag && !token.is_empty() && !path.is_empty() {
         return Err("both a token and a token file are given; use one of them".to_owned());
     }
@@ -108,7 +133,7 @@ pub(super) fn given(globals: &Values) -> Result<String, String> {
 }
 
 /// Reads a token from a file. The errors quote neither the content nor a token that was given as the path.
-fn read_file(path: &str) -> Result<String, String> {
+pub(super) fn read_file(path: &str) -> Result<String, String> {
     let (mut bytes, limit) = (Vec::new(), MAX_FILE_BYTES as u64 + 1);
     if let Err(cause) = std::fs::File::open(path).and_then(|file| file.take(limit).read_to_end(&mut bytes)) {
         return Err(match path.starts_with(TOKEN_PREFIX) {
@@ -135,18 +160,23 @@ fn expiry(token: &Token) -> String {
     token.expires_at.map_or("never".to_owned(), |at| at.truncate_to_secs().to_string())
 }
 
-fn line(token: &Token, now: Time) -> String {
-    let Token { id, name, scope, .. } = token;
+fn line(token: &Token, scope: &str, now: Time) -> String {
+    let Token { id, name, .. } = token;
     format!("{id} | {name} | {scope} | {} | Expires: {}", token.state(now), expiry(token))
 }
 
 /// The table columns of a token. Only a [`ListedToken`] has the last one.
 const COLUMNS: [&str; 6] = ["name", "scope", "state", "expires", "id", "creator"];
 
-fn cells(token: &Token) -> Vec<Cell> {
-    [&token.name, token.scope.as_str(), token.state(Time::now()), &expiry(token), &token.id]
-        .map(Cell::text)
-        .into()
+fn cells(token: &Token, scope: &str) -> Vec<Cell> {
+    [&token.name, scope, token.state(Time::now()), &expiry(token), &token.id].map(Cell::text).into()
+}
+
+fn scope(token: &ListedToken) -> String {
+    match &token.publish[..] {
+        [] => token.details.scope.to_string(),
+        names => format!("publish {}", names.join(",")),
+    }
 }
 
 fn creator(token: &ListedToken) -> &str {
@@ -155,21 +185,21 @@ fn creator(token: &ListedToken) -> &str {
 
 impl Text for Token {
     fn text(&self, now: Time, out: &mut Lines) {
-        put_line!(out, "{}", line(self, now));
+        put_line!(out, "{}", line(self, self.scope.as_str(), now));
     }
 
     fn rows(&self, _: bool) -> Option<Rows> {
-        Some(Rows::one(&COLUMNS[..5], cells(self)))
+        Some(Rows::one(&COLUMNS[..5], cells(self, self.scope.as_str())))
     }
 }
 
 impl Text for ListedToken {
     fn text(&self, now: Time, out: &mut Lines) {
-        put_line!(out, "{} | Created by: {}", line(&self.details, now), creator(self));
+        put_line!(out, "{} | Created by: {}", line(&self.details, &scope(self), now), creator(self));
     }
 
     fn rows(&self, _: bool) -> Option<Rows> {
-        let mut cells = cells(&self.details);
+        let mut cells = cells(&self.details, &scope(self));
         cells.push(Cell::text(creator(self)));
         Some(Rows::one(&COLUMNS, cells))
     }

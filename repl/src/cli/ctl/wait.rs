@@ -3,12 +3,12 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
-use cluster_compat::api::ClusterApi;
 use cluster_compat::client::{RestClient, Wait, WaitError};
-use cluster_compat::types::{Fetching, GlobalPinInfo, TrackerStatus};
+use cluster_compat::types::{FetchPercentage, GlobalPinInfo, TrackerStatus};
 use indicatif::{ProgressBar, ProgressStyle};
 
 use super::output::{Failure, Output};
+use super::peer_names::label;
 use super::request::Request;
 use crate::answer::essence;
 
@@ -50,31 +50,28 @@ async fn update_progress(client: &RestClient, wait: &Wait, bar: &ProgressBar) ->
     loop {
         // Ignore a failed status request here, because the task that waits for the pin reports the same error.
         if let Ok(status) = client.status(wait.cid, false).await {
-            let fetching = ClusterApi::fetching(client, wait.cid).await.unwrap_or_default();
+            let fetching = client.fetch_percentages(wait.cid).await.unwrap_or_default();
             bar.set_message(progress_line(&status, &fetching, wait.target));
         }
         tokio::time::sleep(wait.every).await;
     }
 }
 
-/// Formats the progress line, for example `pinned on 1 of 3 peers; beta: 120 blocks; gamma: pin_queued`.
-fn progress_line(status: &GlobalPinInfo, fetching: &[Fetching], target: TrackerStatus) -> String {
+/// Formats the progress line, for example `pinned on 1 of 3 peers; beta: 40%; gamma: pin_queued`.
+fn progress_line(status: &GlobalPinInfo, fetching: &[FetchPercentage], target: TrackerStatus) -> String {
     let allocated = status.peer_map.iter().filter(|(_, info)| info.status != TrackerStatus::REMOTE);
     let (done, others): (Vec<_>, Vec<_>) = allocated.partition(|(_, info)| info.status == target);
     let mut text = format!("{target} on {} of {} peers", done.len(), done.len() + others.len());
     for (id, info) in others.iter().take(MAX_SHOWN) {
-        let state = match fetching.iter().find(|peer| peer.peer.to_string() == **id).map(|peer| peer.blocks) {
-            Some(1) => "1 block".to_owned(),
-            Some(n) => format!("{n} blocks"),
+        let state = match fetching.iter().find(|peer| peer.peer.to_string() == **id) {
+            Some(FetchPercentage { percent: Some(percent), .. }) => format!("{percent}%"),
+            Some(FetchPercentage { blocks: 1, .. }) => "1 block".to_owned(),
+            Some(FetchPercentage { blocks, .. }) => format!("{blocks} blocks"),
             None => info.status.to_string(),
         };
-        text.push_str(&format!("; {}: {state}", name(&info.peername, id)));
+        text.push_str(&format!("; {}: {state}", label(&info.peername, id)));
     }
     text
-}
-
-fn name(peername: &str, id: &str) -> String {
-    if peername.is_empty() { id.to_owned() } else { crate::escape::clean(peername).into_owned() }
 }
 
 /// Appends the error message of each peer on which the pin failed to the error that `--wait` reports.
@@ -82,7 +79,7 @@ async fn with_peer_errors(client: &RestClient, wait: &Wait, error: WaitError) ->
     let status = client.status(wait.cid, false).await.unwrap_or_default();
     let failed = status.peer_map.iter().filter(|(_, info)| !info.error.is_empty());
     let reasons = failed.take(MAX_SHOWN).map(|(id, info)| {
-        format!("{}: {}", name(&info.peername, id), crate::escape::clean(&essence(&info.error)))
+        format!("{}: {}", label(&info.peername, id), crate::escape::clean(&essence(&info.error)))
     });
     let reasons: Vec<String> = reasons.collect();
     match reasons.is_empty() {
@@ -108,8 +105,10 @@ mod tests {
             peers.map(|(id, name, status)| format!(r#""{id}":{{"peername":"{name}","status":"{status}"}}"#));
         let status: GlobalPinInfo =
             serde_json::from_str(&format!(r#"{{"peer_map":{{{}}}}}"#, rows.join(","))).unwrap();
-        let fetching = [Fetching { peer: BETA.parse().unwrap(), blocks: 120 }];
+        let fetching = [FetchPercentage::new(BETA.parse().unwrap(), 120, Some(40), None)];
         let expected = "pinned on 1 of 3 peers; beta: 120 blocks; 3: pin_queued";
         assert_eq!(progress_line(&status, &fetching, TrackerStatus::PINNED), expected);
+        let fetching = [FetchPercentage::new(BETA.parse().unwrap(), 120, Some(40), Some(100))];
+        assert!(progress_line(&status, &fetching, TrackerStatus::PINNED).contains("; beta: 40%; "));
     }
 }

@@ -7,9 +7,14 @@ use std::fmt::Write as _;
 use std::sync::Arc;
 
 use cluster_compat::api::ClusterApi;
+use cluster_compat::client::RestClient;
 use cluster_compat::go::size;
 use cluster_compat::go::time::Time;
-use cluster_compat::types::{Claim, Metric, PeerId, Pin, PinType, TrackerStatus, Why, WhyPeer};
+use cluster_compat::types::{
+    Claim, FetchPercentage, Metric, PeerId, Pin, PinType, TrackerStatus, Why, WhyPeer,
+};
+use cluster_compat::values::format_duration;
+use cluster_compat::values::format_size;
 use serde::{Serialize, Serializer};
 
 use super::format::{Lines, Text};
@@ -19,7 +24,7 @@ use super::rows::{factors, replication_factor};
 use crate::answer::{Cell, Rows, essence};
 use crate::escape::clean;
 use crate::render::table::{Table, wrap};
-use crate::render::view::{Tone, View, excerpt, relative, span};
+use crate::render::view::{Tone, View, excerpt, relative};
 
 /// Width of the label column of the report.
 const LABEL_WIDTH: usize = 10;
@@ -37,12 +42,22 @@ const PLAIN_WIDTH: usize = 100;
 pub(super) async fn why(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
     let cid = cid(&request.arg(0))?;
     let why = ClusterApi::why(&request.client, cid).await.map_err(|error| Failure::new("", error))?;
-    output.show(&Report { why, view: None })
+    let progress = progress(&request.client, &why).await;
+    output.show(&Report { why, progress, view: None })
+}
+
+/// Requests the progress of the peers that are fetching the content. The report does without it if that fails.
+pub(crate) async fn progress(client: &RestClient, why: &Why) -> Vec<FetchPercentage> {
+    match why.peers.iter().any(|peer| peer.status == TrackerStatus::PINNING) {
+        true => client.fetch_percentages(why.cid).await.unwrap_or_default(),
+        false => Vec::new(),
+    }
 }
 
 /// The report of the `why` command about one CID, with the settings for displaying it.
 pub(crate) struct Report {
     pub(crate) why: Why,
+    pub(crate) progress: Vec<FetchPercentage>,
     /// The shell's display settings, or `None` for the defaults of ctl.
     pub(crate) view: Option<View>,
 }
@@ -51,7 +66,7 @@ impl Text for Report {
     fn text(&self, now: Time, out: &mut Lines) {
         let plain = || View { width: None, colour: false, absolute: false, names: Default::default(), now };
         let view = View { colour: false, ..self.view.clone().unwrap_or_else(plain) };
-        page(&self.why, &view).lines().for_each(|line| out.line(line));
+        page(&self.why, &self.progress, &view).lines().for_each(|line| out.line(line));
     }
 
     fn rows(&self, _: bool) -> Option<Rows> {
@@ -66,12 +81,12 @@ impl Serialize for Report {
 }
 
 /// Renders the report at the width of the terminal.
-pub(crate) fn page(why: &Why, view: &View) -> String {
-    lines(why, view, view.width.unwrap_or(PLAIN_WIDTH))
+pub(crate) fn page(why: &Why, progress: &[FetchPercentage], view: &View) -> String {
+    lines(why, progress, view, view.width.unwrap_or(PLAIN_WIDTH))
 }
 
 /// Renders the report, wrapped at `width` columns.
-pub(crate) fn lines(why: &Why, view: &View, width: usize) -> String {
+pub(crate) fn lines(why: &Why, progress: &[FetchPercentage], view: &View, width: usize) -> String {
     let mut names = HashMap::clone(&view.names);
     let named = why.peers.iter().filter(|peer| !peer.peername.is_empty());
     names.extend(named.map(|peer| (peer.peer, peer.peername.clone())));
@@ -120,6 +135,11 @@ pub(crate) fn lines(why: &Why, view: &View, width: usize) -> String {
         wrap(text, width.saturating_sub(LABEL_WIDTH), &" ".repeat(LABEL_WIDTH), &mut out);
         out.push('\n');
     };
+    for fetch in progress {
+        if let (Some(percent), Some(total)) = (fetch.percent, fetch.total_bytes) {
+            line("fetching", &format!("{} has {percent}% of {}", view.peer(&fetch.peer), format_size(total)));
+        }
+    }
     for peer in &why.peers {
         if let Some(retained) = &peer.retained {
             let waits_for = retained.describe(|other| view.peer(other));
@@ -129,7 +149,7 @@ pub(crate) fn lines(why: &Why, view: &View, width: usize) -> String {
     for (n, text) in chosen(why, view).iter().enumerate() {
         line(if n == 0 { "chosen" } else { "" }, text);
     }
-    for (n, text) in advice(why, view).iter().enumerate() {
+    for (n, text) in advice(why, progress, view).iter().enumerate() {
         line(if n == 0 { "next" } else { "" }, text);
     }
     out
@@ -287,7 +307,7 @@ fn value(metric: &Metric, is_chosen: &dyn Fn(&PeerId) -> bool, view: &View) -> S
 }
 
 /// Returns the suggested next steps. Peers that need the same remedy share one line.
-pub(crate) fn advice(why: &Why, view: &View) -> Vec<String> {
+pub(crate) fn advice(why: &Why, progress: &[FetchPercentage], view: &View) -> Vec<String> {
     let cid = if view.is_terminal() { "$_".to_owned() } else { why.cid.to_string() };
     let Some(pin) = &why.pin else {
         let leaving = why.peers.iter().find(|peer| {
@@ -307,7 +327,11 @@ pub(crate) fn advice(why: &Why, view: &View) -> Vec<String> {
     let has_replica = why.peers.iter().any(is_held);
     let mut found: Vec<(String, Vec<String>)> = Vec::new();
     for peer in why.peers.iter().filter(|peer| peer.allocated && !is_held(peer)) {
-        let text = remedy(peer, pin, &cid, has_replica, view);
+        let has_no_block = progress.iter().any(|fetch| fetch.peer == peer.peer && fetch.blocks == 0);
+        let text = match peer.status == TrackerStatus::PINNING && has_no_block {
+            true => no_block_remedy(has_replica).to_owned(),
+            false => remedy(peer, pin, &cid, has_replica, view),
+        };
         match found.iter_mut().find(|(known, _)| *known == text) {
             Some((_, names)) => names.push(name(peer, view)),
             None => found.push((text, vec![name(peer, view)])),
@@ -317,13 +341,24 @@ pub(crate) fn advice(why: &Why, view: &View) -> Vec<String> {
     let wanted = usize::try_from(pin.options.replication_factor_min).unwrap_or(0);
     if found.is_empty() && n_allocated < wanted {
         return vec![format!(
-            "{n_allocated} of {wanted} copies have a peer. To allocate more, run repin {cid} in the shell"
+            "{n_allocated} of {wanted} replicas have a peer. To allocate more, run repin {cid} in the shell"
         )];
     }
     if found.is_empty() {
         return vec!["no action is needed".to_owned()];
     }
     found.into_iter().map(|(text, names)| format!("{}: {text}", names.join(", "))).collect()
+}
+
+/// Explains a running attempt that has received nothing. `has_replica` says whether another peer holds the pin.
+const fn no_block_remedy(has_replica: bool) -> &'static str {
+    if has_replica {
+        "is being fetched, but no block has arrived yet, although another peer has a replica. If that lasts, run \
+         ipfs-cluster-service doctor there to check that the IPFS daemons are connected"
+    } else {
+        "is being fetched, but no block has arrived yet. If that lasts, no reachable IPFS node has the content. \
+         Start a peer that has it, or add the files again with add --no-pin"
+    }
 }
 
 /// Returns whether the peer's last ping is recent enough to show that the peer is alive.
@@ -337,7 +372,7 @@ fn remedy(peer: &WhyPeer, pin: &Pin, cid: &str, has_replica: bool, view: &View) 
     let mentions = |texts: &[&str]| texts.iter().any(|text| error.contains(text));
     let next = match peer.next_try {
         Some(at) if at.unix() > view.now.unix() => {
-            format!("the next try is in {}", span(at.unix().abs_diff(view.now.unix())))
+            format!("the next try is in {}", format_duration(at.unix().abs_diff(view.now.unix())))
         }
         _ => "the pin will be retried".to_owned(),
     };
@@ -358,7 +393,7 @@ fn remedy(peer: &WhyPeer, pin: &Pin, cid: &str, has_replica: bool, view: &View) 
             let alternative = if has_replica {
                 format!("run repin {cid} in the shell to allocate the pin to another peer")
             } else {
-                "add the content again with add --no-pin, because no reachable peer has a copy".to_owned()
+                "add the content again with add --no-pin, because no reachable peer has a replica".to_owned()
             };
             format!("the peer is offline{seen}. Start it, or {alternative}")
         }

@@ -5,21 +5,22 @@ use cluster_compat::types::{GlobalPinInfo, parse_peer_id};
 use futures::StreamExt as _;
 
 use crate::answer::{Answer, Cell, Rows, Sink as _};
+use crate::cli::ctl::peer_names::PeerResolver;
 use crate::render::view::Names;
 use crate::shell::error::{CommandError, CommandResult};
 use crate::shell::guard::pluralize;
 use crate::shell::host::Host;
 use crate::shell::pipe::Pipe;
-use crate::shell::resolve::peer;
 
 /// Runs the `diff` command.
 pub(crate) async fn run(host: &mut Host, args: &[&str], pipe: &mut Pipe) -> CommandResult {
     let names = pipe.view().names.clone();
     let client = host.client.clone();
     let contacted = host.track(client.id().await)?.id;
+    let mut peers = PeerResolver::new(&client);
     let (first, second) = match args {
-        [one, other] => (Some(peer(one, &names)?), peer(other, &names)?),
-        [other] => (contacted, peer(other, &names)?),
+        [one, other] => (Some(peers.find(one).await?), peers.find(other).await?),
+        [other] => (contacted, peers.find(other).await?),
         _ => return Err(CommandError::Usage("usage: diff PEER [PEER]".into())),
     };
     if first == Some(second) {

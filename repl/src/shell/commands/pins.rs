@@ -94,11 +94,8 @@ pub(crate) async fn pins(host: &mut Host, now: Time, words: &[Word], pipe: &mut 
         return print_scan(host, client.allocations("all"), pipe, &|_| true).await;
     }
     let filter = Filter::parse(query.condition).map_err(CommandError::Usage)?;
-    if let Some(peer) = filter.unknown_peer(&names) {
-        return Err(CommandError::Usage(format!(
-            "there is no peer {}; run peers to list the peers",
-            excerpt(&peer, 60)
-        )));
+    if let Some(error) = filter.peer_error(&names) {
+        return Err(CommandError::Usage(error));
     }
     if filter.needs_status() {
         return print_by_status(host, &client, &filter, &names, now, pipe).await;

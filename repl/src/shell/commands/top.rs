@@ -21,9 +21,9 @@ use ratatui::widgets::{Paragraph, Row, Table, TableState, Wrap};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
+use crate::cli::ctl::peer_names::ping_names;
 use crate::escape::clean;
 use crate::render::view::{Tone, relative, width};
-use crate::shell::cache::names;
 use crate::shell::error::{CommandError, CommandResult};
 use crate::shell::health;
 use crate::shell::screen::Screen;
@@ -70,7 +70,7 @@ impl PeerRow {
         match self {
             Self { is_online: false, .. } => ("offline", Tone::Bad),
             Self { is_daemon_down: true, .. } => ("IPFS down", Tone::Bad),
-            Self { is_drained: true, .. } => ("drained", Tone::Waiting),
+            Self { is_drained: true, .. } => ("draining", Tone::Waiting),
             _ => ("online", Tone::Good),
         }
     }
@@ -104,7 +104,7 @@ async fn sample(client: &RestClient) -> Result<Sample, cluster_compat::client::E
     let alerts = alerts.ok().flatten().unwrap_or_default();
     // The names of offline peers come from the alerts about their expired ping metrics.
     let offline = alerts.iter().map(|alert| &alert.metric).filter(|metric| metric.name == "ping");
-    let names = names(&pings.iter().chain(offline).cloned().collect::<Vec<_>>());
+    let names = ping_names(&pings.iter().chain(offline).cloned().collect::<Vec<_>>());
     let name = |peer: &PeerId| names.get(peer).cloned().unwrap_or_else(|| peer.to_string());
     let mut peers: BTreeMap<String, PeerRow> = BTreeMap::new();
     for ping in &pings {

@@ -50,7 +50,7 @@ impl Drop for AlternateScreen {
 }
 
 fn parse_duration(name: &str, text: &str) -> Result<Duration, CommandError> {
-    let span = cluster_compat::go::time::Duration::parse(text).map(|span| span.to_std()).map_err(|_| {
+    let span = cluster_compat::values::parse_duration(text).map(|span| span.to_std()).map_err(|_| {
         CommandError::Usage(format!(
             "watch: \"{}\" is not a duration; --{name} takes values such as 500ms, 2s or 1m",
             excerpt(text, 40)

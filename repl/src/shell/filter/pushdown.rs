@@ -5,7 +5,6 @@ use cluster_compat::types::{NameMatch, PinQuery};
 
 use super::{Comparison, Field, Filter, Node, Op, Value};
 use crate::render::view::Names;
-use crate::shell::resolve;
 
 impl Filter {
     /// Returns an index query whose result includes every match of the filter, or `None` if all pins must be read.
@@ -50,7 +49,7 @@ impl Filter {
         }
         let Some(peer) = self.tests().iter().find_map(|node| match node {
             Node::Comparison(Comparison { field: Field::Peer, op: Op::Is, value: Value::Text(text) }) => {
-                resolve::peer(text, names).ok()
+                cluster_compat::values::find_peer(text, names).ok()
             }
             _ => None,
         }) else {
