@@ -190,7 +190,8 @@ fn arguments(
     }
     let peers = || context.snapshot.names.values().map(String::as_str);
     match path {
-        ["add" | "source" | "backup"] => completions.files = true,
+        ["add" | "source" | "backup"] | ["pin", "import"] => completions.files = true,
+        ["publish"] => completions.files = !words.is_empty(),
         // These commands do not apply to the pins in the pinset.
         ["pin", "removed" | "restore" | "forget"] => {}
         ["status" | "recover" | "sync" | "why" | "find" | "repin"] | ["pin", _] => {
@@ -381,7 +382,7 @@ mod tests {
     fn completion_offers_every_matching_candidate() {
         for (line, expected) in [
             ("stat", "status"),
-            ("pin ", "pin add rm update ls edit move removed restore forget"),
+            ("pin ", "pin add rm update ls edit move removed restore forget import"),
             ("status; pee", "status; peers"),
             ("status --fil", "status --filter"),
             ("status --filter pin_", "status --filter pin_error pin_queued"),
@@ -419,7 +420,10 @@ mod tests {
         let app = crate::shell::catalog::app();
         assert_eq!(hint("why", &app).as_deref(), Some(" CID"));
         assert_eq!(hint("why ", &app).as_deref(), Some("CID"));
-        assert_eq!(hint("pin", &app).as_deref(), Some(" add|rm|update|ls|edit|move|removed|restore|forget"));
+        assert_eq!(
+            hint("pin", &app).as_deref(),
+            Some(" add|rm|update|ls|edit|move|removed|restore|forget|import")
+        );
         assert_eq!(hint("wh", &app), None);
         assert_eq!(hint("why x", &app), None);
     }

@@ -1,0 +1,198 @@
+//! The `pin import` command: pins everything that a pinning service, a Kubo daemon or a file lists.
+//!
+//! ```text
+//! file | service | kubo ──► Listing ──► submit (pinset) ──► arrival (replicas) ──► Report
+//! ```
+//!
+//! - The source is only read. An existing pin keeps its name, metadata, replication and expiry, so a run can be repeated.
+//! - The exit code is 0 only if the whole source was read and every pin has arrived.
+
+mod arrival;
+mod file;
+mod kubo;
+mod listing;
+mod progress;
+mod remote;
+mod service;
+mod submit;
+#[cfg(test)]
+mod tests;
+
+use cluster_compat::go::time::{Duration, Time};
+use cluster_compat::types::{PinOptions, parse_multiaddr};
+use serde::Serialize;
+
+use self::listing::{Listing, Missing};
+use self::progress::Progress;
+use self::remote::Remote;
+use super::format::{Lines, Text, put_line};
+use super::output::{Failure, Output};
+use super::request::Request;
+use super::{peer_names, tokens};
+use crate::cli::declare::command;
+use crate::cli::exit;
+use crate::cli::table::{Command, Flag};
+
+/// Exit code if pins did not arrive. `audit` uses the same code for missing replicas.
+const INCOMPLETE: u8 = 4;
+
+/// The environment variable with the token of the source.
+const TOKEN_VARIABLE: &str = "CLUSTER_SOURCE_TOKEN";
+
+/// Declares the `import` subcommand of `pin`.
+pub(super) fn pin_subcommands() -> Vec<Command> {
+    vec![command(
+        "import",
+        "<file|URL|multiaddress>",
+        "Pin everything from a pinning service, a Kubo daemon or a file",
+        "
+Pins what the source lists, waits for the content, and ends with the pins that did
+not arrive. It can be repeated: existing pins keep their names and options.
+
+A URL is the endpoint of a Pinning Service API. Its token is read from
+--source-token-file or CLUSTER_SOURCE_TOKEN. A multiaddress is Kubo's RPC API.
+A file has a CID and an optional name on each line, as plain text or CSV.
+The file - means standard input.
+
+The exit code is 4 if a pin did not arrive, or part of the source was unreadable.
+",
+        vec![
+            Flag::string("source-token-file", "`FILE` that holds the bearer token of the source", ""),
+            Flag::bool("kubo", "The URL is Kubo's RPC API, not a pinning service"),
+            Flag::int("replication, r", "Replication factor of new pins (overrides -rmax and -rmin)", 0),
+            Flag::int("replication-min, rmin", "Minimum replication factor of new pins", 0),
+            Flag::int("replication-max, rmax", "Maximum replication factor of new pins", 0),
+            Flag::string("allocations, allocs", "Comma-separated IDs or names of the preferred peers", ""),
+            Flag::bool("no-wait", "Add the pins, but do not wait for their content"),
+            Flag::duration(
+                "wait-timeout, wt",
+                "How long to wait for content. Default: forever",
+                Duration::ZERO,
+            ),
+            Flag::bool("dry-run", "List what the source has, and pin nothing"),
+        ],
+    )]
+}
+
+/// The result of an import.
+#[derive(Default, Serialize)]
+struct Report {
+    /// Number of distinct CIDs that the source lists.
+    listed: usize,
+    added: usize,
+    /// Number of CIDs that were in the pinset already.
+    existing: usize,
+    /// Number of pins that have their replicas, or `None` if the command did not wait.
+    arrived: Option<usize>,
+    not_arrived: Vec<Missing>,
+}
+
+impl Text for Report {
+    fn text(&self, now: Time, out: &mut Lines) {
+        let Self { listed, added, existing, .. } = self;
+        let arrived = self.arrived.map_or("not checked".to_owned(), |n| n.to_string());
+        put_line!(
+            out,
+            "Listed: {listed} | Added: {added} | Already in the pinset: {existing} | Arrived: {arrived}"
+        );
+        if !self.not_arrived.is_empty() {
+            out.line("Did not arrive:");
+        }
+        self.not_arrived.iter().for_each(|missing| missing.text(now, out));
+    }
+}
+
+/// Runs the `pin import` command.
+pub(super) async fn import(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
+    let flags = request.flags;
+    let (defaults, timeout) = (new_pin_options(request)?, flags.duration("wait-timeout"));
+    if timeout < Duration::ZERO || timeout > Duration::ZERO && flags.bool("no-wait") {
+        return Err(Failure::new(
+            "",
+            format!("--wait-timeout {timeout} must be positive, and excludes --no-wait"),
+        ));
+    }
+    if request.args.len() != 1 {
+        return Err(Failure::new("", "pin import takes one source: a file, a URL or a multiaddress"));
+    }
+    let mut progress = Progress::new(output);
+    let mut listing = Listing::default();
+    if let Err(cause) = read(request, &mut listing, &mut progress).await {
+        if listing.entries().is_empty() {
+            return Err(Failure::new("reading the source", cause));
+        }
+        listing.reject("the rest of the source", cause);
+    }
+    let (entries, not_arrived) = listing.into_parts();
+    let mut report = Report { listed: entries.len(), not_arrived, ..Report::default() };
+    if flags.bool("dry-run") {
+        drop(progress);
+        entries.iter().try_for_each(|entry| output.show(entry))?;
+        report.not_arrived.iter().try_for_each(|missing| output.show(missing))?;
+    } else {
+        let pending = submit::all(&request.client, &entries, &defaults, &mut report, &mut progress).await?;
+        if !flags.bool("no-wait") {
+            arrival::wait(&request.client, pending, timeout.to_std(), &mut report, &mut progress).await;
+        }
+        drop(progress);
+        output.show(&report)?;
+    }
+    match report.not_arrived.len() {
+        0 => Ok(()),
+        n => {
+            let cause =
+                format!("{n} of the entries failed; keep the source, and repeat the command to retry");
+            Err(Failure::Line(exit::Failure::new("importing pins", cause).with_code(INCOMPLETE)))
+        }
+    }
+}
+
+/// Returns the options that the flags give to every new pin.
+fn new_pin_options(request: &Request<'_>) -> Result<PinOptions, Failure> {
+    let flags = request.flags;
+    let user_allocations = peer_names::ids(flags.string("allocations"))?;
+    let mut options = PinOptions { user_allocations, ..PinOptions::default() };
+    let (min, max) = match flags.int("replication") {
+        0 => (flags.int("replication-min"), flags.int("replication-max")),
+        both => (both, both),
+    };
+    options.set_factors((min, max));
+    // The peer supplies a factor of 0, so only it can check such a pair.
+    if min != 0 && max != 0 {
+        options
+            .check_factors()
+            .map_err(|cause| Failure::new(&format!("using the factors {min} and {max}"), cause))?;
+    }
+    Ok(options)
+}
+
+/// Reads the source into `listing`. After an error, `listing` has what was read until then.
+async fn read(
+    request: &Request<'_>,
+    listing: &mut Listing,
+    progress: &mut Progress<'_, '_>,
+) -> Result<(), String> {
+    let (source, flags) = (request.arg(0), request.flags);
+    let token_file = flags.string("source-token-file");
+    let (url, is_kubo) = match parse_multiaddr(&source) {
+        Ok(_) if !source.starts_with("/ipfs/") => (kubo::url(&source)?, true),
+        _ if source.contains("://") => (source, flags.bool("kubo")),
+        _ if flags.bool("kubo") || !token_file.is_empty() => {
+            return Err(
+                "--kubo and --source-token-file need a source that begins with http:// or https://".into()
+            );
+        }
+        _ => return file::read(&request.args[0], listing, progress).await,
+    };
+    let token = match token_file {
+        "" => std::env::var(TOKEN_VARIABLE).unwrap_or_default().trim().to_owned(),
+        path => tokens::read_file(path)?,
+    };
+    let remote = Remote::new(&url, token)?;
+    progress.start("Listed", 0);
+    if is_kubo {
+        kubo::read(&remote, listing, progress).await
+    } else {
+        service::read(&remote, listing, progress).await
+    }
+}

@@ -1,0 +1,191 @@
+//! Reads all pins of a Pinning Service API.
+//!
+//! The API pages by creation time: the next page has the pins created `before` the oldest one of this page. That skips
+//! pins with the same time as the oldest, so each page's `count` is compared with what should be left, and after a
+//! mismatch that one time is listed separately. A Go cluster returns its pins in random order, but accepts any `limit`, so
+//! the last resort is one request for everything. Pins that are still unlisted then are an error.
+
+use std::collections::{BTreeMap, HashSet};
+use std::hash::{BuildHasher as _, RandomState};
+
+use cluster_compat::go::time::{Duration, Time};
+use cluster_compat::types::parse_cid;
+use reqwest::Method;
+use serde::Deserialize;
+use serde_json::Value;
+
+use super::listing::{Entry, Listing, origins};
+use super::progress::Progress;
+use super::remote::{Remote, RequestError};
+
+/// The page sizes to try: the largest of the specification first, and its default last.
+const LIMITS: [usize; 3] = [1000, 100, 10];
+
+/// Without a filter, a service lists only `pinned`.
+const ALL_STATUSES: &str = "queued,pinning,pinned,failed";
+
+#[derive(Deserialize)]
+struct Page {
+    /// Number of pins that match the request, on all pages.
+    count: usize,
+    results: Option<Vec<PinStatus>>,
+}
+
+#[derive(Deserialize)]
+struct PinStatus {
+    #[serde(default)]
+    requestid: Value,
+    created: Option<String>,
+    pin: Pin,
+    delegates: Option<Vec<String>>,
+}
+
+#[derive(Deserialize)]
+struct Pin {
+    cid: Option<String>,
+    name: Option<String>,
+    origins: Option<Vec<String>>,
+    meta: Option<BTreeMap<String, Value>>,
+}
+
+/// What paging needs to know about a page.
+struct Extent {
+    count: usize,
+    n_results: usize,
+    oldest: Option<Time>,
+    /// The precision of the page's times.
+    tick: Duration,
+}
+
+struct Pager<'a, 'b, 'c> {
+    remote: &'a Remote,
+    listing: &'a mut Listing,
+    progress: &'a mut Progress<'b, 'c>,
+    /// Hashes of the pin requests that were listed. Several requests can have the same CID.
+    seen: HashSet<u64>,
+    hasher: RandomState,
+    limit: usize,
+}
+
+/// Adds the service's pins to `listing`, whatever their status.
+pub(super) async fn read(
+    remote: &Remote,
+    listing: &mut Listing,
+    progress: &mut Progress<'_, '_>,
+) -> Result<(), String> {
+    let (seen, hasher) = (HashSet::new(), RandomState::new());
+    let mut pager = Pager { remote, listing, progress, seen, hasher, limit: LIMITS[0] };
+    let first = pager.first_page().await?;
+    let mut total = first.count;
+    pager.progress.start("Listed", total);
+    pager.later_pages(first).await?;
+    if pager.seen.len() < total {
+        // The count is read again, because pins may have been removed meanwhile.
+        total = total.min(pager.list_at_once(&[]).await?);
+    }
+    match pager.seen.len() {
+        n if n < total => Err(format!(
+            "the service counts {total} pins, but its pages have only {n}; export the list from the service, and \
+             import that file"
+        )),
+        _ => Ok(()),
+    }
+}
+
+impl Pager<'_, '_, '_> {
+    /// Fetches the first page, with the largest limit that the service accepts.
+    async fn first_page(&mut self) -> Result<Extent, String> {
+        let mut smaller = LIMITS.iter().skip(1);
+        loop {
+            match (self.fetch(ALL_STATUSES, self.limit, &[]).await, smaller.next()) {
+                (Err(error), Some(limit)) if error.is_refusal => self.limit = *limit,
+                (result, _) => return Ok(result?),
+            }
+        }
+    }
+
+    async fn later_pages(&mut self, mut page: Extent) -> Result<(), String> {
+        while let Some(oldest) = page.oldest {
+            let earlier = oldest.add(Duration(-page.tick.0));
+            let mut next = self.fetch(ALL_STATUSES, self.limit, &[("before", oldest)]).await?;
+            if next.count != page.count.saturating_sub(page.n_results) {
+                self.list_at_once(&[("after", earlier), ("before", oldest.add(page.tick))]).await?;
+            }
+            // In some services `before` includes the time itself.
+            if next.oldest >= Some(oldest) {
+                next = self.fetch(ALL_STATUSES, self.limit, &[("before", earlier)]).await?;
+            }
+            if next.oldest >= Some(oldest) {
+                break;
+            }
+            page = next;
+        }
+        Ok(())
+    }
+
+    /// Lists as many of the pins within `times` as the service returns without paging. Returns their count.
+    async fn list_at_once(&mut self, times: &[(&str, Time)]) -> Result<usize, String> {
+        let page = self.fetch(ALL_STATUSES, self.limit, times).await?;
+        if page.n_results >= page.count {
+            return Ok(page.count);
+        }
+        match self.fetch(ALL_STATUSES, page.count.saturating_add(self.limit), times).await {
+            Ok(all) if all.n_results >= all.count => return Ok(all.count),
+            Err(error) if !error.is_refusal => return Err(error.into()),
+            _ => {}
+        }
+        for status in ALL_STATUSES.split(',') {
+            self.fetch(status, self.limit, times).await?;
+        }
+        Ok(page.count)
+    }
+
+    /// Requests one page and adds its pins to the listing.
+    async fn fetch(
+        &mut self,
+        status: &str,
+        limit: usize,
+        times: &[(&str, Time)],
+    ) -> Result<Extent, RequestError> {
+        let mut url = self.remote.url("/pins", "");
+        let times = times.iter().map(|(name, time)| format!("&{name}={}", time.with_offset(0)));
+        url.set_query(Some(&format!("status={status}&limit={limit}{}", times.collect::<String>())));
+        let page: Page = self.remote.json(Method::GET, url, self.progress).await?;
+        let results = page.results.unwrap_or_default();
+        let created = results.iter().filter_map(|result| Time::parse_rfc3339(result.created.as_ref()?).ok());
+        let created: Vec<Time> = created.filter(|time| time.unix() > 0).collect();
+        let divides_all = |tick: &u32| created.iter().all(|time| time.subsec_nanos().is_multiple_of(*tick));
+        let tick = [1_000_000_000, 1_000_000].into_iter().find(divides_all).unwrap_or(1000);
+        let (n_results, oldest) = (results.len(), created.iter().min().copied());
+        for result in results {
+            self.add(result).map_err(|message| RequestError { is_refusal: false, message })?;
+        }
+        self.progress.set(self.seen.len());
+        Ok(Extent { count: page.count, n_results, oldest, tick: Duration(i64::from(tick)) })
+    }
+
+    fn add(&mut self, PinStatus { requestid, pin, delegates, .. }: PinStatus) -> Result<(), String> {
+        let text = pin.cid.unwrap_or_default();
+        if !self.seen.insert(self.hasher.hash_one((requestid.to_string(), &text))) {
+            return Ok(());
+        }
+        self.listing.check_space()?;
+        let name = pin.name.unwrap_or_default();
+        let cid = match parse_cid(&text) {
+            Ok(cid) => cid,
+            Err(cause) => {
+                self.listing.reject(&format!("{text:?} of request {requestid}"), cause);
+                return Ok(());
+            }
+        };
+        // The specification allows only strings, but some services have numbers.
+        let as_text = |(key, value)| match value {
+            Value::Null => None,
+            Value::String(text) => Some((key, text)),
+            other => Some((key, other.to_string())),
+        };
+        let metadata = pin.meta.into_iter().flatten().filter_map(as_text).collect();
+        let origins = origins(delegates.iter().chain(&pin.origins).flatten().map(String::as_str));
+        self.listing.add(Entry { cid, name, metadata, origins, ..Entry::default() })
+    }
+}

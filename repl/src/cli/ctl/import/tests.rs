@@ -1,0 +1,213 @@
+//! Runs `pin import` from scripted sources into an in-memory cluster.
+#![expect(clippy::disallowed_methods, reason = "the sources end with the runtime of their test")]
+
+use std::time::Instant;
+
+use cluster_compat::go::query::Query;
+use cluster_compat::go::time::Time;
+use cluster_compat::testing::cluster::{FakeCluster, PEER};
+use cluster_compat::types::{Cid, Pin, PinMode, PinOptions, parse_cid};
+use serde_json::{Value, json};
+use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
+
+use super::listing::Listing;
+use super::progress::Progress;
+use super::remote::Remote;
+use crate::cli::ctl::output::Output;
+use crate::cli::ctl::tests::{ctl, serve};
+
+fn cid(n: usize) -> Cid {
+    Cid::new_v1(0x55, multihash::Multihash::wrap(0, &n.to_be_bytes()).unwrap())
+}
+
+/// Serves HTTP. `respond` gets the query and the headers of a request, and returns the status line and the body.
+async fn source(mut respond: impl FnMut(&Query, &str) -> (&'static str, String) + Send + 'static) -> String {
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    tokio::spawn(async move {
+        loop {
+            let mut stream = BufReader::new(listener.accept().await.unwrap().0);
+            let mut head = String::new();
+            while stream.read_line(&mut head).await.unwrap() > 2 {}
+            let query = head.split(' ').nth(1).unwrap().split_once('?').unwrap_or_default().1;
+            let (status, body) = respond(&Query::parse(query), &head);
+            let response = format!(
+                "HTTP/1.1 {status}\r\nConnection: close\r\nContent-Length: {}\r\n\r\n{body}",
+                body.len()
+            );
+            stream.write_all(response.as_bytes()).await.unwrap();
+        }
+    });
+    url
+}
+
+/// How a pinning service pages.
+#[derive(Debug, Clone, Copy, PartialEq)]
+enum Paging {
+    /// As specified. A limit above this one is refused.
+    Strict(usize),
+    /// `before` includes its own time, and a limit above this one is lowered.
+    Inclusive(usize),
+    /// Unordered and inclusive, with any limit.
+    Go,
+}
+
+/// Lists a service with `n_pins` pins, of which `n_tied` at a time have the same creation time.
+async fn list(paging: Paging, n_pins: usize, n_tied: usize, tick_nanos: i64) -> (usize, Result<(), String>) {
+    let created =
+        move |n: usize| Time::from_unix_nanos(1_700_000_000_000_000_000 - (n / n_tied) as i64 * tick_nanos);
+    let status = |n: usize| ["pinned", "pinned", "queued", "failed"][n % 4];
+    let url = source(move |query, _| {
+        let time = |name| Time::parse_rfc3339(query.get(name)).ok();
+        let limit: usize = query.get("limit").parse().unwrap();
+        let (limit, is_inclusive) = match paging {
+            Paging::Strict(max) if limit > max => return ("400 Bad Request", String::new()),
+            Paging::Strict(_) => (limit, false),
+            Paging::Inclusive(max) => (limit.min(max), true),
+            Paging::Go => (limit, true),
+        };
+        let precedes = |a: Time, b: Time| a < b || is_inclusive && a == b;
+        let (before, after) = (time("before"), time("after"));
+        let mut found: Vec<usize> =
+            (0..n_pins).filter(|n| query.get("status").contains(status(*n))).collect();
+        found.retain(|n| {
+            before.is_none_or(|at| precedes(created(*n), at))
+                && after.is_none_or(|at| precedes(at, created(*n)))
+        });
+        if paging == Paging::Go {
+            found.sort_by_key(|n| n * 7919 % 2503);
+        }
+        let result = |n: &usize| json!({"requestid": n.to_string(), "created": created(*n).to_string(), "pin": {"cid": cid(*n).to_string()}});
+        let results: Vec<Value> = found.iter().take(limit).map(result).collect();
+        ("200 OK", json!({"count": found.len(), "results": results}).to_string())
+    });
+    let remote = Remote::new(&url.await, String::new()).unwrap();
+    let (mut listing, mut printed) = (Listing::default(), Vec::new());
+    let mut output = Output::new(false, &mut printed);
+    let result = super::service::read(&remote, &mut listing, &mut Progress::new(&mut output)).await;
+    (listing.entries().len(), result)
+}
+
+#[tokio::test]
+async fn paging_loses_no_pins_that_share_a_timestamp() {
+    const SECOND: i64 = 1_000_000_000;
+    for (paging, n_pins, n_tied, tick) in [
+        (Paging::Strict(1000), 2500, 700, SECOND),
+        (Paging::Strict(1000), 2500, 1500, SECOND),
+        (Paging::Strict(100), 450, 7, 1_000_000),
+        (Paging::Strict(100), 300, 1, 1),
+        (Paging::Inclusive(50), 330, 50, SECOND),
+        (Paging::Inclusive(50), 330, 9, 1000),
+        (Paging::Go, 2500, 90, SECOND),
+        (Paging::Go, 2500, 2500, SECOND),
+        (Paging::Strict(1000), 0, 1, SECOND),
+    ] {
+        assert_eq!(list(paging, n_pins, n_tied, tick).await, (n_pins, Ok(())), "{paging:?}, {n_tied} tied");
+    }
+}
+
+#[tokio::test]
+async fn pins_that_paging_cannot_reach_are_an_error() {
+    let (n_listed, result) = list(Paging::Strict(100), 320, 300, 1_000_000_000).await;
+    assert_eq!(n_listed, 270);
+    assert!(result.unwrap_err().starts_with("the service counts 320 pins, but its pages have only 270"));
+}
+
+#[tokio::test]
+async fn service_is_copied_after_its_rate_limit_and_the_token_stays_secret() {
+    let delegate = format!("/ip4/127.0.0.1/tcp/1/p2p/{PEER}");
+    let meta = json!({"app": "a&b", "size": 5, "pinned-for:mfs/x/1": "old", "pinned-review": "expiry"});
+    let pin = json!({"cid": cid(1).to_string(), "name": "my site", "meta": meta});
+    let result =
+        json!({"requestid": "1", "pin": pin, "delegates": [delegate, delegate, "/ip4/127.0.0.1/tcp/2"]});
+    let mut limited_at = None;
+    let url = source(move |_, head| match limited_at {
+        _ if !head.contains("Bearer right") => {
+            ("401 Unauthorized", head[head.find("Bearer").unwrap()..].to_owned())
+        }
+        None => {
+            limited_at = Some(Instant::now());
+            ("429 Too Many Requests\r\nRetry-After: 1", String::new())
+        }
+        Some(at) if at.elapsed().as_secs() < 1 => ("403 Forbidden", "too early".to_owned()),
+        Some(_) => ("200 OK", json!({"count": 1, "results": [result]}).to_string()),
+    })
+    .await;
+    let (mut listing, mut printed) = (Listing::default(), Vec::new());
+    let (mut output, remote) =
+        (Output::new(false, &mut printed), Remote::new(&url, "s3cret".into()).unwrap());
+    let refusal =
+        super::service::read(&remote, &mut listing, &mut Progress::new(&mut output)).await.unwrap_err();
+    assert!(refusal.contains("401 Unauthorized: Bearer ***") && !refusal.contains("s3cret"), "{refusal}");
+
+    let (cluster, token) = (FakeCluster::new(), tempfile::NamedTempFile::new().unwrap());
+    let (host, _guard) = serve(&cluster).await;
+    std::fs::write(&token, "right\r\n").unwrap();
+    let done =
+        ctl(&host, &["pin", "import", "--source-token-file", token.path().to_str().unwrap(), &url]).await;
+    assert_eq!(done, (0, "Listed: 1 | Added: 1 | Already in the pinset: 0 | Arrived: 1\n".to_owned()));
+    let options = cluster.pins().remove(0).options;
+    assert_eq!(options.name, "my site");
+    assert_eq!(json!(options.metadata), json!({"app": "a&b", "size": "5"}));
+    assert_eq!(options.origins, Some(vec![delegate.parse().unwrap()]));
+}
+
+#[tokio::test]
+async fn kubo_pins_keep_their_names_and_modes() {
+    let url = source(|query, _| {
+        let body = match query.get("type") {
+            "" => json!({"ID": PEER, "Addresses": null}),
+            kind => {
+                json!({"Keys": {cid(kind.len()).to_string(): {"Type": kind, "Name": format!("a {kind}")}}})
+            }
+        };
+        ("200 OK", body.to_string())
+    });
+    let address = url.await.replace("http://127.0.0.1:", "/ip4/127.0.0.1/tcp/");
+    let cluster = FakeCluster::new();
+    let (host, _guard) = serve(&cluster).await;
+    assert_eq!(ctl(&host, &["pin", "import", "--dry-run", &address]).await.1.lines().count(), 2);
+    assert!(cluster.pins().is_empty());
+    assert_eq!(ctl(&host, &["pin", "import", &address]).await.0, 0);
+    let pins: Vec<_> = cluster.pins().into_iter().map(|pin| (pin.options.name, pin.options.mode)).collect();
+    assert_eq!(pins, [("a direct".into(), PinMode::Direct), ("a recursive".into(), PinMode::Recursive)]);
+}
+
+#[tokio::test]
+async fn existing_pins_are_kept_and_failures_are_listed() {
+    let cluster = FakeCluster::new();
+    let named = |n, mode| {
+        let mut options = PinOptions { name: format!("old {n}"), mode, ..PinOptions::default() };
+        options.set_factors((-1, -1));
+        Pin::with_options(cid(n), options)
+    };
+    cluster.insert_pin(named(1, PinMode::Recursive));
+    cluster.insert_pin(named(2, PinMode::Direct));
+    let lost = parse_cid("QmZULkCELmmk5XNfCgTnCyFgAVxBRBXyDHGGMVoLFLiXEN").unwrap();
+    let row = json!({"peername": "alpha", "status": "pin_error", "error": "no provider"});
+    cluster.insert_info(
+        serde_json::from_value(json!({"cid": lost.to_string(), "peer_map": {PEER: row}})).unwrap(),
+    );
+    let (host, _guard) = serve(&cluster).await;
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, format!("{} new\n{} new\n{} new\n{lost} gone\ntypo\n", cid(1), cid(2), cid(3)))
+        .unwrap();
+    let expected = format!(
+        "Listed: 4 | Added: 2 | Already in the pinset: 2 | Arrived: 3\nDid not arrive:\n\
+         line 5 |  | \"typo\" is not a CID\n{lost} | gone | replicas: 0; alpha: no provider\n"
+    );
+    let line = ["pin", "import", "-r", "1", file.path().to_str().unwrap()];
+    assert_eq!(ctl(&host, &line).await, (4, expected));
+    for (n, name, factor) in [(1, "old 1", -1), (2, "old 2", -1), (3, "new", 1)] {
+        let options = cluster.pins().into_iter().find(|pin| pin.cid == cid(n)).unwrap().options;
+        assert_eq!(
+            (&*options.name, options.mode, options.factors()),
+            (name, PinMode::Recursive, (factor, factor))
+        );
+    }
+    let (_, again) = ctl(&host, &[&line[..], &["--no-wait"]].concat()).await;
+    assert!(
+        again.starts_with("Listed: 4 | Added: 0 | Already in the pinset: 4 | Arrived: not checked\n"),
+        "{again}"
+    );
+}
