@@ -353,7 +353,9 @@ async fn node_without_a_cluster_serves_its_own_pins() {
     assert_eq!((gateway.status(&root).await, gateway.status(&leaf).await), (404, 404));
     rpc.call("pin/add", &[("arg", &cid), ("recursive", "false")]).await;
     assert_eq!((gateway.status(&root).await, gateway.status(&leaf).await), (200, 404));
-    assert_eq!(gateway.status(&format!("/ipfs/{cid}")).await, 404, "a direct pin does not cover the leaves");
+    let (status, message) = gateway.get(&format!("/ipfs/{cid}")).await;
+    let message = String::from_utf8_lossy(&message);
+    assert!(status == 404 && message.contains("a direct pin covers only its own block"), "{message}");
     rpc.call("pin/add", &[("arg", &cid)]).await;
     eventually("the leaf is served", async || gateway.status(&leaf).await == 200).await.unwrap();
     assert_eq!(gateway.providers(&link).await, BTreeSet::from([node.peer().to_string()]));

@@ -14,6 +14,9 @@ use crate::Error;
 use crate::repo::inline;
 use crate::source::compute;
 
+/// The start of the message for a block outside the scope.
+const REFUSED: &str = "this gateway serves only its own pinned content";
+
 /// The content that one request may read.
 pub(crate) struct Scope {
     content: Content,
@@ -49,8 +52,15 @@ impl Scope {
         }
         match self.content.owner(cid, self.is_offline).await? {
             Ownership::Dag(_) | Ownership::Block(_) => Ok(()),
-            Ownership::Foreign | Ownership::Unknown => Err(Error::NotFound(cid)),
+            Ownership::Foreign | Ownership::Unknown => Err(Error::message(format!(
+                "{REFUSED}, and no pin covers the block {cid}: a direct pin covers only its own block"
+            ))),
         }
+    }
+
+    /// Returns whether an error is a failure of [`Self::check`].
+    pub(crate) fn is_refusal(error: &Error) -> bool {
+        matches!(error, Error::Message(message) if message.starts_with(REFUSED))
     }
 
     /// Remembers the links of a block that the request has read, because a trustless client asks for them next. This
