@@ -220,6 +220,7 @@ pub(super) async fn build(mut args: RunArgs) -> Result<RunningPeer, Error> {
     });
     cluster.set_tokens(tokens.map_err(Error::step("setting up API tokens"))?);
     cluster.set_admission(admission);
+    cluster.set_dag_reader(node::Reader::new(node.as_ref()));
     cluster.set_gateways(node.as_ref().map_or(&[], Node::gateways));
     if let Some(node) = &node {
         node.set_holders(Box::new(cluster.holders()));
@@ -229,6 +230,7 @@ pub(super) async fn build(mut args: RunArgs) -> Result<RunningPeer, Error> {
         let connectivity = node.connectivity();
         cluster.set_network_fault(move || connectivity.status().fault().to_owned());
     }
+    super::names::start(config, &cluster, node.as_ref());
     let mut addresses = Addresses::default();
     for listener in &rest_listeners {
         let has_tls = config.restapi.tls_paths(folder).is_some();

@@ -18,6 +18,7 @@ pub mod demo;
 mod embedded;
 pub mod lock;
 mod metrics;
+mod names;
 mod peerstore;
 
 pub mod notify;

@@ -16,6 +16,7 @@ use parking_lot::Mutex;
 
 use super::Error;
 use super::path::text::parse;
+use super::published::PublishedHosts;
 
 pub(super) const UNRESOLVED: &str = "could not resolve name";
 
@@ -44,6 +45,7 @@ pub(super) struct Resolution {
 #[derive(Clone)]
 pub(super) struct DnsLinks {
     configured: Arc<BTreeMap<String, String>>,
+    published: PublishedHosts,
     /// Cached lookup results by domain. The lock is never held across an await.
     cache: Arc<Mutex<HashMap<String, CacheEntry>>>,
 }
@@ -57,11 +59,30 @@ impl DnsLinks {
     /// Creates a resolver. `configured` maps domains to paths and takes precedence over DNS.
     pub(super) fn new(configured: &BTreeMap<String, String>) -> Self {
         let configured = configured.iter().map(|(domain, path)| (normalize(domain), path.clone()));
-        Self { configured: Arc::new(configured.collect()), cache: Arc::default() }
+        let configured = Arc::new(configured.collect());
+        Self { configured, published: PublishedHosts::default(), cache: Arc::default() }
+    }
+
+    /// Adds the hosts of published names, which take precedence over all other domains.
+    pub(super) fn with_published(self, published: PublishedHosts) -> Self {
+        Self { published, ..self }
+    }
+
+    pub(super) fn published(&self) -> &PublishedHosts {
+        &self.published
+    }
+
+    /// Returns whether a domain stands for a published name.
+    pub(super) fn is_published(&self, domain: &str) -> bool {
+        self.published.name_of(domain).is_some()
     }
 
     /// Resolves a domain to a content path.
     pub(super) async fn resolve(&self, domain: &str) -> Result<Resolution, Error> {
+        if let Some(name) = self.published.name_of(domain) {
+            let cid = self.published.current(name).await?;
+            return Ok(Resolution { path: format!("/ipfs/{cid}"), max_age: Duration::ZERO });
+        }
         let domain = normalize(domain);
         if let Some(path) = self.configured.get(&domain) {
             // A configured path may change at the next restart, so clients must not cache it.
@@ -83,7 +104,7 @@ impl DnsLinks {
     /// Returns whether a domain has a DNSLink, either configured or in DNS.
     pub(super) async fn has(&self, domain: &str) -> bool {
         let domain = normalize(domain);
-        if self.configured.contains_key(&domain) {
+        if self.configured.contains_key(&domain) || self.is_published(&domain) {
             return true;
         }
         if !may_be_public(&domain) {

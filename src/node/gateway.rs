@@ -13,6 +13,7 @@
 //! - With `no_fetch` or `Cache-Control: only-if-cached`, no other IPFS node is asked for a block or an IPNS record.
 //! - Content cannot act on behalf of another web origin: a website's redirect rules and error pages apply only on its
 //!   own subdomain or DNSLink domain.
+//! - A request resolves its name once, so its response comes from one version of a website.
 
 mod access;
 mod block;
@@ -94,7 +95,7 @@ struct Gateway {
 pub(super) fn handler(core: Arc<Core>) -> Handler {
     let hosts = Hosts::new(core.config.known_gateways(), !core.config.no_dnslink);
     let tunnels = Arc::new(Semaphore::new(tunnel::MAX_TUNNELS));
-    let access = Arc::new(Access::new(&core.config, &core.network));
+    let access = Arc::new(Access::new(&core.config, &core.network, core.names.links().published()));
     let router = routing::Router::new(Arc::clone(&core));
     make_handler(Arc::new(Gateway { core, access, hosts, tunnels, router }))
 }
@@ -136,6 +137,8 @@ struct ContentRequest<'a> {
     query: Query,
     headers: &'a HeaderMap,
     is_head: bool,
+    /// Whether the content path starts with the host of a published name.
+    is_published: bool,
     format: Option<Format>,
     car: car::Options,
 }
@@ -246,11 +249,27 @@ impl Gateway {
         }
         let is_head = head.method == Method::HEAD;
         let headers = &head.headers;
-        let request =
-            ContentRequest { text, path, url_path, origin, raw_query, query, headers, is_head, format, car };
+        let is_published =
+            matches!(&path, Path::Mutable { name, .. } if self.core.names.links().is_published(name));
+        let request = ContentRequest {
+            text,
+            path,
+            url_path,
+            origin,
+            raw_query,
+            query,
+            headers,
+            is_head,
+            is_published,
+            format,
+            car,
+        };
         let result = self.content(&request).await;
         let mut response = result.unwrap_or_else(|error| error.into_response(accepts_html(headers)));
         let response_headers = response.headers_mut();
+        if is_published {
+            headers::require_revalidation(response_headers);
+        }
         if let Some(location) = request.location() {
             response_headers.insert(CONTENT_LOCATION, location);
         }
@@ -452,8 +471,9 @@ async fn serve_unixfs(
         return block::raw(source, resolved, request).await;
     }
     let entry = unixfs::stat(source, resolved.cid).await?;
+    let mtime = entry.mtime.map(|(secs, _)| secs).filter(|_| !request.is_published);
     match &entry.kind {
-        EntryKind::File if ranges::is_unchanged(request.headers, entry.mtime.map(|(secs, _)| secs)) => {
+        EntryKind::File if ranges::is_unchanged(request.headers, mtime) => {
             Ok(not_modified(&headers::etag(&resolved.cid, None), resolved, request))
         }
         EntryKind::File => {

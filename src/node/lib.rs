@@ -23,7 +23,8 @@
 //! - Gateway: `gateway` serves files, blocks and CARs over read-only HTTP. `denylist` withholds content from it and
 //!   from Bitswap.
 //! - Cluster: `cluster` tells which blocks belong to the pinset, for the cluster-only gateway and `/routing/v1`.
-//! - Names: `names` manages keys and publishes and resolves `ipns` records. `dnslink` resolves domains.
+//! - Names: `names` manages keys and publishes and resolves `ipns` records. `dnslink` resolves domains, and
+//!   `published` the hosts of the cluster's published names.
 //!
 //! # Invariants
 //!
@@ -57,6 +58,8 @@ mod peering;
 mod pins;
 mod provide_strategy;
 mod providers;
+mod published;
+mod reader;
 mod repo;
 mod rpc;
 mod source;
@@ -70,6 +73,7 @@ mod unixfs;
 mod upkeep;
 mod walk;
 
+use std::collections::BTreeMap;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -100,6 +104,9 @@ pub use self::names::keystore;
 use self::names::{Names, Replicas};
 use self::peer_lists::PeerLists;
 use self::peering::Peering;
+pub use self::published::CurrentVersions;
+use self::published::PublishedHosts;
+pub use self::reader::Reader;
 use self::repo::blocks::Coverage;
 use self::repo::{Pin, PinKind, Repo, RepoArgs};
 use self::rpc::Access;
@@ -201,11 +208,17 @@ pub struct NodeOptions {
     pub blockstore: Blockstore,
     /// The `ipfs_connector.network` section.
     pub network: NodeNetwork,
+    /// `ipfs_connector.names.hosts`: the published name that each host stands for.
+    pub published_hosts: BTreeMap<String, String>,
 }
 
 impl From<&Config> for NodeOptions {
     fn from(config: &Config) -> Self {
-        Self { blockstore: config.blockstore.value.clone(), network: config.network.value.clone() }
+        Self {
+            blockstore: config.blockstore.value.clone(),
+            network: config.network.value.clone(),
+            published_hosts: config.names.hosts.clone(),
+        }
     }
 }
 
@@ -295,7 +308,7 @@ impl Node {
 
     /// Opens the repository, starts the swarm, and serves the RPC and the gateway.
     pub async fn start_with(args: NodeArgs, options: NodeOptions) -> Result<Self, Error> {
-        let NodeOptions { blockstore, network } = options;
+        let NodeOptions { blockstore, network, published_hosts } = options;
         let NodeArgs { mut config, folder: dir, keypair, is_alone } = args;
         let node_dir = config.path(&dir);
         cluster_compat::config::make_folder(&node_dir).map_err(Error::Start)?;
@@ -340,7 +353,7 @@ impl Node {
         let searcher = Searcher::new(swarm.clone(), &effective, secret.is_some()).map_err(Error::Start)?;
         let fetcher =
             Fetcher::start(swarm.clone(), searcher, Arc::new(move |blocks| to_repo.put(blocks)), &tasks);
-        let links = DnsLinks::new(&config.dnslinks);
+        let links = DnsLinks::new(&config.dnslinks).with_published(PublishedHosts::new(&published_hosts));
         let cluster = Cluster::new(swarm.clone(), is_alone);
         let content = Content::new(cluster.clone(), repo.clone());
         let replicas = Replicas::new(cluster.clone(), network.cluster_only_gateway || network.routing_api);
@@ -443,6 +456,11 @@ impl Node {
         }
         self.core.swarm.set_members(view.trusted_nodes());
         self.core.cluster.set_view(view);
+    }
+
+    /// Gives the node access to the versions of published names. Only the first call has an effect.
+    pub fn set_versions(&self, versions: impl CurrentVersions + 'static) {
+        self.core.names.links().published().set_versions(Box::new(versions));
     }
 
     /// Returns the number of stored blocks and their total size in bytes.

@@ -30,6 +30,7 @@ use self::lookup::Lookup;
 pub(super) use self::replicas::Replicas;
 use super::dnslink::{DnsLinks, Resolution, UNRESOLVED};
 use super::ipns::{self, Record, SignedRecord};
+use super::published::is_unknown_version;
 use super::repo::Repo;
 use super::swarm::Swarm;
 use super::{Error, blocking, path};
@@ -314,17 +315,23 @@ impl Names {
         Ok(bytes)
     }
 
-    /// Stores a record in the repository and in the cache.
+    /// Stores a record in the repository and in the cache, unless a valid one with a higher sequence number is stored.
     async fn store_record(
         &self,
         name: PeerId,
         signed: SignedRecord,
         lifetime: Duration,
     ) -> Result<(), Error> {
-        let (repo, cache) = (self.repo.clone(), self.cache.clone());
+        let Self { repo, cache, replicas, .. } = self.clone();
         // Both happen in the blocking task, which completes even if the request is dropped.
         blocking(move || {
-            repo.set_name_record(&name.to_bytes(), signed.bytes.clone(), lifetime)?;
+            // A republication must not overwrite a record that was published since it read the old one.
+            let (_writing, row) = (replicas.writing.lock(), name.to_bytes());
+            let stored = repo.name_record(&row)?.map(|bytes| ipns::verify(&name, &bytes, SystemTime::now()));
+            if stored.and_then(Result::ok).is_some_and(|stored| stored.sequence > signed.record.sequence) {
+                return Ok(());
+            }
+            repo.set_name_record(&row, signed.bytes.clone(), lifetime)?;
             cache.insert(name, signed);
             Ok(())
         })
@@ -361,6 +368,7 @@ impl Names {
                     self.links.forget(name);
                 }
                 self.links.resolve(name).await.map_err(|cause| match cause {
+                    cause if is_unknown_version(&cause) => cause,
                     Error::Message(message) if self.is_within_cluster => Error::NoPath(message),
                     cause => cause,
                 })

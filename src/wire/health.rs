@@ -6,7 +6,7 @@ use super::Error;
 use super::msgpack::{Reader, Writer};
 use super::replicas::{number_of, read_cids, read_replica, write_cids};
 
-const KEYS: [&str; 15] = ["m", "n", "b", "d", "u", "t", "x", "f", "e", "p", "c", "g", "s", "k", "w"];
+const KEYS: [&str; 16] = ["i", "m", "n", "b", "d", "u", "t", "x", "f", "e", "p", "c", "g", "s", "k", "w"];
 
 /// Maximum number of failing operations in a report.
 pub const MAX_LISTED: usize = 1000;
@@ -53,6 +53,8 @@ pub struct Report {
     /// Why the embedded IPFS node is cut off from the IPFS network, as complete sentences with a remedy. Empty if it is
     /// connected, is private on purpose, or does not exist.
     pub network_fault: String,
+    /// The published names whose IPNS records the peer cannot publish, each with the reason. Empty if there are none.
+    pub ipns_fault: String,
 }
 
 /// Damage and faults in the block store of an embedded IPFS node.
@@ -92,6 +94,7 @@ pub fn encode(report: &Report) -> Vec<u8> {
         record.bool("s", report.is_database_full);
         record.text("m", &report.mfs_gaps);
         record.text("w", &report.network_fault);
+        record.text("i", &report.ipns_fault);
         if report.store != StoreReport::default() {
             write_store(record.field("k"), &report.store);
         }
@@ -130,6 +133,7 @@ pub fn decode(data: &[u8]) -> Result<Report, Error> {
             "g" => report.gap = read_text(r)?,
             "s" => report.is_database_full = r.bool()?,
             "m" => report.mfs_gaps = read_text(r)?,
+            "i" => report.ipns_fault = r.text()?.chars().take(MAX_FAULT_CHARS).collect(),
             "k" => report.store = read_store(r)?,
             "w" => report.network_fault = r.text()?.chars().take(MAX_FAULT_CHARS).collect(),
             _ => r.skip()?,
@@ -227,6 +231,7 @@ mod tests {
             gap: String::new(),
             is_database_full: true,
             mfs_gaps: "/a".into(),
+            ipns_fault: "docs: no key".into(),
             network_fault: "No bootstrap node responds.".into(),
             store: StoreReport {
                 n_corrupt_blocks: 1,

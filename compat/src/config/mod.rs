@@ -38,6 +38,7 @@ mod ipfs;
 pub(crate) mod json;
 mod limits;
 mod monitor;
+mod names;
 mod network;
 mod observe;
 pub mod peerstore;
@@ -79,6 +80,7 @@ pub use self::ipfs::{ApiAuth, IpfsHttp};
 use self::json::{Json, Writer};
 pub use self::limits::{Limits, TokenLimits};
 pub use self::monitor::Pubsubmon;
+pub use self::names::Names;
 pub use self::network::NodeNetwork;
 pub use self::observe::{Metrics, Tracing};
 pub use self::provide::ProvideStrategy;
@@ -193,6 +195,8 @@ pub struct Config {
     pub blockstore: Section<Blockstore>,
     /// Settings of the embedded IPFS node's role in the IPFS network (`ipfs_connector.network`).
     pub network: Section<NodeNetwork>,
+    /// The host names and IPNS keys of published names (`ipfs_connector.names`).
+    pub names: Section<Names>,
     /// Settings of the client for an external IPFS daemon (`ipfs_connector.ipfshttp`).
     pub ipfshttp: Section<IpfsHttp>,
     /// Settings of the pin tracker (`pin_tracker.stateless`).
@@ -302,6 +306,7 @@ impl Config {
         }
         config.validate()?;
         config.apply_env(env, false)?;
+        config.names.check_against(&config.embedded).map_err(Error::Value)?;
         if !config.balanced.present {
             config.balanced.value = Balanced::when_absent();
         }
@@ -326,6 +331,7 @@ impl Config {
         config.embedded.present = false;
         config.blockstore.present = false;
         config.network.present = false;
+        config.names.present = false;
         config.verify.present = false;
         config.undo.present = false;
         config.limits.present = false;
@@ -481,6 +487,7 @@ impl Config {
             embedded: Section::default(),
             blockstore: Section::default(),
             network: Section::default(),
+            names: Section::default(),
             ipfshttp: Section::default(),
             stateless: Section::default(),
             verify: Section::default(),
@@ -525,6 +532,7 @@ impl Config {
             (2, &mut self.blockstore),
             (2, &mut self.embedded),
             (2, &mut self.ipfshttp),
+            (2, &mut self.names),
             (2, &mut self.network),
             (4, &mut self.stateless),
             (4, &mut self.undo),

@@ -60,7 +60,7 @@ section! {
         /// Origins of the web pages that may read the gateway's responses, or `none`. Default empty, which allows all.
         pub gateway_allowed_origins: Vec<String> = Vec::new() => "GatewayAllowedOrigins" IfPresent unless_default;
         /// Host names that requests to the gateway may use, besides IP addresses, `localhost` and the hosts of
-        /// `public_gateways` and `dnslinks`. Default empty, which allows every name.
+        /// `public_gateways`, `dnslinks` and `names.hosts`. Default empty, which allows every name.
         pub gateway_allowed_hosts: Vec<String> = Vec::new() => "GatewayAllowedHosts" IfPresent unless_default;
     }
 }
@@ -99,6 +99,10 @@ fn is_range(addr: &Multiaddr) -> bool {
 impl Component for NodeNetwork {
     fn key(&self) -> &'static str {
         "network"
+    }
+
+    fn mismatch(&self, text: String) -> String {
+        format!("ipfs_connector.network: {text}")
     }
 
     fn validate(&self) -> Result<(), String> {
@@ -140,6 +144,7 @@ mod tests {
             (r#"{"address_filters": ["/ip4/10.0.0.0/ipcidr/33"]}"#, "ipcidr/33\" is neither"),
             (r#"{"ssl_key_file": "key.pem"}"#, "must be set together"),
             (r#"{"denylists": [""]}"#, "an empty path"),
+            (r#"{"routing_api": "yes"}"#, "ipfs_connector.network: json: cannot unmarshal string"),
             (
                 r#"{"gateway_allowed_hosts": ["http://a"]}"#,
                 "network.gateway_allowed_hosts: \"http://a\" is not",

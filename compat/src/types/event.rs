@@ -170,7 +170,7 @@ pub struct Event {
     pub token: String,
 }
 
-fn write_cid<S: Serializer>(cid: &Option<Cid>, serializer: S) -> Result<S::Ok, S::Error> {
+pub(super) fn write_cid<S: Serializer>(cid: &Option<Cid>, serializer: S) -> Result<S::Ok, S::Error> {
     CidJson(cid.as_ref()).serialize(serializer)
 }
 

@@ -20,6 +20,7 @@ use http::header::{ACCESS_CONTROL_ALLOW_ORIGIN, CONTENT_SECURITY_POLICY, HeaderV
 
 use super::host::Hosts;
 use super::response::text_response;
+use crate::published::PublishedHosts;
 
 /// A response extension for content that is part of its own URL, and is served in the gateway's shared origin.
 #[derive(Debug, Clone, Copy)]
@@ -35,12 +36,12 @@ pub(super) struct Access {
 }
 
 impl Access {
-    pub(super) fn new(config: &Embedded, network: &NodeNetwork) -> Self {
+    pub(super) fn new(config: &Embedded, network: &NodeNetwork, published: &PublishedHosts) -> Self {
         let mut hosts = network.gateway_allowed_hosts.clone();
         if !hosts.is_empty() {
             // Nobody can register a name below `localhost`.
             hosts.push("*.localhost".to_owned());
-            hosts.extend(config.dnslinks.keys().cloned());
+            hosts.extend(config.dnslinks.keys().chain(published.hosts()).cloned());
         }
         let allowed_origins = network.gateway_allowed_origins.clone();
         Self {

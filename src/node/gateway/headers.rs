@@ -5,7 +5,7 @@ use std::time::Duration;
 use cluster_compat::byte_text;
 use cluster_compat::go::query::{Query, escape_path, path_escape, path_escape_raw};
 use cluster_compat::types::Cid;
-use http::HeaderValue;
+use http::header::{CACHE_CONTROL, HeaderMap, HeaderValue, LAST_MODIFIED};
 
 use super::format::Format;
 
@@ -30,6 +30,15 @@ pub(super) fn cache_control(max_age: Option<Duration>, stale: Option<Duration>) 
     let secs = max_age.map(|max_age| max_age.as_secs()).filter(|secs| *secs > 0)?;
     let stale = stale.map(|stale| format!(", stale-while-revalidate={}", stale.as_secs()));
     HeaderValue::try_from(format!("public, max-age={secs}{}", stale.unwrap_or_default())).ok()
+}
+
+/// Makes caches revalidate a response by its `ETag` before each use. Browsers would otherwise keep a redirect for ever.
+/// `Last-Modified` is removed, because a rollback makes it go backwards.
+pub(super) fn require_revalidation(headers: &mut HeaderMap) {
+    headers.remove(LAST_MODIFIED);
+    if headers.get(CACHE_CONTROL).is_none_or(|policy| policy != "no-store") {
+        headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-cache"));
+    }
 }
 
 /// Whether a browser displays a file or downloads it.

@@ -88,6 +88,9 @@ impl Hosts {
             origin: Origin::Website(host.to_owned()),
             allows_deserialized,
         };
+        if links.is_published(without_port(&host)) {
+            return Ok(website(&host, true));
+        }
         if let Some(gateway) = self.find(&host) {
             let allows_deserialized = gateway.deserialized_responses;
             if !serves(gateway, path) {

@@ -17,7 +17,9 @@ use tracing::debug;
 
 use super::pages;
 use crate::Error;
+use crate::cluster::Scope;
 use crate::denylist::is_denial;
+use crate::published::is_unknown_version;
 
 /// Timeout for the start of a response, and then for each further chunk. Go: Kubo `Gateway.RetrievalTimeout`.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(30);
@@ -74,14 +76,17 @@ impl GatewayError {
 
 impl From<&Error> for GatewayError {
     fn from(cause: &Error) -> Self {
+        let is_missing = matches!(cause, Error::NotFound(_)) || Scope::is_refusal(cause);
         let status = match cause {
             Error::BadPath(_) => StatusCode::BAD_REQUEST,
-            Error::NoPath(_) | Error::NotFound(_) => StatusCode::NOT_FOUND,
+            Error::NoPath(_) => StatusCode::NOT_FOUND,
+            _ if is_missing => StatusCode::NOT_FOUND,
             _ if is_denial(cause) => StatusCode::GONE,
             Error::Stopped => StatusCode::SERVICE_UNAVAILABLE,
+            _ if is_unknown_version(cause) => StatusCode::SERVICE_UNAVAILABLE,
             _ => StatusCode::INTERNAL_SERVER_ERROR,
         };
-        Self { is_missing: matches!(cause, Error::NotFound(_)), ..Self::new(status, cause.to_string()) }
+        Self { is_missing, ..Self::new(status, cause.to_string()) }
     }
 }
 

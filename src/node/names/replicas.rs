@@ -35,7 +35,7 @@ pub(crate) struct Replicas {
     is_enabled: bool,
     guests: Arc<Mutex<Guests>>,
     /// Makes comparing and replacing a record atomic. It is held only on blocking threads.
-    writing: Arc<Mutex<()>>,
+    pub(super) writing: Arc<Mutex<()>>,
     revalidations: Arc<Semaphore>,
 }
 

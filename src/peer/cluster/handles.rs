@@ -15,6 +15,7 @@ use tracker::Tracker;
 
 use super::DaemonSeen;
 use super::feed::Feed;
+use super::ipfs::ipns::IpnsPublisher;
 use super::transfers::Transfers;
 use super::writes::pending::PendingWrites;
 use crate::pinset_sync::PinsetSync;
@@ -30,6 +31,7 @@ pub(crate) struct Handles {
     pub(super) network: SharedNetwork,
     pub(super) rpc: rpc::Client,
     pub(super) ipfs: kubo::Client,
+    pub(super) ipns: Arc<IpnsPublisher>,
     pub(super) tracker: Tracker,
     pub(super) monitor: Monitor,
     pub(super) placement: Placement,

@@ -291,6 +291,10 @@ fn member_problems(member: &Member, pins: Option<u64>) -> Vec<HealthProblem> {
         let cut_off = problem(ProblemKind::Other, Severity::Info, message, "");
         problems.push(HealthProblem { command: "ipfs-cluster-service doctor".to_owned(), ..cut_off });
     }
+    if let Some(fault) = member.report().map(|report| &report.ipns_fault).filter(|text| !text.is_empty()) {
+        let message = format!("{name} cannot publish the IPNS record of {}.", fault.trim_end_matches('.'));
+        problems.push(problem(ProblemKind::Other, Severity::Warning, message, "names ls"));
+    }
     if let (Some(used), Some(total)) = member.disk()
         && total.saturating_sub(used) <= total / NEARLY_FULL_DIVISOR
     {

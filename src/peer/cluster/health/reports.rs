@@ -25,6 +25,7 @@ use wire::replicas::{Position, encode_position};
 use super::census::Allocation;
 use super::{COLD_WAIT, WARM_WAIT};
 use crate::cluster::handles::Handles;
+use crate::cluster::ipfs::ipns::IpnsPublisher;
 use crate::cluster::ipfs::mfs::MfsReplicator;
 use crate::cluster::membership::members::MemberClient;
 use crate::pinset_sync::PinsetSync;
@@ -96,6 +97,7 @@ pub(super) struct Reports {
     tracker: Tracker,
     members: Arc<MemberClient>,
     mfs: Arc<MfsReplicator>,
+    ipns: Arc<IpnsPublisher>,
     /// Unset if the peer has no embedded IPFS node.
     pub(super) store: OnceLock<StoreReporter>,
     /// Unset if the peer has no embedded IPFS node.
@@ -127,6 +129,7 @@ impl Reports {
             tracker: handles.tracker.clone(),
             members: Arc::clone(members),
             mfs: Arc::clone(mfs),
+            ipns: Arc::clone(&handles.ipns),
             store: OnceLock::new(),
             network_fault: OnceLock::new(),
             tasks: handles.tasks.clone(),
@@ -176,6 +179,7 @@ impl Reports {
         report.store = self.store.get().map(|report| report()).unwrap_or_default();
         report.network_fault = self.network_fault.get().map(|fault| fault()).unwrap_or_default();
         report.mfs_gaps = self.mfs.gaps();
+        report.ipns_fault = self.ipns.fault();
         report.is_database_full = matches!(is_full.await, Ok(Ok(true)));
         let mut failing = self.tracker.failing_after(FailureCursor::default(), MAX_LISTED);
         let n_unlisted = match failing.len() {

@@ -1,8 +1,11 @@
-//! The members' IPFS daemons: their connections, repositories, temporary pins and MFS.
+//! The members' IPFS daemons: their connections, repositories, temporary pins, MFS and IPNS records.
 
+pub(super) mod content;
 pub(super) mod daemon_connector;
 pub(super) mod daemons;
 pub(super) mod gc_windows;
+mod holders;
+pub(super) mod ipns;
 pub(super) mod mfs;
 pub(super) mod orphans;
 pub(super) mod repos;

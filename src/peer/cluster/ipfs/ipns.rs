@@ -1,0 +1,175 @@
+//! Keeps IPNS records pointing at the current versions of published names.
+//!
+//! The peer only calls `key/list` and `name/publish`, so the keys stay in its daemon's keystore. The daemon renews the
+//! records.
+//!
+//! A record's sequence number is the stamp of its version. Members that hold the same key therefore agree on the order
+//! of their records, and a daemon that has lost its last record does not start again at zero. If the daemon knows a
+//! record with at least that number, it chooses the next one itself.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use base::task::Tasks;
+use cluster_compat::config;
+use cluster_compat::go::query::escape;
+use cluster_compat::types::{Cid, IpnsStatus, NameVersion, PublishedName};
+use parking_lot::Mutex;
+use serde::Deserialize;
+use serde::de::IgnoredAny;
+use tokio::sync::watch;
+use tracing::{info, warn};
+
+/// Pause after the first failure. It doubles with each further one, and a success resets it.
+const FIRST_RETRY_PAUSE: Duration = Duration::from_secs(1);
+const MAX_RETRY_PAUSE: Duration = Duration::from_secs(60);
+/// Interval at which an unchanged version is published again, in case the daemon's key or record was replaced.
+const REFRESH_EVERY: Duration = Duration::from_secs(3600);
+
+/// The current version of each name, or `None` while the peer does not know the pinset.
+type Versions = Option<Arc<BTreeMap<String, NameVersion>>>;
+
+/// What a record should say.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Target {
+    cid: Cid,
+    sequence: u64,
+}
+
+impl Target {
+    fn of(versions: &Versions, name: &str) -> Option<Self> {
+        versions.as_ref()?.get(name).map(|version| Self { cid: version.cid, sequence: version.stamp })
+    }
+}
+
+/// The response of `key/list`.
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Keys {
+    keys: Vec<Key>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Key {
+    name: String,
+    id: String,
+}
+
+/// Publishes the IPNS records of the names in `ipfs_connector.names.ipns_keys`, with one task for each.
+pub(crate) struct IpnsPublisher {
+    ipfs: kubo::Client,
+    tasks: Tasks,
+    /// The status of each configured name. The lock is never held across an await.
+    statuses: Mutex<BTreeMap<String, IpnsStatus>>,
+}
+
+impl IpnsPublisher {
+    pub(crate) fn new(ipfs: &kubo::Client, tasks: &Tasks) -> Arc<Self> {
+        Arc::new(Self { ipfs: ipfs.clone(), tasks: tasks.clone(), statuses: Mutex::default() })
+    }
+
+    pub(crate) fn start(self: &Arc<Self>, config: &config::Names, versions: &watch::Receiver<Versions>) {
+        for (name, key) in &config.ipns_keys {
+            self.update(name, |status| status.key.clone_from(key));
+            let follow = Arc::clone(self).follow(name.clone(), key.clone(), config.clone(), versions.clone());
+            self.tasks.spawn_until_stopped("ipns record", follow);
+        }
+    }
+
+    /// Adds the status of a name's record, if this peer publishes one.
+    pub(crate) fn annotate(&self, mut name: PublishedName) -> PublishedName {
+        name.ipns = self.statuses.lock().get(&name.name).cloned();
+        name
+    }
+
+    /// Describes the records that cannot be published, for the health summary. Empty if there are none.
+    pub(crate) fn fault(&self) -> String {
+        let statuses = self.statuses.lock();
+        let failed = statuses.iter().filter(|(_, status)| !status.error.is_empty());
+        failed.map(|(name, status)| format!("{name}: {}", status.error)).collect::<Vec<_>>().join("; ")
+    }
+
+    fn update<T>(&self, name: &str, change: impl FnOnce(&mut IpnsStatus) -> T) -> T {
+        change(self.statuses.lock().entry(name.to_owned()).or_default())
+    }
+
+    /// Publishes a name's record now, after each change of its version, and after each failure.
+    async fn follow(
+        self: Arc<Self>,
+        name: String,
+        key: String,
+        config: config::Names,
+        mut versions: watch::Receiver<Versions>,
+    ) {
+        let mut backoff = FIRST_RETRY_PAUSE;
+        loop {
+            let target = Target::of(&versions.borrow_and_update(), &name);
+            let error = self.publish(&name, &key, &config, target).await.err().unwrap_or_default();
+            let previous = self.update(&name, |status| std::mem::replace(&mut status.error, error.clone()));
+            let pause = if error.is_empty() {
+                backoff = FIRST_RETRY_PAUSE;
+                REFRESH_EVERY
+            } else {
+                if error != previous {
+                    warn!(target: "cluster", "cannot publish the IPNS record of {name}, and will retry: {error}");
+                }
+                let next = (backoff * 2).min(MAX_RETRY_PAUSE);
+                std::mem::replace(&mut backoff, next)
+            };
+            let changed = async { versions.wait_for(|now| Target::of(now, &name) != target).await.is_ok() };
+            if tokio::time::timeout(pause, changed).await == Ok(false) {
+                return;
+            }
+        }
+    }
+
+    /// Looks up the key, and publishes the record if the name has a current version.
+    async fn publish(
+        &self,
+        name: &str,
+        key: &str,
+        config: &config::Names,
+        target: Option<Target>,
+    ) -> Result<(), String> {
+        let Keys { keys } = self.ipfs.call("key/list?l=true").await.map_err(describe)?;
+        let Some(Key { id, .. }) = keys.into_iter().find(|listed| listed.name == key) else {
+            return Err(format!(
+                "the IPFS daemon has no key {key:?}; create it with \"ipfs key gen\", or import it"
+            ));
+        };
+        if self.update(name, |status| std::mem::replace(&mut status.name, id.clone())) != id {
+            info!(target: "cluster", "the IPNS name of {name} is /ipns/{id}");
+        }
+        let Some(Target { cid, sequence }) = target else { return Ok(()) };
+        // The content may be on other members only, so it is not resolved. A daemon without DHT peers stores the record,
+        // and announces it later.
+        let command = format!(
+            "name/publish?arg={}&key={}&ttl={}&resolve=false&allow-offline=true",
+            escape(&format!("/ipfs/{cid}")),
+            escape(key),
+            escape(&config.ipns_ttl.to_string()),
+        );
+        let published = match self.ipfs.call::<IgnoredAny>(&format!("{command}&sequence={sequence}")).await {
+            Err(kubo::Error::Daemon { message, .. }) if message.contains("sequence") => {
+                self.ipfs.call(&command).await
+            }
+            published => published,
+        };
+        published.map_err(describe)?;
+        if self.update(name, |status| status.cid.replace(cid)) != Some(cid) {
+            info!(target: "cluster", "/ipns/{id} of {name} points to {cid}");
+        }
+        Ok(())
+    }
+}
+
+/// Returns the message of a failed call without the long request path.
+fn describe(error: kubo::Error) -> String {
+    match error {
+        kubo::Error::Daemon { message, .. } => format!("the IPFS daemon says: {message}"),
+        kubo::Error::Unreachable { cause, .. } => format!("the IPFS daemon does not respond: {cause}"),
+        error => error.to_string(),
+    }
+}
