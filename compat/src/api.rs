@@ -5,6 +5,8 @@
 //! cluster of the tests. Long results are streams ([`Items`]), which yield errors as items.
 
 mod error;
+mod file_info;
+mod names;
 mod proxied;
 
 use std::sync::Arc;
@@ -15,15 +17,17 @@ use futures::future::{self, BoxFuture};
 use futures::stream::{self, BoxStream, StreamExt};
 
 pub use self::error::{
-    Error, ErrorKind, NO_DESTINATION, NO_LEADER, NOT_APPLIED, PARTLY_APPLIED, PIN_NOT_FOUND, PREFERS_REASONS,
+    CONTENT_DENIED, Error, ErrorKind, NO_DESTINATION, NO_LEADER, NOT_APPLIED, PARTLY_APPLIED, PIN_NOT_FOUND, PREFERS_REASONS,
     split_reason, with_reason,
 };
+pub use self::file_info::FileInfoApi;
+pub use self::names::{NameApi, Publication};
 pub use self::proxied::{
     DaemonResponse, FetchLimits, FetchProgress, LocalBlocks, MfsWrite, PinRequest, Requester,
 };
 use crate::go::time::Duration;
 use crate::types::{
-    About, Activity, AddParams, AddedOutput, Alert, AuditRow, Bandwidths, Cid, ConnectGraph, CreatedToken,
+    ContentEntry, ContentFormat, ContentPath, About, Activity, AddParams, AddedOutput, Alert, AuditRow, Bandwidths, Cid, ConnectGraph, CreatedToken,
     Drain, EventBatch, Fetching, FileMetadata, GlobalPinInfo, GlobalRepoGc, HealthSummary, Id, ImportEvent,
     ImportOptions, IpfsRepoStat, ListedToken, Maintenance, Metric, MissingPeer, MoveProgress, NOT_UTF8,
     Orphan, Page, Party, PeerId, Pin, PinAtRisk, PinEdit, PinMove, PinOptions, PinQuery, PinTypes,
@@ -241,6 +245,10 @@ pub trait ClusterApi: Send + Sync + 'static {
     fn restore_pins(&self, _since: Duration) -> Items<RestoredPin> {
         stream::iter([no_undo()]).boxed()
     }
+    /// Adds the claims of an archived pin that the pinset lacks, after storing a CAR file of its content.
+    async fn restore_archived(&self, _pin: Pin, _car: Option<Box<dyn Upload>>) -> Result<Pin> {
+        Err(Error::internal("restoring from an archive is not offered by this peer"))
+    }
     /// Makes all members forget a removed pin. Fails if some member could not be told.
     async fn forget_pin(&self, _cid: Cid) -> Result<()> {
         no_undo()
@@ -257,6 +265,10 @@ pub trait ClusterApi: Send + Sync + 'static {
     /// page.
     async fn find_pins(&self, query: PinQuery) -> Result<Page<Pin>> {
         page_among(self.allocations(query.types), &query).await
+    }
+    /// Returns the operations on the sizes, kinds and file names of pins, if this peer keeps them.
+    fn file_info(&self) -> Option<Arc<dyn FileInfoApi>> {
+        None
     }
     /// Returns the pin of `cid`, or [`Error::not_found`].
     async fn allocation(&self, cid: Cid) -> Result<Pin>;
@@ -456,6 +468,19 @@ pub trait ClusterApi: Send + Sync + 'static {
         Err(Error::internal("querying the daemons of peers is not offered by this peer"))
     }
 
+    /// Describes stored content, on whichever daemons have it.
+    async fn content_stat(&self, _path: &ContentPath) -> Result<ContentEntry> {
+        Err(Error::internal("content is not offered by this peer"))
+    }
+    /// Lists a stored directory in the order of its DAG.
+    async fn content_list(&self, _path: &ContentPath) -> Result<Items<ContentEntry>> {
+        Err(Error::internal("content is not offered by this peer"))
+    }
+    /// Streams stored content. Only blocks of pins are ever fetched from the network.
+    async fn content_read(&self, _path: &ContentPath, _format: ContentFormat) -> Result<Items<Bytes>> {
+        Err(Error::internal("content is not offered by this peer"))
+    }
+
     /// Reports that a client reads content through this peer's daemon, which may have to fetch it from the others.
     fn on_read(&self) {}
 
@@ -470,6 +495,15 @@ pub trait ClusterApi: Send + Sync + 'static {
     /// Returns the pin of the copied root.
     async fn restore_mfs(&self, _peer: &str) -> Result<Pin> {
         Err(Error::internal("restoring MFS is not offered by this peer"))
+    }
+
+    /// Returns the operations on published names.
+    fn names(&self) -> Result<Arc<dyn NameApi>> {
+        Err(Error { kind: ErrorKind::NotFound, message: "this peer has no published names".into() })
+    }
+    /// On the API of a [`Session`], returns the names that its token is limited to publishing, if it is limited.
+    fn publishable_names(&self) -> &[String] {
+        &[]
     }
 
     /// Creates a scoped token.

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use cluster_compat::types::{
-    Cid, MAX_PAGE_EXCESS_BYTES, MAX_PAGE_PINS, Page, Pin, PinQuery, PinType, PinTypes,
+    Cid, FileQuery, MAX_PAGE_EXCESS_BYTES, MAX_PAGE_PINS, Page, Pin, PinQuery, PinType, PinTypes,
 };
 use futures::stream::{self, BoxStream, StreamExt, TryStreamExt as _};
 use store::kv::read;
@@ -163,11 +163,17 @@ impl Pinset {
     /// Returns one page of a query, or `None` if the query needs the index and the index is not ready. Performs
     /// blocking I/O.
     pub fn find(&self, query: &PinQuery) -> Result<Option<Page<Pin>>, Error> {
-        let limit = query.limit.unwrap_or(MAX_PAGE_PINS);
-        let (mut query, mut items) = (query.clone(), Vec::new());
+        self.find_files(query.clone().into())
+    }
+
+    /// Like [`Pinset::find`], with conditions on the size, kind and file name.
+    pub fn find_files(&self, mut query: FileQuery) -> Result<Option<Page<Pin>>, Error> {
+        let limit = query.pins.limit.unwrap_or(MAX_PAGE_PINS);
+        let mut items = Vec::new();
         for n_scans in 1..=MAX_SCANS {
-            query.limit = Some(limit - items.len());
+            query.pins.limit = Some(limit - items.len());
             let found = read(&*self.source, |view| {
+                let query = index::Criteria { view, query: &query };
                 // If the first scan did not fill the page, matches are probably rare enough to sort in memory.
                 let rare = if n_scans == 2 { index::by_name_substring(view, &query)? } else { None };
                 if rare.is_some() { Ok(rare) } else { index::find(view, &query) }
@@ -177,11 +183,26 @@ impl Pinset {
             let n_excess_bytes: usize = items.iter().map(Pin::excess_bytes).sum();
             let has_space = items.len() < limit && n_excess_bytes < MAX_PAGE_EXCESS_BYTES;
             match page.next {
-                Some(next) if has_space && n_scans < MAX_SCANS => query.cursor = next,
+                Some(next) if has_space && n_scans < MAX_SCANS => query.pins.cursor = next,
                 next => return Ok(Some(Page { items, next })),
             }
         }
         Ok(None)
+    }
+
+    /// Returns all pins with a metadata key that starts with `prefix`, from one snapshot. Returns `None` if the index is
+    /// not ready. Performs blocking I/O.
+    pub fn with_key_prefix(&self, prefix: &str) -> Result<Option<Vec<Pin>>, Error> {
+        read(&*self.source, |view| index::by_key_prefix(view, prefix))
+    }
+
+    /// Keeps the pins that match a query. It needs no index. Performs blocking I/O.
+    pub fn retain_matching(&self, query: &FileQuery, pins: &mut Vec<Pin>) -> Result<(), Error> {
+        read(&*self.source, |view| {
+            let criteria = index::Criteria { view, query };
+            pins.retain(|pin| criteria.matches(pin));
+            Ok(())
+        })
     }
 
     /// Streams all pins in key order.

@@ -1,12 +1,13 @@
 //! The log of removed pins, from which they can be restored. The transaction that changes a pin also writes the log.
 //!
-//! A pin is recorded if it loses a claim of the users, a token or a secret. The pin of an upper cluster is recorded if
-//! it is removed and has no record yet. Pins that only the cluster itself needs are not recorded.
+//! A pin is recorded if it loses a claim of the users, a token or a secret, or if it is removed with the version of a
+//! published name. The pin of an upper cluster is recorded if it is removed and has no record yet.
+//! Pins that only the cluster itself needs are not recorded.
 
 use std::ops::ControlFlow;
 
 use cluster_compat::go::time::Time;
-use cluster_compat::types::{Cid, Claim, RemovedPin};
+use cluster_compat::types::{Cid, Claim, PartyKind, RemovedPin};
 use store::meta::{REMOVED_PIN_PREFIX, REMOVED_TIME_PREFIX};
 use store::{Error, KvRead, KvWrite, Table};
 use wire::{key, pin_pb};
@@ -55,7 +56,9 @@ pub(super) fn on_change(
         !claim.party.is_internal() && left.iter().all(|other| other.party != claim.party)
     });
     let row = [REMOVED_PIN_PREFIX, key].concat();
-    if lost.iter().any(|claim| claim.party.is_client())
+    if lost
+        .iter()
+        .any(|claim| claim.party.is_client() || now.is_none() && claim.party.kind() == PartyKind::Name)
         || !lost.is_empty() && now.is_none() && !t.has(Table::Meta, &row)?
     {
         forget_key(t, key)?;
@@ -86,13 +89,19 @@ pub fn scan(
     view.scan_back(Table::Meta, REMOVED_TIME_PREFIX, before, &mut |row, _| visit(Position(row.to_vec())))
 }
 
-/// Deletes the record of a CID.
+/// Deletes the record of a CID, and its file names unless it is pinned.
 pub fn forget(t: &mut dyn KvWrite, cid: &Cid) -> Result<(), Error> {
-    forget_key(t, key::of_cid(cid).as_bytes())
+    forget_key(t, key::of_cid(cid).as_bytes())?;
+    crate::files::remove_unneeded(t, cid)
 }
 
 /// Deletes a record, unless the pin has been removed again since.
 pub fn forget_at(t: &mut dyn KvWrite, position: &Position) -> Result<(), Error> {
+    delete(t, position)?;
+    position.cid().map_or(Ok(()), |cid| crate::files::remove_unneeded(t, &cid))
+}
+
+fn delete(t: &mut dyn KvWrite, position: &Position) -> Result<(), Error> {
     if t.delete(Table::Meta, &position.0)? {
         t.delete(Table::Meta, &[REMOVED_PIN_PREFIX, position.key()].concat())?;
     }
@@ -103,5 +112,5 @@ fn forget_key(t: &mut dyn KvWrite, key: &[u8]) -> Result<(), Error> {
     let row = t.get(Table::Meta, &[REMOVED_PIN_PREFIX, key].concat())?;
     let position =
         row.and_then(|row| Some(Position([REMOVED_TIME_PREFIX, row.get(..TIME_BYTES)?, key].concat())));
-    position.map_or(Ok(()), |position| forget_at(t, &position))
+    position.map_or(Ok(()), |position| delete(t, &position))
 }

@@ -24,6 +24,10 @@ pub struct Record {
     /// Who created the token. Empty if that is unknown: earlier releases neither set this key nor pass it on.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub created_by: String,
+    /// The names that the token is limited to publishing, for lists only. The limit itself is a part of the secret,
+    /// because earlier releases do not pass this key on.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub publish: Vec<String>,
 }
 
 /// The first message of a token exchange, sent by the initiator.

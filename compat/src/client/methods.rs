@@ -9,11 +9,12 @@ use super::{RestClient, parse_path};
 use crate::api::{self, ClusterApi, Error, EventFeed, Items, Result, Upload};
 use crate::go::time::Duration;
 use crate::types::{
-    About, Activity, AddParams, AddedOutput, Alert, AuditRow, Bandwidths, Cid, ConnectGraph, CreatedToken,
-    Drain, EventBatch, EventFilter, Fetching, GlobalPinInfo, GlobalRepoGc, HealthSummary, Id, IpfsRepoStat,
-    ListedToken, Maintenance, Metric, MissingPeer, MoveProgress, Orphan, Page, PeerId, Pin, PinAtRisk,
-    PinEdit, PinMove, PinOptions, PinQuery, PinTypes, RaftHealth, RemovedPin, RestoredPin, Revocation,
-    Summary, Token, TokenRequest, TrackerStatus, Version, Why,
+    About, Activity, AddParams, AddedOutput, Alert, AuditRow, Bandwidths, Cid, ConnectGraph, ContentEntry,
+    ContentFormat, ContentPath, CreatedToken, Drain, EventBatch, EventFilter, Fetching, GlobalPinInfo,
+    GlobalRepoGc, HealthSummary, Id, IpfsRepoStat, ListedToken, Maintenance, Metric, MissingPeer,
+    MoveProgress, Orphan, Page, PeerId, Pin, PinAtRisk, PinEdit, PinMove, PinOptions, PinQuery, PinTypes,
+    RaftHealth, RemovedPin, RestoredPin, Revocation, Summary, Token, TokenRequest, TrackerStatus, Version,
+    Why,
 };
 
 /// Converts the errors in a stream from client errors to [`api::Error`].
@@ -242,6 +243,10 @@ impl ClusterApi for RestClient {
         Ok(RestClient::restore_mfs(self, peer).await?)
     }
 
+    fn names(&self) -> Result<std::sync::Arc<dyn crate::api::NameApi>> {
+        Ok(std::sync::Arc::new(self.clone()))
+    }
+
     async fn create_token(&self, request: TokenRequest) -> Result<CreatedToken> {
         Ok(RestClient::create_token(self, &request).await?)
     }
@@ -260,6 +265,18 @@ impl ClusterApi for RestClient {
 
     async fn maintenance(&self) -> Result<Vec<Maintenance>> {
         Ok(RestClient::maintenance(self).await?)
+    }
+
+    async fn content_stat(&self, path: &ContentPath) -> Result<ContentEntry> {
+        Ok(RestClient::content_stat(self, path).await?)
+    }
+
+    async fn content_list(&self, path: &ContentPath) -> Result<Items<ContentEntry>> {
+        Ok(items(RestClient::content_list(self, path).await?))
+    }
+
+    async fn content_read(&self, path: &ContentPath, format: ContentFormat) -> Result<Items<bytes::Bytes>> {
+        Ok(items(RestClient::content_read(self, path, format).await?))
     }
 
     fn backup(&self) -> Items<crate::backup::Line> {

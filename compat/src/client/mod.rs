@@ -13,12 +13,16 @@
 
 mod add;
 mod calls;
+mod content;
 mod dry_run;
+mod file_info;
 mod local;
 mod methods;
+mod names;
 mod path;
 mod removed;
 mod request;
+mod restore;
 #[cfg(test)]
 mod tests;
 mod transport;

@@ -169,7 +169,8 @@ impl Server {
         let admission = cluster.as_ref().and_then(|cluster| cluster.admission());
         let guard = Guard::default()
             .with_passwords(config.basic_auth_credentials.clone().map(Credentials::new))
-            .with_tokens(cluster, config.require_token);
+            .with_tokens(cluster, config.require_token)
+            .with_names(matches!(site.facility, Facility::RestApi));
         let permissions =
             Mux::new(permissions.map(|(method, pattern, target)| Route { method, pattern, target }));
         let tls =

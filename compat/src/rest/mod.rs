@@ -11,14 +11,18 @@
 
 mod add;
 mod allocations;
+mod content;
 mod error;
 mod events;
+mod file_info;
 mod health;
 mod moves;
+mod names;
 mod peers;
 mod pins;
 mod query;
 mod removed;
+mod restore;
 mod status;
 mod tokens;
 mod ui;
@@ -136,11 +140,22 @@ enum Endpoint {
     Removed,
     Restore,
     RestoreRecent,
+    RestoreArchived,
     Forget,
+    Names,
+    Name,
+    Publish,
+    Rollback,
+    RemoveName,
+    Content,
+    Files,
+    File,
+    RenameFile,
+    Capacity,
 }
 
 /// All routes. Their order determines whether an unmatched request gets 404 or 405.
-const ROUTES: [(&str, &str, Endpoint); 62] = [
+const ROUTES: [(&str, &str, Endpoint); 74] = [
     ("GET", "/id", Endpoint::Id),
     ("GET", "/version", Endpoint::Version),
     ("GET", "/peers", Endpoint::Peers),
@@ -204,6 +219,18 @@ const ROUTES: [(&str, &str, Endpoint); 62] = [
     ("POST", "/removed/restore", Endpoint::RestoreRecent),
     ("POST", "/removed/{hash}/restore", Endpoint::Restore),
     ("DELETE", "/removed/{hash}", Endpoint::Forget),
+    ("POST", "/restore", Endpoint::RestoreArchived),
+    ("GET", "/names", Endpoint::Names),
+    ("GET", "/names/{name}", Endpoint::Name),
+    ("POST", "/names/{name}", Endpoint::Publish),
+    ("DELETE", "/names/{name}", Endpoint::RemoveName),
+    ("POST", "/names/{name}/rollback", Endpoint::Rollback),
+    ("GET", "/content/{path:(?s).*}", Endpoint::Content),
+    ("HEAD", "/content/{path:(?s).*}", Endpoint::Content),
+    ("GET", "/files", Endpoint::Files),
+    ("GET", "/files/{hash}", Endpoint::File),
+    ("PUT", "/files/{hash}", Endpoint::RenameFile),
+    ("GET", "/health/capacity", Endpoint::Capacity),
 ];
 
 impl Endpoint {
@@ -213,15 +240,19 @@ impl Endpoint {
         use Endpoint::*;
         Permission::Needs(match self {
             Health | Ready => return Permission::Public,
+            Files | File | Capacity => Scope::Read,
+            RenameFile => Scope::Write,
             Id | Version | Peers | Allocations | Allocation | StatusAll | Status | Graph | Alerts
             | Bandwidth | Metrics | MetricNames | OpenApi | Raft | Why | Summary | Fetching
             | MissingPeers | Audit | Activity | Orphans | Drained | Events | About | Moves | Maintenance
-            | SafeToStop | Backup | Claims | Removed => Scope::Read,
+            | SafeToStop | Backup | Content | Claims | Removed => Scope::Read,
+            Names | Name => Scope::Read,
+            Publish | Rollback | RemoveName => Scope::Write,
             Add | Pin | PinPath => Scope::Add,
             Unpin | UnpinPath | Edit | Recover | RecoverAll | Move | Restore | RestoreRecent => Scope::Write,
             PeerAdd | PeerRemove | RepoGc | RemoveOrphans | Drain | Undrain | Rebalance | CancelMoves
             | BeginMaintenance | EndMaintenance | Token | Tokens | CreateToken | RevokeToken | RestoreMfs
-            | AssumeSynced | Forget => Scope::Admin,
+            | AssumeSynced | Forget | RestoreArchived => Scope::Admin,
         })
     }
 
@@ -260,7 +291,18 @@ impl Endpoint {
             Self::Removed => removed::list(call).boxed(),
             Self::Restore => removed::restore(call).boxed(),
             Self::RestoreRecent => removed::restore_recent(call).boxed(),
+            Self::RestoreArchived => restore::restore(call).boxed(),
             Self::Forget => removed::forget(call).boxed(),
+            Self::Files => file_info::list(call).boxed(),
+            Self::File => file_info::one(call).boxed(),
+            Self::RenameFile => file_info::rename(call).boxed(),
+            Self::Capacity => file_info::capacity(call).boxed(),
+            Self::Content => content::content(call).boxed(),
+            Self::Names => names::list(call).boxed(),
+            Self::Name => names::get(call).boxed(),
+            Self::Publish => names::publish(call).boxed(),
+            Self::Rollback => names::rollback(call).boxed(),
+            Self::RemoveName => names::remove(call).boxed(),
             Self::Why => status::why(call).boxed(),
             Self::Fetching => status::fetching(call).boxed(),
             Self::Summary => health::summary(call).boxed(),

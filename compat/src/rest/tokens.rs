@@ -7,10 +7,19 @@ use super::error::Failure;
 use super::{Answer, Call};
 use crate::access::Caller;
 use crate::http::{Cutoff, respond};
-use crate::types::TokenRequest;
+use crate::types::{CreatedToken, Scope, TokenRequest};
 
 const OPEN_API: &str = "this API accepts requests without credentials, so a client can simply omit the token; set \
                         basic_auth_credentials or require_token for each API that others can reach";
+
+/// The response to `POST /tokens`.
+#[derive(serde::Serialize)]
+struct Created {
+    #[serde(flatten)]
+    created: CreatedToken,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    publish: Vec<String>,
+}
 
 /// Handles `GET /tokens`: lists the scoped access tokens.
 pub(super) async fn list(call: Call) -> Answer {
@@ -21,19 +30,34 @@ pub(super) async fn list(call: Call) -> Answer {
 pub(super) async fn create(call: Call) -> Answer {
     let query = &call.query;
     // Unknown parameters are rejected, so that a misspelt `expire-in` cannot yield a token that never expires.
-    if let Some((key, _)) = query.iter().find(|(key, _)| !["name", "scope", "expire-in"].contains(key)) {
+    let known = ["name", "scope", "publish", "expire-in"];
+    if let Some((key, _)) = query.iter().find(|(key, _)| !known.contains(key)) {
         return Err(Failure::bad_request(format!(
-            "unknown parameter {key:?}; there are name, scope and expire-in"
+            "unknown parameter {key:?}; there are name, scope, publish and expire-in"
         )));
     }
-    let request = TokenRequest::parse(query.get("name"), query.get("scope"), query.get("expire-in"));
-    let creator = Caller::creator(&call.request);
-    let mut created = call.api.create_token_as(request.map_err(Failure::bad_request)?, &creator).await?;
+    let publish: Vec<String> =
+        query.get_all("publish").flat_map(|names| names.split(',')).map(str::to_owned).collect();
+    if !publish.is_empty() && query.contains("scope") {
+        return Err(Failure::bad_request("a token has either a scope or names to publish; give one of them"));
+    }
+    let scope = if publish.is_empty() { query.get("scope") } else { Scope::Read.as_str() };
+    let request = TokenRequest::parse(query.get("name"), scope, query.get("expire-in"));
+    let (request, creator) = (request.map_err(Failure::bad_request)?, Caller::creator(&call.request));
+    let mut created = match publish.is_empty() {
+        true => call.api.create_token_as(request, &creator).await?,
+        false => {
+            call.api
+                .names()?
+                .create_publish_token(&request.name, &publish, request.expire_in, &creator)
+                .await?
+        }
+    };
     if Caller::of(&call.request).is_none() {
         let separator = if created.warning.is_empty() { "" } else { "; also, " };
         created.warning = format!("{OPEN_API}{separator}{}", created.warning);
     }
-    let mut response = respond::json(StatusCode::OK, &created);
+    let mut response = respond::json(StatusCode::OK, &Created { created, publish });
     response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
     Ok(response)
 }

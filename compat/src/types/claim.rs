@@ -96,6 +96,10 @@ impl Claim {
             PartyKind::MfsLink => format!("the MFS of {}, until its root is replicated", self.peername),
             PartyKind::Successor => format!("its successor {id}, until that is replicated"),
             PartyKind::Upload => "a sharded upload that has not finished".to_owned(),
+            PartyKind::Name => match id.split('/').collect::<Vec<_>>()[..] {
+                [name, number, ..] => format!("version {number} of the published name {name:?}"),
+                _ => self.party.to_string(),
+            },
             PartyKind::Other => self.party.to_string(),
         }
     }

@@ -10,23 +10,29 @@ mod add;
 mod addr;
 mod audit;
 mod base;
+mod capacity;
 mod cid;
 mod cid_fast;
 mod claim;
+mod content;
 mod document;
 mod edit;
 mod event;
+mod file_info;
+mod file_query;
 mod graph;
 mod health;
 mod id;
 mod import;
 mod imported;
 mod info;
+mod ipns_status;
 mod length;
 mod memo;
 mod metric;
 mod misc;
 mod moves;
+mod names;
 mod options;
 mod orphan;
 mod owner;
@@ -41,6 +47,7 @@ mod replica;
 mod retention;
 mod status;
 mod token;
+mod version_claim;
 mod why;
 
 pub mod kubo;
@@ -51,15 +58,19 @@ pub(crate) use self::addr::AddrsJson;
 pub use self::addr::{Multiaddr, multiaddr_peer, multiaddr_text, parse_multiaddr};
 pub use self::audit::{AuditPeer, AuditRow};
 pub use self::base::Text;
+pub use self::capacity::Capacity;
 pub(crate) use self::cid::CidJson;
 pub use self::cid::{Cid, cid_text, max_block_bytes, parse_cid, parse_cid_bytes};
 pub use self::claim::{
     CLAIM_PREFIX, Claim, REVIEW_EXPIRY, REVIEW_KEY, REVIEW_SUCCESSOR, larger_factors, later_expiry,
     mfs_pin_name,
 };
+pub use self::content::{ContentEntry, ContentFormat, ContentPath, EntryKind, MAX_BLOCKS_PER_REQUEST};
 pub use self::document::Document;
 pub use self::edit::PinEdit;
 pub use self::event::{Event, EventBatch, EventFilter, EventForm, EventKind};
+pub use self::file_info::{FetchPercentage, FileInfo, FileKind, FilePin, MAX_FILE_NAME_BYTES, MAX_FILE_NAMES};
+pub use self::file_query::{FileQuery, FileSort};
 pub use self::graph::ConnectGraph;
 pub use self::health::{
     HealthPeer, HealthProblem, HealthState, HealthSummary, MAX_HEALTH_EXAMPLES, ProblemKind, Severity,
@@ -68,10 +79,12 @@ pub use self::id::{Id, IpfsId};
 pub use self::import::{DirectoryLimits, FileMetadata, ImportEvent, ImportOptions, Imported, SizeEstimation};
 pub use self::imported::ImportedPin;
 pub use self::info::{GlobalPinInfo, PeerMap, PinInfo, PinInfoShort};
+pub use self::ipns_status::IpnsStatus;
 pub use self::length::{MAX_ID_BYTES, check_id_length, excerpt};
 pub use self::metric::{Alert, Metric};
 pub use self::misc::{Bandwidth, Bandwidths, Block, GlobalRepoGc, IpfsRepoStat, RepoGc, RepoGcKey, Version};
 pub use self::moves::{Drain, Maintenance, MoveProgress, PinAtRisk, PinMove};
+pub use self::names::{DEFAULT_KEEP, MAX_KEEP, NameVersion, PublishedName, VersionState};
 pub use self::options::{NOT_UTF8, PinMode, PinOptions};
 pub use self::orphan::Orphan;
 pub use self::owner::Owner;
@@ -91,7 +104,8 @@ pub use self::replica::Replica;
 pub use self::retention::Retention;
 pub use self::status::TrackerStatus;
 pub use self::token::{
-    CreatedToken, ListedToken, Revocation, Scope, TOKEN_PREFIX, Token, TokenRequest, check_token_name,
+    CreatedToken, ListedToken, Revocation, Scope, TOKEN_PREFIX, Token, TokenRequest, check_publishable_names, check_token_name,
     parse_span, token_id_of,
 };
+pub use self::version_claim::{VersionClaim, check_published_name};
 pub use self::why::{About, Choice, Fetching, MissingPeer, Summary, Why, WhyPeer};

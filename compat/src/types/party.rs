@@ -34,10 +34,12 @@ pub enum PartyKind {
     Upload,
     /// A kind that only a newer peer knows.
     Other,
+    /// A version of a published name. See [`VersionClaim`](super::VersionClaim).
+    Name,
 }
 
 /// The text before the first slash of each kind of party.
-const KINDS: [(&str, PartyKind); 8] = [
+const KINDS: [(&str, PartyKind); 9] = [
     ("user", PartyKind::Users),
     ("token", PartyKind::Token),
     ("secret", PartyKind::Secret),
@@ -46,6 +48,7 @@ const KINDS: [(&str, PartyKind); 8] = [
     ("mfs-link", PartyKind::MfsLink),
     ("successor", PartyKind::Successor),
     ("upload", PartyKind::Upload),
+    ("name", PartyKind::Name),
 ];
 
 impl Party {

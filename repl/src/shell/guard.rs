@@ -76,6 +76,10 @@ fn question(run: &Run, names: &Names) -> Option<String> {
             let pins = pluralize(run.args.len(), "removed pin");
             Some(format!("Forget {pins} on every peer, which cannot be undone"))
         }
+        ["names", "rm"] if run.args.len() == 1 => {
+            let name = run.args[0].to_string_lossy();
+            Some(format!("Remove the name {} and release all its versions", excerpt(&name, 64)))
+        }
         ["orphans", "rm"] if run.args.is_empty() => Some(format!("Unpin all orphans on {whose}")),
         ["recover"] if run.args.is_empty() => Some(format!("Retry all failed pins on {whose}")),
         ["peers", "rm"] => {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use cluster_compat::types::{Block, Cid, PeerId, Pin, PinOptions};
+use cluster_compat::types::{Block, Cid, FileInfo, PeerId, Pin, PinOptions};
 use tokio::sync::{mpsc, oneshot};
 
 use super::Error;
@@ -68,6 +68,14 @@ pub trait Host: Send + Sync {
 
     /// Unpins roots that [`Hold::keep`] pinned in the local IPFS daemon, because their cluster pins failed.
     fn let_go(&self, _roots: Vec<Cid>) {}
+
+    /// Refuses the roots of an unsharded import before any of them is pinned.
+    fn check_roots(&self, _roots: &[Cid]) -> Result<(), Error> {
+        Ok(())
+    }
+
+    /// Reports the kind, size and file name of a root before it is pinned. The roots of a CAR file are not reported.
+    fn describe(&self, _root: Cid, _file: FileInfo) {}
 
     /// Submits a cluster pin whose allocations are already chosen.
     async fn pin(&self, pin: Pin) -> Result<Pin, Error>;

@@ -58,6 +58,7 @@ impl Single {
     /// Waits for the transfer to finish, then pins the roots on the allocated peers.
     pub(super) async fn finish(self, roots: &[Cid]) -> Result<(), Error> {
         let SinkArgs { host, options, no_pin, may_lack, .. } = self.args;
+        host.check_roots(roots)?;
         let (mut allocations, mut transfer) = self.started.unzip();
         let mut pre_pinned = PrePinnedRoots { host: host.clone(), roots: Vec::new() };
         if let Some(transfer) = &mut transfer {

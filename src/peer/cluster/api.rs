@@ -10,11 +10,12 @@ use cluster_compat::api::{
 use cluster_compat::go::time::Duration;
 use cluster_compat::http::admission::Admission;
 use cluster_compat::types::{
-    About, Activity, AddParams, AddedOutput, Alert, AuditRow, Bandwidths, Cid, ConnectGraph, CreatedToken,
-    Drain, Event, Fetching, GlobalPinInfo, GlobalRepoGc, HealthSummary, Id, ImportEvent, ImportOptions,
-    IpfsRepoStat, ListedToken, Maintenance, Metric, MissingPeer, MoveProgress, Multiaddr, Orphan, Page,
-    Party, PeerId, Pin, PinAtRisk, PinEdit, PinMove, PinOptions, PinQuery, PinTypes, RaftHealth, RemovedPin,
-    RestoredPin, Revocation, Scope, Summary, Token, TokenRequest, TrackerStatus, Version, Why,
+    About, Activity, AddParams, AddedOutput, Alert, AuditRow, Bandwidths, Cid, ConnectGraph, ContentEntry,
+    ContentFormat, ContentPath, CreatedToken, Drain, Event, Fetching, GlobalPinInfo, GlobalRepoGc,
+    HealthSummary, Id, ImportEvent, ImportOptions, IpfsRepoStat, ListedToken, Maintenance, Metric,
+    MissingPeer, MoveProgress, Multiaddr, Orphan, Page, Party, PeerId, Pin, PinAtRisk, PinEdit, PinMove,
+    PinOptions, PinQuery, PinTypes, RaftHealth, RemovedPin, RestoredPin, Revocation, Scope, Summary, Token,
+    TokenRequest, TrackerStatus, Version, Why,
 };
 use futures::future::{self, BoxFuture};
 use futures::{StreamExt as _, TryStreamExt as _};
@@ -41,7 +42,7 @@ impl Cluster {
         }
     }
 
-    fn author(&self) -> String {
+    pub(super) fn author(&self) -> String {
         self.caller.as_ref().map(|token| token.name.clone()).unwrap_or_default()
     }
 
@@ -61,8 +62,8 @@ impl Cluster {
         Ok(pin)
     }
 
-    fn client(&self, options: Options, local: LocalBlocks) -> Client {
-        Client { party: self.party.clone(), author: self.author(), options, local }
+    pub(super) fn client(&self, options: Options, local: LocalBlocks) -> Client {
+        Client { party: self.party.clone(), author: self.author(), options, local, draft: None }
     }
 
     /// Builds a list response once [`LIST_BYTES`] of memory are available for it.
@@ -166,6 +167,13 @@ impl ClusterApi for Cluster {
         self.inner.undo.restore_recent(since, self.author())
     }
 
+    async fn restore_archived(&self, pin: Pin, car: Option<Box<dyn Upload>>) -> Result<Pin> {
+        refuse_follower(&self.inner.config)?;
+        // Otherwise the pin could replace claims that this peer has not heard of.
+        self.inner.sync.require()?;
+        self.inner.uploads.restore(pin, self.client(Options::Keep, LocalBlocks::IfAllocated), car).await
+    }
+
     async fn forget_pin(&self, cid: Cid) -> Result<()> {
         self.inner.undo.forget(cid).await
     }
@@ -179,6 +187,18 @@ impl ClusterApi for Cluster {
             return Err(Error::internal(format!("{peer} is offline or not trusted")));
         }
         self.inner.daemons.query(peer, command).await
+    }
+
+    async fn content_stat(&self, path: &ContentPath) -> Result<ContentEntry> {
+        self.inner.content.stat(self.caller.as_deref(), path).await
+    }
+
+    async fn content_list(&self, path: &ContentPath) -> Result<Items<ContentEntry>> {
+        self.inner.content.list(self.caller.as_deref(), path).await
+    }
+
+    async fn content_read(&self, path: &ContentPath, format: ContentFormat) -> Result<Items<bytes::Bytes>> {
+        self.inner.content.read(self.caller.as_deref(), path, format).await
     }
 
     fn on_read(&self) {
@@ -218,7 +238,11 @@ impl ClusterApi for Cluster {
     }
 
     async fn find_pins(&self, query: PinQuery) -> Result<Page<Pin>> {
-        self.inner.reader.find_pins(query).await
+        self.inner.files.find_pins(query.into()).await
+    }
+
+    fn file_info(&self) -> Option<Arc<dyn cluster_compat::api::FileInfoApi>> {
+        Some(self.inner.files.clone())
     }
 
     async fn allocation(&self, cid: Cid) -> Result<Pin> {
@@ -456,8 +480,17 @@ impl ClusterApi for Cluster {
             inner: Arc::clone(&self.inner),
             caller: Some(Arc::new(token.clone())),
             party: Party::of_token(&token),
+            publishable: crate::tokens::publishable_names(secret),
         });
         Ok(Session { token, api })
+    }
+
+    fn names(&self) -> Result<Arc<dyn cluster_compat::api::NameApi>> {
+        Ok(Arc::new(self.clone()))
+    }
+
+    fn publishable_names(&self) -> &[String] {
+        &self.publishable
     }
 
     fn session_ended(&self) -> BoxFuture<'static, String> {

@@ -11,6 +11,8 @@
 //! | `api`, `rpc_handler` | The entrances: requests of clients, and calls of other peers. |
 //! | `writes` | The one path by which a request changes a pin. |
 //! | `pins` | Reading and allocating pins; shards, expiry, successors, undo, conflicts, backups and pinset events. |
+//! | `names` | Published names: their versions, switches and rollbacks. |
+//! | `files` | The sizes, kinds and file names of pins. |
 //! | `uploads` | Importing content, and sending its blocks to the daemons. |
 //! | `ipfs` | The members' daemons: queries, connections, repositories, orphans, GC locks, temporary pins and MFS. |
 //! | `membership` | Joining, removing and calling members; pings, metrics and alerts. |
@@ -35,11 +37,13 @@
 
 mod api;
 mod feed;
+mod files;
 mod handles;
 mod health;
 mod ipfs;
 mod lifecycle;
 mod membership;
+mod names;
 mod pins;
 mod readiness;
 mod reports;
@@ -66,6 +70,7 @@ use store::{Db, Storage};
 use tokio::sync::mpsc;
 use tracker::Tracker;
 
+pub use self::names::PublishedNames;
 use self::wiring::Components;
 use crate::informer::Informer;
 pub use crate::pinset_sync::Contacts;
@@ -171,6 +176,8 @@ pub struct Cluster {
     caller: Option<Arc<Token>>,
     /// The party whose claims these requests change.
     party: Party,
+    /// The names that the caller's token is limited to publishing.
+    publishable: Vec<String>,
 }
 
 impl Cluster {
@@ -204,7 +211,7 @@ impl Cluster {
         contacts: Contacts,
         undo: config::Undo,
     ) -> Self {
-        Self { inner: Arc::new(Components::start(args, contacts, undo)), caller: None, party: Party::users() }
+        Self { inner: Arc::new(Components::start(args, contacts, undo)), caller: None, party: Party::users(), publishable: Vec::new() }
     }
 
     /// Joins a cluster through each of the addresses in turn, in the background. Failures are logged. They are retried
@@ -251,6 +258,11 @@ impl Cluster {
     /// Sets the admission control of the HTTP APIs. Only the first call has an effect.
     pub fn set_admission(&self, admission: Admission) {
         let _ = self.inner.admission.set(Arc::new(admission));
+    }
+
+    /// Sets the code that reads files and directories for the REST API. Only the first call has an effect.
+    pub fn set_dag_reader(&self, reader: impl ipld::reader::DagReader + 'static) {
+        let _ = self.inner.content.dag_reader.set(Box::new(reader));
     }
 
     /// Sets the gateway addresses of the embedded IPFS node. Only the first call has an effect.
@@ -307,6 +319,13 @@ impl Cluster {
         self.inner.writer.protector.is_kubo_mode.store(true, std::sync::atomic::Ordering::Relaxed);
         let cluster = self.clone();
         self.inner.mfs.start(async move { cluster.ready().await });
+    }
+
+    /// Keeps the IPNS records of the configured keys pointing at the current versions of their names.
+    pub fn publish_ipns(&self, config: &config::Names) {
+        if !config.ipns_keys.is_empty() {
+            self.inner.ipns.start(config, &self.published_names().subscribe());
+        }
     }
 
     /// Returns the id of this peer.

@@ -12,10 +12,13 @@ use net::{SharedNetwork, rpc};
 use state::consensus::Consensus;
 
 use super::feed::Feed;
+use super::files::{self, Files};
 use super::handles::Handles;
 use super::health::Health;
+use super::ipfs::content::Content;
 use super::ipfs::daemon_connector::DaemonConnector;
 use super::ipfs::daemons::Daemons;
+use super::ipfs::ipns::IpnsPublisher;
 use super::ipfs::mfs::MfsReplicator;
 use super::ipfs::orphans::Orphans;
 use super::ipfs::repos::Repos;
@@ -28,6 +31,8 @@ use super::membership::members::MemberClient;
 use super::membership::peers::PeerDirectory;
 use super::membership::publisher::MetricPublisher;
 use super::membership::removal::PeerRemoval;
+use super::names::directory::NameDirectory;
+use super::names::publisher::Publisher;
 use super::pins::allocate::PinAllocator;
 use super::pins::backup::Backups;
 use super::pins::conflicts::Conflicts;
@@ -68,10 +73,14 @@ pub(super) struct Components {
     pub(super) members: Arc<MemberClient>,
     pub(super) reader: Arc<PinReader>,
     pub(super) ipfs: kubo::Client,
+    pub(super) ipns: Arc<IpnsPublisher>,
     pub(super) writer: Arc<PinWriter>,
     pub(super) successors: Arc<Successors>,
     pub(super) undo: Arc<Undo>,
+    pub(super) files: Arc<Files>,
+    pub(super) names: Arc<Publisher>,
     pub(super) daemons: Arc<Daemons>,
+    pub(super) content: Content,
     pub(super) fetcher: Arc<PinFetcher>,
     pub(super) mfs: Arc<MfsReplicator>,
     pub(super) uploads: Arc<Uploads>,
@@ -137,6 +146,7 @@ impl Components {
             consensus: args.consensus,
             network: args.network,
             rpc,
+            ipns: IpnsPublisher::new(&args.ipfs, &args.tasks),
             ipfs: args.ipfs,
             tracker: args.tracker,
             monitor: args.monitor,
@@ -160,12 +170,16 @@ impl Components {
         let writer = PinWriter::new(&handles, &members, &reader, &allocator, &shards);
         let conflicts = Conflicts::new(&handles, &writer);
         let daemons = Daemons::new(&handles, &members);
+        let content = Content::new(&handles, &reader, &daemons);
         let fetcher = PinFetcher::new(&handles, &members, &allocator, &writer, &daemons);
         let mfs = MfsReplicator::new(&handles, args.db.clone(), &allocator, &daemons, &writer);
         let successors = Successors::start(&handles, &allocator, &writer);
-        let undo = Undo::start(&handles, undo, args.db.clone(), &members, &daemons, &writer);
+        let name_directory = NameDirectory::start(&handles);
+        let names = Publisher::start(&handles, &name_directory, &allocator, &writer);
+        let undo = Undo::start(&handles, undo, args.db.clone(), &members, &daemons, &writer, &name_directory);
+        let (records, file_exchange, learner) = files::start(&handles, args.db.clone(), &members, &daemons);
         let block_sender = BlockSender::new(&handles, &members);
-        let uploads = Uploads::new(&handles, &allocator, &writer, &block_sender);
+        let uploads = Uploads::new(&handles, &allocator, &writer, &block_sender, &records);
         let statuses = StatusQueries::new(&handles, &members, &reader, &shards);
         let orphans = Orphans::new(&handles, &members, &reader);
         let auditor = Auditor::new(&handles, &members, &reader, &shards, &statuses, &orphans);
@@ -192,8 +206,25 @@ impl Components {
         let readiness = Readiness::new(&handles, Arc::clone(&args.db), &joiner, &lifecycle);
         let health = Health::new(&handles, args.db, &members, &readiness, &mfs);
         let alerts = Alerts::new(&handles, &members);
-        let dispatcher = EventDispatcher::new(&handles, conflicts.clone(), &health, &writer, &successors);
+        let dispatcher = EventDispatcher::new(
+            &handles,
+            conflicts.clone(),
+            &health,
+            &writer,
+            &learner,
+            &successors,
+            &name_directory,
+        );
         let backups = Backups::new(&handles, scratch);
+        let files = Arc::new(Files {
+            config: Arc::clone(&handles.config),
+            consensus: Arc::clone(&handles.consensus),
+            records,
+            learner,
+            reader: Arc::clone(&reader),
+            diagnostics: Arc::clone(&diagnostics),
+            health: Arc::clone(&health),
+        });
         let rpc_handler = RpcHandler {
             closed: args.closed,
             config: Arc::clone(&handles.config),
@@ -206,6 +237,7 @@ impl Components {
             writer: Arc::clone(&writer),
             daemons: Arc::clone(&daemons),
             undo: Arc::clone(&undo),
+            file_exchange,
             fetcher: Arc::clone(&fetcher),
             statuses: Arc::clone(&statuses),
             orphans: Arc::clone(&orphans),
@@ -241,10 +273,14 @@ impl Components {
             members,
             reader,
             ipfs: handles.ipfs,
+            ipns: handles.ipns,
             writer,
             successors,
+            names,
             undo,
+            files,
             daemons,
+            content,
             fetcher,
             mfs,
             uploads,

@@ -30,6 +30,7 @@ use tracing::info;
 use wire::tokens::Record;
 
 use self::registry::Registry;
+pub(crate) use self::set::publishable_names;
 use self::set::{MAX_TOKENS, TokenSet};
 use self::sync::Syncer;
 
@@ -88,8 +89,18 @@ impl Tokens {
 
     /// Creates a token. `creator` is empty if it is unknown.
     pub async fn create(&self, request: TokenRequest, creator: &str) -> Result<CreatedToken> {
+        self.create_limited(request, &[], creator).await
+    }
+
+    /// Creates a token that can do nothing but publish the names in `publish`, unless there are none.
+    pub(crate) async fn create_limited(
+        &self,
+        request: TokenRequest,
+        publish: &[String],
+        creator: &str,
+    ) -> Result<CreatedToken> {
         let (record, secret) =
-            set::issue(&request, creator, std::array::from_fn(|_| rand::random()), Time::now());
+            set::issue(&request, publish, creator, std::array::from_fn(|_| rand::random()), Time::now());
         let details = record.token.clone();
         let (_, warning) = self
             .change(move |set| {
@@ -108,13 +119,24 @@ impl Tokens {
                 Ok(vec![record])
             })
             .await?;
-        info!(target: "cluster", "created the token {} with the scope {}", details.name, details.scope);
+        match publish {
+            [] => {
+                info!(target: "cluster", "created the token {} with the scope {}", details.name, details.scope)
+            }
+            names => {
+                info!(target: "cluster", "created the token {} to publish {}", details.name, names.join(", "))
+            }
+        }
         Ok(CreatedToken { token: secret, details, warning })
     }
 
     /// Returns all tokens, oldest first.
     pub fn list(&self) -> Vec<ListedToken> {
-        let listed = |record: &Record| ListedToken::new(record.token.clone(), record.created_by.clone());
+        let listed = |record: &Record| {
+            let mut listed = ListedToken::new(record.token.clone(), record.created_by.clone());
+            listed.publish.clone_from(&record.publish);
+            listed
+        };
         let mut tokens: Vec<ListedToken> = self.registry.snapshot().set.records().map(listed).collect();
         tokens.sort_by_cached_key(|token| (token.details.created_at, token.details.name.clone()));
         tokens

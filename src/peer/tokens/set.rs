@@ -1,12 +1,15 @@
 //! The set of tokens, as a state-based CRDT. It reads no clock and no disk.
 //!
-//! A record never changes, except that it becomes revoked or its unknown creator becomes known. Neither is ever undone.
+//! A record never changes, except that it becomes revoked or its unknown creator or names become known. None of that
+//! is ever undone.
 //! Merging is therefore commutative and idempotent, and peers converge in whatever order they exchange their sets.
 
 use std::collections::BTreeMap;
 
 use cluster_compat::go::time::{Duration, Time};
-use cluster_compat::types::{TOKEN_PREFIX, Token, TokenRequest, check_token_name, token_id_of};
+use cluster_compat::types::{
+    TOKEN_PREFIX, Token, TokenRequest, check_publishable_names, check_token_name, token_id_of,
+};
 use sha2::{Digest as _, Sha256};
 use wire::tokens::Record;
 
@@ -30,13 +33,17 @@ pub(super) struct TokenSet(BTreeMap<String, Record>);
 /// Creates a token record and its secret from random bytes.
 pub(super) fn issue(
     request: &TokenRequest,
+    publish: &[String],
     creator: &str,
     random: [u8; ID_BYTES + SECRET_BYTES],
     now: Time,
 ) -> (Record, String) {
     let (id, key) = random.split_at(ID_BYTES);
     let (id, created_at) = (hex::encode(id), now.truncate_to_secs());
-    let secret = format!("{TOKEN_PREFIX}{id}_{}", hex::encode(key));
+    let mut secret = format!("{TOKEN_PREFIX}{id}_{}", hex::encode(key));
+    if !publish.is_empty() {
+        secret = format!("{secret}_{}", hex::encode(publish.join(",")));
+    }
     let expires_at = request.expire_in.map(|lifetime| now.add(lifetime));
     let token = Token {
         id,
@@ -46,7 +53,22 @@ pub(super) fn issue(
         expires_at,
         revoked_at: None,
     };
-    (Record { token, sha256: hash(&secret), created_by: creator.to_owned() }, secret)
+    (
+        Record { token, sha256: hash(&secret), created_by: creator.to_owned(), publish: publish.to_vec() },
+        secret,
+    )
+}
+
+/// Returns the names that the token of a verified secret is limited to publishing. The hash covers them, so the holder
+/// can neither change nor drop them.
+pub(crate) fn publishable_names(secret: &str) -> Vec<String> {
+    let Some(encoded) = encoded_names(secret) else { return Vec::new() };
+    let names = hex::decode(encoded).unwrap_or_default();
+    String::from_utf8_lossy(&names).split(',').map(str::to_owned).collect()
+}
+
+fn encoded_names(secret: &str) -> Option<&str> {
+    secret.strip_prefix(TOKEN_PREFIX)?.splitn(3, '_').nth(2)
 }
 
 /// Shortens a creator's name, and replaces the characters that JSON or a terminal would need to escape.
@@ -57,8 +79,11 @@ fn plain_creator(creator: &str) -> String {
 }
 
 /// Hashes a secret. A secret has 256 random bits, so a fast hash without a salt cannot be reversed.
+///
+/// A limited token is hashed differently, so that earlier releases, which do not know the limit, reject it.
 fn hash(secret: &str) -> String {
-    hex::encode(Sha256::digest(secret))
+    let domain = if encoded_names(secret).is_some() { "publish:" } else { "" };
+    hex::encode(Sha256::new().chain_update(domain).chain_update(secret).finalize())
 }
 
 fn is_obsolete(record: &Record, now: Time) -> bool {
@@ -96,6 +121,9 @@ impl TokenSet {
                 continue;
             }
             record.created_by = plain_creator(&record.created_by);
+            if check_publishable_names(&record.publish).is_err() {
+                record.publish.clear();
+            }
             let has_capacity = self.0.len() < MAX_MERGED;
             match self.0.get_mut(&record.token.id) {
                 Some(existing) => {
@@ -105,7 +133,11 @@ impl TokenSet {
                     if learns_creator {
                         existing.created_by = record.created_by;
                     }
-                    if learns_creator || revoked_at != existing.token.revoked_at {
+                    let learns_names = existing.publish.is_empty() && !record.publish.is_empty();
+                    if learns_names {
+                        existing.publish = record.publish;
+                    }
+                    if learns_creator || learns_names || revoked_at != existing.token.revoked_at {
                         existing.token.revoked_at = revoked_at;
                         changed.push(existing.clone());
                     }
@@ -149,6 +181,7 @@ mod tests {
     fn issued(rng: &mut StdRng, expire_in: &str) -> (Record, String) {
         issue(
             &TokenRequest::parse("ci", "add", expire_in).unwrap(),
+            &[],
             "user:admin",
             std::array::from_fn(|_| rng.random()),
             NOW,
@@ -170,6 +203,23 @@ mod tests {
         for wrong in [&secret[..secret.len() - 1], &format!("{secret}0"), &with_hash, TOKEN_PREFIX, ""] {
             assert_eq!(set.find(wrong), None, "{wrong}");
         }
+    }
+
+    #[test]
+    fn limit_of_a_publish_token_cannot_be_changed_and_earlier_releases_reject_the_token() {
+        let (request, names) =
+            (TokenRequest::parse("ci", "read", "").unwrap(), ["docs".into(), "a_b".into()]);
+        let (record, secret) = issue(&request, &names, "", [7; ID_BYTES + SECRET_BYTES], NOW);
+        assert_ne!(record.sha256, hex::encode(Sha256::digest(&secret)));
+        let mut set = TokenSet::default();
+        // An earlier release has passed the record on.
+        set.merge(vec![Record { publish: Vec::new(), ..record.clone() }], NOW);
+        assert_eq!((set.find(&secret), &publishable_names(&secret)[..]), (Some(&record.token), &names[..]));
+        let unlimited = secret.rsplit_once('_').unwrap().0;
+        for wrong in [unlimited, &format!("{unlimited}_"), &format!("{unlimited}_{}", hex::encode("blog"))] {
+            assert_eq!(set.find(wrong), None, "{wrong}");
+        }
+        assert_eq!(set.merge(vec![record], NOW)[0].publish, names);
     }
 
     #[test]

@@ -15,6 +15,9 @@
 //!   watermark in [`Table::IndexState`], and the index is rebuilt.
 
 mod build;
+mod by_file;
+mod by_key;
+mod criteria;
 mod in_memory_sort;
 mod indexer;
 mod query;
@@ -26,6 +29,8 @@ use std::collections::BTreeSet;
 use store::{Error, KvRead, KvWrite, Table};
 
 pub use self::build::{Build, ValueOf};
+pub(super) use self::by_key::by_key_prefix;
+pub(super) use self::criteria::Criteria;
 pub(super) use self::in_memory_sort::by_name_substring;
 pub use self::indexer::{Indexer, Suspension};
 pub(super) use self::query::find;
@@ -142,5 +147,7 @@ fn decode_logged(row: &[u8]) -> Option<&[u8]> {
     row.split_first().map(|(_, pin)| pin)
 }
 
+#[cfg(test)]
+mod file_tests;
 #[cfg(test)]
 mod tests;

@@ -81,8 +81,20 @@ impl Caller {
         Some(Cutoff::new(session.api.session_ended()))
     }
 
-    fn authorise(&self, needed: Scope, path: &[u8]) -> Result<(), Refusal> {
+    /// `name` is the published name that the request reads, publishes or rolls back, if it does.
+    fn authorise(&self, needed: Scope, path: &[u8], name: Option<&str>) -> Result<(), Refusal> {
         match self {
+            Self::Token(Session { token, api }) if !api.publishable_names().is_empty() => {
+                let names = api.publishable_names();
+                match names.iter().any(|allowed| Some(allowed.as_str()) == name) {
+                    true => Ok(()),
+                    false => Err(Refusal::Forbidden(format!(
+                        "the token {:?} can only publish, list and roll back {}",
+                        token.name,
+                        names.join(", ")
+                    ))),
+                }
+            }
             Self::Token(Session { token, .. }) if token.scope < needed => Err(Refusal::Forbidden(format!(
                 "the token {:?} has the scope {}, and this request needs {needed}",
                 token.name, token.scope
@@ -166,6 +178,7 @@ pub struct Guard {
     secrets: Vec<Arc<Secret>>,
     cluster: Option<Arc<dyn ClusterApi>>,
     requires_token: bool,
+    serves_names: bool,
 }
 
 impl Guard {
@@ -186,6 +199,22 @@ impl Guard {
     #[must_use]
     pub fn with_tokens(self, cluster: Option<Arc<dyn ClusterApi>>, is_required: bool) -> Self {
         Self { cluster, requires_token: is_required, ..self }
+    }
+
+    /// If `serves_names` is true, accepts the tokens that are limited to publishing on the routes of their names.
+    #[must_use]
+    pub(crate) fn with_names(self, serves_names: bool) -> Self {
+        Self { serves_names, ..self }
+    }
+
+    /// Returns the name that a request reads, publishes or rolls back.
+    fn published_name<'a>(&self, method: &Method, path: &'a [u8]) -> Option<&'a str> {
+        let rest = str::from_utf8(path).ok()?.strip_prefix("/names/").filter(|_| self.serves_names)?;
+        match *method {
+            Method::GET => Some(rest),
+            Method::POST => Some(rest.strip_suffix("/rollback").unwrap_or(rest)),
+            _ => None,
+        }
     }
 
     /// Returns whether anonymous callers have full access.
@@ -215,7 +244,11 @@ impl Guard {
                     Err(refusal) => return reject(refusal),
                 };
                 let name = caller.logged_name();
-                let mut response = match caller.authorise(scope, &mux::decoded_path(request.uri())) {
+                let verdict = {
+                    let path = mux::decoded_path(request.uri());
+                    caller.authorise(scope, &path, guard.published_name(request.method(), &path))
+                };
+                let mut response = match verdict {
                     Ok(()) => {
                         if let Caller::User(user) = &caller {
                             request.extensions_mut().insert(user.clone());

@@ -12,8 +12,10 @@ use tracker::Tracker;
 use super::conflicts::Conflicts;
 use super::successors::Successors;
 use crate::cluster::feed::Feed;
+use crate::cluster::files::Learner;
 use crate::cluster::handles::Handles;
 use crate::cluster::health::Health;
+use crate::cluster::names::directory::NameDirectory;
 use crate::cluster::writes::pending::PendingWrites;
 use crate::cluster::writes::{Change, PinWriter, Request};
 use crate::placement::Placement;
@@ -25,7 +27,9 @@ pub(crate) struct EventDispatcher {
     feed: Feed,
     pending: Arc<PendingWrites>,
     writer: Arc<PinWriter>,
+    learner: Arc<Learner>,
     successors: Arc<Successors>,
+    names: Arc<NameDirectory>,
     tasks: Tasks,
     conflicts: Conflicts,
     health: Arc<Health>,
@@ -37,7 +41,9 @@ impl EventDispatcher {
         conflicts: Conflicts,
         health: &Arc<Health>,
         writer: &Arc<PinWriter>,
+        learner: &Arc<Learner>,
         successors: &Arc<Successors>,
+        names: &Arc<NameDirectory>,
     ) -> Arc<Self> {
         Arc::new(Self {
             tracker: handles.tracker.clone(),
@@ -45,7 +51,9 @@ impl EventDispatcher {
             feed: handles.feed.clone(),
             pending: Arc::clone(&handles.pending),
             writer: Arc::clone(writer),
+            learner: Arc::clone(learner),
             successors: Arc::clone(successors),
+            names: Arc::clone(names),
             tasks: handles.tasks.clone(),
             conflicts,
             health: Arc::clone(health),
@@ -79,6 +87,8 @@ impl EventDispatcher {
                             this.placement.on_pinned(Some(&pin));
                             this.health.on_change(Some(&pin.cid));
                             this.successors.on_pinned(Some(&pin));
+                            this.learner.on_pinned(Some(&pin));
+                            this.names.on_change(pin.cid, Some(&pin));
                             let token = this.match_write(pin.cid, Some(&pin));
                             this.feed.record(Event { token, ..Event::pinned(&pin) });
                             tracker.sync_written(*pin);
@@ -90,12 +100,15 @@ impl EventDispatcher {
                         Some(PinsetEvent::ManyPinned { is_over: true }) => {
                             this.placement.on_pinned(None);
                             this.successors.on_pinned(None);
+                            this.learner.on_pinned(None);
+                            this.names.on_bulk_load();
                             this.health.on_change(None);
                             this.feed.record(Event::new(EventKind::Missed));
                             tracker.sync_pending();
                         }
                         Some(PinsetEvent::Unpinned(cid)) => {
                             this.health.on_change(Some(&cid));
+                            this.names.on_change(cid, None);
                             let token = this.match_write(cid, None);
                             this.feed.record(Event { token, ..Event::unpinned(cid) });
                             tracker.sync(&cid);

@@ -8,7 +8,9 @@ use std::time::Duration;
 use cluster_compat::api::{Error, Items, Result};
 use cluster_compat::config;
 use cluster_compat::go::time::{self, Time};
-use cluster_compat::types::{Cid, Claim, ContentState, Party, PeerId, Pin, PinType, RemovedPin, RestoredPin};
+use cluster_compat::types::{
+    Cid, Claim, ContentState, Party, PartyKind, PeerId, Pin, PinType, RemovedPin, RestoredPin,
+};
 use futures::{StreamExt as _, TryStreamExt as _, future, stream};
 use net::rpc::Call;
 use state::consensus::{Consensus, operation};
@@ -20,6 +22,7 @@ use tracing::warn;
 use crate::cluster::handles::Handles;
 use crate::cluster::ipfs::daemons::Daemons;
 use crate::cluster::membership::members::{MemberClient, REQUEST_TIMEOUT};
+use crate::cluster::names::directory::NameDirectory;
 use crate::cluster::writes::{Change, PinWriter, Request};
 use crate::cluster::{internal_error, refuse_follower};
 use crate::placement::Placement;
@@ -47,6 +50,7 @@ pub(crate) struct Undo {
     members: Arc<MemberClient>,
     daemons: Arc<Daemons>,
     writer: Arc<PinWriter>,
+    names: Arc<NameDirectory>,
 }
 
 impl Undo {
@@ -57,6 +61,7 @@ impl Undo {
         members: &Arc<MemberClient>,
         daemons: &Arc<Daemons>,
         writer: &Arc<PinWriter>,
+        names: &Arc<NameDirectory>,
     ) -> Arc<Self> {
         let this = Arc::new(Self {
             peer: handles.peer,
@@ -68,6 +73,7 @@ impl Undo {
             members: Arc::clone(members),
             daemons: Arc::clone(daemons),
             writer: Arc::clone(writer),
+            names: Arc::clone(names),
         });
         let trimming = Arc::clone(&this);
         handles.tasks.every("trimming removed pins", TRIM_EVERY, false, move || {
@@ -156,6 +162,8 @@ impl Undo {
         claims.retain(|claim| {
             !claim.party.is_internal()
                 && present.iter().all(|other| other.party != claim.party)
+                // A version may have been released on purpose, and no content is lost while the pin is there.
+                && (present.is_empty() || claim.party.kind() != PartyKind::Name)
                 && (present.is_empty() || !claim.is_expired_at(record.removed_at))
         });
         let is_restorable = !claims.is_empty();
@@ -186,7 +194,7 @@ impl Undo {
         records.boxed()
     }
 
-    /// Restores the pins of clients that were removed within `since`. A pin that fails does not stop the others.
+    /// Restores the pins of clients and published names that were removed within `since`. A pin that fails does not stop the others.
     pub(crate) fn restore_recent(
         self: &Arc<Self>,
         since: time::Duration,
@@ -195,7 +203,9 @@ impl Undo {
         let this = Arc::clone(self);
         // An upper cluster pins again by itself what it still needs.
         let has_client = |record: &RemovedPin| {
-            future::ready(record.pin.claims().iter().any(|claim| claim.party.is_client()))
+            future::ready(
+                record.pin.has_versions() || record.pin.claims().iter().any(|claim| claim.party.is_client()),
+            )
         };
         let restored = self.list(Some(since)).try_filter(has_client).map_ok(move |record| {
             let (this, author) = (Arc::clone(&this), author.clone());
@@ -281,6 +291,7 @@ impl Undo {
             (claim.options.expire_at, was_expired) = (Time::ZERO, true);
         }
         pin.set_claims(claims);
+        self.names.prepare_restore(&mut pin).await?;
         let request = Request::new(pin.cid, Party::users(), Change::Restore(Box::new(pin)));
         Ok((
             operation(self.writer.apply(Request { author: author.to_owned(), ..request })).await?,

@@ -1,5 +1,7 @@
 //! Adding content: runs the importer on an upload and implements the importer's `Host` trait for this peer.
 
+mod restore;
+
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -10,7 +12,8 @@ use base::task::Tasks;
 use cluster_compat::api;
 use cluster_compat::api::{ErrorKind, Items, LocalBlocks, Upload};
 use cluster_compat::types::{
-    AddParams, Cid, ImportEvent, ImportOptions, Party, PeerId, Pin, PinOptions, PinType,
+    AddParams, Cid, FileInfo, ImportEvent, ImportOptions, MAX_FILE_NAMES, Party, PeerId, Pin, PinOptions,
+    PinType,
 };
 use futures::{StreamExt as _, stream};
 use ipld::adder;
@@ -26,7 +29,9 @@ use wire::crdt_pb::SNAPSHOT_PROTOCOL;
 
 use super::blocks::BlockSender;
 use super::ingest::Ingest;
+use crate::cluster::files::Records;
 use crate::cluster::handles::Handles;
+use crate::cluster::names::draft::Draft;
 use crate::cluster::pins::allocate::PinAllocator;
 use crate::cluster::pins::parts;
 use crate::cluster::with_memory;
@@ -46,6 +51,7 @@ pub(crate) struct Uploads {
     writer: Arc<PinWriter>,
     connect_daemons: Arc<Notify>,
     block_sender: Arc<BlockSender>,
+    records: Arc<Records>,
 }
 
 impl Uploads {
@@ -54,6 +60,7 @@ impl Uploads {
         allocator: &Arc<PinAllocator>,
         writer: &Arc<PinWriter>,
         block_sender: &Arc<BlockSender>,
+        records: &Arc<Records>,
     ) -> Arc<Self> {
         Arc::new(Self {
             peer: handles.peer,
@@ -67,6 +74,7 @@ impl Uploads {
             writer: Arc::clone(writer),
             connect_daemons: Arc::clone(&handles.connect_daemons),
             block_sender: Arc::clone(block_sender),
+            records: Arc::clone(records),
         })
     }
 
@@ -81,8 +89,28 @@ impl Uploads {
         if let Err(refusal) = check_size(&Pin::with_options(Cid::default(), params.options.clone())) {
             return stream::iter([Err(refusal)]).boxed();
         }
-        let (uploads, party) = (Arc::clone(self), Party::upload(rand::random()));
-        let host = UploadHost { uploads, client, party, guards: Arc::default(), parts: Mutex::default() };
+        self.import(params, options, self.host(client), upload)
+    }
+
+    fn host(self: &Arc<Self>, client: Client) -> UploadHost {
+        UploadHost {
+            uploads: Arc::clone(self),
+            client,
+            party: Party::upload(rand::random()),
+            guards: Arc::default(),
+            parts: Mutex::default(),
+            files: Mutex::default(),
+            restored: None,
+        }
+    }
+
+    fn import(
+        &self,
+        params: AddParams,
+        options: ImportOptions,
+        host: UploadHost,
+        upload: Box<dyn Upload>,
+    ) -> Items<ImportEvent> {
         with_memory(&self.memory, adder::memory_of(&params), move || {
             import_with(params, options, upload, Arc::new(host)).map(|item| item.map_err(Into::into)).boxed()
         })
@@ -98,6 +126,8 @@ pub(crate) struct Client {
     pub(crate) options: Options,
     /// The role of the local daemon.
     pub(crate) local: LocalBlocks,
+    /// The version that claims the root in place of the party, if the upload is published.
+    pub(crate) draft: Option<Arc<Draft>>,
 }
 
 /// The guards of the roots that the local daemon has and that are not pinned in the cluster yet. The lock is never held
@@ -199,6 +229,10 @@ struct UploadHost {
     guards: Guards,
     /// The parts that have such a claim. The lock is never held across an await.
     parts: Mutex<HashSet<Cid>>,
+    /// The descriptions of the roots that are not pinned yet. The lock is never held across an await.
+    files: Mutex<HashMap<Cid, FileInfo>>,
+    /// The archived pin that is written for the root, if the upload restores one.
+    restored: Option<Pin>,
 }
 
 impl UploadHost {
@@ -210,6 +244,31 @@ impl UploadHost {
             protection,
             ..Request::new(cid, self.client.party.clone(), change)
         }
+    }
+
+    async fn write_pin(&self, pin: Pin) -> Result<Pin, Error> {
+        let cid = pin.cid;
+        if let Some(restored) = &self.restored {
+            if cid != restored.cid {
+                let text = format!("the CAR file has the root {cid} instead of {}", restored.cid);
+                return Err(api::Error::bad_request(text).into());
+            }
+            let change = Change::Restore(Box::new(Pin { allocations: pin.allocations, ..restored.clone() }));
+            return Ok(self.uploads.writer.apply(self.request(cid, change)).await?);
+        }
+        let change = match pin.pin_type {
+            PinType::Meta => return self.pin_meta(pin).await,
+            PinType::Shard | PinType::ClusterDag => {
+                self.parts.lock().insert(cid);
+                Change::ClaimPart(Box::new(pin), self.party.clone())
+            }
+            _ => Change::Claim(Box::new(pin), self.client.options),
+        };
+        let request = self.request(cid, change);
+        Ok(match &self.client.draft {
+            Some(draft) => Box::pin(draft.write(request)).await?,
+            None => self.uploads.writer.apply(request).await?,
+        })
     }
 
     /// Writes a meta pin. Then releases its parts, and removes those of an earlier upload that it has replaced.
@@ -313,17 +372,33 @@ impl Host for UploadHost {
         }))
     }
 
+    fn check_roots(&self, roots: &[Cid]) -> Result<(), Error> {
+        if self.client.draft.is_some() && roots.len() > 1 {
+            let text =
+                format!("a version needs one root, not {}; wrap the files in a directory", roots.len());
+            return Err(api::Error::bad_request(text).into());
+        }
+        Ok(())
+    }
+
+    fn describe(&self, root: Cid, file: FileInfo) {
+        let mut files = self.files.lock();
+        match files.get_mut(&root) {
+            Some(first) if first.other_names.len() < MAX_FILE_NAMES => first.other_names.push(file.name),
+            Some(_) => {}
+            None => drop(files.insert(root, file)),
+        }
+    }
+
     async fn pin(&self, pin: Pin) -> Result<Pin, Error> {
-        let cid = pin.cid;
-        let change = match pin.pin_type {
-            PinType::Meta => return self.pin_meta(pin).await,
-            PinType::Shard | PinType::ClusterDag => {
-                self.parts.lock().insert(cid);
-                Change::ClaimPart(Box::new(pin), self.party.clone())
-            }
-            _ => Change::Claim(Box::new(pin), self.client.options),
-        };
-        Ok(self.uploads.writer.apply(self.request(cid, change)).await?)
+        let (cid, pinset) = (pin.cid, self.uploads.consensus.pinset());
+        let file = self.files.lock().remove(&cid);
+        let was_removed = matches!((pinset.contains(&cid), pinset.is_known(&cid)), (Ok(false), Ok(true)));
+        let pin = self.write_pin(pin).await?;
+        if let Some(file) = file {
+            self.uploads.records.on_upload(cid, &file, was_removed).await;
+        }
+        Ok(pin)
     }
 
     async fn is_pinned(&self, cid: &Cid) -> Result<bool, Error> {

@@ -4,8 +4,8 @@ use cluster_compat::api::{Error, Result};
 use cluster_compat::go::time::Duration;
 use cluster_compat::go::time::Time;
 use cluster_compat::types::{
-    CLAIM_PREFIX, Claim, Party, PartyKind, Pin, PinEdit, PinMode, PinOptions, PinType, larger_factors,
-    later_expiry,
+    CLAIM_PREFIX, Claim, Party, PartyKind, Pin, PinEdit, PinMode, PinOptions, PinType, VersionClaim,
+    larger_factors, later_expiry,
 };
 use wire::pin_pb::encode;
 
@@ -48,6 +48,10 @@ pub(super) fn decide(request: &Request, facts: Facts<'_>) -> Decision {
     let existing = match (&request.change, facts.existing) {
         (Change::Claim(pin, options), _) => return claim(request, Pin::clone(pin), *options, facts),
         (Change::ClaimPart(pin, upload), _) => return claim_part(party, Pin::clone(pin), upload, facts),
+        // A pin from an archive keeps its time, and its peers have been chosen for its content.
+        (Change::Restore(pin), None) if request.source == Source::Upload => {
+            return Ok((Pin::clone(pin), Action::Write));
+        }
         (Change::Restore(pin), None) => {
             let mut pin = Pin { timestamp: facts.now, ..Pin::clone(pin) };
             pin.options.user_allocations.clone_from(&pin.allocations);
@@ -81,7 +85,8 @@ pub(super) fn decide(request: &Request, facts: Facts<'_>) -> Decision {
             if pin.max_depth != 0 && existing.pin_type == PinType::Data {
                 (restored.max_depth, restored.options.mode) = (pin.max_depth, PinMode::Recursive);
             }
-            let is_missing = |claim: &Claim| claims.iter().all(|other| other.party != claim.party);
+            let is_missing =
+                |claim: &Claim| claims.iter().all(|other| !other.party.is_equivalent(&claim.party));
             let missing: Vec<Claim> = pin.claims().into_iter().filter(is_missing).collect();
             return Ok(with_claims(restored, [claims, missing].concat(), facts));
         }
@@ -114,13 +119,44 @@ pub(super) fn decide(request: &Request, facts: Facts<'_>) -> Decision {
             let superseded = own.map(|own| own.supersedes.clone()).unwrap_or_default();
             claims.retain(|claim| claim.party != *party && !superseded.contains(&claim.party));
         }
+        Change::Activate => activate(&mut claims, party, existing),
         Change::Expire(now) => claims.retain(|claim| !claim.is_expired_at(*now)),
         // A pin that only MFS's links keep is removed too, because their peer may be lost.
         Change::Remove => {
-            claims.retain(|claim| claim.party.kind() == PartyKind::MfsLink && !existing.is_internal())
+            let n_claims = claims.len();
+            claims.retain(|claim| {
+                claim.party.kind() == PartyKind::MfsLink && !existing.is_internal()
+                    || VersionClaim::of(&claim.party, &existing.cid).is_some()
+            });
+            if let Some(VersionClaim { name, number, .. }) =
+                existing.version_claims().next().filter(|_| claims.len() == n_claims)
+            {
+                return Err(Error::bad_request(format!(
+                    "{} is version {number} of the published name {name}; release it with `names rm {name} {number}`, \
+                     or remove the whole name with `names rm {name}`",
+                    existing.cid
+                )));
+            }
         }
     }
     Ok(with_claims(existing.clone(), claims, facts))
+}
+
+/// Activates the claim of `party`, if it is still there, and drops the earlier claims of the same version.
+fn activate(claims: &mut Vec<Claim>, party: &Party, pin: &Pin) {
+    let Some(mut version) = VersionClaim::of(party, &pin.cid) else { return };
+    if claims.iter().all(|claim| claim.party != *party) {
+        return;
+    }
+    claims.retain(|claim| {
+        let is_earlier =
+            |other: VersionClaim| other.is_same_version(&version) && other.stamp <= version.stamp;
+        claim.party == *party || !VersionClaim::of(&claim.party, &pin.cid).is_some_and(is_earlier)
+    });
+    version.is_active = true;
+    for claim in claims.iter_mut().filter(|claim| claim.party == *party) {
+        claim.party = version.party(&pin.cid);
+    }
 }
 
 fn is_users(party: &Party) -> bool {
@@ -255,8 +291,8 @@ fn claim(request: &Request, mut pin: Pin, options: Options, facts: Facts<'_>) ->
     let is_renewed = is_users(party) || is_alone && party.kind() == PartyKind::UpperCluster;
     if let Some(existing) = existing.filter(|_| !is_renewed) {
         let (pin, action) = with_claims(Pin { timestamp: existing.timestamp, ..pin }, claims, facts);
-        // The claims of restricted parties share the limit, so that they leave room for the others.
-        if party.is_restricted() {
+        // The claims of restricted parties and names share the limit, so that they leave room for the others.
+        if party.is_restricted() || party.kind() == PartyKind::Name {
             check_growth(Some(existing), &pin)?;
         }
         let is_required = is_placed && wanted.0 > existing.options.replication_factor_min;

@@ -42,9 +42,12 @@ pub(crate) enum Change {
     Supersede { successor: Cid, keeps_claims: bool },
     /// Ends the claim of a successor, and the claims that it supersedes.
     Succeed,
+    /// Turns the pending claim of a version into an active one, which replaces the earlier claims of that version.
+    Activate,
     /// Ends the claims that have expired by this time.
     Expire(Time),
-    /// Removes the pin, whoever needs it. Only content that MFS has just linked to stays, until MFS is replicated.
+    /// Removes the pin, whoever needs it. Only the versions of published names stay, and content that MFS has just
+    /// linked to, until MFS is replicated.
     Remove,
     /// Removes a shard or a cluster DAG if it is still as given, and no running upload needs it.
     RemovePart(Box<Pin>),

@@ -1,0 +1,209 @@
+//! Published names and their versions, which are a pure function of the [claims](VersionClaim) in the pinset.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::why::{read_cid, write_cid};
+use super::{Cid, IpnsStatus, Pin, VersionClaim, excerpt, parse_cid};
+use crate::go::quote::quote;
+use crate::go::time::Time;
+
+/// Number of versions that a new name keeps, including the current one.
+pub const DEFAULT_KEEP: u32 = 5;
+
+/// The highest number of versions that a name can keep.
+pub const MAX_KEEP: u32 = 100;
+
+/// A name that points to the current one of its versions.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct PublishedName {
+    /// The name.
+    pub name: String,
+    /// How many versions are kept, including the current one.
+    pub keep: u32,
+    /// The current version, or `None` if no version has reached its replicas yet.
+    pub current: Option<NameVersion>,
+    /// All versions, the highest number first.
+    pub versions: Vec<NameVersion>,
+    /// The IPNS record with which the responding peer follows the name, if it has a key for it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ipns: Option<IpnsStatus>,
+}
+
+/// One version of a [`PublishedName`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct NameVersion {
+    /// The published name.
+    pub name: String,
+    /// The number of the version. Versions that were published concurrently can have the same number.
+    pub version: u64,
+    /// Identifies the version within its name.
+    pub id: String,
+    /// The root of the content.
+    #[serde(serialize_with = "write_cid", deserialize_with = "read_cid")]
+    pub cid: Cid,
+    /// The role of the version in its name.
+    pub state: VersionState,
+    /// When the version was published.
+    pub published_at: Time,
+    /// Orders the publications and rollbacks of a name. See [`VersionClaim::stamp`].
+    pub stamp: u64,
+    /// The number of replicas that the version needs to become current. -1 means every peer.
+    pub replication_factor_min: i64,
+    /// The maximum number of replicas.
+    pub replication_factor_max: i64,
+    /// The claims that store the version, the latest first. Empty in a response of the REST API.
+    #[serde(skip)]
+    pub claims: Vec<VersionClaim>,
+}
+
+/// The role of a [`NameVersion`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum VersionState {
+    /// The name points to this version.
+    Current,
+    /// The version becomes current once it has its minimum of replicas.
+    Pending,
+    /// The version has been current, and is kept for a rollback.
+    Previous,
+    /// A later request took effect before this version was replicated. Such versions are released first.
+    Superseded,
+    /// The name has more versions than it keeps, and this one is about to be released.
+    Releasing,
+}
+
+impl VersionState {
+    /// Returns the name used in JSON.
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Current => "current",
+            Self::Pending => "pending",
+            Self::Previous => "previous",
+            Self::Superseded => "superseded",
+            Self::Releasing => "releasing",
+        }
+    }
+}
+
+impl NameVersion {
+    /// Creates the pending version that a single claim describes.
+    pub fn new(claim: VersionClaim, cid: Cid, (min, max): (i64, i64)) -> Self {
+        Self {
+            name: claim.name.clone(),
+            version: claim.number,
+            id: format!("{:x}", claim.id),
+            cid,
+            state: VersionState::Pending,
+            published_at: Time::from_unix(i64::try_from(claim.id / 1_000_000).unwrap_or(0), 0),
+            stamp: claim.stamp,
+            replication_factor_min: min,
+            replication_factor_max: max,
+            claims: vec![claim],
+        }
+    }
+
+    /// Returns whether two values describe the same version, in whatever state.
+    pub fn is_same(&self, other: &Self) -> bool {
+        (&self.name, self.version, &self.id, self.cid) == (&other.name, other.version, &other.id, other.cid)
+    }
+
+    /// Returns the claim that must be activated once the version has its replicas. The current version has one after a
+    /// rollback to itself.
+    pub fn awaited(&self) -> Option<&VersionClaim> {
+        let can_win = matches!(self.state, VersionState::Pending | VersionState::Current);
+        self.claims.first().filter(|claim| can_win && !claim.is_active)
+    }
+
+    fn active(&self) -> Option<&VersionClaim> {
+        self.claims.iter().find(|claim| claim.is_active)
+    }
+}
+
+impl PublishedName {
+    /// Returns the names whose versions are among `pins`, in alphabetical order.
+    pub fn from_pins(pins: &[Pin]) -> Vec<Self> {
+        let mut names: BTreeMap<String, BTreeMap<(u64, u64, String), NameVersion>> = BTreeMap::new();
+        for pin in pins {
+            for stored in pin.claims() {
+                let Some(claim) = VersionClaim::of(&stored.party, &pin.cid) else { continue };
+                let versions = names.entry(claim.name.clone()).or_default();
+                versions
+                    .entry((claim.number, claim.id, pin.cid.to_string()))
+                    .and_modify(|version| version.claims.push(claim.clone()))
+                    .or_insert_with(|| NameVersion::new(claim, pin.cid, stored.factors()));
+            }
+        }
+        names.into_iter().map(|(name, versions)| Self::of(name, versions.into_values().collect())).collect()
+    }
+
+    /// Derives the states of versions that are in ascending order. That order decides between equal stamps.
+    fn of(name: String, mut versions: Vec<NameVersion>) -> Self {
+        for version in &mut versions {
+            version.claims.sort_by_key(|claim| std::cmp::Reverse((claim.stamp, claim.is_active, claim.keep)));
+            version.stamp = version.claims.first().map_or(0, |claim| claim.stamp);
+        }
+        let active = versions.iter().enumerate().filter_map(|(at, version)| Some((version.active()?, at)));
+        let winner = active.map(|(claim, at)| ((claim.stamp, at), claim.keep)).max();
+        let newest = versions.last().and_then(|version| version.claims.first());
+        let keep = winner.map(|(_, keep)| keep).or(newest.map(|claim| claim.keep)).unwrap_or(DEFAULT_KEEP);
+        let mut ranks: Vec<(u64, usize)> = versions.iter().map(|version| version.stamp).zip(0..).collect();
+        // A version that was never current may have no replicas, so it must not displace one that was.
+        ranks.sort_unstable_by_key(|&(stamp, at)| (versions[at].active().is_some(), stamp, at));
+        let mut n_kept = 1;
+        for rank in ranks.into_iter().rev() {
+            let version = &mut versions[rank.1];
+            version.state = match winner {
+                Some(((stamp, at), _)) if at == rank.1 => {
+                    version.stamp = stamp;
+                    VersionState::Current
+                }
+                Some((current, _)) if rank < current && n_kept >= keep => VersionState::Releasing,
+                Some((current, _)) if rank < current => {
+                    n_kept += 1;
+                    if version.active().is_some() { VersionState::Previous } else { VersionState::Superseded }
+                }
+                _ => VersionState::Pending,
+            };
+        }
+        let current = winner.map(|((_, at), _)| versions[at].clone());
+        versions.reverse();
+        Self { name, keep, current, versions, ipns: None }
+    }
+
+    /// Returns the version with a number or an ID, or the latest version with a CID.
+    pub fn version(&self, wanted: &str) -> Result<&NameVersion, String> {
+        let by_cid = parse_cid(wanted).ok().and_then(|cid| self.versions.iter().find(|one| one.cid == cid));
+        let found: Vec<&NameVersion> = self
+            .versions
+            .iter()
+            .filter(|one| one.id == wanted || one.version.to_string() == wanted)
+            .collect();
+        let (name, shown) = (&self.name, quote(&excerpt(wanted)));
+        match found[..] {
+            [version] => Ok(version),
+            [] => {
+                by_cid.ok_or_else(|| format!("{name} has no version {shown}; `names ls {name}` lists them"))
+            }
+            _ => {
+                let ids: Vec<&str> = found.iter().map(|version| version.id.as_str()).collect();
+                Err(format!("{name} has several versions {shown}; give one of their IDs: {}", ids.join(", ")))
+            }
+        }
+    }
+
+    /// Returns the version to which a rollback goes by default: of those that were published before the current one,
+    /// the one that was current last. Repeated rollbacks therefore go further back.
+    pub fn previous(&self) -> Option<&NameVersion> {
+        let earlier = self.versions.iter().skip_while(|one| one.state != VersionState::Current).skip(1);
+        let kept = earlier.filter(|one| !matches!(one.state, VersionState::Releasing));
+        kept.min_by_key(|one| std::cmp::Reverse((one.state != VersionState::Superseded, one.stamp)))
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,18 @@
+//! Published names. A version is a claim, so a name has no state outside the pinset.
+//!
+//! ```text
+//!   api ─► Publisher ─► PinWriter ─► pinset ─► NameDirectory ─┬─► PublishedNames (gateway, IPNS)
+//!                           ▲                                 │
+//!                           └── activate, release ── Switcher ◄┘
+//! ```
+//!
+//! `docs/design/writes.md` explains the design.
+
+mod api;
+pub(super) mod directory;
+pub(super) mod draft;
+mod handle;
+pub(super) mod publisher;
+mod switcher;
+
+pub use self::handle::PublishedNames;

@@ -1,0 +1,169 @@
+//! Activates a pending version once it has its replicas, and releases the versions that a name no longer keeps.
+//!
+//! Both steps follow from the pinset and can be repeated, so any member takes them. The peer that received a request
+//! acts first, and the others follow in the order of their distance to the CID.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use cluster_compat::api::Result;
+use cluster_compat::types::{NameVersion, Party, PeerId, PinType, PublishedName, VersionClaim, VersionState};
+use futures::stream::{FuturesUnordered, StreamExt as _};
+use tokio::time::{Instant, sleep_until};
+use tracing::{info, warn};
+
+use super::publisher::Publisher;
+use crate::cluster::handles::Handles;
+use crate::cluster::pins::allocate::PinAllocator;
+use crate::cluster::writes::{Change, Request};
+use crate::placement::{Placement, n_closer};
+
+/// How long a version stays pinned after its name has stopped keeping it, so that its readers can finish.
+const GRACE: Duration = Duration::from_secs(10);
+
+/// How long a member waits for the contacted peer, and for each member that is closer to the CID.
+const TURN: Duration = Duration::from_secs(2);
+
+/// The delay between two checks of a version is a quarter of the time that it has waited, within these limits.
+const MIN_DELAY: Duration = Duration::from_millis(25);
+const MAX_DELAY: Duration = Duration::from_secs(10);
+
+/// Maximum number of steps that run concurrently.
+const MAX_RUNNING: usize = 16;
+
+/// Identifies a step: a version's latest claim, and whether the version must be released rather than activated.
+type Key = (Party, bool);
+
+struct Step {
+    version: NameVersion,
+    since: Instant,
+    /// `None` while the step is running.
+    due: Option<Instant>,
+}
+
+pub(super) struct Switcher {
+    peer: PeerId,
+    placement: Placement,
+    allocator: Arc<PinAllocator>,
+    publisher: Arc<Publisher>,
+}
+
+impl Switcher {
+    pub(super) fn new(handles: &Handles, allocator: &Arc<PinAllocator>, publisher: &Arc<Publisher>) -> Self {
+        Self {
+            peer: handles.peer,
+            placement: handles.placement.clone(),
+            allocator: Arc::clone(allocator),
+            publisher: Arc::clone(publisher),
+        }
+    }
+
+    pub(super) async fn run(self) {
+        let mut changes = self.publisher.directory.all.subscribe();
+        changes.mark_changed();
+        let (mut steps, mut running) = (BTreeMap::<Key, Step>::new(), FuturesUnordered::new());
+        loop {
+            let next = steps.iter().filter_map(|(key, step)| Some((step.due?, key))).min();
+            let next = next.filter(|_| running.len() < MAX_RUNNING).map(|(due, key)| (due, key.clone()));
+            let due = next.as_ref().map_or_else(Instant::now, |(due, _)| *due);
+            tokio::select! {
+                biased;
+                Some(key) = running.next() => {
+                    if let Some(step) = steps.get_mut(&key).filter(|step| step.due.is_none()) {
+                        step.due = Some(Instant::now() + (step.since.elapsed() / 4).clamp(MIN_DELAY, MAX_DELAY));
+                    }
+                }
+                Ok(()) = changes.changed() => {
+                    let names = Arc::clone(&changes.borrow_and_update());
+                    steps = self.plan(&names, steps);
+                }
+                () = sleep_until(due), if next.is_some() => {
+                    if let Some((_, key)) = next && let Some(step) = steps.get_mut(&key) {
+                        step.due = None;
+                        running.push(self.take(key, step.version.clone()));
+                    }
+                }
+                else => return,
+            }
+        }
+    }
+
+    /// Returns the steps that the names need. Those that were planned before keep their times.
+    fn plan(&self, names: &[PublishedName], mut before: BTreeMap<Key, Step>) -> BTreeMap<Key, Step> {
+        let (members, now) = (self.placement.membership().live_members(), Instant::now());
+        let mut steps = BTreeMap::new();
+        let mut own = self.publisher.own.lock();
+        for version in names.iter().flat_map(|name| &name.versions) {
+            let is_own = own.extract_if(.., |claim| version.claims.contains(claim)).count() > 0;
+            let Some(key) = key_of(version) else { continue };
+            let mut step = before.remove(&key).unwrap_or_else(|| {
+                let first = if key.1 { GRACE } else { TURN };
+                let delay = first + TURN * n_closer(&version.cid, &self.peer, &members);
+                Step { version: version.clone(), since: now, due: Some(now + delay) }
+            });
+            if is_own && !key.1 {
+                step.due = step.due.map(|_| now);
+            }
+            steps.insert(key, step);
+        }
+        // A claim that another member has already changed never appears.
+        let n_stale = own.len().saturating_sub(MAX_RUNNING);
+        own.drain(..n_stale);
+        steps
+    }
+
+    async fn take(&self, key: Key, version: NameVersion) -> Key {
+        if let Err(cause) = self.try_take(&key, &version).await {
+            warn!(target: "cluster", "version {} of {} stays as it is for now: {cause}", version.version, version.name);
+        }
+        key
+    }
+
+    async fn try_take(&self, key: &Key, planned: &NameVersion) -> Result<()> {
+        let (party, is_release) = key;
+        if !is_release && !self.is_replicated(planned).await? {
+            return Ok(());
+        }
+        // Another member may have taken the step, or a client may have rolled back or removed the name.
+        let versions =
+            self.publisher.read(&planned.name).await?.map(|name| name.versions).unwrap_or_default();
+        let Some(version) = versions.iter().find(|version| key_of(version).as_ref() == Some(key)) else {
+            return Ok(());
+        };
+        let NameVersion { name, version: number, cid, .. } = version;
+        if *is_release {
+            info!(target: "cluster", "releasing version {number} of {name}, which is {cid}");
+            self.publisher.release(version, "").await
+        } else {
+            info!(target: "cluster", "switching {name} to version {number}, which is {cid}");
+            self.publisher.change(Request::new(*cid, party.clone(), Change::Activate)).await
+        }
+    }
+
+    /// Returns whether a version has its own minimum of confirmed replicas, or else each of its shards has.
+    async fn is_replicated(&self, version: &NameVersion) -> Result<bool> {
+        let writer = &self.publisher.writer;
+        let Some(pin) = writer.reader.get_local(&version.cid)? else { return Ok(false) };
+        if pin.pin_type != PinType::Meta {
+            return Ok(match usize::try_from(version.replication_factor_min) {
+                Ok(min @ 1..) => self.allocator.n_replicas(&pin).await >= min,
+                _ => self.allocator.is_replicated(&pin).await,
+            });
+        }
+        for cid in writer.shards.sharded_parts(&pin).await? {
+            match writer.reader.get_local(&cid)? {
+                Some(part) if self.allocator.is_replicated(&part).await => {}
+                _ => return Ok(false),
+            }
+        }
+        Ok(true)
+    }
+}
+
+/// Returns the step that a version needs, if any.
+fn key_of(version: &NameVersion) -> Option<Key> {
+    let is_release = version.state == VersionState::Releasing;
+    let claim: &VersionClaim = if is_release { version.claims.first() } else { version.awaited() }?;
+    Some((claim.party(&version.cid), is_release))
+}
