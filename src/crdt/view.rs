@@ -2,13 +2,15 @@
 
 use std::ops::ControlFlow;
 
-use store::meta::REMOVED_PIN_PREFIX;
+use store::meta::{
+    FILE_KIND_PREFIX, FILE_NAME_PREFIX, FILE_RECORD_PREFIX, FILE_SIZE_PREFIX, REMOVED_PIN_PREFIX,
+};
 use store::{Error, KvRead, Reads, Table, Visit};
 
 use super::core::Row;
 
 /// A read-only view of the database that shows only the set's current values, without CRDT metadata, the pin search
-/// index and the records of removed pins. All other tables appear empty.
+/// index and the records of removed pins and of files. All other tables appear empty.
 pub struct SetReads<K>(
     /// The database that stores the set.
     pub K,
@@ -24,7 +26,8 @@ impl<K: Reads> Reads for SetReads<K> {
 
 impl KvRead for SetView<'_> {
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<&[u8]>, Error> {
-        if is_index(table) || table == Table::Meta && key.starts_with(REMOVED_PIN_PREFIX) {
+        let is_removed_pin = table == Table::Meta && key.starts_with(REMOVED_PIN_PREFIX);
+        if is_index(table) || is_removed_pin || is_file_row(table, key) {
             return self.0.get(table, key);
         }
         if table != Table::Values {
@@ -40,6 +43,9 @@ impl KvRead for SetView<'_> {
         after: Option<&[u8]>,
         visit: &mut Visit<'_>,
     ) -> Result<(), Error> {
+        if is_file_row(table, prefix) {
+            return self.0.scan(table, prefix, after, visit);
+        }
         values(table, visit, &mut |visit| self.0.scan(table, prefix, after, visit))
     }
 
@@ -50,6 +56,9 @@ impl KvRead for SetView<'_> {
         before: Option<&[u8]>,
         visit: &mut Visit<'_>,
     ) -> Result<(), Error> {
+        if is_file_row(table, prefix) {
+            return self.0.scan_back(table, prefix, before, visit);
+        }
         values(table, visit, &mut |visit| self.0.scan_back(table, prefix, before, visit))
     }
 
@@ -60,6 +69,12 @@ impl KvRead for SetView<'_> {
 
 const fn is_index(table: Table) -> bool {
     matches!(table, Table::Index | Table::IndexState)
+}
+
+/// Returns whether a key belongs to the sizes, kinds and file names that searches of the pinset read.
+fn is_file_row(table: Table, key: &[u8]) -> bool {
+    let prefixes = [FILE_RECORD_PREFIX, FILE_NAME_PREFIX, FILE_SIZE_PREFIX, FILE_KIND_PREFIX];
+    table == Table::Meta && prefixes.iter().any(|prefix| key.starts_with(prefix))
 }
 
 /// Runs a table scan for the read-only view of the set. Strips the CRDT metadata from value rows, passes index rows
