@@ -22,18 +22,18 @@ function isLoopback(host) {
 }
 
 /**
- * Returns the URL of a CID on the embedded node's gateway, or null if this browser cannot reach a gateway.
- * @param {string} cid
+ * Returns the URL of a CID or a path below it on the embedded node's gateway, or null if this browser cannot reach a gateway.
+ * @param {string} path
  * @returns {string | null}
  */
-export function fileAddress(cid) {
+export function fileAddress(path) {
   for (const gateway of known.gateways) {
     const [, kind = '', host = '', , port] = gateway.split('/');
     if (!port) continue;
     const isEverywhere = host === '0.0.0.0' || host === '::';
     if (isLoopback(host) && !isLoopback(location.hostname)) continue;
     const name = isEverywhere ? location.hostname : kind === 'ip6' ? `[${host}]` : host;
-    return `http://${name}:${port}/ipfs/${cid}`;
+    return `http://${name}:${port}/ipfs/${path}`;
   }
   return null;
 }

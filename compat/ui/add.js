@@ -3,14 +3,16 @@
 
 import { isReadOnly } from './about.js';
 import { Refused, get, request } from './api.js';
-import { cidLink, el, errorText, fill, named, note, set, sure } from './dom.js';
-import { dropped, stopUploads, upload, uploads, watchUploads } from './upload.js';
+import { cidLink, el, errorText, fill, set, sure } from './dom.js';
+import { lastSearch } from './files.js';
+import { cidVersion, setCidVersion, upload } from './upload.js';
+import { acceptDrops, picker, uploadReport } from './upload-controls.js';
 
 /** @typedef {import('./types.js').View} View */
 
 /** @param {View} view */
 export function add({ root, signal }) {
-  root.append(el('h1', {}, 'Add'));
+  root.append(el('p', { class: 'crumbs' }, el('a', { href: lastSearch() }, 'All files')), el('h1', {}, 'Add'));
   if (isReadOnly()) {
     root.append(el('p', { class: 'card' }, 'This peer follows a cluster, so it cannot add or remove pins.'));
     return;
@@ -22,54 +24,28 @@ export function add({ root, signal }) {
     upload(items, name.value.trim(), wrap.checked);
     name.value = '';
   };
-  const files = picker('Choose files', false, begin);
-  const folder = picker('Choose a folder', true, begin);
   const drop = el('div', { class: 'drop' }, el('p', {}, 'Drop files or folders here'),
-    el('p', { class: 'actions' }, files.button, folder.button), files.input, folder.input);
-  const bar = el('progress', { max: 1, 'aria-label': 'Sent' });
-  const status = el('p', { class: 'status', role: 'status' });
-  const stop = el('button', { type: 'button', onclick: stopUploads }, 'Stop');
-  const done = el('ul', { class: 'plain' });
-  root.append(el('div', { class: 'columns' },
-    el('section', { class: 'card' }, el('h2', {}, 'Files'), drop,
+    el('p', { class: 'actions' }, picker('Choose files', false, begin, 'primary'), picker('Choose a folder', true, begin)));
+  acceptDrops(drop, begin, signal);
+  root.append(uploadReport(signal), el('div', { class: 'columns' },
+    el('section', { class: 'card' }, el('h2', {}, 'Upload'), drop,
       el('p', {}, el('label', {}, 'Pin name (default: the file name)', name)),
       el('p', {}, el('label', { class: 'check' }, wrap, 'Put them into one folder')),
-      bar, status, stop, done),
+      importOptions()),
     el('section', { class: 'card' }, el('h2', {}, 'Content that is already in IPFS'), byCid(signal))));
-
-  const draw = () => {
-    bar.hidden = stop.hidden = uploads.part === null;
-    bar.value = uploads.part ?? 0;
-    if (status.textContent !== uploads.text) status.textContent = uploads.text;
-    fill(done, uploads.outcomes.map(({ title, cid, error }) => el('li', {}, title && named(title), ' ',
-      cid && cidLink(cid), error && el('span', { class: 'reason' }, error))));
-  };
-  draw();
-  watchUploads(draw, signal);
-
-  // Accept drops anywhere in the window. Otherwise the browser would navigate to the dropped file.
-  /** @param {boolean} isOver */
-  const mark = (isOver) => drop.classList.toggle('over', isOver);
-  document.addEventListener('dragover', () => mark(true), { signal });
-  document.addEventListener('dragleave', (event) => event.relatedTarget || mark(false), { signal });
-  document.addEventListener('drop', async (event) => {
-    mark(false);
-    try {
-      if (event.dataTransfer?.types.includes('Files')) begin(await dropped(event.dataTransfer));
-    } catch (error) {
-      note(errorText(error));
-    }
-  }, { signal });
 }
 
-/** @param {string} text @param {boolean} isFolder @param {(items: import('./upload.js').Item[]) => void} begin */
-function picker(text, isFolder, begin) {
-  const input = el('input', { type: 'file', multiple: true, webkitdirectory: isFolder, hidden: true, 'aria-label': text });
-  input.addEventListener('change', () => {
-    begin([...(input.files ?? [])].map((file) => ({ path: file.webkitRelativePath || file.name, file })));
-    input.value = '';
-  });
-  return { input, button: el('button', { type: 'button', onclick: () => input.click() }, text) };
+/** Renders the choice between the web UI's import options and those of ctl. */
+function importOptions() {
+  /** @param {string} value @param {string} title @param {string} command */
+  const option = (value, title, command) => el('label', { class: 'check' },
+    el('input', { type: 'radio', name: 'cid-version', value, checked: cidVersion() === value, onchange: () => setCidVersion(value) }),
+    el('span', {}, el('strong', {}, title), el('br'), 'Same CID as ', el('code', {}, command)));
+  return el('fieldset', {}, el('legend', {}, 'Import options'),
+    option('1', 'CID version 1 (baf…)', 'ipfs-cluster-ctl add --cid-version 1'),
+    option('0', 'CID version 0 (Qm…)', 'ipfs-cluster-ctl add'),
+    el('p', { class: 'soft' }, 'The same file gets a different CID with each option, so it would be stored twice. ',
+      'Folders include their hidden files, as with ', el('code', {}, '--hidden'), '.'));
 }
 
 /** Asks for confirmation if the CID is pinned already. @param {string} target @param {AbortSignal} signal */

@@ -42,15 +42,15 @@ function broken(error) {
 /** Bidirectional overrides, embeddings and isolates. They can disguise a name and reverse the sentence around it. */
 const BIDI_CONTROLS = /[\u202a-\u202e\u2066-\u2069]/g;
 
-/** Makes bidirectional controls in a string visible, as the shell does. @param {string} _key @param {unknown} value */
-function visible(_key, value) {
-  return typeof value === 'string' ? value.replace(BIDI_CONTROLS, (one) => `\\u{${one.charCodeAt(0).toString(16)}}`) : value;
+/** Makes bidirectional controls in a string visible, as the shell does. @param {string} text */
+export function visibleText(text) {
+  return text.replace(BIDI_CONTROLS, (one) => `\\u{${one.charCodeAt(0).toString(16)}}`);
 }
 
 /** Parses JSON from the peer and makes its strings safe to display. @param {string} text @returns {any} */
 export function parse(text) {
   try {
-    return JSON.parse(text, visible);
+    return JSON.parse(text, (_, value) => (typeof value === 'string' ? visibleText(value) : value));
   } catch {
     throw new Error(`The response of the peer is not valid: ${text.trim().slice(0, 100) || 'nothing'}`);
   }
@@ -164,11 +164,12 @@ export function signedIn() {
  * @param {string} method
  * @param {string} path
  * @param {AbortSignal} [signal]
+ * @param {Record<string, string>} [headers]
  */
-export async function request(method, path, signal) {
+export async function request(method, path, signal, headers) {
   for (;;) {
     const sent = authorization();
-    const response = await send(method, path, sent, signal);
+    const response = await send(method, path, { ...headers, ...sent }, signal);
     if (response.ok) return response;
     if (response.status !== 401) throw await refusal(response);
     // Prompt only if no other request has signed in since this one was sent.
@@ -187,6 +188,24 @@ export async function request(method, path, signal) {
  */
 export async function get(path, signal) {
   return parse(await (await request('GET', path, signal)).text().catch(broken));
+}
+
+/**
+ * Reads at most the first `limit` bytes of a response, even if a reverse proxy ignores the range.
+ * @param {string} path @param {number} limit @param {AbortSignal} signal
+ */
+export async function readBytes(path, limit, signal) {
+  const reader = (await request('GET', path, signal, { Range: `bytes=0-${limit - 1}` })).body?.getReader();
+  const bytes = new Uint8Array(limit);
+  let n = 0;
+  while (reader && n < limit) {
+    const part = (await reader.read().catch(broken)).value?.subarray(0, limit - n);
+    if (!part) break;
+    bytes.set(part, n);
+    n += part.length;
+  }
+  await reader?.cancel().catch(broken);
+  return bytes.subarray(0, n);
 }
 
 /**

@@ -1,17 +1,19 @@
 // @ts-check
 // The application shell: routing between views, signing in, and the connection indicator.
 
-import { authorization, follow, get, signOut, whenUnauthorized } from './api.js';
-import { el, errorText, note, set } from './dom.js';
+import { Refused, authorization, follow, get, signOut, whenUnauthorized } from './api.js';
+import { decode, el, errorText, note, set } from './dom.js';
 import { setAbout } from './about.js';
 import { activity, lastEventId, remember } from './activity.js';
 import { add } from './add.js';
+import { browse } from './browse.js';
 import { errors } from './errors.js';
+import { files } from './files.js';
+import { names, publishedName } from './names.js';
 import { overview } from './overview.js';
 import { peer } from './peer.js';
 import { peers } from './peers.js';
 import { pin } from './pin.js';
-import { pins } from './pins.js';
 import { removed } from './removed.js';
 import { replicas } from './replicas.js';
 import { tokens } from './tokens.js';
@@ -19,20 +21,26 @@ import { tokens } from './tokens.js';
 /** @typedef {import('./types.js').ClusterEvent} ClusterEvent */
 /** @typedef {import('./types.js').View} View */
 
-/** @type {Record<string, { title: string, show: (view: View) => void, tab?: string }>} */
+/** The views by the name in their URL, each with its tab. @type {Record<string, { title: string, show: (view: View) => void, tab: string }>} */
 const PAGES = {
-  overview: { title: 'Overview', show: overview },
+  overview: { title: 'Overview', show: overview, tab: 'overview' },
+  errors: { title: 'Errors', show: errors, tab: 'overview' },
+  replicas: { title: 'Replicas', show: replicas, tab: 'overview' },
+  activity: { title: 'Activity', show: activity, tab: 'overview' },
+  files: { title: 'Files', show: files, tab: 'files' },
+  pin: { title: 'Pin', show: pin, tab: 'files' },
+  browse: { title: 'Browse', show: browse, tab: 'files' },
+  add: { title: 'Add', show: add, tab: 'files' },
+  names: { title: 'Published names', show: names, tab: 'files' },
+  name: { title: 'Published name', show: publishedName, tab: 'files' },
+  removed: { title: 'Removed', show: removed, tab: 'files' },
+  peers: { title: 'Peers', show: peers, tab: 'peers' },
   peer: { title: 'Peer', show: peer, tab: 'peers' },
-  replicas: { title: 'Replicas', show: replicas },
-  tokens: { title: 'Tokens', show: tokens },
-  peers: { title: 'Peers', show: peers },
-  pins: { title: 'Pins', show: pins },
-  pin: { title: 'Pin', show: pin, tab: 'pins' },
-  removed: { title: 'Removed', show: removed },
-  errors: { title: 'Errors', show: errors },
-  add: { title: 'Add', show: add },
-  activity: { title: 'Activity', show: activity },
+  tokens: { title: 'Tokens', show: tokens, tab: 'tokens' },
 };
+
+/** The groups of views that link to each other above their titles. */
+const SECTIONS = [['overview', 'errors', 'replicas', 'activity'], ['files', 'names', 'removed']];
 
 const main = /** @type {HTMLElement} */ (document.getElementById('main'));
 const live = /** @type {HTMLElement} */ (document.getElementById('live'));
@@ -44,33 +52,44 @@ const question = /** @type {HTMLDialogElement} */ (document.getElementById('ques
 const listeners = new Set();
 let shown = new AbortController();
 
+/** Renders the links to the views of a view's section. @param {string} current */
+function sectionLinks(current) {
+  const section = SECTIONS.find((names) => names.includes(current));
+  return section && el('nav', { class: 'section', 'aria-label': 'Section' },
+    section.map((name) => el('a', { href: `#/${name}`, 'aria-current': name === current ? 'page' : null }, PAGES[name]?.title)));
+}
+
 /** @param {boolean} isFirst */
 function show(isFirst) {
-  const [name = '', ...rest] = location.hash.replace(/^#\/?|\?.*/g, '').split('/');
-  const page = PAGES[name] ?? PAGES.overview;
+  // Bookmarks from earlier releases call the list of files "pins".
+  if (/^#\/?pins\b/.test(location.hash)) history.replaceState(null, '', location.hash.replace(/\/?pins/, '/files'));
+  const [first = '', ...rest] = location.hash.replace(/^#\/?|\?.*/g, '').split('/');
+  const name = Object.hasOwn(PAGES, first) ? first : 'overview';
+  const page = PAGES[name];
   if (!page) return;
   shown.abort();
   question.close('no');
   shown = new AbortController();
   const { signal } = shown;
   const root = el('div');
-  main.replaceChildren(root);
+  main.replaceChildren(sectionLinks(name) ?? '', root);
   document.title = `${page.title} – IPFS Cluster`;
-  const tab = page.tab ?? page.title.toLowerCase();
-  for (const link of document.querySelectorAll('nav a')) {
-    set(link, 'aria-current', link.getAttribute('href') === `#/${tab}` ? 'page' : null);
+  for (const link of document.querySelectorAll('#tabs a')) {
+    set(link, 'aria-current', link.getAttribute('href') === `#/${page.tab}` ? 'true' : null);
   }
   page.show({
     root,
     signal,
-    argument: decodeURIComponent(rest.join('/')),
+    argument: decode(rest.join('/')),
     onEvent: (run) => {
       listeners.add(run);
       signal.addEventListener('abort', () => listeners.delete(run));
     },
   });
   // Moving the focus makes a screen reader announce the new view. On first load it reads everything anyway.
-  if (!isFirst) main.focus();
+  if (isFirst) return;
+  main.focus({ preventScroll: true });
+  window.scrollTo(0, 0);
 }
 
 whenUnauthorized((reason) => {
@@ -128,14 +147,27 @@ function showLive(isLive) {
 
 async function start() {
   // The views depend on this response. Rendering them earlier, and again when it arrives, would discard the user's input.
-  await get('/about').then(introduce, (error) => note(errorText(error)));
+  const failure = await get('/about').then(introduce, (error) => error);
+  // Only a token for publishing may not read this. It cannot follow events either.
+  const mayOnlyPublish = failure instanceof Refused && failure.code === 403;
+  if (failure) note(errorText(failure));
+  if (mayOnlyPublish && !location.hash.startsWith('#/name')) history.replaceState(null, '', '#/names');
   leave.hidden = !authorization().Authorization;
   leave.addEventListener('click', signOut);
   document.getElementById('question-no')?.addEventListener('click', () => question.close('no'));
+  // Following the link would change the URL fragment, and so the view.
+  document.querySelector('.skip')?.addEventListener('click', (event) => {
+    event.preventDefault();
+    main.focus();
+  });
   show(true);
   window.addEventListener('hashchange', () => show(false));
   // Stop the browser from navigating to a file that is dropped outside the drop zone.
   for (const type of ['dragover', 'drop']) window.addEventListener(type, (event) => event.preventDefault());
+  if (mayOnlyPublish) {
+    live.textContent = 'Limited access';
+    return;
+  }
   follow((event) => {
     if (event.type === 'alive') return;
     remember(event);

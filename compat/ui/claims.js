@@ -39,6 +39,11 @@ export function otherClaims(claims) {
   return claims.filter((claim) => claim.kind !== 'users');
 }
 
+/** Returns whether a claim is a version of a published name, which an unpin does not end. @param {Claim} claim */
+function isVersion(claim) {
+  return claim.kind === 'name';
+}
+
 /** Renders the section "Needed by". @param {Claim[]} claims */
 export function neededBy(claims) {
   if (!claims.length) return [];
@@ -69,9 +74,12 @@ export async function removalWarning(cids, signal) {
     signal.throwIfAborted();
     return `Unpinning removes a pin for everybody, and the check for who else needs it failed (${errorText(error)}). `;
   }
-  if (!shared.length) return '';
+  const nPublished = shared.filter((claims) => claims.some(isVersion)).length;
+  const subjectOf = (/** @type {number} */ n) => (cids.length === 1 ? 'This pin is' : `${number(n)} of them ${n === 1 ? 'is' : 'are'}`);
+  const kept = nPublished ? `${subjectOf(nPublished)} published. A published version stays pinned until it is released or removed with “ipfs-cluster-ctl names rm”. ` : '';
+  shared = shared.map((claims) => claims.filter((claim) => !isVersion(claim))).filter((claims) => claims.length);
+  if (!shared.length) return kept;
   const parties = [...new Set(shared.flat().map((claim) => claim.description))];
   const more = parties.length > MAX_NAMED ? `; and ${number(parties.length - MAX_NAMED)} more` : '';
-  const subject = cids.length === 1 ? 'This pin is' : `${number(shared.length)} of them ${shared.length === 1 ? 'is' : 'are'}`;
-  return `${subject} needed by ${parties.slice(0, MAX_NAMED).join('; ')}${more}. Unpinning removes a pin for everybody. `;
+  return `${subjectOf(shared.length)} needed by ${parties.slice(0, MAX_NAMED).join('; ')}${more}. Unpinning removes a pin for everybody. ${kept}`;
 }

@@ -23,6 +23,13 @@ export function el(tag, attributes = {}, ...children) {
   return node;
 }
 
+/** @param {string} tag @param {Record<string, string | number>} attributes */
+export function svg(tag, attributes) {
+  const node = document.createElementNS('http://www.w3.org/2000/svg', tag);
+  for (const [name, value] of Object.entries(attributes)) node.setAttribute(name, String(value));
+  return node;
+}
+
 /**
  * Replaces a node's children unless they are unchanged, which preserves selection, focus and listeners.
  * Because old listeners can survive, they must capture only a key and look up current data when called.
@@ -115,10 +122,11 @@ const STATES = {
  * Renders a pin status as a badge with a colour, a symbol and a label.
  * @param {string} state
  * @param {number} [count]
+ * @param {number} [percent] How much of the content has been fetched.
  */
-export function badge(state, count) {
+export function badge(state, count, percent) {
   const [kind, sign] = STATES[state] ?? ['', '–'];
-  const label = state.replaceAll('_', ' ');
+  const label = state.replaceAll('_', ' ') + (state === 'pinning' && percent !== undefined ? ` ${percent}%` : '');
   return el('span', { class: `badge ${kind}` },
     el('span', { 'aria-hidden': 'true' }, `${sign} `), count === undefined ? label : `${number(count)} ${label}`);
 }
@@ -143,19 +151,20 @@ export function short(text) {
   return text.length > 20 ? `${text.slice(0, 8)}…${text.slice(-6)}` : text;
 }
 
+/** Decodes a part of the URL. A part with invalid escapes is taken literally. @param {string} text */
+export function decode(text) {
+  try {
+    return decodeURIComponent(text);
+  } catch {
+    return text;
+  }
+}
+
 const numbers = new Intl.NumberFormat();
 
 /** @param {number} value */
 export function number(value) {
   return numbers.format(value);
-}
-
-/** @param {number} bytes */
-export function size(bytes) {
-  const units = ['B', 'KiB', 'MiB', 'GiB', 'TiB', 'PiB', 'EiB'];
-  const step = bytes < 1024 ? 0 : Math.min(Math.floor(Math.log2(bytes) / 10), units.length - 1);
-  const value = bytes / 1024 ** step;
-  return `${value < 10 && step ? value.toFixed(1) : Math.round(value)} ${units[step]}`;
 }
 
 const relative = new Intl.RelativeTimeFormat(undefined, { numeric: 'auto' });
@@ -202,6 +211,17 @@ export function note(text, offer) {
   if (!shown) notes?.append(node);
   clearTimeout(ends.get(node));
   ends.set(node, setTimeout(() => node.remove(), 10000));
+}
+
+/** Copies text to the clipboard, and confirms it with `message`. @param {string} text @param {string} message */
+export async function copy(text, message) {
+  try {
+    await navigator.clipboard.writeText(text);
+    note(message);
+  } catch {
+    // The clipboard is available only on localhost or over HTTPS, so show the text instead.
+    note(text);
+  }
 }
 
 /**
@@ -288,11 +308,6 @@ export async function formDialog(title, text, yes, fields, save) {
   dialog.removeEventListener('submit', submit);
   set(button, 'aria-busy', null);
   return saving;
-}
-
-/** Converts the days in a duration to hours, because Go's duration syntax has no days. @param {string} text */
-export function daysToHours(text) {
-  return text.trim().replace(/(\d*\.?\d+)d/g, (_, days) => `${Number(days) * 24}h`);
 }
 
 /** Maximum interval between refreshes of a slow request, in milliseconds. */
@@ -388,6 +403,11 @@ export function peerLink(id, name) {
 /** @param {string} cid @param {string} name */
 export function pinLink(cid, name) {
   return name.trim() ? el('a', { href: `#/pin/${cid}` }, named(name)) : cidLink(cid);
+}
+
+/** Renders a pin's name, if it has one, beside its CID. @param {string} cid @param {string} name */
+export function nameAndCid(cid, name) {
+  return el('span', {}, name.trim() && [pinLink(cid, name), ' '], cidLink(cid));
 }
 
 /** Renders a coloured label. @param {string} kind @param {string} text */

@@ -3,8 +3,9 @@
 
 import { request } from './api.js';
 import { claimsOf, isInternalKey, otherClaims, removalWarning, visibleMetadata } from './claims.js';
-import { daysToHours, el, errorText, field, formDialog, number, peerSelect, sure } from './dom.js';
+import { el, errorText, field, formDialog, number, peerSelect, sure } from './dom.js';
 import { offerUndo } from './restore.js';
+import { apiDuration } from './values.js';
 
 /** The end of every confirmation of an unpin. */
 export const UNPIN_EFFECT = 'You can restore a pin on the Removed page, but the next garbage collection deletes content that no other pin needs.';
@@ -39,7 +40,7 @@ export async function editPin(pin, signal) {
     for (const [input, value] of before) {
       if (input.value === value) continue;
       if (!input.value && metadata.includes(input)) query.append('remove-meta', input.name.slice(5));
-      else query.set(input.name, input === expiry ? daysToHours(input.value) : input.value);
+      else query.set(input.name, input === expiry ? apiDuration(input.value) : input.value);
     }
     const at = added.value.indexOf('=');
     const key = added.value.slice(0, Math.max(at, 0));

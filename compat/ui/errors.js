@@ -2,7 +2,8 @@
 // The Errors view: failed pins grouped by cause, with buttons to retry them.
 
 import { lines, request } from './api.js';
-import { badge, cidLink, el, errorText, fill, note, number, pinLink, poll, renewing } from './dom.js';
+import { badge, el, errorText, fill, nameAndCid, note, number, poll, renewing } from './dom.js';
+import { filesOf, labelOf } from './file-info.js';
 import { banner, health, problemList } from './health.js';
 import { remedy } from './remedy.js';
 import { troubles } from './troubles.js';
@@ -32,6 +33,8 @@ export function errors(view) {
   root.append(el('h1', {}, 'Errors'), summary, status, el('p', { class: 'actions' }, all), list);
   /** @type {Group[]} */
   let groups = [];
+  /** The listed pins that have no name of their own. @type {Map<string, import('./types.js').FilePin>} */
+  let unnamed = new Map();
   let isWhole = true;
   let isRetrying = false;
   let isFirst = true;
@@ -44,6 +47,8 @@ export function errors(view) {
     const found = await troubles(signal, (n) => {
       if (isFirst) status.textContent = `${pins(n)} with errors so far`;
     });
+    const listed = found.groups.slice(0, MAX_CAUSES).flatMap((group) => [...group.pins].slice(0, MAX_NAMED));
+    unnamed = await filesOf(listed.filter(([, name]) => !name).map(([cid]) => cid), signal);
     isFirst = false;
     ({ groups, isWhole } = found);
     if (!isRetrying) status.textContent = found.n ? `${isWhole ? '' : 'More than '}${pins(found.n)} ${found.n === 1 ? 'has' : 'have'} failed.` : '';
@@ -67,7 +72,7 @@ export function errors(view) {
       el('h2', { dir: 'auto' }, group.reason),
       el('p', {}, badge(group.status), `${pins(n)} on ${peers.slice(0, MAX_NAMED).join(', ')}${others > 0 ? ` and ${number(others)} other peers` : ''}`),
       el('p', {}, remedy(group.status, group.reason)),
-      el('ul', { class: 'plain' }, first.map(([cid, name]) => el('li', {}, name && pinLink(cid, name), name && ' ', cidLink(cid)))),
+      el('ul', { class: 'plain' }, first.map(([cid, name]) => el('li', {}, nameAndCid(cid, name || labelOf(unnamed.get(cid)))))),
       n > first.length && el('p', { class: 'soft' }, `and ${number(n - first.length)} more`),
       el('p', { class: 'actions' }, el('button', { class: 'primary', disabled: isRetrying, onclick: () => retry(group.key) }, 'Try again',
         el('span', { class: 'hidden' }, ` for the error: ${group.reason}`))));

@@ -2,9 +2,12 @@
 // The peer's health summary, from which every view takes the cluster's state and problems.
 
 import { Refused, get } from './api.js';
-import { cidLink, el, label, number, peerLink, size } from './dom.js';
+import { el, label, nameAndCid, number, peerLink } from './dom.js';
+import { filesOf, labelOf } from './file-info.js';
+import { size } from './values.js';
 
 /** @typedef {import('./types.js').Health} Health */
+/** @typedef {import('./types.js').Problem} Problem */
 
 /** @type {Record<string, [string, string]>} */
 const STATES = {
@@ -16,25 +19,28 @@ const STATES = {
 /** @type {Record<string, string>} */
 const SEVERITIES = { critical: 'bad', warning: 'busy' };
 
-/** For each kind of problem, the view that has the details and the text of the link to it. @type {Record<string, [string, string]>} */
-const VIEWS = {
-  pins_unavailable: ['#/replicas', 'Show all affected pins'],
-  pins_under_replicated: ['#/replicas', 'Show all affected pins'],
-  pins_in_one_zone: ['#/replicas', 'Show all affected pins'],
-  pins_failing: ['#/errors', 'Show the failed pins'],
-  pins_fetching: ['#/pins?state=queued%2Cpinning', 'Show the pins being fetched'],
-  peer_offline: ['#/replicas', 'Check the replicas'],
-  daemon_down: ['#/replicas', 'Check the replicas'],
-  disk_full: ['#/replicas', 'Plan a rebalance'],
-  quorum_lost: ['#/peers', 'Show the peers'],
-  repair_paused: ['#/peers', 'Show the peers'],
-  rebalance_running: ['#/replicas', 'Show the moves'],
+/** The view and its link text for each ctl command that the web UI can replace. @type {Record<string, [string, string]>} */
+const STEPS = {
+  audit: ['#/replicas', 'Show all affected pins'],
+  activity: ['#/files?state=queued%2Cpinning', 'Show the pins being fetched'],
+  'status --filter error': ['#/errors', 'Show the failed pins'],
+  'rebalance --dry-run': ['#/replicas/rebalance', 'Preview a rebalance'],
+  'moves ls': ['#/replicas', 'Show the moves'],
+  'peers ls': ['#/peers', 'Show the peers'],
+  'health raft': ['#/peers', 'Show the peers'],
 };
 
-/** @param {string} kind */
-function viewLink(kind) {
-  const view = VIEWS[kind];
-  return view && el('a', { href: view[0] }, view[1]);
+/** The further step of problems whose own step explains only one pin. @type {Record<string, string>} */
+const LISTS = { pins_unavailable: 'audit', pins_failing: 'status --filter error' };
+
+/** Renders a problem's next steps as buttons, or its command if the web UI cannot do the same. @param {Problem} problem */
+function nextSteps({ kind, command = '' }) {
+  const own = command.replace(/^ipfs-cluster-ctl /, '');
+  const [, cid] = /^why (\w+)$/.exec(own) ?? [];
+  const step = cid ? [`#/pin/${cid}`, 'See why'] : STEPS[own];
+  const steps = [...new Set([step, STEPS[LISTS[kind] ?? '']])];
+  return command && el('p', { class: 'actions' }, el('span', { class: 'soft' }, 'Next step:'), !step && el('code', {}, command),
+    steps.map((one) => one && el('a', { class: 'button', href: one[0] }, one[1])));
 }
 
 /** @param {string} reason @returns {Health} */
@@ -48,7 +54,10 @@ export async function health(signal) {
   try {
     /** @type {Health} */
     const found = await get('/health/summary', signal);
-    return found.state ? found : { ...unsupported, pins: found.pins };
+    if (!found.state) return { ...unsupported, pins: found.pins };
+    const pins = await filesOf(found.problems.flatMap(({ examples }) => examples ?? []), signal);
+    for (const problem of found.problems) problem.names = problem.examples?.map((cid) => labelOf(pins.get(cid)));
+    return found;
   } catch (error) {
     if (!(error instanceof Refused)) throw error;
     return error.code === 404 ? unsupported : unknownHealth(error.message);
@@ -61,15 +70,14 @@ export function banner({ state, notes }) {
   return el('div', { class: `health ${kind}`, 'data-health': state }, el('strong', {}, text), notes.map((one) => el('p', {}, one)));
 }
 
-/** @param {import('./types.js').Problem[]} problems */
+/** @param {Problem[]} problems */
 export function problemList(problems) {
   return problems.length > 0 && el('ul', { class: 'plain card' }, problems.map((problem) => el('li', { 'data-problem': problem.kind },
     el('p', {}, label(SEVERITIES[problem.severity] ?? '', problem.severity), problem.message),
-    el('p', { class: 'actions' },
+    el('p', { class: 'examples' },
       problem.peer && peerLink(problem.peer, problem.peer_name),
-      (problem.examples ?? []).map(cidLink),
-      viewLink(problem.kind)),
-    problem.command && el('p', { class: 'soft' }, 'Next step: ', el('code', {}, problem.command)))));
+      (problem.examples ?? []).map((cid, n) => nameAndCid(cid, problem.names?.[n] ?? ''))),
+    nextSteps(problem))));
 }
 
 /** Renders a capacity bar. @param {{ used_bytes: number | null, total_bytes: number | null }} disk */
@@ -79,10 +87,10 @@ export function capacity({ used_bytes: used, total_bytes: total }) {
   return el('span', {}, el('meter', { value: used / total, low: 0.8, high: 0.9, optimum: 0, 'aria-label': 'Used space' }), ` ${text}`);
 }
 
-/** @param {import('./types.js').PeerHealth} peer */
-export function peerState(peer) {
+/** @param {import('./types.js').PeerHealth} peer @param {boolean} [isDrainDone] */
+export function peerState(peer, isDrainDone) {
   const state = !peer.online ? label('bad', 'offline') : peer.daemon_up === false ? label('bad', 'IPFS daemon down') : label('good', 'up');
-  return [state, peer.drained && label('busy', 'drained')];
+  return [state, peer.drained && label('busy', isDrainDone ? 'drained' : 'draining')];
 }
 
 /** @param {import('./types.js').PeerHealth | undefined} peer */

@@ -1,9 +1,10 @@
 // @ts-check
 // Pagination of the pinset. The peer searches and sorts, so the browser usually holds only the visible page.
 
-import { Refused, get, lines, page } from './api.js';
+import { lines, page } from './api.js';
+import { batches } from './file-info.js';
 
-/** @typedef {import('./types.js').Pin} Pin */
+/** @typedef {import('./types.js').FilePin} FilePin */
 /** @typedef {import('./types.js').GlobalPinInfo} GlobalPinInfo */
 /** @typedef {import('./types.js').PinInfo} PinInfo */
 
@@ -14,14 +15,16 @@ import { Refused, get, lines, page } from './api.js';
  * @property {string} created
  * @property {string} wanted The replication factor, formatted for display.
  * @property {Record<string, PinInfo> | null} peers
+ * @property {import('./types.js').FileInfo | null} file
+ * @property {number} [percent] How much of the content the slowest peer has fetched.
  */
 
 /**
  * @typedef {object} Query
- * @property {string} text A substring of the name or metadata, a `key=value` pair, or the start of a CID.
+ * @property {string} text A substring of the name, the file name or the metadata, a `key=value` pair, or the start of a CID.
  * @property {string} peer The ID of a peer to which the pins are allocated, or empty for all.
  * @property {string} state Comma-separated statuses, or empty for all.
- * @property {'' | 'name' | '-created' | 'created'} order The sort order. Empty means storage order.
+ * @property {string} order The sort order, as the REST API names it.
  */
 
 /**
@@ -41,9 +44,6 @@ export const PAGE_ROWS = 50;
 /** Maximum number of queued or failed pins, which are loaded all at once. */
 export const MAX_LISTED = 10000;
 
-/** Number of CIDs per status request. A URL is limited to about 4,000 characters. */
-const CIDS_PER_REQUEST = 25;
-
 /** @type {Record<string, (a: Row, b: Row) => number>} */
 const ORDERS = {
   name: (a, b) => a.name.localeCompare(b.name),
@@ -51,21 +51,32 @@ const ORDERS = {
   created: (a, b) => Date.parse(a.created) - Date.parse(b.created),
 };
 
-/** @param {Pin | GlobalPinInfo} pin @returns {Row} */
+/** Returns whether a search by state can have this order. @param {string} order */
+export function sortsStates(order) {
+  return order in ORDERS;
+}
+
+/** @param {FilePin | GlobalPinInfo} pin @returns {Row} */
 function toRow(pin) {
   const { cid, name } = pin;
   if ('peer_map' in pin) {
-    const wanted = pin.allocations?.length ? String(pin.allocations.length) : 'everywhere';
-    return { cid, name, created: pin.created, wanted, peers: pin.peer_map };
+    const wanted = pin.allocations?.length ? `${pin.allocations.length} wanted` : 'wanted everywhere';
+    return { cid, name, created: pin.created, wanted, peers: pin.peer_map, file: null };
   }
   const { replication_factor_min: min, replication_factor_max: max } = pin;
-  const wanted = max < 0 ? 'everywhere' : min === max ? String(max) : `${min} to ${max}`;
-  return { cid, name, created: pin.timestamp, wanted, peers: null };
+  const wanted = max < 0 ? 'wanted everywhere' : min === max ? `${max} wanted` : `${min} to ${max} wanted`;
+  return { cid, name, created: pin.timestamp, wanted, peers: null, file: pin.file };
 }
 
 /** Returns whether the text looks like a complete CID. @param {string} text */
 function isCid(text) {
   return /^(Qm[1-9A-HJ-NP-Za-km-z]{44}|[bzkfFuB][0-9A-Za-z_-]{40,})$/.test(text);
+}
+
+/** Returns the query parameter that searches for what the user has typed. @param {string} text @returns {Record<string, string>} */
+function textCondition(text) {
+  const at = text.indexOf('=');
+  return at > 0 ? { [`meta-${text.slice(0, at)}`]: text.slice(at + 1) } : text ? { text } : {};
 }
 
 /** @param {Query} query @returns {Pages} */
@@ -85,21 +96,12 @@ function one({ text: cid, state }) {
       const isWanted = (info) => Object.values(info.peer_map ?? {}).some(({ status }) => wanted.some((one) => status === one || status.endsWith(`_${one}`)));
       return { rows: items.filter(isWanted).map(toRow), isLast: true };
     }
-    try {
-      return { rows: [toRow(await get(`/allocations/${cid}`, signal))], isLast: true };
-    } catch (error) {
-      if (error instanceof Refused && error.code === 404) return { rows: [], isLast: true };
-      throw error;
-    }
+    return { rows: (await page(`/files?cids=${cid}`, signal)).items.map(toRow), isLast: true };
   };
 }
 
 /** Loads all pins with a rare status and paginates in the browser. @param {Query} query @returns {Pages} */
 function few({ text, state, order, peer }) {
-  const part = text.toLowerCase();
-  /** @param {GlobalPinInfo} pin */
-  const matches = (pin) => !part || pin.name.toLowerCase().includes(part) || pin.cid.startsWith(text)
-    || Object.entries(pin.metadata ?? {}).some(([key, value]) => `${key}=${value}`.toLowerCase() === part);
   /** @type {Row[]} */
   let rows = [];
   return async (n, signal, isTurn) => {
@@ -107,9 +109,9 @@ function few({ text, state, order, peer }) {
       /** @type {Row[]} */
       const found = [];
       /** @type {AsyncGenerator<GlobalPinInfo, void, void>} */
-      const pins = lines(`/pins?filter=${state}`, signal);
+      const pins = lines(`/pins?${new URLSearchParams({ filter: state, ...textCondition(text) })}`, signal);
       for await (const pin of pins) {
-        if (matches(pin) && (!peer || pin.allocations?.includes(peer))) found.push(toRow(pin));
+        if (!peer || pin.allocations?.includes(peer)) found.push(toRow(pin));
         if (found.length === MAX_LISTED) break;
       }
       const compare = ORDERS[order];
@@ -122,11 +124,7 @@ function few({ text, state, order, peer }) {
 
 /** Paginates on the server, for results of any size. @param {Query} query @returns {Pages} */
 function many({ text, state, order, peer }) {
-  const conditions = new URLSearchParams({ filter: state || 'pin,meta-pin', limit: String(PAGE_ROWS) });
-  if (order) conditions.set('sort', order);
-  const at = text.indexOf('=');
-  if (at > 0) conditions.set(`meta-${text.slice(0, at)}`, text.slice(at + 1));
-  else if (text) conditions.set('text', text);
+  const conditions = new URLSearchParams({ filter: state || 'pin,meta-pin', limit: String(PAGE_ROWS), sort: order, ...textCondition(text) });
   if (peer) conditions.set('peer', peer);
   /** The cursor of each page. @type {string[]} */
   const cursors = [''];
@@ -136,7 +134,7 @@ function many({ text, state, order, peer }) {
       if (cursor === undefined) return { rows: [], isLast: true };
       if (cursor) conditions.set('cursor', cursor);
       else conditions.delete('cursor');
-      const { items, next } = await page(`${state ? '/pins' : '/allocations'}?${conditions}`, signal);
+      const { items, next } = await page(`${state ? '/pins' : '/files'}?${conditions}`, signal);
       cursors.length = n + 1;
       if (next && !items.length) {
         // The peer reached its scan limit without a match, so continue from its cursor.
@@ -156,8 +154,7 @@ function many({ text, state, order, peer }) {
  * @param {(info: GlobalPinInfo) => void} onInfo
  */
 export async function states(cids, signal, onInfo) {
-  for (let n = 0; n < cids.length; n += CIDS_PER_REQUEST) {
-    const some = cids.slice(n, n + CIDS_PER_REQUEST).join(',');
+  for (const some of batches(cids)) {
     /** @type {AsyncGenerator<GlobalPinInfo, void, void>} */
     const infos = lines(`/pins?cids=${some}`, signal);
     for await (const info of infos) onInfo(info);

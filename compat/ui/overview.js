@@ -2,9 +2,10 @@
 // The Overview view: health, problems, capacity and recent events.
 
 import { eventItems } from './activity.js';
-import { isAbort } from './api.js';
-import { el, errorText, fill, number, peerLink, poll, table, tile } from './dom.js';
+import { get, isAbort } from './api.js';
+import { el, errorText, fact, fill, number, peerLink, poll, table, tile } from './dom.js';
 import { banner, buildOf, capacity, health, peerState, problemList, unknownHealth } from './health.js';
+import { size } from './values.js';
 
 /** Number of events shown. */
 const MAX_RECENT = 8;
@@ -14,7 +15,7 @@ export function overview(view) {
   const state = el('div', { role: 'status' });
   const problems = el('div');
   const tiles = el('dl', { class: 'tiles' });
-  const total = el('p');
+  const total = el('dl', { class: 'facts' });
   const list = table('Capacity by peer', ['Peer', 'State', 'Pins', 'Used space', 'Build'],
     (/** @type {import('./types.js').PeerHealth} */ peer) => peer.id,
     (peer) => [peerLink(peer.id, peer.name), peerState(peer), count(peer.pins), capacity(peer), buildOf(peer)]);
@@ -28,17 +29,28 @@ export function overview(view) {
       if (isAbort(error)) throw error;
       return unknownHealth(errorText(error));
     });
+    /** @type {import('./types.js').Capacity | null} */
+    const space = await get('/health/capacity', view.signal).catch((error) => {
+      if (isAbort(error)) throw error;
+      return null;
+    });
     const { peers } = found;
     fill(state, banner(found));
     fill(problems, problemList(found.problems));
     fill(tiles,
       tile('Pins', count(found.pins)),
       tile('Peers online', peers.length ? `${peers.filter((peer) => peer.online).length} of ${peers.length}` : 'unknown'),
+      tile('Usable free space', space?.peers ? size(space.usable_free_bytes) : 'unknown'),
       problemTile(found));
-    fill(total, 'Whole cluster: ', capacity(found));
+    fill(total, fact('Raw', capacity(found)), fact('Usable', space?.peers ? usable(space) : 'unknown'));
     list.draw([...peers].sort((a, b) => a.name.localeCompare(b.name)), 'No figures are available.');
     fill(recent, eventItems(MAX_RECENT));
   });
+}
+
+/** Renders the space for content, given that each replica takes its own. @param {import('./types.js').Capacity} space */
+function usable({ usable_total_bytes: total, usable_free_bytes: free, replicas }) {
+  return [capacity({ used_bytes: total - free, total_bytes: total }), `, with ${number(replicas)} ${replicas === 1 ? 'copy' : 'copies'} of each file`];
 }
 
 /** @param {number | null} n */

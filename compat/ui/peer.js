@@ -34,10 +34,10 @@ export function peer(view) {
     if (own?.name) title.textContent = own.name;
     fill(problems, problemList(found.problems.filter((problem) => problem.peer === id)));
     fill(facts, fact('ID', el('span', { class: 'cid' }, id)),
-      fact('State', own ? peerState(own) : found.state === 'unknown' ? 'unknown' : 'not a member of the cluster'),
+      fact('State', own ? peerState(own, draining?.left === 0) : found.state === 'unknown' ? 'unknown' : 'not a member of the cluster'),
       fact('Build', buildOf(own)),
       fact('Pins', typeof own?.pins === 'number' ? number(own.pins) : 'unknown', ' – ',
-        el('a', { href: `#/pins?peer=${encodeURIComponent(id)}` }, 'Show the pins allocated to this peer')),
+        el('a', { href: `#/files?peer=${encodeURIComponent(id)}` }, 'Show the pins allocated to this peer')),
       fact('Used space', own ? capacity(own) : 'unknown'));
     toMove = draining ? Math.max(toMove, draining.left ?? 0) : 0;
     fill(progress, draining && drainProgress(draining, toMove),
@@ -82,7 +82,7 @@ export function peer(view) {
     return 'The peer was removed.';
   }, 'danger');
   const actions = el('p', { class: 'actions', hidden: true }, drain, undrain, replace, begin, end, remove);
-  root.append(el('p', {}, el('a', { href: '#/peers' }, 'All peers')), title, problems, facts, progress, actions, el('h2', {}, 'Details'), details);
+  root.append(el('p', { class: 'crumbs' }, el('a', { href: '#/peers' }, 'All peers')), title, problems, facts, progress, actions, el('h2', {}, 'Details'), details);
 }
 
 /** @param {import('./types.js').Drain} drain @param {number} total */

@@ -3,9 +3,10 @@
 
 import { isReadOnly } from './about.js';
 import { Unreachable, get, isAbort, lines } from './api.js';
-import { el, fill, named, number, peerLink, renewing, size, table, tile, time } from './dom.js';
+import { el, fill, named, number, peerLink, renewing, short, svg, table, tile, time } from './dom.js';
 import { buildOf, health } from './health.js';
 import { problemTile } from './overview.js';
+import { size } from './values.js';
 
 /** @typedef {import('./types.js').Id} Id */
 /** @typedef {import('./types.js').Metric} Metric */
@@ -28,8 +29,6 @@ import { problemTile } from './overview.js';
 
 /** Maximum number of peers for which the connection graph is drawn. */
 const MAX_DRAWN = 24;
-
-const SVG = 'http://www.w3.org/2000/svg';
 
 /** The view's initial data. Each field is filled in when its request completes. */
 const nothing = {
@@ -149,7 +148,7 @@ function toRows({ ids, spaces, graph, missing, activities, summary }) {
       room: metric ? Number(metric.value) : null,
       queue: waiting && waiting.new + waiting.retries + waiting.unpins + (activity?.fetching.length ?? 0),
       errors: waiting && waiting.failed,
-      links: (links[peer] ?? []).map((other) => ({ id: other, name: names.get(other) || other.slice(-6) })).sort((a, b) => a.name.localeCompare(b.name)),
+      links: (links[peer] ?? []).map((other) => ({ id: other, name: names.get(other) || short(other) })).sort((a, b) => a.name.localeCompare(b.name)),
     };
   };
   const rows = ids.map((id) => {
@@ -191,12 +190,6 @@ async function activities(signal) {
 /** Draws the connections between peers as an SVG graph. @param {Row[]} rows */
 function picture(rows) {
   if (rows.length < 2 || rows.length > MAX_DRAWN) return [];
-  /** @param {string} tag @param {Record<string, string | number>} attributes */
-  const svg = (tag, attributes) => {
-    const node = document.createElementNS(SVG, tag);
-    for (const [name, value] of Object.entries(attributes)) node.setAttribute(name, String(value));
-    return node;
-  };
   const places = new Map(rows.map((row, n) => {
     const angle = (n / rows.length) * 2 * Math.PI - Math.PI / 2;
     return [row.id, { x: 150 + 95 * Math.cos(angle), y: 120 + 80 * Math.sin(angle) }];
@@ -210,7 +203,7 @@ function picture(rows) {
     }
   }
   for (const row of rows) {
-    const name = row.name || row.id.slice(-6);
+    const name = row.name || short(row.id);
     const at = places.get(row.id);
     if (!at) continue;
     const label = svg('text', { x: at.x, y: at.y > 120 ? at.y + 24 : at.y - 15 });

@@ -1,15 +1,19 @@
 // @ts-check
-// The Pin view: one pin's options, its status on each peer, and how its peers were chosen.
+// The Pin view: one pin's content and options, its status on each peer, and how its peers were chosen.
 
-import { fileAddress, isReadOnly } from './about.js';
+import { isReadOnly } from './about.js';
 import { Refused, Unreachable, get, isAbort, request } from './api.js';
 import { claimsOf, neededBy, removalWarning, visibleMetadata } from './claims.js';
-import { action, badge, el, errorText, fact, fill, isBad, note, peerLink, renewing, short, size, sure, table, time } from './dom.js';
+import { content } from './content.js';
+import { action, badge, copy, el, errorText, fact, fill, isBad, named, note, peerLink, renewing, short, sure, table, time } from './dom.js';
 import { UNPIN_EFFECT, editPin, moveReplica } from './edit.js';
+import { filesOf, labelOf, percentages } from './file-info.js';
+import { lastSearch } from './files.js';
 import { health } from './health.js';
-import { lastSearch } from './pins.js';
+import { icon } from './icons.js';
 import { remedy } from './remedy.js';
 import { offerUndo } from './restore.js';
+import { size } from './values.js';
 
 /** @typedef {import('./types.js').View} View */
 /** @typedef {import('./types.js').Why} Why */
@@ -17,12 +21,14 @@ import { offerUndo } from './restore.js';
 
 /** @param {View} view */
 export function pin({ root, signal, argument: cid, onEvent }) {
-  const title = el('h1', { dir: 'auto' }, short(cid));
+  const title = el('h1', { class: 'entry' }, short(cid));
   const status = el('p', { class: 'status', role: 'status' }, 'Asking the peers');
-  const facts = el('dl', { class: 'facts' });
-  const file = fileAddress(cid);
+  const facts = el('dl', { class: 'facts card' });
+  /** How far each peer is with fetching, in percent. @type {Map<string, number>} */
+  let progress = new Map();
   const unpin = el('button', { class: 'danger', onclick: () => remove().catch((error) => isAbort(error) || note(errorText(error))) }, 'Unpin');
-  const list = table('Peers', ['Peer', 'State', 'Since', 'Tries', 'Next try'], (/** @type {WhyPeer} */ peer) => peer.peer, cells);
+  const list = table('Peers', ['Peer', 'State', 'Since', 'Tries', 'Next try'], (/** @type {WhyPeer} */ peer) => peer.peer,
+    (peer) => cells(peer, progress.get(peer.peer)));
   const again = el('button', { onclick: retry, hidden: true }, 'Try again');
   /** @type {import('./types.js').Pin | null} */
   let current = null;
@@ -32,18 +38,26 @@ export function pin({ root, signal, argument: cid, onEvent }) {
   const needed = el('div');
   const chosen = el('div');
   const known = el('div');
-  root.append(
-    el('p', {}, el('a', { href: lastSearch() }, 'All pins')),
-    title, status, facts,
-    known);
+  const { node, buttons, load } = content(encodeURIComponent(cid), signal);
+  root.append(el('p', { class: 'crumbs' }, el('a', { href: lastSearch() }, 'All files')), title, status, known);
   known.append(
-    el('p', { class: 'actions' },
-      file && el('a', { class: 'button', href: file, target: '_blank', rel: 'noopener noreferrer' }, 'Open the file'),
-      el('button', { onclick: copy }, 'Copy the CID'),
-      again, edit, move,
-      isReadOnly() ? null : unpin),
+    el('div', { class: 'title' },
+      el('p', { class: 'actions' }, buttons, el('button', { onclick: () => copy(cid, 'The CID is in the clipboard.') }, 'Copy CID')),
+      el('p', { class: 'actions' }, again, edit, move, !isReadOnly() && unpin)),
+    el('div', { class: 'details' }, node, facts),
     el('h2', {}, 'On each peer'), list.node, needed, chosen);
   let name = '';
+  /** @type {import('./types.js').FileInfo | undefined} */
+  let file;
+  /** The number of replicas when reading the content last failed, or Infinity while it is read or shown. */
+  let failedWith = -1;
+
+  /** Reads the content. After a failure, it tries again only if the number of replicas has changed. @param {number} copies */
+  async function showContent(copies) {
+    if (failedWith === Infinity || failedWith === copies) return;
+    failedWith = Infinity;
+    if (!(await load(file?.name || name))) failedWith = copies;
+  }
 
   const renew = renewing(signal, 1000, async () => {
     /** @type {Why} */
@@ -58,20 +72,26 @@ export function pin({ root, signal, argument: cid, onEvent }) {
       known.hidden = isWrong;
       return;
     }
+    file = why.pin ? (await filesOf([why.cid], signal)).get(why.cid)?.file : undefined;
     if (signal.aborted) return;
     status.textContent = why.pin ? '' : 'It is not in the pinset.';
-    name = why.pin?.name ?? '';
-    title.textContent = name || short(cid);
+    name = labelOf({ name: why.pin?.name ?? '', file });
+    fill(title, icon(file?.kind, file?.name || name), named(name || short(cid)));
+    node.hidden = !why.pin;
+    if (why.pin) showContent(why.peers.filter((peer) => peer.status === 'pinned').length);
     current = why.pin;
     edit.hidden = isReadOnly() || !current;
     move.hidden = edit.hidden || !current?.allocations?.length;
     unpin.disabled = !why.pin;
     again.hidden = !why.peers.some((peer) => isBad(peer.status));
-    fill(facts, ...describe(why));
+    fill(facts, ...describe(why, file));
     why.peers.sort((a, b) => a.peername.localeCompare(b.peername) || (a.peer < b.peer ? -1 : 1));
     list.draw(why.peers, 'No peer reports this pin.');
     fill(chosen, ...choice(why));
     fill(needed, neededBy(why.pin ? await claimsOf(cid, signal) : []));
+    if (!why.peers.some((peer) => peer.status === 'pinning')) return;
+    progress = await percentages(cid, signal);
+    list.draw(why.peers, '');
   });
   const timer = setInterval(() => document.hidden || renew(), 5000);
   signal.addEventListener('abort', () => clearInterval(timer));
@@ -79,16 +99,6 @@ export function pin({ root, signal, argument: cid, onEvent }) {
   onEvent((event) => {
     if (event.cid === cid || /^(peer|missed|started)/.test(event.type)) renew();
   });
-
-  async function copy() {
-    try {
-      await navigator.clipboard.writeText(cid);
-      note('The CID is in the clipboard.');
-    } catch {
-      // The clipboard is available only on localhost or over HTTPS, so show the CID instead.
-      note(cid);
-    }
-  }
 
   async function retry() {
     try {
@@ -101,7 +111,7 @@ export function pin({ root, signal, argument: cid, onEvent }) {
   }
 
   async function remove() {
-    const text = `All peers unpin ${name ? `“${name}”` : cid}. ${await removalWarning([cid], signal)}${UNPIN_EFFECT}`;
+    const text = `You are unpinning ${name ? `“${name}”` : cid} on all peers. ${await removalWarning([cid], signal)}${UNPIN_EFFECT}`;
     if (!(await sure('Unpin this?', text, 'Unpin'))) return;
     // A refresh clears the name as soon as the pin is removed.
     const removed = { cid, name };
@@ -111,13 +121,16 @@ export function pin({ root, signal, argument: cid, onEvent }) {
   }
 }
 
-/** @param {Why} why */
-function describe({ cid, pin, peers }) {
+/** @param {Why} why @param {import('./types.js').FileInfo | undefined} file */
+function describe({ cid, pin, peers }, file) {
   const copies = peers.filter((peer) => peer.allocated && peer.status === 'pinned').length;
   if (!pin) return fact('CID', el('span', { class: 'cid' }, cid));
   const { replication_factor_min: min, replication_factor_max: max } = pin;
   const wanted = max < 0 ? 'one on every peer' : min === max ? `${max} wanted` : `${min} to ${max} wanted`;
+  const fileNames = file?.name ? [file.name, ...file.other_names] : [];
   return [
+    ...(fileNames.length ? fact('File name', fileNames.map((one) => el('div', {}, named(one)))) : []),
+    ...fact('Size', typeof file?.size === 'number' ? size(file.size) : 'unknown'),
     ...fact('CID', el('span', { class: 'cid' }, cid)),
     ...fact('Copies', `${copies}; ${wanted}`),
     ...fact('Added', time(pin.timestamp)),
@@ -127,12 +140,12 @@ function describe({ cid, pin, peers }) {
   ];
 }
 
-/** @param {WhyPeer} peer */
-function cells(peer) {
+/** @param {WhyPeer} peer @param {number | undefined} percent */
+function cells(peer, percent) {
   return [
     peerLink(peer.peer, peer.peername),
     [
-      badge(peer.status),
+      badge(peer.status, undefined, percent),
       !peer.member && el('span', { class: 'soft' }, 'offline; last seen ', time(peer.last_seen)),
       peer.held && !peer.allocated && el('span', { class: 'soft' }, 'has a copy but is not allocated'),
       peer.error && el('div', { class: 'reason' }, peer.error),

@@ -3,8 +3,10 @@
 
 import { isReadOnly } from './about.js';
 import { collect, get, lines, request } from './api.js';
-import { action, badge, cidLink, el, fill, number, peerLink, pinLink, poll, size, sure, table } from './dom.js';
+import { action, badge, cidLink, el, fill, nameAndCid, number, peerLink, pinLink, poll, sure, table } from './dom.js';
+import { filesOf, labelOf } from './file-info.js';
 import { health } from './health.js';
+import { size } from './values.js';
 
 /** Maximum number of rows in each list. */
 const MAX_ROWS = 200;
@@ -20,7 +22,7 @@ export function replicas(view) {
 /** The audit reads the whole pinset, so it runs only on opening and on request. @param {import('./types.js').View} view */
 function audit({ signal }) {
   const list = table('Audit', ['Pin', 'Copies', 'Problem', 'Peers'], (/** @type {import('./types.js').AuditRow} */ row) => row.cid, (row) => [
-    pinLink(row.cid, row.name),
+    nameAndCid(row.cid, row.name),
     number(row.held),
     !row.held ? 'unavailable' : row.missing ? `${number(row.missing)} missing` : row.shared_zone ? 'in one zone' : `${number(row.surplus)} too many`,
     row.peers.map((peer) => el('div', {}, peerLink(peer.peer, peer.peername), ' ', badge(peer.missing_since ? 'offline' : peer.status))),
@@ -28,6 +30,8 @@ function audit({ signal }) {
   const more = el('span', { class: 'soft' });
   const check = action('Check again', null, async () => {
     const rows = await collect('/health/audit', signal, MAX_ROWS);
+    const pins = await filesOf(rows.filter((row) => !row.name).map((row) => row.cid), signal);
+    for (const row of rows) row.name ||= labelOf(pins.get(row.cid));
     list.draw(rows, 'The audit found no pin with missing copies.');
     more.textContent = cutOff(rows);
   });
@@ -76,6 +80,8 @@ function rebalance(view) {
   }, 'danger');
   start.hidden = cancel.hidden = plan.node.hidden = true;
   preview.hidden = isReadOnly();
+  // The next step of some health problems links here.
+  if (view.argument === 'rebalance' && !preview.hidden) preview.click();
   return [el('h2', {}, 'Rebalance and moves'), progress, el('p', { class: 'actions' }, preview, start, cancel, more), plan.node];
 }
 

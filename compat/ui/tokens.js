@@ -2,7 +2,8 @@
 // The Tokens view: listing, creating and revoking scoped tokens.
 
 import { Refused, get, request } from './api.js';
-import { action, daysToHours, el, field, fill, formDialog, named, renewing, sure, table, time } from './dom.js';
+import { action, el, field, fill, formDialog, named, renewing, sure, table, time } from './dom.js';
+import { apiDuration } from './values.js';
 
 /** @typedef {import('./types.js').Token} Token */
 
@@ -10,7 +11,7 @@ import { action, daysToHours, el, field, fill, formDialog, named, renewing, sure
 export function tokens({ root, signal }) {
   const secret = el('div', { role: 'status' });
   const list = table('Tokens', ['Name', 'Scope', 'Created', 'Created by', 'Expires', 'Action'], (/** @type {Token} */ token) => token.id, (token) => [
-    named(token.name), token.scope, time(token.created_at), token.created_by ?? 'unknown',
+    named(token.name), token.publish?.length ? `publish: ${token.publish.join(', ')}` : token.scope, time(token.created_at), token.created_by ?? 'unknown',
     token.expires_at ? time(token.expires_at) : 'never',
     token.revoked_at ? 'revoked' : action('Revoke', renew, () => revoke(token), 'danger'),
   ]);
@@ -24,12 +25,22 @@ export function tokens({ root, signal }) {
   });
   const create = action('Create token', renew, async () => {
     const name = el('input', { name: 'name', required: true, maxlength: 64, autocomplete: 'off' });
-    const scope = el('select', { name: 'scope' }, ['read', 'add', 'write', 'admin'].map((one) => el('option', {}, one)));
+    const scope = el('select', { name: 'scope' }, ['read', 'add', 'write', 'admin', 'publish'].map((one) => el('option', {}, one)));
     const lifetime = el('input', { name: 'lifetime', placeholder: '12h or 30d', autocomplete: 'off' });
-    const fields = [field('Name', name), field('Scope', scope), field('Lifetime (optional)', lifetime)];
+    const published = el('input', { name: 'publish', placeholder: 'docs, blog', autocomplete: 'off' });
+    const publishedField = field('Names that it may publish', published);
+    const showScope = () => {
+      published.required = scope.value === 'publish';
+      publishedField.hidden = !published.required;
+    };
+    scope.addEventListener('change', showScope);
+    showScope();
+    const fields = [field('Name', name), field('Scope', scope), publishedField, field('Lifetime (optional)', lifetime)];
     return formDialog('Create a token', 'A token gives a program or a person limited access to the API.', 'Create', fields, async () => {
-      const query = new URLSearchParams({ name: name.value.trim(), scope: scope.value });
-      if (lifetime.value.trim()) query.set('expire-in', daysToHours(lifetime.value));
+      const query = new URLSearchParams({ name: name.value.trim() });
+      if (scope.value === 'publish') query.set('publish', published.value.trim().split(/[\s,]+/).join(','));
+      else query.set('scope', scope.value);
+      if (lifetime.value.trim()) query.set('expire-in', apiDuration(lifetime.value));
       const { token, warning } = await (await request('POST', `/tokens?${query}`)).json();
       fill(secret, el('div', { class: 'card' }, el('p', {}, 'Copy the token now. It is not shown again.'), el('code', {}, token),
         warning && el('p', { class: 'reason' }, warning)));

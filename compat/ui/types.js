@@ -53,6 +53,21 @@
  * @property {string} expire_at
  */
 
+/** Kind and size are null while unknown. @typedef {{ name: string, other_names: string[], kind: string | null, size: number | null }} FileInfo */
+
+/** @typedef {Pin & { file: FileInfo }} FilePin */
+
+/**
+ * A file or directory. `segment` is its exact name, percent-encoded.
+ * @typedef {{ name: string, segment: string, cid: string, kind: string, size: number, target?: string }} Entry
+ */
+
+/** @typedef {{ version: number, id: string, cid: string, state: string, published_at: string }} NameVersion */
+
+/** @typedef {{ name: string, keep: number, current: NameVersion | null, versions: NameVersion[] }} PublishedName */
+
+/** @typedef {{ peers: number, replicas: number, usable_total_bytes: number, usable_free_bytes: number }} Capacity */
+
 /**
  * One party's need of a pin. A replication factor of 0 means no preference, and -1 means every peer.
  * @typedef {object} Claim
@@ -115,6 +130,7 @@
  * @property {string} [peer]
  * @property {string} [peer_name]
  * @property {string[]} [examples]
+ * @property {string[]} [names] The names of the examples, which the web UI looks up.
  * @property {string} [command]
  */
 
@@ -145,7 +161,7 @@
 
 /** @typedef {{ cid: string | null, peer: string, peername: string, from_cluster: boolean, error: string }} Orphan */
 
-/** @typedef {{ id: string, name: string, scope: string, created_at: string, expires_at: string | null, revoked_at: string | null, created_by?: string }} Token */
+/** @typedef {{ id: string, name: string, scope: string, created_at: string, expires_at: string | null, revoked_at: string | null, created_by?: string, publish?: string[] }} Token */
 
 /**
  * @typedef {object} Activity

@@ -2,17 +2,21 @@
 // The upload queue. Uploads continue while the user switches views.
 
 import { Unreachable, address, authorization, isAbort, request, signedIn } from './api.js';
-import { errorText, note, number, size } from './dom.js';
+import { errorText, note, number } from './dom.js';
+import { size } from './values.js';
 
 /** @typedef {import('./types.js').Added} Added */
 /** @typedef {{ path: string, file: File }} Item */
 
-/** The files that become one pin. @typedef {{ title: string, isNamed: boolean, isWrapped: boolean, items: Item[], bytes: number }} Job */
+/** The files that become one pin. @typedef {{ title: string, isNamed: boolean, isWrapped: boolean, cidVersion: string, items: Item[], bytes: number }} Job */
 
 /** @typedef {{ title: string, cid: string | null, error: string }} Outcome */
 
 /** Maximum number of files per upload. The browser keeps a name and a handle for each. */
 export const MAX_FILES = 20000;
+
+/** The storage key of the chosen CID version. */
+const CID_VERSION_KEY = 'ipfs-cluster cid-version';
 
 const STOPPED = 'Stopped; it is not pinned.';
 
@@ -56,6 +60,21 @@ function show(change) {
   for (const run of [...watchers]) run();
 }
 
+/** Returns the CID version of uploads. `ipfs-cluster-ctl add` uses version 0 by default. */
+export function cidVersion() {
+  return localStorage.getItem(CID_VERSION_KEY) === '0' ? '0' : '1';
+}
+
+/** Sets the CID version of later uploads from this browser. @param {string} version */
+export function setCidVersion(version) {
+  localStorage.setItem(CID_VERSION_KEY, version);
+}
+
+/** Forgets the uploads that have finished. */
+export function clearUploads() {
+  show({ text: '', outcomes: [] });
+}
+
 /** Aborts the running upload and clears the queue. */
 export function stopUploads() {
   waiting.length = 0;
@@ -77,7 +96,7 @@ export function upload(items, name, isWrapped) {
   const jobs = new Map();
   for (const item of items) {
     const top = isWrapped ? '' : item.path.split('/')[0] ?? '';
-    const job = jobs.get(top) ?? { title: name || top, isNamed: Boolean(name), isWrapped, items: [], bytes: 0 };
+    const job = jobs.get(top) ?? { title: name || top, isNamed: Boolean(name), isWrapped, cidVersion: cidVersion(), items: [], bytes: 0 };
     jobs.set(top, job);
     job.items.push(item);
     job.bytes += item.file.size;
@@ -134,8 +153,8 @@ function ask(event) {
  * @param {(bytes: number) => void} onProgress
  * @returns {Promise<Added[]>}
  */
-async function send({ title, isNamed, isWrapped, items }, onProgress) {
-  const query = new URLSearchParams({ 'stream-channels': 'false', 'cid-version': '1', 'raw-leaves': 'true', name: title });
+async function send({ title, isNamed, isWrapped, cidVersion, items }, onProgress) {
+  const query = new URLSearchParams({ 'stream-channels': 'false', 'cid-version': cidVersion, 'raw-leaves': String(cidVersion === '1'), name: title });
   // If the content is already pinned, the pin keeps its options. Only a name that the user has typed replaces its name.
   query.set('existing', isNamed ? 'merge' : 'keep');
   if (isWrapped) query.set('wrap-with-directory', 'true');

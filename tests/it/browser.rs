@@ -8,7 +8,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::time::{Duration, Instant};
 
 use base64::Engine as _;
-use cluster_compat::testing::skip;
+use cluster_compat::testing::{program_of, skip};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -294,6 +294,19 @@ impl Browser {
             passed.push(text);
         }
         panic!("the tab key never comes to {name}, only to {passed:?}");
+    }
+
+    /// Returns what axe-core finds wrong with the page. Without `AXE_JS`, records the test as skipped.
+    pub(crate) fn accessibility_violations(&mut self) -> Vec<String> {
+        let Some(path) = program_of("AXE_JS") else { return Vec::new() };
+        if self.eval("'axe' in window") == false {
+            self.eval(&format!("{};0", std::fs::read_to_string(path).unwrap()));
+        }
+        // Colours are measured only after their transitions.
+        self.wait("document.getAnimations().length === 0");
+        let found = "axe.run({ preload: false }).then(({ violations }) => \
+                     violations.flatMap(({ id, nodes }) => nodes.map(({ html }) => `${id}: ${html}`)))";
+        serde_json::from_value(self.eval(found)).unwrap()
     }
 
     /// Returns the size of the page's JavaScript heap in bytes, after a garbage collection.

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use cluster_compat::api::ClusterApi;
 use cluster_compat::client::{Options, RestClient};
 use cluster_compat::config::HttpApi;
-use cluster_compat::http::conn::Layer;
+use cluster_compat::http::conn::{Handler, Layer};
 use cluster_compat::http::listen::Listener;
 use cluster_compat::rest::Rest;
 use cluster_compat::testing::cluster::{FakeCluster, PEER};
@@ -25,6 +25,10 @@ use crate::browser::Browser;
 /// A pin name that would create an image element if the UI failed to escape it.
 const MARKUP: &str = "<img src=x onerror=\"document.title='taken'\">\n&amp;";
 
+/// The text of the file whose preview is in the manual.
+const NOTES: &str = "Harbour archive, spring edition\n\n- 214 new photos of the old shipyard\n\
+                     - Both lectures now have subtitles\n- The map shows the eastern pier\n";
+
 pub(crate) fn url(addr: &Multiaddr) -> String {
     format!("http://127.0.0.1:{}", addr.to_string().rsplit('/').next().unwrap())
 }
@@ -37,16 +41,19 @@ fn files(dir: &Path) -> Vec<PathBuf> {
             .unwrap();
         path
     };
-    [
+    let mut paths = [
         ("annual report.pdf", 70_000),
         ("map of the archive.svg", 40_000),
         ("lecture 1.webm", 300_000),
         ("lecture 2.webm", 26_000),
-        ("release notes.txt", 4_000),
         ("photos of the harbour.zip", 15_000),
     ]
     .map(file)
-    .to_vec()
+    .to_vec();
+    let notes = dir.join("release notes.txt");
+    std::fs::write(&notes, NOTES).unwrap();
+    paths.push(notes);
+    paths
 }
 
 /// Saves a screenshot for the manual if `BLESS` is set.
@@ -142,14 +149,19 @@ async fn user_can_view_peers_upload_search_and_unpin() {
     let options = PinOptions { name: MARKUP.into(), ..PinOptions::default() };
     let raw = cid(1);
     client.pin(raw, &options).await.unwrap();
-    browser.go("#/pins");
+    browser.go("#/files");
     browser.wait_for("onerror=");
     assert_eq!(browser.eval("document.querySelectorAll('main img').length"), 0);
     client.unpin(raw).await.unwrap();
     browser.wait("!document.body.innerText.includes('onerror=')");
     browser.wait("document.querySelectorAll('tbody tr').length === 6 && document.body.innerText.match(/[23] pinned/g)?.length === 6");
-    check_accessible_names(&mut browser, "pins");
-    save_screenshot(&mut browser, "pins.png");
+    check_accessible_names(&mut browser, "files");
+    browser.press("Dismiss");
+    save_screenshot(&mut browser, "files.png");
+    browser.press("release notes.txt");
+    browser.wait("document.querySelector('pre') && document.body.innerText.includes('Needed by')");
+    save_screenshot(&mut browser, "pin.png");
+    browser.press("All files");
 
     browser.fill("input[type=search]", "LECTURE");
     browser.press("Search");
@@ -163,9 +175,9 @@ async fn user_can_view_peers_upload_search_and_unpin() {
     browser.eval("document.querySelector('tbody a').click()");
     browser.wait("document.querySelector('h1').innerText === 'lecture 1.webm' && document.querySelectorAll('tbody tr').length === 3");
     check_accessible_names(&mut browser, "pin");
-    save_screenshot(&mut browser, "pin.png");
-    let file = browser
-        .eval("[...document.querySelectorAll('a')].find((one) => one.innerText === 'Open the file').href");
+    let file = browser.eval(
+        "[...document.querySelectorAll('a')].find((one) => one.innerText === 'Open at the gateway').href",
+    );
     let served = reqwest::get(file.as_str().unwrap()).await.unwrap();
     assert_eq!(served.bytes().await.unwrap().len(), 300_000);
 
@@ -178,7 +190,7 @@ async fn user_can_view_peers_upload_search_and_unpin() {
     browser.wait("document.getElementById('question').open");
     browser.eval("document.getElementById('question-yes').click()");
     // After the unpin, the pin list must keep its search filter and no longer show the removed pin.
-    browser.wait("location.hash === '#/pins?text=LECTURE&order=name' && document.querySelectorAll('tbody tr').length === 1");
+    browser.wait("location.hash === '#/files?text=LECTURE&order=name' && document.querySelectorAll('tbody tr').length === 1");
     assert_eq!(client.allocations("all").count().await, 5);
 
     browser.go("#/peers");
@@ -187,7 +199,7 @@ async fn user_can_view_peers_upload_search_and_unpin() {
     save_screenshot(&mut browser, "peers.png");
     for (width, is_dark) in [(360, true), (2560, false)] {
         browser.set_screen(width, 800, is_dark);
-        for page in ["overview", "peers", "pins", "errors", "replicas", "tokens", "add", "activity"] {
+        for page in ["overview", "peers", "files", "errors", "replicas", "tokens", "add", "activity"] {
             browser.go(&format!("#/{page}"));
             browser.wait(&format!("document.querySelector('h1').innerText.toLowerCase() === '{page}'"));
             check_width(&mut browser, page);
@@ -219,6 +231,16 @@ pub(crate) async fn served(fake: &FakeCluster, config: HttpApi) -> (String, Join
     served_behind(fake, config, |handler| handler).await
 }
 
+/// Middleware that lists pins for a search of files, because the fake cluster knows nothing about files.
+fn files_as_pins(handler: Handler) -> Handler {
+    Arc::new(move |mut request, peer| {
+        if let Some(query) = request.uri().to_string().strip_prefix("/files?filter=") {
+            *request.uri_mut() = format!("/allocations?filter={query}").parse().unwrap();
+        }
+        handler(request, peer)
+    })
+}
+
 /// Like [`served`], with a middleware layer that can replace the API's responses.
 pub(crate) async fn served_behind(
     fake: &FakeCluster,
@@ -228,7 +250,7 @@ pub(crate) async fn served_behind(
     let listener = Listener::bind(&"/ip4/127.0.0.1/tcp/0".parse().unwrap()).await.unwrap();
     let address = url(&listener.local_addr());
     let api: Arc<dyn ClusterApi> = Arc::new(fake.clone());
-    let rest = Rest::new(&config, Path::new("."), api).unwrap().layered(layer);
+    let rest = Rest::new(&config, Path::new("."), api).unwrap().layered(layer).layered(files_as_pins);
     let mut serving = JoinSet::new();
     serving.spawn(rest.serve(vec![listener], CancellationToken::new()));
     (address, serving)

@@ -69,7 +69,7 @@ async fn pins_peers_and_tokens_can_be_managed() {
 }
 
 fn search_by_cid_prefix(browser: &mut Browser) {
-    browser.go("#/pins?text=bafkqabd");
+    browser.go("#/files?text=bafkqabd");
     browser.press("draft");
 }
 
@@ -81,7 +81,7 @@ fn correct_refused_edit(browser: &mut Browser) {
     confirm(browser, &[("expire-in", "30d")]);
     browser.wait_for("The pin was saved.");
     browser.wait("document.querySelector('h1').innerText === 'second draft'");
-    assert!(browser.requests.iter().any(|url| url.contains("expire-in=720h")));
+    assert!(browser.requests.iter().any(|url| url.contains("expire-in=2592000s")));
 }
 
 fn edit_pin(browser: &mut Browser) {
@@ -107,7 +107,7 @@ fn decline_to_overwrite_pin(browser: &mut Browser) {
 }
 
 fn set_copies_of_selection(browser: &mut Browser) {
-    browser.go("#/pins");
+    browser.go("#/files");
     browser.wait("document.querySelector('tbody input').click() === undefined");
     submit(browser, "Set copies", &[("replication-min", "1"), ("replication-max", "2")]);
     browser.wait_for("Changed 1 of 1 pins.");
@@ -242,7 +242,7 @@ async fn claims_are_listed_and_their_metadata_is_hidden() {
     browser.press("Unpin");
     browser.wait_for(r#"This pin is needed by the token "ci"."#);
     browser.press("Cancel");
-    browser.go("#/pins");
+    browser.go("#/files");
     browser.wait("document.querySelector('tbody input').click() === undefined");
     browser.press("Unpin selected");
     browser.wait_for(r#"This pin is needed by the token "ci"."#);

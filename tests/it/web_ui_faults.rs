@@ -75,7 +75,7 @@ async fn ten_thousand_errors_are_counted_grouped_and_retried() {
     browser.wait_for("Retrying ");
     assert!(fake.calls().contains(&"recover_all".to_owned()));
 
-    browser.go("#/pins");
+    browser.go("#/files");
     browser.wait("document.querySelector('select[name=state]')");
     browser.eval(
         "document.querySelector('select[name=state]').selectedIndex = 1; \
@@ -105,7 +105,7 @@ async fn unusual_names_and_errors_render_safely_on_a_small_screen() {
     fake.insert_member(member);
     let (address, _serving) = served(&fake, HttpApi::rest()).await;
     browser.set_screen(360, 740, true);
-    browser.open(&format!("{address}/ui/#/pins"));
+    browser.open(&format!("{address}/ui/#/files"));
     browser.wait(&format!("document.querySelectorAll('tbody tr').length === {}", names.len()));
     for name in NAMES {
         let shown = serde_json::json!(name.replace('\u{202e}', r"\u{202e}"));
@@ -113,7 +113,7 @@ async fn unusual_names_and_errors_render_safely_on_a_small_screen() {
             format!("[...document.querySelectorAll('tbody th')].some((one) => one.textContent === {shown})");
         assert_eq!(browser.eval(&has_name), true, "{name:?}");
     }
-    for page in ["pins", "peers", "errors", "add", "activity", &format!("pin/{}", cid(7))] {
+    for page in ["files", "peers", "errors", "add", "activity", &format!("pin/{}", cid(7))] {
         browser.go(&format!("#/{page}"));
         browser.wait("document.querySelector('h1') && !document.querySelector('main').innerText.includes('Asking the peers')");
         browser.wait("!/Looking|…$/.test(document.querySelector('.status')?.innerText ?? '')");
@@ -146,7 +146,7 @@ async fn malformed_responses_are_reported_and_the_ui_keeps_working() {
     let Some(mut browser) = Browser::start() else { return };
     let (address, _serving) = served_behind(&FakeCluster::new(), HttpApi::rest(), garble).await;
     browser.open(&format!("{address}/ui/"));
-    for page in ["peers", "pins", "errors", "activity", &format!("pin/{}", cid(1)), "add"] {
+    for page in ["peers", "files", "errors", "activity", &format!("pin/{}", cid(1)), "add"] {
         browser.wait("document.querySelector('h1')");
         browser.eval("document.getElementById('notes').replaceChildren()");
         browser.go(&format!("#/{page}"));
@@ -172,7 +172,7 @@ async fn search_and_unpin_work_with_the_keyboard_only() {
     browser.open(&format!("{address}/ui/#/peers"));
     browser.wait_for("peer0");
     browser.tab_to("Skip to the content");
-    browser.tab_to("Pins");
+    browser.tab_to("Files");
     browser.key("Enter");
     browser.wait("document.querySelectorAll('tbody tr').length === 3");
     browser.tab_to("Search");
@@ -193,7 +193,7 @@ async fn search_and_unpin_work_with_the_keyboard_only() {
     browser.wait("document.getElementById('question').open");
     browser.tab_to("Unpin");
     browser.key("Enter");
-    browser.wait("location.hash === '#/pins?text=light'");
+    browser.wait("location.hash === '#/files?text=light'");
     assert_eq!(fake.pins().len(), 2);
     assert_eq!(browser.errors, Vec::<String>::new());
 }

@@ -95,8 +95,9 @@ async fn upload_pin_and_unpin_work_while_a_peer_is_down() {
     // The gateway that the UI links to serves the directory's files under their original paths.
     browser.go(&format!("#/pin/{root}"));
     browser.wait("document.querySelector('h1').innerText === 'photos'");
-    let file = browser
-        .eval("[...document.querySelectorAll('a')].find((one) => one.innerText === 'Open the file').href");
+    let file = browser.eval(
+        "[...document.querySelectorAll('a')].find((one) => one.innerText === 'Open at the gateway').href",
+    );
     let menu = reqwest::get(format!("{}/caf%C3%A9/menu%20%231.txt", file.as_str().unwrap())).await.unwrap();
     assert_eq!(menu.text().await.unwrap(), "soup");
 
@@ -115,7 +116,7 @@ async fn upload_pin_and_unpin_work_while_a_peer_is_down() {
     browser.press("Unpin");
     browser.wait("document.getElementById('question').open");
     browser.eval("document.getElementById('question-yes').click()");
-    browser.wait("location.hash === '#/pins' && document.querySelectorAll('tbody tr').length === 2");
+    browser.wait("location.hash === '#/files' && document.querySelectorAll('tbody tr').length === 2");
 
     // The UI recovers without a reload when a peer returns, including the peer that serves the UI.
     members.peers[2].start().await;
@@ -139,7 +140,7 @@ async fn follower_ui_is_read_only() {
     });
     import(&peer, 3);
     peer.start().await;
-    browser.open(&format!("{}#/pins", address(port)));
+    browser.open(&format!("{}#/files", address(port)));
     browser.wait("document.querySelectorAll('tbody tr').length === 3");
     browser.go(&format!("#/pin/{}", cid(1)));
     browser.wait("document.querySelector('h1').innerText === 'pin 1'");
@@ -170,7 +171,7 @@ async fn large_pinset_is_paged_and_searched_on_the_server() {
         times.push(format!("{what} {:.2?}", began.elapsed()));
     };
     let began = Instant::now();
-    browser.go("#/pins");
+    browser.go("#/files");
     until(&mut browser, "open", began, "document.querySelectorAll('tbody tr').length === 50");
     browser.wait_for("50,000 pins");
     let first = browser.eval("document.querySelector('tbody th').innerText");
@@ -195,8 +196,8 @@ async fn large_pinset_is_paged_and_searched_on_the_server() {
     let heap = browser.heap();
     eprintln!("{N_PINS} pins, imported in {imported:.1?}: {}; {:.1} MB", times.join(", "), heap / 1e6);
     assert!(heap < MAX_HEAP, "{heap}");
-    let n_allocations = browser.requests.iter().filter(|url| url.contains("/allocations?")).count();
-    assert!(browser.requests.iter().all(|url| !url.contains("/allocations?") || url.contains("limit=50")));
-    assert!(n_allocations >= 6, "{n_allocations}");
+    let n_pages = browser.requests.iter().filter(|url| url.contains("/files?filter=")).count();
+    assert!(browser.requests.iter().all(|url| !url.contains("/files?filter=") || url.contains("limit=50")));
+    assert!(n_pages >= 6, "{n_pages}");
     assert_eq!(browser.errors, Vec::<String>::new());
 }

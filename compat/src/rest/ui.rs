@@ -14,9 +14,10 @@ use crate::http::respond::{self, Body, Response};
 const UI_PREFIX: &str = "/ui/";
 
 /// Content Security Policy: only same-origin scripts, styles and requests, and no conversion of strings to markup.
-const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
-                      base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; \
-                      trusted-types 'none'";
+/// Previews of images are `data:` URLs.
+const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; \
+                      connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; \
+                      require-trusted-types-for 'script'; trusted-types 'none'";
 
 /// An embedded file of the web UI.
 struct Asset {
@@ -35,7 +36,7 @@ macro_rules! assets {
     };
 }
 
-const ASSETS: [Asset; 27] = assets! {
+const ASSETS: [Asset; 36] = assets! {
     "index.html": "text/html; charset=utf-8",
     "style.css": "text/css; charset=utf-8",
     "icon.svg": "image/svg+xml",
@@ -44,17 +45,24 @@ const ASSETS: [Asset; 27] = assets! {
     "add.js": "text/javascript; charset=utf-8",
     "api.js": "text/javascript; charset=utf-8",
     "app.js": "text/javascript; charset=utf-8",
+    "browse.js": "text/javascript; charset=utf-8",
     "claims.js": "text/javascript; charset=utf-8",
+    "content.js": "text/javascript; charset=utf-8",
     "dom.js": "text/javascript; charset=utf-8",
+    "download.js": "text/javascript; charset=utf-8",
     "edit.js": "text/javascript; charset=utf-8",
     "errors.js": "text/javascript; charset=utf-8",
+    "file-info.js": "text/javascript; charset=utf-8",
+    "files.js": "text/javascript; charset=utf-8",
     "health.js": "text/javascript; charset=utf-8",
+    "icons.js": "text/javascript; charset=utf-8",
     "listing.js": "text/javascript; charset=utf-8",
+    "names.js": "text/javascript; charset=utf-8",
     "overview.js": "text/javascript; charset=utf-8",
     "peer.js": "text/javascript; charset=utf-8",
     "peers.js": "text/javascript; charset=utf-8",
     "pin.js": "text/javascript; charset=utf-8",
-    "pins.js": "text/javascript; charset=utf-8",
+    "preview.js": "text/javascript; charset=utf-8",
     "remedy.js": "text/javascript; charset=utf-8",
     "removed.js": "text/javascript; charset=utf-8",
     "replicas.js": "text/javascript; charset=utf-8",
@@ -62,7 +70,9 @@ const ASSETS: [Asset; 27] = assets! {
     "tokens.js": "text/javascript; charset=utf-8",
     "troubles.js": "text/javascript; charset=utf-8",
     "types.js": "text/javascript; charset=utf-8",
+    "upload-controls.js": "text/javascript; charset=utf-8",
     "upload.js": "text/javascript; charset=utf-8",
+    "values.js": "text/javascript; charset=utf-8",
 };
 
 /// Serves the web UI and passes all other requests to `handler`.

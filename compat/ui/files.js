@@ -1,36 +1,58 @@
 // @ts-check
-// The Pins view: searching, filtering, sorting and paging through the pinset.
+// The Files view: uploading, and searching, sorting and paging through the pinset.
 
-import { fileAddress, isReadOnly } from './about.js';
+import { isReadOnly } from './about.js';
 import { isAbort } from './api.js';
 import { action, badge, cidLink, el, errorText, fill, number, peerLink, pinLink, poll, renewing, table, time } from './dom.js';
 import { setCopies, unpinAll } from './edit.js';
+import { filesOf, labelOf, percentages } from './file-info.js';
 import { health } from './health.js';
-import { MAX_LISTED, PAGE_ROWS, pages, states } from './listing.js';
+import { icon } from './icons.js';
+import { MAX_LISTED, PAGE_ROWS, pages, sortsStates, states } from './listing.js';
+import { upload } from './upload.js';
+import { acceptDrops, picker, uploadReport } from './upload-controls.js';
+import { size } from './values.js';
 
 /** @typedef {import('./types.js').View} View */
 /** @typedef {import('./listing.js').Row} Row */
 
 /** @type {[string, string][]} */
 const STATES = [
-  ['', 'All'],
+  ['', 'All states'],
   ['error,unexpectedly_unpinned', 'With errors'],
-  ['queued,pinning', 'Waiting or being fetched'],
+  ['queued,pinning', 'Being fetched'],
   ['pinned', 'Pinned'],
 ];
 
+const NEWEST = '-created';
+
 /** @type {[string, string][]} */
-const ORDERS = [['', 'As stored'], ['name', 'Name'], ['-created', 'Newest first'], ['created', 'Oldest first']];
+const ORDERS = [[NEWEST, 'Newest first'], ['created', 'Oldest first'], ['-size', 'Largest first'], ['file_name', 'File name'], ['name', 'Pin name']];
+
+/** What a pin needs to be listed in each of the orders that leave pins out. @type {Record<string, string>} */
+const NEEDS = { '-size': ' of known size', file_name: ' with a file name', name: ' with a name' };
+
+/** Maximum number of listed pins whose progress is fetched. Each needs a request to all its peers. */
+const MAX_PERCENTAGES = 8;
+
+/** For how long after its creation a pin without a size is checked again, in milliseconds. */
+const SIZE_TIMEOUT = 120000;
 
 /** The most recent query, so that returning from a pin restores the list. */
-let last = { text: '', state: '', peer: '', order: /** @type {import('./listing.js').Query['order']} */ (''), page: 0 };
+let last = { text: '', state: '', peer: '', order: NEWEST, page: 0 };
 let pageOf = pages(last);
 
 /** Returns the URL fragment of the most recent query. */
 export function lastSearch() {
   const { text, state, order, peer } = last;
-  const query = String(new URLSearchParams(Object.entries({ text, state, order, peer }).filter(([, value]) => value)));
-  return query ? `#/pins?${query}` : '#/pins';
+  const query = String(new URLSearchParams(Object.entries({ text, state, order: order === NEWEST ? '' : order, peer }).filter(([, value]) => value)));
+  return query ? `#/files?${query}` : '#/files';
+}
+
+/** Starts a new query. @param {string} text @param {string} state @param {string} order @param {string} peer */
+function search(text, state, order, peer) {
+  last = { text, state, peer, order: order && (!state || sortsStates(order)) ? order : NEWEST, page: 0 };
+  pageOf = pages(last);
 }
 
 /** Takes the query from the URL, unless it is the most recent one, which keeps its page. */
@@ -39,22 +61,20 @@ function readSearch() {
   const query = new URLSearchParams(location.hash.replace(/^[^?]*/, ''));
   /** @param {string} name @param {[string, string][]} choices */
   const choice = (name, choices) => choices.find(([value]) => value === query.get(name))?.[0] ?? '';
-  const order = /** @type {''} */ (choice('order', ORDERS));
-  last = { text: query.get('text') ?? '', state: choice('state', STATES), peer: query.get('peer') ?? '', order, page: 0 };
-  pageOf = pages(last);
+  search(query.get('text') ?? '', choice('state', STATES), choice('order', ORDERS), query.get('peer') ?? '');
 }
 
 /** @param {View} view */
-export function pins(view) {
+export function files(view) {
   const { root, signal, onEvent } = view;
   readSearch();
   /** The selected CIDs. Only pins on the visible page can be selected. @type {Set<string>} */
   const selected = new Set();
   const all = el('input', { type: 'checkbox', name: 'all' });
   const nSelected = el('span', { class: 'soft' });
-  const bulk = [action('Set copies', () => load(), () => setCopies(selected)), action('Unpin selected', () => load(), () => unpinAll(selected, rows, signal), 'danger')];
-  const selection = el('p', { class: 'actions', hidden: true }, el('label', { class: 'check' }, all, 'Select all on this page'), bulk, nSelected);
-  const text = el('input', { name: 'text', type: 'search', placeholder: 'Name, key=value or start of a CID', autocomplete: 'off', spellcheck: 'false' });
+  const bulk = [action('Set copies', () => load(), () => setCopies(selected)), action('Unpin selected', () => load(), () => unpinAll(selected, rows.map((row) => ({ cid: row.cid, name: labelOf(row) })), signal), 'danger')];
+  const selection = el('p', { class: 'actions', hidden: true }, el('label', { class: 'check' }, all, 'Select this page'), bulk, nSelected);
+  const text = el('input', { name: 'text', type: 'search', placeholder: 'Name, CID or key=value', autocomplete: 'off', spellcheck: 'false' });
   const state = el('select', { name: 'state' }, STATES.map(([value, name]) => el('option', { value }, name)));
   const order = el('select', { name: 'order' }, ORDERS.map(([value, name]) => el('option', { value }, name)));
   const status = el('p', { class: 'status', role: 'status' });
@@ -64,17 +84,23 @@ export function pins(view) {
   const back = el('button', { disabled: true, onclick: () => turn(-1) }, 'Previous');
   const next = el('button', { disabled: true, onclick: () => turn(1) }, 'Next');
   const place = el('span', { class: 'soft' });
-  const list = table('Pins', ['Name', 'CID', 'Added', 'Copies', 'State', 'File'], (/** @type {Row} */ row) => row.cid, cells);
-  const start = el('p', { class: 'actions', hidden: true }, el('a', { class: 'button primary', href: '#/add' }, 'Add files'));
+  const pager = el('nav', { class: 'actions', 'aria-label': 'Pages of the list', hidden: true }, back, next, place);
+  const list = table('Files', ['Name', 'Size', 'Added', 'Copies', 'CID'], (/** @type {Row} */ row) => row.cid, cells);
+  list.node.classList.add('files');
+  /** @type {import('./upload-controls.js').Begin} */
+  const send = (items) => upload(items, '', false);
+  if (!isReadOnly()) acceptDrops(list.node, send, signal);
   fill(root,
-    el('h1', {}, 'Pins'),
+    el('div', { class: 'title' }, el('h1', {}, 'Files'), !isReadOnly() && el('p', { class: 'actions' },
+      el('span', { class: 'soft wide' }, 'Drop files anywhere, or'), picker('Upload', false, send, 'primary'), picker('Upload a folder', true, send, 'wide'),
+      el('a', { class: 'button', href: '#/add' }, 'More options'))),
+    uploadReport(signal, true),
     el('form', { class: 'filters', role: 'search', onsubmit: (/** @type {Event} */ event) => { event.preventDefault(); begin(); } },
-      el('label', { class: 'grow' }, 'Search', text), el('label', {}, 'State', state), el('label', {}, 'Order', order),
-      el('button', { class: 'primary' }, 'Search')),
-    last.peer && el('p', {}, 'Only pins allocated to ', peerLink(last.peer), '. ', el('a', { href: '#/pins' }, 'Show all pins')),
-    status, notice, selection, list.node, start,
-    el('nav', { class: 'actions', 'aria-label': 'Pages of the list' }, back, next, place));
-  [text.value, state.value, order.value] = [last.text, last.state, last.order];
+      el('label', { class: 'grow' }, el('span', { class: 'hidden' }, 'Search'), text), el('button', {}, 'Search'),
+      el('label', {}, el('span', { class: 'hidden' }, 'State'), state), el('label', {}, el('span', { class: 'hidden' }, 'Order'), order)),
+    last.peer && el('p', {}, 'Only pins allocated to ', peerLink(last.peer), '. ', el('a', { href: '#/files' }, 'Show all pins')),
+    notice, el('div', { class: 'toolbar' }, selection, status), list.node, pager);
+  drawQuery();
   state.addEventListener('change', begin);
   order.addEventListener('change', begin);
   all.addEventListener('change', () => {
@@ -104,10 +130,15 @@ export function pins(view) {
     notice.hidden = !isErrorFilter() || !problems.some(({ kind }) => kind === 'pins_unavailable' || kind === 'pins_under_replicated');
   }, /^(peer|missed)/);
 
+  function drawQuery() {
+    [text.value, state.value, order.value] = [last.text, last.state, last.order];
+    for (const option of order.options) option.disabled = Boolean(last.state) && !sortsStates(option.value);
+  }
+
   function begin() {
-    last = { text: text.value.trim(), state: state.value, peer: last.peer, order: /** @type {''} */ (order.value), page: 0 };
+    search(text.value.trim(), state.value, order.value, last.peer);
+    drawQuery();
     if (location.hash !== lastSearch()) history.pushState(null, '', lastSearch());
-    pageOf = pages(last);
     if (!isErrorFilter()) notice.hidden = true;
     renewNotice();
     load();
@@ -127,11 +158,15 @@ export function pins(view) {
         found = await pageOf(last.page, own, isTurn);
       }
       if (own.aborted) return;
-      const known = new Map(rows.map((row) => [row.cid, row.peers]));
-      for (const row of found.rows) row.peers ??= known.get(row.cid) ?? null;
+      const known = new Map(rows.map((row) => [row.cid, row]));
+      for (const row of found.rows) {
+        row.peers ??= known.get(row.cid)?.peers ?? null;
+        row.file ??= known.get(row.cid)?.file ?? null;
+        row.percent = known.get(row.cid)?.percent;
+      }
       ({ rows, isLast } = found);
       clearTimeout(slow);
-      const isAll = !last.text && !last.state && !last.peer && last.order !== 'name';
+      const isAll = !last.text && !last.state && !last.peer && !NEEDS[last.order];
       total = found.total ?? (isAll && !isLast ? total : null);
       draw();
       await Promise.all([readStates(own), isAll && !isLast && count(own)]);
@@ -153,20 +188,21 @@ export function pins(view) {
     const seen = first + rows.length;
     const n = total === MAX_LISTED && last.state ? `${number(total)} or more`
       : total && total > seen ? number(total) : isLast ? number(seen) : `More than ${number(seen)}`;
-    status.textContent = `${n} ${seen === 1 && isLast ? 'pin' : 'pins'}${last.order === 'name' ? ' with a name' : ''}`;
-    start.hidden = rows.length > 0 || Boolean(last.text || last.state || last.peer) || isReadOnly();
+    status.textContent = `${n} ${seen === 1 && isLast ? 'pin' : 'pins'}${NEEDS[last.order] ?? ''}`;
     drawRows();
     place.textContent = rows.length ? `${number(first + 1)} to ${number(seen)}` : '';
     back.disabled = last.page === 0;
     next.disabled = isLast;
+    pager.hidden = back.disabled && isLast;
   }
 
   function drawRows() {
-    list.draw(rows, last.text || last.state || last.peer ? 'No pin matches the search.' : 'Nothing is pinned yet.');
+    const isSearch = last.text || last.state || last.peer || NEEDS[last.order];
+    list.draw(rows, isSearch ? 'No pin matches the search.' : `Nothing is pinned yet.${isReadOnly() ? '' : ' Drop files or folders here, or choose Upload.'}`);
     for (const cid of selected) if (!rows.some((row) => row.cid === cid)) selected.delete(cid);
     for (const box of list.node.querySelectorAll('input')) box.checked = selected.has(box.value);
     all.checked = selected.size > 0 && selected.size === rows.length;
-    for (const button of bulk) button.disabled = !selected.size;
+    for (const button of bulk) button.hidden = !selected.size;
     nSelected.textContent = selected.size ? `${number(selected.size)} selected` : '';
     selection.hidden = isReadOnly() || !rows.length;
   }
@@ -181,11 +217,20 @@ export function pins(view) {
   /** @param {AbortSignal} own */
   async function readStates(own) {
     const now = new Map(rows.map((row) => [row.cid, row]));
+    const incomplete = rows.filter((row) => !row.file || awaitsSize(row));
+    const pins = await filesOf(incomplete.map((row) => row.cid), own);
+    for (const row of incomplete) row.file = pins.get(row.cid)?.file ?? row.file;
+    drawRows();
     await states([...now.keys()], own, (info) => {
       const row = now.get(info.cid);
       if (row) row.peers = info.peer_map;
     });
-    if (!own.aborted) drawRows();
+    drawRows();
+    await Promise.all([...now.values()].filter((row) => hasStatus(row, /^pinning/)).slice(0, MAX_PERCENTAGES).map(async (row) => {
+      const peers = await percentages(row.cid, own);
+      row.percent = peers.size ? Math.min(...peers.values()) : undefined;
+      drawRows();
+    }));
   }
 
   const renewStates = renewing(signal, 1000, () => readStates(signal));
@@ -199,10 +244,19 @@ export function pins(view) {
   });
   // Events cover only the contacted peer's statuses, so pins that are in progress are polled.
   const timer = setInterval(() => {
-    const isMoving = (/** @type {Row} */ row) => Object.values(row.peers ?? {}).some((info) => /queued|pinning/.test(info.status));
-    if (!document.hidden && rows.some(isMoving)) renewStates();
+    if (!document.hidden && rows.some((row) => hasStatus(row, /queued|pinning/) || awaitsSize(row))) renewStates();
   }, 3000);
   signal.addEventListener('abort', () => clearInterval(timer));
+}
+
+/** @param {Row} row @param {RegExp} pattern */
+function hasStatus(row, pattern) {
+  return Object.values(row.peers ?? {}).some(({ status }) => pattern.test(status));
+}
+
+/** Returns whether the peer is likely to learn the pin's size soon. No event announces that. @param {Row} row */
+function awaitsSize(row) {
+  return row.file?.size === null && Date.now() - Date.parse(row.created) < SIZE_TIMEOUT;
 }
 
 /** @param {Row} row */
@@ -211,15 +265,14 @@ function cells(row) {
   const counts = new Map();
   for (const info of Object.values(row.peers ?? {})) counts.set(info.status, (counts.get(info.status) ?? 0) + 1);
   const shown = [...counts].filter(([state]) => state !== 'remote');
-  const file = fileAddress(row.cid);
+  const name = labelOf(row);
   return [
-    el('div', { class: 'selectable' },
-      !isReadOnly() && el('input', { type: 'checkbox', value: row.cid, 'aria-label': `Select ${row.name || row.cid}` }),
-      row.name ? pinLink(row.cid, row.name) : el('span', { class: 'soft' }, 'unnamed')),
-    cidLink(row.cid),
+    el('div', { class: 'entry' },
+      !isReadOnly() && el('input', { type: 'checkbox', value: row.cid, 'aria-label': `Select ${name || row.cid}` }),
+      icon(row.file?.kind, row.file?.name || name), pinLink(row.cid, name)),
+    typeof row.file?.size === 'number' ? size(row.file.size) : '–',
     time(row.created),
-    row.wanted,
-    shown.length ? shown.map(([state, count]) => badge(state, count)) : '…',
-    file ? el('a', { href: file, target: '_blank', rel: 'noopener noreferrer' }, 'Open', el('span', { class: 'hidden' }, ` ${row.name || row.cid}`)) : '–',
+    [...(shown.length ? shown.map(([state, count]) => badge(state, count, row.percent)) : ['… ']), el('span', { class: 'soft wide' }, row.wanted)],
+    cidLink(row.cid),
   ];
 }

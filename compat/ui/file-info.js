@@ -1,0 +1,47 @@
+// @ts-check
+// What the peer knows about the content of pins without reading it: file names, kinds, sizes and fetch progress.
+
+import { Refused, collect, get } from './api.js';
+
+/** @typedef {import('./types.js').FilePin} FilePin */
+
+/** Number of CIDs per request. A URL is limited to about 4,000 characters. */
+const CIDS_PER_REQUEST = 25;
+
+/** Splits CIDs into comma-separated lists that fit into a URL. @param {string[]} cids */
+export function batches(cids) {
+  return Array.from({ length: Math.ceil(cids.length / CIDS_PER_REQUEST) }, (_, n) => cids.slice(n * CIDS_PER_REQUEST, (n + 1) * CIDS_PER_REQUEST).join(','));
+}
+
+/** Returns a pin's name, or else the name of its file. @param {{ name: string, file?: { name: string } | null } | undefined} pin */
+export function labelOf(pin) {
+  return pin?.name || pin?.file?.name || '';
+}
+
+/**
+ * Fetches pins with their file details, by CID. Views use them only to annotate CIDs, so a refusal leaves them out.
+ * @param {string[]} cids @param {AbortSignal} signal
+ */
+export async function filesOf(cids, signal) {
+  /** @type {Map<string, FilePin>} */
+  const found = new Map();
+  try {
+    for (const some of batches([...new Set(cids)])) {
+      for (const pin of await collect(`/files?cids=${some}`, signal)) found.set(pin.cid, pin);
+    }
+  } catch (error) {
+    if (!(error instanceof Refused)) throw error;
+  }
+  return found;
+}
+
+/** Fetches how far each peer is with fetching a pin, in percent, if it knows. @param {string} cid @param {AbortSignal} signal */
+export async function percentages(cid, signal) {
+  /** @type {{ peer: string, percent: number | null }[]} */
+  const peers = await get(`/pins/${encodeURIComponent(cid)}/fetching?percent=true`, signal).catch((error) => {
+    // The pin may have been removed meanwhile.
+    if (error instanceof Refused) return [];
+    throw error;
+  });
+  return new Map(peers.flatMap(({ peer, percent }) => (typeof percent === 'number' ? [[peer, percent]] : [])));
+}

@@ -1,0 +1,92 @@
+// @ts-check
+// The views of published names: their list, and one name's versions with a rollback.
+
+import { isReadOnly } from './about.js';
+import { Refused, get, request } from './api.js';
+import { action, cidLink, el, field, fill, label, named, number, poll, sure, table, time } from './dom.js';
+import { filesOf } from './file-info.js';
+import { size } from './values.js';
+
+/** @typedef {import('./types.js').PublishedName} PublishedName */
+/** @typedef {import('./types.js').NameVersion} NameVersion */
+
+/** The events after which a name may have changed. */
+const CHANGES = /^(pinned|unpinned|missed|started)$/;
+
+/** The colour and the label of each state of a version. @type {Record<string, [string, string]>} */
+const STATES = {
+  current: ['good', 'current'],
+  pending: ['busy', 'waiting for copies'],
+  releasing: ['', 'being released'],
+};
+
+/** @param {import('./types.js').View} view */
+export function names(view) {
+  const list = table('Published names', ['Name', 'Current version', 'CID', 'Published', 'Versions'], (/** @type {PublishedName} */ one) => one.name,
+    ({ name, current, versions }) => [
+      el('a', { href: `#/name/${encodeURIComponent(name)}` }, named(name)),
+      [current ? `${current.version} ` : 'none yet ', versions.some(({ state }) => state === 'pending') && label('busy', 'update waiting for copies')],
+      current ? cidLink(current.cid) : '–',
+      time(current?.published_at),
+      number(versions.length),
+    ]);
+  // A token that may only publish cannot list the names, so its user has to type one.
+  const typed = el('input', { name: 'name', required: true, autocomplete: 'off' });
+  const open = (/** @type {Event} */ event) => {
+    event.preventDefault();
+    location.hash = `#/name/${encodeURIComponent(typed.value.trim())}`;
+  };
+  const form = el('form', { class: 'filters', hidden: true, onsubmit: open }, field('Name', typed), el('button', { class: 'primary' }, 'Open'));
+  view.root.append(el('h1', {}, 'Published names'),
+    el('p', { class: 'soft' }, 'A name points to the current version of a site or a file. To publish a version, run ', el('code', {}, 'ipfs-cluster-ctl publish NAME PATH'), '.'),
+    form, list.node);
+  poll(view, 10000, async () => {
+    try {
+      list.draw(await get('/names', view.signal), 'Nothing is published yet.');
+    } catch (error) {
+      if (!(error instanceof Refused)) throw error;
+      form.hidden = error.code !== 403;
+      list.draw([], error.message);
+    }
+  }, CHANGES);
+}
+
+/** @param {import('./types.js').View} view */
+export function publishedName(view) {
+  const { root, signal, argument: name } = view;
+  const path = `/names/${encodeURIComponent(name)}`;
+  const status = el('p', { class: 'status', role: 'status' });
+  /** @type {Map<string, import('./types.js').FilePin>} */
+  let pins = new Map();
+  const heads = ['Version', 'State', 'Content', 'Size', 'Published', ...(isReadOnly() ? [] : ['Action'])];
+  const list = table('Versions', heads, (/** @type {NameVersion} */ one) => one.id, (one) => {
+    const bytes = pins.get(one.cid)?.file.size;
+    const button = /^(previous|superseded)$/.test(one.state) && action('Roll back', renew, () => rollBack(one));
+    if (button) button.setAttribute('aria-label', `Roll back to version ${one.version}`);
+    return [`Version ${one.version}`, label(...STATES[one.state] ?? ['', one.state]), cidLink(one.cid),
+      typeof bytes === 'number' ? size(bytes) : '–', time(one.published_at), button || '–'].slice(0, heads.length);
+  });
+  root.append(el('p', { class: 'crumbs' }, el('a', { href: '#/names' }, 'All published names')), el('h1', { dir: 'auto' }, name || 'No name'), status, list.node);
+
+  const renew = poll(view, 3000, async () => {
+    try {
+      /** @type {PublishedName} */
+      const { current, keep, versions } = await get(path, signal);
+      pins = await filesOf(versions.map(({ cid }) => cid), signal);
+      fill(status, `${current ? `Version ${current.version} is current.` : 'No version is current yet.'} The cluster keeps up to ${number(keep)}.`);
+      list.draw(versions, 'There are no versions.');
+    } catch (error) {
+      if (!(error instanceof Refused)) throw error;
+      fill(status);
+      list.draw([], error.message);
+    }
+  }, CHANGES);
+
+  /** @param {NameVersion} version */
+  async function rollBack({ id, version }) {
+    const text = `Everyone who opens “${name}” gets version ${version} as soon as it has its minimum of copies.`;
+    if (!(await sure(`Roll back to version ${version}?`, text, 'Roll back'))) return;
+    await request('POST', `${path}/rollback?version=${encodeURIComponent(id)}`);
+    return `The rollback to version ${version} has started.`;
+  }
+}
