@@ -17,8 +17,8 @@ use futures::future::{self, BoxFuture};
 use futures::stream::{self, BoxStream, StreamExt};
 
 pub use self::error::{
-    CONTENT_DENIED, Error, ErrorKind, NO_DESTINATION, NO_LEADER, NOT_APPLIED, PARTLY_APPLIED, PIN_NOT_FOUND, PREFERS_REASONS,
-    split_reason, with_reason,
+    CONTENT_DENIED, Error, ErrorKind, NO_DESTINATION, NO_LEADER, NOT_APPLIED, PARTLY_APPLIED, PIN_NOT_FOUND,
+    PREFERS_REASONS, split_reason, with_reason,
 };
 pub use self::file_info::FileInfoApi;
 pub use self::names::{NameApi, Publication};
@@ -27,12 +27,12 @@ pub use self::proxied::{
 };
 use crate::go::time::Duration;
 use crate::types::{
-    ContentEntry, ContentFormat, ContentPath, About, Activity, AddParams, AddedOutput, Alert, AuditRow, Bandwidths, Cid, ConnectGraph, CreatedToken,
-    Drain, EventBatch, Fetching, FileMetadata, GlobalPinInfo, GlobalRepoGc, HealthSummary, Id, ImportEvent,
-    ImportOptions, IpfsRepoStat, ListedToken, Maintenance, Metric, MissingPeer, MoveProgress, NOT_UTF8,
-    Orphan, Page, Party, PeerId, Pin, PinAtRisk, PinEdit, PinMove, PinOptions, PinQuery, PinTypes,
-    RaftHealth, RemovedPin, RestoredPin, Revocation, Shortlist, Summary, Token, TokenRequest, TrackerStatus,
-    Version, Why,
+    About, Activity, AddParams, AddedOutput, Alert, AuditRow, Bandwidths, Cid, ConnectGraph, ContentEntry,
+    ContentFormat, ContentPath, CreatedToken, Drain, EventBatch, Fetching, FileMetadata, GlobalPinInfo,
+    GlobalRepoGc, HealthSummary, Id, ImportEvent, ImportOptions, IpfsRepoStat, ListedToken, Maintenance,
+    Metric, MissingPeer, MoveProgress, NOT_UTF8, Orphan, Page, Party, PeerId, Pin, PinAtRisk, PinEdit,
+    PinMove, PinOptions, PinQuery, PinTypes, RaftHealth, RemovedPin, RestoredPin, Revocation, Shortlist,
+    Summary, Token, TokenRequest, TrackerStatus, Version, Why,
 };
 
 /// Strips the appended causes from the error messages of an add request, because the Go implementation sends none.

@@ -69,7 +69,9 @@ pub use self::content::{ContentEntry, ContentFormat, ContentPath, EntryKind, MAX
 pub use self::document::Document;
 pub use self::edit::PinEdit;
 pub use self::event::{Event, EventBatch, EventFilter, EventForm, EventKind};
-pub use self::file_info::{FetchPercentage, FileInfo, FileKind, FilePin, MAX_FILE_NAME_BYTES, MAX_FILE_NAMES};
+pub use self::file_info::{
+    FetchPercentage, FileInfo, FileKind, FilePin, MAX_FILE_NAME_BYTES, MAX_FILE_NAMES,
+};
 pub use self::file_query::{FileQuery, FileSort};
 pub use self::graph::ConnectGraph;
 pub use self::health::{
@@ -104,8 +106,8 @@ pub use self::replica::Replica;
 pub use self::retention::Retention;
 pub use self::status::TrackerStatus;
 pub use self::token::{
-    CreatedToken, ListedToken, Revocation, Scope, TOKEN_PREFIX, Token, TokenRequest, check_publishable_names, check_token_name,
-    parse_span, token_id_of,
+    CreatedToken, ListedToken, Revocation, Scope, TOKEN_PREFIX, Token, TokenRequest, check_publishable_names,
+    check_token_name, parse_span, token_id_of,
 };
 pub use self::version_claim::{VersionClaim, check_published_name};
 pub use self::why::{About, Choice, Fetching, MissingPeer, Summary, Why, WhyPeer};

@@ -211,7 +211,12 @@ impl Cluster {
         contacts: Contacts,
         undo: config::Undo,
     ) -> Self {
-        Self { inner: Arc::new(Components::start(args, contacts, undo)), caller: None, party: Party::users(), publishable: Vec::new() }
+        Self {
+            inner: Arc::new(Components::start(args, contacts, undo)),
+            caller: None,
+            party: Party::users(),
+            publishable: Vec::new(),
+        }
     }
 
     /// Joins a cluster through each of the addresses in turn, in the background. Failures are logged. They are retried
