@@ -23,6 +23,7 @@ mod block;
 mod burst;
 mod command;
 mod config;
+mod content;
 mod empty_block;
 mod gc_lock;
 mod http_proxy;
@@ -260,6 +261,7 @@ struct Inner {
     events: AtomicU64,
     temp_pins: TempPins,
     burst: burst::Burst,
+    fetched: content::FetchedBytes,
     lookup_breaker: LookupBreaker,
     /// Notified while a request waits for the daemon's GC lock.
     lock_contention: Notify,
@@ -305,6 +307,7 @@ impl Client {
             temp_pins,
             burst: burst::Burst::default(),
             lookup_breaker: LookupBreaker::default(),
+            fetched: content::FetchedBytes::default(),
             lock_contention: Notify::new(),
             trigger: Arc::new(Notify::new()),
         };

@@ -116,7 +116,7 @@ impl Client {
         metrics::PIN_ADD.inc();
         let pinned = tokio::select! {
             biased;
-            pinned = self.signal_contention(self.follow_pin(&path, LOCAL_TIMEOUT, &progress), has_lock) => pinned,
+            pinned = self.signal_contention(self.follow_pin(&path, LOCAL_TIMEOUT, &progress, None), has_lock) => pinned,
             missing = self.missing_block(cid), if depth != 0 => Err(missing),
         };
         match pinned {

@@ -13,6 +13,7 @@ use futures::{FutureExt as _, StreamExt};
 use tokio::time::Instant;
 use tracing::{debug, info};
 
+use super::content::FetchedEntry;
 use super::json::{self, Documents, Text};
 use super::request::Limit;
 use super::upload::Outgoing;
@@ -25,6 +26,7 @@ json::object! {
     /// One line of a `pin/add` response.
     ProgressLine {
         progress: i64 = "Progress",
+        bytes: u64 = "Bytes",
         message: Text<'a> = "Message",
     }
 }
@@ -161,7 +163,8 @@ impl Client {
         if self.merges_pins() && !name.is_empty() {
             path = format!("{path}&name={}", escape(&name[..name.floor_char_boundary(MAX_PIN_NAME_BYTES)]));
         }
-        self.follow_pin(&path, self.inner.options.pin_timeout, progress).await
+        let fetched = FetchedEntry(&self.inner.fetched, pin.cid);
+        self.follow_pin(&path, self.inner.options.pin_timeout, progress, Some(&fetched)).await
     }
 
     /// Returns whether the daemon is the IPFS proxy of a lower cluster that keeps the options of existing pins.
@@ -176,6 +179,7 @@ impl Client {
         path: &str,
         first_timeout: Duration,
         progress: &Progress,
+        fetched: Option<&FetchedEntry<'_>>,
     ) -> Result<(), Error> {
         let stall = StallTimer { period: self.inner.options.pin_timeout, start: Instant::now() };
         let first = StallTimer { period: first_timeout, ..stall };
@@ -194,6 +198,9 @@ impl Client {
                     if line.progress > highest {
                         highest = line.progress;
                         progress.n_blocks.store(highest.unsigned_abs(), Ordering::Relaxed);
+                        if let Some(fetched) = fetched.filter(|_| line.bytes > 0) {
+                            fetched.set(line.bytes);
+                        }
                         has_progress = true;
                     }
                 }

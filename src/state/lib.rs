@@ -1,8 +1,8 @@
 //! The local pinset: reads, queries, the secondary index, export and import, and the [`consensus::Consensus`] trait.
 //!
 //! Each row of [`Table::Values`](store::Table) is a pin. [`wire::key`] encodes the key and [`wire::pin_pb`] the value.
-//! Only the consensus implementations write pins; this crate writes only the index (see `docs/design/index.md`) and
-//! the log of removed pins.
+//! Only the consensus implementations write pins; this crate writes only the index (see `docs/design/index.md`),
+//! the log of removed pins, and the sizes and file names of pins.
 //!
 //! Invariants:
 //! - A pin's CID is taken from its key.
@@ -13,6 +13,7 @@
 mod backup;
 pub mod consensus;
 mod export;
+pub mod files;
 mod import;
 pub mod index;
 mod pinset;

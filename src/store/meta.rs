@@ -142,6 +142,18 @@ pub const REMOVED_PIN_PREFIX: &[u8] = b"removed/pin";
 /// Undo: key prefix, followed by the time of a removal (`i64`) and the pinset key. Value: empty.
 pub const REMOVED_TIME_PREFIX: &[u8] = b"removed/at/";
 
+/// `state::files`: key prefix, followed by a pinset key. Value: the size, kind and file names in their wire format.
+pub const FILE_RECORD_PREFIX: &[u8] = b"file/record";
+
+/// `state::files`: key prefix, followed by a case-folded file name, a zero byte and a CID. Value: empty.
+pub const FILE_NAME_PREFIX: &[u8] = b"file/name/";
+
+/// `state::files`: key prefix, followed by a size (`u64`) and a CID. Value: empty.
+pub const FILE_SIZE_PREFIX: &[u8] = b"file/size/";
+
+/// `state::files`: key prefix, followed by the name of a kind, a zero byte and a CID. Value: empty.
+pub const FILE_KIND_PREFIX: &[u8] = b"file/kind/";
+
 // The embedded IPFS node, which has a database of its own.
 
 /// Embedded node of earlier releases: the number of stored blocks (`u64`).

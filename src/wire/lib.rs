@@ -16,6 +16,7 @@ pub mod crdt_pb;
 pub mod daemon;
 pub mod directives;
 pub mod edit;
+pub mod files;
 pub mod gc;
 pub mod health;
 pub mod id;

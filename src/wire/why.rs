@@ -28,8 +28,14 @@ pub struct Known {
 
 /// Encodes the reply of `PinTracker.Why`.
 pub fn encode(known: &Known) -> Vec<u8> {
+    encode_with_bytes(known, None)
+}
+
+/// Like [`encode`], with the number of bytes that the IPFS daemon has fetched so far.
+pub fn encode_with_bytes(known: &Known, n_bytes: Option<u64>) -> Vec<u8> {
     Writer::one(|out| {
         let mut record = out.record();
+        record.uint("y", n_bytes.unwrap_or(0));
         record.bytes("s", &status::encode(&known.row));
         record.time("n", known.next_try.unwrap_or(Time::ZERO));
         record.int("h", known.held.map_or(0, |held| if held { 1 } else { -1 }));
@@ -71,6 +77,13 @@ pub fn decode(data: &[u8], from: PeerId) -> Result<Known, Error> {
         blocks: u64::try_from(blocks).ok().and_then(|n| n.checked_sub(1)),
         choice: (!at.is_zero()).then_some(Choice { at, by: from, preferred, metrics }),
     })
+}
+
+/// Returns the number of fetched bytes in a reply, if it has one.
+pub fn decode_bytes(data: &[u8]) -> Result<Option<u64>, Error> {
+    let mut n_bytes = None;
+    Reader::new(data).record(&["y"], |r, _| r.uint().map(|n| n_bytes = Some(n)))?;
+    Ok(n_bytes)
 }
 
 #[cfg(test)]
@@ -115,7 +128,12 @@ mod tests {
                 metrics: vec![metric; 3],
             }),
         };
-        let read = decode(&encode(&known), peer).unwrap();
+        let with_bytes = encode_with_bytes(&known, Some(7));
+        assert_eq!(
+            (decode_bytes(&with_bytes).unwrap(), decode_bytes(&encode(&known)).unwrap()),
+            (Some(7), None)
+        );
+        let read = decode(&with_bytes, peer).unwrap();
         assert_eq!((read.next_try, read.held, read.blocks), (known.next_try, Some(false), Some(0)));
         let choice = read.choice.unwrap();
         assert_eq!((choice.at.unix(), choice.preferred, choice.metrics.len()), (1, vec![peer], 3));

@@ -1,7 +1,5 @@
 //! One typed [`RestClient`] method for each route of the REST API.
 
-use futures::StreamExt as _;
-use futures::future::ready;
 use http::Method;
 use serde_json::json;
 
@@ -78,19 +76,15 @@ impl RestClient {
 
     /// Returns one page of the pins that match `query`, or all of them if it has no limit (`GET /allocations`).
     pub async fn find_pins(&self, query: &PinQuery) -> Result<Page<Pin>> {
-        let mut page: Page<Pin> =
-            self.page(&query_target("/allocations", query, &query.types.to_string())).await?;
-        // A Go peer ignores the query and returns all pins, so the client filters too.
-        page.items.retain(|pin| query.matches(pin));
-        Ok(page)
+        let target = query_target("/allocations", query, &query.types.to_string());
+        self.page(&target, |pin| query.matches(pin)).await
     }
 
     /// Streams the pins that match `query`, which should have no limit (`GET /allocations`).
     pub fn every_pin(&self, query: &PinQuery) -> Items<Pin> {
         let target = query_target("/allocations", query, &query.types.to_string());
         let query = query.clone();
-        let is_match = move |pin: &Result<Pin>| pin.as_ref().map_or(true, |pin| query.matches(pin));
-        self.stream(Method::GET, target, Payload::None).filter(move |pin| ready(is_match(pin))).boxed()
+        self.stream_matching(Method::GET, target, Payload::None, move |pin| query.matches(pin))
     }
 
     /// Returns one page of statuses of the pins that match `query`, or all of them if it has no limit (`GET /pins`).
@@ -101,18 +95,14 @@ impl RestClient {
         local: bool,
     ) -> Result<Page<GlobalPinInfo>> {
         let target = format!("{}&local={local}", query_target("/pins", query, filter));
-        let mut page: Page<GlobalPinInfo> = self.page(&target).await?;
-        page.items.retain(|info| query.matches_info(info));
-        Ok(page)
+        self.page(&target, |info| query.matches_info(info)).await
     }
 
     /// Streams the statuses of the pins that match `query`, which should have no limit (`GET /pins`).
     pub fn every_status(&self, query: &PinQuery, filter: &str, local: bool) -> Items<GlobalPinInfo> {
         let target = format!("{}&local={local}", query_target("/pins", query, filter));
         let query = query.clone();
-        let is_match =
-            move |info: &Result<GlobalPinInfo>| info.as_ref().map_or(true, |info| query.matches_info(info));
-        self.stream(Method::GET, target, Payload::None).filter(move |info| ready(is_match(info))).boxed()
+        self.stream_matching(Method::GET, target, Payload::None, move |info| query.matches_info(info))
     }
 
     /// Returns the pinset entry of a CID (`GET /allocations/{cid}`).

@@ -37,6 +37,9 @@ pub const X_STREAM_ERROR: HeaderName = HeaderName::from_static("x-stream-error")
 
 /// The response header with the cursor of the next page. It is absent on the last page.
 pub const X_NEXT_CURSOR: HeaderName = HeaderName::from_static("x-next-cursor");
+
+/// The header that marks a list to which the peer has applied the request's query.
+pub const X_FILTERED: HeaderName = HeaderName::from_static("x-filtered");
 const APPLICATION_JSON: HeaderValue = HeaderValue::from_static("application/json");
 
 /// An HTTP response as returned by a handler.

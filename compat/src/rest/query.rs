@@ -11,14 +11,14 @@ use http::HeaderValue;
 use super::error::{Failure, document};
 use super::{Answer, Call};
 use crate::api::{ClusterApi, Error, Items, Result};
-use crate::http::respond::{self, X_NEXT_CURSOR};
+use crate::http::respond::{self, X_FILTERED, X_NEXT_CURSOR};
 use crate::types::{
-    Cid, Document, GlobalPinInfo, MAX_PAGE_EXCESS_BYTES, Page, Pin, PinQuery, PinTypes, Shortlist,
+    Cid, Document, FileQuery, GlobalPinInfo, MAX_PAGE_EXCESS_BYTES, Page, Pin, PinQuery, PinTypes, Shortlist,
     TrackerStatus,
 };
 
 /// Number of pins read from the pinset at a time while streaming a list that has no limit.
-const PAGE_PINS: usize = 1000;
+pub(super) const PAGE_PINS: usize = 1000;
 
 /// Number of CIDs whose statuses are requested from the cluster in one call.
 const BATCH_PINS: usize = 64;
@@ -137,6 +137,17 @@ impl Source {
     async fn page(&self, query: PinQuery) -> Result<Page<Pin>> {
         let Some(candidates) = &self.candidates else { return self.api.find_pins(query).await };
         let mut shortlist = Shortlist::new(&query).map_err(Error::bad_request)?;
+        if let Some(api) = self.api.file_info() {
+            let conditions = FileQuery::from(query.clone());
+            for cids in candidates.chunks(BATCH_PINS) {
+                for found in api.files_of(cids.to_vec()).await? {
+                    if conditions.matches(&found.pin, &found.file) {
+                        shortlist.push_matching(found.pin);
+                    }
+                }
+            }
+            return Ok(shortlist.finish());
+        }
         for cid in candidates.iter() {
             match self.api.allocation(*cid).await {
                 Ok(pin) => shortlist.push(pin),
@@ -163,11 +174,12 @@ impl Source {
     }
 }
 
-async fn page_response<T: Document + Send + 'static>(
+pub(super) async fn page_response<T: Document + Send + 'static>(
     items: Items<T>,
     next: Option<String>,
 ) -> respond::Response {
     let mut response = respond::stream(items, document).await;
+    response.headers_mut().insert(X_FILTERED, HeaderValue::from_static("true"));
     if let Some(next) = next.and_then(|next| HeaderValue::try_from(next).ok()) {
         response.headers_mut().insert(X_NEXT_CURSOR, next);
     }

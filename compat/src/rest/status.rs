@@ -72,6 +72,11 @@ pub(super) async fn why(call: Call) -> Answer {
 /// Handles `GET /pins/{hash}/fetching`: returns the download progress of the peers that are fetching the CID.
 pub(super) async fn fetching(call: Call) -> Answer {
     let (cid, _) = target(&call)?;
+    if call.flag("percent")?
+        && let Some(api) = call.api.file_info()
+    {
+        return Ok(respond::json(StatusCode::OK, &api.fetch_percentages(cid).await?));
+    }
     Ok(respond::json(StatusCode::OK, &call.api.fetching(cid).await?))
 }
 

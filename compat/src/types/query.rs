@@ -202,7 +202,7 @@ pub struct PinQuery {
     /// How `name` is compared with pin names.
     pub matching: NameMatch,
     /// Free-text search: a case-insensitive substring of the name or of a metadata key or value, or a prefix of the
-    /// CID. Empty matches any pin.
+    /// CID. A peer also searches the [file names](super::FileInfo). Empty matches any pin.
     pub text: String,
     /// Key-value pairs that the pin's metadata must contain.
     pub metadata: BTreeMap<String, String>,
@@ -407,9 +407,13 @@ impl PinQuery {
 
     /// Returns whether `pin` matches all filters.
     pub fn matches(&self, pin: &Pin) -> bool {
+        self.matches_without_text(pin)
+            && self.has_text(Some(&pin.cid), &pin.options.name, pin.options.metadata.as_ref())
+    }
+
+    pub(super) fn matches_without_text(&self, pin: &Pin) -> bool {
         let options = &pin.options;
         self.types.matches(pin.pin_type)
-            && self.has_text(Some(&pin.cid), &options.name, options.metadata.as_ref())
             && self.holds(&options.name, options.metadata.as_ref(), pin.allocations.as_deref(), pin.timestamp)
     }
 
@@ -498,9 +502,13 @@ impl<'q> Shortlist<'q> {
     /// Adds `pin` to the page if it matches the query, sorts after the cursor and is among the first such pins seen so
     /// far that fit into a page.
     pub fn push(&mut self, pin: Pin) {
-        if !self.query.matches(&pin) {
-            return;
+        if self.query.matches(&pin) {
+            self.push_matching(pin);
         }
+    }
+
+    /// Like [`Shortlist::push`], for a pin that is known to match.
+    pub fn push_matching(&mut self, pin: Pin) {
         let Some(place) = self.order.place(&pin) else { return };
         let is_descending = self.query.is_descending;
         let is_after = |known: &Vec<u8>| if is_descending { place < *known } else { place > *known };

@@ -6,8 +6,8 @@ use std::sync::{Arc, LazyLock};
 
 use cluster_compat::api::{self, Entry, EntryKind, Upload};
 use cluster_compat::types::{
-    AddParams, AddedOutput, Block, Cid, DirectoryLimits, FileMetadata, Format, ImportEvent, ImportOptions,
-    Imported, Layout as LayoutParam,
+    AddParams, AddedOutput, Block, Cid, DirectoryLimits, FileKind, FileMetadata, Format, ImportEvent,
+    ImportOptions, Imported, Layout as LayoutParam,
 };
 use futures::stream::{BoxStream, StreamExt};
 use tokio::sync::mpsc;
@@ -15,6 +15,7 @@ use tokio::task::JoinHandle;
 
 use super::buffer::{Buffer, Pool};
 use super::chunker::{Chunker, Chunks, Next};
+use super::describe::Describer;
 use super::directory::{DirectoryNodes, Step as DirectoryStep};
 use super::event_stream::Import;
 use super::extras::{self, Extras};
@@ -117,7 +118,8 @@ async fn run(
     let (starts, started) = transfer::starts();
     let rollback = Arc::new(PinRollback::new(host.clone()));
     let sink = Sink::new(&params, &options, &rollback, starts, outputs.clone());
-    let mut import = pin!(import_and_pin(params, options, upload, sink, outputs));
+    let describer = Describer::new((!options.only_hash).then(|| host.clone()));
+    let mut import = pin!(import_and_pin(params, options, upload, sink, describer, outputs));
     let mut transfers = pin!(transfer::run(host, started));
     let mut transfers_ended = false;
     let result = loop {
@@ -138,6 +140,7 @@ async fn import_and_pin(
     options: ImportOptions,
     mut upload: Box<dyn Upload>,
     mut sink: Sink,
+    describer: Describer,
     outputs: mpsc::Sender<ImportEvent>,
 ) -> Result<(), Error> {
     if params.format == Format::Car {
@@ -147,7 +150,7 @@ async fn import_and_pin(
         let roots = car::read(&mut *upload, &mut sink, &outputs).await?;
         return sink.finish(&roots).await;
     }
-    let mut importer = Importer::new(params, options, sink, outputs)?;
+    let mut importer = Importer::new(params, options, sink, describer, outputs)?;
     importer.read(&mut *upload).await?;
     importer.sink.finish(&importer.roots).await
 }
@@ -155,6 +158,7 @@ async fn import_and_pin(
 /// The state of a running UnixFS import.
 struct Importer {
     sink: Sink,
+    describer: Describer,
     outputs: mpsc::Sender<ImportEvent>,
     cids: CidBuilder,
     /// The parsed chunker, or its parse error. As in Go, the error is reported only when the first file arrives.
@@ -186,6 +190,15 @@ struct Importer {
 struct Root {
     cid: Cid,
     tsize: u64,
+    kind: FileKind,
+    /// The length of a file. For other kinds it equals `tsize`.
+    size: u64,
+}
+
+impl Root {
+    const fn of(node: &Node, kind: FileKind) -> Self {
+        Self { cid: node.block.cid, tsize: node.tsize, kind, size: node.tsize }
+    }
 }
 
 impl Importer {
@@ -193,6 +206,7 @@ impl Importer {
         params: AddParams,
         options: ImportOptions,
         sink: Sink,
+        describer: Describer,
         outputs: mpsc::Sender<ImportEvent>,
     ) -> Result<Self, Error> {
         let cids = CidBuilder::new(params.cid_version, &params.hash)?.with_inline(options.inline_limit);
@@ -206,6 +220,7 @@ impl Importer {
         }
         Ok(Self {
             sink,
+            describer,
             outputs,
             extras: Extras::new(cids),
             cids,
@@ -322,7 +337,12 @@ impl Importer {
                 return Ok(());
             }
             EntryKind::Symlink(target) => {
-                self.put_root(symlink(self.cids, target), FileMetadata { mode: 0, ..metadata }).await?
+                self.put_root(
+                    symlink(self.cids, target),
+                    FileKind::Symlink,
+                    FileMetadata { mode: 0, ..metadata },
+                )
+                .await?
             }
             EntryKind::File => self.import_file(&name, &entry, metadata, upload).await?,
         };
@@ -414,20 +434,20 @@ impl Importer {
             leaf(kind, self.cids, empty)
         });
         self.put_all(nodes).await?;
-        let root = self.put_root(root, metadata).await?;
+        let root = self.put_root(root, FileKind::File, metadata).await?;
         if self.progress && chunks.ended_on_chunk_boundary() {
             for _ in 0..reads_at_end {
                 self.report_progress(&progress_name, chunks.n_bytes()).await;
             }
         }
-        Ok(root)
+        Ok(Root { size: chunks.n_bytes(), ..root })
     }
 
     /// Adds the metadata of a file or symlink to its root node, and sends that node.
-    async fn put_root(&mut self, node: Node, metadata: FileMetadata) -> Result<Root, Error> {
+    async fn put_root(&mut self, node: Node, kind: FileKind, metadata: FileMetadata) -> Result<Root, Error> {
         let mode = Some(metadata.permissions()).filter(|mode| *mode != 0);
         let node = with_metadata(self.cids, node, mode, metadata.mtime);
-        let root = Root { cid: node.block.cid, tsize: node.tsize };
+        let root = Root::of(&node, kind);
         self.put(node.block).await?;
         Ok(root)
     }
@@ -473,7 +493,7 @@ impl Importer {
             match step {
                 DirectoryStep::Node(node) => self.put(node.block).await?,
                 DirectoryStep::Directory { path, root: node, is_sharded } => {
-                    let top = Root { cid: node.block.cid, tsize: node.tsize };
+                    let top = Root::of(&node, FileKind::Directory);
                     to_resend = to_resend.filter(|_| !is_sharded);
                     if let Some(to_resend) = &mut to_resend {
                         to_resend.push(node.block.clone());
@@ -501,7 +521,11 @@ impl Importer {
     }
 
     /// Reports a finished entry to the client.
-    async fn report(&self, path: &[u8], root: &Root, subject: Imported, is_root: bool) {
+    async fn report(&mut self, path: &[u8], root: &Root, subject: Imported, is_root: bool) {
+        match is_root {
+            true => self.describer.on_root(path, root.cid, root.kind, root.size, root.tsize),
+            false => self.describer.on_entry(path),
+        }
         let output = AddedOutput {
             name: paths::text(path),
             cid: Some(root.cid),

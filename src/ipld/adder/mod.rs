@@ -23,6 +23,7 @@ mod buffer;
 mod car;
 mod chunker;
 mod decode;
+mod describe;
 mod directory;
 mod event_stream;
 mod extras;

@@ -61,6 +61,7 @@ pub enum Call {
     Replicas,
     Heads,
     Forget,
+    Files,
 }
 
 /// The description of one RPC method.
@@ -107,7 +108,7 @@ const STAT: Kind = Kind::Unary { zero: b"\x81\xa1s\x00" };
 use Kind::Streaming;
 use Policy::{Open, Trusted};
 
-static METHODS: [Method; 34] = [
+static METHODS: [Method; 35] = [
     row(Call::Id, "Cluster", "ID", Open, EMPTY),
     row(Call::IdStream, "Cluster", "IDStream", Open, Streaming),
     row(Call::Version, "Cluster", "Version", Open, EMPTY),
@@ -149,6 +150,7 @@ static METHODS: [Method; 34] = [
     // A follower needs the heads too, and gossip shows them to every peer anyway.
     row(Call::Heads, "Cluster", "Heads", Open, EMPTY),
     row(Call::Forget, "Cluster", "Forget", Trusted, EMPTY),
+    row(Call::Files, "Cluster", "Files", Trusted, NIL),
 ];
 
 /// Methods that a Go peer calls only on itself. Remote calls to them get an authorization error.

@@ -15,6 +15,7 @@ use tracker::Tracker;
 use wire::edit::{EditRequest, UpperRequest};
 use wire::msgpack::{Reader, Writer};
 
+use super::files::Exchange;
 use super::health::Health;
 use super::ipfs::daemons::Daemons;
 use super::ipfs::orphans::Orphans;
@@ -49,6 +50,7 @@ pub(super) struct RpcHandler {
     pub(super) writer: Arc<PinWriter>,
     pub(super) daemons: Arc<Daemons>,
     pub(super) undo: Arc<Undo>,
+    pub(super) file_exchange: Arc<Exchange>,
     pub(super) fetcher: Arc<PinFetcher>,
     pub(super) statuses: Arc<StatusQueries>,
     pub(super) orphans: Arc<Orphans>,
@@ -105,7 +107,7 @@ impl Handler for RpcHandler {
                 {
                     report.held = None;
                 }
-                Ok(wire::why::encode(&report))
+                Ok(wire::why::encode_with_bytes(&report, self.ipfs.fetched_bytes(&report.row.cid)))
             }
             Call::Activity => {
                 no_argument(&argument)?;
@@ -190,6 +192,10 @@ impl Handler for RpcHandler {
                     cids.split_first().ok_or_else(|| Failure::Argument("a CID is missing".into()))?;
                 self.undo.forget_local(*cid, heads).await.map_err(method)?;
                 Ok(DONE.to_vec())
+            }
+            Call::Files => {
+                let known = self.file_exchange.merge(wire::files::decode(&argument)?).await;
+                Ok(wire::files::encode(&known.map_err(method)?))
             }
             Call::Holds => {
                 let holds = self.tracker.vouches_for(&cid(&argument)?).await;

@@ -2,12 +2,12 @@
 
 use std::ops::ControlFlow;
 
-use cluster_compat::types::{Page, Pin, PinQuery, PinSort, Shortlist, is_cut, sorted_text, sorted_time};
+use cluster_compat::types::{Page, Pin, PinSort, Shortlist, is_cut, sorted_text, sorted_time};
 use memchr::memmem;
 use store::{KvRead, Table};
 
 use super::super::Error;
-use super::{Phase, phase, schema};
+use super::{Criteria, Phase, phase, schema};
 
 /// A condition is selective if it matches fewer index rows than this. The planner stops counting at this number.
 pub(super) const MAX_SORTED_ROWS: usize = if cfg!(test) { 48 } else { 4096 };
@@ -16,12 +16,12 @@ pub(super) const MAX_SORTED_ROWS: usize = if cfg!(test) { 48 } else { 4096 };
 type PlanResult = Result<Option<Page<Pin>>, Error>;
 
 /// Answers a query from the index rows that have `prefix`.
-pub(super) fn by_prefix(view: &dyn KvRead, query: &PinQuery, prefix: &[u8]) -> PlanResult {
+pub(super) fn by_prefix(view: &dyn KvRead, query: &Criteria<'_>, prefix: &[u8]) -> PlanResult {
     sort_matching_rows(view, query, prefix, None, |_| Some(true))
 }
 
 /// Answers a query from a name prefix or a creation time range, unless the query is already sorted by that field.
-pub(super) fn by_range(view: &dyn KvRead, query: &PinQuery) -> PlanResult {
+pub(super) fn by_range(view: &dyn KvRead, query: &Criteria<'_>) -> PlanResult {
     if query.matching.is_prefix()
         && filters_by_name_in_other_order(query)
         && let Some(page) = by_prefix(view, query, &schema::names_from(&query.name))?
@@ -40,12 +40,14 @@ pub(super) fn by_range(view: &dyn KvRead, query: &PinQuery) -> PlanResult {
 
 /// Answers a query that filters by a name substring and is not sorted by name. This may scan all names in the index,
 /// which is much faster than loading all pins.
-pub(crate) fn by_name_substring(view: &dyn KvRead, query: &PinQuery) -> PlanResult {
+pub(crate) fn by_name_substring(view: &dyn KvRead, query: &Criteria<'_>) -> PlanResult {
     let is_part = query.matching.is_partial() && !query.matching.is_prefix();
-    // This plan does not apply to a free-text search, whose cursors have a different format.
+    // This plan does not apply to a free-text search or to the rows of files, whose cursors have a different format.
     if !is_part
         || !filters_by_name_in_other_order(query)
         || !query.text.is_empty()
+        || query.query.sort.is_some()
+        || !query.query.file_name.is_empty()
         || phase(view)? != Phase::Ready
     {
         return Ok(None);
@@ -57,7 +59,7 @@ pub(crate) fn by_name_substring(view: &dyn KvRead, query: &PinQuery) -> PlanResu
     })
 }
 
-fn filters_by_name_in_other_order(query: &PinQuery) -> bool {
+fn filters_by_name_in_other_order(query: &Criteria<'_>) -> bool {
     !query.name.is_empty() && query.order() != PinSort::Name
 }
 
@@ -65,7 +67,7 @@ fn filters_by_name_in_other_order(query: &PinQuery) -> bool {
 /// returns `None`.
 fn sort_matching_rows(
     view: &dyn KvRead,
-    query: &PinQuery,
+    query: &Criteria<'_>,
     prefix: &[u8],
     after: Option<&[u8]>,
     is_wanted: impl Fn(&[u8]) -> Option<bool>,
@@ -83,7 +85,8 @@ fn sort_matching_rows(
     references.dedup();
     let mut shortlist = Shortlist::new(query).map_err(Error::Query)?;
     for reference in references {
-        schema::pins_of(view, &reference)?.into_iter().for_each(|pin| shortlist.push(pin));
+        let pins = schema::pins_of(view, &reference)?.into_iter();
+        pins.filter(|pin| query.matches(pin)).for_each(|pin| shortlist.push_matching(pin));
     }
     Ok(Some(shortlist.finish()))
 }

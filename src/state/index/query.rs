@@ -8,14 +8,14 @@
 //!    ([`in_memory_sort`]).
 //! 3. Otherwise scan the index of the sort field, or the pinset, and filter.
 //!
-//! Free-text search has its own plan ([`text`]).
+//! Free-text search has its own plan ([`text`]), and so have the orders by size, kind and file name ([`by_file`]).
 //!
 //! The work of one scan is bounded. A scan that reaches the bound returns a cursor from which the next scan continues.
 
 use std::ops::ControlFlow;
 
 use cluster_compat::types::{
-    MAX_PAGE_EXCESS_BYTES, MAX_PAGE_PINS, Page, Pin, PinQuery, PinSort, PinType, is_cut, place, sorted_text,
+    MAX_PAGE_EXCESS_BYTES, MAX_PAGE_PINS, Page, Pin, PinSort, PinType, is_cut, place, sorted_text,
     sorted_time,
 };
 use memchr::memmem;
@@ -25,7 +25,7 @@ use super::super::Error;
 use super::super::pinset::read_pin;
 use super::in_memory_sort::{self, MAX_SORTED_ROWS};
 use super::schema::{self, Reference, pins_of};
-use super::{Phase, phase, text};
+use super::{Criteria, Phase, by_file, phase, text};
 
 /// Maximum number of index or pinset rows that one scan visits, which takes about 50 ms.
 pub(super) const MAX_ROWS: usize = 500_000;
@@ -37,7 +37,10 @@ pub(super) const MAX_MISSES: usize = if cfg!(test) { 50 } else { 20_000 };
 pub(crate) type ScanResult = Option<Page<Pin>>;
 
 /// Plans a query and runs one bounded scan. The page may be short and still have a cursor.
-pub(crate) fn find(view: &dyn KvRead, query: &PinQuery) -> Result<ScanResult, Error> {
+pub(crate) fn find(view: &dyn KvRead, query: &Criteria<'_>) -> Result<ScanResult, Error> {
+    if let Some(page) = by_file::find(query)? {
+        return Ok(Some(page));
+    }
     let position = query.position().map_err(Error::Query)?;
     let order = query.order();
     let needs_index = query.finds_by_value() || order != PinSort::Cid;
@@ -79,7 +82,7 @@ struct EqualityRange {
     n_rows: usize,
 }
 
-fn most_selective(view: &dyn KvRead, query: &PinQuery) -> Result<Option<EqualityRange>, Error> {
+fn most_selective(view: &dyn KvRead, query: &Criteria<'_>) -> Result<Option<EqualityRange>, Error> {
     let mut prefixes = Vec::new();
     if !query.name.is_empty() && !query.matching.is_partial() {
         prefixes.push(schema::name(&query.name));
@@ -104,7 +107,7 @@ fn most_selective(view: &dyn KvRead, query: &PinQuery) -> Result<Option<Equality
 
 /// A bounded scan that fills a result page from rows that are already in the requested order.
 struct PageScan<'q> {
-    query: &'q PinQuery,
+    query: &'q Criteria<'q>,
     order: PinSort,
     position: Option<&'q [u8]>,
     limit: usize,
@@ -115,7 +118,7 @@ struct PageScan<'q> {
 }
 
 impl<'q> PageScan<'q> {
-    fn new(query: &'q PinQuery, order: PinSort, position: Option<&'q [u8]>) -> Self {
+    fn new(query: &'q Criteria<'q>, order: PinSort, position: Option<&'q [u8]>) -> Self {
         let limit = query.limit.unwrap_or(MAX_PAGE_PINS);
         let page = Page { items: Vec::new(), next: None };
         Self { query, order, position, limit, page, n_rows: 0, n_misses: 0, n_excess_bytes: 0 }

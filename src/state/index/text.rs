@@ -1,11 +1,13 @@
-//! Free-text search: finds pins whose name or metadata contains a text, or whose CID starts with it.
+//! Free-text search: finds pins whose name, metadata or file name contains a text, or whose CID starts with it.
 //!
-//! The search has three passes: pinset keys with the CID prefix, name rows and metadata rows. A pin is returned only
-//! for the first row that matches it, so results are deduplicated without keeping state between pages.
+//! The search has four passes: pinset keys with the CID prefix, name rows, metadata rows and file name rows. A pin is
+//! returned only for the first row that matches it, so results are deduplicated without keeping state between pages.
 
 use std::ops::ControlFlow;
 
-use cluster_compat::types::{MAX_PAGE_EXCESS_BYTES, Page, Pin, PinQuery, cid_begins, is_cut, sorted_text};
+use cluster_compat::types::{
+    FileSort, MAX_PAGE_EXCESS_BYTES, Page, Pin, PinQuery, cid_begins, is_cut, sorted_text,
+};
 use memchr::memmem;
 use store::{KvRead, Table};
 use wire::key;
@@ -13,13 +15,15 @@ use wire::key;
 use super::super::Error;
 use super::super::pinset::read_pin;
 use super::query::{MAX_MISSES, MAX_ROWS};
-use super::schema;
+use super::{Criteria, by_file, schema};
+use crate::files;
 
-/// Numbers of the search passes (CIDs, names, metadata), which are the first byte of a cursor. They start at 1 because
-/// the cursors of CID-ordered listings start with the byte 0.
+/// Numbers of the search passes, which are the first byte of a cursor. They start at 1 because the cursors of
+/// CID-ordered listings start with the byte 0.
 const CIDS: u8 = 1;
 const NAMES: u8 = 2;
 const METADATA: u8 = 3;
+const FILE_NAMES: u8 = 4;
 
 /// A sentinel that sorts after every pinset key. In a cursor it means that all pins of the current row were visited.
 const ALL_KEYS: &[u8] = &[u8::MAX];
@@ -61,7 +65,7 @@ pub(super) fn position(query: &PinQuery, place: Option<&[u8]>) -> Option<Option<
 /// Runs a text search until the page is full or the work limit of one scan is reached.
 pub(super) fn search(
     view: &dyn KvRead,
-    query: &PinQuery,
+    query: &Criteria<'_>,
     position: Option<Position>,
 ) -> Result<Page<Pin>, Error> {
     let mut search = Search {
@@ -75,7 +79,7 @@ pub(super) fn search(
         n_excess_bytes: 0,
     };
     let first_pass = position.as_ref().map_or(CIDS, |position| position.pass);
-    for pass in first_pass..=METADATA {
+    for pass in first_pass..=FILE_NAMES {
         let from = position.as_ref().filter(|position| position.pass == pass);
         if search.pass(pass, from)?.is_break() {
             break;
@@ -86,7 +90,7 @@ pub(super) fn search(
 
 struct Search<'q> {
     view: &'q dyn KvRead,
-    query: &'q PinQuery,
+    query: &'q Criteria<'q>,
     needle: memmem::Finder<'static>,
     limit: usize,
     page: Page<Pin>,
@@ -96,12 +100,13 @@ struct Search<'q> {
 }
 
 impl Search<'_> {
-    /// Runs one pass of the search (CIDs, names or metadata). Breaks if the page is full or the work limit is reached.
+    /// Runs one pass of the search. Breaks if the page is full or the work limit is reached.
     fn pass(&mut self, pass: u8, from: Option<&Position>) -> Result<ControlFlow<()>, Error> {
         let (table, prefixes) = match pass {
             CIDS => (Table::Values, prefixes_of_cids(&self.query.text)),
             NAMES => (Table::Index, vec![vec![schema::NAME]]),
-            _ => (Table::Index, vec![vec![schema::METADATA]]),
+            METADATA => (Table::Index, vec![vec![schema::METADATA]]),
+            _ => (Table::Meta, vec![files::prefix(FileSort::FileName).to_vec()]),
         };
         // Revisit the row that the cursor points to, because it may refer to pins not yet returned.
         if let Some(Position { row, key, .. }) = from
@@ -166,6 +171,13 @@ impl Search<'_> {
             let value = self.view.get(Table::Values, row)?;
             return Ok(value.and_then(|value| read_pin(row, value)).into_iter().collect());
         }
+        if pass == FILE_NAMES {
+            let name = files::split_row(FileSort::FileName, row).map(|(name, _)| name).unwrap_or_default();
+            if !is_cut(name) && self.needle.find(name).is_none() {
+                return Ok(Vec::new());
+            }
+            return Ok(by_file::pin_of(self.view, FileSort::FileName, row)?.into_iter().collect());
+        }
         let value = schema::value(row);
         let is_cut = match pass {
             NAMES => is_cut(value),
@@ -191,7 +203,12 @@ impl Search<'_> {
         } else {
             let pairs = pin.options.metadata.iter().flatten();
             let found = pairs.filter(|(key, value)| has(key) || has(value));
-            found.map(|(key, value)| schema::metadata(key, value)).min()?
+            let Some(row) = found.map(|(key, value)| schema::metadata(key, value)).min() else {
+                let row =
+                    self.query.file(&pin.cid).names().filter(|name| has(name)).map(files::name_prefix).min();
+                return row.map(|row| [row, pin.cid.to_bytes()].concat());
+            };
+            row
         };
         row.extend_from_slice(&schema::reference(key));
         Some(row)

@@ -306,7 +306,7 @@ body(200, json!({ "Hash": mfs.as_deref().unwrap_or(""), "Blocks": u8::from(mfs.i
 }
 ("block/stat" | "files/stat", _) if n_blocks > 0 => {
                 let size = u64::from(BLOCKS_PER_DAG) * BLOCK_BYTES;
-                body(200, json!({ "Size": BLOCK_BYTES, "CumulativeSize": size }).to_string())
+                body(200, json!({ "Size": BLOCK_BYTES, "CumulativeSize": size, "Type": "file" }).to_string())
             }
             ("dag/stat" | "refs", _) if n_blocks == BLOCKS_PER_DAG => body(200, "{}".into()),
             ("pin/add" | "block/stat" | "files/stat" | "dag/stat" | "refs", _) => {

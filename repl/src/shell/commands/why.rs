@@ -4,7 +4,7 @@ use cluster_compat::api::ClusterApi;
 use cluster_compat::types::parse_cid;
 
 use super::pins::show;
-use crate::cli::ctl::why::{Report, lines, page};
+use crate::cli::ctl::why::{Report, lines, page, progress};
 use crate::render::view::{View, excerpt};
 use crate::shell::error::{CommandError, CommandResult, with_suggestion};
 use crate::shell::host::Host;
@@ -33,12 +33,13 @@ async fn explain(host: &mut Host, text: &str, pipe: &mut Pipe) -> CommandResult 
     let why = ClusterApi::why(&client, cid).await;
     host.is_reachable = !matches!(&why, Err(error) if error.message.contains("dial "));
     let why = why.map_err(|error| CommandError::Message(with_suggestion(&error.message)))?;
+    let progress = progress(&client, &why).await;
     if pipe.accepts_reports() {
         let page = match pipe.has_stages() {
-            true => lines(&why, &View { colour: false, ..pipe.view().clone() }, usize::MAX),
-            false => page(&why, pipe.view()),
+            true => lines(&why, &progress, &View { colour: false, ..pipe.view().clone() }, usize::MAX),
+            false => page(&why, &progress, pipe.view()),
         };
         return if pipe.page(&page, why.cid) { Ok(()) } else { Err(CommandError::OutputClosed) };
     }
-    show(&Report { why, view: Some(pipe.view().clone()) }, pipe)
+    show(&Report { why, progress, view: Some(pipe.view().clone()) }, pipe)
 }

@@ -3,9 +3,11 @@
 use std::sync::Arc;
 
 use base::memory::Memory;
-use cluster_compat::api::{Error, Items, Result, page_among};
+use cluster_compat::api::{Error, Items, Result};
 use cluster_compat::go::time::Time;
-use cluster_compat::types::{Cid, MAX_PAGE_PINS, Page, Pin, PinQuery, PinSort, PinTypes, USUAL_PIN_BYTES};
+use cluster_compat::types::{
+    Cid, FileQuery, MAX_PAGE_PINS, Page, Pin, PinQuery, PinSort, PinTypes, Shortlist, USUAL_PIN_BYTES,
+};
 use futures::{StreamExt as _, TryStreamExt as _, future, stream};
 use state::Stored;
 use state::consensus::Consensus;
@@ -81,21 +83,30 @@ impl PinReader {
     /// Returns one page of a query's results. It uses the index, or scans the whole pinset while the index is being
     /// built.
     pub(crate) async fn find_pins(&self, query: PinQuery) -> Result<Page<Pin>> {
-        let n_bytes = query.limit.unwrap_or(MAX_PAGE_PINS).saturating_mul(USUAL_PIN_BYTES) as u64;
+        self.find_files(query.into()).await
+    }
+
+    /// Like [`Self::find_pins`], with conditions on the size, kind and file name.
+    pub(crate) async fn find_files(&self, query: FileQuery) -> Result<Page<Pin>> {
+        let n_bytes = query.pins.limit.unwrap_or(MAX_PAGE_PINS).saturating_mul(USUAL_PIN_BYTES) as u64;
         let _share = self.list_memory.take(LIST_BYTES.saturating_add(n_bytes)).await;
-        match self.indexed(&query).await? {
-            Some(page) => Ok(page),
-            None => {
-                let pins = self.consensus.pinset().of_types(query.types);
-                page_among(pins.map_err(internal_error).boxed(), &query).await
-            }
+        if let Some(page) = self.indexed(query.clone()).await? {
+            return Ok(page);
         }
+        let pinset = self.consensus.pinset();
+        let (mut pages, mut shortlist) =
+            (pinset.pages(), Shortlist::new(&query.pins).map_err(Error::bad_request)?);
+        while let Some(mut pins) = pages.try_next().await.map_err(internal_error)? {
+            pinset.retain_matching(&query, &mut pins).map_err(internal_error)?;
+            pins.into_iter().for_each(|pin| shortlist.push_matching(pin));
+        }
+        Ok(shortlist.finish())
     }
 
     /// Returns one page of a query's results from the index, or `None` if the index is not available yet.
-    async fn indexed(&self, query: &PinQuery) -> Result<Option<Page<Pin>>> {
-        let (pinset, query) = (self.consensus.pinset(), query.clone());
-        let found = base::task::spawn_blocking(move || pinset.find(&query)).await;
+    async fn indexed(&self, query: FileQuery) -> Result<Option<Page<Pin>>> {
+        let pinset = self.consensus.pinset();
+        let found = base::task::spawn_blocking(move || pinset.find_files(query)).await;
         found.map_err(|cause| Error::internal(cause.to_string()))?.map_err(|cause| match cause {
             state::Error::Query(cause) => Error::bad_request(cause),
             cause => internal_error(cause),
@@ -111,7 +122,7 @@ impl PinReader {
             let this = Arc::clone(&this);
             async move {
                 let Some(query) = query else { return Ok(None) };
-                let Some(page) = this.indexed(&query).await? else {
+                let Some(page) = this.indexed(query.clone().into()).await? else {
                     return Ok(Some((this.allocations(PinTypes::ALL), None)));
                 };
                 let is_over = page.items.last().is_some_and(|pin| !pin.is_expired_at(now));

@@ -120,11 +120,25 @@ impl Diagnostics {
 
     /// Returns the progress of the members that are fetching a CID. Members that do not respond are left out.
     pub(crate) async fn fetching(&self, cid: Cid) -> Result<Vec<Fetching>> {
-        let responses = self.collect_reports(self.members.visible_members().await?, &cid).await;
-        let fetching = |(peer, report): (PeerId, Result<Known, String>)| {
-            Some(Fetching { peer, blocks: report.ok()?.blocks? })
-        };
-        Ok(responses.into_iter().filter_map(fetching).collect())
+        Ok(self.fetching_with_bytes(cid).await?.into_iter().map(|(fetching, _)| fetching).collect())
+    }
+
+    /// Like [`Self::fetching`], with the number of fetched bytes of each member that knows it.
+    pub(crate) async fn fetching_with_bytes(&self, cid: Cid) -> Result<Vec<(Fetching, Option<u64>)>> {
+        let responses = stream::iter(self.members.visible_members().await?).map(|peer| async move {
+            if peer == self.peer {
+                return Some((
+                    Fetching { peer, blocks: self.tracker.n_blocks(&cid)? },
+                    self.ipfs.fetched_bytes(&cid),
+                ));
+            }
+            let argument = Writer::one(|out| out.cid(&cid));
+            let reply = self.members.request(peer, Call::Why, &argument, Some(REQUEST_TIMEOUT)).await.ok()?;
+            let blocks = wire::why::decode(&reply, peer).ok()?.blocks?;
+            Some((Fetching { peer, blocks }, wire::why::decode_bytes(&reply).ok()?))
+        });
+        let responses: Vec<_> = responses.buffered(MAX_CONCURRENT_REQUESTS).collect().await;
+        Ok(responses.into_iter().flatten().collect())
     }
 
     /// Explains the state of a CID by querying every member, and every allocated peer that is no longer a member.

@@ -43,7 +43,7 @@ fn why(pin: bool, peers: &[String]) -> Why {
 
 fn next(pin: bool, fields: &str) -> String {
     let well = peer(0, "a", r#""allocated":true,"member":true,"status":"pinned""#);
-    advice(&why(pin, &[well, peer(1, "b", fields)]), &view()).join(" / ")
+    advice(&why(pin, &[well, peer(1, "b", fields)]), &[], &view()).join(" / ")
 }
 
 #[test]
@@ -81,7 +81,7 @@ next      beta: no reachable IPFS node has the content. Start a peer that has
           it, or add the files again with add --no-pin; the next try is in 12 m.
           To retry now, run recover $_. To remove the pin, run pin rm $_
 ";
-    assert_eq!(page(&why(true, &peers), &view()), expected);
+    assert_eq!(page(&why(true, &peers), &[], &view()), expected);
 }
 
 #[test]
@@ -94,7 +94,9 @@ fn report_lists_the_claims_of_a_pin_with_marks() {
     let options = PinOptions { name: "site\n".to_owned(), expire_at, ..PinOptions::default() };
     claims.push(Claim::new(Party::from("token/ci".to_owned()), options));
     pin.set_claims(claims);
-    let report = lines(&why, &view(), 300);
+    let half = FetchPercentage::new(why.peers[0].peer, 2, Some(1024), Some(2048));
+    assert!(lines(&why, &[half], &view(), 300).contains(" has 50% of 2.0 KiB\n"));
+    let report = lines(&why, &[], &view(), 300);
     let expected = "\
 needed by the cluster's users: name backup; copies 2
           the token \"ci\": name site\\n; expires 2026-05-03 10:12:00 (in 12 m)
@@ -107,11 +109,25 @@ needed by the cluster's users: name backup; copies 2
 fn repin_is_not_suggested_without_a_replica() {
     let offline = peer(0, "a", r#""allocated":true,"status":"cluster_error""#);
     assert_eq!(
-        advice(&why(true, &[offline]), &view()),
+        advice(&why(true, &[offline]), &[], &view()),
         [
-            "a: the peer is offline. Start it, or add the content again with add --no-pin, because no reachable peer has a copy"
+            "a: the peer is offline. Start it, or add the content again with add --no-pin, because no reachable peer has a replica"
         ]
     );
+}
+
+#[test]
+fn cause_is_given_before_the_first_attempt_fails() {
+    let holder = peer(0, "a", r#""allocated":true,"member":true,"status":"pinned""#);
+    let fetcher = peer(1, "b", r#""allocated":true,"member":true,"status":"pinning","attempt_count":1"#);
+    let next = |peers: &[String], blocks| {
+        let progress = [FetchPercentage::new(PEERS[1].parse().unwrap(), blocks, None, None)];
+        advice(&why(true, peers), &progress, &view()).join(" / ")
+    };
+    let alone = std::slice::from_ref(&fetcher);
+    assert!(next(alone, 0).contains("no reachable IPFS node has the content"));
+    assert!(next(&[holder, fetcher.clone()], 0).contains("check that the IPFS daemons are connected"));
+    assert_eq!(next(alone, 1), "b: is being fetched; in the shell: watch status $_ --until pinned");
 }
 
 #[test]

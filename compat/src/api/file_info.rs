@@ -1,0 +1,23 @@
+//! The operations on the sizes, kinds and file names of pins.
+
+use async_trait::async_trait;
+
+use super::Result;
+use crate::types::{Capacity, Cid, FetchPercentage, FilePin, FileQuery, Page};
+
+/// What a peer knows about the content of its pins, and about the space for them.
+#[async_trait]
+pub trait FileInfoApi: Send + Sync {
+    /// Returns one page of the pins that match `query`.
+    async fn find_files(&self, query: FileQuery) -> Result<Page<FilePin>>;
+    /// Returns the pins of `cids` in the same order, without those that are not pinned. No other peer is asked.
+    async fn files_of(&self, cids: Vec<Cid>) -> Result<Vec<FilePin>>;
+    /// Returns one pin. If its size is unknown, the members and the IPFS daemon are asked first.
+    async fn file(&self, cid: Cid) -> Result<FilePin>;
+    /// Replaces the file names of a pin with `name`, or removes them if it is empty.
+    async fn set_file_name(&self, cid: Cid, name: &str) -> Result<FilePin>;
+    /// Returns the download progress of the peers that are fetching a CID.
+    async fn fetch_percentages(&self, cid: Cid) -> Result<Vec<FetchPercentage>>;
+    /// Returns the capacity for content with the given number of replicas, or with the configured number.
+    async fn capacity(&self, replicas: Option<u64>) -> Result<Capacity>;
+}

@@ -1,0 +1,120 @@
+//! The sizes, kinds and file names in `pin ls` and `pin edit`, and the `health capacity` command.
+
+use cluster_compat::go::time::Time;
+use cluster_compat::types::{Capacity, FilePin, FileQuery, Page, PinTypes};
+use cluster_compat::values::format_size;
+use futures::TryStreamExt as _;
+
+use super::format::{Lines, Text, put_line};
+use super::output::{Failure, Output};
+use super::query;
+use super::request::Request;
+use super::rows::replication_factor;
+use crate::answer::{Cell, Rows};
+use crate::cli::table::{Flag, Values};
+
+/// Declares the flags that `pin ls` has beside the query flags.
+pub(super) fn flags() -> Vec<Flag> {
+    vec![
+        Flag::bool("long, l", "show kind, size and file name; --sort also takes size, kind and file-name"),
+        Flag::string("file-name", "only pins that were added under this file name", ""),
+        Flag::string("kind", "only pins of this kind: file, directory, symlink or other", ""),
+        Flag::size("min-size", "only pins of at least this size, such as 10MB", 0),
+        Flag::size("max-size", "only pins of at most this size", 0),
+    ]
+}
+
+/// Builds the query from the flags. Returns `None` if they need nothing but the pinset, which every peer can list.
+pub(super) fn from_flags(flags: &Values, types: PinTypes) -> Result<Option<FileQuery>, Failure> {
+    let mut parameters = query::parameters(flags)?;
+    parameters.set("filter", types.to_string());
+    parameters.set("file_name", flags.string("file-name"));
+    parameters.set("kind", flags.string("kind"));
+    for (flag, key) in [("min-size", "min_size"), ("max-size", "max_size")] {
+        if flags.is_set(flag) {
+            parameters.set(key, flags.size(flag).to_string());
+        }
+    }
+    let mut query = FileQuery::from_query(&parameters).map_err(|cause| Failure::new("", cause))?;
+    query.pins.types = types;
+    Ok((flags.bool("long") || query.has_file_conditions() || query.sort.is_some()).then_some(query))
+}
+
+/// Lists the pins that match a query, with `--long` together with their sizes, kinds and file names.
+pub(super) async fn list(
+    request: &Request<'_>,
+    query: &FileQuery,
+    output: &mut Output<'_>,
+) -> Result<(), Failure> {
+    let (client, is_long) = (&request.client, request.flags.bool("long"));
+    if query.pins.limit.is_none() {
+        return match is_long {
+            true => output.stream(client.every_file(query)).await,
+            false => output.stream(client.every_file(query).map_ok(|found| found.pin)).await,
+        };
+    }
+    let page = client.find_files(query).await?;
+    if is_long {
+        return query::show(page, output).await;
+    }
+    query::show(
+        Page { items: page.items.into_iter().map(|found| found.pin).collect(), next: page.next },
+        output,
+    )
+    .await
+}
+
+impl Text for FilePin {
+    fn text(&self, _: Time, out: &mut Lines) {
+        let kind = self.file.kind.map_or("unknown", |kind| kind.as_str());
+        let size = self.file.size.map_or_else(|| "unknown".to_owned(), format_size);
+        let written_at = self.pin.timestamp.truncate_to_secs();
+        let mut names: Vec<&str> = self.file.names().filter(|name| *name != self.pin.options.name).collect();
+        if !self.pin.options.name.is_empty() {
+            names.insert(0, &self.pin.options.name);
+        }
+        put_line!(out, "{} | {kind} | {size} | {written_at} | {}", self.pin.cid, names.join(", "));
+    }
+
+    fn rows(&self, _: bool) -> Option<Rows> {
+        let row = vec![
+            Cell::Cid(self.pin.cid),
+            Cell::text(&self.pin.options.name),
+            Cell::text(&self.file.name),
+            self.file.kind.map_or(Cell::Empty, |kind| Cell::text(kind.as_str())),
+            self.file.size.map_or(Cell::Empty, Cell::Bytes),
+            Cell::text(replication_factor(&self.pin)),
+            Cell::time(self.pin.timestamp),
+        ];
+        Some(Rows::one(&["cid", "name", "file", "kind", "size", "copies", "added"], row))
+    }
+}
+
+/// Runs the `health capacity` command.
+pub(super) async fn capacity(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
+    let factor = request.flags.int("replication");
+    let replicas = u64::try_from(factor).ok().filter(|n| *n > 0);
+    if request.flags.is_set("replication") && replicas.is_none() {
+        return Err(Failure::new(
+            "",
+            format!("invalid --replication {factor}: it must be a positive number"),
+        ));
+    }
+    output.show(&request.client.capacity(replicas).await?)
+}
+
+impl Text for Capacity {
+    fn text(&self, _: Time, out: &mut Lines) {
+        if self.peers == 0 {
+            return out.line("No peer has reported the size of its IPFS repository yet.");
+        }
+        let space = |free, total| format!("{} free of {}", format_size(free), format_size(total));
+        let count = |n, what| format!("{n} {what}{}", if n == 1 { "" } else { "s" });
+        let (raw, usable) = (
+            space(self.raw_free_bytes, self.raw_total_bytes),
+            space(self.usable_free_bytes, self.usable_total_bytes),
+        );
+        put_line!(out, "Raw:    {raw} on {}", count(self.peers, "peer"));
+        put_line!(out, "Usable: {usable} with {}", count(self.replicas, "replica"));
+    }
+}

@@ -1,0 +1,120 @@
+//! The sizes, kinds and file names of pinned content, and their index rows.
+//!
+//! A record is stored under the pinset key of its CID. For each name, for the size and for the kind it has an index row
+//! whose key is the value followed by the CID. One transaction writes a record and its rows.
+//!
+//! Records are independent of the pinset, because they can arrive before their pin and are kept while it can be
+//! restored. A query therefore looks up the pin of each row.
+
+use std::ops::ControlFlow;
+
+use cluster_compat::types::{Cid, FileInfo, FileSort, sorted_text};
+use store::meta::{
+    FILE_KIND_PREFIX, FILE_NAME_PREFIX, FILE_RECORD_PREFIX, FILE_SIZE_PREFIX, REMOVED_PIN_PREFIX,
+};
+use store::{Error, KvRead, KvWrite, Table};
+use tracing::warn;
+use wire::files::FileRecord;
+use wire::key;
+
+fn record_key(cid: &Cid) -> Vec<u8> {
+    [FILE_RECORD_PREFIX, key::of_cid(cid).as_bytes()].concat()
+}
+
+/// Returns the record of a CID, which is empty if nothing is known. A damaged record is logged and counts as empty, so
+/// that it is learned again.
+pub fn get(view: &dyn KvRead, cid: &Cid) -> Result<FileRecord, Error> {
+    let Some(value) = view.get(Table::Meta, &record_key(cid))? else { return Ok(FileRecord::default()) };
+    Ok(FileRecord::decode(value).unwrap_or_else(|cause| {
+        warn!(target: "dsstate", "ignoring the damaged size and file name of {cid}: {cause}");
+        FileRecord::default()
+    }))
+}
+
+/// Changes the record of a CID, and its index rows.
+pub fn update(t: &mut dyn KvWrite, cid: &Cid, change: impl FnOnce(&mut FileRecord)) -> Result<(), Error> {
+    let before = get(t.as_read(), cid)?;
+    let mut now = before.clone();
+    change(&mut now);
+    if now == before {
+        return Ok(());
+    }
+    for row in rows(cid, &before.into_info()) {
+        t.delete(Table::Meta, &row)?;
+    }
+    if now == FileRecord::default() {
+        return t.delete(Table::Meta, &record_key(cid)).map(drop);
+    }
+    t.put(Table::Meta, &record_key(cid), &now.encode())?;
+    rows(cid, &now.into_info()).iter().try_for_each(|row| t.put(Table::Meta, row, b""))
+}
+
+/// Returns whether a CID is pinned or can be restored.
+fn is_needed(view: &dyn KvRead, key: &[u8]) -> Result<bool, Error> {
+    Ok(view.has(Table::Values, key)? || view.has(Table::Meta, &[REMOVED_PIN_PREFIX, key].concat())?)
+}
+
+/// Deletes the record of a CID, unless it is pinned or can be restored.
+pub fn remove_unneeded(t: &mut dyn KvWrite, cid: &Cid) -> Result<(), Error> {
+    match is_needed(t.as_read(), key::of_cid(cid).as_bytes())? {
+        true => Ok(()),
+        false => update(t, cid, |record| *record = FileRecord::default()),
+    }
+}
+
+/// Checks up to `limit` records after that of a CID. Returns those that [`remove_unneeded`] would delete and that were
+/// last named before `named_before`, and the CID to continue after.
+pub fn unneeded(
+    view: &dyn KvRead,
+    after: Option<Cid>,
+    limit: usize,
+    named_before: i64,
+) -> Result<(Vec<Cid>, Option<Cid>), Error> {
+    let mut cids = Vec::new();
+    view.scan(Table::Meta, FILE_RECORD_PREFIX, after.as_ref().map(record_key).as_deref(), &mut |row, _| {
+        cids.extend(row.strip_prefix(FILE_RECORD_PREFIX).and_then(key::to_cid));
+        if cids.len() < limit { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+    })?;
+    let mut found = Vec::new();
+    for cid in &cids {
+        if !is_needed(view, key::of_cid(cid).as_bytes())? && get(view, cid)?.named_at() < named_before {
+            found.push(*cid);
+        }
+    }
+    Ok((found, cids.last().copied().filter(|_| cids.len() == limit)))
+}
+
+fn rows(cid: &Cid, file: &FileInfo) -> Vec<Vec<u8>> {
+    let names = file.names().map(name_prefix);
+    let kind = file.kind.map(|kind| [FILE_KIND_PREFIX, kind.as_str().as_bytes(), &[0]].concat());
+    let cid = cid.to_bytes();
+    names.chain(file.size.map(size_prefix)).chain(kind).map(|row| [&row[..], &cid].concat()).collect()
+}
+
+/// Returns the key prefix of the index rows of a sort order.
+pub(crate) const fn prefix(order: FileSort) -> &'static [u8] {
+    match order {
+        FileSort::Size => FILE_SIZE_PREFIX,
+        FileSort::Kind => FILE_KIND_PREFIX,
+        FileSort::FileName => FILE_NAME_PREFIX,
+    }
+}
+
+/// Returns the key prefix of the index rows of a file name, in any letter case.
+pub(crate) fn name_prefix(name: &str) -> Vec<u8> {
+    [FILE_NAME_PREFIX, &sorted_text(name), &[0]].concat()
+}
+
+/// Returns the key prefix of the index rows of a size.
+pub(crate) fn size_prefix(size: u64) -> Vec<u8> {
+    [FILE_SIZE_PREFIX, &size.to_be_bytes()].concat()
+}
+
+/// Splits an index row into its value and the bytes of its CID.
+pub(crate) fn split_row(order: FileSort, row: &[u8]) -> Option<(&[u8], &[u8])> {
+    let rest = row.strip_prefix(prefix(order))?;
+    match order {
+        FileSort::Size => rest.split_at_checked(size_of::<u64>()),
+        _ => memchr::memchr(0, rest).map(|end| (&rest[..end], &rest[end + 1..])),
+    }
+}
