@@ -1,7 +1,7 @@
 //! The TLS client, used by ctl to reach a peer and by the IPFS proxy to reach its daemon.
 
 use std::net::IpAddr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::{fmt, io};
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
@@ -43,12 +43,12 @@ impl Client {
     pub fn checking() -> Result<Self, Error> {
         let provider = Arc::new(aws_lc_rs::default_provider());
         let verifier = Verifier::new(Arc::clone(&provider))?;
-        Self::with(provider, Some(Arc::new(verifier)))
+        Self::with(provider, Some(Arc::new(verifier)), OnceLock::new())
     }
 
     /// Creates a client that accepts any certificate, for `--no-check-certificate`.
     pub fn unchecking() -> Result<Self, Error> {
-        Self::with(Arc::new(aws_lc_rs::default_provider()), None)
+        Self::with(Arc::new(aws_lc_rs::default_provider()), None, OnceLock::new())
     }
 
     /// Creates a TLS client that trusts only the first certificate in `pem`.
@@ -61,20 +61,22 @@ impl Client {
     #[cfg(test)]
     pub(super) fn trusting(certificate: CertificateDer<'static>, provider: CryptoProvider) -> Self {
         let mut roots = rustls::RootCertStore::empty();
-        roots.add(certificate).unwrap();
+        roots.add(certificate.clone()).unwrap();
         let provider = Arc::new(provider);
         let verifier = rustls::client::WebPkiServerVerifier::builder_with_provider(
             Arc::new(roots),
             Arc::clone(&provider),
         );
-        Self::with(provider, Some(verifier.build().unwrap())).unwrap()
+        Self::with(provider, Some(verifier.build().unwrap()), vec![certificate].into()).unwrap()
     }
 
     fn with(
         provider: Arc<CryptoProvider>,
         trusted: Option<Arc<dyn ServerCertVerifier>>,
+        roots: OnceLock<Vec<CertificateDer<'static>>>,
     ) -> Result<Self, Error> {
-        let verifier = CertVerifier { trusted, algorithms: provider.signature_verification_algorithms };
+        let verifier =
+            CertVerifier { trusted, roots, algorithms: provider.signature_verification_algorithms };
         let config = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()?
             .dangerous()
@@ -173,6 +175,8 @@ fn names_of_kind(presented: &[String], kind: &str) -> String {
 struct CertVerifier {
     /// The verifier for certificate chains. `None` accepts any certificate.
     trusted: Option<Arc<dyn ServerCertVerifier>>,
+    /// The certificates that `trusted` has as roots. Few connections need them, so they are loaded at first use.
+    roots: OnceLock<Vec<CertificateDer<'static>>>,
     algorithms: WebPkiSupportedAlgorithms,
 }
 
@@ -188,7 +192,20 @@ impl ServerCertVerifier for CertVerifier {
         let Some(trusted) = &self.trusted else { return Ok(ServerCertVerified::assertion()) };
         // As in Go, the name is checked before the chain, because the name error is more useful if both checks fail.
         verify_server_name(&ParsedCertificate::try_from(certificate)?, name)?;
-        trusted.verify_server_cert(certificate, chain, name, ocsp, now)
+        match trusted.verify_server_cert(certificate, chain, name, ocsp, now) {
+            // `openssl req -x509` marks its certificate as a CA. webpki refuses that from a server, after it has checked
+            // the validity period. Go and curl accept it if the certificate itself is a trusted root.
+            Err(rustls::Error::InvalidCertificate(CertificateError::Other(cause)))
+                if cause.0.to_string() == "CaUsedAsEndEntity" =>
+            {
+                let roots = self.roots.get_or_init(|| rustls_native_certs::load_native_certs().certs);
+                match roots.iter().any(|root| root.as_ref() == certificate.as_ref()) {
+                    true => Ok(ServerCertVerified::assertion()),
+                    false => Err(CertificateError::UnknownIssuer.into()),
+                }
+            }
+            result => result,
+        }
     }
 
     fn verify_tls12_signature(

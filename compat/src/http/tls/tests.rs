@@ -156,6 +156,20 @@ async fn an_untrusted_certificate_is_refused_unless_verification_is_off() {
     Client::checking().unwrap();
 }
 
+#[tokio::test]
+async fn self_signed_ca_certificate_is_accepted_only_if_trusted_current_and_for_the_host() {
+    greet(&load("p256-ca.crt", "p256.key").unwrap(), &client("p256-ca.crt", |_| ())).await.unwrap();
+    for (served, trusted, host, expected) in [
+        ("p256-ca.crt", "other.crt", "localhost", "certificate signed by unknown authority"),
+        ("p256-ca.crt", "p256-ca.crt", "example.org", "certificate is valid for localhost, not example.org"),
+        ("p256-ca-expired.crt", "p256-ca-expired.crt", "localhost", "certificate has expired"),
+    ] {
+        let (here, _serving) = serving(&load(served, "p256.key").unwrap(), ConnOptions::default());
+        let refusal = error_text(&client(trusted, |_| ()).connect(host, here).await.unwrap_err());
+        assert!(refusal.contains(expected), "{served} {trusted} {host}: {refusal}");
+    }
+}
+
 /// Sends raw bytes to a TLS server, asserts that the handshake fails, and returns the server's output.
 async fn server_output(bytes: &[u8], options: ConnOptions) -> Vec<u8> {
     let server = load("rsa.crt", "rsa.key").unwrap();
