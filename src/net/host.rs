@@ -173,6 +173,7 @@ fn swarm(
     let transport = transport::build(transport::Args {
         keypair,
         secret,
+        is_ipfs_node: false,
         dial_timeout,
         has_quic,
         traffic,

@@ -114,6 +114,8 @@ pub(super) struct Settings {
     pub(super) is_loopback_only: bool,
     /// Whether the QUIC transport is enabled for listening and dialling.
     pub(super) has_quic: bool,
+    /// Whether the swarm is that of an IPFS node, and not that of a cluster peer.
+    pub(super) is_ipfs_node: bool,
     pub(super) options: OpenOptions,
     pub(super) no_announce: Vec<Multiaddr>,
     pub(super) marks: Watermarks,
@@ -183,6 +185,7 @@ impl Plan {
             is_loopback_only: is_local(&args.listen),
             listen: args.listen,
             has_quic: args.secret.is_none(),
+            is_ipfs_node: true,
             options: OpenOptions::default(),
             no_announce: Vec::new(),
             marks: NODE_MARKS,
@@ -232,6 +235,7 @@ impl From<&config::Cluster> for Settings {
             listen: config.listen_multiaddress.clone(),
             is_loopback_only: false,
             has_quic: false,
+            is_ipfs_node: false,
             options: OpenOptions { announce: config.announce_multiaddress.clone(), ..OpenOptions::default() },
             no_announce: config.no_announce_multiaddress.clone(),
             marks: Watermarks {

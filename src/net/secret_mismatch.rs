@@ -1,9 +1,14 @@
-//! Rate-limited warnings about failed handshakes that suggest a peer with a different cluster secret.
+//! Detects handshakes that failed because the remote has a different secret, and logs rate-limited warnings about them.
 
 use std::collections::HashMap;
+use std::io;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
 use cluster_compat::types::Multiaddr;
+use futures::{AsyncRead, AsyncWrite};
 use libp2p::core::ConnectedPoint;
 use libp2p::multiaddr::Protocol;
 use parking_lot::Mutex;
@@ -15,6 +20,63 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(10 * 60);
 /// Maximum number of tracked remote addresses. Further addresses are not logged until older entries expire.
 const MAX_REMOTES: usize = 256;
 
+/// The first message of every libp2p peer, in either direction: the multistream-select header with its length.
+pub(super) const GREETING: &[u8] = b"\x13/multistream/1.0.0\n";
+
+/// What a remote has sent in place of [`GREETING`], after decryption with our secret.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Greeting {
+    Nothing,
+    /// The greeting or its beginning, which shows that the secrets are equal.
+    Readable,
+    Garbage,
+}
+
+/// A socket that compares the first bytes that it reads with [`GREETING`].
+pub(super) struct GreetingCheck<S> {
+    socket: S,
+    /// The part of the greeting that has not arrived yet. It is empty once the result is final.
+    expected: &'static [u8],
+    /// The handshake locks this once, after it has failed.
+    result: Arc<Mutex<Greeting>>,
+}
+
+impl<S> GreetingCheck<S> {
+    pub(super) const fn new(socket: S, result: Arc<Mutex<Greeting>>) -> Self {
+        Self { socket, expected: GREETING, result }
+    }
+}
+
+impl<S: AsyncRead + Unpin> AsyncRead for GreetingCheck<S> {
+    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut [u8]) -> Poll<io::Result<usize>> {
+        let n_read = ready!(Pin::new(&mut self.socket).poll_read(cx, buf))?;
+        let n_compared = n_read.min(self.expected.len());
+        if n_compared > 0 {
+            let (result, rest) = match self.expected.strip_prefix(&buf[..n_compared]) {
+                Some(rest) => (Greeting::Readable, rest),
+                None => (Greeting::Garbage, &[][..]),
+            };
+            self.expected = rest;
+            *self.result.lock() = result;
+        }
+        Poll::Ready(Ok(n_read))
+    }
+}
+
+impl<S: AsyncWrite + Unpin> AsyncWrite for GreetingCheck<S> {
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.socket).poll_write(cx, buf)
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.socket).poll_flush(cx)
+    }
+
+    fn poll_close(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.socket).poll_close(cx)
+    }
+}
+
 /// The time of the last warning for each remote address. A failed handshake holds the lock briefly.
 #[derive(Debug, Default)]
 pub(super) struct SecretMismatchLog {
@@ -22,18 +84,14 @@ pub(super) struct SecretMismatchLog {
 }
 
 impl SecretMismatchLog {
-    /// Warns that a remote peer probably has a different cluster secret, unless this was logged recently.
-    pub(super) fn log(&self, endpoint: &ConnectedPoint, is_private: bool) {
+    /// Warns that a remote peer probably has a different secret, unless this was logged recently.
+    pub(super) fn log(&self, endpoint: &ConnectedPoint, explanation: &str) {
         let remote = endpoint.get_remote_address();
         if !self.is_new(key(remote, endpoint.is_listener()), Instant::now()) {
             return;
         }
         let direction = if endpoint.is_dialer() { "to" } else { "from" };
-        if is_private {
-            warn!(target: "cluster", "connection {direction} {remote} refused: it probably has another cluster secret, or none");
-        } else {
-            warn!(target: "cluster", "connection {direction} {remote} refused: it probably has a cluster secret, and we have none");
-        }
+        warn!(target: "cluster", "connection {direction} {remote} refused: {explanation}");
     }
 
     fn is_new(&self, remote: Multiaddr, now: Instant) -> bool {

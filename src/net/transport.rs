@@ -11,6 +11,8 @@
 //! the key too, because Go peers also encrypt them with it.
 
 mod frames;
+#[cfg(test)]
+mod tests;
 
 use std::future::Future;
 use std::sync::Arc;
@@ -29,13 +31,14 @@ use libp2p::pnet::{PnetConfig, PnetError, PreSharedKey};
 use libp2p::tcp::tokio::TcpStream;
 use libp2p::{PeerId, Transport, noise, quic, relay, tcp, tls, yamux};
 use multistream_select::{Negotiated, NegotiationError, Version, dialer_select_proto, listener_select_proto};
+use parking_lot::Mutex;
 use socket2::{SockRef, TcpKeepalive};
 
 use self::frames::SplitFrames;
 use super::bandwidth::{Counted, Traffic};
 use super::dialer::Dialer;
 use super::dnsaddr::Expander;
-use super::secret_mismatch::SecretMismatchLog;
+use super::secret_mismatch::{Greeting, GreetingCheck, SecretMismatchLog};
 use super::websocket::WebSockets;
 use super::{Error, OpenOptions};
 
@@ -70,6 +73,8 @@ const YAMUX: &str = "/yamux/1.0.0";
 pub(super) struct Args<'a> {
     pub(super) keypair: &'a Keypair,
     pub(super) secret: Option<[u8; 32]>,
+    /// Whether the swarm is that of an IPFS node, whose secret users know as the swarm key.
+    pub(super) is_ipfs_node: bool,
     /// Timeout for connecting, and again for the handshake.
     pub(super) dial_timeout: Duration,
     /// Whether to enable QUIC, which does not support a pre-shared key.
@@ -84,7 +89,7 @@ type Connected = Boxed<(PeerId, StreamMuxerBox)>;
 
 /// Builds the transport. If there is a secret, only peers that have it reach the security handshake.
 pub(super) fn build(args: Args<'_>) -> Result<Connected, Error> {
-    let Args { keypair, secret, dial_timeout, has_quic, traffic, relayed, options } = args;
+    let Args { keypair, secret, is_ipfs_node, dial_timeout, has_quic, traffic, relayed, options } = args;
     if secret.is_none() && std::env::var_os(FORCE_PRIVATE).is_some_and(|value| value == "1") {
         return Err(Error::NotPrivate);
     }
@@ -98,6 +103,7 @@ pub(super) fn build(args: Args<'_>) -> Result<Connected, Error> {
         muxer,
         dial_timeout,
         traffic,
+        mismatch_explanation: mismatch_explanation(secret.is_some(), is_ipfs_node),
         mismatch_log: (!has_quic).then(Arc::default),
     };
     // DNS is resolved beneath the WebSockets, because the HTTP upgrade and TLS need the host name.
@@ -162,6 +168,7 @@ struct Handshake {
     muxer: yamux::Config,
     dial_timeout: Duration,
     traffic: Arc<Traffic>,
+    mismatch_explanation: &'static str,
     /// Warns about secret mismatches. `None` on the public IPFS network, where incompatible peers are normal.
     mismatch_log: Option<Arc<SecretMismatchLog>>,
 }
@@ -171,9 +178,11 @@ struct Handshake {
 enum HandshakeError {
     #[error("the handshake of the private network failed: {0}")]
     Secret(PnetError),
-    /// The security negotiation received garbage or timed out, which suggests a different cluster secret.
+    /// The security negotiation failed in a way that suggests a different secret.
     #[error("{0}")]
     SecretMismatch(&'static str),
+    #[error("the connection was interrupted during the handshake")]
+    Interrupted,
     #[error("no security protocol in common, or the connection was closed, as it is if the secrets differ")]
     NoSecurity,
     #[error("the {protocol} handshake failed: {reason}")]
@@ -184,11 +193,15 @@ enum HandshakeError {
     TooSlow,
 }
 
-/// The explanation that is shown for a failed security handshake if this peer has a cluster secret.
-const OTHER_SECRET: &str = "it probably has another cluster secret, or none";
-
-/// The explanation that is shown for a failed security handshake if this peer has no cluster secret.
-const UNKNOWN_SECRET: &str = "it probably has a cluster secret, and we have none";
+/// Returns the explanation that is shown if a remote seems to have a different secret.
+const fn mismatch_explanation(has_secret: bool, is_ipfs_node: bool) -> &'static str {
+    match (has_secret, is_ipfs_node) {
+        (true, false) => "it probably has another cluster secret, or none",
+        (false, false) => "it probably has a cluster secret, and we have none",
+        (true, true) => "that IPFS node probably has another swarm key, or none",
+        (false, true) => "that IPFS node probably has a swarm key, and this one has none",
+    }
+}
 
 impl Handshake {
     /// Applies the handshake and its timeouts to every socket of a transport.
@@ -205,10 +218,12 @@ impl Handshake {
     ) -> Result<(PeerId, StreamMuxerBox), HandshakeError> {
         let limit = if endpoint.is_dialer() { self.dial_timeout } else { ACCEPT_TIMEOUT };
         let deadline = tokio::time::Instant::now() + limit;
-        let (mismatch_log, is_private) = (self.mismatch_log.clone(), self.secret.is_some());
+        let mismatch_log = self.mismatch_log.clone();
         let result = self.run_until(deadline, socket, endpoint.clone()).await;
-        if let (Err(HandshakeError::SecretMismatch(_)), Some(mismatch_log)) = (&result, mismatch_log) {
-            mismatch_log.log(&endpoint, is_private);
+        if let (Err(HandshakeError::SecretMismatch(explanation)), Some(mismatch_log)) =
+            (&result, mismatch_log)
+        {
+            mismatch_log.log(&endpoint, explanation);
         }
         result
     }
@@ -219,8 +234,7 @@ impl Handshake {
         socket: Socket,
         endpoint: ConnectedPoint,
     ) -> Result<(PeerId, StreamMuxerBox), HandshakeError> {
-        let refusal =
-            HandshakeError::SecretMismatch(if self.secret.is_some() { OTHER_SECRET } else { UNKNOWN_SECRET });
+        let has_secret = self.secret.is_some();
         let socket = match self.secret {
             // A remote that sends nothing is probably a port scanner, so it is not reported as a secret mismatch.
             Some(secret) => within(deadline, secret.handshake(socket).boxed())
@@ -230,10 +244,24 @@ impl Handshake {
             None => socket,
         };
         let role = role(&endpoint);
+        let greeting = Arc::new(Mutex::new(Greeting::Nothing));
+        let socket = erased(GreetingCheck::new(socket, Arc::clone(&greeting)));
         let (protocol, socket) = match within(deadline, negotiate(role, socket, SECURITY)).await {
             Ok(Ok(agreed)) => agreed,
             Ok(Err(NegotiationError::Failed)) => return Err(HandshakeError::NoSecurity),
-            Ok(Err(NegotiationError::ProtocolError(_))) | Err(_) => return Err(refusal),
+            // A member that abandons a parallel dial, stops or is overloaded also ends up here.
+            failure => {
+                let is_mismatch = match *greeting.lock() {
+                    Greeting::Garbage => true,
+                    Greeting::Readable => false,
+                    // A Rust listener sends its nonce, but does not respond to a greeting that it cannot read.
+                    Greeting::Nothing => has_secret && role == Endpoint::Dialer,
+                };
+                return Err(match is_mismatch {
+                    true => HandshakeError::SecretMismatch(self.mismatch_explanation),
+                    false => failure.err().unwrap_or(HandshakeError::Interrupted),
+                });
+            }
         };
         let security = protocol;
         let secured = if protocol == NOISE {

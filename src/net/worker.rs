@@ -104,6 +104,7 @@ impl Worker {
         let transport = transport::build(transport::Args {
             keypair: &plan.keypair,
             secret: plan.secret,
+            is_ipfs_node: plan.settings.is_ipfs_node,
             dial_timeout: plan.dial_timeout,
             has_quic: plan.settings.has_quic,
             traffic: Arc::clone(&shared.traffic),
