@@ -293,3 +293,30 @@ fn first_compose_service_needs_no_kubo() {
         "the directory holds the peers' secrets"
     );
 }
+
+#[test]
+fn release_archive_has_working_programs_and_a_checksum() {
+    let dir = tempfile::tempdir().unwrap();
+    write_program(&dir.path().join("ipfs-cluster-service"), "#!/bin/sh\nbasename \"$0\"\n");
+    let run = |script: &str| {
+        let mut shell = Command::new("sh");
+        shell.args(["-ec", script]).current_dir(dir.path()).env("R", repo_root().join("packaging/release"));
+        shell.output().unwrap()
+    };
+    let made = run(r#""$R/archive" . dist >&2; "$R/checksums" dist >&2; "$R/checksums" dist >&2
+        tar -xzf dist/*.tar.gz; ipfs-cluster-rs-*/bin/ipfs-cluster-ctl; cat dist/SHA256SUMS"#);
+    assert!(made.status.success(), "{}", text(&made.stderr));
+    let printed = text(&made.stdout);
+    let [program, sum, file] = printed.split_whitespace().collect::<Vec<_>>()[..] else {
+        panic!("{printed}")
+    };
+    assert_eq!((program, sum.len()), ("ipfs-cluster-ctl", 64));
+    assert!(file.starts_with(concat!("ipfs-cluster-rs-", env!("CARGO_PKG_VERSION"), "-")), "{file}");
+
+    assert!(run(concat!(r#""$R/version" v"#, env!("CARGO_PKG_VERSION"))).status.success());
+    for script in
+        [r#""$R/version" v0.0.0"#, r#"mkdir empty; "$R/checksums" empty"#, r#""$R/archive" none dist"#]
+    {
+        assert!(!run(script).status.success(), "{script}");
+    }
+}
