@@ -2,7 +2,7 @@
 # The first has an IPFS node of its own and is enough alone (… up cluster0); the others have a Kubo daemon each.
 # On the host are the API of the first, ipfs-cluster-ctl peers ls, and its files: http://127.0.0.1:9098/ipfs/CID
 # Configurations and data go into packaging/compose/. CLUSTER_SECRET is taken from the shell; empty, the cluster has none.
-# To add this machine to an existing cluster instead: IPFS_CLUSTER_JOIN=TOKEN docker compose -f packaging/compose.yaml up member
+# To add this machine to an existing cluster instead: IPFS_CLUSTER_JOIN=INVITATION docker compose -f packaging/compose.yaml up member
 
 x-kubo: &kubo
   image: ipfs/kubo:release

@@ -4,7 +4,7 @@
 set -e
 
 case "$*" in
-    # A trace would print the join token.
+    # A trace would print the invitation.
     *join1_*) ;;
     *) if [ -n "$DOCKER_DEBUG" ]; then set -x; fi ;;
 esac
@@ -25,7 +25,7 @@ if [ "$(id -u)" -eq 0 ]; then
     exec su-exec ipfs "$0" "$@"
 fi
 
-# With a join token in the environment, "up" takes the place of "daemon".
+# With an invitation in the environment, "up" takes the place of "daemon".
 if [ -n "${IPFS_CLUSTER_JOIN:+set}${IPFS_CLUSTER_JOIN_FILE:+set}" ]; then
     for argument in "$@"; do
         shift

@@ -81,7 +81,7 @@ async fn member_removed_while_offline_exits_and_can_rejoin() {
     assert_eq!(removed.status, 204, "{}", removed.text());
     three.peers[2].spawn(&[]);
     assert_eq!(three.peers[2].wait_for_exit().await.code(), Some(1), "{}", three.peers[2].log());
-    let lines = three.peers[2].logged("was removed from its cluster while it was away");
+    let lines = three.peers[2].logged("was removed from its cluster while it was offline");
     assert_eq!(lines.len(), 1, "{}", three.peers[2].log());
     let addr = three.peers[0].addr();
     three.peers[2].spawn(&["--bootstrap", &addr]);

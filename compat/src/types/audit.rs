@@ -70,8 +70,12 @@ impl AuditPeer {
             peer,
             peername: offline.map(|offline| offline.peername.clone()).unwrap_or_default(),
             status: TrackerStatus::CLUSTER_ERROR,
-            error: if offline.is_some() { "the peer is away" } else { "the peer is not a member at present" }
-                .into(),
+            error: if offline.is_some() {
+                "the peer is offline"
+            } else {
+                "the peer is not a member at present"
+            }
+            .into(),
             missing_since: offline.map(|offline| offline.missing_since),
             retained: None,
         }

@@ -138,7 +138,7 @@ impl Page {
             ),
             (
                 "ipfscluster_pins_repaired",
-                "Pins that got new peers because they lacked copies",
+                "Pins that got new peers because they lacked replicas",
                 &metrics::PINS_REPAIRED,
             ),
             ("ipfscluster_gossip_received", "Messages of topics taken in", &metrics::GOSSIP_RECEIVED),
@@ -158,7 +158,7 @@ impl Page {
             ("ipfscluster_trace_spans_sent", "Spans that the collector took", &metrics::TRACE_SPANS_SENT),
             (
                 "ipfscluster_trace_spans_dropped",
-                "Spans dropped because the collector was slow or away",
+                "Spans dropped because the collector was slow or unreachable",
                 &metrics::TRACE_SPANS_DROPPED,
             ),
         ] {
@@ -173,12 +173,12 @@ impl Page {
             ),
             (
                 "cluster_pins_under_replicated",
-                "Pins with fewer copies on working peers than their replication_factor_min",
+                "Pins with fewer replicas on working peers than their replication_factor_min",
                 &metrics::PINS_UNDER_REPLICATED,
             ),
             (
                 "cluster_pins_to_refill",
-                "Pins with fewer copies on working peers than their replication_factor_max",
+                "Pins with fewer replicas on working peers than their replication_factor_max",
                 &metrics::PINS_TO_REFILL,
             ),
             ("ipfscluster_crdt_heads", "Heads of the DAG", &metrics::CRDT_HEADS),

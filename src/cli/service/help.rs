@@ -39,8 +39,8 @@ pub(super) const UP: &str = "
 The first run writes a configuration with an embedded IPFS node, repair on, the
 IPFS proxy in kubo mode, and APIs that accept only this machine's host name,
 localhost and IP addresses. CLUSTER_* environment variables override these
-settings. Later runs keep the configuration, and fail if a flag or the token
-contradicts it. The same command line therefore starts the peer again.
+settings. Later runs keep the configuration, and fail if a flag or the
+invitation contradicts it. The same command line therefore starts the peer again.
 
 The embedded node stores up to 10 GB and collects garbage automatically.
 --storage sets another limit, and saves it even if the peer exists already. A
@@ -49,15 +49,15 @@ share of the disk is saved as a number of bytes.
 The embedded node joins the public IPFS network unless the first peer of the
 cluster was created with --private.
 
-Without a token, the peer starts a new cluster. The token can also be given in
-IPFS_CLUSTER_JOIN, or in the file that IPFS_CLUSTER_JOIN_FILE names. That keeps
-it out of the process list.
+Without an invitation, the peer starts a new cluster. The invitation can also be
+given in IPFS_CLUSTER_JOIN, or in the file that IPFS_CLUSTER_JOIN_FILE names.
+That keeps it out of the process list.
 ";
 
 pub(super) const INVITE: &str = "
-Prints one line, to be run on the new machine. The token in it has this peer's
-addresses and the cluster's settings. It contains the cluster secret and does
-not expire, so treat it like a password. One token serves any number of peers.
+Prints one line, to be run on the new machine. The invitation in it has this
+peer's addresses and the cluster's settings. It contains the cluster secret and
+does not expire, so treat it like a password. It serves any number of peers.
 
 The addresses are cluster.announce_multiaddress or, if that is empty, those of
 this machine's network interfaces. Behind a NAT or in a container, name the

@@ -1,6 +1,6 @@
-//! The join token, which `invite` prints and `up` reads: a version prefix, followed by JSON in URL-safe base64.
+//! The invitation, which `invite` prints and `up` reads: a version prefix, followed by JSON in URL-safe base64.
 //!
-//! The token contains the cluster secret. No error message quotes it, and its types do not implement `Debug`.
+//! The invitation contains the cluster secret. No error message quotes it, and its types do not implement `Debug`.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 /// The beginning of every token. A change of the format needs a new number.
 pub(super) const PREFIX: &str = "join1_";
 
-/// Maximum size of a token. It leaves space for about 800 trusted peers.
+/// Maximum size of an invitation. It leaves space for about 800 trusted peers.
 pub(super) const MAX_BYTES: usize = 64 << 10;
 
 /// What a new peer needs to know in order to join a cluster.
@@ -76,15 +76,17 @@ impl Invitation {
         let json = serde_json::to_vec(&encoded).map_err(|cause| cause.to_string())?;
         let token = format!("{PREFIX}{}", URL_SAFE_NO_PAD.encode(json));
         if token.len() > MAX_BYTES {
-            return Err(format!("the token would exceed {MAX_BYTES} bytes; shorten trusted_peers"));
+            return Err(format!("the invitation would exceed {MAX_BYTES} bytes; shorten trusted_peers"));
         }
         Ok(token)
     }
 
-    /// Parses a token, or the whole line that `invite` prints.
+    /// Parses an invitation, or the whole line that `invite` prints.
     pub(super) fn parse(text: &str) -> Result<Self, String> {
         let refuse = |problem: &str| {
-            format!("the token {problem}. Run `ipfs-cluster-service invite` on a member, and copy all of it")
+            format!(
+                "the invitation {problem}. Run `ipfs-cluster-service invite` on a member, and copy all of it"
+            )
         };
         let token = text.split_whitespace().next_back().ok_or_else(|| refuse("is empty"))?;
         if token.len() > MAX_BYTES {

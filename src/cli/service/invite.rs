@@ -19,7 +19,7 @@ use crate::cli::table::Run;
 
 const OPERATION: &str = "creating the invitation";
 
-/// Maximum number of detected addresses in a token. The new peer may have to try each of them.
+/// Maximum number of detected addresses in an invitation. The new peer may have to try each of them.
 const MAX_ADDRS: usize = 8;
 
 pub(super) async fn run(context: &Context, run: &Run) -> Result<(), Failure> {
@@ -63,7 +63,7 @@ pub(super) async fn run(context: &Context, run: &Run) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Returns what the user should know before passing the token on.
+/// Returns what the user should know before passing the invitation on.
 fn notes(invitation: &Invitation, uses_kubo: bool) -> String {
     let addrs: Vec<String> = invitation.addrs.iter().map(Multiaddr::to_string).collect();
     let mut notes = format!("The new peer will connect to {}. --address changes that.\n", addrs.join(", "));
@@ -80,7 +80,9 @@ fn notes(invitation: &Invitation, uses_kubo: bool) -> String {
         notes.push_str("Its own pins are ignored until you add its ID to trusted_peers on every member.\n");
     }
     notes.push_str(match invitation.secret {
-        Some(_) => "The token contains the cluster secret and does not expire. Treat it like a password.\n",
+        Some(_) => {
+            "The invitation contains the cluster secret and does not expire. Treat it like a password.\n"
+        }
         None => "Warning: this cluster has no secret, so anyone who can reach it can join.\n",
     });
     notes

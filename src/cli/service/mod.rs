@@ -215,8 +215,8 @@ pub(super) fn app(folder: &Path) -> App {
                 usage: "Runs a peer with the recommended settings, and creates it if necessary",
                 description: help::UP,
                 flags: vec![
-                    Flag::string("join", "join the cluster of the peer whose \"invite\" printed `TOKEN`", ""),
-                    Flag::string("join-file", "read the token from `FILE`", ""),
+                    Flag::string("join", "join a cluster with an `INVITATION` from \"invite\"", ""),
+                    Flag::string("join-file", "read the invitation from `FILE`", ""),
                     Flag::bool("private", "keep the embedded IPFS node out of the public IPFS network"),
                     Flag::string(
                         "storage",
@@ -297,7 +297,7 @@ pub(super) fn app(folder: &Path) -> App {
             },
             Command {
                 name: "daemon",
-                usage: "Runs the IPFS Cluster peer (default)",
+                usage: "Runs the IPFS Cluster peer",
                 flags: vec![
                     Flag::bool("upgrade, u", "run state migrations before starting (deprecated/unused)"),
                     Flag::string(

@@ -60,8 +60,8 @@ async fn start(context: &Context, request: &Request) -> Result<(), Failure> {
     );
     if request.invitation.is_some() {
         advice.push_str(
-            "\nIf the secret or the swarm key was changed on purpose, remove or replace the old token in --join, \
-             --join-file, IPFS_CLUSTER_JOIN or IPFS_CLUSTER_JOIN_FILE. A peer that has joined needs no token.",
+            "\nIf the secret or the swarm key was changed on purpose, remove or replace the old invitation in --join, \
+             --join-file, IPFS_CLUSTER_JOIN or IPFS_CLUSTER_JOIN_FILE. A peer that has joined needs no invitation.",
         );
     }
     request.check(&config, key, &advice)?;
@@ -78,7 +78,7 @@ async fn start(context: &Context, request: &Request) -> Result<(), Failure> {
         folder: context.folder.clone(),
         bootstrap: request.bootstrap(),
         leave: false,
-        // The token's trusted peers are in the configuration, where the user can change them.
+        // The invitation's trusted peers are in the configuration, where the user can change them.
         no_trust: true,
         start_empty: false,
         embedded: false,
@@ -174,8 +174,8 @@ impl Request {
     fn parse(run: &Run, env: &Env) -> Result<Self, String> {
         let flags = &run.flags;
         if !run.args.is_empty() {
-            // The argument is not quoted, because it may be a token.
-            return Err("up takes no arguments; put --join before a token".to_owned());
+            // The argument is not quoted, because it may be an invitation.
+            return Err("up takes no arguments; put --join before an invitation".to_owned());
         }
         let given = |name: &str| flags.is_set(name).then(|| flags.string(name));
         let consensus = given("consensus").map(|name| {
@@ -267,27 +267,31 @@ impl Request {
     }
 }
 
-/// Lists the differences that would keep the peer, or its IPFS node, out of the token's cluster.
+/// Lists the differences that would keep the peer, or its IPFS node, out of the invitation's cluster.
 fn token_conflicts(invitation: &Invitation, config: &Config, key: Option<[u8; 32]>) -> Vec<String> {
     let mut conflicts = Vec::new();
     if invitation.secret != config.cluster.secret {
-        conflicts.push("the token has another cluster secret than the peer".to_owned());
+        conflicts.push("the invitation has another cluster secret than the peer".to_owned());
     }
     if config.consensus() != Some(invitation.consensus) {
         let (wanted, actual) = (consensus_name(invitation.consensus), mode(config));
-        conflicts.push(format!("the token is for {wanted} mode, but the peer is in {actual} mode"));
+        conflicts.push(format!("the invitation is for {wanted} mode, but the peer is in {actual} mode"));
     } else if invitation.consensus == Consensus::Crdt && invitation.cluster_name != config.crdt.cluster_name {
         let (wanted, actual) = (&invitation.cluster_name, &config.crdt.cluster_name);
-        conflicts.push(format!("the token's cluster_name is {wanted:?}, but the peer's is {actual:?}"));
+        conflicts.push(format!("the invitation's cluster_name is {wanted:?}, but the peer's is {actual:?}"));
     }
     let privacy = match (invitation.swarm_key, key) {
-        (Some(_), _) if !config.embedded.present => {
-            Some("the token is for a private IPFS network, which needs the embedded node instead of Kubo")
+        (Some(_), _) if !config.embedded.present => Some(
+            "the invitation is for a private IPFS network, which needs the embedded node instead of Kubo",
+        ),
+        (Some(_), None) => {
+            Some("the invitation is for a private IPFS network, but the peer has no swarm.key")
         }
-        (Some(_), None) => Some("the token is for a private IPFS network, but the peer has no swarm.key"),
-        (None, Some(_)) => Some("the token is for the public IPFS network, but the peer's node is private"),
+        (None, Some(_)) => {
+            Some("the invitation is for the public IPFS network, but the peer's node is private")
+        }
         (Some(wanted), Some(actual)) if wanted != actual => {
-            Some("the token has another swarm key than the peer's swarm.key")
+            Some("the invitation has another swarm key than the peer's swarm.key")
         }
         _ => None,
     };
@@ -295,8 +299,8 @@ fn token_conflicts(invitation: &Invitation, config: &Config, key: Option<[u8; 32
     conflicts
 }
 
-/// Returns the token from the flags or, if they name none, from the environment. An empty environment variable counts
-/// as unset, but an empty flag or file does not: the peer would start a cluster of its own by mistake.
+/// Returns the invitation from the flags or, if they name none, from the environment. An empty environment variable
+/// counts as unset, but an empty flag or file does not: the peer would start a cluster of its own by mistake.
 fn read_token(flags: &Values, env: &Env) -> Result<Option<String>, String> {
     let flag = |name: &str| flags.is_set(name).then(|| flags.string(name));
     let variable = |name: &str| env.get(name).filter(|value| !value.is_empty());
@@ -305,7 +309,9 @@ fn read_token(flags: &Values, env: &Env) -> Result<Option<String>, String> {
         given => given,
     };
     match sources {
-        (Some(_), Some(_)) => Err("both a token and a token file are given; use one of them".to_owned()),
+        (Some(_), Some(_)) => {
+            Err("both an invitation and an invitation file are given; use one of them".to_owned())
+        }
         (token, None) => Ok(token.map(str::to_owned)),
         (None, Some(path)) => {
             // The limit leaves space for the rest of the line that `invite` prints.
@@ -314,9 +320,10 @@ fn read_token(flags: &Values, env: &Env) -> Result<Option<String>, String> {
             match file.and_then(|file| file.take(limit).read_to_end(&mut bytes)) {
                 Ok(_) => Ok(Some(String::from_utf8_lossy(&text::to_utf8(bytes)).into_owned())),
                 Err(_) if path.contains(invitation::PREFIX) => {
-                    Err("a token was given in place of a file name; use --join or IPFS_CLUSTER_JOIN".into())
+                    Err("an invitation was given in place of a file name; use --join or IPFS_CLUSTER_JOIN"
+                        .into())
                 }
-                Err(cause) => Err(format!("cannot read the token file {path:?}: {cause}")),
+                Err(cause) => Err(format!("cannot read the invitation file {path:?}: {cause}")),
             }
         }
     }
@@ -356,11 +363,12 @@ fn summary(config: &Config, peer: PeerId, has_key: bool, invitation: Option<&Inv
     if let Some(invitation) = invitation {
         // These settings may change after the join, so a difference must not prevent a restart.
         if invitation.replication != factors(config) {
-            lines
-                .push("Warning: the token has other replication factors. The peer keeps its own.".to_owned());
+            lines.push(
+                "Warning: the invitation has other replication factors. The peer keeps its own.".to_owned(),
+            );
         }
         if invitation.trusted_peers.as_ref() != is_restricted.then_some(&config.crdt.trusted_peers) {
-            lines.push("Warning: the token has other trusted_peers. The peer keeps its own.".to_owned());
+            lines.push("Warning: the invitation has other trusted_peers. The peer keeps its own.".to_owned());
         }
     }
     if is_restricted {

@@ -194,7 +194,7 @@ impl SnapshotClient {
                 Ok(()) => return Ok(()),
                 Err(Failure::Peer(cause)) if n_failures < MAX_FAILURES && self.trust.is_trusted(&peer) => {
                     n_failures = if rest == before { n_failures + 1 } else { 1 };
-                    warn!(target: "crdt", "the pinset of {peer} broke off and is gone on with: {cause}");
+                    warn!(target: "crdt", "the snapshot transfer from {peer} was interrupted and will resume: {cause}");
                     sleep(INITIAL_BACKOFF * n_failures).await;
                 }
                 Err(failure) => return Err(failure),

@@ -50,8 +50,8 @@ impl Advisor {
                 bootstrap(other)
             ),
             Obstacle::Removed { via } => format!(
-                "this peer was removed from its cluster while it was away. To join again, run {}, or \
-                 `{service} up --join TOKEN` with a token from `ipfs-cluster-service invite` on a member",
+                "this peer was removed from its cluster while it was offline. To join again, run {}, or \
+                 `{service} up --join INVITATION` with an invitation from `ipfs-cluster-service invite` on a member",
                 bootstrap(via)
             ),
             Obstacle::OtherCluster { via } => format!(

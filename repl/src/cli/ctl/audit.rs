@@ -63,8 +63,8 @@ pub(super) async fn audit(request: &Request<'_>, output: &mut Output<'_>) -> Res
     match totals.missing {
         0 => Ok(()),
         n => {
-            let copies = if n == 1 { "copy is" } else { "copies are" };
-            let failure = exit::Failure::new("auditing the pins", format!("{n} {copies} missing"));
+            let replicas = if n == 1 { "replica is" } else { "replicas are" };
+            let failure = exit::Failure::new("auditing the pins", format!("{n} {replicas} missing"));
             Err(Failure::Line(failure.with_code(COPIES_ARE_MISSING)))
         }
     }
@@ -84,7 +84,7 @@ fn peers(row: &AuditRow) -> String {
     let peer = |peer: &AuditPeer| {
         let name = name_of(&peer.peer);
         match (peer.missing_since, &peer.retained) {
-            (Some(since), _) => format!("{name} (away since {since})"),
+            (Some(since), _) => format!("{name} (offline since {since})"),
             (None, Some(retained)) => format!("{name} (retained: {})", retained.describe(name_of)),
             (None, None) => format!("{name} ({})", peer.status),
         }

@@ -49,7 +49,9 @@ pub(crate) async fn run(host: &mut Host, pipe: &mut Pipe) -> CommandResult {
         let is_online = member.error.is_empty();
         let mut state = if is_online { "online" } else { "offline" }.to_owned();
         if let Some(drain) = drains.iter().find(|drain| Some(drain.id) == member.id) {
-            state.push_str(",drained");
+            // CSV is read by scripts, which know only "drained".
+            let is_unfinished = drain.left != Some(0) && pipe.format() == Format::Table;
+            state.push_str(if is_unfinished { ",draining" } else { ",drained" });
             if let Some(left @ 1..) = drain.left {
                 state.push_str(&format!("({left} left)"));
             }

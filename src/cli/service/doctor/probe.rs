@@ -49,7 +49,9 @@ impl Obstacle {
             Self::WrongSecret => {
                 "Give both peers the same cluster.secret, and restart the one that you change."
             }
-            Self::WrongPeer => "The address is outdated. Get a new token, or correct the peerstore file.",
+            Self::WrongPeer => {
+                "The address is outdated. Get a new invitation, or correct the peerstore file."
+            }
             Self::Other(_) => "Run doctor on that machine.",
         }
     }
