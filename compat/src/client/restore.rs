@@ -1,0 +1,44 @@
+//! The [`RestClient`] method that restores a pin from an archive.
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use http::Method;
+
+use super::request::Payload;
+use super::{Error, RestClient, Result};
+use crate::api::{self, Entry, EntryKind, Upload};
+use crate::go::json;
+use crate::types::Pin;
+
+impl RestClient {
+    /// Adds the claims of an archived pin that the pinset lacks (`POST /restore`). `car` is a CAR file with its content,
+    /// children first, or is empty. Returns the pin of the pinset.
+    pub async fn restore_archived(&self, pin: &Pin, car: api::Items<Bytes>) -> Result<Pin> {
+        let (first, rest) = car.into_future().await;
+        let mut files = vec![("pin.json", stream::iter([Ok(Bytes::from(json::to_string(pin)))]).boxed())];
+        files.extend(first.map(|first| ("content.car", stream::iter([first]).chain(rest).boxed())));
+        let files = Files { rest: files.into_iter(), current: stream::empty().boxed() };
+        let written = self.optional(Method::POST, "/restore", Payload::Files(Box::new(files))).await?;
+        written.ok_or_else(|| Error { code: 204, message: "the response has no JSON document".into() })
+    }
+}
+
+/// An upload of files whose content comes from streams.
+struct Files {
+    rest: std::vec::IntoIter<(&'static str, api::Items<Bytes>)>,
+    current: api::Items<Bytes>,
+}
+
+#[async_trait]
+impl Upload for Files {
+    async fn next_entry(&mut self) -> api::Result<Option<Entry>> {
+        let Some((name, content)) = self.rest.next() else { return Ok(None) };
+        self.current = content;
+        Ok(Some(Entry { path: name.into(), kind: EntryKind::File, abspath: None }))
+    }
+
+    async fn read(&mut self) -> api::Result<Option<Bytes>> {
+        self.current.try_next().await
+    }
+}
