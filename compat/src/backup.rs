@@ -102,12 +102,24 @@ impl Encoder {
         Ok((Self(totals), header))
     }
 
+    /// Returns an encoder for a backup whose first line the caller has written, for example with further keys.
+    pub fn after_header(header: &[u8]) -> Self {
+        let mut totals = Totals::default();
+        totals.add(header);
+        Self(totals)
+    }
+
+    /// Adds the line of a pin, which the caller has written, to the checksum.
+    pub fn count_pin(&mut self, line: &[u8]) {
+        self.0.add(line);
+        self.0.n_pins += 1;
+    }
+
     /// Returns the line for `pin` and adds it to the checksum.
     pub fn pin(&mut self, pin: &Pin) -> serde_json::Result<Line> {
         let mut json = Vec::new();
         pin.write_json(&mut json);
-        self.0.add(&json);
-        self.0.n_pins += 1;
+        self.count_pin(&json);
         serde_json::from_slice(&json)
     }
 

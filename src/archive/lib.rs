@@ -1,1 +1,52 @@
-//! Writes the content of a cluster to an off-site archive, and restores it.
+//! Writes the content of a cluster to an off-site archive, and restores it. `docs/design/archive.md` describes the
+//! format.
+//!
+//! ```text
+//!             ┌─ fetch ──► writer ──► packs ──► load ──► catalog ──► walk ─┬─ verify, prune
+//!  REST API ──┤                                                            │
+//!             └─ upload ◄──────────────────── restore ◄────────────────────┘
+//! ```
+//!
+//! Invariants:
+//! - Every block is hashed before it is written, and again before it is restored.
+//! - A pin counts as archived only if a walk of its DAG finds every block, and a manifest is written after its blocks.
+//! - A block is deleted only under the exclusive lock, and only if no run that is kept needs it.
+//! - Memory does not grow with the number of pins or blocks: those tables move to temporary files.
+//! - A command is one future, which runs on one thread. Only hashing and file I/O use others.
+
+mod aws;
+mod block;
+mod catalog;
+mod create;
+mod error;
+mod fetch;
+mod heal;
+mod load;
+mod lock;
+mod manifest;
+mod pack;
+mod progress;
+mod prune;
+mod restore;
+mod scratch;
+mod selection;
+mod source;
+mod storage;
+mod table;
+#[cfg(test)]
+mod tests;
+mod upload;
+mod verify;
+mod walk;
+mod writer;
+
+pub use self::aws::Env;
+pub use self::create::{CreateOptions, create};
+pub use self::error::{Error, Result};
+pub use self::lock::Context;
+pub use self::manifest::{Run, ls};
+pub use self::progress::Progress;
+pub use self::prune::{PruneOptions, Pruned, prune};
+pub use self::restore::{RestoreOptions, Restored, each_pin, restore};
+pub use self::storage::Archive;
+pub use self::verify::{Verified, verify};

@@ -5,9 +5,11 @@
 //! ```
 //!
 //! The command table, the commands and their output are in `cluster_repl::cli::ctl`, because the shell runs them too.
-//! This module sets up the process: arguments, logging, runtime and exit code.
+//! Only `archive` is run here. This module sets up the process: arguments, logging, runtime and exit code.
 
+mod archive;
 mod libp2p;
+mod reporter;
 
 use std::process::ExitCode;
 
@@ -45,6 +47,9 @@ pub fn main() -> ExitCode {
         Err(error) => return ExitCode::from(output.finish(Err(Failure::new("starting", error)))),
     };
     let result = runtime.block_on(async {
+        if run.path.first() == Some(&"archive") {
+            return archive::run(&run, &env, &mut output).await;
+        }
         let client = connect(&run.globals, &dialer).await?;
         run_command(client, &run, &mut output).await
     });

@@ -1,0 +1,103 @@
+//! Declares the `archive` commands. The root crate runs them, because this crate cannot read blocks.
+
+use cluster_compat::go::time::Duration;
+
+use crate::cli::declare::{command, group};
+use crate::cli::table::{Command, Flag};
+
+/// Declares the `archive` command group.
+pub(super) fn command_group() -> Command {
+    let parallel = || Flag::int("parallel", "`NUMBER` of concurrent requests to the peer, at most 64", 8);
+    let retry_lock = || {
+        Flag::duration("retry-lock", "wait this long if another command locks the archive", Duration::ZERO)
+    };
+    let commands = vec![
+        command(
+            "create",
+            "<archive>",
+            "Add a run with all pins and their content",
+            "
+Copies the pins and the blocks that the archive lacks into it. The archive is a
+directory or s3://BUCKET/PREFIX, with settings from the AWS variables and files.
+An interrupted run continues when you repeat the command.
+
+The archive is not encrypted. It lacks the peers' identities and configuration,
+the cluster secret, IPNS keys and API tokens.
+
+Exit codes: 0 (success), 1 (failure), 3 (the run lacks pins that could not be read),
+11 (the archive is locked), 130 (interrupted).
+",
+            vec![
+                Flag::bool("allow-empty", "add a run even if the pinset has become empty"),
+                parallel(),
+                retry_lock(),
+            ],
+        ),
+        command(
+            "ls",
+            "<archive>",
+            "List the runs, or the pins of one run",
+            "
+Lists the finished runs, oldest first. It needs no cluster.
+
+Exit codes: 0 (success), 1 (failure), 3 (a run is damaged), 10 (there is no archive).
+",
+            vec![Flag::string("run", "list the pins of this `RUN`: an ID, its start, or latest", "")],
+        ),
+        command(
+            "verify",
+            "<archive>",
+            "Check the hashes and the completeness of all runs",
+            "
+Reads the whole archive, and names damaged files and pins. It needs no cluster.
+The next \"archive create\" replaces what the cluster still has.
+
+Exit codes: 0 (intact), 1 (failure), 3 (damage was found), 10 (there is no archive),
+11 (the archive is locked), 130 (interrupted).
+",
+            vec![retry_lock()],
+        ),
+        command(
+            "restore",
+            "<archive> [CID|NAME]...",
+            "Restore all pins of a run, or the given ones",
+            "
+Sends pins and their content to the running cluster, and needs the scope admin.
+It never removes or shortens a pin, and can be repeated. A name is that of a pin,
+of a file, or a published name. Expired pins are restored only if you name them,
+and then have no expiry time.
+
+Exit codes: 0 (success), 1 (failure), 3 (some pins are incomplete or were refused),
+10 (there is no archive), 11 (the archive is locked), 130 (interrupted).
+",
+            vec![
+                Flag::string("run", "restore from this `RUN`: an ID, its start, or latest", "latest"),
+                parallel(),
+                retry_lock(),
+            ],
+        ),
+        command(
+            "prune",
+            "<archive>",
+            "Remove old runs and the blocks that only they need",
+            "
+Keeps each run that one of the --keep flags keeps, and always the newest. It needs
+no cluster, and does not start while another command uses the archive.
+
+Exit codes: 0 (success), 1 (failure), 10 (there is no archive), 11 (the archive is
+locked), 130 (interrupted).
+",
+            vec![
+                Flag::int("keep-last", "keep this `NUMBER` of newest runs", 0),
+                Flag::duration(
+                    "keep-within",
+                    "keep runs at most this much older than the newest",
+                    Duration::ZERO,
+                ),
+                Flag::bool("dry-run", "only show what would be removed"),
+                retry_lock(),
+            ],
+        ),
+    ];
+    group("archive", "Keep pins and their content in a directory or an S3 bucket", commands)
+}

@@ -1,0 +1,230 @@
+//! Reads the settings of an S3 client from AWS's environment variables and shared files.
+
+use std::collections::HashMap;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey as Key};
+use object_store::{Certificate, ClientOptions, RetryConfig};
+
+/// How long one request may take. It allows a CAR file to pass a link of about 1 Mbit/s beside two others.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(600);
+
+/// How long a request is retried with exponential backoff, at most ten times.
+const RETRY_TIMEOUT: Duration = Duration::from_secs(900);
+
+/// Sets of variables with which a platform hands out temporary credentials. All variables of a set are needed.
+const PLATFORM_VARIABLES: [&[(&str, Key)]; 3] = [
+    &[("AWS_WEB_IDENTITY_TOKEN_FILE", Key::WebIdentityTokenFile), ("AWS_ROLE_ARN", Key::RoleArn)],
+    &[("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI", Key::ContainerCredentialsRelativeUri)],
+    &[
+        ("AWS_CONTAINER_CREDENTIALS_FULL_URI", Key::ContainerCredentialsFullUri),
+        ("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE", Key::ContainerAuthorizationTokenFile),
+    ],
+];
+
+/// The settings of static credentials: their keys in a profile, which in upper case are their variables.
+const STATIC_KEYS: [(&str, Key); 3] = [
+    ("aws_access_key_id", Key::AccessKeyId),
+    ("aws_secret_access_key", Key::SecretAccessKey),
+    ("aws_session_token", Key::Token),
+];
+
+/// Looks up an environment variable.
+pub type Env<'a> = &'a dyn Fn(&str) -> Option<String>;
+
+/// Returns the settings for a bucket, and the secrets that must not appear in output. Performs blocking I/O.
+pub(crate) fn configure(bucket: &str, env: Env<'_>) -> Result<(AmazonS3Builder, Vec<String>), String> {
+    let env = |name: &str| env(name).filter(|value| !value.is_empty());
+    let profile = read_profile(&env)?;
+    let setting = |variables: &[&str], key: &str| {
+        variables.iter().find_map(|name| env(name)).or_else(|| profile.get(key).cloned())
+    };
+    let mut options = ClientOptions::new().with_timeout(REQUEST_TIMEOUT);
+    if let Some(path) = setting(&["AWS_CA_BUNDLE"], "ca_bundle") {
+        let unreadable = |cause: &dyn std::fmt::Display| format!("cannot read the CA bundle {path}: {cause}");
+        let pem = std::fs::read(&path).map_err(|cause| unreadable(&cause))?;
+        let certificates = Certificate::from_pem_bundle(&pem).map_err(|cause| unreadable(&cause))?;
+        options = certificates.into_iter().fold(options, ClientOptions::with_root_certificate);
+    }
+    let retry = RetryConfig { retry_timeout: RETRY_TIMEOUT, ..RetryConfig::default() };
+    let mut builder =
+        AmazonS3Builder::new().with_bucket_name(bucket).with_retry(retry).with_disable_bulk_delete(true);
+    if let Some(region) = setting(&["AWS_REGION", "AWS_DEFAULT_REGION"], "region") {
+        if !is_plain(&region, "-_.") {
+            return Err(format!("the AWS region {region:?} is invalid"));
+        }
+        builder = builder.with_region(region);
+    }
+    if let Some(url) = setting(&["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL", "AWS_ENDPOINT"], "endpoint_url") {
+        // The value is not quoted, because it may contain a password.
+        let is_url =
+            url.parse::<http::Uri>().is_ok_and(|url| matches!(url.scheme_str(), Some("http" | "https")));
+        if !is_url || url.contains('@') {
+            return Err(
+                "the S3 endpoint must be a URL without credentials, such as https://s3.example.org".into()
+            );
+        }
+        options = options.with_allow_http(url.starts_with("http://"));
+        builder = builder.with_endpoint(url);
+    }
+    builder = builder.with_client_options(options);
+
+    let of_variables = STATIC_KEYS.map(|(name, _)| env(&name.to_ascii_uppercase()));
+    let of_profile = STATIC_KEYS.map(|(name, _)| profile.get(name).cloned());
+    if let Some(values) =
+        [of_variables, of_profile].into_iter().find(|[id, key, _]| id.is_some() || key.is_some())
+    {
+        if values[0].is_none() || values[1].is_none() {
+            return Err("AWS credentials need both an access key ID and a secret access key".into());
+        }
+        if values.iter().flatten().any(|value| value.chars().any(|c| !c.is_ascii() || c.is_ascii_control())) {
+            return Err("the AWS credentials contain a line break or another invalid character".into());
+        }
+        for ((_, key), value) in STATIC_KEYS.into_iter().zip(&values) {
+            builder = value.iter().fold(builder, |builder, value| builder.with_config(key, value));
+        }
+        return Ok((builder, values.into_iter().flatten().collect()));
+    }
+    for variables in PLATFORM_VARIABLES {
+        let values: Option<Vec<_>> = variables.iter().map(|(name, key)| Some((*key, env(name)?))).collect();
+        if let Some(values) = values {
+            let builder =
+                values.into_iter().fold(builder, |builder, (key, value)| builder.with_config(key, value));
+            return Ok((builder, Vec::new()));
+        }
+    }
+    // Without credentials the client asks the instance metadata service, which hangs outside EC2.
+    if env("AWS_EC2_METADATA_DISABLED").is_some_and(|value| value.eq_ignore_ascii_case("false")) {
+        return Ok((builder, Vec::new()));
+    }
+    Err("no AWS credentials were found; set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE to a profile \
+         with keys, or AWS_EC2_METADATA_DISABLED=false for the role of an EC2 instance"
+        .into())
+}
+
+/// Returns whether a name has only ASCII letters, digits and the `allowed` characters.
+pub(crate) fn is_plain(name: &str, allowed: &str) -> bool {
+    !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || allowed.contains(c))
+}
+
+/// Returns the settings of the chosen profile. The credentials file takes precedence over the config file.
+fn read_profile(env: Env<'_>) -> Result<HashMap<String, String>, String> {
+    let chosen = env("AWS_PROFILE").or_else(|| env("AWS_DEFAULT_PROFILE"));
+    let name = chosen.as_deref().unwrap_or("default");
+    let (mut settings, mut is_found) = (HashMap::new(), false);
+    for (variable, file) in [("AWS_CONFIG_FILE", "config"), ("AWS_SHARED_CREDENTIALS_FILE", "credentials")] {
+        let in_home = || Some(PathBuf::from(env("HOME")?).join(".aws").join(file));
+        let Some(path) = env(variable).map(PathBuf::from).or_else(in_home) else { continue };
+        match std::fs::read_to_string(&path) {
+            Ok(text) => is_found |= parse_profile(&text, name, &mut settings),
+            Err(cause) if cause.kind() == std::io::ErrorKind::NotFound => {}
+            // A service may be kept out of its home directory, and need nothing there.
+            Err(_) if env(variable).is_none() && env("AWS_ACCESS_KEY_ID").is_some() => {}
+            Err(cause) => return Err(format!("cannot read {}: {cause}", path.display())),
+        }
+    }
+    if chosen.is_some() && !is_found {
+        return Err(format!(
+            "the AWS profile {name:?} is neither in the credentials file nor in the config file"
+        ));
+    }
+    let unsupported = ["role_arn", "credential_process", "sso_session", "sso_start_url"];
+    match unsupported
+        .into_iter()
+        .find(|key| settings.contains_key(*key) && env("AWS_ACCESS_KEY_ID").is_none())
+    {
+        Some(key) => Err(format!(
+            "the AWS profile {name:?} uses {key}, which is not supported; set the variables that \
+             \"aws configure export-credentials --format env\" prints"
+        )),
+        None => Ok(settings),
+    }
+}
+
+/// Adds the settings of a profile in an INI file, and returns whether the file has that profile.
+fn parse_profile(text: &str, name: &str, settings: &mut HashMap<String, String>) -> bool {
+    let (mut is_found, mut is_inside) = (false, false);
+    for line in text.trim_start_matches('\u{feff}').lines().map(str::trim) {
+        if let Some((section, _)) = line.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
+            is_inside = section.trim().strip_prefix("profile ").unwrap_or(section).trim() == name;
+            is_found |= is_inside;
+        } else if let Some((key, value)) = line.split_once('=')
+            && is_inside
+            && !line.starts_with(['#', ';'])
+            && !value.trim().is_empty()
+        {
+            settings.insert(key.trim().to_ascii_lowercase(), value.trim().to_owned());
+        }
+    }
+    is_found
+}
+
+#[cfg(test)]
+mod tests {
+    use rand::rngs::StdRng;
+    use rand::{RngExt as _, SeedableRng as _};
+
+    use super::*;
+
+    /// Returns the access key ID, the region and the endpoint. No client is built, so nothing is contacted.
+    fn settings(variables: &[(&str, &str)]) -> Result<[String; 3], String> {
+        let home = tempfile::tempdir().unwrap();
+        let dir = home.path().join(".aws");
+        std::fs::create_dir(&dir).unwrap();
+        let credentials = "[default]\r\naws_access_key_id=A\r\naws_secret_access_key = a\r\n\
+                           [cold]\n# aws_access_key_id = X\nAWS_ACCESS_KEY_ID = B\naws_secret_access_key = b=\n";
+        std::fs::write(dir.join("credentials"), credentials).unwrap();
+        let config = "[profile cold]\nregion = eu-1\nendpoint_url = http://127.0.0.1:1\n\
+                      [profile sso]\nsso_session = s\n[profile empty]\n";
+        std::fs::write(dir.join("config"), config).unwrap();
+        let env = |name: &str| match name {
+            "HOME" => Some(home.path().display().to_string()),
+            _ => variables.iter().find(|(key, _)| *key == name).map(|(_, value)| (*value).to_owned()),
+        };
+        let (builder, _) = configure("bucket", &env)?;
+        Ok([Key::AccessKeyId, Key::Region, Key::Endpoint]
+            .map(|key| builder.get_config_value(&key).unwrap_or_default()))
+    }
+
+    #[test]
+    fn variables_take_precedence_over_the_chosen_profile() {
+        assert_eq!(settings(&[]).unwrap(), ["A", "", ""]);
+        assert_eq!(settings(&[("AWS_PROFILE", "cold")]).unwrap(), ["B", "eu-1", "http://127.0.0.1:1"]);
+        let keys = [("AWS_ACCESS_KEY_ID", "C"), ("AWS_SECRET_ACCESS_KEY", "c"), ("AWS_REGION", "us-2")];
+        let variables = [&keys[..], &[("AWS_PROFILE", "cold")]].concat();
+        assert_eq!(settings(&variables).unwrap(), ["C", "us-2", "http://127.0.0.1:1"]);
+    }
+
+    #[test]
+    fn unusable_settings_are_refused_without_quoting_secrets() {
+        for (variable, expected) in [
+            (("AWS_PROFILE", "typo"), "\"typo\" is neither"),
+            (("AWS_PROFILE", "sso"), "sso_session"),
+            (("AWS_PROFILE", "empty"), "no AWS credentials"),
+            (("AWS_SECRET_ACCESS_KEY", "hunter2"), "need both"),
+            (("AWS_ENDPOINT_URL", "https://me:hunter2@localhost"), "without credentials"),
+        ] {
+            let message = settings(&[variable]).unwrap_err();
+            assert!(message.contains(expected) && !message.contains("hunter2"), "{message}");
+        }
+    }
+
+    #[test]
+    fn settings_of_other_profiles_are_never_taken() {
+        let lines = ["[a]", "[profile a]", "[b]", "[ab]", "[", "=", "", "é", "#k=c", "k=", "k"];
+        let mut rng = StdRng::seed_from_u64(57);
+        for _ in 0..500 {
+            let (mut text, mut expected, mut is_inside) = (String::new(), None, false);
+            for n in 0..rng.random_range(0..12) {
+                let line = lines[rng.random_range(0..lines.len())];
+                is_inside = if line.ends_with(']') { line.ends_with("a]") } else { is_inside };
+                expected = if is_inside { Some(n.to_string()) } else { expected };
+                text += &format!("{line}\n k = {n}\n");
+            }
+            let mut settings = HashMap::new();
+            assert_eq!(parse_profile(&text, "a", &mut settings), expected.is_some(), "{text}");
+            assert_eq!(settings.get("k"), expected.as_ref(), "{text}");
+        }
+    }
+}

@@ -1,0 +1,147 @@
+//! Verified blocks, in the form of CAR sections.
+
+use bytes::{Bytes, BytesMut};
+use cid::CidGeneric;
+use cluster_compat::client::Items;
+use cluster_compat::types::Cid;
+use futures::TryStreamExt as _;
+use ipld::car;
+
+/// Multihash code of CIDs that contain their block.
+const IDENTITY: u64 = 0;
+
+/// Maximum size of a section, as in go-car.
+pub(crate) const MAX_SECTION_BYTES: usize = 32 << 20;
+
+/// Size from which a section is hashed on another thread.
+const OFFLOADED_BYTES: usize = 64 << 10;
+
+/// A block that matches its CID.
+#[derive(Debug, Clone)]
+pub(crate) struct Block {
+    pub(crate) cid: Cid,
+    /// The length, the CID and the data, as in a CAR file.
+    pub(crate) section: Bytes,
+    /// The binary CIDs that the block links to. An inlined block is replaced by its own links.
+    pub(crate) links: Bytes,
+}
+
+impl Block {
+    /// Checks the hash of a section, and reads its links.
+    pub(crate) fn verify(section: Bytes) -> Result<Self, String> {
+        if section_len(&section)? != Some(section.len()) {
+            return Err("a block has the wrong length".into());
+        }
+        let (_, mut data) = unsigned_varint::decode::usize(&section).map_err(|cause| cause.to_string())?;
+        let cid =
+            Cid::read_bytes(&mut data).map_err(|cause| format!("a block has an invalid CID: {cause}"))?;
+        ipld::hash::verify(&cid, data).map_err(|found| match found {
+            Some(_) => format!("block {cid} does not match its hash"),
+            None => format!("block {cid} has an unknown hash function"),
+        })?;
+        let mut links = Vec::new();
+        put_links(&cid, data, &mut links)
+            .map_err(|cause| format!("block {cid} cannot be decoded: {cause}"))?;
+        Ok(Self { cid, section, links: links.into() })
+    }
+
+    /// Like [`Self::verify`], but leaves this thread free while a large block is hashed.
+    pub(crate) async fn verify_in_background(section: Bytes) -> Result<Self, String> {
+        if section.len() < OFFLOADED_BYTES {
+            return Self::verify(section);
+        }
+        tokio::task::spawn_blocking(move || Self::verify(section)).await.map_err(|cause| cause.to_string())?
+    }
+
+    /// Returns whether this is the block of a CID of either version.
+    pub(crate) fn is(&self, cid: &Cid) -> bool {
+        (self.cid.codec(), self.cid.hash()) == (cid.codec(), cid.hash())
+    }
+
+    pub(crate) fn new(cid: &Cid, data: &[u8]) -> Result<Self, String> {
+        let mut section = Vec::new();
+        car::put_section(&mut section, &cid.to_bytes(), data);
+        Self::verify(section.into())
+    }
+}
+
+/// Returns the data of a block that is part of its CID.
+pub(crate) fn inlined(cid: &Cid) -> Option<&[u8]> {
+    (cid.hash().code() == IDENTITY).then(|| cid.hash().digest())
+}
+
+/// Appends the links of a block. The recursion ends soon, because an inlined block has at most 128 bytes.
+fn put_links(cid: &Cid, data: &[u8], out: &mut Vec<u8>) -> Result<(), String> {
+    ipld::each_link(cid, data, &mut |link| match (&link.long_cid, inlined(&link.cid)) {
+        (Some(long), _) => {
+            let long = CidGeneric::<128>::try_from(&long[..]).map_err(|cause| cause.to_string())?;
+            put_links(&link.cid, long.hash().digest(), out)
+        }
+        (None, Some(data)) => put_links(&link.cid, data, out),
+        (None, None) => link.cid.write_bytes(&mut *out).map(drop).map_err(|cause| cause.to_string()),
+    })
+}
+
+/// Returns the header of a CAR file with one root, including its length.
+pub(crate) fn car_header(root: Cid) -> Bytes {
+    let mut header = Vec::new();
+    car::put_section(&mut header, &car::header(&[root]), &[]);
+    header.into()
+}
+
+/// Returns the size of the section that starts with `bytes`, or `None` if they end within its length prefix.
+pub(crate) fn section_len(bytes: &[u8]) -> Result<Option<usize>, String> {
+    match unsigned_varint::decode::usize(bytes) {
+        Ok((len, rest)) if len <= MAX_SECTION_BYTES => Ok(Some(bytes.len() - rest.len() + len)),
+        Ok((len, _)) => Err(format!("a block has {len} bytes, more than {MAX_SECTION_BYTES}")),
+        Err(unsigned_varint::decode::Error::Insufficient) => Ok(None),
+        Err(cause) => Err(format!("a block has an invalid length: {cause}")),
+    }
+}
+
+/// Splits a CAR stream into sections. The first is the header.
+pub(crate) struct Sections {
+    body: Items<Bytes>,
+    chunk: Bytes,
+}
+
+impl Sections {
+    pub(crate) const fn new(body: Items<Bytes>) -> Self {
+        Self { body, chunk: Bytes::new() }
+    }
+
+    /// Returns the next section in a buffer of its own, so that it keeps no larger network buffer alive.
+    pub(crate) async fn next(&mut self) -> Result<Bytes, String> {
+        let mut section = BytesMut::new();
+        let len = loop {
+            match section_len(&section)? {
+                Some(len) => break len,
+                None => self.read(&mut section, 1).await?,
+            }
+        };
+        section.reserve(len - section.len());
+        while section.len() < len {
+            let n_bytes = len - section.len();
+            self.read(&mut section, n_bytes).await?;
+        }
+        Ok(section.freeze())
+    }
+
+    pub(crate) async fn is_at_end(&mut self) -> Result<bool, String> {
+        while self.chunk.is_empty() {
+            let Some(chunk) = self.body.try_next().await.map_err(|cause| cause.message)? else {
+                return Ok(true);
+            };
+            self.chunk = chunk;
+        }
+        Ok(false)
+    }
+
+    async fn read(&mut self, out: &mut BytesMut, max_bytes: usize) -> Result<(), String> {
+        if self.is_at_end().await? {
+            return Err("the response has ended early".into());
+        }
+        out.extend_from_slice(&self.chunk.split_to(max_bytes.min(self.chunk.len())));
+        Ok(())
+    }
+}

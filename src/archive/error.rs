@@ -1,0 +1,34 @@
+//! The errors that end a command.
+
+/// The result of an operation on an archive.
+pub type Result<T, E = Error> = std::result::Result<T, E>;
+
+/// The reason why a command could not finish. Problems with single pins are reported through
+/// [`Progress`](crate::Progress) instead.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// The directory or the bucket has no run.
+    #[error("{0} has no archive with a finished run; check the location, or run \"archive create\"")]
+    NoArchive(String),
+    /// Another command holds a lock that excludes this one.
+    #[error("the archive is locked by {0}; wait for it, for example with --retry-lock 15m")]
+    Locked(String),
+    /// Another command has taken this one for dead, and removed its lock.
+    #[error("this command made no progress for too long and has lost its lock; run it again")]
+    LockLost,
+    /// The user has asked the command to stop.
+    #[error("interrupted; run the command again to continue")]
+    Interrupted,
+    /// A request to the directory or the bucket failed.
+    #[error("{0}")]
+    Storage(String),
+    /// A request to the cluster failed.
+    #[error("{0}")]
+    Cluster(String),
+    /// The arguments or the state of the archive do not allow the command.
+    #[error("{0}")]
+    Invalid(String),
+    /// A temporary file could not be used.
+    #[error("cannot use a temporary file: {0}; set TMPDIR to a directory with free space")]
+    Scratch(#[from] std::io::Error),
+}

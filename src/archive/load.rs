@@ -1,0 +1,131 @@
+//! Builds the [`Catalog`] from the files of an archive.
+
+use std::collections::BTreeSet;
+
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+
+use crate::catalog::{Catalog, Pack};
+use crate::lock::Context;
+use crate::pack::{self, Index, MAX_FILE_BYTES};
+use crate::storage::{Archive, CAR, DAMAGE_MARK, DELETION_LIST, INDEX};
+use crate::{Error, Result};
+
+/// Number of indexes that are read concurrently.
+const MAX_READING: usize = 16;
+
+/// Number of CAR files that are in memory to be hashed.
+const MAX_HASHING: usize = 4;
+
+/// What a catalog is for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    /// It leaves out the packs that a prune may still delete.
+    Add,
+    /// If a block has several copies, the chosen one has been hashed.
+    Read,
+    /// Every block has been hashed.
+    Verify,
+}
+
+/// Reads all indexes. An index is trusted only if its CAR file has the right size and no damage mark.
+pub(crate) async fn load(context: &Context<'_>, purpose: Purpose) -> Result<Catalog> {
+    let mut suspects = BTreeSet::new();
+    loop {
+        let catalog = load_once(context, purpose, &suspects).await?;
+        let n_before = suspects.len();
+        suspects.extend(catalog.packs().into_iter().filter(|pack| pack.has_duplicates).map(|pack| pack.name));
+        if purpose != Purpose::Read || suspects.len() == n_before {
+            return Ok(catalog);
+        }
+    }
+}
+
+async fn load_once(context: &Context<'_>, purpose: Purpose, suspects: &BTreeSet<String>) -> Result<Catalog> {
+    let Context { archive, progress, .. } = *context;
+    // An index is written before its CAR file, so each CAR file that is listed first has its index listed too.
+    let cars = archive.list(CAR, pack::is_name).await?;
+    let indexes = archive.list(INDEX, pack::is_name).await?;
+    let marks = archive.list(DAMAGE_MARK, pack::is_name).await?;
+    let doomed = doomed_packs(archive).await?;
+    let mut names: BTreeSet<&String> = cars.keys().chain(indexes.keys()).collect();
+    names.retain(|name| purpose != Purpose::Add || !doomed.contains(*name));
+
+    let phase = if purpose == Purpose::Verify { "Reading CAR files" } else { "Reading indexes" };
+    progress.begin(phase, names.len() as u64);
+    let (catalog, hashing) = (Catalog::new(), tokio::sync::Semaphore::new(MAX_HASHING));
+    let read = async |name: &String| {
+        let mut index = read_index(archive, name).await?;
+        let mut pack = Pack {
+            name: name.clone(),
+            n_bytes: cars.get(name).map(|car| car.n_bytes),
+            has_index: index.is_some(),
+            is_marked: marks.contains_key(name),
+            is_doomed: doomed.contains(name),
+            ..Pack::default()
+        };
+        let is_trusted = purpose != Purpose::Verify
+            && !pack.is_marked
+            && !suspects.contains(name)
+            && index.as_ref().map(|index| u64::from(index.n_bytes)) == pack.n_bytes;
+        if !is_trusted && pack.n_bytes.is_some() {
+            let _permit = hashing.acquire().await;
+            index = Some(scan(archive, &mut pack, index).await?);
+            progress.advance(0, pack.n_bytes.unwrap_or_default());
+        }
+        Ok::<_, Error>((pack, index))
+    };
+    // The order is fixed, so that every command chooses the same copy of a block.
+    let mut packs = stream::iter(names).map(&read).buffered(MAX_READING);
+    while let Some((pack, index)) = packs.try_next().await? {
+        let is_missing = pack.n_bytes.is_none();
+        let n = catalog.add_pack(pack);
+        for mut record in index.into_iter().flat_map(|index| index.records) {
+            record.is_lost |= is_missing;
+            catalog.insert(n, &record)?;
+        }
+        progress.advance(1, 0);
+    }
+    drop(packs);
+    Ok(catalog)
+}
+
+pub(crate) async fn read_index(archive: &Archive, name: &str) -> Result<Option<Index>> {
+    Ok(archive.get(INDEX, name, MAX_FILE_BYTES).await?.and_then(|file| Index::decode(name, &file)))
+}
+
+/// Hashes the blocks of a CAR file, and records in `pack` what is wrong with it.
+async fn scan(archive: &Archive, pack: &mut Pack, index: Option<Index>) -> Result<Index> {
+    let (_, index, damage) = read_car(archive, &pack.name, index).await?;
+    pack.damage = damage;
+    Ok(index)
+}
+
+/// Returns a CAR file, its blocks, and what is wrong with it.
+pub(crate) async fn read_car(
+    archive: &Archive,
+    name: &str,
+    index: Option<Index>,
+) -> Result<(bytes::Bytes, Index, Option<String>)> {
+    let car = archive.get(CAR, name, MAX_FILE_BYTES).await?.unwrap_or_default();
+    let hashed = tokio::task::spawn_blocking(move || {
+        let (index, damage) = match index {
+            Some(mut index) => {
+                let damage = index.compare(&car);
+                (index, damage)
+            }
+            None => Index::rebuild(&car),
+        };
+        (car, index, damage)
+    });
+    hashed.await.map_err(|_| Error::Interrupted)
+}
+
+/// Returns the packs that a prune has announced to delete.
+async fn doomed_packs(archive: &Archive) -> Result<BTreeSet<String>> {
+    let mut names = BTreeSet::new();
+    for list in archive.list(DELETION_LIST, pack::is_name).await?.keys() {
+        let text = archive.get(DELETION_LIST, list, MAX_FILE_BYTES).await?.unwrap_or_default();
+        names.extend(String::from_utf8_lossy(&text).lines().map(str::to_owned));
+    }
+    Ok(names)
+}

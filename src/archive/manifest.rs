@@ -1,0 +1,233 @@
+//! Manifests. Each lists the pins of one run in the format of [`cluster_compat::backup`], and is stored twice.
+
+use std::collections::BTreeMap;
+use std::io;
+
+use cluster_compat::backup::{Encoder, Verifier};
+use cluster_compat::types::Pin;
+use jiff::Timestamp;
+use jiff::tz::Offset;
+use serde::{Deserialize, Serialize};
+
+use crate::scratch::Scratch;
+use crate::storage::{Archive, Kind, MANIFEST, MANIFEST_COPY};
+use crate::{Error, Result};
+
+/// Version of the archive's format.
+const FORMAT: u64 = 1;
+
+/// Memory for one list of pins. The rest is in a temporary file.
+pub(crate) const MAX_MEMORY_BYTES: u64 = 4 << 20;
+
+pub(crate) const MAX_LINE_BYTES: u64 = 32 << 20;
+
+/// Upper bound of the size of the first line.
+const MAX_HEADER_BYTES: u64 = 16 << 10;
+
+/// The two places of a manifest, in the order in which they are written.
+pub(crate) const COPIES: [Kind; 2] = [MANIFEST, MANIFEST_COPY];
+
+/// The start of a run's ID: its time in UTC. Milliseconds and a random number follow.
+const ID_TIME: &str = "%Y%m%d-%H%M%S";
+
+/// The summary of a run.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub struct Run {
+    /// The run's name. Names sort by time.
+    pub id: String,
+    /// The number of pins, including the parts of sharded pins.
+    pub pins: u64,
+    /// The number of pins whose content could not be read completely.
+    pub failed_pins: u64,
+    /// The size of the blocks that the run has added.
+    pub added_bytes: u64,
+}
+
+/// The first line: that of the backup, with two more keys.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Header {
+    ipfs_cluster_backup: u64,
+    peer: String,
+    created_at: String,
+    pub(crate) warning: String,
+    #[serde(default)]
+    archive_format: u64,
+    #[serde(default)]
+    pub(crate) run: Run,
+}
+
+/// The keys that a manifest adds to the JSON of a pin.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub(crate) struct Notes {
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub(crate) file_name: String,
+    /// Why the content is incomplete. Empty if it is complete.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub(crate) archive_error: String,
+}
+
+impl Notes {
+    /// Returns the name by which a user knows a pin.
+    pub(crate) fn label<'a>(&'a self, pin: &'a Pin) -> &'a str {
+        if pin.options.name.is_empty() { &self.file_name } else { &pin.options.name }
+    }
+
+    /// Adds the notes to a JSON object that is not empty.
+    pub(crate) fn add_to(&self, line: &mut Vec<u8>) {
+        if let Some([b'{', rest @ ..]) =
+            serde_json::to_vec(self).ok().as_deref().filter(|json| json.len() > 2)
+        {
+            line.pop();
+            line.push(b',');
+            line.extend_from_slice(rest);
+        }
+    }
+}
+
+/// A verified manifest or backup.
+pub(crate) struct Manifest {
+    pub(crate) header: Header,
+    pub(crate) n_pins: u64,
+    pub(crate) text: Scratch,
+}
+
+pub(crate) fn new_id() -> String {
+    let now = Timestamp::now();
+    format!("{}.{:03}-{:04x}", now.strftime(ID_TIME), now.subsec_millisecond(), rand::random::<u16>())
+}
+
+/// Returns when a run began, or `None` if the text is no run's ID.
+pub(crate) fn time_of(id: &str) -> Option<Timestamp> {
+    let (time, rest) = id.split_once('.').filter(|(_, rest)| crate::aws::is_plain(rest, "-"))?;
+    let second = Offset::UTC.to_timestamp(jiff::civil::DateTime::strptime(ID_TIME, time).ok()?).ok()?;
+    Timestamp::from_millisecond(second.as_millisecond() + rest.get(..3)?.parse::<i64>().ok()?).ok()
+}
+
+pub(crate) fn is_id(text: &str) -> bool {
+    time_of(text).is_some()
+}
+
+/// Returns the IDs of all runs, oldest first, with the sizes of those of their [`COPIES`] that exist.
+pub(crate) async fn list(archive: &Archive) -> Result<BTreeMap<String, [Option<u64>; 2]>> {
+    let mut runs = BTreeMap::<String, [Option<u64>; 2]>::new();
+    for (n, kind) in COPIES.into_iter().enumerate() {
+        for (id, file) in archive.list(kind, is_id).await? {
+            runs.entry(id).or_default()[n] = Some(file.n_bytes);
+        }
+    }
+    Ok(runs)
+}
+
+/// Returns the IDs of all runs, oldest first. Fails if there is none.
+pub(crate) async fn ids(archive: &Archive) -> Result<Vec<String>> {
+    let ids: Vec<String> = list(archive).await?.into_keys().collect();
+    if ids.is_empty() { Err(Error::NoArchive(archive.location().to_owned())) } else { Ok(ids) }
+}
+
+/// Lists the runs, oldest first, from the first lines of their manifests. A run whose manifest cannot be read is an
+/// error with its ID.
+pub async fn ls(archive: &Archive) -> Result<Vec<Result<Run, String>>> {
+    let mut runs = Vec::new();
+    for (id, sizes) in list(archive).await? {
+        runs.push(summary(archive, &id, sizes).await?.ok_or(id));
+    }
+    if runs.is_empty() { Err(Error::NoArchive(archive.location().to_owned())) } else { Ok(runs) }
+}
+
+pub(crate) async fn summary(archive: &Archive, id: &str, sizes: [Option<u64>; 2]) -> Result<Option<Run>> {
+    for (kind, size) in COPIES.into_iter().zip(sizes) {
+        let Some(size) = size.filter(|size| *size > 0) else { continue };
+        let start = archive.get_range(kind, id, 0..size.min(MAX_HEADER_BYTES)).await?.unwrap_or_default();
+        let line = start.split(|byte| *byte == b'\n').next().unwrap_or_default();
+        if let Some(header) = serde_json::from_slice::<Header>(line).ok().filter(|header| header.run.id == id)
+        {
+            return Ok(Some(header.run));
+        }
+    }
+    Ok(None)
+}
+
+impl Manifest {
+    /// Checks the text of a manifest or a backup. The inner error says what is wrong with it.
+    pub(crate) fn verify(text: Scratch) -> Result<Result<Self, String>> {
+        let (mut verifier, mut header) = (Verifier::default(), None);
+        for line in text.lines(MAX_LINE_BYTES) {
+            let line = match line {
+                Err(cause) if cause.kind() == io::ErrorKind::InvalidData => {
+                    return Ok(Err(cause.to_string()));
+                }
+                line => line?,
+            };
+            if let Err(cause) = verifier.check(&line) {
+                return Ok(Err(cause.to_string()));
+            }
+            header.get_or_insert_with(|| serde_json::from_slice::<Header>(&line));
+        }
+        Ok(match (verifier.finish(), header) {
+            (Ok(summary), Some(Ok(header))) => Ok(Self { header, n_pins: summary.n_pins, text }),
+            (Err(cause), _) => Err(cause.to_string()),
+            _ => Err("its first line cannot be read".into()),
+        })
+    }
+
+    /// Reads one copy of a manifest. The inner error says what is wrong with the file.
+    pub(crate) async fn read_copy(archive: &Archive, kind: Kind, id: &str) -> Result<Result<Self, String>> {
+        let mut text = Scratch::new(MAX_MEMORY_BYTES);
+        if !archive.download(kind, id, &mut text).await? {
+            return Ok(Err("is missing".into()));
+        }
+        match Self::verify(text)? {
+            Ok(Self { header: Header { archive_format, .. }, .. }) if archive_format != FORMAT => {
+                Err(Error::Invalid(format!(
+                    "run {id} has format {archive_format}, and this program reads format {FORMAT}; use a newer release"
+                )))
+            }
+            verified => Ok(verified.map_err(|cause| format!("has changed ({cause})"))),
+        }
+    }
+
+    /// Reads the first copy of a manifest that is intact.
+    pub(crate) async fn read(archive: &Archive, id: &str) -> Result<Self> {
+        let mut faults = Vec::new();
+        for kind in COPIES {
+            match Self::read_copy(archive, kind, id).await? {
+                Ok(manifest) => return Ok(manifest),
+                Err(fault) => faults.push(format!("{} {fault}", kind.file(id))),
+            }
+        }
+        Err(Error::Invalid(format!("run {id} cannot be read: {}", faults.join(", and "))))
+    }
+
+    /// Returns the JSON of each pin.
+    pub(crate) fn lines(&self) -> impl Iterator<Item = io::Result<Vec<u8>>> {
+        self.text.lines(MAX_LINE_BYTES).skip(1).take(self.n_pins as usize)
+    }
+
+    pub(crate) fn pins(&self) -> impl Iterator<Item = Result<(Pin, Notes)>> {
+        self.lines().map(|line| {
+            let line = line?;
+            Ok((parse(&line)?, parse(&line)?))
+        })
+    }
+
+    /// Returns the text of a manifest. `pins` has one line for each pin.
+    pub(crate) fn encode(mut header: Header, run: Run, pins: &Scratch) -> Result<Scratch> {
+        let warning = header.warning.chars().take(1000).collect();
+        header = Header { archive_format: FORMAT, run, warning, ..header };
+        let first = serde_json::to_vec(&header).map_err(io::Error::other)?;
+        let (mut encoder, mut text) = (Encoder::after_header(&first), Scratch::new(MAX_MEMORY_BYTES));
+        text.append(&[&first[..], b"\n"].concat())?;
+        for line in pins.lines(MAX_LINE_BYTES) {
+            encoder.count_pin(&line?);
+        }
+        for chunk in pins.chunks() {
+            text.append(&chunk?)?;
+        }
+        text.append(&[encoder.finish().map_err(io::Error::other)?.as_bytes(), b"\n"].concat())?;
+        Ok(text)
+    }
+}
+
+pub(crate) fn parse<T: serde::de::DeserializeOwned>(line: &[u8]) -> Result<T> {
+    serde_json::from_slice(line).map_err(|cause| Error::Invalid(format!("a pin cannot be read: {cause}")))
+}

@@ -1,0 +1,191 @@
+//! Decides which pins of a run a restore needs, and in which order.
+
+use std::collections::{HashMap, HashSet};
+use std::time::Duration;
+
+use cluster_compat::api::ClusterApi;
+use cluster_compat::client::RestClient;
+use cluster_compat::go::time::Time;
+use cluster_compat::types::{Cid, PartyKind, Pin, PinType, PublishedName, VersionState, parse_cid};
+
+use crate::catalog::Catalog;
+use crate::manifest::{Manifest, Notes};
+use crate::source::cluster_error;
+use crate::{Error, Result};
+
+/// How long old versions of published names wait for the current ones.
+const ACTIVATION_TIMEOUT: Duration = Duration::from_secs(60);
+const POLL_EVERY: Duration = Duration::from_millis(250);
+
+/// What happens to a pin of the run.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Choice {
+    Restore,
+    /// Its expiry time has passed, and the user has not asked for it by name.
+    Expired,
+    Skip,
+}
+
+/// The pins that the user wants, and the parts that those need. It grows only with sharded and published pins.
+pub(crate) struct Selection {
+    /// The CIDs and names that the user has given. If there are none, all pins are wanted.
+    terms: HashSet<String>,
+    cids: HashMap<Cid, String>,
+    now: Time,
+    shards: HashSet<Cid>,
+    /// For the parts whose sharded pin is known, whether they are needed.
+    parts: HashMap<Cid, bool>,
+    /// The current versions of published names.
+    current: HashSet<Cid>,
+    /// The number of pins that are not skipped.
+    pub(crate) n_pins: u64,
+}
+
+/// Returns the cluster's pin of a CID.
+pub(crate) async fn existing_pin(
+    client: &RestClient,
+    cid: Cid,
+) -> cluster_compat::client::Result<Option<Pin>> {
+    match client.allocation(cid).await {
+        Err(error) if error.code == 404 => Ok(None),
+        pin => pin.map(Some),
+    }
+}
+
+const fn is_part(pin: &Pin) -> bool {
+    matches!(pin.pin_type, PinType::Shard | PinType::ClusterDag)
+}
+
+impl Selection {
+    /// Fails if one of the `terms` matches no pin.
+    pub(crate) async fn new(
+        client: &RestClient,
+        catalog: &Catalog,
+        manifest: &Manifest,
+        terms: &[String],
+    ) -> Result<Self> {
+        let mut this = Self {
+            terms: terms.iter().cloned().collect(),
+            cids: terms.iter().filter_map(|term| Some((parse_cid(term).ok()?, term.clone()))).collect(),
+            now: Time::now(),
+            shards: HashSet::new(),
+            parts: HashMap::new(),
+            current: HashSet::new(),
+            n_pins: 0,
+        };
+        let (mut unmatched, mut sharded, mut published) = (this.terms.clone(), Vec::new(), Vec::new());
+        for pin in manifest.pins() {
+            let (pin, notes) = pin?;
+            for term in this.matches(&pin, &notes) {
+                unmatched.remove(&term);
+            }
+            match pin.pin_type {
+                PinType::Shard => drop(this.shards.insert(pin.cid)),
+                PinType::Meta => sharded.push((pin.cid, pin.reference, this.choice(&pin, &notes))),
+                _ => {}
+            }
+            if pin.has_versions() {
+                published.push(pin);
+            }
+            tokio::task::coop::consume_budget().await;
+        }
+        if let Some(term) = terms.iter().find(|term| unmatched.contains(*term)) {
+            let id = &manifest.header.run.id;
+            return Err(Error::Invalid(format!(
+                "run {id} has no pin with the CID or name {term:?}; see \"archive ls --run\", or choose another run"
+            )));
+        }
+        this.current = PublishedName::from_pins(&published)
+            .iter()
+            .filter_map(|name| Some(name.current.as_ref()?.cid))
+            .collect();
+        for (root, index, choice) in sharded {
+            let Some(index) = index else { continue };
+            // If the cluster stores the content in another way, nothing would refer to the parts.
+            let is_needed = choice == Choice::Restore
+                && existing_pin(client, root)
+                    .await
+                    .map_err(cluster_error)?
+                    .is_none_or(|pin| pin.reference == Some(index));
+            let mut parts = vec![index];
+            for node in this.index_nodes(catalog, index)? {
+                parts.extend(links(catalog, &node)?);
+            }
+            for part in parts {
+                *this.parts.entry(part).or_default() |= is_needed;
+            }
+        }
+        for pin in manifest.pins() {
+            let (pin, notes) = pin?;
+            this.n_pins += u64::from(this.choice(&pin, &notes) != Choice::Skip);
+            tokio::task::coop::consume_budget().await;
+        }
+        Ok(this)
+    }
+
+    /// Returns the terms that name a pin: by its CID, its file name, the name of a claim, or a published name.
+    fn matches(&self, pin: &Pin, notes: &Notes) -> Vec<String> {
+        if self.terms.is_empty() || is_part(pin) {
+            return Vec::new();
+        }
+        let mut names = vec![notes.file_name.clone()];
+        names.extend(pin.claims().into_iter().map(|claim| claim.options.name));
+        names.extend(PublishedName::from_pins(std::slice::from_ref(pin)).into_iter().map(|name| name.name));
+        names.retain(|name| !name.is_empty() && self.terms.contains(name));
+        names.extend(self.cids.get(&pin.cid).cloned());
+        names
+    }
+
+    pub(crate) fn choice(&self, pin: &Pin, notes: &Notes) -> Choice {
+        let is_wanted = match self.parts.get(&pin.cid) {
+            Some(is_needed) if is_part(pin) => *is_needed,
+            // Either the cluster DAG is lost, or an upload was running, which will never finish.
+            _ if is_part(pin) => {
+                self.terms.is_empty()
+                    && !pin.is_expired_at(self.now)
+                    && pin.claims().iter().all(|claim| claim.party.kind() != PartyKind::Upload)
+            }
+            _ if !self.terms.is_empty() => !self.matches(pin, notes).is_empty(),
+            _ if pin.is_expired_at(self.now) => return Choice::Expired,
+            _ => true,
+        };
+        if is_wanted { Choice::Restore } else { Choice::Skip }
+    }
+
+    /// Returns whether a pin is only an earlier version of a published name, which must not overtake the current one.
+    pub(crate) fn is_old_version(&self, pin: &Pin) -> bool {
+        pin.has_versions() && !self.current.contains(&pin.cid)
+    }
+
+    /// Gives the restored versions of published names time to become current, so that an old one does not meanwhile.
+    pub(crate) async fn wait_for_current_versions(&self, client: &RestClient) {
+        let Some(names) = ClusterApi::names(client).ok().filter(|_| !self.current.is_empty()) else { return };
+        let is_pending = |name: &PublishedName| {
+            name.versions
+                .iter()
+                .any(|one| one.state == VersionState::Pending && self.current.contains(&one.cid))
+        };
+        let wait = async {
+            while names.list().await.is_ok_and(|names| names.iter().any(is_pending)) {
+                tokio::time::sleep(POLL_EVERY).await;
+            }
+        };
+        // If replicas take longer, an old version is better than none.
+        let _ = tokio::time::timeout(ACTIVATION_TIMEOUT, wait).await;
+    }
+
+    /// Returns the blocks of a cluster DAG, its root last. It has a second level if there are thousands of shards.
+    pub(crate) fn index_nodes(&self, catalog: &Catalog, index: Cid) -> Result<Vec<Cid>> {
+        let mut nodes = links(catalog, &index)?;
+        if nodes.iter().any(|node| self.shards.contains(node)) {
+            nodes.clear();
+        }
+        nodes.push(index);
+        Ok(nodes)
+    }
+}
+
+fn links(catalog: &Catalog, cid: &Cid) -> Result<Vec<Cid>> {
+    let mut links = catalog.get(cid)?.map_or(0..0, |entry| entry.links);
+    std::iter::from_fn(|| catalog.next_link(&mut links).transpose()).collect()
+}

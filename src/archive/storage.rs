@@ -1,0 +1,245 @@
+//! The files of an archive, in a directory or an S3 bucket. A file appears completely or not at all.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::os::unix::fs::DirBuilderExt as _;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures::TryStreamExt as _;
+use object_store::buffered::BufWriter;
+use object_store::local::LocalFileSystem;
+use object_store::path::Path;
+use object_store::prefix::PrefixStore;
+use object_store::{ObjectStore, ObjectStoreExt as _, PutPayload};
+use tokio::io::AsyncWriteExt as _;
+
+use crate::aws::{self, Env};
+use crate::scratch::Scratch;
+use crate::{Error, Result};
+
+/// A kind of file: its directory and the end of its name.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Kind(&'static str, &'static str);
+
+pub(crate) const CAR: Kind = Kind("cars", ".car");
+pub(crate) const INDEX: Kind = Kind("index", ".index");
+pub(crate) const MANIFEST: Kind = Kind("runs", ".jsonl");
+pub(crate) const MANIFEST_COPY: Kind = Kind("copies", ".jsonl");
+/// An empty file with the name of a pack or a run in which damage was found.
+pub(crate) const DAMAGE_MARK: Kind = Kind("damaged", "");
+/// The names of the packs that a prune is about to delete, one in each line.
+pub(crate) const DELETION_LIST: Kind = Kind("deleting", ".txt");
+pub(crate) const LOCK: Kind = Kind("locks", "");
+
+impl Kind {
+    pub(crate) fn file(self, name: &str) -> String {
+        format!("{}/{name}{}", self.0, self.1)
+    }
+
+    fn path(self, name: &str) -> Path {
+        Path::from(self.file(name))
+    }
+}
+
+/// The facts about a file that a listing has.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Listed {
+    pub(crate) n_bytes: u64,
+    /// Unix time in seconds, by the clock of the storage.
+    pub(crate) modified_at: i64,
+}
+
+/// The location of an archive.
+pub struct Archive {
+    store: Arc<dyn ObjectStore>,
+    location: String,
+    dir: Option<PathBuf>,
+    secrets: Vec<String>,
+}
+
+impl Archive {
+    /// Opens a directory or `s3://BUCKET/PREFIX`. A missing directory is created if `creates` is set. Performs blocking
+    /// I/O.
+    pub fn open(location: &str, creates: bool, env: Env<'_>) -> Result<Self> {
+        let scheme =
+            location.split_once(':').filter(|(scheme, rest)| *scheme == "s3" || rest.starts_with("//"));
+        let Some((scheme, rest)) = scheme else { return Self::open_dir(location, creates) };
+        let address = rest.strip_prefix("//").filter(|_| scheme == "s3").unwrap_or_default();
+        let (bucket, prefix) = address.split_once('/').unwrap_or((address, ""));
+        // The location is not quoted, because it may contain credentials.
+        let is_valid = aws::is_plain(bucket, "-_.") && !prefix.contains(['@', '?']);
+        let Some(prefix) = Path::parse(prefix).ok().filter(|_| is_valid) else {
+            return Err(Error::Invalid(
+                "the archive must be a directory or s3://BUCKET/PREFIX; give the server in AWS_ENDPOINT_URL, and \
+                 credentials in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"
+                    .into(),
+            ));
+        };
+        let (builder, secrets) = aws::configure(bucket, env).map_err(Error::Invalid)?;
+        let bucket = builder.build().map_err(|cause| Error::Storage(redact(&cause.to_string(), &secrets)))?;
+        Ok(Self {
+            store: Arc::new(PrefixStore::new(bucket, prefix)),
+            location: location.to_owned(),
+            dir: None,
+            secrets,
+        })
+    }
+
+    fn open_dir(location: &str, creates: bool) -> Result<Self> {
+        let failed =
+            |cause: &dyn std::fmt::Display| Error::Storage(format!("cannot open {location}: {cause}"));
+        let dir = PathBuf::from(location);
+        if creates {
+            std::fs::DirBuilder::new()
+                .recursive(true)
+                .mode(0o700)
+                .create(&dir)
+                .map_err(|cause| failed(&cause))?;
+        } else if !dir.try_exists().map_err(|cause| failed(&cause))? {
+            return Err(Error::NoArchive(location.to_owned()));
+        }
+        let store = LocalFileSystem::new_with_prefix(&dir).map_err(|cause| failed(&cause))?.with_fsync(true);
+        Ok(Self {
+            store: Arc::new(store),
+            location: location.to_owned(),
+            dir: Some(dir),
+            secrets: Vec::new(),
+        })
+    }
+
+    pub(crate) fn location(&self) -> &str {
+        &self.location
+    }
+
+    fn failed(&self, doing: &str, file: &str, cause: &dyn std::fmt::Display) -> Error {
+        let cause = redact(&cause.to_string(), &self.secrets);
+        Error::Storage(format!("cannot {doing} {file} in {}: {cause}", self.location))
+    }
+
+    /// Turns a missing file into `None`.
+    fn found<T>(&self, kind: Kind, name: &str, result: object_store::Result<T>) -> Result<Option<T>> {
+        match result {
+            Ok(value) => Ok(Some(value)),
+            Err(object_store::Error::NotFound { .. }) => Ok(None),
+            Err(cause) => Err(self.failed("read", &kind.file(name), &cause)),
+        }
+    }
+
+    /// Lists the files of one kind whose names are valid. Other files are never touched.
+    pub(crate) async fn list(
+        &self,
+        kind: Kind,
+        is_valid: fn(&str) -> bool,
+    ) -> Result<BTreeMap<String, Listed>> {
+        let (mut files, mut found) = (self.store.list(Some(&Path::from(kind.0))), BTreeMap::new());
+        while let Some(file) = files.try_next().await.map_err(|cause| self.failed("list", kind.0, &cause))? {
+            let name = file.location.filename().and_then(|name| name.strip_suffix(kind.1));
+            if let Some(name) = name.filter(|name| is_valid(name) && kind.path(name) == file.location) {
+                let listed = Listed { n_bytes: file.size, modified_at: file.last_modified.timestamp() };
+                found.insert(name.to_owned(), listed);
+            }
+        }
+        Ok(found)
+    }
+
+    pub(crate) async fn exists(&self, kind: Kind, name: &str) -> Result<bool> {
+        Ok(self.found(kind, name, self.store.head(&kind.path(name)).await)?.is_some())
+    }
+
+    /// Reads a file. One with more than `max_bytes` counts as empty.
+    pub(crate) async fn get(&self, kind: Kind, name: &str, max_bytes: u64) -> Result<Option<Bytes>> {
+        let read = async {
+            let file = self.store.get(&kind.path(name)).await?;
+            if file.meta.size > max_bytes { Ok(Bytes::new()) } else { file.bytes().await }
+        };
+        self.found(kind, name, read.await)
+    }
+
+    /// Reads a part of a file. The range must start within the file.
+    pub(crate) async fn get_range(&self, kind: Kind, name: &str, range: Range<u64>) -> Result<Option<Bytes>> {
+        self.found(kind, name, self.store.get_range(&kind.path(name), range).await)
+    }
+
+    /// Appends a file of any size to `out`. Returns whether the file exists.
+    pub(crate) async fn download(&self, kind: Kind, name: &str, out: &mut Scratch) -> Result<bool> {
+        let Some(file) = self.found(kind, name, self.store.get(&kind.path(name)).await)? else {
+            return Ok(false);
+        };
+        let mut chunks = file.into_stream();
+        while let Some(chunk) = self.found(kind, name, chunks.try_next().await)?.flatten() {
+            out.append(&chunk)?;
+        }
+        Ok(true)
+    }
+
+    pub(crate) async fn put(&self, kind: Kind, name: &str, content: impl Into<PutPayload>) -> Result<()> {
+        let written = self.store.put(&kind.path(name), content.into()).await;
+        written.map(drop).map_err(|cause| self.failed("write", &kind.file(name), &cause))
+    }
+
+    /// Writes a file of any size.
+    pub(crate) async fn upload(&self, kind: Kind, name: &str, content: &Scratch) -> Result<()> {
+        let failed = |cause: &dyn std::fmt::Display| self.failed("write", &kind.file(name), cause);
+        let mut writer = BufWriter::new(Arc::clone(&self.store), kind.path(name)).with_max_concurrency(2);
+        for chunk in content.chunks() {
+            writer.put(chunk?.into()).await.map_err(|cause| failed(&cause))?;
+        }
+        writer.shutdown().await.map_err(|cause| failed(&cause))
+    }
+
+    /// Deletes a file if it exists.
+    pub(crate) async fn delete(&self, kind: Kind, name: &str) -> Result<()> {
+        match self.store.delete(&kind.path(name)).await {
+            Ok(()) | Err(object_store::Error::NotFound { .. }) => Ok(()),
+            Err(cause) => Err(self.failed("delete", &kind.file(name), &cause)),
+        }
+    }
+
+    /// Deletes the half-written files, named `FILE#NUMBER`, that killed commands have left in a directory. Listings
+    /// omit them. Performs blocking I/O.
+    pub(crate) fn delete_unfinished(&self) -> Result<()> {
+        let Some(dir) = &self.dir else { return Ok(()) };
+        for Kind(subdir, suffix) in [CAR, INDEX, MANIFEST, MANIFEST_COPY, DELETION_LIST] {
+            for file in std::fs::read_dir(dir.join(subdir)).into_iter().flatten().flatten() {
+                let name = file.file_name().to_string_lossy().into_owned();
+                if name
+                    .rsplit_once('#')
+                    .is_some_and(|(name, n)| name.ends_with(suffix) && n.parse::<u64>().is_ok())
+                {
+                    std::fs::remove_file(file.path())
+                        .map_err(|cause| self.failed("delete", &name, &cause))?;
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Removes credentials from an error. S3 repeats the request's headers in its error documents, so only their code and
+/// message are kept.
+fn redact(text: &str, secrets: &[String]) -> String {
+    let field = |name: &str| Some(text.split_once(&format!("<{name}>"))?.1.split_once('<')?.0);
+    let fields: Vec<&str> = ["Code", "Message"].into_iter().filter_map(field).collect();
+    let text = format!("{}{}", text.split('<').next().unwrap_or_default(), fields.join(": "));
+    secrets.iter().fold(text, |text, secret| text.replace(secret, "***"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn errors_do_not_repeat_credentials() {
+        let text = "403 Forbidden: <?xml?><Error><Code>Denied</Code><Message>key KEYID is bad</Message>\
+                    <CanonicalRequest>x-amz-security-token:TOKEN</CanonicalRequest></Error>";
+        assert_eq!(redact(text, &["KEYID".into()]), "403 Forbidden: Denied: key *** is bad");
+        for location in
+            ["s3://me:hunter2@bucket", "s3:https://me:hunter2@host/b", "gs://hunter2", "s3://a/hunter2@b"]
+        {
+            let message = Archive::open(location, true, &|_| None).err().unwrap().to_string();
+            assert!(message.contains("s3://BUCKET/PREFIX") && !message.contains("hunter2"), "{message}");
+        }
+    }
+}

@@ -1,0 +1,370 @@
+//! Tests `create`, `verify` and `prune` against a fake cluster, with packs of 4 KiB. `tests/it/archive.rs` restores.
+
+use std::cell::{Cell, RefCell};
+use std::collections::HashMap;
+use std::fs;
+use std::path::PathBuf;
+use std::time::{Duration, SystemTime};
+
+use bytes::Bytes;
+use cluster_compat::backup::{Encoder, Line};
+use cluster_compat::client::{self, Items};
+use cluster_compat::go::time::Time;
+use cluster_compat::types::{Cid, ContentFormat, PeerId, Pin};
+use futures::stream::BoxStream;
+use futures::{StreamExt as _, stream};
+use ipld::Value;
+use tokio::sync::{Notify, Semaphore};
+
+use crate::block::{Block, car_header};
+use crate::create::create_from;
+use crate::source::Source;
+use crate::{Archive, Context, CreateOptions, Error, Progress, PruneOptions, Pruned, Result, Run};
+
+fn block(codec: u64, data: &[u8]) -> Block {
+    Block::new(&Cid::new_v1(codec, ipld::hash::digest(0x12, 32, data).unwrap()), data).unwrap()
+}
+
+pub(crate) fn raw(data: &[u8]) -> Block {
+    block(ipld::RAW, data)
+}
+
+fn list(links: &[Cid]) -> Vec<u8> {
+    ipld::encode_cbor(&Value::List(links.iter().map(|link| Value::link(*link, None)).collect()))
+}
+
+pub(crate) fn node(links: &[Cid]) -> Block {
+    block(ipld::DAG_CBOR, &list(links))
+}
+
+/// A cluster and an archive.
+struct World {
+    dir: tempfile::TempDir,
+    archive: Archive,
+    blocks: RefCell<HashMap<Cid, Bytes>>,
+    pins: RefCell<Vec<Pin>>,
+    n_sent: Cell<usize>,
+    has_only_go_holders: Cell<bool>,
+    /// The cluster responds to one request for blocks per permit, and notifies when it has none.
+    permits: Semaphore,
+    stalled: Notify,
+    reports: RefCell<String>,
+}
+
+impl Source for World {
+    fn pinset(&self) -> BoxStream<'_, Result<Line>> {
+        let (mut encoder, header) = Encoder::begin(PeerId::random(), Time::now(), String::new()).unwrap();
+        let mut lines = vec![header];
+        lines.extend(self.pins.borrow().iter().map(|pin| encoder.pin(pin).unwrap()));
+        lines.push(encoder.finish().unwrap());
+        stream::iter(lines).map(Ok).boxed()
+    }
+
+    fn file_names(&self) -> BoxStream<'_, Result<(Cid, String)>> {
+        let names: Vec<_> =
+            self.pins.borrow().iter().map(|pin| Ok((pin.cid, "a \"file\"".to_owned()))).collect();
+        stream::iter(names).boxed()
+    }
+
+    async fn read(&self, root: Cid, format: ContentFormat) -> client::Result<Items<Bytes>> {
+        let absent = || client::Error { code: 404, message: "no daemon has it".into() };
+        let cids = match format {
+            ContentFormat::Blocks(cids) if cids == [root] || !self.has_only_go_holders.get() => cids,
+            ContentFormat::Car if self.has_only_go_holders.get() => {
+                self.blocks.borrow().keys().copied().collect()
+            }
+            _ => return Err(absent()),
+        };
+        if self.permits.available_permits() == 0 {
+            self.stalled.notify_one();
+        }
+        self.permits.acquire().await.unwrap().forget();
+        self.n_sent.set(self.n_sent.get() + cids.len());
+        let section = |cid| self.blocks.borrow().get(cid).cloned().ok_or_else(absent);
+        let chunks: Vec<_> = [Ok(car_header(root))].into_iter().chain(cids.iter().map(section)).collect();
+        Ok(stream::iter(chunks).boxed())
+    }
+
+    async fn probe(&self) -> Result<()> {
+        Ok(())
+    }
+}
+
+impl Progress for World {
+    fn begin(&self, _phase: &'static str, _n_items: u64) {}
+
+    fn advance(&self, _n_items: u64, _n_bytes: u64) {}
+
+    fn warn(&self, message: &str) {
+        *self.reports.borrow_mut() += &format!("{message}\n");
+    }
+
+    fn on_damaged_file(&self, file: &str, message: &str) {
+        self.warn(&format!("{file} {message}"));
+    }
+
+    fn on_failed_pin(&self, pin: &Pin, name: &str, message: &str) {
+        self.warn(&format!("{} {name} {message}", pin.cid));
+    }
+}
+
+impl World {
+    fn new() -> Self {
+        let dir = tempfile::tempdir().unwrap();
+        Self {
+            archive: Archive::open(dir.path().to_str().unwrap(), true, &|_| None).unwrap(),
+            dir,
+            blocks: RefCell::default(),
+            pins: RefCell::default(),
+            n_sent: Cell::default(),
+            has_only_go_holders: Cell::default(),
+            permits: Semaphore::new(1 << 20),
+            stalled: Notify::new(),
+            reports: RefCell::default(),
+        }
+    }
+
+    fn store(&self, block: Block) -> Cid {
+        self.blocks.borrow_mut().insert(block.cid, block.section);
+        block.cid
+    }
+
+    /// Stores a file of four blocks, which takes about 3 KiB.
+    fn file(&self, n: u32) -> Cid {
+        let leaves = [0, 1, 2].map(|leaf| self.store(raw(&(n * 3 + leaf).to_le_bytes().repeat(250))));
+        self.store(node(&leaves))
+    }
+
+    fn directory(&self, files: std::ops::Range<u32>) -> Cid {
+        self.store(node(&files.map(|n| self.file(n)).collect::<Vec<_>>()))
+    }
+
+    fn set_pins(&self, cids: &[Cid]) {
+        self.pins.replace(cids.iter().map(|cid| Pin::new(*cid)).collect());
+    }
+
+    fn context(&self) -> Context<'_> {
+        Context {
+            archive: &self.archive,
+            progress: self,
+            lock_timeout: Duration::ZERO,
+            stop: Default::default(),
+        }
+    }
+
+    async fn create(&self) -> Result<Run> {
+        create_from(&self.context(), self, CreateOptions { parallel: 4, allows_empty: false }).await
+    }
+
+    /// Makes a complete run, and returns the number of blocks that it has transferred.
+    async fn n_transferred(&self) -> usize {
+        self.n_sent.set(0);
+        assert_eq!(self.create().await.unwrap().failed_pins, 0, "{}", self.reports.borrow());
+        self.n_sent.get()
+    }
+
+    /// Returns the numbers of damaged files and pins.
+    async fn verify(&self) -> (u64, u64) {
+        self.reports.take();
+        let verified = crate::verify(&self.context()).await.unwrap();
+        (verified.damaged_files, verified.damaged_pins)
+    }
+
+    async fn prune(&self, is_dry_run: bool) -> Result<Pruned> {
+        crate::prune(&self.context(), PruneOptions { keep_last: 1, keep_within: None, is_dry_run }).await
+    }
+
+    fn files(&self, dir: &str) -> Vec<PathBuf> {
+        let files = fs::read_dir(self.dir.path().join(dir)).into_iter().flatten();
+        let mut files: Vec<_> = files.map(|file| file.unwrap().path()).collect();
+        files.sort();
+        files
+    }
+
+    fn n_bytes(&self) -> u64 {
+        self.files("cars").iter().map(|file| file.metadata().unwrap().len()).sum()
+    }
+
+    fn stall_after(&self, n_requests: usize) {
+        self.permits.forget_permits(usize::MAX);
+        self.permits.add_permits(n_requests);
+    }
+
+    fn make_locks_stale(&self) {
+        for lock in self.files("locks") {
+            let file = fs::File::options().write(true).open(lock).unwrap();
+            file.set_modified(SystemTime::now() - Duration::from_secs(3600)).unwrap();
+        }
+    }
+}
+
+#[tokio::test]
+async fn run_transfers_only_the_blocks_that_the_archive_lacks() {
+    let world = World::new();
+    let inlined =
+        Cid::new_v1(ipld::DAG_CBOR, cid::multihash::Multihash::wrap(0, &list(&[world.file(900)])).unwrap());
+    let (first, direct) = (world.directory(0..100), world.file(901));
+    world.set_pins(&[first, world.store(node(&[inlined])), inlined]);
+    world.pins.borrow_mut().push(Pin { max_depth: 0, ..Pin::new(direct) });
+    world.n_transferred().await;
+    assert_eq!(world.n_transferred().await, 0);
+    // The new version has one more file, and the direct pin has become recursive.
+    world.set_pins(&[world.directory(0..101), direct]);
+    assert_eq!(world.n_transferred().await, 1 + 4 + 3);
+    assert_eq!(world.verify().await, (0, 0));
+    assert_eq!(crate::ls(&world.archive).await.unwrap().len(), 3);
+
+    world.set_pins(&[]);
+    assert!(matches!(world.create().await, Err(Error::Invalid(text)) if text.contains("--allow-empty")));
+}
+
+#[tokio::test]
+async fn pins_with_a_missing_or_wrong_block_are_named_and_the_rest_is_archived() {
+    let world = World::new();
+    let (absent, forged) = (raw(b"absent"), raw(b"forged"));
+    let pins = [world.store(node(&[absent.cid])), world.store(node(&[forged.cid])), world.file(0)];
+    let mut section = forged.section.to_vec();
+    *section.last_mut().unwrap() ^= 1;
+    world.blocks.borrow_mut().insert(forged.cid, section.into());
+    world.set_pins(&pins);
+    assert_eq!(world.create().await.unwrap().failed_pins, 2);
+    let reports = world.reports.take();
+    assert_eq!(
+        pins.map(|pin| reports.contains(&format!("{pin} a \"file\" "))),
+        [true, true, false],
+        "{reports}"
+    );
+    assert!(reports.contains("does not match its hash"), "{reports}");
+    assert_eq!(world.verify().await, (0, 0));
+
+    world.store(absent);
+    world.store(forged);
+    assert_eq!(world.n_transferred().await, 2);
+}
+
+#[tokio::test]
+async fn pin_that_only_go_peers_hold_is_read_as_a_whole() {
+    let world = World::new();
+    world.has_only_go_holders.set(true);
+    world.set_pins(&[world.directory(0..3)]);
+    assert_eq!((world.n_transferred().await, world.verify().await), (1 + 13, (0, 0)));
+}
+
+#[tokio::test]
+async fn interrupted_run_is_not_listed_and_resumes() {
+    let world = World::new();
+    world.set_pins(&[world.directory(0..100)]);
+    world.stall_after(5);
+    let is_stuck = async {
+        while world.files("cars").len() < 20 {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    tokio::select! {
+        run = world.create() => panic!("{run:?}"),
+        () = is_stuck => {}
+    }
+    assert!(matches!(crate::ls(&world.archive).await, Err(Error::NoArchive(_))));
+    world.stall_after(1 << 20);
+    assert!((1..401 - 40).contains(&world.n_transferred().await));
+    assert_eq!(world.verify().await, (0, 0));
+}
+
+#[tokio::test]
+async fn damage_to_any_file_is_found_and_healed_by_the_next_run() {
+    for dir in ["cars", "index", "runs", "copies"] {
+        for damage in ["change", "cut", "remove"] {
+            let world = World::new();
+            world.set_pins(&[world.directory(0..3), world.file(3)]);
+            world.n_transferred().await;
+            let file = world.files(dir).remove(0);
+            let mut bytes = fs::read(&file).unwrap();
+            let middle = bytes.len() / 2;
+            bytes[middle] ^= 1;
+            match damage {
+                "change" => fs::write(&file, bytes).unwrap(),
+                "cut" => fs::write(&file, &bytes[..middle]).unwrap(),
+                _ => fs::remove_file(&file).unwrap(),
+            }
+            for _ in 0..2 {
+                let (n_files, n_pins) = world.verify().await;
+                assert_eq!((n_files, n_pins > 0), (1, dir == "cars"), "{dir} {damage}");
+            }
+            assert!(world.reports.take().contains(file.file_name().unwrap().to_str().unwrap()));
+            assert_eq!(world.n_transferred().await > 0, dir == "cars", "{dir} {damage}");
+            assert_eq!(world.verify().await, (0, 0), "{dir} {damage}: {}", world.reports.borrow());
+            assert!(world.files("damaged").is_empty());
+        }
+    }
+}
+
+#[tokio::test]
+async fn prune_frees_what_only_removed_runs_need() {
+    let world = World::new();
+    let files: Vec<Cid> = (0..20).map(|n| world.file(n)).collect();
+    world.set_pins(&files);
+    world.n_transferred().await;
+    world.set_pins(&files.iter().copied().step_by(2).collect::<Vec<_>>());
+    world.n_transferred().await;
+    let (before, unfinished) = (world.n_bytes(), world.dir.path().join("cars/a.car#1"));
+    let planned = world.prune(true).await.unwrap();
+    assert_eq!((world.n_bytes(), world.files("runs").len()), (before, 2));
+
+    fs::write(&unfinished, "half").unwrap();
+    let pruned = world.prune(false).await.unwrap();
+    assert_eq!((pruned.removed_runs, pruned.freed_bytes), (planned.removed_runs, planned.freed_bytes));
+    assert!(world.n_bytes() < before * 6 / 10 && !unfinished.exists());
+    assert_eq!((world.verify().await, world.n_transferred().await), ((0, 0), 0));
+    assert!(world.files("deleting").is_empty() && world.files("locks").is_empty());
+}
+
+#[tokio::test]
+async fn prune_removes_nothing_if_it_cannot_tell_what_a_run_needs() {
+    let world = World::new();
+    world.set_pins(&[world.directory(0..10)]);
+    world.n_transferred().await;
+    fs::remove_file(&world.files("cars")[0]).unwrap();
+    fs::remove_file(&world.files("index")[0]).unwrap();
+    let before = world.files("cars");
+    assert!(matches!(world.prune(false).await, Err(Error::Invalid(_))));
+    assert_eq!(world.files("cars"), before);
+}
+
+#[tokio::test]
+async fn prune_waits_for_a_run_and_a_stalled_run_that_has_lost_its_lock_is_not_listed() {
+    let world = World::new();
+    let (old, kept, new) = (world.file(0), world.file(1), world.file(2));
+    for pin in [old, kept] {
+        world.set_pins(&[pin]);
+        world.n_transferred().await;
+    }
+    // The third run relies on the blocks of the first, which the prune removes.
+    world.set_pins(&[old, new]);
+    world.stall_after(0);
+    let pruning = async {
+        world.stalled.notified().await;
+        assert!(matches!(world.prune(false).await, Err(Error::Locked(_))));
+        world.make_locks_stale();
+        assert_eq!(world.prune(false).await.unwrap().deleted_files, 1);
+        world.stall_after(1 << 20);
+    };
+    assert!(matches!(tokio::join!(world.create(), pruning).0, Err(Error::LockLost)));
+    assert_eq!((world.files("runs").len(), world.verify().await), (1, (0, 0)));
+}
+
+#[tokio::test]
+async fn run_does_not_rely_on_packs_that_a_stalled_prune_may_still_delete() {
+    let world = World::new();
+    world.set_pins(&[world.file(0)]);
+    world.n_transferred().await;
+    let doomed = world.files("cars").remove(0);
+    let (list, lock) = (world.dir.path().join("deleting"), world.dir.path().join("locks/other.exclusive"));
+    fs::create_dir(&list).unwrap();
+    fs::write(list.join(format!("{:032}.txt", 0)), doomed.file_stem().unwrap().to_str().unwrap()).unwrap();
+    fs::write(lock, "").unwrap();
+    assert!(matches!(world.create().await, Err(Error::Locked(_))));
+    world.make_locks_stale();
+    assert_eq!(world.n_transferred().await, 4);
+    fs::remove_file(doomed).unwrap();
+    assert_eq!(world.verify().await, (0, 0));
+}

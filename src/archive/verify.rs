@@ -1,0 +1,100 @@
+//! `archive verify`: hashes every block, and checks that every run has all blocks of its pins.
+
+use serde::Serialize;
+
+use crate::Result;
+use crate::load::{Purpose, load};
+use crate::lock::{Access, Context};
+use crate::manifest::{self, COPIES, Manifest};
+use crate::storage::{CAR, DAMAGE_MARK, INDEX};
+use crate::walk::find_gap;
+
+/// The result of [`verify`].
+#[derive(Debug, Default, Serialize)]
+pub struct Verified {
+    /// The number of runs.
+    pub runs: u64,
+    /// The number of CAR files.
+    pub car_files: u64,
+    /// The size of the CAR files.
+    pub bytes: u64,
+    /// The number of files that are damaged or missing.
+    pub damaged_files: u64,
+    /// The number of pins that have lost blocks, counted in each run that has them.
+    pub damaged_pins: u64,
+}
+
+/// Reads the whole archive. Damaged files get a mark, so that the next run does not rely on them.
+pub async fn verify(context: &Context<'_>) -> Result<Verified> {
+    manifest::ids(context.archive).await?;
+    context.locked(Access::Read, async |_| run(context).await).await
+}
+
+async fn run(context: &Context<'_>) -> Result<Verified> {
+    let Context { archive, progress, .. } = *context;
+    // A run that ends later may need packs that the catalog lacks.
+    let ids = manifest::ids(archive).await?;
+    let catalog = load(context, Purpose::Verify).await?;
+    let (mut verified, mut marks) = (Verified { runs: ids.len() as u64, ..Verified::default() }, Vec::new());
+
+    progress.begin("Checking runs", verified.runs);
+    for id in ids {
+        let mut intact = None;
+        for kind in COPIES {
+            match Manifest::read_copy(archive, kind, &id).await? {
+                Ok(manifest) => intact = Some(manifest),
+                Err(fault) => {
+                    progress.on_damaged_file(&kind.file(&id), &fault);
+                    verified.damaged_files += 1;
+                    marks.push(id.clone());
+                }
+            }
+        }
+        let mut n_never_archived = 0;
+        for pin in intact.iter().flat_map(Manifest::pins) {
+            let (pin, notes) = pin?;
+            if !notes.archive_error.is_empty() {
+                n_never_archived += 1;
+            } else if let Some(gap) = find_gap(&catalog, &pin).await? {
+                progress.on_failed_pin(&pin, notes.label(&pin), &format!("in run {id}, {gap}"));
+                verified.damaged_pins += 1;
+            }
+        }
+        if n_never_archived > 0 {
+            progress
+                .warn(&format!("run {id} could not read {n_never_archived} of its pins when it was made"));
+        }
+        progress.advance(1, 0);
+    }
+
+    for pack in catalog.packs() {
+        let mut report = |file: String, fault: &str| {
+            progress.on_damaged_file(&file, fault);
+            verified.damaged_files += 1;
+        };
+        // An index without a CAR file is no damage unless a run needs its blocks: an interrupted command leaves one.
+        if pack.n_bytes.is_none() && pack.is_missed {
+            report(CAR.file(&pack.name), "is missing");
+        }
+        if pack.n_bytes.is_some() && !pack.has_index {
+            report(INDEX.file(&pack.name), "is missing or has changed");
+        }
+        if let Some(damage) = &pack.damage {
+            report(CAR.file(&pack.name), damage);
+            marks.push(pack.name);
+        }
+        verified.car_files += u64::from(pack.n_bytes.is_some());
+        verified.bytes += pack.n_bytes.unwrap_or_default();
+    }
+    for name in marks {
+        mark_as_damaged(context, &name).await;
+    }
+    Ok(verified)
+}
+
+/// Makes later commands hash a pack or a manifest before they rely on it.
+pub(crate) async fn mark_as_damaged(context: &Context<'_>, name: &str) {
+    if let Err(cause) = context.archive.put(DAMAGE_MARK, name, Vec::new()).await {
+        context.progress.warn(&format!("the next run may not notice this damage: {cause}"));
+    }
+}

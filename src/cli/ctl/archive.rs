@@ -1,0 +1,254 @@
+//! Runs the `archive` commands of ctl: their arguments, output and exit codes. The crate `archive` does the work.
+
+use std::time::Duration;
+
+use archive::{Archive, Context, CreateOptions, Env, Error, Progress as _, PruneOptions, RestoreOptions};
+use cluster_compat::text::one_line;
+use cluster_compat::values::format_size;
+use cluster_repl::cli::ctl::connect;
+use cluster_repl::cli::ctl::output::{Failure, Output};
+use serde::Serialize;
+use tokio::signal::unix::{SignalKind, signal};
+use tokio_util::sync::CancellationToken;
+
+use super::dialer;
+use super::reporter::{Reporter, count};
+use crate::cli::exit;
+use crate::cli::table::{Run, Values};
+
+/// Exit codes, as in restic.
+const INCOMPLETE: u8 = 3;
+const NO_ARCHIVE: u8 = 10;
+const LOCKED: u8 = 11;
+const INTERRUPTED: u8 = 130;
+
+const MAX_PARALLEL: usize = 64;
+
+/// Runs one of the `archive` commands.
+pub(super) async fn run(run: &Run, env: Env<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
+    let name = run.path.last().copied().unwrap_or_default();
+    let args: Option<Vec<&str>> = run.args.iter().map(|arg| arg.to_str()).collect();
+    let args = args.ok_or_else(|| Failure::new("", "the arguments must be valid UTF-8"))?;
+    let Some((location, pins)) = args
+        .split_first()
+        .filter(|(location, pins)| !location.is_empty() && (pins.is_empty() || name == "restore"))
+    else {
+        return Err(Failure::new("", format!("archive {name} takes one directory or s3://BUCKET/PREFIX")));
+    };
+    let is_json = match run.globals.string("encoding") {
+        encoding @ ("text" | "json") => encoding == "json",
+        _ => return Err(Failure::new("", "unsupported encoding")),
+    };
+    let (reporter, stop) = (Reporter::new(is_json), CancellationToken::new());
+    let mut command = Command { run, location, env, reporter: &reporter, stop: stop.clone(), output };
+    let work = async {
+        match name {
+            "create" => command.create().await,
+            "verify" => command.verify().await,
+            "restore" => command.restore(pins).await,
+            "prune" => command.prune().await,
+            _ => command.ls().await,
+        }
+    };
+    tokio::select! {
+        result = Box::pin(work) => result,
+        // A listing holds no lock, so a signal may end it at once.
+        failure = handle_signals(stop), if name != "ls" => Err(failure),
+    }
+}
+
+/// Lets the command release its lock at the first signal, and returns at the second.
+async fn handle_signals(stop: CancellationToken) -> Failure {
+    let (mut interrupts, mut terminations) =
+        match (signal(SignalKind::interrupt()), signal(SignalKind::terminate())) {
+            (Ok(interrupts), Ok(terminations)) => (interrupts, terminations),
+            (Err(cause), _) | (_, Err(cause)) => return Failure::new("handling signals", cause),
+        };
+    for _ in 0..2 {
+        tokio::select! {
+            _ = interrupts.recv() => stop.cancel(),
+            _ = terminations.recv() => stop.cancel(),
+        }
+    }
+    failure(Error::Interrupted)
+}
+
+fn failure(error: Error) -> Failure {
+    let code = match error {
+        Error::NoArchive(_) => NO_ARCHIVE,
+        Error::Locked(_) => LOCKED,
+        Error::Interrupted => INTERRUPTED,
+        Error::LockLost | Error::Storage(_) | Error::Cluster(_) | Error::Invalid(_) | Error::Scratch(_) => 1,
+    };
+    Failure::Line(exit::Failure::new("", error).with_code(code))
+}
+
+/// Ends a command that has finished, with the exit code [`INCOMPLETE`] unless it has succeeded.
+fn finish(has_succeeded: bool, advice: &str) -> Result<(), Failure> {
+    if has_succeeded {
+        Ok(())
+    } else {
+        Err(Failure::Line(exit::Failure::new("", advice).with_code(INCOMPLETE)))
+    }
+}
+
+fn parallel(flags: &Values) -> Result<usize, Failure> {
+    let given = flags.int("parallel");
+    let parallel = usize::try_from(given).ok().filter(|n| (1..=MAX_PARALLEL).contains(n));
+    parallel
+        .ok_or_else(|| Failure::new("", format!("--parallel must be from 1 to {MAX_PARALLEL}, not {given}")))
+}
+
+fn duration(flags: &Values, name: &str) -> Result<Duration, Failure> {
+    let given = flags.duration(name);
+    let nanos = u64::try_from(given.0);
+    nanos
+        .map(Duration::from_nanos)
+        .map_err(|_| Failure::new("", format!("--{name} must not be negative: {given}")))
+}
+
+struct Command<'a, 'b> {
+    run: &'a Run,
+    location: &'a str,
+    env: Env<'a>,
+    reporter: &'a Reporter,
+    stop: CancellationToken,
+    output: &'a mut Output<'b>,
+}
+
+impl<'a> Command<'a, '_> {
+    fn open(&self, creates: bool) -> Result<Archive, Failure> {
+        Archive::open(self.location, creates, self.env).map_err(failure)
+    }
+
+    fn context<'c>(&self, archive: &'c Archive) -> Result<Context<'c>, Failure>
+    where
+        'a: 'c,
+    {
+        let lock_timeout = duration(&self.run.flags, "retry-lock")?;
+        Ok(Context { archive, progress: self.reporter, lock_timeout, stop: self.stop.clone() })
+    }
+
+    /// Prints one line, which is either the JSON of `value` or `text`.
+    fn print(&mut self, value: &impl Serialize, text: &str) -> Result<(), Failure> {
+        self.reporter.clear();
+        let line = match self.reporter.is_json {
+            true => cluster_compat::go::json::to_string(value),
+            false => one_line(text).into_owned(),
+        };
+        self.output.raw(&format!("{}\n", line.trim_end()))
+    }
+
+    async fn create(&mut self) -> Result<(), Failure> {
+        let flags = &self.run.flags;
+        let options = CreateOptions { parallel: parallel(flags)?, allows_empty: flags.bool("allow-empty") };
+        let (client, archive) = (connect(&self.run.globals, &dialer).await?, self.open(true)?);
+        let run = archive::create(&self.context(&archive)?, &client, options).await.map_err(failure)?;
+        self.print(&run, &format!("Saved run {}", describe(&run)))?;
+        finish(run.failed_pins == 0, "the run lacks the content of some pins; \"why CID\" shows their state")
+    }
+
+    async fn ls(&mut self) -> Result<(), Failure> {
+        let (archive, run) = (self.open(false)?, self.run.flags.string("run"));
+        if !run.is_empty() {
+            let mut printed = Ok(());
+            let listing = archive::each_pin(&archive, run, |pin, name, error| {
+                let state = if error.is_empty() { "complete" } else { error };
+                let row = serde_json::json!({ "pin": pin, "name": name, "error": error });
+                printed = self.print(&row, &format!("{} | {name} | {} | {state}", pin.cid, pin.pin_type));
+                printed.is_ok()
+            });
+            listing.await.map_err(failure)?;
+            return printed;
+        }
+        let runs = archive::ls(&archive).await.map_err(failure)?;
+        for run in &runs {
+            match run {
+                Ok(run) => self.print(run, &describe(run))?,
+                Err(id) => {
+                    self.reporter.on_damaged_file(&format!("the manifest of run {id}"), "cannot be read")
+                }
+            }
+        }
+        finish(runs.iter().all(Result::is_ok), "the archive is damaged; run \"archive verify\"")
+    }
+
+    async fn verify(&mut self) -> Result<(), Failure> {
+        let archive = self.open(false)?;
+        let found = archive::verify(&self.context(&archive)?).await.map_err(failure)?;
+        let is_intact = found.damaged_files + found.damaged_pins == 0;
+        let damage = match is_intact {
+            true => "no damage".to_owned(),
+            false => format!(
+                "damage in {} and {}",
+                count(found.damaged_files, "file"),
+                count(found.damaged_pins, "pin")
+            ),
+        };
+        let (runs, files) = (count(found.runs, "run"), count(found.car_files, "CAR file"));
+        self.print(&found, &format!("Checked {runs} and {files} ({}): {damage}", format_size(found.bytes)))?;
+        finish(is_intact, "the archive is damaged; \"archive create\" replaces what the cluster still has")
+    }
+
+    async fn restore(&mut self, pins: &[&str]) -> Result<(), Failure> {
+        let options = RestoreOptions {
+            run: self.run.flags.string("run").to_owned(),
+            pins: pins.iter().map(|pin| (*pin).to_owned()).collect(),
+            parallel: parallel(&self.run.flags)?,
+        };
+        let (client, archive) = (connect(&self.run.globals, &dialer).await?, self.open(false)?);
+        let done = archive::restore(&self.context(&archive)?, &client, &options).await.map_err(failure)?;
+        if done.under_replicated_pins > 0 {
+            let pins = count(done.under_replicated_pins, "pin");
+            self.reporter.warn(&format!(
+                "the cluster has too few peers for the minimum of replicas of {pins}; add peers"
+            ));
+        }
+        let mut text = format!("Restored {} from run {}", count(done.restored_pins, "pin"), done.run);
+        for (n, state) in [
+            (done.present_pins, "already present"),
+            (done.expired_pins, "expired"),
+            (done.failed_pins, "failed"),
+        ] {
+            text.extend((n > 0).then(|| format!(", {n} {state}")));
+        }
+        self.print(&done, &text)?;
+        finish(done.failed_pins == 0, "some pins were not restored completely")
+    }
+
+    async fn prune(&mut self) -> Result<(), Failure> {
+        let flags = &self.run.flags;
+        let keep_last = usize::try_from(flags.int("keep-last")).map_err(|_| {
+            Failure::new("", format!("--keep-last must not be negative: {}", flags.int("keep-last")))
+        })?;
+        let keep_within = Some(duration(flags, "keep-within")?).filter(|span| !span.is_zero());
+        if keep_last == 0 && keep_within.is_none() {
+            return Err(Failure::new(
+                "",
+                "say which runs to keep, for example --keep-last 7 or --keep-within 30d",
+            ));
+        }
+        let options = PruneOptions { keep_last, keep_within, is_dry_run: flags.bool("dry-run") };
+        let archive = self.open(false)?;
+        let pruned = archive::prune(&self.context(&archive)?, options).await.map_err(failure)?;
+        let (remove, free, keep) =
+            if options.is_dry_run { ("Would remove", "free", "keep") } else { ("Removed", "freed", "kept") };
+        for id in pruned.removed_runs.iter().filter(|_| !self.reporter.is_json) {
+            self.print(&(), &format!("{remove} run {id}"))?;
+        }
+        let (removed, freed) =
+            (count(pruned.removed_runs.len() as u64, "run"), format_size(pruned.freed_bytes));
+        self.print(
+            &pruned,
+            &format!(
+                "{remove} {removed}, {free} {freed} and {keep} {}",
+                count(pruned.kept_runs.len() as u64, "run")
+            ),
+        )
+    }
+}
+
+fn describe(run: &archive::Run) -> String {
+    let failed = if run.failed_pins == 0 { String::new() } else { format!(" ({} failed)", run.failed_pins) };
+    format!("{} | {}{failed} | {} added", run.id, count(run.pins, "pin"), format_size(run.added_bytes))
+}
