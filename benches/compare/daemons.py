@@ -155,6 +155,12 @@ class Peer(Process):
         wait_for(lambda: curl(f"{self.rest}/id"))
         return self
 
+    def ctl(self, *args: str | Path) -> str:
+        """Runs the ipfs-cluster-ctl that is beside the service."""
+        assert self.lab.service
+        host = f"/ip4/127.0.0.1/tcp/{self.rest.rsplit(':', 1)[1]}"
+        return run(self.lab.service.with_name("ipfs-cluster-ctl"), "--host", host, *args)
+
     def ready(self, n_peers: int = 1) -> "Peer":
         """Waits until the peer can allocate pins to `n_peers` peers."""
         wait_for(lambda: len(json.loads(curl(f"{self.rest}/monitor/metrics/freespace"))) >= n_peers, pause=0.2)

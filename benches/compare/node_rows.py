@@ -1,7 +1,11 @@
-"""The rows that compare the embedded IPFS node with Kubo."""
+"""The rows that compare the embedded IPFS node, and the archive, with Kubo."""
+
+import os
+import time
 
 import link
-from daemons import Figures, Ipfs, Lab, Row, send_all
+from daemons import Figures, Ipfs, Lab, Peer, Row, run, send_all
+from helia import Helia
 
 
 def node_fetch(lab: Lab) -> Figures:
@@ -26,6 +30,17 @@ def node_local(lab: Lab) -> Figures:
     figures |= node.measure("gateway: those files, 64 at a time", lambda: send_all(requests, 64))
     requests = [f"url = {node.gateway}/ipfs/{cids[0]}"] * 4
     return figures | node.measure("gateway: the 256 MiB, 4 times", lambda: send_all(requests, 1))
+
+
+def node_helia(lab: Lab) -> Figures:
+    node, sender, receiver = Ipfs(lab, lab.service), Helia(lab), Helia(lab)
+    addr = f"{node.tcp}/p2p/{node.run('id', '-f', '<id>')}"
+    cid = sender.call("add", 30 * 2**20)["cid"]
+    sender.call("dial", addr)
+    figures = node.measure("pin 30 MiB from Helia", lambda: node.run("pin", "add", cid))
+    cid = node.run("add", "-Q", "--cid-version=1", lab.random_file(30))
+    receiver.call("dial", addr)
+    return figures | node.measure("serve 30 MiB to Helia", lambda: receiver.call("cat", cid))
 
 
 def node_writes(lab: Lab) -> Figures:
@@ -61,4 +76,22 @@ def node_memory(lab: Lab) -> Figures:
     return {"memory and page tables from 300,000 to 3 million blocks, bytes per block": (sizes[1] - sizes[0]) / 2.7e6}
 
 
-ROWS: list[Row] = [node_fetch, node_local, node_writes, node_collection, node_memory]
+def archive_large_pin(lab: Lab) -> Figures:
+    """Compares `archive create`, through a peer beside Kubo, with `ipfs dag export` to a file. Both end with an fsync."""
+    ipfs, n_mib, car = Ipfs(lab, None), int(os.environ.get("ARCHIVE_MIB", 1024)), lab.directory / "export.car"
+    cid = ipfs.run("add", "-Q", lab.random_file(n_mib))
+    if lab.service:
+        peer = Peer(lab, ipfs).start().ready()
+        peer.ctl("pin", "add", "--wait", cid)
+    os.sync()
+    ipfs.wait_until_idle()
+    began = time.monotonic()
+    if lab.service:
+        peer.ctl("archive", "create", lab.directory / "archive")
+    else:
+        run("sh", "-c", '"$0" --api="$1" dag export "$2" >"$3" && sync "$3"', lab.kubo, ipfs.api, cid, car,
+            env={"IPFS_PATH": str(ipfs.directory)})
+    return {f"archive a pin of {n_mib} MiB, MiB/s": n_mib / (time.monotonic() - began)}
+
+
+ROWS: list[Row] = [node_fetch, node_local, node_helia, node_writes, node_collection, node_memory, archive_large_pin]

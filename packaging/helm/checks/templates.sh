@@ -154,14 +154,27 @@ pods_have_a_stop_delay_and_a_fixed_kubo() {
     done
 }
 
+archive_is_off_until_it_has_one_location() {
+    install replicas=3
+    [ ! -e "$dir/out/CronJob-ipfs-cluster-archive" ] || fail "The CronJob is on by default."
+    refused archive.location render archive.enabled=true
+    refused archive.location render archive.enabled=true,archive.location=s3://b,archive.existingClaim=c
+    refused location render archive.enabled=true,archive.location=/lost/with/the/pod
+    render archive.enabled=true,archive.existingClaim=cold,archive.schedule=null
+    for text in 'claimName: "cold"' 'ARCHIVE, value: "/archive/cluster"' '17 3 * * *'; do
+        has CronJob-ipfs-cluster-archive "$text"
+    done
+}
+
 # `helm upgrade --reuse-values` renders the templates with the values of the old chart.
 values_of_the_first_chart_give_the_same_objects() {
     install consensus=raft,ipfs.node=kubo
-    render consensus=raft,ipfs.node=kubo,ipfs.switchTo=null,proxy=null,swarm=null,upgrade=null,preStop=null
+    render consensus=raft,ipfs.node=kubo,ipfs.switchTo=null,proxy=null,swarm=null,upgrade=null,preStop=null,archive=null
     diff -r "$copy/live" "$dir/out"
 }
 
 run variants_are_accepted invalid_values_are_refused permanent_choices_cannot_change \
     volume_size_changes_only_without_the_stateful_set pods_restart_only_if_the_others_are_ready \
     pending_pods_do_not_count_towards_the_quorum identities_survive_a_rollback services_lead_to_the_right_pods \
-    numbers_and_booleans_become_text pods_have_a_stop_delay_and_a_fixed_kubo values_of_the_first_chart_give_the_same_objects
+    numbers_and_booleans_become_text pods_have_a_stop_delay_and_a_fixed_kubo archive_is_off_until_it_has_one_location \
+    values_of_the_first_chart_give_the_same_objects

@@ -75,6 +75,19 @@ scaleDown:
   # The upgrade fails if the drain takes longer than this.
   timeoutSeconds: 3600
 
+# A CronJob that adds a run to an archive and then prunes it. See docs/how-to/backup.md.
+archive:
+  enabled: false
+  schedule: "17 3 * * *"
+  # Set one of these two: s3://BUCKET/PREFIX, or the name of a PersistentVolumeClaim.
+  location: ""
+  existingClaim: ""
+  # The name of a Secret whose keys become variables, such as AWS_ACCESS_KEY_ID and AWS_ENDPOINT_URL.
+  envSecret: ""
+  # Runs that are this much older than the newest are removed, such as 30d. If empty, all are kept.
+  keepWithin: ""
+  resources: {}
+
 podDisruptionBudget:
   enabled: true
 serviceMonitor:

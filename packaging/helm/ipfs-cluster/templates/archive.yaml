@@ -1,0 +1,57 @@
+{{- $archive := .Values.archive | default dict }}
+{{- if $archive.enabled }}
+{{- if eq (empty $archive.location) (empty $archive.existingClaim) }}
+{{- fail "Set either archive.location or archive.existingClaim." }}
+{{- end }}
+{{- $name := include "cluster.name" . }}
+apiVersion: batch/v1
+kind: CronJob
+metadata:
+  name: {{ $name | trunc 44 | trimSuffix "-" }}-archive
+  labels: {{- include "cluster.selector" . | nindent 4 }}
+spec:
+  schedule: {{ $archive.schedule | default "17 3 * * *" | quote }}
+  concurrencyPolicy: Forbid
+  jobTemplate:
+    spec:
+      backoffLimit: 1
+      # The pod has no labels, so that the Services do not lead to it.
+      template:
+        spec:
+          {{- include "cluster.podSettings" . | nindent 10 }}
+          restartPolicy: Never
+          containers:
+            - name: archive
+              image: {{ include "cluster.image" . | quote }}
+              # A run that lacks some pins fails the Job, and removes no older run. With -g, tini passes a signal on to ctl.
+              command:
+                - tini
+                - -g
+                - --
+                - sh
+                - -ec
+                - |
+                  trap 'exit 130' TERM
+                  ipfs-cluster-ctl --host "$API" --force-http archive create --retry-lock 1h "$ARCHIVE"
+                  [ -z "$KEEP_WITHIN" ] || ipfs-cluster-ctl archive prune --retry-lock 1h --keep-within "$KEEP_WITHIN" "$ARCHIVE"
+              env:
+                - {name: API, value: /dns4/{{ $name }}.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}/tcp/9094}
+                - {name: ARCHIVE, value: {{ $archive.location | default "/archive/cluster" | quote }}}
+                - {name: KEEP_WITHIN, value: {{ $archive.keepWithin | default "" | quote }}}
+                - {name: CLUSTER_CREDENTIALS, valueFrom: {{ include "cluster.fromSecret" (list . "api-credentials") }}}
+              {{- with $archive.envSecret }}
+              envFrom: [{secretRef: {name: {{ quote . }}}}]
+              {{- end }}
+              resources: {{ $archive.resources | default dict | toJson }}
+              securityContext: {{ toJson .Values.securityContext }}
+              volumeMounts:
+                - {name: tmp, mountPath: /tmp}
+                {{- if $archive.existingClaim }}
+                - {name: archive, mountPath: /archive}
+                {{- end }}
+          volumes:
+            - {name: tmp, emptyDir: {}}
+            {{- with $archive.existingClaim }}
+            - {name: archive, persistentVolumeClaim: {claimName: {{ quote . }}}}
+            {{- end }}
+{{- end }}
