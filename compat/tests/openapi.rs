@@ -14,7 +14,7 @@ use cluster_compat::testing::served::Served;
 use cluster_compat::types::{AddParams, PinOptions};
 use serde_json::Value;
 
-const METHODS: [&str; 5] = ["get", "post", "put", "patch", "delete"];
+const METHODS: [&str; 6] = ["get", "head", "post", "put", "patch", "delete"];
 
 fn rest() -> Value {
     serde_json::from_slice(&openapi::REST.json()).unwrap()

@@ -159,6 +159,10 @@ pub trait Sink: Send {
     fn wants(&self) -> Wants;
     /// Consumes one output item. Returns `false` if the sink accepts no more items.
     fn take(&mut self, answer: Answer) -> bool;
+    /// Consumes bytes unchanged, and returns whether the sink accepts more. Returns `None` if the sink needs text items.
+    fn take_bytes(&mut self, _bytes: &[u8]) -> Option<bool> {
+        None
+    }
     /// Flushes buffered output because no item has arrived for a while. Returns `false` if the sink is closed.
     fn idle(&mut self) -> bool;
     /// Returns whether the output goes to a terminal that can display a progress bar.

@@ -18,6 +18,7 @@ mod jose;
 mod json;
 pub mod names;
 pub mod pb;
+pub mod reader;
 mod sink;
 #[cfg(test)]
 mod tests;

@@ -14,6 +14,9 @@ use super::source::{Source, compute};
 use super::walk::{Fingerprint, LinkList, Visited};
 use super::{Error, repo};
 
+/// Number of blocks that are read ahead, if they come from other machines.
+const PREFETCH: usize = 6;
+
 /// How much of the DAG below a block is exported.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(super) enum ExportScope {
@@ -76,6 +79,7 @@ impl Walk {
                 Err(cause) => return Err(cause),
             };
             self.follow(cid, block.clone(), scope).await?;
+            self.source.prefetch(self.pending.upcoming().take(PREFETCH));
             let is_left_out = repo::inline(&cid).is_some() && !self.spec.includes_inlined;
             if !is_left_out && is_new {
                 return Ok(Some((cid, block)));
@@ -213,7 +217,8 @@ pub(super) fn write(
     }))
 }
 
-fn section(head: &[u8], body: &[u8]) -> Bytes {
+/// Encodes a block with its CID as `head`, or the header.
+pub(super) fn section(head: &[u8], body: &[u8]) -> Bytes {
     let mut out = BytesMut::with_capacity(MAX_LENGTH_BYTES + head.len() + body.len());
     put_section(&mut out, head, body);
     out.freeze()

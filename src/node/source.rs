@@ -42,12 +42,16 @@ pub(super) trait Remote: Send + Sync {
 
     /// Says that the following blocks belong to the DAG at `root`, whose providers probably have them too.
     fn set_root(&self, _root: Cid) {}
+
+    /// Says that a block will be needed soon.
+    fn prefetch(&self, _cid: Cid) {}
 }
 
 /// Provides the blocks and resolves the names for one request.
 #[derive(Clone)]
 pub(super) struct Source {
-    repo: Repo,
+    /// `None` if every block comes from `remote`.
+    repo: Option<Repo>,
     remote: Option<Arc<dyn Remote>>,
     /// The name resolver, and whether it is restricted to local IPNS records.
     names: Option<(Names, bool)>,
@@ -67,10 +71,19 @@ pub(super) struct Source {
 impl Source {
     /// Creates a block source. Without `remote`, it serves only local blocks.
     pub(super) fn new(repo: Repo, remote: Option<Arc<dyn Remote>>, names: Option<(Names, bool)>) -> Self {
+        Self { repo: Some(repo), remote, names, ..Self::empty() }
+    }
+
+    /// Creates a source that only reads, and gets every block from `remote`.
+    pub(super) fn without_repo(remote: Arc<dyn Remote>) -> Self {
+        Self { remote: Some(remote), ..Self::empty() }
+    }
+
+    fn empty() -> Self {
         Self {
-            repo,
-            remote,
-            names,
+            repo: None,
+            remote: None,
+            names: None,
             path_blocks: None,
             inlined: Arc::default(),
             decoding: Arc::new(Semaphore::new(1)),
@@ -162,8 +175,16 @@ impl Source {
         }
     }
 
+    /// Starts to read the blocks that will be needed next, if they come from other machines.
+    pub(super) fn prefetch(&self, cids: impl Iterator<Item = Cid>) {
+        if let (None, Some(remote)) = (&self.repo, &self.remote) {
+            cids.for_each(|cid| remote.prefetch(cid));
+        }
+    }
+
+    #[allow(clippy::expect_used, reason = "see the message")]
     pub(super) fn repo(&self) -> &Repo {
-        &self.repo
+        self.repo.as_ref().expect("only `reader` makes a source without a repository, and it stores nothing")
     }
 
     /// Returns a block, fetching it if it is not stored locally.
@@ -181,7 +202,10 @@ impl Source {
         if let Some(path_blocks) = &self.path_blocks {
             path_blocks.lock().push(cid);
         }
-        let repo = self.repo.clone();
+        if let (None, Some(remote)) = (&self.repo, &self.remote) {
+            return remote.block(cid).await;
+        }
+        let repo = self.repo().clone();
         match blocking(move || repo.get(&cid)).await? {
             Some(block) => Ok(block),
             None => match self.inlined(&cid) {
@@ -212,7 +236,7 @@ impl Source {
     /// Fetches a block that is missing from the repository, and stores it.
     pub(super) async fn fetch(&self, cid: Cid) -> Result<Bytes, Error> {
         if let Some(block) = self.inlined(&cid) {
-            let (repo, data) = (self.repo.clone(), block.data.clone());
+            let (repo, data) = (self.repo().clone(), block.data.clone());
             blocking(move || repo.put(&[block])).await?;
             return Ok(data);
         }
@@ -230,7 +254,7 @@ impl Source {
     async fn stored_by_others(&self, cid: Cid) -> Result<Bytes, Error> {
         loop {
             tokio::time::sleep(LOOK_AGAIN_EVERY).await;
-            let repo = self.repo.clone();
+            let repo = self.repo().clone();
             if let Some(block) = blocking(move || repo.get(&cid)).await? {
                 return Ok(block);
             }
@@ -243,8 +267,11 @@ impl Source {
             Box::pin(scope.check(cid)).await?;
         }
         self.check_block(&cid)?;
-        let repo = self.repo.clone();
-        match blocking(move || repo.size(&cid)).await? {
+        let stored = match self.repo.clone() {
+            Some(repo) => blocking(move || repo.size(&cid)).await?,
+            None => None,
+        };
+        match stored {
             Some(size) => Ok(size),
             None => Ok(self.block(cid).await?.len() as u64),
         }

@@ -112,6 +112,11 @@ impl<T> LinkList<T> {
         Ok(Some((link, item.value)))
     }
 
+    /// Iterates over the CIDs in the order in which they will be popped.
+    pub(super) fn upcoming(&self) -> impl Iterator<Item = Cid> {
+        self.items.iter().rev().filter_map(|item| Some(item.link(&self.bytes).ok()?.cid))
+    }
+
     /// Iterates over the name and associated value of each link.
     pub(super) fn names(&self) -> impl Iterator<Item = (&[u8], &T)> {
         self.items.iter().map(|item| (item.name(&self.bytes), &item.value))

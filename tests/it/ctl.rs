@@ -96,7 +96,7 @@ async fn unknown_pin_name_is_explained_before_the_error() {
     }
     let (code, _, stderr) = ctl(&peer, &["pin", "rm", "film"]);
     assert_eq!(code, Some(1));
-    assert!(stderr.contains("does not take a name") && stderr.contains("invalid path"), "{stderr}");
+    assert!(stderr.contains("no pin has the name") && stderr.contains("invalid path"), "{stderr}");
     assert!(peer.stop().await.success());
 }
 

@@ -37,15 +37,15 @@ impl Drop for Running {
 }
 
 /// A reverse proxy on a loopback port. It serves the REST API as `localhost`, and the other sites below that name.
-struct Proxy {
+pub(crate) struct Proxy {
     _process: Running,
     port: u16,
-    dir: tempfile::TempDir,
+    pub(crate) dir: tempfile::TempDir,
 }
 
 impl Proxy {
     /// Starts `program` in front of `ports`, which replace [`PORTS`], and waits until the REST API responds.
-    async fn start(program: &str, ports: [u16; 5]) -> Self {
+    pub(crate) async fn start(program: &str, ports: [u16; 5]) -> Self {
         let (dir, port) = (tempfile::tempdir().unwrap(), free_port());
         let (root, temp) = (env!("CARGO_MANIFEST_DIR"), dir.path().display());
         let name = if program == "nginx" { "nginx.conf" } else { "Caddyfile" };
@@ -101,7 +101,7 @@ impl Proxy {
         run(command.args(args).current_dir(self.dir.path()))
     }
 
-    fn ctl(&self, args: &[&str]) -> (bool, String) {
+    pub(crate) fn ctl(&self, args: &[&str]) -> (bool, String) {
         let mut command = Command::new(env!("CARGO_BIN_EXE_ipfs-cluster-ctl"));
         command.args(["--host", &format!("https://localhost:{}", self.port), "--no-check-certificate"]);
         command.args(["--timeout", "100"]).env_remove("CLUSTER_CREDENTIALS").env_remove("CLUSTER_TOKEN");
@@ -116,12 +116,12 @@ fn run(command: &mut Command) -> (bool, String) {
 }
 
 #[track_caller]
-fn succeeded((is_success, output): (bool, String)) -> String {
+pub(crate) fn succeeded((is_success, output): (bool, String)) -> String {
     assert!(is_success, "{output}");
     output
 }
 
-fn is_installed(program: &str) -> bool {
+pub(crate) fn is_installed(program: &str) -> bool {
     let missing = [program, "curl"].into_iter().find(|name| Command::new(name).arg("-h").output().is_err());
     missing.inspect(|name| skip(format_args!("there is no {name}"))).is_none()
 }

@@ -5,6 +5,9 @@ use http::StatusCode;
 /// Error message for a CID that is not in the pinset. The HTTP APIs return it with 404. Go: `state/interface.go`.
 pub const PIN_NOT_FOUND: &str = "pin is not part of the pinset";
 
+/// Error message for content that a denylist withholds. The REST API returns it with 410.
+pub const CONTENT_DENIED: &str = "this content is on the peer's denylist";
+
 /// Prefix of the message of [`Error::forbidden`].
 const FORBIDDEN: &str = "forbidden: ";
 

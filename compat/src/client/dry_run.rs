@@ -27,7 +27,7 @@ impl Rehearsal {
     /// Records a request and returns the error that the caller gets instead of a response.
     pub(super) fn record(&self, method: &Method, target: &str, payload: &Payload) -> Error {
         let body = match payload {
-            Payload::None => String::new(),
+            Payload::None | Payload::Range(_) => String::new(),
             Payload::Document(bytes) => format!(" {}", String::from_utf8_lossy(bytes)),
             Payload::Files(_) => " (files)".to_owned(),
         };

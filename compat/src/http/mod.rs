@@ -26,6 +26,7 @@ pub mod log;
 pub mod multipart;
 pub mod mux;
 pub mod openapi;
+pub mod range;
 pub mod respond;
 pub mod server;
 pub mod tls;

@@ -3,6 +3,7 @@
 //! ```text
 //!  /pins/{hash}/recover              one segment
 //!  /pins/{type:ipfs|ipns}/{path:.*}  one of several words; the rest, empty or with slashes
+//!  /content/{path:(?s).*}            the rest, also with line feeds
 //! ```
 
 use std::borrow::Cow;
@@ -47,7 +48,8 @@ enum Segment {
     Literal(&'static str),
     Any(&'static str),
     OneOf(&'static str, Vec<&'static str>),
-    Rest(&'static str),
+    /// The name, and whether line feeds match.
+    Rest(&'static str, bool),
 }
 
 /// The path parameters that a route captured. Each invalid UTF-8 byte is replaced by U+FFFD, as Go prints it.
@@ -118,7 +120,8 @@ impl Segment {
         };
         match inner.split_once(':') {
             None => Self::Any(inner),
-            Some((name, ".*")) => Self::Rest(name),
+            Some((name, ".*")) => Self::Rest(name, false),
+            Some((name, "(?s).*")) => Self::Rest(name, true),
             Some((name, words)) => Self::OneOf(name, words.split('|').collect()),
         }
     }
@@ -132,10 +135,10 @@ impl<T> Compiled<T> {
         let mut rest = path.strip_prefix(b"/")?;
         let mut params = Params::default();
         for (i, segment) in self.segments.iter().enumerate() {
-            if let Segment::Rest(name) = segment {
+            if let Segment::Rest(name, takes_line_feeds) = segment {
                 // A `{name:.*}` segment does not match a path with a line feed, because `.` does not match one in Go's
                 // regular expressions.
-                if rest.contains(&b'\n') {
+                if !takes_line_feeds && rest.contains(&b'\n') {
                     return None;
                 }
                 params.0.push((*name, lossy(rest)));

@@ -65,13 +65,20 @@ impl Destination {
     /// Writes text. Returns `false` if the destination accepts no more.
     pub(crate) fn write(&mut self, screen: &Screen, text: &str) -> Result<bool, String> {
         match self {
-            Self::Screen(None) => Ok(screen.print(text)),
             Self::Screen(Some(pager)) => Ok(pager.print(screen, text)),
-            Self::File(file) => match file.write(text.as_bytes()) {
+            _ => self.write_bytes(screen, text.as_bytes()),
+        }
+    }
+
+    /// Like [`Self::write`], for bytes, which are never paged.
+    pub(crate) fn write_bytes(&mut self, screen: &Screen, bytes: &[u8]) -> Result<bool, String> {
+        match self {
+            Self::Screen(_) => Ok(screen.print_bytes(bytes)),
+            Self::File(file) => match file.write(bytes) {
                 Ok(()) => Ok(true),
                 Err(error) => Err(describe(&file.redirect.path, &error)),
             },
-            Self::Program(line, process) => Ok(started(screen, line, process)?.feed(text.as_bytes())),
+            Self::Program(line, process) => Ok(started(screen, line, process)?.feed(bytes)),
         }
     }
 

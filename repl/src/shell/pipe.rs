@@ -459,6 +459,15 @@ impl Sink for Pipe {
         }
     }
 
+    fn take_bytes(&mut self, bytes: &[u8]) -> Option<bool> {
+        let is_shown = self.screen.is_terminal && matches!(self.destination, Destination::Screen(_));
+        if is_shown || self.has_stages() || self.collected.is_some() {
+            return None;
+        }
+        let written = self.destination.write_bytes(&self.screen, bytes);
+        Some(written.map_err(|failure| self.failure = Some(failure)).unwrap_or(false))
+    }
+
     fn take(&mut self, answer: Answer) -> bool {
         let is_one = match &answer.rows {
             Some(rows) => rows.n_shared > 0 || rows.rows.len() < 2 || self.stages.is_empty(),

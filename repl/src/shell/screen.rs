@@ -192,6 +192,11 @@ impl Screen {
 
     /// Prints text. Returns `false` if the output is closed.
     pub(crate) fn print(&self, text: &str) -> bool {
+        self.print_bytes(text.as_bytes())
+    }
+
+    /// Like [`Self::print`], for bytes that need not be UTF-8.
+    pub(crate) fn print_bytes(&self, text: &[u8]) -> bool {
         drop(self.spinner.lock().take());
         let bar = self.bar.lock().clone();
         match bar {
@@ -200,14 +205,14 @@ impl Screen {
         }
     }
 
-    fn write(&self, text: &str) -> bool {
+    fn write(&self, text: impl AsRef<[u8]>) -> bool {
         match &self.to {
             Destination::Stdout => {
                 let mut out = io::stdout().lock();
-                out.write_all(text.as_bytes()).and_then(|()| out.flush()).is_ok()
+                out.write_all(text.as_ref()).and_then(|()| out.flush()).is_ok()
             }
             Destination::Memory(memory, _) => {
-                memory.lock().extend_from_slice(text.as_bytes());
+                memory.lock().extend_from_slice(text.as_ref());
                 true
             }
         }

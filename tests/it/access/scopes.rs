@@ -32,7 +32,7 @@ fn only_health_checks_are_public_and_read_scope_cannot_write() {
     for (socket, line, permission) in all_routes() {
         let is_probe = line == "GET /health" || line == "GET /health/ready";
         assert_eq!(permission == Permission::Public, is_probe, "{socket} {line}");
-        let is_write = socket != "proxy" && !line.starts_with("GET ");
+        let is_write = socket != "proxy" && !line.starts_with("GET ") && !line.starts_with("HEAD ");
         assert!(!is_write || permission != Permission::Needs(Scope::Read), "{socket} {line}");
         let removes = ["DELETE ", "PATCH ", "/rm", "/gc", "/update"].iter().any(|word| line.contains(word));
         let is_for_writers = matches!(permission, Permission::Needs(Scope::Write | Scope::Admin));

@@ -1,19 +1,49 @@
-//! Resolves pin names and abbreviated CIDs in the arguments of a command to full CIDs.
+//! Resolves names, abbreviated CIDs and content paths in the arguments of a command, for ctl and the shell.
 
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
+use std::os::unix::ffi::OsStrExt as _;
 
-use cluster_compat::client::{self, RestClient};
-use cluster_compat::types::{Cid, PinQuery, cid_begins, parse_cid};
-use futures::StreamExt as _;
+use cluster_compat::api::ClusterApi;
+use cluster_compat::client::{self, RestClient, parse_path};
+use cluster_compat::types::{Cid, ContentPath, FileQuery, PinQuery, cid_begins, parse_cid};
+use futures::{StreamExt as _, TryStreamExt as _, future};
 
 use super::output::{Failure, Output};
 use crate::cli::table::Run;
 
 /// Maximum number of CIDs listed in the error for an ambiguous argument.
-const MAX_LISTED: usize = 5;
+pub(crate) const MAX_LISTED: usize = 5;
+const ERROR_CONTEXT: &str = "finding the pin";
 
-/// Returns the arguments of a command, with pin names and abbreviated CIDs replaced by full CIDs. `pin rm` and `pin
-/// update` accept abbreviated CIDs but not names.
+/// What an argument may be besides a CID. Each kind includes abbreviated CIDs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Lookup {
+    /// Nothing else.
+    Abbreviation,
+    /// A published name, or else the name of a pin, or else a file name.
+    Pin,
+    /// A published name, or else any name of a pin or a file. The user must not get the wrong one of two.
+    Content,
+    /// Like `Content`, but a published name is an error.
+    Removal,
+}
+
+impl Lookup {
+    /// Returns how the argument `text` of a command is looked up, or `None` if it is used as it is.
+    pub(crate) fn of(command: &[&str], text: &str) -> Option<Self> {
+        let lookup = match command {
+            ["why" | "status" | "recover" | "sync" | "repin"]
+            | ["pin", "ls" | "edit" | "move"]
+            | ["moves", "cancel"] => Self::Pin,
+            ["pin", "rm"] if parse_path(text).is_err() => Self::Removal,
+            ["pin", "update"] if text.contains('…') => Self::Abbreviation,
+            _ => return None,
+        };
+        parse_cid(text).is_err().then_some(lookup)
+    }
+}
+
+/// Returns the arguments of a command, with names and abbreviated CIDs replaced by full CIDs.
 ///
 /// An argument that matches no pin gets a note. It is left unchanged, so that the command rejects it as the Go
 /// implementation does.
@@ -23,50 +53,109 @@ pub(super) async fn resolve_pins(
     output: &mut Output<'_>,
 ) -> Result<Vec<OsString>, Failure> {
     let mut args = run.args.clone();
-    let takes_names = match run.path[..] {
-        ["why" | "status" | "recover" | "sync"] | ["pin", "ls" | "edit" | "move"] | ["moves", "cancel"] => {
-            true
-        }
-        ["pin", "rm" | "update"] => false,
-        _ => return Ok(args),
-    };
     for arg in &mut args {
         let text = arg.to_string_lossy().into_owned();
-        if text.is_empty() || parse_cid(&text).is_ok() || !(takes_names || text.contains('…')) {
-            continue;
-        }
-        match matching_pins(client, &text).await.as_deref() {
-            Ok([]) if text.contains('…') => output.note(&format!("no pinned CID matches {text:?}")),
-            Ok([]) => output.note(&format!("no pin has the name {text:?}")),
-            Ok([cid]) => *arg = cid.to_string().into(),
-            Ok(several) => return Err(Failure::new("finding the pin", ambiguous(&text, several))),
-            Err(error) => output.note(&format!("cannot look up a pin named {text:?}: {error}")),
+        let Some(lookup) = Lookup::of(&run.path, &text).filter(|_| !text.is_empty()) else { continue };
+        match matching_pins(client, &text, lookup).await {
+            Ok(found) => match found[..] {
+                [] if text.contains('…') => output.note(&format!("no pinned CID matches {text:?}")),
+                [] => output.note(&format!("no pin has the name {text:?}")),
+                [cid] => *arg = cid.to_string().into(),
+                _ => return Err(Failure::new(ERROR_CONTEXT, ambiguous(&text, &found))),
+            },
+            Err(Failure::Call(error)) => {
+                output.note(&format!("cannot look up a pin named {text:?}: {error}"))
+            }
+            Err(failure) => return Err(failure),
         }
     }
     Ok(args)
 }
 
-/// Returns the CIDs of the pins that have the name `text`, or whose CID it abbreviates with `…`. The search stops when
-/// there are more matches than an error lists.
-async fn matching_pins(client: &RestClient, text: &str) -> client::Result<Vec<Cid>> {
-    let is_short = text.contains('…');
-    let query = match is_short {
-        true => PinQuery { text: text.to_owned(), ..PinQuery::default() },
-        false => PinQuery { name: text.to_owned(), ..PinQuery::default() },
-    };
-    let mut pins = client.every_pin(&query);
-    let mut found = Vec::new();
-    while let Some(pin) = pins.next().await {
-        let pin = pin?;
-        let is_match = if is_short { cid_begins(&pin.cid, text) } else { pin.options.name == text };
-        if is_match {
-            found.push(pin.cid);
+/// Resolves a CID or a name with an optional path. Also returns what the user called the content: the last part of the
+/// argument. A name may contain slashes, so the longest one that matches is used.
+pub(super) async fn content_path(
+    client: &RestClient,
+    argument: &OsStr,
+) -> Result<(ContentPath, Vec<u8>), Failure> {
+    let text = argument.as_bytes();
+    let failure =
+        |cause: &str| Failure::new(ERROR_CONTEXT, format!("{:?} {cause}", argument.to_string_lossy()));
+    let decoded: Option<Vec<u8>> =
+        text.strip_prefix(b"ipfs://").map(|uri| percent_encoding::percent_decode(uri).collect());
+    let explicit = decoded.as_deref().or_else(|| text.strip_prefix(b"/ipfs/"));
+    let text = explicit.unwrap_or(text);
+    let parts = || text.split(|byte| *byte == b'/');
+    if parts().any(|part| part == b"..") {
+        return Err(failure("contains \"..\"; give the path without it"));
+    }
+    let name = parts().rfind(|part| !matches!(*part, b"" | b".")).unwrap_or_default().to_vec();
+    let first = parts().next().unwrap_or_default();
+    match parse_cid(&String::from_utf8_lossy(first)) {
+        Ok(root) => return Ok((ContentPath::below(root, &text[first.len()..]), name)),
+        Err(cause) if explicit.is_some() => {
+            return Err(failure(&format!("does not start with a CID: {cause}")));
         }
-        if found.len() > MAX_LISTED {
-            break;
+        Err(_) => {}
+    }
+    let ends = (1..=text.len()).rev().filter(|end| text.get(*end).is_none_or(|byte| *byte == b'/'));
+    for end in ends {
+        let Ok(prefix) = str::from_utf8(&text[..end]) else { continue };
+        match matching_pins(client, prefix, Lookup::Content).await?[..] {
+            [] => {}
+            [root] => return Ok((ContentPath::below(root, &text[end..]), name)),
+            ref several => return Err(Failure::new(ERROR_CONTEXT, ambiguous(prefix, several))),
+        }
+    }
+    Err(failure("starts with neither a CID nor a name; \"pin ls --text TEXT\" searches for a part of a name"))
+}
+
+/// Returns the CIDs that `text` stands for. The search stops when there are more matches than an error lists.
+pub(crate) async fn matching_pins(
+    client: &RestClient,
+    text: &str,
+    lookup: Lookup,
+) -> Result<Vec<Cid>, Failure> {
+    if text.contains('…') {
+        let query = PinQuery { text: text.to_owned(), ..PinQuery::default() };
+        let cids = client.every_pin(&query).map_ok(|pin| pin.cid);
+        let found = first_matches(cids.try_filter(|cid| future::ready(cid_begins(cid, text)))).await?;
+        if !found.is_empty() {
+            return Ok(found);
+        }
+    }
+    if lookup == Lookup::Abbreviation || text.is_empty() {
+        return Ok(Vec::new());
+    }
+    let pins = client.every_pin(&PinQuery { name: text.to_owned(), ..PinQuery::default() });
+    let named = pins.try_filter(|pin| future::ready(pin.options.name == text));
+    let mut found = first_matches(named.map_ok(|pin| pin.cid)).await?;
+    let published = match ClusterApi::names(client) {
+        Ok(names) => names.current(text).await.map_err(|cause| Failure::new(ERROR_CONTEXT, cause))?,
+        Err(_) => None,
+    };
+    match (published, lookup) {
+        (Some(_), Lookup::Removal) => {
+            let cause = format!("{text:?} is a published name; remove it with \"names rm\", or give a CID");
+            return Err(Failure::new(ERROR_CONTEXT, cause));
+        }
+        (Some(current), _) => return Ok(vec![current]),
+        (None, Lookup::Pin) if !found.is_empty() => return Ok(found),
+        (None, _) => {}
+    }
+    let files = client.every_file(&FileQuery { file_name: text.to_owned(), ..FileQuery::default() });
+    match first_matches(files.map_ok(|file| file.pin.cid)).await {
+        Err(error) if error.is_files_unsupported() => {}
+        cids => {
+            let others: Vec<Cid> = cids?.into_iter().filter(|cid| !found.contains(cid)).collect();
+            found.extend(others);
         }
     }
     Ok(found)
+}
+
+async fn first_matches(cids: impl futures::Stream<Item = client::Result<Cid>>) -> client::Result<Vec<Cid>> {
+    cids.take(MAX_LISTED + 1).try_collect().await
 }
 
 /// Formats the error for an argument that matches several pins.

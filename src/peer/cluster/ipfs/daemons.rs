@@ -21,6 +21,7 @@ use net::rpc::{self, Call, Failure, Outcomes};
 use state::consensus::Consensus;
 use tokio::sync::Notify;
 
+use super::holders::{BlockReader, Location};
 use crate::cluster::handles::Handles;
 use crate::cluster::internal_error;
 use crate::cluster::membership::members::MemberClient;
@@ -52,6 +53,9 @@ const IMPORT_SETTINGS: &str = "config?arg=Import";
 
 /// The response headers that describe a command's output.
 const HEADERS: [&str; 4] = ["content-type", "x-stream-output", "x-chunked-output", "x-content-length"];
+
+/// The size of the largest block that is read for a client. It is twice what IPFS nodes can exchange.
+const MAX_BLOCK_BYTES: usize = 8 << 20;
 
 /// Delay before the empty block is stored for a read. All reads that start meanwhile share one request.
 const EMPTY_BLOCK_DELAY: Duration = Duration::from_secs(1);
@@ -129,6 +133,16 @@ impl Daemons {
             } else {
                 (Share::default(), Transfer::Lookup)
             };
+        self.query_other(peer, command, memory, transfer).await
+    }
+
+    async fn query_other(
+        &self,
+        peer: PeerId,
+        command: &str,
+        memory: Share,
+        transfer: Transfer,
+    ) -> Result<DaemonResponse> {
         let slot = self.transfers.take(peer, transfer).await;
         let argument = wire::daemon::encode_bytes(command.as_bytes());
         let mut replies = self.members.request_list(peer, Call::Query, vec![argument]).map_err(peer_error);
@@ -226,6 +240,36 @@ impl Daemons {
             }
         }
         if is_unknown { ContentState::Unknown } else { ContentState::Missing }
+    }
+}
+
+#[async_trait::async_trait]
+impl BlockReader for Arc<Daemons> {
+    async fn read_block(&self, location: Location, cid: Cid) -> Result<Bytes> {
+        let command = format!("block/get?arg={cid}&offline={}", location != Location::Network);
+        let response = match location {
+            // The request has reserved the memory for its blocks.
+            Location::Stored(peer) if peer != self.peer => {
+                self.query_other(peer, &command, Share::default(), Transfer::Download).await
+            }
+            Location::Stored(_) => self.query_own(&command).await,
+            Location::Network => {
+                self.prepare_read();
+                self.query_own(&command).await
+            }
+        };
+        let mut body = match response? {
+            DaemonResponse::Output { body, .. } => body,
+            DaemonResponse::Failure(message) => return Err(Error::internal(message)),
+        };
+        let mut block = Vec::new();
+        while let Some(piece) = body.try_next().await? {
+            if block.len() + piece.len() > MAX_BLOCK_BYTES {
+                return Err(Error::internal(format!("the block has more than {MAX_BLOCK_BYTES} bytes")));
+            }
+            block.extend_from_slice(&piece);
+        }
+        Ok(block.into())
     }
 }
 

@@ -1,0 +1,159 @@
+//! The `ls`, `cat` and `get` commands, which read stored content through the REST API.
+
+mod get;
+mod staging;
+mod transfer;
+mod tree;
+
+use cluster_compat::client;
+use cluster_compat::go::time::Time;
+use cluster_compat::types::{ContentEntry, ContentPath, EntryKind};
+use cluster_compat::values::format_size;
+use futures::{StreamExt as _, TryStreamExt as _};
+
+pub(super) use self::get::get;
+use self::transfer::Transfer;
+use self::tree::Node;
+use super::format::{Lines, Text};
+use super::names;
+use super::output::{Failure, Output};
+use super::request::Request;
+use crate::answer::{Cell, Rows};
+use crate::cli::declare::command;
+use crate::cli::exit;
+use crate::cli::table::{Command, Flag};
+
+/// The names of the commands.
+pub(super) const NAMES: [&str; 3] = ["ls", "cat", "get"];
+
+pub(super) fn ls_command() -> Command {
+    command(
+        "ls",
+        "<CID|name>[/path]",
+        "List a stored directory",
+        "
+Prints the CID, kind, size and name of each entry. The name can be a published name,
+the name of a pin, or the name of the file or directory that was added.
+",
+        vec![Flag::bool("recursive, r", "list subdirectories too")],
+    )
+}
+
+pub(super) fn cat_command() -> Command {
+    command(
+        "cat",
+        "<CID|name>[/path]",
+        "Print a stored file",
+        "
+Writes the file to standard output, and errors to standard error. On a terminal,
+control characters are escaped. The names are those that \"ls\" accepts.
+",
+        vec![],
+    )
+}
+
+pub(super) fn get_command() -> Command {
+    command(
+        "get",
+        "<CID|name>[/path] [target]",
+        "Download a stored file or directory",
+        "
+Saves the content as the target, or in it if the target is a directory. The default
+is the current directory. The names are those that \"ls\" accepts.
+
+The target appears only when it is complete. If the download is interrupted, run the
+same command again to resume it.
+",
+        vec![
+            Flag::string("output, o", "the target, in place of the second argument", ""),
+            Flag::bool("force", "replace an existing file, but never a directory"),
+        ],
+    )
+}
+
+/// Runs the `ls` command.
+pub(super) async fn ls(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
+    let (path, name) = source(request, 1).await?;
+    let entry = request.client.content_stat(&path).await?;
+    if entry.kind != EntryKind::Directory {
+        let named = ContentEntry::new(&name, entry.cid, entry.kind, entry.size);
+        return output.show(&ContentEntry { name: named.name, segment: named.segment, ..entry });
+    }
+    if !request.flags.bool("recursive") {
+        return output.stream(request.client.content_list(&path).await?).await;
+    }
+    let with_path = |Node { names, entry }| {
+        let segments: Vec<String> =
+            names.iter().map(|name| cluster_compat::go::query::path_escape_raw(name)).collect();
+        let name = String::from_utf8_lossy(&names.join(&b'/')).into_owned();
+        ContentEntry { name, segment: segments.join("/"), ..entry }
+    };
+    output.stream(tree::walk(request.client.clone(), path).map_ok(with_path).boxed()).await
+}
+
+/// Runs the `cat` command.
+pub(super) async fn cat(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
+    let printed = async {
+        let (path, _) = source(request, 1).await?;
+        let mut transfer = Transfer::new(&request.client, path, 0);
+        // The bytes of a character or a line that the next piece completes.
+        let mut rest = Vec::new();
+        while let Some(piece) = transfer.next().await? {
+            output.content(&mut rest, Some(&piece))?;
+        }
+        output.content(&mut rest, None)
+    };
+    printed.await.map_err(|failure| match failure {
+        // On standard output, the error would pass for content.
+        Failure::Call(error) => local_failure("reading the file", &error, ""),
+        other => other,
+    })
+}
+
+/// Resolves the first of at most `max_args` arguments to a path and a name for its content.
+async fn source(request: &Request<'_>, max_args: usize) -> Result<(ContentPath, Vec<u8>), Failure> {
+    match request.args {
+        [text, ..] if !text.is_empty() && request.args.len() <= max_args => {
+            names::content_path(&request.client, text).await
+        }
+        _ => Err(Failure::new(
+            "",
+            "give one CID or name, with a path if you like; \"pin ls --long\" lists the pins",
+        )),
+    }
+}
+
+/// Converts the failure of a call to one that is printed on standard error, with the same exit code.
+fn local_failure(doing: &str, error: &client::Error, advice: &str) -> Failure {
+    let code = if error.code == 0 { 1 } else { 2 };
+    Failure::Line(exit::Failure::new(doing, format!("{error}{advice}")).with_code(code))
+}
+
+impl Text for ContentEntry {
+    fn text(&self, _: Time, out: &mut Lines) {
+        out.line(format_args!(
+            "{} | {} | {} | {}",
+            self.cid,
+            self.kind.as_str(),
+            format_size(self.size),
+            label(self)
+        ));
+    }
+
+    fn rows(&self, _: bool) -> Option<Rows> {
+        let row = vec![
+            Cell::Cid(self.cid),
+            Cell::text(self.kind.as_str()),
+            Cell::Bytes(self.size),
+            Cell::text(label(self)),
+        ];
+        Some(Rows::one(&["cid", "kind", "size", "name"], row))
+    }
+}
+
+fn label(entry: &ContentEntry) -> String {
+    match entry.target_bytes() {
+        Some(target) => format!("{} -> {}", entry.name, String::from_utf8_lossy(&target)),
+        None => entry.name.clone(),
+    }
+}

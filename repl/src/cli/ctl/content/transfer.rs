@@ -1,0 +1,83 @@
+//! Streams one stored file, and continues with a range request when the transfer breaks.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use cluster_compat::client::{self, Items, RestClient};
+use cluster_compat::types::{ContentFormat, ContentPath};
+use futures::TryStreamExt as _;
+use tokio::time::{sleep, timeout};
+
+/// How often a request is repeated without progress. The pause doubles each time.
+const MAX_RETRIES: u32 = 4;
+const FIRST_PAUSE: Duration = Duration::from_millis(250);
+/// How long a response may pause before its connection counts as broken. A peer gives up on a block sooner.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(90);
+
+/// Counts the failures of a request since it last made progress.
+#[derive(Default)]
+pub(super) struct Retries {
+    n_failed: u32,
+}
+
+impl Retries {
+    /// Waits until the request should be repeated, or returns `error` if it should not.
+    pub(super) async fn wait(&mut self, error: client::Error) -> client::Result<()> {
+        match error.code {
+            0 | 429 | 502..=504 if self.n_failed < MAX_RETRIES => {
+                sleep(FIRST_PAUSE * (1 << self.n_failed)).await;
+                self.n_failed += 1;
+            }
+            _ => return Err(error),
+        }
+        Ok(())
+    }
+}
+
+/// The download of a file.
+pub(super) struct Transfer<'a> {
+    client: &'a RestClient,
+    path: ContentPath,
+    /// The position of the next byte.
+    offset: u64,
+    response: Option<Items<Bytes>>,
+}
+
+impl<'a> Transfer<'a> {
+    pub(super) fn new(client: &'a RestClient, path: ContentPath, offset: u64) -> Self {
+        Self { client, path, offset, response: None }
+    }
+
+    /// Returns the next bytes, or `None` once all have arrived.
+    pub(super) async fn next(&mut self) -> client::Result<Option<Bytes>> {
+        let mut retries = Retries::default();
+        loop {
+            match self.read().await {
+                Ok(piece) => {
+                    self.offset += piece.as_ref().map_or(0, |piece| piece.len() as u64);
+                    return Ok(piece);
+                }
+                Err(error) => {
+                    self.response = None;
+                    retries.wait(error).await?;
+                }
+            }
+        }
+    }
+
+    async fn read(&mut self) -> client::Result<Option<Bytes>> {
+        let response = match &mut self.response {
+            Some(response) => response,
+            none => {
+                let format = ContentFormat::File { offset: self.offset, length: None };
+                none.insert(self.client.content_read(&self.path, format).await?)
+            }
+        };
+        let broken =
+            |cause: String| client::Error { code: 0, message: format!("the transfer broke: {cause}") };
+        let piece = timeout(IDLE_TIMEOUT, response.try_next()).await;
+        piece
+            .map_err(|_| broken(format!("no data for {IDLE_TIMEOUT:?}")))?
+            .map_err(|cause| broken(cause.message))
+    }
+}

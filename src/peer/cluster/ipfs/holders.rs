@@ -1,0 +1,164 @@
+//! Finds the blocks of one request on the daemons of the cluster.
+//!
+//! Each block is asked of the daemon that had the previous one, and then of the others. A download therefore continues when a
+//! holder fails, and can span the shards of a sharded pin.
+//!
+//! - Daemons are asked offline. Only a block of a pin is fetched, by the local daemon, because Go peers and untrusted
+//!   peers cannot be asked.
+//! - Each read runs in its own task, so a client that stops reading holds no stream to another peer.
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use base::task::Tasks;
+use bytes::Bytes;
+use cluster_compat::api::{Error, ErrorKind, Result};
+use cluster_compat::types::{Cid, PeerId};
+use futures::future::{BoxFuture, Shared};
+use futures::stream::FuturesUnordered;
+use futures::{FutureExt as _, StreamExt as _};
+use ipld::reader::BlockSource;
+use parking_lot::Mutex;
+use tokio::sync::oneshot;
+use tokio::time::timeout;
+use tracing::{debug, warn};
+
+/// How long a daemon may take before the next one is asked too.
+const HEDGE_AFTER: Duration = Duration::from_secs(2);
+/// How long a daemon may take to send a block that it has.
+const READ_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long the local daemon may take to fetch a block.
+const FETCH_TIMEOUT: Duration = Duration::from_secs(15);
+/// Number of recent reads that are kept. It exceeds the number of blocks that a reader prefetches.
+const MAX_RECENT: usize = 10;
+
+/// Where a block is asked for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Location {
+    /// The repository of a peer's daemon.
+    Stored(PeerId),
+    /// The network, through the local daemon.
+    Network,
+}
+
+/// The daemons of the cluster.
+#[async_trait]
+pub(crate) trait BlockReader: Send + Sync {
+    /// Returns a block without verifying it. There is no timeout.
+    async fn read_block(&self, location: Location, cid: Cid) -> Result<Bytes>;
+}
+
+/// The blocks of a request that are known to be pinned, and that the local daemon may therefore fetch.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Fetchable {
+    Nothing,
+    Block(Cid),
+    Dag,
+}
+
+type Read = Shared<BoxFuture<'static, Result<Bytes>>>;
+
+/// The [`BlockSource`] of one request.
+pub(crate) struct Holders {
+    search: Arc<Search>,
+    /// The latest reads, the newest last. Dropping one cancels it. The lock is never held across an await.
+    recent: Mutex<VecDeque<(Cid, Read)>>,
+    tasks: Tasks,
+}
+
+impl Holders {
+    /// Creates a source that asks the daemons of `peers`, at first in that order.
+    pub(crate) fn new(
+        daemons: Arc<dyn BlockReader>,
+        peers: Vec<PeerId>,
+        fetchable: Fetchable,
+        tasks: Tasks,
+    ) -> Self {
+        let order = Mutex::new(peers.into_iter().map(Location::Stored).chain([Location::Network]).collect());
+        Self { search: Arc::new(Search { daemons, order, fetchable }), recent: Mutex::default(), tasks }
+    }
+
+    fn start(&self, cid: Cid) -> Read {
+        let (search, (mut respond_to, response)) = (Arc::clone(&self.search), oneshot::channel());
+        self.tasks.spawn_until_stopped("block read", async move {
+            tokio::select! {
+                biased;
+                () = respond_to.closed() => {}
+                block = search.find(cid) => drop(respond_to.send(block)),
+            }
+        });
+        response
+            .map(|block| block.unwrap_or_else(|_| Err(Error::internal("the peer is stopping"))))
+            .boxed()
+            .shared()
+    }
+}
+
+impl BlockSource for Holders {
+    fn block(&self, cid: Cid) -> BoxFuture<'static, Result<Bytes>> {
+        let mut recent = self.recent.lock();
+        let known = recent.iter().position(|(other, _)| *other == cid).and_then(|at| recent.remove(at));
+        let read = known.map_or_else(|| self.start(cid), |(_, read)| read);
+        if recent.len() == MAX_RECENT {
+            recent.pop_front();
+        }
+        recent.push_back((cid, read.clone()));
+        read.boxed()
+    }
+}
+
+struct Search {
+    daemons: Arc<dyn BlockReader>,
+    /// The locations, with the one that had the latest block first. The lock is never held across an await.
+    order: Mutex<Vec<Location>>,
+    fetchable: Fetchable,
+}
+
+impl Search {
+    async fn find(&self, cid: Cid) -> Result<Bytes> {
+        let is_pinned = self.fetchable == Fetchable::Dag || self.fetchable == Fetchable::Block(cid);
+        let mut waiting: VecDeque<Location> = self.order.lock().iter().copied().collect();
+        waiting.retain(|location| is_pinned || *location != Location::Network);
+        let mut running = FuturesUnordered::new();
+        loop {
+            // A slow holder is no reason to store another copy in the local daemon.
+            let next = waiting.pop_front_if(|next| *next != Location::Network || running.is_empty());
+            running.extend(next.map(|location| self.ask(location, cid)));
+            match timeout(HEDGE_AFTER, running.next()).await {
+                Ok(Some(Some(block))) => return Ok(block),
+                Ok(Some(None)) | Err(_) => {}
+                Ok(None) if is_pinned => {
+                    return Err(Error::internal(format!(
+                        "no online peer has the block {cid} of this pin; \"why\" shows the peers that should have it"
+                    )));
+                }
+                Ok(None) => {
+                    return Err(Error {
+                        kind: ErrorKind::NotFound,
+                        message: format!("no online peer has the block {cid}"),
+                    });
+                }
+            }
+        }
+    }
+
+    async fn ask(&self, location: Location, cid: Cid) -> Option<Bytes> {
+        let limit = if location == Location::Network { FETCH_TIMEOUT } else { READ_TIMEOUT };
+        let block = timeout(limit, self.daemons.read_block(location, cid)).await.ok()?;
+        let block = block
+            .inspect_err(|cause| debug!(target: "cluster", "reading {cid} from {location:?}: {cause}"))
+            .ok()?;
+        // Kubo does not verify what it reads from its disk. A hash function that only Kubo has cannot be checked.
+        if let Err(Some(_)) = ipld::hash::verify(&cid, &block) {
+            warn!(target: "cluster", "the block {cid} from {location:?} does not match its hash");
+            return None;
+        }
+        self.order.lock().sort_by_key(|other| (*other != location, *other == Location::Network));
+        Some(block)
+    }
+}
