@@ -394,7 +394,7 @@ mod tests {
     #[test]
     fn every_command_is_read_only_or_has_dry_run() {
         let read_only = "id version status why audit backup activity events top watch pins find diff \
-                         ls cat get safe-to-stop graph metrics alerts bandwidth raft summary removed";
+                         ls cat get safe-to-stop graph metrics alerts bandwidth raft summary removed capacity";
         let app = app();
         for command in app.commands.iter().filter(|command| !SESSION_COMMANDS.contains(&command.name)) {
             let mut paths: Vec<Vec<&str>> =
