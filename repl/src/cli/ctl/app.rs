@@ -139,7 +139,11 @@ Give the name or ID of a peer to see only that peer.
 ",
                 vec![],
             ),
-            group("orphans", "Manage pins of the IPFS daemons that are not in the pinset", orphans()),
+            group(
+                "orphans",
+                "Manage pins of the IPFS daemons that are not in the pinset",
+                super::orphans::commands(),
+            ),
             command(
                 "events",
                 " ",
@@ -202,7 +206,7 @@ pub(crate) fn script_flags() -> Vec<Flag> {
     ]
 }
 
-fn local() -> Flag {
+pub(super) fn local() -> Flag {
     Flag::bool("local", "run operation only on the contacted peer")
 }
 
@@ -242,32 +246,6 @@ requires authorization. implies --https, which you can disable with --force-http
         .env("CLUSTER_TOKEN"),
         Flag::string("token-file", "file that holds the token, to keep it out of the process list", "")
             .env("CLUSTER_TOKEN_FILE"),
-    ]
-}
-
-fn orphans() -> Vec<Command> {
-    vec![
-        command(
-            "ls",
-            " ",
-            "List pins that the cluster has left behind",
-            "
-Lists the pins that an IPFS daemon still has although the pinset does not allocate
-them to its peer. An import, a state cleanup or a pending unpin can leave them behind.
-With --all it also lists pins that the cluster did not create and never removes.
-",
-            vec![Flag::bool("all", "also list pins that the cluster did not create"), local()],
-        ),
-        command(
-            "rm",
-            "[CID1] [CID2]...",
-            "Remove pins that the cluster has left behind",
-            "
-Unpins the given CIDs, or everything that \"orphans ls\" lists, on all members. Pins
-that the cluster did not create are kept.
-",
-            vec![local()],
-        ),
     ]
 }
 

@@ -81,7 +81,7 @@ pub async fn run_command(client: RestClient, run: &Run, output: &mut Output<'_>)
         ["pin", "update"] => pin::update(&request, output).await,
         ["pin", "ls"] => pin::ls(&request, output).await,
         ["pin", "edit"] => pin::edit(&request, output).await,
-        ["pin", "import"] => import::import(&request, output).await,
+        ["pin", "import"] => Box::pin(import::import(&request, output)).await,
         ["pin", "removed"] => removed::ls(&request, output).await,
         ["pin", "restore"] => removed::restore(&request, output).await,
         ["pin", "forget"] => removed::forget(&request, output).await,

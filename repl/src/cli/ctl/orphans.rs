@@ -4,10 +4,40 @@ use cluster_compat::go::time::Time;
 use cluster_compat::types::Orphan;
 use futures::{StreamExt as _, stream};
 
+use super::app::local;
 use super::format::{Lines, Text, put};
 use super::output::{Failure, Output};
 use super::request::Request;
 use crate::answer::{Cell, Rows};
+use crate::cli::declare::command;
+use crate::cli::table::{Command, Flag};
+
+/// Declares the subcommands of `orphans`.
+pub(super) fn commands() -> Vec<Command> {
+    vec![
+        command(
+            "ls",
+            " ",
+            "List pins that the cluster has left behind",
+            "
+Lists the pins that an IPFS daemon still has although the pinset does not allocate
+them to its peer. An import, a state cleanup or a pending unpin can leave them behind.
+With --all it also lists pins that the cluster did not create and never removes.
+",
+            vec![Flag::bool("all", "also list pins that the cluster did not create"), local()],
+        ),
+        command(
+            "rm",
+            "[CID1] [CID2]...",
+            "Remove pins that the cluster has left behind",
+            "
+Unpins the given CIDs, or everything that \"orphans ls\" lists, on all members. Pins
+that the cluster did not create are kept.
+",
+            vec![local()],
+        ),
+    ]
+}
 
 /// Runs the `orphans ls` command.
 pub(super) async fn ls(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {

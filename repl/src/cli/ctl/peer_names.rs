@@ -52,7 +52,7 @@ impl<'a> PeerResolver<'a> {
         }
         let names = match &mut self.names {
             Some(names) => names,
-            none => none.insert(all_names(self.client).await.map_err(Unresolved::Lookup)?),
+            none => none.insert(Box::pin(all_names(self.client)).await.map_err(Unresolved::Lookup)?),
         };
         find_peer(text, names).map_err(Unresolved::Name)
     }

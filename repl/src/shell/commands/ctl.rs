@@ -55,7 +55,8 @@ pub(crate) async fn run(host: &mut Host, screen: &Screen, run: &Run, pipe: &mut 
             args: args.to_vec(),
         };
         let mut output = Output::to(pipe);
-        let work = run_command(client.clone(), &batch, &mut output);
+        // The future covers every command, and is too large for the stack of nested scripts.
+        let work = Box::pin(run_command(client.clone(), &batch, &mut output));
         let result = match batch
             .args
             .first()
