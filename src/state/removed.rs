@@ -1,13 +1,13 @@
 //! The log of removed pins, from which they can be restored. The transaction that changes a pin also writes the log.
 //!
-//! A pin is recorded if it loses a claim of the users, a token or a secret, or if it is removed with the version of a
-//! published name. The pin of an upper cluster is recorded if it is removed and has no record yet.
+//! A pin is recorded if it loses a claim of the users, a token or a secret, or the version of a published name.
+//! The pin of an upper cluster is recorded if it is removed and has no record yet.
 //! Pins that only the cluster itself needs are not recorded.
 
 use std::ops::ControlFlow;
 
 use cluster_compat::go::time::Time;
-use cluster_compat::types::{Cid, Claim, PartyKind, RemovedPin};
+use cluster_compat::types::{Cid, Claim, RemovedPin, VersionClaim};
 use store::meta::{REMOVED_PIN_PREFIX, REMOVED_TIME_PREFIX};
 use store::{Error, KvRead, KvWrite, Table};
 use wire::{key, pin_pb};
@@ -56,9 +56,11 @@ pub(super) fn on_change(
         !claim.party.is_internal() && left.iter().all(|other| other.party != claim.party)
     });
     let row = [REMOVED_PIN_PREFIX, key].concat();
-    if lost
-        .iter()
-        .any(|claim| claim.party.is_client() || now.is_none() && claim.party.kind() == PartyKind::Name)
+    // An activation or a rollback replaces the claim of a version, which loses nothing.
+    let version = |claim: &Claim| VersionClaim::of(&claim.party, &key::to_cid(key)?);
+    let is_left =
+        |lost: &VersionClaim| left.iter().filter_map(version).any(|other| other.is_same_version(lost));
+    if lost.iter().any(|claim| claim.party.is_client() || version(claim).is_some_and(|lost| !is_left(&lost)))
         || !lost.is_empty() && now.is_none() && !t.has(Table::Meta, &row)?
     {
         forget_key(t, key)?;

@@ -150,7 +150,10 @@ fn content_stays_until_its_last_version_and_the_users_release_it() {
         assert_eq!(peer.unpin(cid(0)).await.unwrap_err().status(), 400);
         peer.release_pin(cid(0), Requester::User).await.unwrap();
         let expire_at = Some(Time::now().add(Duration::from_mins(1)));
-        peer.edit(cid(0), PinEdit { expire_at, ..PinEdit::default() }).await.unwrap();
+        let edit = PinEdit { expire_at, ..PinEdit::default() };
+        assert_eq!(peer.edit(cid(0), edit.clone()).await.unwrap_err().status(), 400);
+        peer.pin(Pin::with_options(cid(0), on(&[0]))).await.unwrap();
+        peer.edit(cid(0), edit).await.unwrap();
         sleep(mins(20)).await;
         peer.pin(Pin::with_options(cid(0), on(&[0]))).await.unwrap();
         peer.unpin(cid(0)).await.unwrap();
@@ -200,6 +203,24 @@ fn undo_restores_a_removed_name_and_gives_a_released_version_to_the_users() {
         }
         assert_eq!(states(&sim, "docs").await, [(3, VersionState::Current), (2, VersionState::Superseded)]);
         assert!(is_pinned(&sim, 0).await);
+    });
+}
+
+#[test]
+fn undo_restores_a_version_whose_content_another_name_has_kept() {
+    simulate(0, async {
+        let sim = Sim::started(2).await;
+        for (name, n) in [("staging", 0), ("staging", 2), ("live", 0), ("live", 1), ("live", 2)] {
+            switch(&sim, name, n).await;
+        }
+        sleep(mins(1)).await;
+        let surplus = sim.peer(0).restore_pin(cid(0)).await.unwrap_err();
+        assert!(surplus.message.contains("nothing to restore"), "{surplus}");
+        sim.peer(0).remove("live", None).await.unwrap();
+        for n in [1, 2] {
+            sim.peer(0).restore_pin(cid(n)).await.unwrap();
+        }
+        until_current(&sim, &[0, 1], "live", 2, mins(1)).await;
     });
 }
 

@@ -9,7 +9,7 @@ use cluster_compat::api::{Error, Items, Result};
 use cluster_compat::config;
 use cluster_compat::go::time::{self, Time};
 use cluster_compat::types::{
-    Cid, Claim, ContentState, Party, PartyKind, PeerId, Pin, PinType, RemovedPin, RestoredPin,
+    Cid, Claim, ContentState, Party, PeerId, Pin, PinType, RemovedPin, RestoredPin, VersionClaim,
 };
 use futures::{StreamExt as _, TryStreamExt as _, future, stream};
 use net::rpc::Call;
@@ -158,12 +158,21 @@ impl Undo {
         };
         let present = self.writer.reader.get_local(&cid)?.as_ref().map(Pin::claims).unwrap_or_default();
         let mut claims = record.pin.claims();
+        if !present.is_empty() && record.pin.has_versions() {
+            // No content is lost while the pin is there, so only the versions that their name would keep are offered.
+            let version = |claim: &Claim| VersionClaim::of(&claim.party, &cid);
+            let has = |claims: &[Claim], wanted: &VersionClaim| {
+                claims.iter().filter_map(version).any(|other| other.is_same_version(wanted))
+            };
+            let mut restored = record.pin.clone();
+            self.names.prepare_restore(&mut restored).await?;
+            let kept = restored.claims();
+            claims.retain(|claim| version(claim).is_none_or(|own| has(&kept, &own) && !has(&present, &own)));
+        }
         // An expiry of one claim has removed nothing if the pin is still there, and a restore would make it permanent.
         claims.retain(|claim| {
             !claim.party.is_internal()
                 && present.iter().all(|other| other.party != claim.party)
-                // A version may have been released on purpose, and no content is lost while the pin is there.
-                && (present.is_empty() || claim.party.kind() != PartyKind::Name)
                 && (present.is_empty() || !claim.is_expired_at(record.removed_at))
         });
         let is_restorable = !claims.is_empty();

@@ -372,6 +372,15 @@ fn claim_part(party: &Party, mut pin: Pin, upload: &Party, facts: Facts<'_>) -> 
 fn edit(existing: &Pin, edit: &PinEdit, facts: Facts<'_>) -> Decision {
     let (mut pin, mut claims) = (existing.clone(), existing.claims());
     let sets_factors = edit.replication_factor_min.is_some() || edit.replication_factor_max.is_some();
+    if edit.expire_at.is_some()
+        && !claims.iter().any(|claim| claim.party.is_client())
+        && let Some(VersionClaim { name, number, .. }) = existing.version_claims().next()
+    {
+        return Err(Error::bad_request(format!(
+            "{} is version {number} of the published name {name}, which cannot expire; release it with `names rm`",
+            existing.cid
+        )));
+    }
     // Neither MFS nor an upper cluster nor a successor has asked for an expiry, so it needs a claim of the users.
     if let Some(lead) = claims.first().filter(|lead| !lead.party.is_client() && edit.expire_at.is_some()) {
         let mut options = lead.options.clone();
