@@ -107,7 +107,10 @@ pub(super) async fn content_path(
             ref several => return Err(Failure::new(ERROR_CONTEXT, ambiguous(prefix, several))),
         }
     }
-    Err(failure("starts with neither a CID nor a name; \"pin ls --text TEXT\" searches for a part of a name"))
+    Err(failure(
+        "starts with neither a CID nor a name; \"pin ls --text TEXT\" searches for a part of a name. Go peers and \
+         older Rust peers know neither file names nor published names",
+    ))
 }
 
 /// Returns the CIDs that `text` stands for. The search stops when there are more matches than an error lists.

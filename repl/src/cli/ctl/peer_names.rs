@@ -29,7 +29,12 @@ impl From<Unresolved> for Failure {
     fn from(error: Unresolved) -> Self {
         match error {
             Unresolved::Name(error) => Self::new("finding the peer", error),
-            Unresolved::Lookup(error) => error.into(),
+            Unresolved::Lookup(mut error) => {
+                if error.code == 403 {
+                    error.message += "; it cannot look up the names of peers, so give their IDs";
+                }
+                error.into()
+            }
         }
     }
 }

@@ -23,8 +23,7 @@ const IMPORT_FLAGS: [&str; 8] =
     ["wrap-with-directory", "format", "layout", "hidden", "chunker", "raw-leaves", "cid-version", "hash"];
 
 /// The other flags of `add` that `publish` has too.
-const PIN_FLAGS: [&str; 6] =
-    ["quieter", "recursive", "replication-min", "replication-max", "allocations", "metadata"];
+const PIN_FLAGS: [&str; 5] = ["quieter", "replication-min", "replication-max", "allocations", "metadata"];
 
 /// The pause between two requests for a pending version grows to this limit.
 const MAX_POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -51,9 +50,7 @@ pub(super) fn publish_command(add: Command) -> Command {
     ];
     flags.extend(wait_flags());
     let is_shared = |flag: &Flag| IMPORT_FLAGS.contains(&flag.name()) || PIN_FLAGS.contains(&flag.name());
-    // Directories are always uploaded, so `-r` is only accepted.
-    let shared = add.flags.into_iter().filter(is_shared);
-    flags.extend(shared.map(|flag| if flag.name() == "recursive" { flag.hidden() } else { flag }));
+    flags.extend(add.flags.into_iter().filter(is_shared));
     command(
         "publish",
         "<name> <path>",

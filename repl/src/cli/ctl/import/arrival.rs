@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
 use cluster_compat::client::{self, RestClient};
-use cluster_compat::types::{Cid, GlobalPinInfo, Pin, TrackerStatus};
+use cluster_compat::types::{Cid, GlobalPinInfo, Pin, PinType, TrackerStatus};
 use futures::TryStreamExt as _;
 
 use super::Report;
@@ -26,6 +26,8 @@ pub(super) struct Pending<'a> {
     entry: &'a Entry,
     /// The minimum replication factor, or `None` for every peer that responds.
     n_needed: Option<usize>,
+    /// The root of a sharded pin is allocated to no peer, and is pinned only after its shards.
+    is_sharded: bool,
     /// Whether a failure may be that of an earlier run, and so deserves a retry.
     may_recover: bool,
     idle_since: Option<Instant>,
@@ -44,7 +46,8 @@ enum Verdict {
 impl<'a> Pending<'a> {
     pub(super) fn new(entry: &'a Entry, pin: &Pin, may_recover: bool) -> Self {
         let n_needed = usize::try_from(pin.options.replication_factor_min).ok().filter(|n| *n > 0);
-        Self { entry, n_needed, may_recover, idle_since: None, state: "no status".to_owned() }
+        let is_sharded = pin.pin_type == PinType::Meta;
+        Self { entry, n_needed, is_sharded, may_recover, idle_since: None, state: "no status".to_owned() }
     }
 
     /// Takes in the latest status of the pin.
@@ -53,7 +56,7 @@ impl<'a> Pending<'a> {
         let count = |any: &[Status]| info.peer_map.values().filter(|row| any.contains(&row.status)).count();
         let n_responding = info.peer_map.len() - count(&[Status::REMOTE, Status::CLUSTER_ERROR]);
         let n_pinned = count(&[Status::PINNED]);
-        if count(&[Status::SHARDED]) > 0 || n_pinned >= self.n_needed.unwrap_or(n_responding).max(1) {
+        if self.is_sharded || n_pinned >= self.n_needed.unwrap_or(n_responding).max(1) {
             return Verdict::Arrived;
         }
         let lacking =
