@@ -2,7 +2,8 @@
 // The Activity view: current problems and recent events.
 
 import { EVENTS_KEY } from './api.js';
-import { badge, cidLink, el, fill, pinLink, poll, renewing, short, time } from './dom.js';
+import { badge, el, fill, nameAndCid, poll, renewing, short, time } from './dom.js';
+import { filesOf, lastLabel } from './file-info.js';
 import { banner, health, problemList } from './health.js';
 
 /** @typedef {import('./types.js').ClusterEvent} ClusterEvent */
@@ -10,6 +11,12 @@ import { banner, health, problemList } from './health.js';
 
 /** Maximum number of events kept in memory. */
 const MAX_EVENTS = 200;
+
+/** For how long a file name is looked up for an event, in milliseconds. The peer may learn it after the event. */
+const NAME_TIMEOUT = 5000;
+
+/** When each event's file name was first looked up, or -Infinity after the last try. @type {WeakMap<ClusterEvent, number>} */
+const lookups = new WeakMap();
 
 /** The received events, newest first. @type {ClusterEvent[]} */
 const events = restore();
@@ -45,6 +52,20 @@ export function remember(event) {
   store();
 }
 
+/** Gives the newest events of unnamed pins their file names. @param {number} limit @param {AbortSignal} signal */
+export async function nameEvents(limit, signal) {
+  const unnamed = events.slice(0, limit).filter((event) => event.cid && !event.name && lookups.get(event) !== -Infinity);
+  if (!unnamed.length) return;
+  const now = performance.now();
+  await filesOf(unnamed.map(({ cid = '' }) => cid), signal);
+  for (const event of unnamed) {
+    event.name = lastLabel(event);
+    const first = lookups.get(event) ?? now;
+    lookups.set(event, now - first > NAME_TIMEOUT ? -Infinity : first);
+  }
+  store();
+}
+
 /** Renders the newest events as list items. @param {number} limit */
 export function eventItems(limit) {
   if (!events.length) return [el('li', { class: 'soft' }, 'There are no recent events.')];
@@ -62,12 +83,14 @@ export function activity(view) {
   poll(view, 10000, async () => {
     const found = await health(view.signal);
     fill(alerts, banner(found), problemList(found.problems));
+    await nameEvents(MAX_EVENTS, view.signal);
+    renew();
   });
 }
 
 /** Formats an event as a sentence. @param {ClusterEvent} event @returns {import('./dom.js').Child[]} */
 function describe(event) {
-  const pin = event.cid ? [event.name && pinLink(event.cid, event.name), ' ', cidLink(event.cid)] : [];
+  const pin = event.cid ? [nameAndCid(event.cid, lastLabel(event))] : [];
   const peer = event.peername || short(event.peer ?? '');
   switch (event.type) {
     case 'pinned': return [...pin, ' was pinned'];

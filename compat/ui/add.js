@@ -65,15 +65,15 @@ async function mayPin(target, signal) {
 function byCid(signal) {
   const path = el('input', { name: 'path', required: true, placeholder: 'bafy… or /ipns/example.org', autocomplete: 'off', spellcheck: 'false' });
   const name = el('input', { name: 'name', autocomplete: 'off' });
-  const copies = el('input', { name: 'copies', type: 'number', min: 1, placeholder: 'as configured' });
+  const replicas = el('input', { name: 'replicas', type: 'number', min: 1, placeholder: 'as configured' });
   const result = el('p', { class: 'status', role: 'status' });
   const button = el('button', { class: 'primary' }, 'Pin');
   const pin = async (/** @type {Event} */ event) => {
     event.preventDefault();
     const query = new URLSearchParams({ name: name.value.trim() });
-    if (copies.value) {
-      query.set('replication-min', copies.value);
-      query.set('replication-max', copies.value);
+    if (replicas.value) {
+      query.set('replication-min', replicas.value);
+      query.set('replication-max', replicas.value);
     }
     const typed = path.value.trim().replace(/^(https?:\/\/[^/]+)?(?=\/ip[fn]s\/)/, '').replace(/^(ip[fn]s):\/\//, '/$1/');
     const target = typed.startsWith('/') ? typed.split('/').map(encodeURIComponent).join('/') : `/${encodeURIComponent(typed)}`;
@@ -100,5 +100,5 @@ function byCid(signal) {
   };
   return el('form', { onsubmit: pin },
     el('p', {}, el('label', {}, 'CID or path', path)), el('p', {}, el('label', {}, 'Name', name)),
-    el('p', {}, el('label', {}, 'Copies', copies)), el('p', { class: 'actions' }, button), result);
+    el('p', {}, el('label', {}, 'Replicas', replicas)), el('p', { class: 'actions' }, button), result);
 }

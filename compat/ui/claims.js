@@ -49,15 +49,15 @@ export function neededBy(claims) {
   if (!claims.length) return [];
   return [el('h2', {}, 'Needed by'), el('ul', { class: 'plain card claims' }, claims.map((claim) => el('li', {},
     el('strong', {}, el('bdi', {}, claim.description)), claim.name && [' as ', named(claim.name)],
-    el('div', { class: 'soft' }, `${copies(claim)}; `, claim.expire_at.startsWith('0001-') ? 'no expiry' : ['expires ', time(claim.expire_at)]))))];
+    el('div', { class: 'soft' }, `${replicas(claim)}; `, claim.expire_at.startsWith('0001-') ? 'no expiry' : ['expires ', time(claim.expire_at)]))))];
 }
 
 /** @param {Claim} claim */
-function copies({ replication_factor_min: min, replication_factor_max: max }) {
-  if (min < 0 || max < 0) return 'a copy on every peer';
-  if (!min && !max) return 'any number of copies';
+function replicas({ replication_factor_min: min, replication_factor_max: max }) {
+  if (min < 0 || max < 0) return 'a replica on every peer';
+  if (!min && !max) return 'any number of replicas';
   const count = !max ? `at least ${min}` : !min ? `up to ${max}` : min === max ? max : `${min} to ${max}`;
-  return `${count} ${(max || min) === 1 ? 'copy' : 'copies'}`;
+  return `${count} ${(max || min) === 1 ? 'replica' : 'replicas'}`;
 }
 
 /**

@@ -14,9 +14,13 @@ import { size } from './values.js';
 /** Maximum number of entries listed of a directory. */
 const MAX_ENTRIES = 1000;
 
-/** Returns whether a name can be part of a URL's path. A browser would resolve `.` and `..`. @param {string} segment */
+/**
+ * Returns whether a name can be part of a URL's path. A browser would resolve `.` and `..`, and the peer would split
+ * a name at an encoded slash.
+ * @param {string} segment
+ */
 export function isSegment(segment) {
-  return !/^(\.|%2e){0,2}$/i.test(segment);
+  return !/^(\.|%2e){0,2}$|%2f/i.test(segment);
 }
 
 /**

@@ -25,10 +25,10 @@ export async function editPin(pin, signal) {
   const claims = await claimsOf(pin.cid, signal);
   const options = claims[0] ?? pin;
   const shared = otherClaims(claims).length
-    ? ` You are editing the claim of ${claims[0]?.description}. The pin keeps the highest number of copies and the latest expiry of all claims.` : '';
+    ? ` You are editing the claim of ${claims[0]?.description}. The pin keeps the highest number of replicas and the latest expiry of all claims.` : '';
   const name = el('input', { name: 'name', value: options.name, autocomplete: 'off' });
-  const min = factor('replication-min', 'Minimum copies', options.replication_factor_min);
-  const max = factor('replication-max', 'Maximum copies', options.replication_factor_max);
+  const min = factor('replication-min', 'Minimum replicas', options.replication_factor_min);
+  const max = factor('replication-max', 'Maximum replicas', options.replication_factor_max);
   const expiry = el('input', { name: 'expire-in', placeholder: 'unchanged', autocomplete: 'off' });
   const metadata = visibleMetadata(options.metadata).map(([key, value]) => el('input', { name: `meta-${key}`, value }));
   const added = el('input', { name: 'added', pattern: '[^=]+=.+', placeholder: 'key=value', autocomplete: 'off' });
@@ -55,20 +55,20 @@ export async function editPin(pin, signal) {
 /** @param {import('./types.js').Pin} pin @param {import('./types.js').PeerHealth[]} peers */
 export async function moveReplica({ cid, allocations }, peers) {
   const targets = peers.filter((peer) => peer.online && !peer.drained && !allocations?.includes(peer.id));
-  if (!targets.length) return 'No other peer can take a copy.';
+  if (!targets.length) return 'No other peer can take a replica.';
   const from = peerSelect('from', (allocations ?? []).map((id) => peers.find((peer) => peer.id === id) ?? { id, name: '' }));
   const to = peerSelect('to', targets);
-  return formDialog('Move a copy', 'The old peer keeps its copy until the new peer has the content.', 'Move', [field('From', from), field('To', to)], async () => {
+  return formDialog('Move a replica', 'The old peer keeps its replica until the new peer has the content.', 'Move', [field('From', from), field('To', to)], async () => {
     await request('POST', `/pins/${cid}/move?${new URLSearchParams({ from: from.value, to: to.value })}`);
     return 'The move has started. The Replicas page shows its progress.';
   });
 }
 
 /** @param {Set<string>} cids */
-export async function setCopies(cids) {
-  const min = factor('replication-min', 'Minimum copies');
-  const max = factor('replication-max', 'Maximum copies');
-  return formDialog('Set the number of copies', `Selected pins: ${number(cids.size)}. Their names and metadata stay.`, 'Save', [min.node, max.node],
+export async function setReplicas(cids) {
+  const min = factor('replication-min', 'Minimum replicas');
+  const max = factor('replication-max', 'Maximum replicas');
+  return formDialog('Set the number of replicas', `Selected pins: ${number(cids.size)}. Their names and metadata stay.`, 'Save', [min.node, max.node],
     () => forEach(cids, 'Changed', 'PATCH', `?replication-min=${min.input.valueAsNumber}&replication-max=${max.input.valueAsNumber}`));
 }
 

@@ -8,6 +8,25 @@ import { Refused, collect, get } from './api.js';
 /** Number of CIDs per request. A URL is limited to about 4,000 characters. */
 const CIDS_PER_REQUEST = 25;
 
+/** Maximum number of remembered labels. */
+const MAX_LABELS = 2000;
+
+/** The labels of the pins that this tab has seen, by CID, oldest first. @type {Map<string, string>} */
+const labels = new Map();
+
+/** Remembers a pin's label, because the peer reports no file name once the pin is removed. @param {FilePin} pin */
+export function rememberLabel(pin) {
+  labels.delete(pin.cid);
+  if (labelOf(pin)) labels.set(pin.cid, labelOf(pin));
+  const [oldest] = labels.keys();
+  if (oldest && labels.size > MAX_LABELS) labels.delete(oldest);
+}
+
+/** Returns a pin's name, or else the label with which this tab last saw it. @param {{ cid?: string, name?: string }} pin */
+export function lastLabel({ cid = '', name }) {
+  return name || labels.get(cid) || '';
+}
+
 /** Splits CIDs into comma-separated lists that fit into a URL. @param {string[]} cids */
 export function batches(cids) {
   return Array.from({ length: Math.ceil(cids.length / CIDS_PER_REQUEST) }, (_, n) => cids.slice(n * CIDS_PER_REQUEST, (n + 1) * CIDS_PER_REQUEST).join(','));
@@ -27,7 +46,10 @@ export async function filesOf(cids, signal) {
   const found = new Map();
   try {
     for (const some of batches([...new Set(cids)])) {
-      for (const pin of await collect(`/files?cids=${some}`, signal)) found.set(pin.cid, pin);
+      for (const pin of await collect(`/files?cids=${some}`, signal)) {
+        found.set(pin.cid, pin);
+        rememberLabel(pin);
+      }
     }
   } catch (error) {
     if (!(error instanceof Refused)) throw error;

@@ -4,7 +4,7 @@
 import { isReadOnly } from './about.js';
 import { isAbort } from './api.js';
 import { action, badge, cidLink, el, errorText, fill, number, peerLink, pinLink, poll, renewing, table, time } from './dom.js';
-import { setCopies, unpinAll } from './edit.js';
+import { setReplicas, unpinAll } from './edit.js';
 import { filesOf, labelOf, percentages } from './file-info.js';
 import { health } from './health.js';
 import { icon } from './icons.js';
@@ -72,20 +72,20 @@ export function files(view) {
   const selected = new Set();
   const all = el('input', { type: 'checkbox', name: 'all' });
   const nSelected = el('span', { class: 'soft' });
-  const bulk = [action('Set copies', () => load(), () => setCopies(selected)), action('Unpin selected', () => load(), () => unpinAll(selected, rows.map((row) => ({ cid: row.cid, name: labelOf(row) })), signal), 'danger')];
+  const bulk = [action('Set replicas', () => load(), () => setReplicas(selected)), action('Unpin selected', () => load(), () => unpinAll(selected, rows.map((row) => ({ cid: row.cid, name: labelOf(row) })), signal), 'danger')];
   const selection = el('p', { class: 'actions', hidden: true }, el('label', { class: 'check' }, all, 'Select this page'), bulk, nSelected);
   const text = el('input', { name: 'text', type: 'search', placeholder: 'Name, CID or key=value', autocomplete: 'off', spellcheck: 'false' });
   const state = el('select', { name: 'state' }, STATES.map(([value, name]) => el('option', { value }, name)));
   const order = el('select', { name: 'order' }, ORDERS.map(([value, name]) => el('option', { value }, name)));
   const status = el('p', { class: 'status', role: 'status' });
   const notice = el('p', { class: 'card', role: 'status', hidden: true },
-    'Some pins are unavailable or have too few copies. This filter can hide them, because an offline peer reports no errors. ',
+    'Some pins are unavailable or have too few replicas. This filter can hide them, because an offline peer reports no errors. ',
     el('a', { href: '#/replicas' }, 'Show all affected pins'));
   const back = el('button', { disabled: true, onclick: () => turn(-1) }, 'Previous');
   const next = el('button', { disabled: true, onclick: () => turn(1) }, 'Next');
   const place = el('span', { class: 'soft' });
   const pager = el('nav', { class: 'actions', 'aria-label': 'Pages of the list', hidden: true }, back, next, place);
-  const list = table('Files', ['Name', 'Size', 'Added', 'Copies', 'CID'], (/** @type {Row} */ row) => row.cid, cells);
+  const list = table('Files', ['Name', 'Size', 'Added', 'Replicas', 'CID'], (/** @type {Row} */ row) => row.cid, cells);
   list.node.classList.add('files');
   /** @type {import('./upload-controls.js').Begin} */
   const send = (items) => upload(items, '', false);

@@ -26,6 +26,7 @@ const STEPS = {
   'status --filter error': ['#/errors', 'Show the failed pins'],
   'rebalance --dry-run': ['#/replicas/rebalance', 'Preview a rebalance'],
   'moves ls': ['#/replicas', 'Show the moves'],
+  'names ls': ['#/names', 'Show the published names'],
   'peers ls': ['#/peers', 'Show the peers'],
   'health raft': ['#/peers', 'Show the peers'],
 };
@@ -89,7 +90,7 @@ export function capacity({ used_bytes: used, total_bytes: total }) {
 
 /** @param {import('./types.js').PeerHealth} peer @param {boolean} [isDrainDone] */
 export function peerState(peer, isDrainDone) {
-  const state = !peer.online ? label('bad', 'offline') : peer.daemon_up === false ? label('bad', 'IPFS daemon down') : label('good', 'up');
+  const state = !peer.online ? label('bad', 'offline') : peer.daemon_up === false ? label('bad', 'IPFS daemon offline') : label('good', 'online');
   return [state, peer.drained && label('busy', isDrainDone ? 'drained' : 'draining')];
 }
 

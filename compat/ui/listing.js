@@ -2,7 +2,7 @@
 // Pagination of the pinset. The peer searches and sorts, so the browser usually holds only the visible page.
 
 import { lines, page } from './api.js';
-import { batches } from './file-info.js';
+import { batches, rememberLabel } from './file-info.js';
 
 /** @typedef {import('./types.js').FilePin} FilePin */
 /** @typedef {import('./types.js').GlobalPinInfo} GlobalPinInfo */
@@ -63,14 +63,15 @@ function toRow(pin) {
     const wanted = pin.allocations?.length ? `${pin.allocations.length} wanted` : 'wanted everywhere';
     return { cid, name, created: pin.created, wanted, peers: pin.peer_map, file: null };
   }
+  rememberLabel(pin);
   const { replication_factor_min: min, replication_factor_max: max } = pin;
   const wanted = max < 0 ? 'wanted everywhere' : min === max ? `${max} wanted` : `${min} to ${max} wanted`;
   return { cid, name, created: pin.timestamp, wanted, peers: null, file: pin.file };
 }
 
-/** Returns whether the text looks like a complete CID. @param {string} text */
+/** Returns whether the text looks like a complete CID, in the alphabet that its prefix announces. @param {string} text */
 function isCid(text) {
-  return /^(Qm[1-9A-HJ-NP-Za-km-z]{44}|[bzkfFuB][0-9A-Za-z_-]{40,})$/.test(text);
+  return /^(Qm[1-9A-HJ-NP-Za-km-z]{44}|ba[a-z2-7]{39,}|BA[A-Z2-7]{39,}|z[1-9A-HJ-NP-Za-km-z]{40,}|k[0-9a-z]{40,}|[fF]01[0-9a-fA-F]{38,}|uA[\w-]{39,})$/.test(text);
 }
 
 /** Returns the query parameter that searches for what the user has typed. @param {string} text @returns {Record<string, string>} */

@@ -2,7 +2,7 @@
 // The views of published names: their list, and one name's versions with a rollback.
 
 import { isReadOnly } from './about.js';
-import { Refused, get, request } from './api.js';
+import { Refused, get, request, visibleText } from './api.js';
 import { action, cidLink, el, field, fill, label, named, number, poll, sure, table, time } from './dom.js';
 import { filesOf } from './file-info.js';
 import { size } from './values.js';
@@ -16,7 +16,7 @@ const CHANGES = /^(pinned|unpinned|missed|started)$/;
 /** The colour and the label of each state of a version. @type {Record<string, [string, string]>} */
 const STATES = {
   current: ['good', 'current'],
-  pending: ['busy', 'waiting for copies'],
+  pending: ['busy', 'waiting for replicas'],
   releasing: ['', 'being released'],
 };
 
@@ -25,7 +25,7 @@ export function names(view) {
   const list = table('Published names', ['Name', 'Current version', 'CID', 'Published', 'Versions'], (/** @type {PublishedName} */ one) => one.name,
     ({ name, current, versions }) => [
       el('a', { href: `#/name/${encodeURIComponent(name)}` }, named(name)),
-      [current ? `${current.version} ` : 'none yet ', versions.some(({ state }) => state === 'pending') && label('busy', 'update waiting for copies')],
+      [current ? `${current.version} ` : 'none yet ', versions.some(({ state }) => state === 'pending') && label('busy', 'update waiting for replicas')],
       current ? cidLink(current.cid) : '–',
       time(current?.published_at),
       number(versions.length),
@@ -66,7 +66,7 @@ export function publishedName(view) {
     return [`Version ${one.version}`, label(...STATES[one.state] ?? ['', one.state]), cidLink(one.cid),
       typeof bytes === 'number' ? size(bytes) : '–', time(one.published_at), button || '–'].slice(0, heads.length);
   });
-  root.append(el('p', { class: 'crumbs' }, el('a', { href: '#/names' }, 'All published names')), el('h1', { dir: 'auto' }, name || 'No name'), status, list.node);
+  root.append(el('p', { class: 'crumbs' }, el('a', { href: '#/names' }, 'All published names')), el('h1', { dir: 'auto' }, visibleText(name) || 'No name'), status, list.node);
 
   const renew = poll(view, 3000, async () => {
     try {
@@ -84,7 +84,7 @@ export function publishedName(view) {
 
   /** @param {NameVersion} version */
   async function rollBack({ id, version }) {
-    const text = `Everyone who opens “${name}” gets version ${version} as soon as it has its minimum of copies.`;
+    const text = `Everyone who opens “${name}” gets version ${version} as soon as it has its minimum of replicas.`;
     if (!(await sure(`Roll back to version ${version}?`, text, 'Roll back'))) return;
     await request('POST', `${path}/rollback?version=${encodeURIComponent(id)}`);
     return `The rollback to version ${version} has started.`;

@@ -1,7 +1,7 @@
 // @ts-check
 // The Overview view: health, problems, capacity and recent events.
 
-import { eventItems } from './activity.js';
+import { eventItems, nameEvents } from './activity.js';
 import { get, isAbort } from './api.js';
 import { el, errorText, fact, fill, number, peerLink, poll, table, tile } from './dom.js';
 import { banner, buildOf, capacity, health, peerState, problemList, unknownHealth } from './health.js';
@@ -45,12 +45,14 @@ export function overview(view) {
     fill(total, fact('Raw', capacity(found)), fact('Usable', space?.peers ? usable(space) : 'unknown'));
     list.draw([...peers].sort((a, b) => a.name.localeCompare(b.name)), 'No figures are available.');
     fill(recent, eventItems(MAX_RECENT));
+    await nameEvents(MAX_RECENT, view.signal);
+    fill(recent, eventItems(MAX_RECENT));
   });
 }
 
 /** Renders the space for content, given that each replica takes its own. @param {import('./types.js').Capacity} space */
 function usable({ usable_total_bytes: total, usable_free_bytes: free, replicas }) {
-  return [capacity({ used_bytes: total - free, total_bytes: total }), `, with ${number(replicas)} ${replicas === 1 ? 'copy' : 'copies'} of each file`];
+  return [capacity({ used_bytes: total - free, total_bytes: total }), `, with ${number(replicas)} ${replicas === 1 ? 'replica' : 'replicas'} of each file`];
 }
 
 /** @param {number | null} n */

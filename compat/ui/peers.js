@@ -62,7 +62,8 @@ export function peers({ root, signal, onEvent }) {
       summary ? problemTile(summary) : tile('Problems', '…'));
     list.draw(rows, 'Asking the peers');
     fill(drawing, ...picture(rows));
-    fill(others, rows.length === 1 && !isReadOnly() && invitation(known.ids[0]?.addresses ?? []));
+    fill(others, rows.length === 1 && !isReadOnly() && el('p', { class: 'soft' },
+      'This is the only peer. To get an invitation for another, run ', el('code', {}, 'ipfs-cluster-service invite'), ' on its machine.'));
   }
 
   // The requests are independent, so an unresponsive peer delays only the figures that depend on it.
@@ -101,18 +102,9 @@ export function peers({ root, signal, onEvent }) {
   signal.addEventListener('abort', () => clearInterval(timer));
 }
 
-/** Shows how to add a second peer to a single-peer cluster. @param {string[]} addresses */
-function invitation(addresses) {
-  const isTcp = (/** @type {string} */ address) => /^\/(ip4|ip6|dns)[^/]*\/[^/]+\/tcp\/\d+\/p2p\//.test(address);
-  const known = addresses.filter(isTcp);
-  const address = known.find((one) => !/^\/ip4\/127\.|^\/ip6\/::1\//.test(one)) ?? known[0];
-  return address && el('p', { class: 'soft' }, 'This is the only peer. To add another, give it the same cluster.secret and run ',
-    el('code', {}, `ipfs-cluster-service daemon --bootstrap ${address}`));
-}
-
 /** @param {Row} row */
 function cells(row) {
-  const isGood = row.state === 'up';
+  const isGood = row.state === 'online';
   return [
     [el('div', {}, peerLink(row.id, row.name)), el('div', { class: 'cid soft' }, row.id), el('div', { class: 'soft' }, row.build)],
     [
@@ -131,7 +123,7 @@ function cells(row) {
 function toRows({ ids, spaces, graph, missing, activities, summary }) {
   const names = new Map(ids.map((id) => [id.id, id.peername]));
   for (const peer of missing ?? []) names.set(peer.id, peer.peername);
-  const away = new Map((missing ?? []).map((peer) => [peer.id, peer]));
+  const offline = new Map((missing ?? []).map((peer) => [peer.id, peer]));
   const links = graph?.cluster_links ?? {};
   /** @param {string} peer @param {string} name @returns {Row} */
   const row = (peer, name) => {
@@ -142,7 +134,7 @@ function toRows({ ids, spaces, graph, missing, activities, summary }) {
       id: peer,
       name,
       build: summary?.peers.length ? buildOf(summary.peers.find((one) => one.id === peer)) : '',
-      state: 'up',
+      state: 'online',
       error: '',
       since: null,
       room: metric ? Number(metric.value) : null,
@@ -152,9 +144,9 @@ function toRows({ ids, spaces, graph, missing, activities, summary }) {
     };
   };
   const rows = ids.map((id) => {
-    const isAway = away.has(id.id);
-    const state = isAway || id.error ? 'offline' : id.ipfs?.error ? 'no IPFS daemon' : 'up';
-    return { ...row(id.id, id.peername || names.get(id.id) || ''), state, error: id.error || id.ipfs?.error || '', since: away.get(id.id)?.missing_since ?? null };
+    const isOffline = offline.has(id.id);
+    const state = isOffline || id.error ? 'offline' : id.ipfs?.error ? 'IPFS daemon offline' : 'online';
+    return { ...row(id.id, id.peername || names.get(id.id) || ''), state, error: id.error || id.ipfs?.error || '', since: offline.get(id.id)?.missing_since ?? null };
   });
   for (const peer of missing ?? []) {
     if (ids.some((id) => id.id === peer.id)) continue;
@@ -208,7 +200,7 @@ function picture(rows) {
     if (!at) continue;
     const label = svg('text', { x: at.x, y: at.y > 120 ? at.y + 24 : at.y - 15 });
     label.textContent = name.length > 18 ? `${name.slice(0, 17)}…` : name;
-    drawing.append(svg('circle', { cx: at.x, cy: at.y, r: 9, class: row.state === 'up' ? '' : 'off' }), label);
+    drawing.append(svg('circle', { cx: at.x, cy: at.y, r: 9, class: row.state === 'online' ? '' : 'off' }), label);
   }
   return [el('h2', {}, 'Connections'), el('div', { class: 'card' }, drawing)];
 }

@@ -33,7 +33,7 @@ export function pin({ root, signal, argument: cid, onEvent }) {
   /** @type {import('./types.js').Pin | null} */
   let current = null;
   const edit = action('Edit', () => renew(), async () => (current ? editPin(current, signal) : undefined));
-  const move = action('Move a copy', () => renew(), async () => (current ? moveReplica(current, (await health(signal)).peers) : undefined));
+  const move = action('Move a replica', () => renew(), async () => (current ? moveReplica(current, (await health(signal)).peers) : undefined));
   edit.hidden = move.hidden = true;
   const needed = el('div');
   const chosen = el('div');
@@ -52,11 +52,11 @@ export function pin({ root, signal, argument: cid, onEvent }) {
   /** The number of replicas when reading the content last failed, or Infinity while it is read or shown. */
   let failedWith = -1;
 
-  /** Reads the content. After a failure, it tries again only if the number of replicas has changed. @param {number} copies */
-  async function showContent(copies) {
-    if (failedWith === Infinity || failedWith === copies) return;
+  /** Reads the content. After a failure, it tries again only if the number of replicas has changed. @param {number} replicas */
+  async function showContent(replicas) {
+    if (failedWith === Infinity || failedWith === replicas) return;
     failedWith = Infinity;
-    if (!(await load(file?.name || name))) failedWith = copies;
+    if (!(await load(file?.name || name))) failedWith = replicas;
   }
 
   const renew = renewing(signal, 1000, async () => {
@@ -123,7 +123,7 @@ export function pin({ root, signal, argument: cid, onEvent }) {
 
 /** @param {Why} why @param {import('./types.js').FileInfo | undefined} file */
 function describe({ cid, pin, peers }, file) {
-  const copies = peers.filter((peer) => peer.allocated && peer.status === 'pinned').length;
+  const replicas = peers.filter((peer) => peer.allocated && peer.status === 'pinned').length;
   if (!pin) return fact('CID', el('span', { class: 'cid' }, cid));
   const { replication_factor_min: min, replication_factor_max: max } = pin;
   const wanted = max < 0 ? 'one on every peer' : min === max ? `${max} wanted` : `${min} to ${max} wanted`;
@@ -132,7 +132,7 @@ function describe({ cid, pin, peers }, file) {
     ...(fileNames.length ? fact('File name', fileNames.map((one) => el('div', {}, named(one)))) : []),
     ...fact('Size', typeof file?.size === 'number' ? size(file.size) : 'unknown'),
     ...fact('CID', el('span', { class: 'cid' }, cid)),
-    ...fact('Copies', `${copies}; ${wanted}`),
+    ...fact('Replicas', `${replicas}; ${wanted}`),
     ...fact('Added', time(pin.timestamp)),
     ...(pin.expire_at.startsWith('0001-') ? [] : fact('Expires', time(pin.expire_at))),
     ...(pin.mode === 'direct' ? fact('Mode', 'root block only') : []),
@@ -147,7 +147,7 @@ function cells(peer, percent) {
     [
       badge(peer.status, undefined, percent),
       !peer.member && el('span', { class: 'soft' }, 'offline; last seen ', time(peer.last_seen)),
-      peer.held && !peer.allocated && el('span', { class: 'soft' }, 'has a copy but is not allocated'),
+      peer.held && !peer.allocated && el('span', { class: 'soft' }, 'has a replica but is not allocated'),
       peer.error && el('div', { class: 'reason' }, peer.error),
       isBad(peer.status) && el('div', {}, remedy(peer.status, peer.error)),
     ],

@@ -14,6 +14,12 @@ const MAX_ROWS = 200;
 /** @param {unknown[]} rows */
 const cutOff = (rows) => (rows.length === MAX_ROWS ? `Only the first ${MAX_ROWS} are shown.` : '');
 
+/** Gives the rows of unnamed pins their file names. @param {{ cid: string, name: string }[]} rows @param {AbortSignal} signal */
+async function addFileNames(rows, signal) {
+  const pins = await filesOf(rows.filter((row) => !row.name).map((row) => row.cid), signal);
+  for (const row of rows) row.name ||= labelOf(pins.get(row.cid));
+}
+
 /** @param {import('./types.js').View} view */
 export function replicas(view) {
   view.root.append(el('h1', {}, 'Replicas'), ...audit(view), ...rebalance(view), ...orphans(view));
@@ -21,7 +27,7 @@ export function replicas(view) {
 
 /** The audit reads the whole pinset, so it runs only on opening and on request. @param {import('./types.js').View} view */
 function audit({ signal }) {
-  const list = table('Audit', ['Pin', 'Copies', 'Problem', 'Peers'], (/** @type {import('./types.js').AuditRow} */ row) => row.cid, (row) => [
+  const list = table('Audit', ['Pin', 'Replicas', 'Problem', 'Peers'], (/** @type {import('./types.js').AuditRow} */ row) => row.cid, (row) => [
     nameAndCid(row.cid, row.name),
     number(row.held),
     !row.held ? 'unavailable' : row.missing ? `${number(row.missing)} missing` : row.shared_zone ? 'in one zone' : `${number(row.surplus)} too many`,
@@ -30,9 +36,8 @@ function audit({ signal }) {
   const more = el('span', { class: 'soft' });
   const check = action('Check again', null, async () => {
     const rows = await collect('/health/audit', signal, MAX_ROWS);
-    const pins = await filesOf(rows.filter((row) => !row.name).map((row) => row.cid), signal);
-    for (const row of rows) row.name ||= labelOf(pins.get(row.cid));
-    list.draw(rows, 'The audit found no pin with missing copies.');
+    await addFileNames(rows, signal);
+    list.draw(rows, 'The audit found no pin with missing replicas.');
     more.textContent = cutOff(rows);
   });
   list.draw([], 'Not checked yet.');
@@ -61,6 +66,7 @@ function rebalance(view) {
   const preview = action('Preview rebalance', null, async () => {
     names = new Map((await health(signal)).peers.map((peer) => [peer.id, peer.name]));
     const moves = await collect('/peers/rebalance?dry-run=true', signal, MAX_ROWS, 'POST');
+    await addFileNames(moves, signal);
     plan.draw(moves, 'A rebalance would move nothing.');
     more.textContent = cutOff(moves);
     plan.node.hidden = false;
@@ -74,7 +80,7 @@ function rebalance(view) {
     return 'The rebalance has started.';
   }, 'primary');
   const cancel = action('Cancel moves', renew, async () => {
-    if (!(await sure('Cancel all moves?', 'Copies that have not moved yet stay on their peers.', 'Cancel the moves'))) return;
+    if (!(await sure('Cancel all moves?', 'Replicas that have not moved yet stay on their peers.', 'Cancel the moves'))) return;
     await request('DELETE', '/moves');
     return 'The moves were cancelled.';
   }, 'danger');

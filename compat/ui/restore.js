@@ -3,6 +3,7 @@
 
 import { lines, parse, request } from './api.js';
 import { el, errorText, note, number, pinLink } from './dom.js';
+import { lastLabel } from './file-info.js';
 
 /** @typedef {import('./types.js').RestoredPin} RestoredPin */
 
@@ -106,6 +107,6 @@ export function restoreReport() {
     groups.filter((group) => group.count).map(({ title, text, count, listed }) => el('section', {},
       el('h2', {}, `${title} (${number(count)})`), el('p', {}, text),
       el('ul', { class: 'plain' },
-        listed.map(({ pin, error }) => el('li', {}, pinLink(pin.cid, pin.name), error && el('div', { class: 'reason' }, error))),
+        listed.map(({ pin, error }) => el('li', {}, pinLink(pin.cid, lastLabel(pin)), error && el('div', { class: 'reason' }, error))),
         count > listed.length && el('li', { class: 'soft' }, `and ${number(count - listed.length)} more`)))));
 }

@@ -1,7 +1,7 @@
 // @ts-check
 // The upload queue. Uploads continue while the user switches views.
 
-import { Unreachable, address, authorization, isAbort, request, signedIn } from './api.js';
+import { Unreachable, address, authorization, isAbort, parse, request, signedIn, visibleText } from './api.js';
 import { errorText, note, number } from './dom.js';
 import { size } from './values.js';
 
@@ -19,6 +19,8 @@ export const MAX_FILES = 20000;
 const CID_VERSION_KEY = 'ipfs-cluster cid-version';
 
 const STOPPED = 'Stopped; it is not pinned.';
+
+const MAY_BE_PINNED = 'Everything was sent, so it may be pinned. Check the list of files.';
 
 /** Maximum number of finished uploads that are listed. */
 const MAX_OUTCOMES = 200;
@@ -112,7 +114,8 @@ async function work() {
   n = { added: 0, failed: 0 };
   window.addEventListener('beforeunload', ask);
   for (let job = waiting.shift(); job; job = waiting.shift()) {
-    const { title, bytes } = job;
+    const { bytes } = job;
+    const title = visibleText(job.title);
     /** @type {Outcome} */
     const outcome = { title, cid: null, error: '' };
     try {
@@ -124,6 +127,7 @@ async function work() {
       });
       // The root is the last entry of the response.
       outcome.cid = added[added.length - 1]?.cid ?? null;
+      if (!outcome.cid) throw new Error('The response has no CID, so it may not be pinned.');
       n.added += 1;
     } catch (error) {
       outcome.error = isAbort(error) ? STOPPED : errorText(error);
@@ -168,12 +172,15 @@ async function send({ title, isNamed, isWrapped, cidVersion, items }, onProgress
   for (;;) {
     const { status, text } = await new Promise((resolve, reject) => {
       const sending = new XMLHttpRequest();
+      // Once the peer has the whole request, it may pin the content even if the connection closes.
+      let isSent = false;
+      sending.upload.addEventListener('load', () => { isSent = true; });
       sending.open('POST', address(`/add?${query}`));
       for (const [name, value] of Object.entries(authorization())) sending.setRequestHeader(name, value);
       sending.upload.addEventListener('progress', (event) => onProgress(event.loaded));
       sending.addEventListener('load', () => resolve({ status: sending.status, text: sending.responseText }));
-      sending.addEventListener('error', () => reject(new Error('The connection closed before the upload finished.')));
-      sending.addEventListener('abort', () => reject(new Error(STOPPED)));
+      sending.addEventListener('error', () => reject(new Error(isSent ? `The connection closed. ${MAY_BE_PINNED}` : 'The connection closed before the upload finished.')));
+      sending.addEventListener('abort', () => reject(new Error(isSent ? `Stopped. ${MAY_BE_PINNED}` : STOPPED)));
       signal.addEventListener('abort', () => sending.abort(), { once: true });
       sending.send(form);
     });
@@ -181,10 +188,10 @@ async function send({ title, isNamed, isWrapped, cidVersion, items }, onProgress
       await signedIn();
       continue;
     }
-    if (status < 400) return text ? JSON.parse(text) : [];
+    if (status < 400) return text ? parse(text) : [];
     let message = `The upload failed with status ${status}.`;
     try {
-      message = JSON.parse(text).message || message;
+      message = parse(text).message || message;
     } catch {
       // The body is not JSON, so it may come from a reverse proxy.
     }

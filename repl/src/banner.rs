@@ -69,7 +69,7 @@ impl Statistics {
         }
         second.push(self.free.map_or("… free".into(), |free| format!("{} free", size::ibytes(free))));
         if !self.id.ipfs.error.is_empty() {
-            second.push("its IPFS daemon is down".into());
+            second.push("its IPFS daemon is offline".into());
         }
         let mut lines = vec![first.join(" · "), second.join(" · ")];
         let problems = self.health.iter().flat_map(|health| &health.problems);

@@ -91,7 +91,7 @@ fn edit_pin(browser: &mut Browser) {
 }
 
 fn move_replica(browser: &mut Browser) {
-    submit(browser, "Move a copy", &[]);
+    submit(browser, "Move a replica", &[]);
     browser.wait_for("The move has started.");
     browser.go("#/replicas");
     browser.wait_for("0 left, 1 done");
@@ -109,7 +109,7 @@ fn decline_to_overwrite_pin(browser: &mut Browser) {
 fn set_copies_of_selection(browser: &mut Browser) {
     browser.go("#/files");
     browser.wait("document.querySelector('tbody input').click() === undefined");
-    submit(browser, "Set copies", &[("replication-min", "1"), ("replication-max", "2")]);
+    submit(browser, "Set replicas", &[("replication-min", "1"), ("replication-max", "2")]);
     browser.wait_for("Changed 1 of 1 pins.");
     browser.wait("/final[^]*1 to 2/.test(document.querySelector('tbody').innerText)");
 }
@@ -225,13 +225,16 @@ async fn claims_are_listed_and_their_metadata_is_hidden() {
     browser.wait_for("Needed by");
     let claims = browser.eval("[...document.querySelectorAll('.claims li')].map((one) => one.textContent)");
     let [users, token] = [0, 1].map(|n| claims[n].as_str().unwrap());
-    assert!(users.contains("users as handbook") && users.contains("1 copy; no expiry"), "{users}");
-    assert!(token.contains(r#""ci" as <b>site</b>"#) && token.contains("2 to 3 copies; expires"), "{token}");
+    assert!(users.contains("users as handbook") && users.contains("1 replica; no expiry"), "{users}");
+    assert!(
+        token.contains(r#""ci" as <b>site</b>"#) && token.contains("2 to 3 replicas; expires"),
+        "{token}"
+    );
     assert!(!browser.text().contains("pinned-"));
 
     // The form starts from the users' claim, and not from the options of the whole pin.
     browser.press("Edit");
-    browser.wait_for("the highest number of copies and the latest expiry of all claims");
+    browser.wait_for("the highest number of replicas and the latest expiry of all claims");
     let inputs = "[...document.querySelectorAll('#question input')].map((one) => one.value)";
     assert_eq!(browser.eval(inputs), json!(["handbook", "1", "1", "", "ann", ""]));
     confirm(&mut browser, &[("added", "pinned-for:user=true")]);

@@ -137,11 +137,38 @@ async fn files_are_listed_browsed_previewed_and_downloaded() {
     browser.go(&format!("#/browse/{root}/%2e%2e/%2e%2e/id"));
     browser.wait_for("This is not a valid path.");
     browser.go("#/files");
+    browser.go(&format!("#/browse/{root}/..%2F..%2Fid"));
+    browser.wait_for("This is not a valid path.");
+    browser.go("#/files");
     browser.choose("input[type=file]:not([webkitdirectory])", &[site.join("index.html")]);
     browser.wait_for("1 failed.");
 
     browser.eval("sessionStorage.clear()");
     upload_with_both_import_options(&mut browser, &demo, &site.join("100%.bin"));
+    assert_eq!(browser.errors, Vec::<String>::new());
+    drop(browser);
+    demo.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn file_name_is_searched_and_shown_in_events_and_after_an_unpin() {
+    let Some(mut browser) = Browser::start() else { return };
+    let dir = tempfile::tempdir().unwrap();
+    let demo = Demo::start(dir.path().join("demo"), 1).await.unwrap();
+    // The name has the length and the first letter of a CID.
+    let name = "backup-of-the-production-database-2025-12-28";
+    browser.open(&format!("{}/ui/#/activity", url(&demo.peers()[0].rest)));
+    browser.wait("document.getElementById('live').textContent === 'Live'");
+    let cid = ctl(&demo, &["add", "-Q", "--wait", write(dir.path(), name, "rows").to_str().unwrap()]);
+    browser.wait(&format!("/{name}.* was pinned/.test(document.querySelector('main').textContent)"));
+    browser.go(&format!("#/files?text={name}"));
+    browser.wait(&format!("document.querySelector('tbody td a.cid').title === '{cid}'"));
+    ctl(&demo, &["pin", "rm", &cid]);
+    browser.go("#/removed");
+    browser.wait(&format!("document.querySelector('tbody th').textContent === '{name}'"));
+    browser.go("#/overview");
+    browser
+        .wait(&format!("/{name}[^/]{{1,20}} was unpinned/.test(document.querySelector('main').textContent)"));
     assert_eq!(browser.errors, Vec::<String>::new());
     drop(browser);
     demo.stop().await;
@@ -243,7 +270,7 @@ async fn problem_leads_to_a_large_file_which_is_streamed_to_disk() {
     browser.open(&format!("{address}/ui/#/files"));
     browser.wait_for("1 pinning 42%");
     browser.press("Overview");
-    browser.wait_for("1.0 KiB of 4.0 KiB (25%), with 2 copies of each file");
+    browser.wait_for("1.0 KiB of 4.0 KiB (25%), with 2 replicas of each file");
     let problems = "[...document.querySelectorAll('.examples')]\
                     .map((one) => [...one.parentNode.querySelectorAll('a, code')].map((part) => part.textContent))";
     let expected =

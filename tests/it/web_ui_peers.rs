@@ -62,12 +62,12 @@ async fn upload_pin_and_unpin_work_while_a_peer_is_down() {
     })
     .await;
     browser.open(&format!("{}#/peers", address(port)));
-    let states = "[...document.querySelectorAll('tbody tr')].map((row) => row.innerText.match(/✓ up|! offline/)?.[0]).sort().join()";
-    browser.wait(&format!("{states} === '✓ up,✓ up,✓ up'"));
+    let states = "[...document.querySelectorAll('tbody tr')].map((row) => row.innerText.match(/✓ online|! offline/)?.[0]).sort().join()";
+    browser.wait(&format!("{states} === '✓ online,✓ online,✓ online'"));
 
     browser.wait("document.getElementById('live').textContent === 'Live'");
     members.peers[2].kill();
-    browser.wait(&format!("{states} === '! offline,✓ up,✓ up'"));
+    browser.wait(&format!("{states} === '! offline,✓ online,✓ online'"));
     browser.wait("[...document.querySelectorAll('tbody tr')].some((row) => /garden[^]*! offline[^]*last seen/.test(row.innerText))");
 
     // Drag a file and a directory onto the upload page. The upload must continue while the user visits another page.
@@ -121,7 +121,7 @@ async fn upload_pin_and_unpin_work_while_a_peer_is_down() {
     // The UI recovers without a reload when a peer returns, including the peer that serves the UI.
     members.peers[2].start().await;
     browser.go("#/peers");
-    browser.wait(&format!("{states} === '✓ up,✓ up,✓ up'"));
+    browser.wait(&format!("{states} === '✓ online,✓ online,✓ online'"));
     members.peers[0].kill();
     browser.wait_for("The peer does not respond. The data shown is from");
     members.peers[0].start().await;

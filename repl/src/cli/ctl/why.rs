@@ -176,7 +176,7 @@ fn claim_line(claim: &Claim, view: &View) -> String {
         details.push(format!("name {}", clean(&claim.options.name)));
     }
     if claim.factors() != (0, 0) {
-        details.push(format!("copies {}", factors(claim.factors())));
+        details.push(format!("replicas {}", factors(claim.factors())));
     }
     if !claim.options.expire_at.is_zero() {
         details.push(format!("expires {}", date_and_age(claim.options.expire_at, view)));

@@ -178,7 +178,7 @@ async fn report_without_summary(host: &Host, cause: &str, pipe: &mut Pipe) {
     let mut members = client.peers();
     while let Some(Ok(id)) = members.next().await {
         if id.error.is_empty() && !id.ipfs.error.is_empty() {
-            pipe.warn(&format!("The IPFS daemon of {} is down. For details: peers", clean(&id.peername)));
+            pipe.warn(&format!("The IPFS daemon of {} is offline. For details: peers", clean(&id.peername)));
         }
     }
     let (pings, alerts) = tokio::join!(client.metrics("ping"), client.alerts());

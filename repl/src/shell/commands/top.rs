@@ -69,7 +69,7 @@ impl PeerRow {
     fn state(&self) -> (&'static str, Tone) {
         match self {
             Self { is_online: false, .. } => ("offline", Tone::Bad),
-            Self { is_daemon_down: true, .. } => ("IPFS down", Tone::Bad),
+            Self { is_daemon_down: true, .. } => ("IPFS offline", Tone::Bad),
             Self { is_drained: true, .. } => ("draining", Tone::Waiting),
             _ => ("online", Tone::Good),
         }
@@ -376,6 +376,7 @@ fn draw(frame: &mut Frame<'_>, sample: &Sample, controls: &Controls, colour: boo
         (Style::default().add_modifier(Modifier::BOLD), Style::default().add_modifier(Modifier::REVERSED));
     let widest = shown.iter().map(|peer| width(&clean(&peer.name))).max().unwrap_or(0);
     let widest = u16::try_from(widest + 1).unwrap_or(u16::MAX);
+    let state_width = shown.iter().map(|peer| peer.state().0.len()).fold(9, usize::max);
     let rows = shown.into_iter().map(|peer| {
         let (state, tone) = peer.state();
         let errors = if peer.errors > 0 { Tone::Bad } else { Tone::Plain };
@@ -394,7 +395,7 @@ fn draw(frame: &mut Frame<'_>, sample: &Sample, controls: &Controls, colour: boo
     });
     let columns = [
         Constraint::Max(widest.clamp(4, 52)),
-        Constraint::Length(9),
+        Constraint::Length(u16::try_from(state_width).unwrap_or(u16::MAX)),
         Constraint::Length(7),
         Constraint::Length(7),
         Constraint::Length(10),

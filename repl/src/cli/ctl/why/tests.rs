@@ -98,7 +98,7 @@ fn report_lists_the_claims_of_a_pin_with_marks() {
     assert!(lines(&why, &[half], &view(), 300).contains(" has 50% of 2.0 KiB\n"));
     let report = lines(&why, &[], &view(), 300);
     let expected = "\
-needed by the cluster's users: name backup; copies 2
+needed by the cluster's users: name backup; replicas 2
           the token \"ci\": name site\\n; expires 2026-05-03 10:12:00 (in 12 m)
 ";
     assert!(report.contains(expected), "{report}");
