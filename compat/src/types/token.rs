@@ -131,7 +131,8 @@ pub struct CreatedToken {
 pub struct Revocation {
     /// The revoked tokens. There can be several, because two peers can create the same name concurrently.
     pub revoked: Vec<Token>,
-    /// A warning that names the peers that have not learned of the revocation yet, or empty.
+    /// A warning about peers that have not learned of the revocation yet, or about active tokens that a revoked one has
+    /// created. Otherwise empty.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub warning: String,
 }

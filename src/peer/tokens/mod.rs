@@ -170,7 +170,10 @@ impl Tokens {
             info!(target: "cluster", "revoked the token {}", token.name);
         }
         // A repeated revocation succeeds, so that a client can retry it.
-        Ok(Revocation { revoked: if revoked.is_empty() { matching } else { revoked }, warning })
+        let revoked = if revoked.is_empty() { matching } else { revoked };
+        let warnings = [warning, warn_of_created(&self.registry.snapshot().set, &revoked)];
+        let warnings: Vec<String> = warnings.into_iter().filter(|warning| !warning.is_empty()).collect();
+        Ok(Revocation { revoked, warning: warnings.join("; ") })
     }
 
     /// Returns the token that has this secret. Fails if the token is unknown, revoked or expired.
@@ -220,6 +223,23 @@ impl Tokens {
         };
         Ok((changed, format!("{warning}; a Rust peer gets it when it is connected, if it trusts this peer")))
     }
+}
+
+/// Names the active tokens that were created with a revoked one, because whoever stole it may hold them too.
+fn warn_of_created(set: &TokenSet, revoked: &[Token]) -> String {
+    let creators: Vec<String> = revoked.iter().map(|token| format!("token:{}", token.name)).collect();
+    let now = Time::now();
+    let created =
+        set.records().filter(|record| creators.contains(&record.created_by) && record.token.is_active(now));
+    let mut names: Vec<String> = created.map(|record| quote(&record.token.name)).collect();
+    if names.is_empty() {
+        return String::new();
+    }
+    names.sort();
+    format!(
+        "these tokens were created with the revoked one, and stay active until you revoke them: {}",
+        names.join(", ")
+    )
 }
 
 /// Returns the token if it exists and is active, or else the message for its client.

@@ -43,6 +43,9 @@ async fn ctl_reads_a_token_file_and_lists_who_created_each_token() {
         let (is_success, text) = ctl(&peer, &[], &[flags, &["version"]].concat());
         assert!(!is_success && text.contains(expected) && !text.contains(&secret), "{text}");
     }
+
+    let (is_revoked, text) = ctl(&peer, &[("CLUSTER_TOKEN_FILE", "ops")], &["token", "revoke", "ops"]);
+    assert!(is_revoked && text.contains("stay active until you revoke them: \"ci\""), "{text}");
 }
 
 #[tokio::test]
