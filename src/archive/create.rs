@@ -48,7 +48,11 @@ async fn run(
 ) -> Result<Run> {
     let Context { archive, progress, .. } = *context;
     let catalog = load(context, Purpose::Add).await?;
-    let id = manifest::new_id();
+    let newest = manifest::list(archive).await?.into_keys().next_back().unwrap_or_default();
+    if manifest::time_of(&newest).is_some_and(|time| time > jiff::Timestamp::now()) {
+        progress.warn(&format!("run {newest} is dated in the future, so this run is too; check the clock"));
+    }
+    let id = manifest::new_id(&newest);
     let backup = read_pinset(source).await?;
     if !backup.header.warning.is_empty() {
         progress.warn(&backup.header.warning);

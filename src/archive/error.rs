@@ -7,9 +7,12 @@ pub type Result<T, E = Error> = std::result::Result<T, E>;
 /// [`Progress`](crate::Progress) instead.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The directory or the bucket has no run.
-    #[error("{0} has no archive with a finished run; check the location, or run \"archive create\"")]
+    /// The directory or the bucket has no trace of a run.
+    #[error("{0} has no archive; check the location, or run \"archive create\"")]
     NoArchive(String),
+    /// A first run has begun, and has been interrupted or is still running.
+    #[error("{0} has no finished run yet; if none is running, \"archive create\" continues the first one")]
+    Unfinished(String),
     /// Another command holds a lock that excludes this one.
     #[error("the archive is locked by {0}; wait for it, for example with --retry-lock 15m")]
     Locked(String),

@@ -10,7 +10,7 @@ use jiff::tz::Offset;
 use serde::{Deserialize, Serialize};
 
 use crate::scratch::Scratch;
-use crate::storage::{Archive, Kind, MANIFEST, MANIFEST_COPY};
+use crate::storage::{Archive, INDEX, Kind, LOCK, MANIFEST, MANIFEST_COPY};
 use crate::{Error, Result};
 
 /// Version of the archive's format.
@@ -91,8 +91,11 @@ pub(crate) struct Manifest {
     pub(crate) text: Scratch,
 }
 
-pub(crate) fn new_id() -> String {
-    let now = Timestamp::now();
+/// Returns the ID of a run that begins now. It sorts after `newest` even if a clock is wrong, because `restore` and
+/// `prune` take the last ID for the latest run.
+pub(crate) fn new_id(newest: &str) -> String {
+    let next = time_of(newest).and_then(|time| Timestamp::from_millisecond(time.as_millisecond() + 1).ok());
+    let now = Timestamp::now().max(next.unwrap_or(Timestamp::MIN));
     format!("{}.{:03}-{:04x}", now.strftime(ID_TIME), now.subsec_millisecond(), rand::random::<u16>())
 }
 
@@ -121,7 +124,17 @@ pub(crate) async fn list(archive: &Archive) -> Result<BTreeMap<String, [Option<u
 /// Returns the IDs of all runs, oldest first. Fails if there is none.
 pub(crate) async fn ids(archive: &Archive) -> Result<Vec<String>> {
     let ids: Vec<String> = list(archive).await?.into_keys().collect();
-    if ids.is_empty() { Err(Error::NoArchive(archive.location().to_owned())) } else { Ok(ids) }
+    if ids.is_empty() { Err(no_run(archive).await) } else { Ok(ids) }
+}
+
+/// Returns the error for an archive without a manifest.
+async fn no_run(archive: &Archive) -> Error {
+    for kind in [LOCK, INDEX] {
+        if archive.list(kind, |_| true).await.is_ok_and(|files| !files.is_empty()) {
+            return Error::Unfinished(archive.location().to_owned());
+        }
+    }
+    Error::NoArchive(archive.location().to_owned())
 }
 
 /// Lists the runs, oldest first, from the first lines of their manifests. A run whose manifest cannot be read is an
@@ -131,7 +144,7 @@ pub async fn ls(archive: &Archive) -> Result<Vec<Result<Run, String>>> {
     for (id, sizes) in list(archive).await? {
         runs.push(summary(archive, &id, sizes).await?.ok_or(id));
     }
-    if runs.is_empty() { Err(Error::NoArchive(archive.location().to_owned())) } else { Ok(runs) }
+    if runs.is_empty() { Err(no_run(archive).await) } else { Ok(runs) }
 }
 
 pub(crate) async fn summary(archive: &Archive, id: &str, sizes: [Option<u64>; 2]) -> Result<Option<Run>> {

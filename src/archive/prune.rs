@@ -56,9 +56,11 @@ pub async fn prune(context: &Context<'_>, options: PruneOptions) -> Result<Prune
 /// Splits IDs, oldest first, into those to keep and those to remove.
 fn choose(ids: Vec<String>, options: PruneOptions) -> (Vec<String>, Vec<String>) {
     let millis = |id: &String| manifest::time_of(id).map_or(0, |time| time.as_millisecond());
-    let newest = ids.last().map_or(0, millis);
+    // A run that a wrong clock has dated in the future must not make all others old.
+    let newest = ids.last().map_or(0, millis).min(jiff::Timestamp::now().as_millisecond());
     let is_old = |id: &&String| {
-        options.keep_within.is_none_or(|span| u128::from(newest.abs_diff(millis(id))) > span.as_millis())
+        let age = u128::try_from(newest - millis(id)).unwrap_or(0);
+        options.keep_within.is_none_or(|span| age > span.as_millis())
     };
     let n_removed =
         ids.iter().take_while(is_old).count().min(ids.len().saturating_sub(options.keep_last.max(1)));

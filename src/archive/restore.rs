@@ -214,6 +214,15 @@ impl Restorer<'_> {
                          remove that pin first";
             return Ok(Ok(Outcome::Failed(cause.into())));
         }
+        if existing
+            .as_ref()
+            .is_some_and(|own| own.pin_type == PinType::Meta && own.reference != pin.reference)
+        {
+            self.reader.context.progress.warn(&format!(
+                "the cluster has other shards for {} than the archive; \"audit\" checks them",
+                pin.cid
+            ));
+        }
         let catalog = self.reader.catalog;
         let walks = match pin.pin_type {
             _ if is_present => Vec::new(),
@@ -277,6 +286,13 @@ impl Restorer<'_> {
                 .context
                 .progress
                 .warn(&format!("{} had expired, and now has no expiry time", pin.cid));
+        }
+        let (archived, kept) = (pin.options.expire_at.unix(), written.options.expire_at);
+        if existed && !pin.is_internal() && kept.unix() > 0 && (archived <= 0 || archived > kept.unix()) {
+            self.reader.context.progress.warn(&format!(
+                "{} expires at {kept}, earlier than in the archive; \"pin edit --expire-in never\" keeps it",
+                pin.cid
+            ));
         }
         let n_peers = written.allocations.as_ref().map_or(0, Vec::len) as i64;
         if written.pin_type != PinType::Meta && n_peers < written.options.replication_factor_min {

@@ -63,8 +63,9 @@ impl Archive {
     /// Opens a directory or `s3://BUCKET/PREFIX`. A missing directory is created if `creates` is set. Performs blocking
     /// I/O.
     pub fn open(location: &str, creates: bool, env: Env<'_>) -> Result<Self> {
+        // A remote location of another tool, such as `sftp:host:/path`, must not become a local directory.
         let scheme =
-            location.split_once(':').filter(|(scheme, rest)| *scheme == "s3" || rest.starts_with("//"));
+            location.split_once(':').filter(|(scheme, rest)| !scheme.contains('/') || rest.starts_with("//"));
         let Some((scheme, rest)) = scheme else { return Self::open_dir(location, creates) };
         let address = rest.strip_prefix("//").filter(|_| scheme == "s3").unwrap_or_default();
         let (bucket, prefix) = address.split_once('/').unwrap_or((address, ""));
@@ -73,7 +74,7 @@ impl Archive {
         let Some(prefix) = Path::parse(prefix).ok().filter(|_| is_valid) else {
             return Err(Error::Invalid(
                 "the archive must be a directory or s3://BUCKET/PREFIX; give the server in AWS_ENDPOINT_URL, and \
-                 credentials in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"
+                 credentials in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY; put ./ before a directory with a colon"
                     .into(),
             ));
         };
@@ -241,5 +242,16 @@ mod tests {
             let message = Archive::open(location, true, &|_| None).err().unwrap().to_string();
             assert!(message.contains("s3://BUCKET/PREFIX") && !message.contains("hunter2"), "{message}");
         }
+    }
+
+    #[test]
+    fn remote_location_of_another_tool_is_not_taken_for_a_directory() {
+        for location in ["sftp:ann@host:/srv", "ann@host:archive", "b2:bucket"] {
+            assert!(
+                matches!(Archive::open(location, false, &|_| None), Err(Error::Invalid(_))),
+                "{location}"
+            );
+        }
+        assert!(matches!(Archive::open("./b2:bucket", false, &|_| None), Err(Error::NoArchive(_))));
     }
 }

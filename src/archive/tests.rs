@@ -254,6 +254,7 @@ async fn pin_that_only_go_peers_hold_is_read_as_a_whole() {
 async fn interrupted_run_is_not_listed_and_resumes() {
     let world = World::new();
     world.set_pins(&[world.directory(0..100)]);
+    assert!(matches!(crate::ls(&world.archive).await, Err(Error::NoArchive(_))));
     world.stall_after(5);
     let is_stuck = async {
         while world.files("cars").len() < 20 {
@@ -264,7 +265,8 @@ async fn interrupted_run_is_not_listed_and_resumes() {
         run = world.create() => panic!("{run:?}"),
         () = is_stuck => {}
     }
-    assert!(matches!(crate::ls(&world.archive).await, Err(Error::NoArchive(_))));
+    assert!(matches!(crate::ls(&world.archive).await, Err(Error::Unfinished(_))));
+    assert!(matches!(world.prune(false).await, Err(Error::Unfinished(_))));
     world.stall_after(1 << 20);
     assert!((1..401 - 40).contains(&world.n_transferred().await));
     assert_eq!(world.verify().await, (0, 0));
@@ -316,6 +318,19 @@ async fn prune_frees_what_only_removed_runs_need() {
     assert!(world.n_bytes() < before * 6 / 10 && !unfinished.exists());
     assert_eq!((world.verify().await, world.n_transferred().await), ((0, 0), 0));
     assert!(world.files("deleting").is_empty() && world.files("locks").is_empty());
+}
+
+#[tokio::test]
+async fn run_with_a_date_in_the_future_displaces_no_other_run() {
+    let world = World::new();
+    world.set_pins(&[world.file(0)]);
+    let (first, future) = (world.create().await.unwrap().id, "29990101-000000.000-0000");
+    fs::copy(&world.files("runs")[0], world.dir.path().join(format!("runs/{future}.jsonl"))).unwrap();
+    let latest = world.create().await.unwrap().id;
+    assert!(world.reports.take().contains("check the clock"));
+    let options = PruneOptions { keep_within: Some(Duration::from_secs(3600)), ..PruneOptions::default() };
+    let pruned = crate::prune(&world.context(), options).await.unwrap();
+    assert_eq!(pruned.kept_runs, [first, future.to_owned(), latest]);
 }
 
 #[tokio::test]

@@ -349,6 +349,14 @@ async fn restore_recovers_what_damage_does_not_touch_and_shortens_no_pin() {
         "{verified:?}"
     );
 
-    assert_eq!(target.run(peer, "restore pin9").status.code(), Some(1));
+    assert_eq!(peer.rest("POST", &format!("/pins/{}?expire-in=1h", cids[7])).await.status, 200);
+    let expires = async || pinset(peer).await[&cids[7]]["expire_at"] != "0001-01-01T00:00:00Z";
+    eventually("the pin has an expiry time", expires).await.unwrap();
+    let warned = target.run(peer, "restore pin7");
+    assert!(String::from_utf8_lossy(&warned.stderr).contains("earlier than in the archive"), "{warned:?}");
+
+    let unknown = target.run(peer, "restore pin9");
+    assert_eq!(unknown.status.code(), Some(1));
+    assert!(String::from_utf8_lossy(&unknown.stderr).contains("error using the archive: "), "{unknown:?}");
     assert_eq!(send(&peer.client("rest"), "POST", "/restore").await.unwrap().status, 400);
 }

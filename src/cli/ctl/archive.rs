@@ -24,20 +24,27 @@ const INTERRUPTED: u8 = 130;
 
 const MAX_PARALLEL: usize = 64;
 
+/// What an error message says has failed.
+const READING_ARGUMENTS: &str = "reading the arguments";
+const USING_ARCHIVE: &str = "using the archive";
+
 /// Runs one of the `archive` commands.
 pub(super) async fn run(run: &Run, env: Env<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
     let name = run.path.last().copied().unwrap_or_default();
     let args: Option<Vec<&str>> = run.args.iter().map(|arg| arg.to_str()).collect();
-    let args = args.ok_or_else(|| Failure::new("", "the arguments must be valid UTF-8"))?;
+    let args = args.ok_or_else(|| Failure::new(READING_ARGUMENTS, "the arguments must be valid UTF-8"))?;
     let Some((location, pins)) = args
         .split_first()
         .filter(|(location, pins)| !location.is_empty() && (pins.is_empty() || name == "restore"))
     else {
-        return Err(Failure::new("", format!("archive {name} takes one directory or s3://BUCKET/PREFIX")));
+        return Err(Failure::new(
+            READING_ARGUMENTS,
+            format!("archive {name} takes one directory or s3://BUCKET/PREFIX"),
+        ));
     };
     let is_json = match run.globals.string("encoding") {
         encoding @ ("text" | "json") => encoding == "json",
-        _ => return Err(Failure::new("", "unsupported encoding")),
+        _ => return Err(Failure::new(READING_ARGUMENTS, "unsupported encoding")),
     };
     let (reporter, stop) = (Reporter::new(is_json), CancellationToken::new());
     let mut command = Command { run, location, env, reporter: &reporter, stop: stop.clone(), output };
@@ -75,12 +82,12 @@ async fn handle_signals(stop: CancellationToken) -> Failure {
 
 fn failure(error: Error) -> Failure {
     let code = match error {
-        Error::NoArchive(_) => NO_ARCHIVE,
+        Error::NoArchive(_) | Error::Unfinished(_) => NO_ARCHIVE,
         Error::Locked(_) => LOCKED,
         Error::Interrupted => INTERRUPTED,
         Error::LockLost | Error::Storage(_) | Error::Cluster(_) | Error::Invalid(_) | Error::Scratch(_) => 1,
     };
-    Failure::Line(exit::Failure::new("", error).with_code(code))
+    Failure::Line(exit::Failure::new(USING_ARCHIVE, error).with_code(code))
 }
 
 /// Ends a command that has finished, with the exit code [`INCOMPLETE`] unless it has succeeded.
@@ -88,15 +95,16 @@ fn finish(has_succeeded: bool, advice: &str) -> Result<(), Failure> {
     if has_succeeded {
         Ok(())
     } else {
-        Err(Failure::Line(exit::Failure::new("", advice).with_code(INCOMPLETE)))
+        Err(Failure::Line(exit::Failure::new(USING_ARCHIVE, advice).with_code(INCOMPLETE)))
     }
 }
 
 fn parallel(flags: &Values) -> Result<usize, Failure> {
     let given = flags.int("parallel");
     let parallel = usize::try_from(given).ok().filter(|n| (1..=MAX_PARALLEL).contains(n));
-    parallel
-        .ok_or_else(|| Failure::new("", format!("--parallel must be from 1 to {MAX_PARALLEL}, not {given}")))
+    parallel.ok_or_else(|| {
+        Failure::new(READING_ARGUMENTS, format!("--parallel must be from 1 to {MAX_PARALLEL}, not {given}"))
+    })
 }
 
 fn duration(flags: &Values, name: &str) -> Result<Duration, Failure> {
@@ -104,7 +112,7 @@ fn duration(flags: &Values, name: &str) -> Result<Duration, Failure> {
     let nanos = u64::try_from(given.0);
     nanos
         .map(Duration::from_nanos)
-        .map_err(|_| Failure::new("", format!("--{name} must not be negative: {given}")))
+        .map_err(|_| Failure::new(READING_ARGUMENTS, format!("--{name} must not be negative: {given}")))
 }
 
 struct Command<'a, 'b> {
@@ -219,12 +227,15 @@ impl<'a> Command<'a, '_> {
     async fn prune(&mut self) -> Result<(), Failure> {
         let flags = &self.run.flags;
         let keep_last = usize::try_from(flags.int("keep-last")).map_err(|_| {
-            Failure::new("", format!("--keep-last must not be negative: {}", flags.int("keep-last")))
+            Failure::new(
+                READING_ARGUMENTS,
+                format!("--keep-last must not be negative: {}", flags.int("keep-last")),
+            )
         })?;
         let keep_within = Some(duration(flags, "keep-within")?).filter(|span| !span.is_zero());
         if keep_last == 0 && keep_within.is_none() {
             return Err(Failure::new(
-                "",
+                READING_ARGUMENTS,
                 "say which runs to keep, for example --keep-last 7 or --keep-within 30d",
             ));
         }

@@ -108,12 +108,15 @@ pub(super) async fn import(request: &Request<'_>, output: &mut Output<'_>) -> Re
     let (defaults, timeout) = (new_pin_options(request)?, flags.duration("wait-timeout"));
     if timeout < Duration::ZERO || timeout > Duration::ZERO && flags.bool("no-wait") {
         return Err(Failure::new(
-            "",
+            "reading the arguments",
             format!("--wait-timeout {timeout} must be positive, and excludes --no-wait"),
         ));
     }
     if request.args.len() != 1 {
-        return Err(Failure::new("", "pin import takes one source: a file, a URL or a multiaddress"));
+        return Err(Failure::new(
+            "reading the arguments",
+            "pin import takes one source: a file, a URL or a multiaddress",
+        ));
     }
     let mut progress = Progress::new(output);
     let mut listing = Listing::default();

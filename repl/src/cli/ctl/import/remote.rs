@@ -119,6 +119,12 @@ impl Remote {
                     let advice = format!("give a valid token with --source-token-file or {TOKEN_VARIABLE}");
                     return Err(fail(false, &format!("{cause}; {advice}")));
                 }
+                // Only a pinning service is read with GET.
+                404 | 405 if method == Method::GET => {
+                    let advice =
+                        "give the endpoint of a Pinning Service API, or add --kubo for Kubo's RPC API";
+                    return Err(fail(false, &format!("{cause}; {advice}")));
+                }
                 _ => return Err(fail(matches!(status, 400 | 413 | 422), &cause)),
             };
             let backoff = (FIRST_BACKOFF * 2_u32.pow((*n_attempts).min(10))).min(MAX_BACKOFF);

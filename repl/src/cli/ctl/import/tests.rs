@@ -6,7 +6,7 @@ use std::time::Instant;
 use cluster_compat::go::query::Query;
 use cluster_compat::go::time::Time;
 use cluster_compat::testing::cluster::{FakeCluster, PEER};
-use cluster_compat::types::{Cid, Pin, PinMode, PinOptions, parse_cid};
+use cluster_compat::types::{Cid, Pin, PinMode, PinOptions, PinType, parse_cid};
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 
@@ -171,6 +171,33 @@ async fn kubo_pins_keep_their_names_and_modes() {
     assert_eq!(ctl(&host, &["pin", "import", &address]).await.0, 0);
     let pins: Vec<_> = cluster.pins().into_iter().map(|pin| (pin.options.name, pin.options.mode)).collect();
     assert_eq!(pins, [("a direct".into(), PinMode::Direct), ("a recursive".into(), PinMode::Recursive)]);
+}
+
+#[tokio::test]
+async fn url_that_is_no_pinning_service_suggests_the_kubo_flag() {
+    let url = source(|_, _| ("404 Not Found", "404 page not found".to_owned())).await;
+    let (mut listing, mut printed) = (Listing::default(), Vec::new());
+    let (mut output, remote) = (Output::new(false, &mut printed), Remote::new(&url, String::new()).unwrap());
+    let mut progress = Progress::new(&mut output);
+    let as_service = super::service::read(&remote, &mut listing, &mut progress).await.unwrap_err();
+    let as_kubo = super::kubo::read(&remote, &mut listing, &mut progress).await.unwrap_err();
+    assert!(as_service.contains("--kubo") && !as_kubo.contains("--kubo"), "{as_service}\n{as_kubo}");
+}
+
+#[tokio::test]
+async fn existing_sharded_pin_is_not_waited_for() {
+    let cluster = FakeCluster::new();
+    cluster.insert_pin(Pin { pin_type: PinType::Meta, reference: Some(cid(2)), ..Pin::new(cid(1)) });
+    // The root is allocated to no peer.
+    let row = json!({"peername": "alpha", "status": "remote"});
+    cluster.insert_info(
+        serde_json::from_value(json!({"cid": cid(1).to_string(), "peer_map": {PEER: row}})).unwrap(),
+    );
+    let (host, _guard) = serve(&cluster).await;
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, cid(1).to_string()).unwrap();
+    let done = ctl(&host, &["pin", "import", "--wait-timeout", "1s", file.path().to_str().unwrap()]).await;
+    assert_eq!(done, (0, "Listed: 1 | Added: 0 | Already in the pinset: 1 | Arrived: 1\n".to_owned()));
 }
 
 #[tokio::test]
