@@ -117,9 +117,9 @@ impl Mfs {
     /// link into the tree, and that must not be garbage collected meanwhile.
     pub(super) async fn edit(&self, source: Source, protected: Option<Cid>) -> Result<Edit, Error> {
         let edit_lock = Arc::clone(&self.edit_lock).acquire_owned().await.map_err(|_| Error::Stopped)?;
-        let lease = source.repo().leases().acquire(protected);
+        let lease = source.repo()?.leases().acquire(protected);
         if let Some(protected) = protected {
-            let repo = source.repo().clone();
+            let repo = source.repo()?.clone();
             blocking(move || gc::protect(&repo, protected)).await?;
         }
         Ok(Edit { source, sizes: self.sizes.clone(), _edit_guard: edit_lock, _lease: lease })
@@ -138,7 +138,7 @@ pub(super) fn parent_dir(path: &str) -> &str {
 
 /// Returns the root CID of the MFS tree, which is the empty directory until the first edit.
 pub(super) async fn root(source: &Source) -> Result<Cid, Error> {
-    let repo = source.repo().clone();
+    let repo = source.repo()?.clone();
     let root = blocking(move || repo.mfs_root()).await?;
     Ok(root.unwrap_or_else(empty_directory))
 }
@@ -339,7 +339,7 @@ impl Edit {
     }
 
     async fn write(&self, blocks: Vec<Block>, root: Cid) -> Result<(), Error> {
-        let repo = self.source.repo().clone();
+        let repo = self.source.repo()?.clone();
         blocking(move || {
             repo.put(&blocks)?;
             repo.set_mfs_root(root)

@@ -138,7 +138,7 @@ async fn fetch(source: &Source, cid: Cid) -> Result<Step, Error> {
 
 /// Looks up blocks in the repository, after marking them as live for any running garbage collection.
 async fn lookup_local(source: &Source, cids: Vec<Cid>, leaves: Leaves) -> Result<Step, Error> {
-    let repo = source.repo().clone();
+    let repo = source.repo()?.clone();
     blocking(move || {
         repo.leases().mark(&cids);
         let trusted_from =
@@ -168,17 +168,17 @@ async fn lookup_local(source: &Source, cids: Vec<Cid>, leaves: Leaves) -> Result
 
 /// Fetches the missing blocks of a pin and then stores the pin. Error messages match boxo's.
 pub(super) async fn pin(source: &Source, cid: Cid, pin: Pin, progress: Arc<Progress>) -> Result<(), Error> {
-    let _lease = source.repo().leases().acquire(Some(cid));
+    let _lease = source.repo()?.leases().acquire(Some(cid));
     let result = async {
         match pin.kind {
             PinKind::Recursive => walk(source, cid, Leaves::Verify, &progress).await?,
             PinKind::Direct => {
-                let repo = source.repo().clone();
+                let repo = source.repo()?.clone();
                 blocking(move || gc::protect(&repo, cid)).await?;
                 source.block(cid).await?;
             }
         }
-        let repo = source.repo().clone();
+        let repo = source.repo()?.clone();
         blocking(move || repo.pins().set(cid, pin)).await
     };
     result.await.map_err(|cause| Error::message(format!("pin: {cause}")))
@@ -186,7 +186,7 @@ pub(super) async fn pin(source: &Source, cid: Cid, pin: Pin, progress: Arc<Progr
 
 /// Pins `to` recursively, using the same pin name as `from`. If `unpins` is set, also unpins `from`.
 pub(super) async fn update(source: &Source, from: Cid, to: Cid, unpins: bool) -> Result<(), Error> {
-    let repo = source.repo().clone();
+    let repo = source.repo()?.clone();
     let (is_from, is_to) = blocking(move || Ok((repo.pins().get(&from)?, repo.pins().get(&to)?))).await?;
     let is_recursive = |pin: Option<Pin>| pin.is_some_and(|pin| pin.kind == PinKind::Recursive);
     if !is_recursive(is_from) {
@@ -198,9 +198,9 @@ pub(super) async fn update(source: &Source, from: Cid, to: Cid, unpins: bool) ->
     if is_recursive(is_to) {
         return Err(Error::UpdateTo);
     }
-    let _lease = source.repo().leases().acquire(Some(to));
+    let _lease = source.repo()?.leases().acquire(Some(to));
     walk(source, to, Leaves::Trust, &Progress::default()).await?;
-    let repo = source.repo().clone();
+    let repo = source.repo()?.clone();
     blocking(move || repo.pins().update(from, to, unpins)).await
 }
 

@@ -13,7 +13,7 @@ use cluster_compat::api::{self, CONTENT_DENIED, ErrorKind, Items};
 use cluster_compat::byte_text;
 use cluster_compat::go::query::path_escape_raw;
 use cluster_compat::go::time::Time;
-use cluster_compat::types::{Block, Cid, ContentEntry, ContentFormat, ContentPath, EntryKind};
+use cluster_compat::types::{Block, Cid, ContentEntry, ContentFormat, ContentPath, FileKind};
 use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use ipld::pb::PbLink;
 use ipld::reader::{BlockSource, DagReader, ReadRequest};
@@ -73,7 +73,7 @@ impl DagReader for Reader {
         let (source, cid) = self.open(request).await.map_err(api_error)?;
         let entry = describe(&source, cid, &name).await.map_err(api_error)?;
         let entries = match entry.kind {
-            EntryKind::Directory => Entries::open(&source, cid).await.map_err(api_error)?,
+            FileKind::Directory => Entries::open(&source, cid).await.map_err(api_error)?,
             _ => None,
         };
         let entries =
@@ -98,7 +98,7 @@ impl DagReader for Reader {
             }
             ContentFormat::Tar { name: root_name } => {
                 let entry = describe(&source, cid, &name).await.map_err(api_error)?;
-                if entry.kind == EntryKind::Other {
+                if entry.kind == FileKind::Other {
                     entry.require_file().map_err(api::Error::bad_request)?;
                 }
                 let entry = unixfs::stat(&source, cid).await.map_err(api_error)?;
@@ -177,12 +177,12 @@ async fn describe(source: &Source, cid: Cid, name: &[u8]) -> Result<ContentEntry
     let Ok(entry) = unixfs::stat(source, cid).await else {
         // If the block can be read, the error means that it is not UnixFS.
         let n_bytes = source.block(cid).await?.len() as u64;
-        return Ok(ContentEntry::new(name, cid, EntryKind::Other, n_bytes));
+        return Ok(ContentEntry::new(name, cid, FileKind::Other, n_bytes));
     };
     let (kind, target) = match &entry.kind {
-        unixfs::EntryKind::File => (EntryKind::File, None),
-        unixfs::EntryKind::Directory => (EntryKind::Directory, None),
-        unixfs::EntryKind::Symlink(target) => (EntryKind::Symlink, Some(path_escape_raw(target))),
+        unixfs::EntryKind::File => (FileKind::File, None),
+        unixfs::EntryKind::Directory => (FileKind::Directory, None),
+        unixfs::EntryKind::Symlink(target) => (FileKind::Symlink, Some(path_escape_raw(target))),
     };
     let mtime = entry.mtime.map(|(seconds, _)| seconds);
     Ok(ContentEntry { target, mode: entry.mode, mtime, ..ContentEntry::new(name, cid, kind, entry.total) })
@@ -191,11 +191,11 @@ async fn describe(source: &Source, cid: Cid, name: &[u8]) -> Result<ContentEntry
 async fn describe_link(source: Source, link: PbLink) -> Result<ContentEntry, Error> {
     // The link to a raw block has its size, so a listing need not read small files.
     if link.cid.codec() == ipld::RAW && link.tsize > 0 {
-        return Ok(ContentEntry::new(&link.name, link.cid, EntryKind::File, link.tsize));
+        return Ok(ContentEntry::new(&link.name, link.cid, FileKind::File, link.tsize));
     }
     match describe(&source, link.cid, &link.name).await {
         Err(cause) if matches!(cause, Error::NotFound(_)) || is_denial(&cause) => {
-            Ok(ContentEntry::new(&link.name, link.cid, EntryKind::Unknown, link.tsize))
+            Ok(ContentEntry::new(&link.name, link.cid, FileKind::Unknown, link.tsize))
         }
         described => described,
     }

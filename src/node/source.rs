@@ -182,9 +182,9 @@ impl Source {
         }
     }
 
-    #[allow(clippy::expect_used, reason = "see the message")]
-    pub(super) fn repo(&self) -> &Repo {
-        self.repo.as_ref().expect("only `reader` makes a source without a repository, and it stores nothing")
+    /// Returns the repository. Fails if the source only reads from other machines.
+    pub(super) fn repo(&self) -> Result<&Repo, Error> {
+        self.repo.as_ref().ok_or_else(|| Error::message("this request has no repository"))
     }
 
     /// Returns a block, fetching it if it is not stored locally.
@@ -205,7 +205,7 @@ impl Source {
         if let (None, Some(remote)) = (&self.repo, &self.remote) {
             return remote.block(cid).await;
         }
-        let repo = self.repo().clone();
+        let repo = self.repo()?.clone();
         match blocking(move || repo.get(&cid)).await? {
             Some(block) => Ok(block),
             None => match self.inlined(&cid) {
@@ -236,7 +236,7 @@ impl Source {
     /// Fetches a block that is missing from the repository, and stores it.
     pub(super) async fn fetch(&self, cid: Cid) -> Result<Bytes, Error> {
         if let Some(block) = self.inlined(&cid) {
-            let (repo, data) = (self.repo().clone(), block.data.clone());
+            let (repo, data) = (self.repo()?.clone(), block.data.clone());
             blocking(move || repo.put(&[block])).await?;
             return Ok(data);
         }
@@ -254,7 +254,7 @@ impl Source {
     async fn stored_by_others(&self, cid: Cid) -> Result<Bytes, Error> {
         loop {
             tokio::time::sleep(LOOK_AGAIN_EVERY).await;
-            let repo = self.repo().clone();
+            let repo = self.repo()?.clone();
             if let Some(block) = blocking(move || repo.get(&cid)).await? {
                 return Ok(block);
             }

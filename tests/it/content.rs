@@ -235,6 +235,19 @@ async fn get_writes_only_complete_content_below_its_target() {
     stdout(ctl(&members, &out, &["get", "--force", "site/big"]));
     assert!(fs::read(out.join("big")).unwrap() == [b"kept", &bytes[4..]].concat());
 
+    // Links in a staging directory, which another download may have brought, are not followed.
+    for (source, cid, name, to) in [
+        ("site/big", &big, "0.part", "../../outside"),
+        ("site/big", &big, "lock", "../../outside"),
+        ("site", &root, "content", "../.."),
+    ] {
+        let staging = out.join(format!(".ipfs-get-{cid}"));
+        fs::create_dir(&staging).unwrap();
+        std::os::unix::fs::symlink(to, staging.join(name)).unwrap();
+        assert_refused(&ctl(&members, &out, &["get", source, "again"]), "not part of this download");
+        let _ = fs::remove_dir_all(&staging);
+    }
+
     let (file, link) =
         (put(&members, "raw", b"evil").await, put(&members, "dag-pb", b"\x0a\x06\x08\x04\x12\x02..").await);
     let inner = put_directory(&members, &[("outside", file)]).await;

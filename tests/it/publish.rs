@@ -102,7 +102,11 @@ async fn publish_token_can_only_publish_its_names() {
     let cid = run(peer, &format!("--token {token} publish docs site -Q"));
     run(peer, &format!("--token {token} publish docs --cid {cid}"));
     run(peer, &format!("--token {token} names rollback docs"));
-    for args in ["publish other site", "names rm docs", "names ls", "pin ls", "add -r site", "token ls"] {
+    run(peer, &format!("publish other --cid {cid}"));
+    let listed = run(peer, &format!("--token {token} names ls"));
+    assert!(listed.starts_with("docs | ") && listed.lines().count() == 1, "{listed}");
+    for args in ["publish other site", "names rm docs", "names ls other", "pin ls", "add -r site", "token ls"]
+    {
         assert_refused(peer, &format!("--token {token} {args}"), "can only publish");
     }
     for (socket, target) in [("proxy", "/api/v0/pin/ls"), ("proxy", "/names/docs"), ("pinsvc", "/pins")] {
@@ -125,4 +129,53 @@ async fn publish_token_can_only_publish_its_names() {
     assert!(response.text().await.unwrap().contains("one root, not 2"));
     assert_eq!(peer.rest("DELETE", "/names/docs?verison=2").await.status, 400);
     assert_eq!(members.pins(0).await.len(), 1);
+
+    let proxy = async |command: String| {
+        let request = peer.client("proxy").post(format!("http://peer/api/v0/{command}"));
+        let response = request.send().await.unwrap();
+        (response.status().is_success(), response.text().await.unwrap())
+    };
+    let (is_done, text) = proxy(format!("pin/rm?arg={cid}")).await;
+    assert!(!is_done && text.contains("names rm"), "{text}");
+    write_site(peer, "two");
+    let next = run(peer, "add -r -Q --wait site");
+    let (is_done, text) = proxy(format!("pin/update?arg={cid}&arg={next}")).await;
+    assert!(is_done && members.pins(0).await.len() == 2, "{text}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn version_joins_a_pin_that_waits_in_a_batch() {
+    let mut members = Members::init(1, |_, daemon| Peer::init(daemon, |_| {})).await;
+    members.peers[0].reconfigure(|config| {
+        config["consensus"]["crdt"]["batching"] = json!({ "max_batch_size": 100, "max_batch_age": "1m" });
+    });
+    members.start_and_wait_for_metrics(&[0]).await;
+    let (peer, cid) = (&members.peers[0], test_support::cid(1));
+    for (method, target) in [
+        ("POST", format!("/pins/{cid}?name=mine")),
+        ("POST", format!("/names/docs?cid={cid}")),
+        ("DELETE", "/names/docs".to_owned()),
+    ] {
+        assert_eq!(peer.rest(method, &target).await.status, 200, "{method} {target}");
+    }
+    assert_eq!(peer.rest("GET", &format!("/allocations/{cid}")).await.documents()[0]["name"], "mine");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn version_is_allocated_to_a_peer_by_its_name() {
+    let mut members = Members::init(2, |_, daemon| Peer::init_member(daemon, SECRET, |_| {})).await;
+    for at in 0..2 {
+        members.peers[at].reconfigure(|config| config["cluster"]["peername"] = json!(format!("node{at}")));
+    }
+    members.exchange_addresses();
+    members.start_and_wait_for_metrics(&[0, 1]).await;
+    let peer = &members.peers[0];
+    let has_pings = async || peer.rest("GET", "/monitor/metrics/ping").await.text().contains("node1");
+    eventually("the other peer's name is known", has_pings).await.unwrap();
+    for (cid, at) in [(test_support::cid(1), 1), (test_support::cid(2), 1), (test_support::cid(3), 0)] {
+        let query = format!("cid={cid}&replication-min=1&replication-max=1&user-allocations=node{at}");
+        assert_eq!(peer.rest("POST", &format!("/names/docs?{query}")).await.status, 200);
+        let pin = peer.rest("GET", &format!("/allocations/{cid}")).await.documents().remove(0);
+        assert_eq!(pin["allocations"], json!([members.peers[at].id()]));
+    }
 }

@@ -62,8 +62,14 @@ async fn perform(context: &Context, from: &str, to: &str, keeps: bool) -> crate:
     }
     let released = match wait(&**api, to, RESPONSE_TIMEOUT).await {
         Some(true) => match claims::release(context, from).await {
-            // A restricted secret may give up its claim only for a successor.
-            Err(cause) if cause.kind == crate::api::ErrorKind::Unauthorized => {
+            // A restricted secret may give up its claim only for a successor. A pin that only published names keep
+            // cannot be unpinned, but it can be updated.
+            Err(cause)
+                if matches!(
+                    cause.kind,
+                    crate::api::ErrorKind::Unauthorized | crate::api::ErrorKind::BadRequest
+                ) =>
+            {
                 api.release_pin_after(from, to, *requester).await
             }
             released => released,

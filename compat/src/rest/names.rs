@@ -10,10 +10,14 @@ use crate::http::multipart::Multipart;
 use crate::http::respond;
 use crate::rpc::add::rest_options;
 use crate::types::{AddParams, MAX_KEEP, NOT_UTF8, Pin, PinOptions, parse_cid};
+use crate::values::resolve_allocations;
 
-/// Handles `GET /names`: lists all names with their versions.
+/// Handles `GET /names`: lists the names with their versions. A token that is limited to names sees only those.
 pub(super) async fn list(call: Call) -> Answer {
-    Ok(respond::json(StatusCode::OK, &call.api.names()?.list().await?))
+    let mut names = call.api.names()?.list().await?;
+    let allowed = call.api.publishable_names();
+    names.retain(|found| allowed.is_empty() || allowed.contains(&found.name));
+    Ok(respond::json(StatusCode::OK, &names))
 }
 
 /// Handles `GET /names/{name}`: returns one name with its versions.
@@ -34,7 +38,8 @@ pub(super) async fn publish(call: Call) -> Answer {
         let cid = parse_cid(query.get("cid")).map_err(|cause| {
             Failure::bad_request(format!("parameter cid is {}: {cause}", quote(query.get("cid"))))
         })?;
-        let options = PinOptions::from_query(&query).map_err(Failure::bad_request)?;
+        let mut options = PinOptions::from_query(&query).map_err(Failure::bad_request)?;
+        resolve_allocations(&*api, &query, &mut options).await?;
         Publication::Cid(Box::new(Pin::with_options(cid, options)))
     } else {
         let (head, body) = request.into_parts();
@@ -42,6 +47,7 @@ pub(super) async fn publish(call: Call) -> Answer {
             .map_err(|cause| Failure::bad_request(format!("send files or the parameter cid: {cause}")))?;
         let mut add = AddParams::from_query(&query).map_err(Failure::bad_request)?;
         let options = rest_options(&query, &mut add).map_err(Failure::bad_request)?;
+        resolve_allocations(&*api, &query, &mut add.options).await?;
         Publication::Upload(Box::new(add), options, Box::new(upload))
     };
     Ok(respond::json(StatusCode::OK, &api.names()?.publish(params.get("name"), keep, content).await?))

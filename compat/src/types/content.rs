@@ -4,7 +4,7 @@ use std::fmt;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use super::{Cid, Document, parse_cid};
+use super::{Cid, Document, FileKind, parse_cid};
 use crate::go::query::path_escape_raw;
 
 /// Maximum number of CIDs in [`ContentFormat::Blocks`].
@@ -52,36 +52,6 @@ impl fmt::Display for ContentPath {
     }
 }
 
-/// What a [`ContentEntry`] is.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum EntryKind {
-    /// A UnixFS file or a raw block.
-    File,
-    /// A plain or sharded UnixFS directory.
-    Directory,
-    /// A symbolic link.
-    Symlink,
-    /// A DAG that is not UnixFS.
-    Other,
-    /// An entry whose block no daemon has, or that is on a denylist.
-    #[serde(other)]
-    Unknown,
-}
-
-impl EntryKind {
-    /// Returns the name used in JSON.
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::File => "file",
-            Self::Directory => "directory",
-            Self::Symlink => "symlink",
-            Self::Other => "other",
-            Self::Unknown => "unknown",
-        }
-    }
-}
-
 /// The description of a file, a directory or another entry.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ContentEntry {
@@ -93,7 +63,7 @@ pub struct ContentEntry {
     #[serde(serialize_with = "write_cid", deserialize_with = "read_cid")]
     pub cid: Cid,
     /// What the entry is.
-    pub kind: EntryKind,
+    pub kind: FileKind,
     /// The length of a file, or the size of all blocks of a directory, as the DAG declares it.
     pub size: u64,
     /// The target of a symbolic link, percent-encoded.
@@ -109,7 +79,7 @@ pub struct ContentEntry {
 
 impl ContentEntry {
     /// Creates an entry without a target, a mode or a modification time.
-    pub fn new(name: &[u8], cid: Cid, kind: EntryKind, size: u64) -> Self {
+    pub fn new(name: &[u8], cid: Cid, kind: FileKind, size: u64) -> Self {
         let (name, segment) = (String::from_utf8_lossy(name).into_owned(), path_escape_raw(name));
         Self { name, segment, cid, kind, size, target: None, mode: None, mtime: None }
     }
@@ -127,10 +97,10 @@ impl ContentEntry {
     /// Fails with advice for the user unless the entry is a file.
     pub fn require_file(&self) -> Result<(), String> {
         let advice = match self.kind {
-            EntryKind::File => return Ok(()),
-            EntryKind::Directory => "a directory; list it, or download it as a whole",
-            EntryKind::Symlink => "a symbolic link; list it to see its target",
-            EntryKind::Other | EntryKind::Unknown => "not UnixFS; the REST API sends it with format=car",
+            FileKind::File => return Ok(()),
+            FileKind::Directory => "a directory; list it, or download it as a whole",
+            FileKind::Symlink => "a symbolic link; list it to see its target",
+            FileKind::Other | FileKind::Unknown => "not UnixFS; the REST API sends it with format=car",
         };
         Err(format!("{:?} is {advice}", self.name))
     }

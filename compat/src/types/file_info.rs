@@ -15,7 +15,7 @@ pub const MAX_FILE_NAME_BYTES: usize = 255;
 /// Maximum number of file names of one CID.
 pub const MAX_FILE_NAMES: usize = 8;
 
-/// What the root of a pin is.
+/// What the root of a pin or an entry of a directory is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum FileKind {
@@ -25,13 +25,15 @@ pub enum FileKind {
     Directory,
     /// A symbolic link.
     Symlink,
+    /// An entry whose block no daemon has, or that is on a denylist. No pin has this kind.
+    Unknown,
     /// Any other DAG, such as dag-cbor.
     #[serde(other)]
     Other,
 }
 
 impl FileKind {
-    /// All kinds.
+    /// The kinds that a pin can have.
     pub const ALL: [Self; 4] = [Self::File, Self::Directory, Self::Symlink, Self::Other];
 
     /// Returns the kind's name in JSON and in queries.
@@ -40,6 +42,7 @@ impl FileKind {
             Self::File => "file",
             Self::Directory => "directory",
             Self::Symlink => "symlink",
+            Self::Unknown => "unknown",
             Self::Other => "other",
         }
     }

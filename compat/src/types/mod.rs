@@ -65,7 +65,7 @@ pub use self::claim::{
     CLAIM_PREFIX, Claim, REVIEW_EXPIRY, REVIEW_KEY, REVIEW_SUCCESSOR, larger_factors, later_expiry,
     mfs_pin_name,
 };
-pub use self::content::{ContentEntry, ContentFormat, ContentPath, EntryKind, MAX_BLOCKS_PER_REQUEST};
+pub use self::content::{ContentEntry, ContentFormat, ContentPath, MAX_BLOCKS_PER_REQUEST};
 pub use self::document::Document;
 pub use self::edit::PinEdit;
 pub use self::event::{Event, EventBatch, EventFilter, EventForm, EventKind};

@@ -52,14 +52,14 @@ impl Tree {
 
     /// Returns the number of blocks that the change has read, and the number that it has added to the repository.
     async fn set(&self, path: &str, item: Option<Item>) -> (usize, u64) {
-        let (source, before) = (self.source.recording(), self.source.repo().stat().n_objects);
+        let (source, before) = (self.source.recording(), self.source.repo().unwrap().stat().n_objects);
         self.mfs.edit(source.clone(), None).await.unwrap().set(path, item).await.unwrap();
-        (source.recorded().len(), self.source.repo().stat().n_objects - before)
+        (source.recorded().len(), self.source.repo().unwrap().stat().n_objects - before)
     }
 
     async fn set_directory(&self, path: &str, entries: &BTreeMap<String, Item>) {
         let (root, blocks) = rebuild(entries);
-        self.source.repo().put(&blocks).unwrap();
+        self.source.repo().unwrap().put(&blocks).unwrap();
         self.set(path, Some(root)).await;
     }
 }
@@ -103,7 +103,7 @@ async fn upload_keeps_one_link_for_each_full_subtree() {
     let subtree = Position { start: 870 * CHUNK_BYTES, depth: 2 };
     let chunk = Bytes::from(vec![0; CHUNK_BYTES as usize]);
     let data = stream::repeat(Ok(chunk)).take(871);
-    let mut writer = BlockWriter::new(tree.source.repo().clone(), &|_| ());
+    let mut writer = BlockWriter::new(tree.source.repo().unwrap().clone(), &|_| ());
     let upload = Upload::read(data, subtree.start - 5, format.clone(), &mut writer).await.unwrap();
     let encoder = Encoder::new(&format).unwrap();
     assert!(
@@ -136,8 +136,8 @@ async fn unfinished_upload_allows_other_writes_and_survives_a_collection() {
     let tree = Tree::new();
     let data = write_slowly(&tree, async {
         tree.write(at("/file", 0), b"0123456789abc").await;
-        assert!(tree.source.repo().stat().n_objects > 16, "a part of the upload is stored");
-        gc::collect(tree.source.repo(), |_| ()).unwrap();
+        assert!(tree.source.repo().unwrap().stat().n_objects > 16, "a part of the upload is stored");
+        gc::collect(tree.source.repo().unwrap(), |_| ()).unwrap();
     });
     let expected = [b"0123456789", &data.await[..]].concat();
     assert!(tree.read("/file").await == expected);

@@ -38,7 +38,7 @@ impl Mfs {
         data: impl Stream<Item = Result<Bytes, Error>>,
         on_stored: OnStored<'_>,
     ) -> Result<(), Error> {
-        let repo = source.repo().clone();
+        let repo = source.repo()?.clone();
         let _upload_lease = repo.leases().acquire(None);
         let mut writer = BlockWriter::new(repo.clone(), on_stored);
         let format = self.edit(source.clone(), None).await?.prepare_write(args).await?.format;

@@ -45,10 +45,7 @@ async fn listing_describes_missing_and_foreign_entries() {
     let entries: Vec<_> = READER.list(request(&blocks, b"")).await.unwrap().try_collect().await.unwrap();
     let listed: Vec<_> =
         entries.iter().map(|entry| (entry.segment.as_str(), entry.kind, entry.size)).collect();
-    assert_eq!(
-        listed,
-        [("a%FF", EntryKind::File, 4), ("b", EntryKind::Unknown, 0), ("c", EntryKind::Other, 1)]
-    );
+    assert_eq!(listed, [("a%FF", FileKind::File, 4), ("b", FileKind::Unknown, 0), ("c", FileKind::Other, 1)]);
 
     let middle = ContentFormat::File { offset: 1, length: Some(2) };
     assert_eq!(read(request(&blocks, b"a\xff"), middle.clone()).await.unwrap(), b"ex");

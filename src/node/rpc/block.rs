@@ -170,7 +170,7 @@ impl Put {
         let (cid_options, hashed) = (self.cid_options, data.clone());
         let cid = compute(data.len(), move || cid_options.cid_of(&hashed)).await?;
         let size = data.len() as u64;
-        let (repo, block) = (self.source.repo().clone(), Block { cid, data, is_spare: false });
+        let (repo, block) = (self.source.repo()?.clone(), Block { cid, data, is_spare: false });
         blocking(move || repo.put(&[block])).await?;
         if self.pins {
             let pin = Pin { kind: PinKind::Recursive, name: String::new() };
@@ -220,7 +220,7 @@ pub(super) async fn rm(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
 
 /// Removes a block, unless it is pinned directly, recursively or indirectly.
 async fn remove(source: Source, cid: Cid, force: bool) -> Result<(), Error> {
-    let repo = source.repo().clone();
+    let repo = source.repo()?.clone();
     blocking(move || {
         if let Some(pin) = repo.pins().get(&cid)? {
             let kind = match pin.kind {

@@ -165,7 +165,7 @@ async fn import_car(
             batch.push(block);
         }
         if is_end || n_bytes >= BATCH_BYTES {
-            let (repo, blocks) = (source.repo().clone(), std::mem::take(&mut batch));
+            let (repo, blocks) = (source.repo()?.clone(), std::mem::take(&mut batch));
             n_bytes = 0;
             blocking(move || repo.put(&blocks)).await?;
         }

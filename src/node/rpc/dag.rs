@@ -80,7 +80,7 @@ pub(super) async fn put(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
                 Ok(Block { cid: Cid::new_v1(store, digest), data: block.into(), is_spare: false })
             });
             let block = block.await?;
-            let (repo, cid) = (source.repo().clone(), block.cid);
+            let (repo, cid) = (source.repo()?.clone(), block.cid);
             blocking(move || repo.put(&[block])).await?;
             if pins {
                 let pin = Pin { kind: PinKind::Recursive, name: String::new() };

@@ -167,7 +167,7 @@ pub(super) async fn stat(core: Arc<Core>, call: Call) -> Result<Reply, Failure> 
 /// Returns whether all blocks of a DAG are stored locally, and the total size of those that are. A block counts once
 /// for each link to it.
 async fn locality(source: &Source, root: Cid) -> Result<(bool, u64), Failure> {
-    let source = Source::new(source.repo().clone(), None, None);
+    let source = Source::new(source.repo()?.clone(), None, None);
     // The size of each finished sub-DAG is memoized, so that it is traversed once however often it is linked.
     let mut sizes = Visited::<u64>::with_limit(MAX_VISITED);
     // Each block is popped from the stack twice. The first visit records the running total of bytes and pushes the

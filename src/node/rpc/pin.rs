@@ -119,7 +119,7 @@ pub(super) async fn rm(core: Arc<Core>, mut call: Call) -> Result<Reply, Failure
     for arg in call.take_args().await? {
         let cid = root_of(&source, &arg).await?;
         pins.push(encoder.text(&cid));
-        let repo = source.repo().clone();
+        let repo = source.repo()?.clone();
         blocking(move || repo.pins().remove(cid, recursive)).await?;
     }
     Ok(Reply::one(&Pins { pins }))
@@ -195,7 +195,7 @@ pub(super) async fn ls(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
     let filter = call.text("name").to_owned();
     let shows_names = call.flag("names") || !filter.is_empty();
     let rows = if call.args.is_empty() {
-        list(source.repo().clone(), wanted, shows_names, filter, encoder).boxed()
+        list(source.repo()?.clone(), wanted, shows_names, filter, encoder).boxed()
     } else {
         let rows = of_args(&source, &call.args, wanted, shows_names, encoder).await?;
         stream::iter(rows.into_iter().map(Ok)).boxed()
@@ -232,7 +232,7 @@ async fn of_args(
     for arg in args {
         cids.push(root_of(source, arg).await?);
     }
-    let repo = source.repo().clone();
+    let repo = source.repo()?.clone();
     let requested = cids.clone();
     let found = blocking(move || {
         let mut found: Vec<Option<(String, String)>> = Vec::with_capacity(requested.len());
@@ -365,7 +365,7 @@ pub(super) async fn verify(core: Arc<Core>, call: Call) -> Result<Reply, Failure
         return Err(Failure::new("the --verbose and --quiet options can not be used at the same time"));
     }
     let encoder = call.encoder()?;
-    let repo = core.source(true).repo().clone();
+    let repo = core.source(true).repo()?.clone();
     let (rows, received) = mpsc::channel(MAX_QUEUED);
     let work = tokio::task::spawn_blocking(move || {
         for pin in repo.pins().all() {

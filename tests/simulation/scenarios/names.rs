@@ -148,6 +148,8 @@ fn content_stays_until_its_last_version_and_the_users_release_it() {
             switch(&sim, name, 0).await;
         }
         assert_eq!(peer.unpin(cid(0)).await.unwrap_err().status(), 400);
+        assert_eq!(peer.release_pin(cid(0), Requester::User).await.unwrap_err().status(), 400);
+        peer.pin(Pin::with_options(cid(0), on(&[0]))).await.unwrap();
         peer.release_pin(cid(0), Requester::User).await.unwrap();
         let expire_at = Some(Time::now().add(Duration::from_mins(1)));
         let edit = PinEdit { expire_at, ..PinEdit::default() };

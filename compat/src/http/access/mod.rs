@@ -81,12 +81,14 @@ impl Caller {
         Some(Cutoff::new(session.api.session_ended()))
     }
 
-    /// `name` is the published name that the request reads, publishes or rolls back, if it does.
+    /// `name` is the published name that the request reads, publishes or rolls back, if it does. It is empty for the list
+    /// of names, which its handler filters.
     fn authorise(&self, needed: Scope, path: &[u8], name: Option<&str>) -> Result<(), Refusal> {
         match self {
             Self::Token(Session { token, api }) if !api.publishable_names().is_empty() => {
                 let names = api.publishable_names();
-                match names.iter().any(|allowed| Some(allowed.as_str()) == name) {
+                match name.is_some_and(|name| name.is_empty() || names.iter().any(|allowed| allowed == name))
+                {
                     true => Ok(()),
                     false => Err(Refusal::Forbidden(format!(
                         "the token {:?} can only publish, list and roll back {}",
@@ -207,14 +209,16 @@ impl Guard {
         Self { serves_names, ..self }
     }
 
-    /// Returns the name that a request reads, publishes or rolls back.
+    /// Returns the name that a request reads, publishes or rolls back, or an empty one if it lists the names.
     fn published_name<'a>(&self, method: &Method, path: &'a [u8]) -> Option<&'a str> {
-        let rest = str::from_utf8(path).ok()?.strip_prefix("/names/").filter(|_| self.serves_names)?;
-        match *method {
-            Method::GET => Some(rest),
-            Method::POST => Some(rest.strip_suffix("/rollback").unwrap_or(rest)),
-            _ => None,
-        }
+        let rest = str::from_utf8(path).ok()?.strip_prefix("/names").filter(|_| self.serves_names)?;
+        let name = match *method {
+            Method::GET if rest.is_empty() => return Some(""),
+            Method::GET => rest,
+            Method::POST => rest.strip_suffix("/rollback").filter(|name| !name.is_empty()).unwrap_or(rest),
+            _ => return None,
+        };
+        name.strip_prefix('/').filter(|name| !name.is_empty())
     }
 
     /// Returns whether anonymous callers have full access.

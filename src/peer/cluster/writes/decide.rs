@@ -104,6 +104,7 @@ pub(super) fn decide(request: &Request, facts: Facts<'_>) -> Decision {
         Change::Release | Change::Supersede { .. } if is_users(party) && existing.is_internal() => {
             return Err(Error::not_found());
         }
+        Change::Release if is_users(party) && !claims.iter().any(is_released) => refuse_version(existing)?,
         Change::Release => claims.retain(|claim| !is_released(claim)),
         Change::Supersede { .. } if !claims.iter().any(is_released) => {}
         Change::Supersede { successor, keeps_claims } => {
@@ -128,18 +129,22 @@ pub(super) fn decide(request: &Request, facts: Facts<'_>) -> Decision {
                 claim.party.kind() == PartyKind::MfsLink && !existing.is_internal()
                     || VersionClaim::of(&claim.party, &existing.cid).is_some()
             });
-            if let Some(VersionClaim { name, number, .. }) =
-                existing.version_claims().next().filter(|_| claims.len() == n_claims)
-            {
-                return Err(Error::bad_request(format!(
-                    "{} is version {number} of the published name {name}; release it with `names rm {name} {number}`, \
-                     or remove the whole name with `names rm {name}`",
-                    existing.cid
-                )));
+            if claims.len() == n_claims {
+                refuse_version(existing)?;
             }
         }
     }
     Ok(with_claims(existing.clone(), claims, facts))
+}
+
+/// Refuses an unpin that ends no claim, if a published name keeps the pin.
+fn refuse_version(pin: &Pin) -> Result<()> {
+    let Some(VersionClaim { name, number, .. }) = pin.version_claims().next() else { return Ok(()) };
+    Err(Error::bad_request(format!(
+        "{} is version {number} of the published name {name}; release it with `names rm {name} {number}`, \
+         or remove the whole name with `names rm {name}`",
+        pin.cid
+    )))
 }
 
 /// Activates the claim of `party`, if it is still there, and drops the earlier claims of the same version.

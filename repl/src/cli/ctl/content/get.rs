@@ -5,10 +5,9 @@
 
 use std::collections::HashSet;
 use std::ffi::OsStr;
-use std::fs::{self, File};
+use std::fs;
 use std::io::{self, Write as _};
 use std::os::unix::ffi::OsStrExt as _;
-use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::pin::pin;
 use std::time::{Duration, UNIX_EPOCH};
@@ -16,13 +15,13 @@ use std::time::{Duration, UNIX_EPOCH};
 use cluster_compat::client::RestClient;
 use cluster_compat::go::system::error_text;
 use cluster_compat::go::time::Time;
-use cluster_compat::types::{ContentEntry, ContentPath, EntryKind};
+use cluster_compat::types::{ContentEntry, ContentPath, FileKind};
 use cluster_compat::values::format_size;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use indicatif::ProgressBar;
 use serde::Serialize;
 
-use super::staging::Staging;
+use super::staging::{Staging, append};
 use super::transfer::Transfer;
 use super::tree::{self, Node};
 use super::{local_failure, source};
@@ -58,10 +57,10 @@ pub(in crate::cli::ctl) async fn get(request: &Request<'_>, output: &mut Output<
     let (path, name) = source(request, 2).await?;
     let entry = request.client.content_stat(&path).await?;
     let (cid, target) = (entry.cid, target(given, &name)?);
-    let may_replace = request.flags.bool("force") && entry.kind != EntryKind::Directory;
+    let may_replace = request.flags.bool("force") && entry.kind != FileKind::Directory;
     check_free(&target, may_replace)?;
     let nodes = list(&request.client, &path, entry).await?;
-    let files = || nodes.iter().filter(|node| node.entry.kind == EntryKind::File);
+    let files = || nodes.iter().filter(|node| node.entry.kind == FileKind::File);
     let n_bytes = files().fold(0_u64, |sum, node| sum.saturating_add(node.entry.size));
 
     let staging = Staging::open(&target, cid).map_err(unwritable(&target))?;
@@ -124,7 +123,7 @@ fn check_free(target: &Path, may_replace: bool) -> Result<(), Failure> {
 
 /// Returns the root and every entry below it. Fails if one of them cannot be saved.
 async fn list(client: &RestClient, path: &ContentPath, root: ContentEntry) -> Result<Vec<Node>, Failure> {
-    let is_directory = root.kind == EntryKind::Directory;
+    let is_directory = root.kind == FileKind::Directory;
     let below =
         if is_directory { tree::walk(client.clone(), path.clone()).boxed() } else { stream::empty().boxed() };
     let mut all = pin!(stream::iter([Ok(Node { names: Vec::new(), entry: root })]).chain(below));
@@ -137,8 +136,8 @@ async fn list(client: &RestClient, path: &ContentPath, root: ContentEntry) -> Re
         let fault = match (node.names.last(), node.entry.kind) {
             (Some(name), _) if !tree::is_plain(name) => "has a name that is not safe to create",
             (Some(name), _) if !sibling_names.insert(name.clone()) => "occurs twice",
-            (_, EntryKind::Other) => "is not UnixFS; the REST API sends it with format=car",
-            (_, EntryKind::Unknown) => "is on no online peer, or on a denylist",
+            (_, FileKind::Other) => "is not UnixFS; the REST API sends it with format=car",
+            (_, FileKind::Unknown) => "is on no online peer, or on a denylist",
             _ if nodes.len() == MAX_ENTRIES => {
                 "exceeds the limit of two million entries; get the subdirectories"
             }
@@ -167,11 +166,11 @@ struct Download<'a> {
 impl Download<'_> {
     async fn all(&self, nodes: &[Node]) -> Result<(), Failure> {
         let of_kind = |kind| nodes.iter().filter(move |node| node.entry.kind == kind);
-        of_kind(EntryKind::Directory).try_for_each(|node| self.create(node, |path| fs::create_dir(path)))?;
-        let files = (0..nodes.len()).filter(|n| nodes[*n].entry.kind == EntryKind::File);
+        of_kind(FileKind::Directory).try_for_each(|node| self.create(node, |path| fs::create_dir(path)))?;
+        let files = (0..nodes.len()).filter(|n| nodes[*n].entry.kind == FileKind::File);
         let downloads = stream::iter(files).map(|n| self.file(n, &nodes[n]));
         downloads.buffer_unordered(CONCURRENT_FILES).try_collect::<()>().await?;
-        of_kind(EntryKind::Symlink).try_for_each(|node| {
+        of_kind(FileKind::Symlink).try_for_each(|node| {
             let target = node.entry.target_bytes().unwrap_or_default();
             self.create(node, |path| std::os::unix::fs::symlink(OsStr::from_bytes(&target), path))
         })
@@ -180,21 +179,23 @@ impl Download<'_> {
     /// Calls `create` with the place of `node` in the staging directory, unless an earlier run has done that.
     fn create(&self, node: &Node, create: impl FnOnce(&Path) -> io::Result<()>) -> Result<(), Failure> {
         let path = below(&self.staging.content(), node);
-        let created = self.staging.has(&path).and_then(|exists| if exists { Ok(()) } else { create(&path) });
+        let created = self
+            .staging
+            .has(&path, node.entry.kind)
+            .and_then(|exists| if exists { Ok(()) } else { create(&path) });
         created.map_err(unwritable(&below(self.target, node)))
     }
 
     async fn file(&self, n: usize, node: &Node) -> Result<(), Failure> {
         let (shown, part) = (below(self.target, node), self.staging.part(n));
         let unwritable = unwritable(&shown);
-        if self.staging.has(&below(&self.staging.content(), node)).map_err(&unwritable)? {
+        if self.staging.has(&below(&self.staging.content(), node), FileKind::File).map_err(&unwritable)? {
             self.bar.inc(node.entry.size);
             return Ok(());
         }
         // The umask applies, and bits such as setuid are dropped.
         let mode = node.entry.mode.map_or(0o666, |mode| mode & 0o777 | 0o600);
-        let mut file =
-            File::options().create(true).append(true).mode(mode).open(&part).map_err(&unwritable)?;
+        let mut file = append(&part, mode).map_err(&unwritable)?;
         // The last byte is read again, because a range must not be empty.
         let offset = file.metadata().map_err(&unwritable)?.len().saturating_sub(1);
         file.set_len(offset).map_err(&unwritable)?;

@@ -7,7 +7,7 @@ mod tree;
 
 use cluster_compat::client;
 use cluster_compat::go::time::Time;
-use cluster_compat::types::{ContentEntry, ContentPath, EntryKind};
+use cluster_compat::types::{ContentEntry, ContentPath, FileKind};
 use cluster_compat::values::format_size;
 use futures::{StreamExt as _, TryStreamExt as _};
 
@@ -75,7 +75,7 @@ same command again to resume it.
 pub(super) async fn ls(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
     let (path, name) = source(request, 1).await?;
     let entry = request.client.content_stat(&path).await?;
-    if entry.kind != EntryKind::Directory {
+    if entry.kind != FileKind::Directory {
         let named = ContentEntry::new(&name, entry.cid, entry.kind, entry.size);
         return output.show(&ContentEntry { name: named.name, segment: named.segment, ..entry });
     }

@@ -5,14 +5,15 @@
 //!              /7.part    the beginning of the eighth file
 //! ```
 //!
-//! Content never changes under its CID, so a later run can continue with whatever it finds here.
+//! Content never changes under its CID, so a later run can continue with what it finds here. It follows no link,
+//! because the directory could have come from a download or an archive.
 
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, ErrorKind};
-use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
+use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
-use cluster_compat::types::Cid;
+use cluster_compat::types::{Cid, FileKind};
 
 /// Maximum number of characters of the CID in the directory's name. The end of a CID is its hash.
 const MAX_CID_CHARS: usize = 64;
@@ -41,7 +42,7 @@ impl Staging {
         if is_resumed && !(metadata.is_dir() && metadata.uid() == rustix::process::geteuid().as_raw()) {
             return refusal("is not a directory of yours; remove it");
         }
-        let lock = File::options().create(true).append(true).open(directory.join("lock"))?;
+        let lock = append(&directory.join("lock"), 0o666)?;
         if matches!(lock.try_lock(), Err(fs::TryLockError::WouldBlock)) {
             return refusal("is in use by another download of the same content");
         }
@@ -58,11 +59,16 @@ impl Staging {
         self.directory.join(format!("{n}.part"))
     }
 
-    /// Returns whether an earlier run has created `path`. In the first run, another entry can only have the same path if
-    /// the file system ignores case, which is an error.
-    pub(super) fn has(&self, path: &Path) -> io::Result<bool> {
+    /// Returns whether an earlier run has created `path` as a `kind`. In the first run, another entry can only have the same
+    /// path if the file system ignores case, which is an error.
+    pub(super) fn has(&self, path: &Path, kind: FileKind) -> io::Result<bool> {
         match fs::symlink_metadata(path) {
-            Ok(_) if self.is_resumed => Ok(true),
+            Ok(found) if self.is_resumed => match kind {
+                FileKind::File if found.is_file() => Ok(true),
+                FileKind::Directory if found.is_dir() => Ok(true),
+                FileKind::Symlink if found.is_symlink() => Ok(true),
+                _ => Err(foreign(path)),
+            },
             Ok(_) => Err(io::Error::other(
                 "this file system does not tell the name apart from that of another entry",
             )),
@@ -74,4 +80,19 @@ impl Staging {
     pub(super) fn remove(self) -> io::Result<()> {
         fs::remove_dir_all(&self.directory)
     }
+}
+
+/// Creates or reopens a regular file in a staging directory. Performs blocking I/O.
+pub(super) fn append(path: &Path, mode: u32) -> io::Result<File> {
+    if fs::symlink_metadata(path).is_ok_and(|found| !found.is_file()) {
+        return Err(foreign(path));
+    }
+    File::options().create(true).append(true).mode(mode).open(path)
+}
+
+fn foreign(path: &Path) -> io::Error {
+    io::Error::other(format!(
+        "{} is not part of this download; remove it if it is still there, and try again",
+        path.display()
+    ))
 }

@@ -1,7 +1,7 @@
 //! Lists a stored directory with all its subdirectories.
 
 use cluster_compat::client::{self, Items, RestClient};
-use cluster_compat::types::{ContentEntry, ContentPath, EntryKind};
+use cluster_compat::types::{ContentEntry, ContentPath, FileKind};
 use futures::{Stream, TryStreamExt as _, stream};
 
 use super::transfer::Retries;
@@ -47,7 +47,7 @@ impl Walk {
                 && let Some(entry) = entries.try_next().await?
             {
                 let name = entry.name_bytes();
-                let is_entered = entry.kind == EntryKind::Directory && is_plain(&name);
+                let is_entered = entry.kind == FileKind::Directory && is_plain(&name);
                 let names = [&parent[..], &[name]].concat();
                 if is_entered {
                     if self.waiting.len() == MAX_WAITING {
