@@ -360,3 +360,27 @@ async fn restore_recovers_what_damage_does_not_touch_and_shortens_no_pin() {
     assert!(String::from_utf8_lossy(&unknown.stderr).contains("error using the archive: "), "{unknown:?}");
     assert_eq!(send(&peer.client("rest"), "POST", "/restore").await.unwrap().status, 400);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn restored_version_that_its_name_no_longer_keeps_stays_pinned() {
+    let (members, target) = (start_cluster().await, Target::directory());
+    let peer = &members.peers[0];
+    let current = async || peer.rest("GET", "/names/site").await.documents().remove(0)["current"].take();
+    let publish = async |version: u64, text: &[u8; 3]| {
+        let request = with_file(peer.client("rest").post("http://peer/names/site?keep=1"), text);
+        assert_eq!(request.send().await.unwrap().status(), 200);
+        eventually("the version is current", async || current().await["version"] == version).await.unwrap();
+    };
+    publish(1, b"one").await;
+    let first = current().await["cid"].as_str().unwrap().to_owned();
+    target.summary(peer, "create");
+    publish(2, b"two").await;
+    let is_released = async || !pinset(peer).await.contains_key(&first);
+    eventually_within(std::time::Duration::from_secs(60), "it is released", is_released).await.unwrap();
+
+    target.summary(peer, "restore");
+    eventually("it is restored", async || pinset(peer).await.contains_key(&first)).await.unwrap();
+    let restored = pinset(peer).await[&first].to_string();
+    assert!(!restored.contains("pinned-for:name/"), "{restored}");
+    assert_eq!(current().await["version"], 2);
+}

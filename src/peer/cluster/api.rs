@@ -167,10 +167,11 @@ impl ClusterApi for Cluster {
         self.inner.undo.restore_recent(since, self.author())
     }
 
-    async fn restore_archived(&self, pin: Pin, car: Option<Box<dyn Upload>>) -> Result<Pin> {
+    async fn restore_archived(&self, mut pin: Pin, car: Option<Box<dyn Upload>>) -> Result<Pin> {
         refuse_follower(&self.inner.config)?;
         // Otherwise the pin could replace claims that this peer has not heard of.
         self.inner.sync.require()?;
+        self.inner.names.directory.keep_surplus_version(&mut pin).await?;
         self.inner.uploads.restore(pin, self.client(Options::Keep, LocalBlocks::IfAllocated), car).await
     }
 

@@ -87,13 +87,17 @@ impl NameDirectory {
         Ok(names.into_iter().find(|found| found.name == name))
     }
 
-    /// Prepares a removed pin for its restore. A version that its name would release again at once becomes a claim of
-    /// the users.
+    /// Prepares a removed pin for its restore.
     pub(crate) async fn prepare_restore(&self, pin: &mut Pin) -> Result<()> {
+        pin.deactivate_versions();
+        self.keep_surplus_version(pin).await
+    }
+
+    /// Turns a restored version that its name would release again at once into a claim of the users.
+    pub(crate) async fn keep_surplus_version(&self, pin: &mut Pin) -> Result<()> {
         if !pin.has_versions() {
             return Ok(());
         }
-        pin.deactivate_versions();
         let mut pins = self.pins(None).await?;
         pins.push(pin.clone());
         let versions = PublishedName::from_pins(&pins).into_iter().flat_map(|name| name.versions);

@@ -30,7 +30,7 @@ const MAX_REMOVALS: usize = 4;
 pub(crate) struct Publisher {
     config: Arc<config::Cluster>,
     sync: Arc<PinsetSync>,
-    pub(super) directory: Arc<NameDirectory>,
+    pub(crate) directory: Arc<NameDirectory>,
     pub(super) writer: Arc<PinWriter>,
     /// The last stamp of this peer. The lock is never held across an await.
     clock: Mutex<u64>,
