@@ -1,10 +1,7 @@
-"""The rows that compare the embedded IPFS node, and the archive, with Kubo."""
-
-import os
-import time
+"""The rows that compare the embedded IPFS node with Kubo."""
 
 import link
-from daemons import Figures, Ipfs, Lab, Peer, Row, run, send_all
+from daemons import Figures, Ipfs, Lab, Row, send_all
 from helia import Helia
 
 
@@ -76,22 +73,4 @@ def node_memory(lab: Lab) -> Figures:
     return {"memory and page tables from 300,000 to 3 million blocks, bytes per block": (sizes[1] - sizes[0]) / 2.7e6}
 
 
-def archive_large_pin(lab: Lab) -> Figures:
-    """Compares `archive create`, through a peer beside Kubo, with `ipfs dag export` to a file. Both end with an fsync."""
-    ipfs, n_mib, car = Ipfs(lab, None), int(os.environ.get("ARCHIVE_MIB", 1024)), lab.directory / "export.car"
-    cid = ipfs.run("add", "-Q", lab.random_file(n_mib))
-    if lab.service:
-        peer = Peer(lab, ipfs).start().ready()
-        peer.ctl("pin", "add", "--wait", cid)
-    os.sync()
-    ipfs.wait_until_idle()
-    began = time.monotonic()
-    if lab.service:
-        peer.ctl("archive", "create", lab.directory / "archive")
-    else:
-        run("sh", "-c", '"$0" --api="$1" dag export "$2" >"$3" && sync "$3"', lab.kubo, ipfs.api, cid, car,
-            env={"IPFS_PATH": str(ipfs.directory)})
-    return {f"archive a pin of {n_mib} MiB, MiB/s": n_mib / (time.monotonic() - began)}
-
-
-ROWS: list[Row] = [node_fetch, node_local, node_helia, node_writes, node_collection, node_memory, archive_large_pin]
+ROWS: list[Row] = [node_fetch, node_local, node_helia, node_writes, node_collection, node_memory]

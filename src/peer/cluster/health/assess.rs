@@ -178,7 +178,7 @@ fn cause(facts: &Facts, affected: &Affected) -> String {
         match facts.members.iter().find(|member| member.id == *peer) {
             None => format!("{peer} is not a member"),
             Some(member) if !member.is_online => format!("{} is offline", member.label()),
-            Some(member) if !member.works() => format!("the IPFS daemon of {} is down", member.label()),
+            Some(member) if !member.works() => format!("the IPFS daemon of {} is offline", member.label()),
             Some(member) if holder.replica == Replica::Lost => {
                 format!("the IPFS daemon of {} has lost content", member.label())
             }

@@ -85,8 +85,6 @@ impl Publisher {
     /// Applies a request that makes `claim`, and returns the pin and the version.
     pub(super) async fn write(&self, claim: VersionClaim, request: Request) -> Result<(Pin, NameVersion)> {
         let (cid, party) = (request.cid, claim.party(&request.cid));
-        // A pin of the users that still waits in a batch must be joined, not overwritten.
-        self.writer.reader.get_submitted(&cid).await?;
         let pin = self.writer.apply(Request { party: party.clone(), ..request }).await?;
         // The next request must see this one, even if writes are batched.
         self.writer.reader.get_submitted(&cid).await?;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use cluster_compat::api::{Error, ErrorKind, Result};
 use cluster_compat::config;
 use cluster_compat::go::time::Time;
-use cluster_compat::types::{Cid, Pin, PinType};
+use cluster_compat::types::{Cid, PartyKind, Pin, PinType};
 use state::Stored;
 use state::consensus::{Consensus, Replacement, operation};
 use tokio::sync::Notify;
@@ -157,8 +157,8 @@ impl PinWriter {
         let (cid, pinset) = (&request.cid, self.consensus.pinset());
         let mut read = pinset.stored(cid).map_err(internal_error)?;
         // The users' new pin does not depend on what it replaces, so it need not wait for a quorum or a batch.
-        let is_independent =
-            matches!(request.change, Change::Claim(_, Options::Replace)) && !request.party.is_restricted();
+        let is_independent = matches!(request.change, Change::Claim(_, Options::Replace))
+            && request.party.kind() == PartyKind::Users;
         if read.is_some() || !is_independent || self.pending.has_marks(cid) {
             self.consensus.refresh_pin(cid).await.map_err(internal_error)?;
             self.consensus.settle(cid).await.map_err(internal_error)?;
