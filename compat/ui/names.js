@@ -3,7 +3,7 @@
 
 import { isReadOnly } from './about.js';
 import { Refused, get, request, visibleText } from './api.js';
-import { action, cidLink, el, field, fill, label, named, number, poll, sure, table, time } from './dom.js';
+import { action, cidLink, el, fill, label, named, number, poll, sure, table, time } from './dom.js';
 import { filesOf } from './file-info.js';
 import { size } from './values.js';
 
@@ -30,22 +30,14 @@ export function names(view) {
       time(current?.published_at),
       number(versions.length),
     ]);
-  // A token that may only publish cannot list the names, so its user has to type one.
-  const typed = el('input', { name: 'name', required: true, autocomplete: 'off' });
-  const open = (/** @type {Event} */ event) => {
-    event.preventDefault();
-    location.hash = `#/name/${encodeURIComponent(typed.value.trim())}`;
-  };
-  const form = el('form', { class: 'filters', hidden: true, onsubmit: open }, field('Name', typed), el('button', { class: 'primary' }, 'Open'));
   view.root.append(el('h1', {}, 'Published names'),
     el('p', { class: 'soft' }, 'A name points to the current version of a site or a file. To publish a version, run ', el('code', {}, 'ipfs-cluster-ctl publish NAME PATH'), '.'),
-    form, list.node);
+    list.node);
   poll(view, 10000, async () => {
     try {
       list.draw(await get('/names', view.signal), 'Nothing is published yet.');
     } catch (error) {
       if (!(error instanceof Refused)) throw error;
-      form.hidden = error.code !== 403;
       list.draw([], error.message);
     }
   }, CHANGES);

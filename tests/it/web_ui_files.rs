@@ -213,13 +213,14 @@ async fn published_name_is_rolled_back_with_a_token_for_publishing() {
     browser.wait_for("A published version stays pinned");
     browser.press("Cancel");
 
+    ctl(&demo, &["publish", "other", write(dir.path(), "index.html", "third").to_str().unwrap()]);
     let token = create_token(&mut browser, "publish", "docs");
     browser.wait_for("publish: docs");
     use_token(&mut browser, &token);
     browser.call("Page.reload", json!({}));
-    browser.wait_after_reload("document.querySelector('main form').checkVisibility()");
-    browser.fill("main input", "docs");
-    browser.press("Open");
+    browser.wait_after_reload(r"/^docs\s/.test(document.querySelector('tbody').innerText)");
+    assert_eq!(browser.eval("document.querySelectorAll('tbody tr').length"), 1);
+    browser.press("docs");
     browser.press("Roll back");
     browser.wait_for("Roll back to version 1?");
     browser.eval("document.getElementById('question-yes').click()");
