@@ -46,9 +46,23 @@ pub(crate) struct Proxy {
 impl Proxy {
     /// Starts `program` in front of `ports`, which replace [`PORTS`], and waits until the REST API responds.
     pub(crate) async fn start(program: &str, ports: [u16; 5]) -> Self {
+        let proxy = Self::launch(program, if program == "nginx" { "nginx.conf" } else { "Caddyfile" }, ports);
+        let is_ready = async || {
+            proxy.curl("localhost", "/health", &["--fail"]).0
+                && ["rpc", "pins", "ipfs", "ws"]
+                    .iter()
+                    .all(|site| proxy.curl(&format!("{site}.localhost"), "/", &[]).0)
+        };
+        if let Err(missing) = eventually_within(LIMIT, "every site responds", is_ready).await {
+            panic!("{missing}\n{}", fs::read_to_string(proxy.dir.path().join("log")).unwrap());
+        }
+        proxy
+    }
+
+    /// Starts `program` with the file `name` of `packaging/proxy`.
+    pub(crate) fn launch(program: &str, name: &str, ports: [u16; 5]) -> Self {
         let (dir, port) = (tempfile::tempdir().unwrap(), free_port());
         let (root, temp) = (env!("CARGO_MANIFEST_DIR"), dir.path().display());
-        let name = if program == "nginx" { "nginx.conf" } else { "Caddyfile" };
         let mut sites = fs::read_to_string(format!("{root}/packaging/proxy/{name}")).unwrap();
         for (usual, port) in PORTS.into_iter().zip(ports) {
             for end in [';', '\n'] {
@@ -80,20 +94,10 @@ impl Proxy {
             )
         };
         fs::write(&path, config).unwrap();
-        let proxy = Self { _process: Running::start(&mut command, &dir.path().join("log")), port, dir };
-        let is_ready = async || {
-            proxy.curl("localhost", "/health", &["--fail"]).0
-                && ["rpc", "pins", "ipfs", "ws"]
-                    .iter()
-                    .all(|site| proxy.curl(&format!("{site}.localhost"), "/", &[]).0)
-        };
-        if let Err(missing) = eventually_within(LIMIT, "every site responds", is_ready).await {
-            panic!("{missing}\n{}", fs::read_to_string(proxy.dir.path().join("log")).unwrap());
-        }
-        proxy
+        Self { _process: Running::start(&mut command, &dir.path().join("log")), port, dir }
     }
 
-    fn curl(&self, host: &str, path: &str, args: &[&str]) -> (bool, String) {
+    pub(crate) fn curl(&self, host: &str, path: &str, args: &[&str]) -> (bool, String) {
         let mut command = Command::new("curl");
         command.args(["-qsSk", "--noproxy", "*", "--max-time", "100", "--resolve"]);
         command

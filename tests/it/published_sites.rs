@@ -9,6 +9,7 @@ use test_support::{Members, Peer, SECRET, eventually, free_port};
 
 use crate::local_node::within;
 use crate::node_cluster::start_with;
+use crate::proxy_servers::{Proxy, is_installed, succeeded};
 
 const HOST: &str = "docs.example.org";
 
@@ -294,4 +295,23 @@ async fn ipns_record_of_kubo_follows_the_name_and_hosts_are_not_ignored_silently
     members.start_and_wait_for_metrics(&[0]).await;
     assert_eq!(members.peers[0].logged("of ipfs_connector.names.hosts is not served").len(), 1);
     check_ipns(&mut members.peers[0], &kubo.rpc).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nginx_exposes_a_site_and_no_other_content() {
+    if !is_installed("nginx") {
+        return;
+    }
+    let (gateway, host) = (Gateway::new(), "docs.localhost");
+    let members =
+        start_alone(&gateway, |connector| connector["names"]["hosts"] = json!({host: "docs"})).await;
+    let other = format!("/ipfs/{}/", publish(&members.peers[0], "keep=2", 1).await);
+    publish(&members.peers[0], "keep=2", 2).await;
+    let proxy = Proxy::launch("nginx", "nginx-site.conf", [gateway.port; 5]);
+    eventually("the site is served", async || proxy.curl(host, "/", &[]).1 == page(2)).await.unwrap();
+    assert_eq!(gateway.get(&other, &[]).await.text().await.unwrap(), page(1));
+    for header in ["Accept: */*", "Host: 127.0.0.1", "X-Forwarded-Host: 127.0.0.1"] {
+        let response = succeeded(proxy.curl(host, &other, &["--include", "--http1.1", "--header", header]));
+        assert!(response.starts_with("HTTP/1.1 404"), "{header}: {response}");
+    }
 }
