@@ -1,6 +1,7 @@
 //! Published names and their versions, which are a pure function of the [claims](VersionClaim) in the pinset.
 
-use std::collections::BTreeMap;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, HashSet};
 
 use serde::{Deserialize, Serialize};
 
@@ -122,6 +123,12 @@ impl NameVersion {
     fn active(&self) -> Option<&VersionClaim> {
         self.claims.iter().find(|claim| claim.is_active)
     }
+
+    /// Orders past versions by when they were last current. One that never was may have no replicas, so it is lowest.
+    /// A rollback that has not taken effect does not count.
+    fn worth(&self) -> (bool, u64) {
+        self.active().map_or((false, self.stamp), |claim| (true, claim.stamp))
+    }
 }
 
 impl PublishedName {
@@ -144,31 +151,29 @@ impl PublishedName {
     /// Derives the states of versions that are in ascending order. That order decides between equal stamps.
     fn of(name: String, mut versions: Vec<NameVersion>) -> Self {
         for version in &mut versions {
-            version.claims.sort_by_key(|claim| std::cmp::Reverse((claim.stamp, claim.is_active, claim.keep)));
+            version.claims.sort_by_key(|claim| Reverse((claim.stamp, claim.is_active, claim.keep)));
             version.stamp = version.claims.first().map_or(0, |claim| claim.stamp);
         }
         let active = versions.iter().enumerate().filter_map(|(at, version)| Some((version.active()?, at)));
         let winner = active.map(|(claim, at)| ((claim.stamp, at), claim.keep)).max();
         let newest = versions.last().and_then(|version| version.claims.first());
         let keep = winner.map(|(_, keep)| keep).or(newest.map(|claim| claim.keep)).unwrap_or(DEFAULT_KEEP);
-        let mut ranks: Vec<(u64, usize)> = versions.iter().map(|version| version.stamp).zip(0..).collect();
-        // A version that was never current may have no replicas, so it must not displace one that was.
-        ranks.sort_unstable_by_key(|&(stamp, at)| (versions[at].active().is_some(), stamp, at));
-        let mut n_kept = 1;
-        for rank in ranks.into_iter().rev() {
-            let version = &mut versions[rank.1];
-            version.state = match winner {
-                Some(((stamp, at), _)) if at == rank.1 => {
-                    version.stamp = stamp;
-                    VersionState::Current
-                }
-                Some((current, _)) if rank < current && n_kept >= keep => VersionState::Releasing,
-                Some((current, _)) if rank < current => {
-                    n_kept += 1;
-                    if version.active().is_some() { VersionState::Previous } else { VersionState::Superseded }
-                }
-                _ => VersionState::Pending,
-            };
+        if let Some(((stamp, current), _)) = winner {
+            (versions[current].stamp, versions[current].state) = (stamp, VersionState::Current);
+            let mut past: Vec<usize> =
+                (0..versions.len()).filter(|&at| (versions[at].stamp, at) < (stamp, current)).collect();
+            past.sort_unstable_by_key(|&at| Reverse((versions[at].worth(), at)));
+            // A version that repeats the content of a worthier one adds nothing to roll back to, so it comes last.
+            let mut seen = HashSet::from([versions[current].cid]);
+            let (distinct, repeated): (Vec<usize>, Vec<usize>) =
+                past.into_iter().partition(|&at| seen.insert(versions[at].cid));
+            for (at, n_kept) in distinct.into_iter().chain(repeated).zip(1..) {
+                versions[at].state = match versions[at].active() {
+                    _ if n_kept >= keep => VersionState::Releasing,
+                    Some(_) => VersionState::Previous,
+                    None => VersionState::Superseded,
+                };
+            }
         }
         let current = winner.map(|((_, at), _)| versions[at].clone());
         versions.reverse();
@@ -197,11 +202,16 @@ impl PublishedName {
     }
 
     /// Returns the version to which a rollback goes by default: of those that were published before the current one,
-    /// the one that was current last. Repeated rollbacks therefore go further back.
+    /// the one that was current last. Repeated rollbacks therefore go further back. A version with other content than
+    /// the current one is preferred, and a rollback that is still pending is repeated.
     pub fn previous(&self) -> Option<&NameVersion> {
         let earlier = self.versions.iter().skip_while(|one| one.state != VersionState::Current).skip(1);
         let kept = earlier.filter(|one| !matches!(one.state, VersionState::Releasing));
-        kept.min_by_key(|one| std::cmp::Reverse((one.state != VersionState::Superseded, one.stamp)))
+        let current = self.current.as_ref().map(|current| current.cid);
+        kept.min_by_key(|one| {
+            let is_pending = one.state == VersionState::Pending;
+            Reverse((Some(one.cid) != current, if is_pending { (true, one.stamp) } else { one.worth() }))
+        })
     }
 }
 

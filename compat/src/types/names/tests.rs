@@ -54,6 +54,27 @@ fn default_rollback_goes_further_back_and_skips_a_version_that_was_rolled_back()
 }
 
 #[test]
+fn rollback_that_never_took_effect_does_not_displace_the_version_that_was_current() {
+    let with_keep = |keep: u32| {
+        let last = VersionClaim { keep, ..claim(3, 4, true) };
+        let pins =
+            [pin(1, &[claim(1, 1, true), claim(1, 3, false)]), pin(2, &[claim(2, 2, true)]), pin(3, &[last])];
+        PublishedName::from_pins(&pins).remove(0)
+    };
+    assert_eq!(states(&with_keep(2)), [Releasing, Previous, Current]);
+    assert_eq!(with_keep(3).previous().unwrap().version, 2);
+}
+
+#[test]
+fn unchanged_content_that_is_published_again_displaces_no_other_version() {
+    let repeated = |n: u64| pin(2, &(2..=n).map(|n| claim(n, n, true)).collect::<Vec<_>>());
+    let name = PublishedName::from_pins(&[pin(1, &[claim(1, 1, true)]), repeated(4)]).remove(0);
+    assert_eq!(states(&name), [Previous, Releasing, Previous, Current]);
+    assert_eq!(name.previous().unwrap().version, 1);
+    assert_eq!(PublishedName::from_pins(&[repeated(3)])[0].previous().unwrap().version, 2);
+}
+
+#[test]
 fn concurrent_versions_have_one_winner_in_any_order_and_are_chosen_by_id() {
     let mut pins = [pin(1, &[claim(1, 7, true)]), pin(2, &[VersionClaim { id: 0xbbb, ..claim(1, 7, true) }])];
     let name = PublishedName::from_pins(&pins).remove(0);
