@@ -27,10 +27,11 @@ use super::error::Failure;
 use super::lookup::Lookup;
 use super::page_cache::{CachedListing, MAX_CACHED_KEYS, SortKey, TopK};
 use super::types::{Filters, ListOptions, PinList, PinStatus, Status};
-use super::{Answer, Call, Shared, delegates};
+use super::{Answer, Call, PREFERS_SHARDED, Shared, delegates};
 use crate::api::{self, Items};
 use crate::go::json;
 use crate::go::time::{Duration, Time};
+use crate::http::relay::prefers;
 use crate::http::respond::{self, Body, BodyError, Coalesce, Response};
 use crate::types::{Cid, FirstPage, GlobalPinInfo, MAX_PAGE_PINS, Multiaddr, PinQuery, TrackerStatus};
 
@@ -52,7 +53,9 @@ const LOOKUP_COST: usize = 8;
 /// Handles `GET /pins`: lists the pins that match the request's filters.
 pub(super) async fn list(call: Call) -> Answer {
     let mut options = ListOptions::from_query(&call.query).map_err(Failure::bad_request)?;
-    let (shared, lookup) = (&call.shared, &call.lookup);
+    let shows_sharded = prefers(call.request.headers(), PREFERS_SHARDED);
+    options.filters.includes_sharded = shows_sharded;
+    let (shared, lookup) = (&call.shared, &Lookup { shows_sharded, ..call.lookup.clone() });
     if !options.cids.is_empty() {
         return Ok(page_response(shared, list_cids(lookup, &options).await?).await);
     }
@@ -215,7 +218,11 @@ fn scan(lookup: &Lookup, filters: &Filters) -> Items<GlobalPinInfo> {
         }
         let unlisted = Arc::new(Mutex::new(HashSet::<Cid>::from_iter(recent)));
         let (seen, correcting) = (Arc::clone(&unlisted), lookup.clone());
-        let listed = lookup.api.status_all(to_tracker(filters.status), false).try_filter_map(move |info| {
+        let mut wanted = to_tracker(filters.status);
+        if filters.includes_sharded && filters.status.contains(Status::PINNED) {
+            wanted = wanted.union(TrackerStatus::SHARDED);
+        }
+        let listed = lookup.api.status_all(wanted, false).try_filter_map(move |info| {
             info.cid.inspect(|cid| _ = seen.lock().remove(cid));
             let lookup = correcting.clone();
             async move { lookup.correct(info).await }

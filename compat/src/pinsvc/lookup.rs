@@ -13,6 +13,8 @@ pub(super) struct Lookup {
     pub(super) api: Arc<dyn ClusterApi>,
     /// The client's party.
     pub(super) party: Party,
+    /// Whether the root of a sharded pin counts as pinned. Otherwise it has no status in this API.
+    pub(super) shows_sharded: bool,
 }
 
 impl Lookup {
@@ -49,7 +51,12 @@ impl Lookup {
         Ok(visible(self.api.allocation(cid).await)?.map(|pin| self.with_options(info, pin)))
     }
 
-    fn with_options(&self, info: GlobalPinInfo, pin: Pin) -> GlobalPinInfo {
+    fn with_options(&self, mut info: GlobalPinInfo, pin: Pin) -> GlobalPinInfo {
+        for (_, row) in info.peer_map.iter_mut() {
+            if self.shows_sharded && row.status == TrackerStatus::SHARDED {
+                row.status = TrackerStatus::PINNED;
+            }
+        }
         let Pin { options, timestamp, cid, .. } = self.shown(pin);
         GlobalPinInfo {
             cid: Some(cid),

@@ -119,6 +119,8 @@ pub(super) struct Filters {
     meta: BTreeMap<String, String>,
     /// Exclusive lower bound on the creation time. The zero time means no bound.
     pub(super) after: Time,
+    /// Whether the roots of sharded pins are listed too.
+    pub(super) includes_sharded: bool,
 }
 
 /// The query parameters of `GET /pins`.
@@ -178,7 +180,8 @@ impl ListOptions {
             text => read_meta_filter(text)
                 .map_err(|error| format!("error unmarshalling 'meta' query param: {text}: {error}"))?,
         };
-        let filters = Filters { name: name.to_owned(), matching, status, meta, after };
+        let filters =
+            Filters { name: name.to_owned(), matching, status, meta, after, includes_sharded: false };
         Ok(Self { cids, filters, before, limit })
     }
 }

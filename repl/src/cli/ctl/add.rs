@@ -29,7 +29,7 @@ const MAX_CONCURRENT_WAITS: usize = 8;
 const REDRAW_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Multicodec code of DAG-CBOR, the codec of shards and cluster DAGs.
-const DAG_CBOR: u64 = 0x71;
+pub(super) const DAG_CBOR: u64 = 0x71;
 
 /// An added file or directory. With `quiet`, its text output is only the CID; the JSON output is unaffected.
 struct Added {
@@ -125,6 +125,9 @@ pub(super) async fn add(request: &Request<'_>, output: &mut Output<'_>) -> Resul
         let wanted = params.options.user_allocations.as_deref();
         super::peer_names::warn_unallocated(wanted, &root.output.allocations, output);
     }
+    if let Some(root) = buffered.last().filter(|_| !params.options.expire_at.is_zero()) {
+        warn_shared_expiry(request, &root.output, output).await;
+    }
     match is_buffered {
         true => output.list(Some(&buffered[..]))?,
         false => buffered.iter().try_for_each(|added| output.show(added))?,
@@ -147,6 +150,20 @@ pub(super) async fn add(request: &Request<'_>, output: &mut Output<'_>) -> Resul
         waits.await?;
     }
     Ok(())
+}
+
+/// Warns if an upload has given its expiry time to the same content under another name.
+async fn warn_shared_expiry(request: &Request<'_>, root: &AddedOutput, output: &mut Output<'_>) {
+    let Some(cid) = root.cid else { return };
+    // The upload has succeeded, and a peer that knows no file names cannot tell.
+    let Ok(found) = request.client.file(cid).await else { return };
+    let other = found.file.names().find(|name| *name != root.name);
+    if let Some(other) = other.filter(|_| !found.pin.options.expire_at.is_zero()) {
+        output.note(&format!(
+            "{other:?} has the same content, so it shares the pin and expires too. To keep it, run \
+             \"pin edit --expire-in never {cid}\"."
+        ));
+    }
 }
 
 /// Returns whether an item in the `add` response describes a shard or a cluster DAG (the node that links all shards).

@@ -219,10 +219,15 @@ fn parse_plain<'a>(
     lines: impl Iterator<Item = (usize, &'a str)> + Clone,
     listing: &mut Listing,
 ) -> Result<(), String> {
-    // In the output of `ipfs pin ls`, the type precedes the name.
-    let has_type =
-        |line| words(line).nth(1).is_some_and(|word| ["recursive", "direct", "indirect"].contains(&word));
-    let are_types = lines.clone().all(|(_, line)| has_type(line) || split_plain(line).is_err());
+    // In the output of `ipfs pin ls`, the type precedes the name, and an indirect pin has no name.
+    let has_type = |line| match (words(line).nth(1), words(line).nth(2)) {
+        (Some("recursive" | "direct"), _) | (Some("indirect"), None | Some("through")) => true,
+        _ => split_plain(line).is_err(),
+    };
+    // Names can begin with "direct" too, and a direct pin would keep only the root block.
+    let may_be_name = |line| words(line).nth(1) == Some("direct") && words(line).nth(2).is_some();
+    let are_types = lines.clone().all(|(_, line)| has_type(line))
+        && lines.clone().any(|(_, line)| !may_be_name(line) && split_plain(line).is_ok());
     for (at, line) in lines {
         listing.check_space()?;
         let (cid, rest) = match split_plain(line) {

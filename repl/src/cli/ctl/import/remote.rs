@@ -148,6 +148,7 @@ impl Remote {
         url: Url,
     ) -> Result<(StatusCode, Option<Duration>, Vec<u8>), String> {
         let request = self.client.request(method, url).header(ACCEPT, "application/json");
+        let request = request.header("Prefer", cluster_compat::pinsvc::PREFERS_SHARDED);
         let request = match &self.basic {
             Some((name, password)) => request.basic_auth(name, Some(password)),
             None if self.token.is_empty() => request,

@@ -17,6 +17,7 @@ use serde_json::Value;
 use super::listing::{Entry, Listing, origins};
 use super::progress::Progress;
 use super::remote::{Remote, RequestError};
+use crate::cli::ctl::add::DAG_CBOR;
 
 /// The page sizes to try: the largest of the specification first, and its default last.
 const LIMITS: [usize; 3] = [1000, 100, 10];
@@ -178,6 +179,12 @@ impl Pager<'_, '_, '_> {
                 return Ok(());
             }
         };
+        if cid.codec() == DAG_CBOR && name.ends_with("-shard-0") {
+            self.progress.note(&format!(
+                "Warning: {name:?} is a shard, and the source does not list the file that it belongs to. Also import \
+                 the output of \"pin ls --filter meta-pin\" from the source cluster"
+            ));
+        }
         // The specification allows only strings, but some services have numbers.
         let as_text = |(key, value)| match value {
             Value::Null => None,
