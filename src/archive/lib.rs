@@ -49,4 +49,4 @@ pub use self::progress::Progress;
 pub use self::prune::{PruneOptions, Pruned, prune};
 pub use self::restore::{RestoreOptions, Restored, each_pin, restore};
 pub use self::storage::Archive;
-pub use self::verify::{Verified, verify};
+pub use self::verify::{Verified, has_known_damage, verify};

@@ -10,7 +10,7 @@ use jiff::tz::Offset;
 use serde::{Deserialize, Serialize};
 
 use crate::scratch::Scratch;
-use crate::storage::{Archive, INDEX, Kind, LOCK, MANIFEST, MANIFEST_COPY};
+use crate::storage::{Archive, DAMAGE_MARK, INDEX, Kind, LOCK, MANIFEST, MANIFEST_COPY};
 use crate::{Error, Result};
 
 /// Version of the archive's format.
@@ -138,11 +138,15 @@ async fn no_run(archive: &Archive) -> Error {
 }
 
 /// Lists the runs, oldest first, from the first lines of their manifests. A run whose manifest cannot be read is an
-/// error with its ID.
+/// error with its ID. A manifest that is marked as damaged is read completely.
 pub async fn ls(archive: &Archive) -> Result<Vec<Result<Run, String>>> {
-    let mut runs = Vec::new();
+    let (mut runs, marks) = (Vec::new(), archive.list(DAMAGE_MARK, is_id).await?);
     for (id, sizes) in list(archive).await? {
-        runs.push(summary(archive, &id, sizes).await?.ok_or(id));
+        let mut is_intact = !marks.contains_key(&id);
+        for kind in COPIES {
+            is_intact = is_intact || Manifest::read_copy(archive, kind, &id).await?.is_ok();
+        }
+        runs.push(summary(archive, &id, sizes).await?.filter(|_| is_intact).ok_or(id));
     }
     if runs.is_empty() { Err(no_run(archive).await) } else { Ok(runs) }
 }

@@ -219,7 +219,7 @@ impl Restorer<'_> {
             .is_some_and(|own| own.pin_type == PinType::Meta && own.reference != pin.reference)
         {
             self.reader.context.progress.warn(&format!(
-                "the cluster has other shards for {} than the archive; \"audit\" checks them",
+                "the cluster keeps {} in shards that this run does not have; \"audit\" checks them",
                 pin.cid
             ));
         }
@@ -281,7 +281,7 @@ impl Restorer<'_> {
             // Peers that have failed to find the content would wait before they try again.
             self.client.recover(pin.cid, false).await?;
         }
-        if !existed && pin.is_expired_at(Time::now()) && !pin.is_internal() {
+        if written.options.expire_at.is_zero() && pin.is_expired_at(Time::now()) && !pin.is_internal() {
             self.reader
                 .context
                 .progress

@@ -301,6 +301,22 @@ async fn damage_to_any_file_is_found_and_healed_by_the_next_run() {
 }
 
 #[tokio::test]
+async fn run_that_verify_has_found_unreadable_is_not_listed_as_intact() {
+    let world = World::new();
+    world.set_pins(&[world.file(1)]);
+    world.create().await.unwrap();
+    assert!(!crate::has_known_damage(&world.archive).await.unwrap());
+    for (dir, is_readable) in [("runs", true), ("copies", false)] {
+        let file = world.files(dir).remove(0);
+        let bytes = fs::read(&file).unwrap();
+        fs::write(&file, &bytes[..bytes.len() - 20]).unwrap();
+        world.verify().await;
+        assert_eq!(crate::ls(&world.archive).await.unwrap()[0].is_ok(), is_readable);
+        assert!(crate::has_known_damage(&world.archive).await.unwrap());
+    }
+}
+
+#[tokio::test]
 async fn prune_frees_what_only_removed_runs_need() {
     let world = World::new();
     let files: Vec<Cid> = (0..20).map(|n| world.file(n)).collect();

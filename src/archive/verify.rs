@@ -6,7 +6,7 @@ use crate::Result;
 use crate::load::{Purpose, load};
 use crate::lock::{Access, Context};
 use crate::manifest::{self, COPIES, Manifest};
-use crate::storage::{CAR, DAMAGE_MARK, INDEX};
+use crate::storage::{Archive, CAR, DAMAGE_MARK, INDEX};
 use crate::walk::find_gap;
 
 /// The result of [`verify`].
@@ -90,6 +90,11 @@ async fn run(context: &Context<'_>) -> Result<Verified> {
         mark_as_damaged(context, &name).await;
     }
     Ok(verified)
+}
+
+/// Returns whether an earlier command has marked a file as damaged, and no run has replaced it since.
+pub async fn has_known_damage(archive: &Archive) -> Result<bool> {
+    Ok(!archive.list(DAMAGE_MARK, |_| true).await?.is_empty())
 }
 
 /// Makes later commands hash a pack or a manifest before they rely on it.

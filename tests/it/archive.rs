@@ -5,6 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 
+use cluster_compat::go::time::Time;
 use cluster_compat::testing::program_of;
 use serde_json::{Value, json};
 use test_support::{Members, Peer, eventually, eventually_within, free_port, send, spawn_quiet, with_file};
@@ -383,4 +384,56 @@ async fn restored_version_that_its_name_no_longer_keeps_stays_pinned() {
     let restored = pinset(peer).await[&first].to_string();
     assert!(!restored.contains("pinned-for:name/"), "{restored}");
     assert_eq!(current().await["version"], 2);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn named_pin_that_has_expired_but_is_not_removed_yet_is_kept() {
+    let (members, target) = (start_cluster().await, Target::directory());
+    let peer = &members.peers[0];
+    let cid = add(peer, "name=brief&expire-in=100h", b"brief").await;
+    wait_until_pinned(&members).await;
+    // The next run then needs no content, and is quick.
+    target.summary(peer, "create");
+    let expiry =
+        async || pinset(peer).await.get(&cid).map(|pin| pin["expire_at"].as_str().unwrap().to_owned());
+    let first = expiry().await;
+    assert_eq!(peer.rest("POST", &format!("/pins/{cid}?name=brief&expire-in=15s")).await.status, 200);
+    let is_brief = async || expiry().await != first;
+    eventually("the expiry time is shortened", is_brief).await.unwrap();
+    target.summary(peer, "create");
+    let has_expired =
+        async || expiry().await.is_none_or(|at| Time::parse_rfc3339(&at).unwrap() < Time::now());
+    eventually_within(std::time::Duration::from_secs(60), "it expires", has_expired).await.unwrap();
+
+    let restored = target.run(peer, "restore brief");
+    assert!(String::from_utf8_lossy(&restored.stderr).contains("now has no expiry time"), "{restored:?}");
+    let is_kept = async || expiry().await.is_some_and(|at| at == "0001-01-01T00:00:00Z");
+    eventually("it is kept", is_kept).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn import_from_a_pinning_service_includes_sharded_pins() {
+    let address = format!("127.0.0.1:{}", free_port());
+    let listen = format!("/ip4/{}", address.replace(':', "/tcp/"));
+    let members = start_with(|at, config| {
+        if at == 0 {
+            config["api"]["pinsvcapi"] = json!({ "http_listen_multiaddress": listen });
+        }
+    })
+    .await;
+    let peer = &members.peers[0];
+    let sharded = add(peer, "name=film&shard=true&shard-size=600000", &content(1 << 20)).await;
+    wait_until_pinned(&members).await;
+    let client = reqwest::Client::builder().no_proxy().build().unwrap();
+    let plain = client.get(format!("http://{address}/pins")).send().await.unwrap().text().await.unwrap();
+    assert_eq!(serde_json::from_str::<Value>(&plain).unwrap()["count"], 0);
+
+    let mut import = Command::new(env!("CARGO_BIN_EXE_ipfs-cluster-ctl"));
+    import.env_clear().args(["--host", &format!("/unix{}", peer.path("rest").display())]);
+    let listed = import.args(["pin", "import", "--dry-run", &format!("http://{address}")]).output().unwrap();
+    assert_eq!(
+        String::from_utf8_lossy(&listed.stdout),
+        format!("{sharded} | film | recursive\n"),
+        "{listed:?}"
+    );
 }

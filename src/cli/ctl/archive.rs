@@ -158,6 +158,10 @@ impl<'a> Command<'a, '_> {
 
     async fn ls(&mut self) -> Result<(), Failure> {
         let (archive, run) = (self.open(false)?, self.run.flags.string("run"));
+        if archive::has_known_damage(&archive).await.map_err(failure)? {
+            self.reporter
+                .warn("the archive has damaged files; \"archive verify\" names the pins that they affect");
+        }
         if !run.is_empty() {
             let mut printed = Ok(());
             let listing = archive::each_pin(&archive, run, |pin, name, error| {

@@ -38,9 +38,10 @@ Exit codes: 0 (success), 1 (failure), 3 (the run lacks pins that could not be re
             "<archive>",
             "List the runs, or the pins of one run",
             "
-Lists the finished runs, oldest first. It needs no cluster.
+Lists the finished runs, oldest first. It needs no cluster, and does not check the
+content; \"archive verify\" does.
 
-Exit codes: 0 (success), 1 (failure), 3 (a run is damaged), 10 (there is no archive).
+Exit codes: 0 (success), 1 (failure), 3 (a run is unreadable), 10 (there is no archive).
 ",
             vec![Flag::string("run", "list the pins of this `RUN`: an ID, its start, or latest", "")],
         ),

@@ -85,9 +85,12 @@ pub(super) fn decide(request: &Request, facts: Facts<'_>) -> Decision {
             if pin.max_depth != 0 && existing.pin_type == PinType::Data {
                 (restored.max_depth, restored.options.mode) = (pin.max_depth, PinMode::Recursive);
             }
-            let is_missing =
-                |claim: &Claim| claims.iter().all(|other| !other.party.is_equivalent(&claim.party));
-            let missing: Vec<Claim> = pin.claims().into_iter().filter(is_missing).collect();
+            // A claim that has expired only awaits its removal, so it gives way to a restored one.
+            let mut missing = pin.claims();
+            claims.retain(|own| {
+                !own.is_expired_at(facts.now) || missing.iter().all(|other| other.party != own.party)
+            });
+            missing.retain(|claim| claims.iter().all(|other| !other.party.is_equivalent(&claim.party)));
             return Ok(with_claims(restored, [claims, missing].concat(), facts));
         }
         _ if party.kind() != PartyKind::Upload
