@@ -14,7 +14,10 @@ const MAX_LABELS = 2000;
 /** The labels of the pins that this tab has seen, by CID, oldest first. @type {Map<string, string>} */
 const labels = new Map();
 
-/** Remembers a pin's label, because the peer reports no file name once the pin is removed. @param {FilePin} pin */
+/**
+ * Remembers a pin's label, because events and the results of a restore have no file names.
+ * @param {{ cid: string, name: string, file?: { name: string } | null }} pin
+ */
 export function rememberLabel(pin) {
   labels.delete(pin.cid);
   if (labelOf(pin)) labels.set(pin.cid, labelOf(pin));

@@ -4,7 +4,7 @@
 import { isReadOnly } from './about.js';
 import { Refused, collect, request } from './api.js';
 import { action, cidLink, el, fill, named, number, poll, sure, table, time } from './dom.js';
-import { lastLabel } from './file-info.js';
+import { labelOf, rememberLabel } from './file-info.js';
 import { restorePins, restoreReport, restoreSince, restores } from './restore.js';
 
 /** @typedef {import('./types.js').RemovedPin} RemovedPin */
@@ -34,12 +34,15 @@ export function removed(view) {
     let rows = [];
     let nothing = 'There are no removed pins.';
     try {
-      rows = await collect('/removed', signal, MAX_ROWS + 1);
+      rows = await collect('/removed?files=true', signal, MAX_ROWS + 1);
     } catch (error) {
       if (!(error instanceof Refused)) throw error;
       nothing = error.message;
     }
-    for (const { pin } of rows) pin.name = lastLabel(pin);
+    for (const { pin, file } of rows) {
+      pin.name = labelOf({ name: pin.name, file });
+      rememberLabel(pin);
+    }
     status.textContent = rows.length > MAX_ROWS
       ? `Only the ${number(MAX_ROWS)} most recent removals are shown. To restore an older pin, use ipfs-cluster-ctl pin restore.` : '';
     list.draw(rows.slice(0, MAX_ROWS), nothing);

@@ -81,7 +81,7 @@
  * @property {Record<string, string> | null} metadata
  */
 
-/** @typedef {{ pin: Pin, removed_at: string }} RemovedPin */
+/** @typedef {{ pin: Pin, removed_at: string, file?: { name: string } }} RemovedPin */
 
 /** @typedef {{ pin: { cid: string, name: string }, content: string, was_expired: boolean, error?: string }} RestoredPin */
 

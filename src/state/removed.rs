@@ -71,14 +71,16 @@ pub(super) fn on_change(
     Ok(())
 }
 
-/// Returns the most recent record of a CID.
+/// Returns the most recent record of a CID, with its file names.
 pub fn get(view: &dyn KvRead, cid: &Cid) -> Result<Option<RemovedPin>, Error> {
     let row = view.get(Table::Meta, &[REMOVED_PIN_PREFIX, key::of_cid(cid).as_bytes()].concat())?;
     let Some(row) = row else { return Ok(None) };
     let pin = pin_pb::decode_as(*cid, row.get(TIME_BYTES..).unwrap_or_default()).map_err(|cause| {
         Error::Damaged { table: Table::Meta.name(), message: format!("the removed pin {cid}: {cause}") }
     })?;
-    Ok(Some(RemovedPin::new(pin, time_of(row))))
+    let mut record = RemovedPin::new(pin, time_of(row));
+    record.file = Some(crate::files::get(view, cid)?.into_info());
+    Ok(Some(record))
 }
 
 /// Visits the records that precede `before`, the most recent first.

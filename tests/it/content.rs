@@ -268,5 +268,38 @@ async fn get_writes_only_complete_content_below_its_target() {
     assert_refused(&ctl(&members, dir, &["pin", "rm", "site"]), "matches several pins");
     assert_refused(&ctl(&members, dir, &["ls", "site"]), "matches several pins");
     stdout(ctl(&members, dir, &["pin", "rm", "--no-status", "web/v1"]));
+    assert_eq!(members.peers[0].pins().await.into_keys().collect::<Vec<_>>(), [other.as_str()]);
+
+    // A removed pin keeps its names, but only `--long` adds the file name to the output.
+    assert!(stdout(ctl(&members, dir, &["pin", "removed"])).contains(" | web/v1 | "));
+    assert!(!stdout(ctl(&members, dir, &["--enc", "json", "pin", "removed"])).contains("\"file\""));
+    assert!(stdout(ctl(&members, dir, &["pin", "removed", "--long"])).contains(" | web/v1, site | "));
+    stdout(ctl(&members, dir, &["pin", "rm", "--no-status", &other]));
+    assert_refused(&ctl(&members, dir, &["pin", "restore", "site"]), "matches several pins");
+    assert_refused(&ctl(&members, dir, &["pin", "restore", "sit"]), "neither a CID nor the name");
+    assert!(stdout(ctl(&members, dir, &["pin", "restore", "copy"])).starts_with(&other));
     assert_eq!(members.peers[0].pins().await.into_keys().collect::<Vec<_>>(), [other]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn file_is_not_lost_silently_because_another_has_the_same_content() {
+    let (members, dir) = (start_with(|_, _| ()).await, tempfile::tempdir().unwrap());
+    let ctl = |args: &[&str]| ctl(&members, dir.path(), args);
+    fs::create_dir(dir.path().join("folder")).unwrap();
+    for name in ["keep.txt", "copy.txt", "folder/a"] {
+        fs::write(dir.path().join(name), "same").unwrap();
+    }
+    let cid = stdout(ctl(&["add", "-Q", "keep.txt"]));
+    let added = ctl(&["add", "-Q", "--expire-in", "1h", "copy.txt"]);
+    assert!(
+        String::from_utf8_lossy(&added.stderr).contains("\"keep.txt\" has the same content"),
+        "{added:?}"
+    );
+    assert_eq!(stdout(added), cid);
+    assert_refused(&ctl(&["pin", "rm", "copy.txt"]), "has the same content as \"keep.txt\"");
+
+    let added = ctl(&["add", "-rQ", "--expire-in", "1h", "folder/"]);
+    assert!(added.status.success() && added.stderr.is_empty(), "{added:?}");
+    stdout(ctl(&["pin", "rm", "--no-status", "folder/"]));
+    assert_eq!(members.peers[0].pins().await.into_keys().collect::<Vec<_>>(), [cid.trim()]);
 }

@@ -18,7 +18,16 @@ impl RestClient {
     /// Lists the removed and expired pins that the peer remembers, the most recent first (`GET /removed`). With `since`,
     /// lists only those that were removed within that time.
     pub fn removed_pins(&self, since: Option<Duration>) -> Items<RemovedPin> {
-        let target = format!("/removed{}", since.map(since_query).unwrap_or_default());
+        self.list_removed(format!("/removed{}", since.map(since_query).unwrap_or_default()))
+    }
+
+    /// Like [`Self::removed_pins`], but with the sizes, kinds and file names, unless the peer is too old to know them.
+    pub fn removed_files(&self, since: Option<Duration>) -> Items<RemovedPin> {
+        let query = since.map_or_else(|| "?".to_owned(), |since| since_query(since) + "&");
+        self.list_removed(format!("/removed{query}files=true"))
+    }
+
+    fn list_removed(&self, target: String) -> Items<RemovedPin> {
         self.stream::<RemovedPin>(Method::GET, target, Payload::None).map_err(explain_unknown_route).boxed()
     }
 

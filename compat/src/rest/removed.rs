@@ -1,5 +1,6 @@
 //! Handlers that list, restore and forget removed pins.
 
+use futures::{StreamExt as _, TryStreamExt as _};
 use http::StatusCode;
 
 use super::error::{Failure, document};
@@ -8,10 +9,15 @@ use super::{Answer, Call};
 use crate::go::quote::quote;
 use crate::go::time::Duration;
 use crate::http::respond;
+use crate::types::RemovedPin;
 
 /// Handles `GET /removed`: lists the removed pins that this peer remembers.
 pub(super) async fn list(call: Call) -> Answer {
-    Ok(respond::stream(call.api.removed_pins(since(&call)?), document).await)
+    let has_files = call.flag("files")?;
+    let records = call.api.removed_pins(since(&call)?);
+    let shown =
+        records.map_ok(move |record| RemovedPin { file: record.file.filter(|_| has_files), ..record });
+    Ok(respond::stream(shown.boxed(), document).await)
 }
 
 /// Handles `POST /removed/{hash}/restore`: restores one pin.

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::Pin;
+use super::{FileInfo, Pin};
 use crate::go::time::Time;
 
 /// A pin that a peer remembers after its removal.
@@ -13,12 +13,15 @@ pub struct RemovedPin {
     pub pin: Pin,
     /// When the peer applied the removal.
     pub removed_at: Time,
+    /// The size, kind and file name. `GET /removed` reports them only with `files=true`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub file: Option<FileInfo>,
 }
 
 impl RemovedPin {
     /// Creates the record of a removal.
     pub const fn new(pin: Pin, removed_at: Time) -> Self {
-        Self { pin, removed_at }
+        Self { pin, removed_at, file: None }
     }
 }
 

@@ -25,8 +25,9 @@ for a comma-separated list: the first peer that responds is used. A host is a
 multiaddress, host:port, or a URL such as https://example.org/cluster. If a name
 has several addresses, each of them is tried.
 
-The commands status, recover, why, pin ls, pin rm, pin edit, pin move and moves cancel
-accept the name of a pin or of an added file in place of its CID.
+The commands status, recover, why, pin ls, pin rm, pin edit, pin move, pin restore,
+pin forget and moves cancel accept the name of a pin or of an added file in place of
+its CID.
 
 \"ipfs-cluster-ctl help <command>\" describes a command.
 ";

@@ -1,7 +1,7 @@
 //! The sizes, kinds and file names in `pin ls` and `pin edit`, and the `health capacity` command.
 
 use cluster_compat::go::time::Time;
-use cluster_compat::types::{Capacity, FilePin, FileQuery, Page, PinTypes};
+use cluster_compat::types::{Capacity, FileInfo, FilePin, FileQuery, Page, Pin, PinTypes};
 use cluster_compat::values::format_size;
 use futures::TryStreamExt as _;
 
@@ -64,15 +64,19 @@ pub(super) async fn list(
     .await
 }
 
+/// Returns the name of a pin if it has one, and then the file names that differ from it.
+pub(super) fn all_names<'a>(pin: &'a Pin, file: Option<&'a FileInfo>) -> Vec<&'a str> {
+    let own = pin.options.name.as_str();
+    let others = file.into_iter().flat_map(FileInfo::names).filter(|name| *name != own);
+    Some(own).filter(|name| !name.is_empty()).into_iter().chain(others).collect()
+}
+
 impl Text for FilePin {
     fn text(&self, _: Time, out: &mut Lines) {
         let kind = self.file.kind.map_or("unknown", |kind| kind.as_str());
         let size = self.file.size.map_or_else(|| "unknown".to_owned(), format_size);
         let written_at = self.pin.timestamp.truncate_to_secs();
-        let mut names: Vec<&str> = self.file.names().filter(|name| *name != self.pin.options.name).collect();
-        if !self.pin.options.name.is_empty() {
-            names.insert(0, &self.pin.options.name);
-        }
+        let names = all_names(&self.pin, Some(&self.file));
         put_line!(out, "{} | {kind} | {size} | {written_at} | {}", self.pin.cid, names.join(", "));
     }
 

@@ -24,7 +24,7 @@ pub(crate) enum Lookup {
     Pin,
     /// A published name, or else any name of a pin or a file. The user must not get the wrong one of two.
     Content,
-    /// Like `Content`, but a published name is an error.
+    /// Like `Content`, but a published name is an error, and so is one of several file names of the same content.
     Removal,
 }
 
@@ -147,22 +147,34 @@ pub(crate) async fn matching_pins(
         (None, _) => {}
     }
     let files = client.every_file(&FileQuery { file_name: text.to_owned(), ..FileQuery::default() });
-    match first_matches(files.map_ok(|file| file.pin.cid)).await {
-        Err(error) if error.is_files_unsupported() => {}
-        cids => {
-            let others: Vec<Cid> = cids?.into_iter().filter(|cid| !found.contains(cid)).collect();
-            found.extend(others);
-        }
+    let mut files = match first_matches(files).await {
+        Err(error) if error.is_files_unsupported() => Vec::new(),
+        files => files?,
+    };
+    files.retain(|file| !found.contains(&file.pin.cid));
+    if let ([only], [], Lookup::Removal) = (&files[..], &found[..], lookup)
+        && let Some(other) = only.file.names().find(|name| *name != text)
+    {
+        let cause = format!(
+            "{text:?} has the same content as {other:?}, so they share one pin; to remove both, give its CID: {}",
+            only.pin.cid
+        );
+        return Err(Failure::new(ERROR_CONTEXT, cause));
     }
-    Ok(found)
+    found.extend(files.iter().map(|file| file.pin.cid));
+    match text.strip_suffix('/').filter(|_| found.is_empty()) {
+        // Shells complete the name of a directory with a slash.
+        Some(name) if !name.ends_with('/') => Box::pin(matching_pins(client, name, lookup)).await,
+        _ => Ok(found),
+    }
 }
 
-async fn first_matches(cids: impl futures::Stream<Item = client::Result<Cid>>) -> client::Result<Vec<Cid>> {
-    cids.take(MAX_LISTED + 1).try_collect().await
+async fn first_matches<T>(items: impl futures::Stream<Item = client::Result<T>>) -> client::Result<Vec<T>> {
+    items.take(MAX_LISTED + 1).try_collect().await
 }
 
 /// Formats the error for an argument that matches several pins.
-fn ambiguous(text: &str, found: &[Cid]) -> String {
+pub(super) fn ambiguous(text: &str, found: &[Cid]) -> String {
     let cids: Vec<String> = found.iter().take(MAX_LISTED).map(Cid::to_string).collect();
     let more = if found.len() > MAX_LISTED { " and more" } else { "" };
     format!("{text:?} matches several pins; give one of their CIDs: {}{more}", cids.join(", "))

@@ -46,10 +46,19 @@ pub(super) async fn rm(request: &Request<'_>, output: &mut Output<'_>) -> Result
     let pin = request.client.unpin_path(&path).await?;
     if let Some(version) = pin.version_claims().next() {
         let (cid, number, name) = (pin.cid, version.number, version.name);
-        output.note(&format!(
-            "The other claims have ended, but {cid} stays pinned as version {number} of {name}."
-        ));
-        return output.show(&request.client.allocation(cid).await?);
+        match request.client.allocation(cid).await {
+            Ok(left) => {
+                output.note(&format!(
+                    "The other claims have ended, but {cid} stays pinned as version {number} of {name}."
+                ));
+                return output.show(&left);
+            }
+            Err(error) if error.code == 404 => output.note(&format!(
+                "This peer does not protect published names, so it has also removed version {number} of {name}. \
+                 To undo that, run \"pin restore {cid}\" with a recent Rust peer."
+            )),
+            Err(error) => return Err(error.into()),
+        }
     }
     finish_write(request, output, &pin, TrackerStatus::UNPINNED).await
 }

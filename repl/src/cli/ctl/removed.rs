@@ -6,7 +6,9 @@ use cluster_compat::go::time::{Duration, Time};
 use cluster_compat::types::{Cid, ContentState, Pin, RemovedPin, RestoredPin, cid_begins};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 
+use super::file_info::all_names;
 use super::format::{Lines, Text, date_and_time, put, put_line};
+use super::names::{MAX_LISTED, ambiguous};
 use super::output::{Failure, Output};
 use super::request::{Request, cid};
 use crate::answer::{Cell, Rows, essence};
@@ -37,7 +39,10 @@ pub(super) fn pin_subcommands() -> Vec<Command> {
 Lists the removed and expired pins that the contacted peer remembers, the most recent
 first. The peer's configuration limits how many it remembers, and for how long.
 ",
-            vec![Flag::string("since", "list only pins removed within this `DURATION`, such as 1h", "")],
+            vec![
+                Flag::string("since", "list only pins removed within this `DURATION`, such as 1h", ""),
+                Flag::bool("long, l", "also show file names"),
+            ],
         ),
         command(
             "restore",
@@ -45,10 +50,10 @@ first. The peer's configuration limits how many it remembers, and for how long.
             "Restore removed or expired pins",
             "
 Adds removed pins to the pinset again, with the options that they had. An expiry time
-that has passed is removed. Give either CIDs or --since. With --since, pins that only
-an upper cluster or the cluster itself needed are not restored.
+that has passed is removed. Give CIDs, names of pins or files, or --since. With --since,
+pins that only an upper cluster or the cluster itself needed are not restored.
 
-  pin removed --since 1h
+  pin removed --long --since 1h
   pin restore --since 1h
 
 Garbage collection may have deleted the content, so each line shows its state:
@@ -83,7 +88,14 @@ pub(super) async fn ls(request: &Request<'_>, output: &mut Output<'_>) -> Result
             "pin removed takes no argument; use --since 1h to list recent removals",
         ));
     }
-    output.stream(request.client.removed_pins(since(request)?)).await
+    let (client, since) = (&request.client, since(request)?);
+    output
+        .stream(if request.flags.bool("long") {
+            client.removed_files(since)
+        } else {
+            client.removed_pins(since)
+        })
+        .await
 }
 
 /// Runs the `pin restore` command.
@@ -168,28 +180,41 @@ fn since(request: &Request<'_>) -> Result<Option<Duration>, Failure> {
     }
 }
 
-/// Parses the arguments as CIDs. A CID that the shell's tables abbreviate with `…` is looked up among the removed pins.
+/// Resolves the arguments, which are CIDs, or the names or abbreviated CIDs of removed pins.
 async fn cids(request: &Request<'_>) -> Result<Vec<Cid>, Failure> {
     let texts: Vec<String> = (0..request.args.len()).map(|n| request.arg(n)).collect();
-    let mut removed: Vec<Cid> = Vec::new();
-    if texts.iter().any(|text| text.contains('…')) {
-        let mut listed = request.client.removed_pins(None);
-        while let Some(item) = listed.next().await {
-            removed.push(item?.pin.cid);
+    let mut sought: Vec<(&str, Vec<Cid>)> =
+        texts.iter().filter(|text| cid(text).is_err()).map(|text| (text.as_str(), Vec::new())).collect();
+    if !sought.is_empty() {
+        let mut listed = request.client.removed_files(None);
+        while let Some(record) = listed.try_next().await? {
+            for (text, found) in &mut sought {
+                if found.len() <= MAX_LISTED && !found.contains(&record.pin.cid) && is_meant(&record, text) {
+                    found.push(record.pin.cid);
+                }
+            }
         }
     }
-    texts.iter().map(|text| if text.contains('…') { expand(text, &removed) } else { cid(text) }).collect()
+    let resolve = |text: &String| {
+        let cause = match sought.iter().find(|(name, _)| name == text).map(|(_, found)| &found[..]) {
+            None => return cid(text),
+            Some([only]) => return Ok(*only),
+            Some([]) => {
+                format!(
+                    "{text:?} is neither a CID nor the name of a removed pin; \"pin removed --long\" lists them"
+                )
+            }
+            Some(several) => ambiguous(text, several),
+        };
+        Err(Failure::new("finding the pin", cause))
+    };
+    texts.iter().map(resolve).collect()
 }
 
-/// Returns the only one of `removed` that `text` abbreviates.
-fn expand(text: &str, removed: &[Cid]) -> Result<Cid, Failure> {
-    let matching: Vec<Cid> = removed.iter().copied().filter(|cid| cid_begins(cid, text)).collect();
-    let cause = match matching.first() {
-        Some(first) if matching.iter().all(|other| other == first) => return Ok(*first),
-        Some(_) => format!("{text:?} matches several removed pins; give the full CID"),
-        None => format!("no removed pin matches {text:?}; \"pin removed\" lists the pins"),
-    };
-    Err(Failure::new("finding the pin", cause))
+/// Returns whether `text` is a name of the removed pin, or its CID as the shell's tables abbreviate it.
+fn is_meant(record: &RemovedPin, text: &str) -> bool {
+    all_names(&record.pin, record.file.as_ref()).contains(&text)
+        || text.contains('…') && cid_begins(&record.pin.cid, text)
 }
 
 fn pins(n: usize) -> String {
@@ -240,18 +265,13 @@ fn describe(content: ContentState) -> (&'static str, &'static str) {
 
 impl Text for RemovedPin {
     fn text(&self, _: Time, out: &mut Lines) {
-        put_line!(
-            out,
-            "{} | {} | Removed: {}",
-            self.pin.cid,
-            self.pin.options.name,
-            date_and_time(self.removed_at)
-        );
+        let names = all_names(&self.pin, self.file.as_ref()).join(", ");
+        put_line!(out, "{} | {names} | Removed: {}", self.pin.cid, date_and_time(self.removed_at));
     }
 
     fn rows(&self, _: bool) -> Option<Rows> {
-        let row =
-            vec![Cell::Cid(self.pin.cid), Cell::text(&self.pin.options.name), Cell::time(self.removed_at)];
+        let names = all_names(&self.pin, self.file.as_ref()).join(", ");
+        let row = vec![Cell::Cid(self.pin.cid), Cell::text(&names), Cell::time(self.removed_at)];
         Some(Rows::one(&["cid", "name", "removed"], row))
     }
 }
@@ -293,7 +313,7 @@ impl Text for RestoredPin {
 
 #[cfg(test)]
 mod tests {
-    use cluster_compat::types::parse_cid;
+    use cluster_compat::types::{FileInfo, parse_cid};
 
     use super::*;
 
@@ -350,9 +370,13 @@ mod tests {
     }
 
     #[test]
-    fn abbreviated_cid_must_match_a_removed_pin() {
-        let removed = [parse_cid(CID).unwrap()];
-        assert_eq!(expand("QmZULk…LiXEN", &removed).unwrap(), removed[0]);
-        assert!(expand("QmZULk…x", &removed).is_err());
+    fn removed_pin_is_found_by_its_names_and_its_abbreviated_cid() {
+        let mut record = RemovedPin::new(pin(""), Time::ZERO);
+        assert!(is_meant(&record, "QmZULk…LiXEN"));
+        assert!(!["QmZULk…x", "QmZULk", ""].iter().any(|text| is_meant(&record, text)));
+        record.pin = pin("site");
+        record.file =
+            Some(FileInfo { name: "a".into(), other_names: vec!["b".into()], ..FileInfo::default() });
+        assert!(["site", "a", "b"].iter().all(|text| is_meant(&record, text)));
     }
 }
