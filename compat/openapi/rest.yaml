@@ -559,6 +559,7 @@ paths:
       summary: Lists the removed and expired pins that this peer remembers
       parameters:
         - { name: since, in: query, description: A positive duration. Only pins that were removed within that time are listed., schema: { type: string }, example: 1h }
+        - { name: files, in: query, description: "Adds the size, kind and file name of each pin.", schema: { type: boolean } }
       responses:
         "200":
           description: One document for each pin, the most recent removal first
@@ -1456,6 +1457,7 @@ components:
       properties:
         pin: { $ref: "#/components/schemas/Pin" }
         removed_at: { $ref: "#/components/schemas/Time" }
+        file: { $ref: "#/components/schemas/FileInfo" }
     RestoredPin:
       type: object
       additionalProperties: false
@@ -1649,16 +1651,17 @@ components:
         max_depth: { type: integer }
         reference: { type: string, nullable: true }
         timestamp: { $ref: "#/components/schemas/Time" }
-        file:
-          type: object
-          additionalProperties: false
-          required: [name, other_names, kind, size, dag_size]
-          properties:
-            name: { type: string, description: The first file name. Empty if unknown. }
-            other_names: { type: array, items: { type: string }, description: The names under which the same content was added later }
-            kind: { type: string, nullable: true, description: "`file`, `directory`, `symlink` or `other`" }
-            size: { type: integer, minimum: 0, nullable: true, description: "The length of a file, and otherwise `dag_size`" }
-            dag_size: { type: integer, minimum: 0, nullable: true, description: The total size of the blocks }
+        file: { $ref: "#/components/schemas/FileInfo" }
+    FileInfo:
+      type: object
+      additionalProperties: false
+      required: [name, other_names, kind, size, dag_size]
+      properties:
+        name: { type: string, description: The first file name. Empty if unknown. }
+        other_names: { type: array, items: { type: string }, description: The names under which the same content was added later }
+        kind: { type: string, nullable: true, description: "`file`, `directory`, `symlink` or `other`" }
+        size: { type: integer, minimum: 0, nullable: true, description: "The length of a file, and otherwise `dag_size`" }
+        dag_size: { type: integer, minimum: 0, nullable: true, description: The total size of the blocks }
     Capacity:
       type: object
       additionalProperties: false
