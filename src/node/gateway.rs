@@ -105,11 +105,13 @@ fn make_handler(gateway: Arc<Gateway>) -> Handler {
     access.layer(Arc::new(move |request: Request, peer: PeerAddr| {
         let gateway = Arc::clone(&gateway);
         async move {
-            if *request.method() == Method::CONNECT {
-                return tunnel::open(&gateway, request, peer);
-            }
             let (head, body) = request.into_parts();
-            if gateway.router.serves(&head) && !gateway.hosts.is_subdomain(&head) {
+            // The host of a published site may be the only one that is exposed, so it serves nothing else.
+            let is_site = host::is_published(gateway.core.names.links(), &head);
+            if head.method == Method::CONNECT && !is_site {
+                return tunnel::open(&gateway, Request::from_parts(head, body), peer);
+            }
+            if gateway.router.serves(&head) && !is_site && !gateway.hosts.is_subdomain(&head) {
                 return gateway.router.respond(head, body).await;
             }
             let result = tokio::time::timeout(TIMEOUT, gateway.handle(&head)).await;

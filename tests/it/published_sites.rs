@@ -6,6 +6,8 @@ use reqwest::Response;
 use serde_json::{Value, json};
 use test_support::kubo::{self, Kubo, Rpc};
 use test_support::{Members, Peer, SECRET, eventually, free_port};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpStream;
 
 use crate::local_node::within;
 use crate::node_cluster::start_with;
@@ -197,6 +199,12 @@ async fn caches_cannot_hide_a_rollback_and_denylists_apply() {
         assert!(!response.headers().contains_key("last-modified"), "{path}");
     }
     assert_eq!(gateway.text("/_redirects.bak").await.0, 410);
+    assert_eq!(gateway.text("/routing/v1/providers/bafkqaaa").await.0, 404);
+    let mut tunnel = TcpStream::connect(("127.0.0.1", gateway.port)).await.unwrap();
+    tunnel.write_all(format!("CONNECT {HOST}:80 HTTP/1.1\r\nHost: {HOST}\r\n\r\n").as_bytes()).await.unwrap();
+    let mut status = [0; 12];
+    within("the tunnel is refused", tunnel.read_exact(&mut status)).await.unwrap();
+    assert_eq!(&status, b"HTTP/1.1 405");
 
     roll_back(peer).await;
     for condition in [cached[0], ("if-modified-since", "Tue, 14 Nov 2023 22:13:22 GMT")] {
@@ -310,6 +318,8 @@ async fn nginx_exposes_a_site_and_no_other_content() {
     let proxy = Proxy::launch("nginx", "nginx-site.conf", [gateway.port; 5]);
     eventually("the site is served", async || proxy.curl(host, "/", &[]).1 == page(2)).await.unwrap();
     assert_eq!(gateway.get(&other, &[]).await.text().await.unwrap(), page(1));
+    let climbing = format!("/..%2f..%2f{}", other.trim_start_matches('/'));
+    assert_eq!(gateway.get(&climbing, &[("x-forwarded-host", host)]).await.status(), 404);
     for header in ["Accept: */*", "Host: 127.0.0.1", "X-Forwarded-Host: 127.0.0.1"] {
         let response = succeeded(proxy.curl(host, &other, &["--include", "--http1.1", "--header", header]));
         assert!(response.starts_with("HTTP/1.1 404"), "{header}: {response}");

@@ -9,6 +9,7 @@
 //!   docs.example.org/a                 website         /ipns/docs.example.org/a
 //! ```
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
@@ -81,7 +82,7 @@ impl Hosts {
         head: &Parts,
         path: &str,
     ) -> Result<Route, GatewayError> {
-        let host = host_of(head);
+        let (host, path) = (host_of(head), &*without_parents(path));
         check_host(&host).map_err(|message| GatewayError::new(StatusCode::BAD_REQUEST, message))?;
         let website = |host: &str, allows_deserialized| Route::Content {
             path: format!("/ipns/{}{path}", without_port(host)),
@@ -188,6 +189,28 @@ impl Subdomain<'_> {
             allows_deserialized: gateway.deserialized_responses,
         })
     }
+}
+
+/// Returns whether a request is for the host of a published name.
+pub(super) fn is_published(links: &DnsLinks, head: &Parts) -> bool {
+    links.is_published(without_port(&host_of(head)))
+}
+
+/// Resolves the `..` segments of a URL path, so that they cannot leave a website or a gateway's configured paths.
+fn without_parents(path: &str) -> Cow<'_, str> {
+    if path.split('/').all(|segment| segment != "..") {
+        return path.into();
+    }
+    let mut kept = Vec::new();
+    for segment in path.split('/') {
+        match segment {
+            "" | "." => {}
+            ".." => drop(kept.pop()),
+            name => kept.push(name),
+        }
+    }
+    let slash = if path.ends_with('/') && !kept.is_empty() { "/" } else { "" };
+    format!("/{}{slash}", kept.join("/")).into()
 }
 
 /// Returns the host that the client requested, preferring the `X-Forwarded-Host` header of a reverse proxy.

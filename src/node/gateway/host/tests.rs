@@ -125,3 +125,17 @@ fn inlined_domains_round_trip() {
     }
     assert!(inline_domain(&"a.".repeat(40)).is_err());
 }
+
+#[tokio::test]
+async fn parent_segments_stay_within_a_website_a_subdomain_and_the_configured_paths() {
+    let (site, subdomain) = ("docs.my-site.example", format!("{CID}.ipfs.localhost"));
+    for (host, target, expected) in [
+        (site, "/..%2f..%2fipfs/x", format!("/ipns/{site}/ipfs/x")),
+        (site, "/a/%2e%2e/../b/", format!("/ipns/{site}/b/")),
+        (site, "/..", format!("/ipns/{site}/")),
+        (&subdomain, "/..%2fx", format!("/ipfs/{CID}/x")),
+        ("files.example", "/ipfs/..%2fipns/x", "missing".to_owned()),
+    ] {
+        assert_eq!(location(host, target, &[]).await, expected, "{host}{target}");
+    }
+}
