@@ -530,7 +530,7 @@ paths:
       summary: Replaces the file names of a pin
       description: Needs the scope `write`.
       parameters:
-        - { name: name, in: query, required: true, description: At most 255 bytes. An empty name removes the file names., schema: { type: string }, example: report.pdf }
+        - { name: name, in: query, required: true, description: At most 255 bytes. Repeat it for up to 8 names. An empty name removes the file names., schema: { type: string }, example: report.pdf }
       responses:
         "200": { description: The pin, content: { application/json: { schema: { $ref: "#/components/schemas/FilePin" } } } }
         "400": { $ref: "#/components/responses/Refused" }

@@ -61,8 +61,11 @@ async fn run(
         refuse_after_pins(archive).await?;
     }
     let (mut file_names, mut files) = (Texts::new(), source.file_names());
-    while let Some((cid, name)) = files.try_next().await? {
-        file_names.insert(&cid, &name)?;
+    while let Some((cid, file)) = files.try_next().await? {
+        let notes = Notes { file_name: file.name, other_file_names: file.other_names, ..Notes::default() };
+        if !notes.file_name.is_empty() {
+            file_names.insert(&cid, &cluster_compat::go::json::to_string(&notes))?;
+        }
     }
 
     progress.begin("Archiving pins", backup.n_pins);
@@ -101,8 +104,8 @@ async fn run(
     for line in backup.lines() {
         let mut line = line?;
         let pin: Pin = manifest::parse(&line)?;
-        let mut notes =
-            Notes { file_name: file_names.get(&pin.cid)?.unwrap_or_default(), ..Notes::default() };
+        let named = file_names.get(&pin.cid)?.map(|text| manifest::parse(text.as_bytes()));
+        let mut notes: Notes = named.transpose()?.unwrap_or_default();
         if let Some(gap) = find_gap(&catalog, &pin).await? {
             notes.archive_error = failures.get(&pin.cid)?.unwrap_or(gap);
             progress.on_failed_pin(&pin, notes.label(&pin), &notes.archive_error);

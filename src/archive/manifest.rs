@@ -61,6 +61,8 @@ pub(crate) struct Header {
 pub(crate) struct Notes {
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub(crate) file_name: String,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) other_file_names: Vec<String>,
     /// Why the content is incomplete. Empty if it is complete.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub(crate) archive_error: String,
@@ -70,6 +72,12 @@ impl Notes {
     /// Returns the name by which a user knows a pin.
     pub(crate) fn label<'a>(&'a self, pin: &'a Pin) -> &'a str {
         if pin.options.name.is_empty() { &self.file_name } else { &pin.options.name }
+    }
+
+    /// Returns the file names, the oldest first.
+    pub(crate) fn file_names(&self) -> Vec<&str> {
+        let names = std::iter::once(&self.file_name).chain(&self.other_file_names);
+        names.map(String::as_str).filter(|name| !name.is_empty()).collect()
     }
 
     /// Adds the notes to a JSON object that is not empty.

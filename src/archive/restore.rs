@@ -275,7 +275,7 @@ impl Restorer<'_> {
     ) -> client::Result<()> {
         if !notes.file_name.is_empty() && (!existed || self.client.file(pin.cid).await?.file.name.is_empty())
         {
-            self.client.set_file_name(pin.cid, &notes.file_name).await?;
+            self.client.set_file_names(pin.cid, &notes.file_names()).await?;
         }
         if existed && !is_present {
             // Peers that have failed to find the content would wait before they try again.

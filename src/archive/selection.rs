@@ -128,7 +128,7 @@ impl Selection {
         if self.terms.is_empty() || is_part(pin) {
             return Vec::new();
         }
-        let mut names = vec![notes.file_name.clone()];
+        let mut names = notes.file_names().into_iter().map(str::to_owned).collect::<Vec<_>>();
         names.extend(pin.claims().into_iter().map(|claim| claim.options.name));
         names.extend(PublishedName::from_pins(std::slice::from_ref(pin)).into_iter().map(|name| name.name));
         names.retain(|name| !name.is_empty() && self.terms.contains(name));

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use cluster_compat::backup::Line;
 use cluster_compat::client::{self, Items, RestClient};
-use cluster_compat::types::{Cid, ContentFormat, ContentPath, FileQuery};
+use cluster_compat::types::{Cid, ContentFormat, ContentPath, FileInfo, FileQuery};
 use futures::stream::BoxStream;
 use futures::{StreamExt as _, TryStreamExt as _};
 
@@ -15,8 +15,8 @@ pub(crate) const UNSUPPORTED: &str = "this peer runs the Go implementation or an
 pub(crate) trait Source {
     /// Returns a backup of the pinset. It fails if the peer does not know the pinset.
     fn pinset(&self) -> BoxStream<'_, Result<Line>>;
-    /// Returns the file name of each pin, which may be empty.
-    fn file_names(&self) -> BoxStream<'_, Result<(Cid, String)>>;
+    /// Returns the file names of each pin, which may be empty.
+    fn file_names(&self) -> BoxStream<'_, Result<(Cid, FileInfo)>>;
     /// Returns a CAR file with some or all blocks of the pin `root`.
     async fn read(&self, root: Cid, format: ContentFormat) -> client::Result<Items<Bytes>>;
     /// Fails if the peer serves no request at all.
@@ -35,9 +35,9 @@ impl Source for RestClient {
         Self::backup(self).map_err(cluster_error).boxed()
     }
 
-    fn file_names(&self) -> BoxStream<'_, Result<(Cid, String)>> {
+    fn file_names(&self) -> BoxStream<'_, Result<(Cid, FileInfo)>> {
         let files = self.every_file(&FileQuery::default());
-        files.map_ok(|file| (file.pin.cid, file.file.name)).map_err(cluster_error).boxed()
+        files.map_ok(|file| (file.pin.cid, file.file)).map_err(cluster_error).boxed()
     }
 
     async fn read(&self, root: Cid, format: ContentFormat) -> client::Result<Items<Bytes>> {

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use cluster_compat::backup::{Encoder, Line};
 use cluster_compat::client::{self, Items};
 use cluster_compat::go::time::Time;
-use cluster_compat::types::{Cid, ContentFormat, PeerId, Pin};
+use cluster_compat::types::{Cid, ContentFormat, FileInfo, PeerId, Pin};
 use futures::stream::BoxStream;
 use futures::{StreamExt as _, stream};
 use ipld::Value;
@@ -60,9 +60,9 @@ impl Source for World {
         stream::iter(lines).map(Ok).boxed()
     }
 
-    fn file_names(&self) -> BoxStream<'_, Result<(Cid, String)>> {
-        let names: Vec<_> =
-            self.pins.borrow().iter().map(|pin| Ok((pin.cid, "a \"file\"".to_owned()))).collect();
+    fn file_names(&self) -> BoxStream<'_, Result<(Cid, FileInfo)>> {
+        let file = FileInfo { name: "a \"file\"".to_owned(), ..FileInfo::default() };
+        let names: Vec<_> = self.pins.borrow().iter().map(|pin| Ok((pin.cid, file.clone()))).collect();
         stream::iter(names).boxed()
     }
 

@@ -177,7 +177,7 @@ async fn start_cluster() -> Members {
 async fn pinset(peer: &Peer) -> BTreeMap<String, Value> {
     let describe = |mut pin: Value| {
         pin["allocations"] = pin["allocations"].as_array().map(Vec::len).into();
-        pin["file"] = pin["file"]["name"].take();
+        pin["file"] = json!([pin["file"]["name"], pin["file"]["other_names"]]);
         (pin["cid"].as_str().unwrap().to_owned(), pin)
     };
     peer.rest("GET", "/files?filter=all").await.documents().into_iter().map(describe).collect()
@@ -204,7 +204,9 @@ async fn fill(members: &Members) -> String {
     add(peer, &format!("name=large&meta-owner=ann&expire-in=1000h&{two}"), &bytes[..24 << 20]).await;
     let sharded =
         add(peer, &format!("name=sharded&shard=true&shard-size=600000&{two}"), &bytes[24 << 20..]).await;
-    add(peer, "name=inlined&inline=true&cid-version=1", b"tiny").await;
+    let tiny = add(peer, "name=inlined&inline=true&cid-version=1", b"tiny").await;
+    let named = peer.rest("PUT", &format!("/files/{tiny}?name=first&name=second")).await;
+    assert_eq!(named.documents()[0]["file"]["other_names"], json!(["second"]));
     let direct = add(peer, "no-pin=true", &bytes[7..600_000]).await;
     assert_eq!(peer.rest("POST", &format!("/pins/{direct}?mode=direct&name=direct")).await.status, 200);
     let token = peer.rest("POST", "/tokens?name=ci&scope=add").await.documents().remove(0);

@@ -296,10 +296,16 @@ async fn file_is_not_lost_silently_because_another_has_the_same_content() {
         "{added:?}"
     );
     assert_eq!(stdout(added), cid);
-    assert_refused(&ctl(&["pin", "rm", "copy.txt"]), "has the same content as \"keep.txt\"");
+    stdout(ctl(&["pin", "edit", "--name", "scratch", cid.trim()]));
+    for name in ["copy.txt", "scratch"] {
+        assert_refused(&ctl(&["pin", "rm", name]), "\"keep.txt\" and \"copy.txt\" have the same content");
+    }
 
     let added = ctl(&["add", "-rQ", "--expire-in", "1h", "folder/"]);
     assert!(added.status.success() && added.stderr.is_empty(), "{added:?}");
-    stdout(ctl(&["pin", "rm", "--no-status", "folder/"]));
+    let removed = ctl(&["pin", "rm", "--no-status", "folder/", cid.trim()]);
+    assert!(String::from_utf8_lossy(&removed.stderr).contains("only its first argument"), "{removed:?}");
     assert_eq!(members.peers[0].pins().await.into_keys().collect::<Vec<_>>(), [cid.trim()]);
+    stdout(ctl(&["shell", "-c", "pin restore folder/"]));
+    assert_eq!(members.peers[0].pins().await.len(), 2);
 }

@@ -14,8 +14,8 @@ pub trait FileInfoApi: Send + Sync {
     async fn files_of(&self, cids: Vec<Cid>) -> Result<Vec<FilePin>>;
     /// Returns one pin. If its size is unknown, the members and the IPFS daemon are asked first.
     async fn file(&self, cid: Cid) -> Result<FilePin>;
-    /// Replaces the file names of a pin with `name`, or removes them if it is empty.
-    async fn set_file_name(&self, cid: Cid, name: &str) -> Result<FilePin>;
+    /// Replaces the file names of a pin with those of `names` that are not empty.
+    async fn set_file_names(&self, cid: Cid, names: &[&str]) -> Result<FilePin>;
     /// Returns the download progress of the peers that are fetching a CID.
     async fn fetch_percentages(&self, cid: Cid) -> Result<Vec<FetchPercentage>>;
     /// Returns the capacity for content with the given number of replicas, or with the configured number.

@@ -30,9 +30,12 @@ impl RestClient {
         self.document(Method::GET, &format!("/files/{cid}")).await.map_err(explain_unknown_route)
     }
 
-    /// Replaces the file names of a pin with `name`, or removes them if it is empty (`PUT /files/{cid}`).
-    pub async fn set_file_name(&self, cid: Cid, name: &str) -> Result<FilePin> {
-        let target = format!("/files/{cid}?name={}", escape(name));
+    /// Replaces the file names of a pin with those of `names` that are not empty (`PUT /files/{cid}`).
+    pub async fn set_file_names(&self, cid: Cid, names: &[&str]) -> Result<FilePin> {
+        let target = format!(
+            "/files/{cid}?name={}",
+            names.iter().map(|name| escape(name)).collect::<Vec<_>>().join("&name=")
+        );
         self.document(Method::PUT, &target).await.map_err(explain_unknown_route)
     }
 

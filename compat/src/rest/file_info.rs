@@ -12,7 +12,7 @@ use super::{Answer, Call};
 use crate::api::{Error, FileInfoApi};
 use crate::go::quote::quote;
 use crate::http::respond;
-use crate::types::{FileQuery, MAX_FILE_NAME_BYTES, PinTypes, excerpt, parse_cid};
+use crate::types::{FileQuery, MAX_FILE_NAME_BYTES, MAX_FILE_NAMES, PinTypes, excerpt, parse_cid};
 
 /// Maximum number of CIDs in the parameter `cids`.
 const MAX_CIDS: usize = 100;
@@ -74,21 +74,28 @@ pub(super) async fn one(call: Call) -> Answer {
     Ok(respond::json(StatusCode::OK, &api(&call)?.file(cid).await?))
 }
 
-/// Handles `PUT /files/{hash}`: replaces the file name of a pin.
+/// Handles `PUT /files/{hash}`: replaces the file names of a pin.
 pub(super) async fn rename(call: Call) -> Answer {
-    let (cid, name) = (cid(&call)?, call.query.get("name"));
-    if !call.query.contains("name") {
+    let (cid, names) = (cid(&call)?, call.query.get_all("name").collect::<Vec<_>>());
+    if names.is_empty() {
         return Err(Failure::bad_request(
             "the parameter name is missing; an empty one removes the file name",
         ));
     }
-    if name.len() > MAX_FILE_NAME_BYTES || call.query.is_altered(|key| key == "name") {
+    if names.len() > MAX_FILE_NAMES {
+        return Err(Failure::bad_request(format!(
+            "a pin has at most {MAX_FILE_NAMES} file names, not {}",
+            names.len()
+        )));
+    }
+    let is_altered = call.query.is_altered(|key| key == "name");
+    if let Some(name) = names.iter().find(|name| name.len() > MAX_FILE_NAME_BYTES || is_altered) {
         return Err(Failure::bad_request(format!(
             "invalid file name {}: it must be UTF-8 of at most {MAX_FILE_NAME_BYTES} bytes",
             quote(&excerpt(name))
         )));
     }
-    Ok(respond::json(StatusCode::OK, &api(&call)?.set_file_name(cid, name).await?))
+    Ok(respond::json(StatusCode::OK, &api(&call)?.set_file_names(cid, &names).await?))
 }
 
 /// Handles `GET /health/capacity`: returns the raw and the usable capacity.

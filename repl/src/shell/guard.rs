@@ -30,10 +30,6 @@ pub(crate) fn check_arguments(run: &Run) -> CommandResult {
         ["pin", "forget"] if args.is_empty() => {
             Err(CommandError::Usage("pin forget: a CID is needed".into()))
         }
-        // These commands look up abbreviated CIDs themselves, among the removed pins.
-        ["pin", "restore" | "forget"] => {
-            args.iter().filter(|text| !text.contains('…')).try_for_each(|text| is_cid(text))
-        }
         ["pin", "add" | "rm"] if args.is_empty() => {
             Err(CommandError::Usage(format!("{name}: a CID or a path is needed")))
         }

@@ -35,10 +35,10 @@ fn names_outlive_their_first_peer_and_reach_peers_that_were_offline_or_cut_off()
     simulate(0, async {
         let mut sim = Sim::started(3).await;
         let cid = sim.store(1, 0..1, on(&[1])).await[0].cid;
-        files(&sim, 1).set_file_name(cid, "old.txt").await.unwrap();
+        files(&sim, 1).set_file_names(cid, &["old.txt"]).await.unwrap();
         sim.until("the name spreads", secs(5), async || known(&sim, 2, cid).await.name == "old.txt").await;
         sim.kill_peer(2).await;
-        files(&sim, 0).set_file_name(cid, "Tax.pdf").await.unwrap();
+        files(&sim, 0).set_file_names(cid, &["Tax.pdf"]).await.unwrap();
         sleep(secs(1)).await;
         sim.kill_peer(0).await;
         sim.start_all(&[2]).await;
@@ -49,7 +49,7 @@ fn names_outlive_their_first_peer_and_reach_peers_that_were_offline_or_cut_off()
         }
 
         sim.partition(&[2]);
-        files(&sim, 2).set_file_name(cid, "new.pdf").await.unwrap();
+        files(&sim, 2).set_file_names(cid, &["new.pdf"]).await.unwrap();
         sleep(mins(2)).await;
         assert_eq!(known(&sim, 1, cid).await.name, "Tax.pdf");
         sim.partition(&[]);
@@ -63,10 +63,10 @@ fn a_restored_pin_keeps_its_file_name_and_a_forgotten_one_loses_it() {
         let sim = Sim::started(2).await;
         let content = sim.store(0, 0..1, on(&[0])).await.remove(0);
         let cid = content.cid;
-        files(&sim, 0).set_file_name(cid, "a.txt").await.unwrap();
+        files(&sim, 0).set_file_names(cid, &["a.txt"]).await.unwrap();
         sim.peer(0).unpin(cid).await.unwrap();
         sleep(mins(90)).await;
-        assert_eq!(files(&sim, 1).set_file_name(cid, "b.txt").await.unwrap_err().status(), 404);
+        assert_eq!(files(&sim, 1).set_file_names(cid, &["b.txt"]).await.unwrap_err().status(), 404);
         sim.peer(1).restore_pin(cid).await.unwrap();
         assert_eq!(known(&sim, 1, cid).await.name, "a.txt");
 

@@ -24,7 +24,7 @@ pub(crate) enum Lookup {
     Pin,
     /// A published name, or else any name of a pin or a file. The user must not get the wrong one of two.
     Content,
-    /// Like `Content`, but a published name is an error, and so is one of several file names of the same content.
+    /// Like `Content`, but a published name is an error, and so is a pin that several files share.
     Removal,
 }
 
@@ -147,21 +147,16 @@ pub(crate) async fn matching_pins(
         (None, _) => {}
     }
     let files = client.every_file(&FileQuery { file_name: text.to_owned(), ..FileQuery::default() });
-    let mut files = match first_matches(files).await {
-        Err(error) if error.is_files_unsupported() => Vec::new(),
-        files => files?,
-    };
-    files.retain(|file| !found.contains(&file.pin.cid));
-    if let ([only], [], Lookup::Removal) = (&files[..], &found[..], lookup)
-        && let Some(other) = only.file.names().find(|name| *name != text)
-    {
-        let cause = format!(
-            "{text:?} has the same content as {other:?}, so they share one pin; to remove both, give its CID: {}",
-            only.pin.cid
-        );
-        return Err(Failure::new(ERROR_CONTEXT, cause));
+    match first_matches(files.map_ok(|file| file.pin.cid)).await {
+        Err(error) if error.is_files_unsupported() => {}
+        cids => {
+            let others: Vec<Cid> = cids?.into_iter().filter(|cid| !found.contains(cid)).collect();
+            found.extend(others);
+            if let ([cid], Lookup::Removal) = (&found[..], lookup) {
+                refuse_shared(client, *cid).await?;
+            }
+        }
     }
-    found.extend(files.iter().map(|file| file.pin.cid));
     match text.strip_suffix('/').filter(|_| found.is_empty()) {
         // Shells complete the name of a directory with a slash.
         Some(name) if !name.ends_with('/') => Box::pin(matching_pins(client, name, lookup)).await,
@@ -169,8 +164,20 @@ pub(crate) async fn matching_pins(
     }
 }
 
-async fn first_matches<T>(items: impl futures::Stream<Item = client::Result<T>>) -> client::Result<Vec<T>> {
-    items.take(MAX_LISTED + 1).try_collect().await
+/// Fails if several files share a pin, because a user who names one of them may not know of the others.
+async fn refuse_shared(client: &RestClient, cid: Cid) -> Result<(), Failure> {
+    let file = client.file(cid).await?.file;
+    if file.other_names.is_empty() {
+        return Ok(());
+    }
+    let names = file.names().map(|name| format!("{name:?}")).collect::<Vec<_>>().join(" and ");
+    let cause =
+        format!("{names} have the same content and share one pin; to remove them all, give its CID: {cid}");
+    Err(Failure::new(ERROR_CONTEXT, cause))
+}
+
+async fn first_matches(cids: impl futures::Stream<Item = client::Result<Cid>>) -> client::Result<Vec<Cid>> {
+    cids.take(MAX_LISTED + 1).try_collect().await
 }
 
 /// Formats the error for an argument that matches several pins.

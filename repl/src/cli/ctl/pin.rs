@@ -44,6 +44,9 @@ pub(super) async fn add(request: &Request<'_>, output: &mut Output<'_>) -> Resul
 pub(super) async fn rm(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
     let path = path(&request.arg(0))?;
     let pin = request.client.unpin_path(&path).await?;
+    if request.args.len() > 1 {
+        output.note("pin rm removes only its first argument. The others are still pinned.");
+    }
     if let Some(version) = pin.version_claims().next() {
         let (cid, number, name) = (pin.cid, version.number, version.name);
         match request.client.allocation(cid).await {
@@ -137,7 +140,7 @@ pub(super) async fn edit(request: &Request<'_>, output: &mut Output<'_>) -> Resu
                 "--file-name cannot be combined with other changes; run two commands",
             ));
         }
-        return output.show(&request.client.set_file_name(cid, flags.string("file-name")).await?);
+        return output.show(&request.client.set_file_names(cid, &[flags.string("file-name")]).await?);
     }
     if edit.is_empty() {
         return Err(Failure::new("", "no change was requested; \"pin edit --help\" lists the options"));

@@ -213,7 +213,8 @@ async fn cids(request: &Request<'_>) -> Result<Vec<Cid>, Failure> {
 
 /// Returns whether `text` is a name of the removed pin, or its CID as the shell's tables abbreviate it.
 fn is_meant(record: &RemovedPin, text: &str) -> bool {
-    all_names(&record.pin, record.file.as_ref()).contains(&text)
+    let is_named = |name: &&str| *name == text || Some(*name) == text.strip_suffix('/');
+    all_names(&record.pin, record.file.as_ref()).iter().any(is_named)
         || text.contains('…') && cid_begins(&record.pin.cid, text)
 }
 

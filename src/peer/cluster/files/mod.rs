@@ -102,10 +102,11 @@ impl FileInfoApi for Files {
         Ok(FilePin { pin, file })
     }
 
-    async fn set_file_name(&self, cid: Cid, name: &str) -> Result<FilePin> {
+    async fn set_file_names(&self, cid: Cid, names: &[&str]) -> Result<FilePin> {
         refuse_follower(&self.config)?;
         let pin = operation(self.reader.get_fresh(&cid)).await?.ok_or_else(Error::not_found)?;
-        let update = Update { names: vec![name.to_owned()], replaces_names: true, ..Update::new(cid) };
+        let names = names.iter().map(|name| (*name).to_owned()).collect();
+        let update = Update { names, replaces_names: true, ..Update::new(cid) };
         self.records.write(vec![update]).await?;
         self.join_one(pin).await
     }
