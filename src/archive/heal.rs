@@ -4,7 +4,7 @@
 
 use crate::Result;
 use crate::catalog::Catalog;
-use crate::load::read_car;
+use crate::load::{read_car, read_index};
 use crate::lock::{Context, Lock};
 use crate::manifest::{self, COPIES, Manifest};
 use crate::storage::{Archive, CAR, DAMAGE_MARK, INDEX};
@@ -12,7 +12,13 @@ use crate::writer::{self, delete_pack};
 
 pub(crate) async fn heal(context: &Context<'_>, lock: &Lock<'_>, catalog: &Catalog) -> Result<()> {
     let Context { archive, progress, .. } = *context;
-    for (n, pack) in catalog.packs().iter().enumerate().filter(|(_, pack)| pack.n_bytes.is_some()) {
+    for (n, pack) in catalog.packs().iter().enumerate() {
+        if pack.n_bytes.is_none() {
+            if pack.is_marked && has_all_blocks_of(archive, catalog, &pack.name).await? {
+                archive.delete(DAMAGE_MARK, &pack.name).await?;
+            }
+            continue;
+        }
         if let Some(damage) = &pack.damage {
             let file = CAR.file(&pack.name);
             // Without an index, nobody knows which blocks the file has lost.
@@ -55,4 +61,14 @@ async fn heal_manifest(archive: &Archive, id: &str) -> Result<bool> {
         }
     }
     Ok(false)
+}
+
+/// Returns whether other packs have all the blocks of one whose CAR file is missing.
+async fn has_all_blocks_of(archive: &Archive, catalog: &Catalog, name: &str) -> Result<bool> {
+    for record in read_index(archive, name).await?.into_iter().flat_map(|index| index.records) {
+        if catalog.readable(&record.cid)?.is_none() {
+            return Ok(false);
+        }
+    }
+    Ok(true)
 }

@@ -292,6 +292,10 @@ async fn damage_to_any_file_is_found_and_healed_by_the_next_run() {
                 let (n_files, n_pins) = world.verify().await;
                 assert_eq!((n_files, n_pins > 0), (1, dir == "cars"), "{dir} {damage}");
             }
+            assert!(
+                dir == "index" || crate::has_known_damage(&world.archive).await.unwrap(),
+                "{dir} {damage}"
+            );
             assert!(world.reports.take().contains(file.file_name().unwrap().to_str().unwrap()));
             assert_eq!(world.n_transferred().await > 0, dir == "cars", "{dir} {damage}");
             assert_eq!(world.verify().await, (0, 0), "{dir} {damage}: {}", world.reports.borrow());

@@ -75,6 +75,7 @@ async fn run(context: &Context<'_>) -> Result<Verified> {
         // An index without a CAR file is no damage unless a run needs its blocks: an interrupted command leaves one.
         if pack.n_bytes.is_none() && pack.is_missed {
             report(CAR.file(&pack.name), "is missing");
+            marks.push(pack.name.clone());
         }
         if pack.n_bytes.is_some() && !pack.has_index {
             report(INDEX.file(&pack.name), "is missing or has changed");

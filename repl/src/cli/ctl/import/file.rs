@@ -220,14 +220,12 @@ fn parse_plain<'a>(
     listing: &mut Listing,
 ) -> Result<(), String> {
     // In the output of `ipfs pin ls`, the type precedes the name, and an indirect pin has no name.
-    let has_type = |line| match (words(line).nth(1), words(line).nth(2)) {
-        (Some("recursive" | "direct"), _) | (Some("indirect"), None | Some("through")) => true,
-        _ => split_plain(line).is_err(),
-    };
+    let after_cid = |(_, line)| split_plain(line).is_ok().then(|| (words(line).nth(1), words(line).nth(2)));
+    let mut rests = lines.clone().filter_map(after_cid).filter(|(first, _)| first.is_some());
+    let is_type = |rest| matches!(rest, (Some("recursive" | "direct"), _) | (Some("indirect"), None));
     // Names can begin with "direct" too, and a direct pin would keep only the root block.
-    let may_be_name = |line| words(line).nth(1) == Some("direct") && words(line).nth(2).is_some();
-    let are_types = lines.clone().all(|(_, line)| has_type(line))
-        && lines.clone().any(|(_, line)| !may_be_name(line) && split_plain(line).is_ok());
+    let are_types =
+        rests.clone().all(is_type) && rests.any(|rest| !matches!(rest, (Some("direct"), Some(_))));
     for (at, line) in lines {
         listing.check_space()?;
         let (cid, rest) = match split_plain(line) {

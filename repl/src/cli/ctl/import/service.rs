@@ -181,7 +181,7 @@ impl Pager<'_, '_, '_> {
         };
         if cid.codec() == DAG_CBOR && name.ends_with("-shard-0") {
             self.progress.note(&format!(
-                "Warning: {name:?} is a shard, and the source does not list the file that it belongs to. Also import \
+                "Warning: {name:?} is a shard, and a Go cluster does not list the file that it belongs to. Also import \
                  the output of \"pin ls --filter meta-pin\" from the source cluster"
             ));
         }

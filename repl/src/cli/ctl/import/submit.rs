@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use cluster_compat::client::{self, RestClient};
+use cluster_compat::go::time::Time;
 use cluster_compat::types::{PartyKind, Pin, PinMode, PinOptions, PinType};
 use futures::{StreamExt as _, stream};
 
@@ -117,8 +118,12 @@ fn repin(entry: &Entry, defaults: &PinOptions, existing: &Pin) -> Option<PinOpti
         let origins = lead.options.origins.clone().filter(|origins| !origins.is_empty());
         let origins = origins.or_else(|| new_pin(entry, defaults).origins);
         let user_allocations = existing.allocations.clone();
-        let deeper = PinOptions { mode, origins, user_allocations, pin_update: None, ..lead.options };
-        return (is_shallow && mode == PinMode::Recursive).then_some(deeper);
+        // A pin that has expired only awaits its removal.
+        let has_expired = existing.is_expired_at(Time::now());
+        let expire_at = if has_expired { Time::ZERO } else { lead.options.expire_at };
+        let renewed =
+            PinOptions { mode, origins, user_allocations, expire_at, pin_update: None, ..lead.options };
+        return (has_expired || is_shallow && mode == PinMode::Recursive).then_some(renewed);
     }
     // Only others need the pin, such as a token or an MFS. It would end with their claims, so the import adds its own,
     // whose name and metadata the pin may show from then on.

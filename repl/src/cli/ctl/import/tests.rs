@@ -201,6 +201,20 @@ async fn existing_sharded_pin_is_not_waited_for() {
 }
 
 #[tokio::test]
+async fn existing_pin_that_has_expired_is_pinned_again() {
+    let cluster = FakeCluster::new();
+    let options =
+        PinOptions { name: "old".into(), expire_at: Time::from_unix(1, 0), ..PinOptions::default() };
+    cluster.insert_pin(Pin::with_options(cid(1), options));
+    let (host, _guard) = serve(&cluster).await;
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, cid(1).to_string()).unwrap();
+    assert_eq!(ctl(&host, &["pin", "import", "--no-wait", file.path().to_str().unwrap()]).await.0, 0);
+    let kept = cluster.pins().remove(0).options;
+    assert_eq!((kept.name.as_str(), kept.expire_at.is_zero()), ("old", true));
+}
+
+#[tokio::test]
 async fn existing_pins_are_kept_and_failures_are_listed() {
     let cluster = FakeCluster::new();
     let named = |n, mode| {

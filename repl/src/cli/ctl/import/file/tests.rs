@@ -48,6 +48,7 @@ fn usual_forms_give_the_same_pins() {
         check(text, &["@1=a, b", "@2="]);
     }
     check("@1 direct\n@2 recursive x", &["@1= (direct)", "@2=x"]);
+    check("@1 recursive x\nbafkqaaa indirect\n@2", &["@1=x", "@2="]);
     check("@1 direct mail", &["@1=direct mail"]);
     check("@1 indirect costs\n@2 direct mail", &["@1=indirect costs", "@2=direct mail"]);
     check("@1 direct mail\n@2 x", &["@1=direct mail", "@2=x"]);
