@@ -424,8 +424,10 @@ async fn import_from_a_pinning_service_includes_sharded_pins() {
     })
     .await;
     let peer = &members.peers[0];
-    let sharded = add(peer, "name=film&shard=true&shard-size=600000", &content(1 << 20)).await;
+    add(peer, "name=film&shard=true&shard-size=600000", &content(1 << 20)).await;
     wait_until_pinned(&members).await;
+    let root = peer.rest("GET", "/allocations?filter=meta-pin").await.documents().remove(0);
+    let sharded = root["cid"].as_str().unwrap();
     let client = reqwest::Client::builder().no_proxy().build().unwrap();
     let plain = client.get(format!("http://{address}/pins")).send().await.unwrap().text().await.unwrap();
     assert_eq!(serde_json::from_str::<Value>(&plain).unwrap()["count"], 0);

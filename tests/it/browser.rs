@@ -230,7 +230,8 @@ impl Browser {
     }
 
     /// Drags files or directories onto the element that matches `selector`, and repeats until the expression
-    /// `is_accepted` is true. Chromium loses a drop that arrives before it has learnt that the page accepts the drag.
+    /// `is_accepted` is true. Chromium can lose a drag event, and loses a drop that arrives before it has learnt that
+    /// the page accepts the drag.
     pub(crate) fn drop_on(&mut self, selector: &str, paths: &[PathBuf], is_accepted: &str) {
         let place = format!("document.querySelector({})", json!(selector));
         self.wait(&place);
@@ -243,18 +244,21 @@ impl Browser {
             let event = json!({ "type": kind, "x": middle["x"], "y": middle["y"], "data": data });
             browser.call("Input.dispatchDragEvent", event);
         };
-        let poll = format!(
-            "(async () => {{ for (let n = 0; n < {MAX_DROP_POLLS} && !({is_accepted}); n += 1) \
-             await new Promise((seen) => setTimeout(seen, 50)); return Boolean({is_accepted}); }})()"
-        );
+        let happens = |browser: &mut Self, condition: &str| {
+            browser.eval(&format!(
+                "(async () => {{ for (let n = 0; n < {MAX_DROP_POLLS} && !({condition}); n += 1) \
+                 await new Promise((seen) => setTimeout(seen, 50)); return Boolean({condition}); }})()"
+            )) == true
+        };
         let deadline = Instant::now() + TIMEOUT;
         loop {
             drag(self, "dragEnter");
             drag(self, "dragOver");
-            self.wait(&format!("{place}.classList.contains('over')"));
-            drag(self, "dragOver");
-            drag(self, "drop");
-            if self.eval(&poll) == true {
+            if happens(self, &format!("{place}.classList.contains('over')")) {
+                drag(self, "dragOver");
+                drag(self, "drop");
+            }
+            if happens(self, is_accepted) {
                 return;
             }
             assert!(Instant::now() < deadline, "the page does not accept the drop on {selector}");

@@ -301,7 +301,7 @@ async fn file_is_not_lost_silently_because_another_has_the_same_content() {
         assert_refused(&ctl(&["pin", "rm", name]), "\"keep.txt\" and \"copy.txt\" have the same content");
     }
 
-    let added = ctl(&["add", "-rQ", "--expire-in", "1h", "folder/"]);
+    let added = ctl(&["add", "-r", "-Q", "--expire-in", "1h", "folder/"]);
     assert!(added.status.success() && added.stderr.is_empty(), "{added:?}");
     let removed = ctl(&["pin", "rm", "--no-status", "folder/", cid.trim()]);
     assert!(String::from_utf8_lossy(&removed.stderr).contains("only its first argument"), "{removed:?}");
