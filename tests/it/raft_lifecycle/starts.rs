@@ -37,7 +37,9 @@ async fn accidental_founder_stops_when_its_real_cluster_returns() {
     cluster.spawn(0);
     eventually("the peer runs alone", async || cluster.has_voters(0, &[0]).await).await.unwrap();
     cluster.heal(&ALL).await;
-    assert_eq!(cluster.peer(0).logged("Start it again").len(), 1, "{}", cluster.members.logs());
+    // Only a cluster with a leader counts. If the peer restarts during the others' election, it has to stop again.
+    assert!(!cluster.peer(0).logged("Start it again").is_empty(), "{}", cluster.members.logs());
+    assert_eq!(cluster.peer(0).logged("setting the Raft state aside").len(), 1, "{}", cluster.members.logs());
     assert!(!cluster.peer(1).path("raft.old.0").exists() && !cluster.peer(2).path("raft.old.0").exists());
 }
 
