@@ -9,6 +9,7 @@ use libp2p::identity::Keypair;
 
 pub(super) use self::single_stream::Gossip;
 use super::plan::GossipSettings;
+use super::worker::direct_delivery::MAX_DIRECT_PEERS;
 use super::{Error, monitor};
 
 /// Maximum size of a gossip message that Go peers accept.
@@ -81,10 +82,11 @@ pub(super) fn behaviour(keypair: &Keypair, settings: &GossipSettings) -> Result<
         .connection_handler_queue_len(MAX_QUEUED_PER_PEER);
     // Every peer sends several metrics per ping interval, and receives and verifies one copy per mesh neighbour. So this
     // topic seeks a mesh that is a sixth as dense. It still accepts as many neighbours as a Go peer does, and a message
-    // that the mesh misses is announced at the next heartbeat.
+    // that the mesh misses is announced at the next heartbeat. The target size applies only to a mesh that has become too
+    // small, and to the number of peers that get this peer's own metrics directly.
     let metrics = || TopicHash::from_raw(monitor::TOPIC);
     builder
-        .mesh_n_for_topic(degree.max(MIN_MESH), metrics())
+        .mesh_n_for_topic(MAX_DIRECT_PEERS, metrics())
         .mesh_n_low_for_topic((degree * 3 / 4).max(MIN_MESH), metrics())
         .mesh_n_high_for_topic(degree * 12, metrics())
         .mesh_outbound_min_for_topic(1, metrics());

@@ -2,6 +2,7 @@
 
 mod content;
 mod dial;
+pub(crate) mod direct_delivery;
 mod listen;
 mod liveness;
 mod reachability;
@@ -63,6 +64,7 @@ pub(super) struct Worker {
     listening: BTreeSet<Multiaddr>,
     subscriptions: HashMap<TopicHash, Subscription>,
     untrusted_gossip: RateLimit,
+    direct_delivery: direct_delivery::DirectDelivery,
     connections: Connections,
     seen: HashMap<ConnectionId, Remote>,
     probes: Probes,
@@ -116,6 +118,7 @@ impl Worker {
         let swarm_config = swarm::Config::with_tokio_executor()
             .with_idle_connection_timeout(IDLE_TIMEOUT)
             .with_max_negotiating_inbound_streams(MAX_NEGOTIATING);
+        let direct_delivery = direct_delivery::DirectDelivery::new(local_peer);
         Ok(Self {
             swarm: Swarm::new(transport, behaviour, local_peer, swarm_config),
             commands,
@@ -124,6 +127,7 @@ impl Worker {
             without_peer_id,
             listening: BTreeSet::new(),
             subscriptions: HashMap::new(),
+            direct_delivery,
             untrusted_gossip: RateLimit::new(Instant::now()),
             connections: Connections::default(),
             seen: HashMap::new(),
@@ -146,13 +150,19 @@ impl Worker {
         let mut maintenance = tokio::time::interval_at(tokio::time::Instant::now() + every, every);
         self.bootstrap(FIRST_PEERS, None);
         self.dial_addrs_without_id();
+        let mut silence = std::pin::pin!(tokio::time::sleep(Duration::ZERO));
         loop {
+            let overdue_at = self.direct_delivery.deadline();
+            if let Some(at) = overdue_at.filter(|at| *at != silence.deadline()) {
+                silence.as_mut().reset(at);
+            }
             tokio::select! {
                 biased;
                 () = stop.cancelled() => break,
                 Some(cmd) = self.commands.recv() => self.on_cmd(cmd),
                 event = self.swarm.select_next_some() => self.on_swarm_event(event),
                 Some(dead) = self.probes.next() => dead.into_iter().for_each(|id| self.on_dead(id)),
+                () = &mut silence, if overdue_at.is_some() => self.on_silent_subscriber(),
                 _ = maintenance.tick() => self.on_maintenance_tick(),
             }
         }
@@ -305,6 +315,7 @@ impl Worker {
         self.shared.connected.write().remove(&peer);
         self.shared.streams.emit(PeerEvent::Disconnected(peer));
         self.remove_relay(&peer);
+        self.direct_delivery.on_left(&peer);
         for subscription in self.subscriptions.values_mut() {
             subscription.left(&peer);
         }

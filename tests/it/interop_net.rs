@@ -92,10 +92,10 @@ async fn check_connection(transport: &str, security: &str, has_secret: bool, rus
         message = go.event(&description, |event| event["event"] == "metric") => message,
         never = publish => never,
     };
-    assert_eq!(
-        (message["from"].as_str(), message["data"].as_str()),
-        (Some(&*rust_id), Some("66726f6d206f757273"))
-    );
+    // A metric ends with the trailer for direct delivery, whose last 8 bytes are a digest.
+    let data = hex::decode(message["data"].as_str().unwrap()).unwrap();
+    assert_eq!(message["from"].as_str(), Some(&*rust_id));
+    assert_eq!(&data[..data.len() - 8], b"from ours\xc1dir");
     go.run("gossip metrics 676f").await;
     let received = tokio::time::timeout(TIMEOUT, rust.messages.recv()).await;
     let received = received.unwrap_or_else(|_| panic!("{what}: no message arrives")).unwrap();

@@ -5,13 +5,14 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use base::observe::metrics;
+use cluster_compat::go::time::Time;
 use cluster_compat::types::PeerId;
 use libp2p::gossipsub::{self, MessageAcceptance, PublishError, TopicHash};
 use tokio::sync::mpsc;
 use tracing::{debug, error, warn};
 
 use super::Worker;
-use crate::{MAX_MESSAGES, Message, Quota, Topic, Validator};
+use crate::{MAX_MESSAGES, Message, Quota, Topic, Validator, monitor};
 
 /// Maximum bytes of gossip per second from untrusted signers. Excess messages are neither delivered nor forwarded.
 const UNTRUSTED_BYTES: Quota = Quota { per_peer: 64 << 10, total: 1 << 20 };
@@ -77,7 +78,16 @@ impl Worker {
         self.subscriptions.insert(hash, Subscription { topic, validator, messages, peers });
     }
 
-    pub(super) fn on_publish(&mut self, topic: &Topic, data: Vec<u8>) {
+    pub(super) fn on_publish(&mut self, topic: &Topic, mut data: Vec<u8>) {
+        if is_metrics(&topic.ident.hash()) {
+            if let Some(ping) = wire::metric::decode(&data).ok().filter(|metric| metric.name == monitor::PING)
+            {
+                let lifetime =
+                    u64::try_from(ping.expire.saturating_sub(Time::now().unix_nanos())).unwrap_or(0);
+                self.direct_delivery.set_ping_lifetime(Duration::from_nanos(lifetime));
+            }
+            self.direct_delivery.append_trailer(&mut data);
+        }
         let Some(gossip) = self.swarm.behaviour_mut().gossip.as_mut() else { return };
         match gossip.publish(topic.ident.hash(), data) {
             Ok(_) => metrics::GOSSIP_PUBLISHED.inc(),
@@ -88,18 +98,31 @@ impl Worker {
 
     pub(super) fn on_gossip(&mut self, event: gossipsub::Event) {
         match event {
-            gossipsub::Event::Message { propagation_source, message_id, message } => {
-                let acceptance = self.deliver(propagation_source, message);
+            gossipsub::Event::Message { propagation_source, message_id, mut message } => {
+                let is_relayed = message.source.filter(|_| is_metrics(&message.topic)).is_none_or(|source| {
+                    let now = tokio::time::Instant::now();
+                    self.direct_delivery.on_received(source, propagation_source, &mut message.data, now)
+                });
+                let acceptance = match self.deliver(propagation_source, message) {
+                    MessageAcceptance::Accept if !is_relayed => MessageAcceptance::Ignore,
+                    acceptance => acceptance,
+                };
                 if let Some(gossip) = self.swarm.behaviour_mut().gossip.as_mut() {
                     gossip.report_message_validation_result(&message_id, &propagation_source, acceptance);
                 }
             }
             gossipsub::Event::Subscribed { peer_id, topic } => {
+                if is_metrics(&topic) {
+                    self.direct_delivery.on_joined(peer_id, tokio::time::Instant::now());
+                }
                 if let Some(subscription) = self.subscriptions.get_mut(&topic) {
                     subscription.joined(peer_id);
                 }
             }
             gossipsub::Event::Unsubscribed { peer_id, topic } => {
+                if is_metrics(&topic) {
+                    self.direct_delivery.on_left(&peer_id);
+                }
                 if let Some(subscription) = self.subscriptions.get_mut(&topic) {
                     subscription.left(&peer_id);
                 }
@@ -108,6 +131,14 @@ impl Worker {
                 debug!(target: "pubsub", peer = %peer_id, ?failed_messages, "peer is too slow for its messages");
             }
             _ => {}
+        }
+    }
+
+    /// Has this peer's metrics published again, because a subscriber that has become silent may lack them too.
+    pub(super) fn on_silent_subscriber(&mut self) {
+        let subscription = self.subscriptions.get(&TopicHash::from_raw(monitor::TOPIC));
+        if let Some((peer, subscription)) = self.direct_delivery.take_overdue().zip(subscription) {
+            subscription.on_missed(&peer);
         }
     }
 
@@ -138,6 +169,10 @@ impl Worker {
         }
         MessageAcceptance::Accept
     }
+}
+
+fn is_metrics(topic: &TopicHash) -> bool {
+    topic.as_str() == monitor::TOPIC
 }
 
 impl Subscription {

@@ -30,6 +30,9 @@ use super::set::MAX_MERGED;
 const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Interval between checks for peers that are due for an exchange.
 const TICK: Duration = Duration::from_millis(250);
+
+/// Longest pause between two looks for members that are not connected and lack the tokens.
+const IDLE_TICK: Duration = Duration::from_secs(5);
 /// Backoff after an exchange that failed or was declined: the first pause, and the longest.
 const FIRST_BACKOFF: Duration = Duration::from_secs(1);
 const MAX_BACKOFF: Duration = Duration::from_secs(60);
@@ -96,12 +99,22 @@ impl Syncer {
     async fn run(self: Arc<Self>, is_trusted: bool) {
         let mut events = self.network.peer_events();
         let mut exchanges = stream::FuturesUnordered::new();
-        let mut ticks = tokio::time::interval(TICK);
-        ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        let (mut changes, mut due_at) = (self.registry.subscribe(), Instant::now());
         loop {
+            // Without tokens there is nothing to send, so only the first token wakes this task.
+            let has_tokens = changes.borrow_and_update().set.records().len() > 0;
             tokio::select! {
                 Some(_) = exchanges.next() => {}
-                _ = ticks.tick() => {
+                Ok(()) = changes.changed() => due_at = due_at.min(Instant::now() + TICK),
+                event = events.recv(), if has_tokens && due_at > Instant::now() + TICK && !events.is_closed() => {
+                    match event {
+                        Ok(PeerEvent::Identified(peer) | PeerEvent::Disconnected(peer)) => _ = self.schedule.lock().remove(&peer),
+                        Ok(PeerEvent::Connected(_)) => {}
+                        Err(_) => self.schedule.lock().clear(),
+                    }
+                    due_at = Instant::now() + TICK;
+                }
+                () = tokio::time::sleep_until(due_at), if has_tokens => {
                     loop {
                         match events.try_recv() {
                             Ok(PeerEvent::Identified(peer) | PeerEvent::Disconnected(peer)) => _ = self.schedule.lock().remove(&peer),
@@ -113,6 +126,10 @@ impl Syncer {
                     let peers = self.partners(is_trusted).await;
                     let due = peers.into_iter().filter(|peer| self.claim(peer)).take(MAX_EXCHANGES - exchanges.len());
                     exchanges.extend(due.map(|peer| self.exchange_with(peer)).collect::<Vec<_>>());
+                    let now = Instant::now();
+                    let retry_at = self.schedule.lock().values().map(|next| next.at).filter(|at| *at > now).min();
+                    let idle_until = retry_at.unwrap_or(now + IDLE_TICK).clamp(now + TICK, now + IDLE_TICK);
+                    due_at = if exchanges.is_empty() { idle_until } else { now + TICK };
                 }
             }
         }

@@ -100,14 +100,18 @@ impl DaemonConnector {
         if members.is_empty() {
             return false;
         }
-        let Ok(connected) = self.ipfs.swarm_peers().await else { return true };
-        members.retain(|peer| {
-            self.members.last_ping(peer).ipfs_id.is_none_or(|daemon| !connected.contains(&daemon))
-        });
+        if self.retain_unconnected(&mut members).await.is_err() {
+            return true;
+        }
         self.failures.lock().retain(|peer, _| members.contains(peer));
         let connect = async |peer: PeerId| {
-            let mut addresses =
-                self.members.id_of(peer).await.and_then(|id| id.ipfs.addresses).unwrap_or_default();
+            let daemon = self.members.id_of(peer).await.map(|id| id.ipfs);
+            let is_other =
+                |id: &Option<PeerId>| id.is_none() || *id != self.members.last_ping(&self.peer).ipfs_id;
+            let mut addresses = daemon
+                .filter(|daemon| is_other(&daemon.id))
+                .and_then(|daemon| daemon.addresses)
+                .unwrap_or_default();
             addresses.extend(guessed_addresses(&addresses, self.network.ips_of(&peer).into_iter()));
             // All addresses are dialled at once, because some of them may never respond.
             let mut dials: FuturesUnordered<_> =
@@ -126,6 +130,19 @@ impl DaemonConnector {
         };
         stream::iter(members).for_each_concurrent(MAX_CONCURRENT_DAEMON_DIALS, connect).await;
         true
+    }
+
+    /// Removes the members whose daemons are connected to the local one, or are the same daemon.
+    async fn retain_unconnected(&self, members: &mut Vec<PeerId>) -> Result<(), kubo::Error> {
+        let daemon_of = |peer: &PeerId| self.members.last_ping(peer).ipfs_id;
+        if let Some(own) = daemon_of(&self.peer) {
+            members.retain(|peer| daemon_of(peer) != Some(own));
+        }
+        if !members.is_empty() {
+            let connected = self.ipfs.swarm_peers().await?;
+            members.retain(|peer| daemon_of(peer).is_none_or(|daemon| !connected.contains(&daemon)));
+        }
+        Ok(())
     }
 
     /// Counts a failure to connect to a member's daemon. The first ones are retried soon, and then logged once.
@@ -148,7 +165,13 @@ impl DaemonConnector {
         let this = Arc::clone(self);
         self.tasks.spawn_until_stopped("connect swarms", async move {
             tokio::time::sleep(delay).await;
-            this.connect_swarms().await;
+            let mut others = this.consensus.peers().await.unwrap_or_default();
+            others.retain(|peer| *peer != this.peer);
+            // Asking every member for its addresses is needless if all daemons are connected already.
+            if others.is_empty() || this.retain_unconnected(&mut others).await.is_err() || !others.is_empty()
+            {
+                this.connect_swarms().await;
+            }
         });
     }
 

@@ -20,7 +20,7 @@ use net::monitor::{Monitor, PING};
 
 use state::consensus::Consensus;
 use tokio::sync::Notify;
-use tokio::time::{Instant, MissedTickBehavior};
+use tokio::time::Instant;
 use tracing::{info, warn};
 
 use super::members::{MAX_CONCURRENT_REQUESTS, MemberClient};
@@ -38,6 +38,9 @@ const CONNECT_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(5);
 
 /// Interval at which the members are compared with the open connections.
 const RECONCILE_EVERY: Duration = Duration::from_secs(1);
+
+/// The same interval while all members are connected and no connection has changed for this long.
+const SETTLED_EVERY: Duration = Duration::from_secs(3);
 
 /// How long a dial waits for another member to report the current addresses.
 const LEARN_TIMEOUT: Duration = Duration::from_secs(3);
@@ -124,15 +127,14 @@ impl Connector {
     }
 
     async fn reconcile(&self) {
-        let mut ticks = tokio::time::interval(RECONCILE_EVERY);
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let (mut due_at, mut changed_at) = (Instant::now(), Instant::now());
         let mut attempts = FuturesUnordered::new();
         let mut dialling: BTreeMap<PeerId, (AbortHandle, Instant)> = BTreeMap::new();
         let mut reached: HashSet<PeerId> = HashSet::new();
         loop {
             tokio::select! {
                 biased;
-                _ = ticks.tick() => {}
+                () = tokio::time::sleep_until(due_at) => {}
                 Some(_) = attempts.next() => continue,
             }
             let connected: HashSet<PeerId> = self.network.connected_peers().into_iter().collect();
@@ -141,10 +143,15 @@ impl Connector {
                 &mut reached,
                 members.iter().copied().filter(|peer| connected.contains(peer)).collect(),
             );
+            if reached != before {
+                changed_at = Instant::now();
+            }
             if !reached.is_subset(&before) {
                 self.connect_daemons.notify_one();
             }
             let missing = self.missing(members, &connected);
+            let is_settled = missing.is_empty() && changed_at.elapsed() > SETTLED_EVERY;
+            due_at = Instant::now() + if is_settled { SETTLED_EVERY } else { RECONCILE_EVERY };
             for (peer, (attempt, since)) in dialling.extract_if(.., |peer, _| !missing.contains(peer)) {
                 attempt.abort();
                 if connected.contains(&peer) && since.elapsed() >= WARN_AFTER {
