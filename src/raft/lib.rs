@@ -65,6 +65,7 @@ use cluster_compat::types::{Multiaddr, PeerId, Pin, RaftHealth};
 use net::Network;
 use openraft::{Config, SnapshotPolicy};
 use state::Pinset;
+use state::Stored;
 use state::consensus::{Consensus, Error, PinsetEvent, Replacement};
 use state::index::Indexer;
 use store::{Db, kv};
@@ -445,6 +446,16 @@ impl Consensus for Raft {
         self.proposals.write(EncodedChange::unpin(&pin.cid)).await?;
         info!(target: "raft", "unpin committed to global state: {}", pin.cid);
         Ok(())
+    }
+
+    async fn log_if(&self, read: Option<&Stored>, pin: Pin, is_removal: bool) -> Result<bool, Error> {
+        let change = if is_removal { EncodedChange::unpin(&pin.cid) } else { EncodedChange::pin(&pin) };
+        let condition = protocol::Condition::of(read.map(|read| &read.bytes[..]));
+        let is_written = self.proposals.try_write(change.on(&condition)).await?;
+        if is_written {
+            info!(target: "raft", "{} committed to global state: {}", if is_removal { "unpin" } else { "pin" }, pin.cid);
+        }
+        Ok(is_written)
     }
 
     async fn replace(&self, replacements: Vec<Replacement>) -> Result<Vec<bool>, Error> {

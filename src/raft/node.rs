@@ -315,11 +315,6 @@ impl RaftNode {
         }
     }
 
-    async fn on_propose(&self, batch: Batch) -> Reply {
-        let Ok(_permit) = self.proposals.acquire().await else { return Reply::Failed("stopping".into()) };
-        self.write(batch).await
-    }
-
     /// Replicates and applies a batch if this node is the leader. The caller must hold a permit of
     /// [`RaftNode::proposals`].
     pub(super) async fn write(&self, batch: Batch) -> Reply {

@@ -52,8 +52,8 @@ struct QueuedWrite {
     /// Set by whichever comes first: the batch that takes this write from the queue, or the caller that withdraws it
     /// after a timeout.
     is_claimed: Arc<AtomicBool>,
-    /// Receives the index of the log entry that contains the write.
-    respond_to: oneshot::Sender<Result<u64, DeliveryError>>,
+    /// Receives the index of the log entry that contains the write, or `None` if its condition does not hold.
+    respond_to: oneshot::Sender<Result<Option<u64>, DeliveryError>>,
 }
 
 /// The queue through which this node's writes are batched and sent to the leader.
@@ -95,6 +95,12 @@ impl Proposals {
 
     /// Proposes a write, and returns once it is committed and visible in the local pinset.
     pub(super) async fn write(&self, change: EncodedChange) -> Result<(), Error> {
+        self.try_write(change).await.map(drop)
+    }
+
+    /// Like [`Self::write`], but returns false if the change has a condition that does not hold. The local pinset then
+    /// shows the write that came first.
+    pub(super) async fn try_write(&self, change: EncodedChange) -> Result<bool, Error> {
         if change.len() > MAX_WRITE_BYTES {
             let text = format!("a pin of {} bytes; {MAX_WRITE_BYTES} is the most", change.len());
             return Err(Error::Message(text));
@@ -111,10 +117,13 @@ impl Proposals {
             let cause = if is_late { self.client.no_leader_error() } else { "consensus is shutdown".into() };
             Err(DeliveryError::without_reply(cause, is_claimed.swap(true, Ordering::Relaxed)))
         });
-        let index = response.map_err(DeliveryError::into_error)?;
+        let Some(index) = response.map_err(DeliveryError::into_error)? else {
+            self.client.catch_up().await.map_err(|cause| DeliveryError::NotSent(cause).into_error())?;
+            return Ok(false);
+        };
         self.client.wait_applied(index).await.map_err(|cause| Error::not_visible(&cause))?;
         operation::note_quorum(true);
-        Ok(())
+        Ok(true)
     }
 
     /// Waits until each batch that has been sent so far is applied here, or can no longer be committed.
@@ -126,7 +135,7 @@ impl Proposals {
         while batches.n_decided.load(Ordering::Relaxed) < n_in_doubt {
             // Commit an empty batch as a barrier: an earlier batch that is not committed before it never will be.
             if client.local.wait_for_leader(None, client.wait_for_leader).await.is_some()
-                && let Ok(index) = propose(client, BatchWriter::default(), client.deadline()).await
+                && let Ok(Some(index)) = propose(client, &mut Vec::new(), client.deadline()).await
             {
                 batches.last_index.fetch_max(index, Ordering::Relaxed);
                 batches.n_decided.store(n_in_doubt, Ordering::Relaxed);
@@ -180,17 +189,17 @@ async fn collect(
         }
         let exclusive =
             tokio::time::timeout(MAX_BATCH_DELAY, Arc::clone(&exclusive).acquire_owned()).await.ok();
-        let (mut batch, mut waiting, mut deadline) = (BatchWriter::default(), Vec::new(), first.deadline);
+        let (mut n_bytes, mut waiting, mut deadline) = (0, Vec::new(), first.deadline);
         let (mut candidate, until) = (Some(first), Instant::now() + last.linger());
         while let Some(write) = candidate {
-            if !batch.is_empty() && batch.len() + write.change.len() > MAX_BATCH_BYTES {
+            if n_bytes > 0 && n_bytes + write.change.len() > MAX_BATCH_BYTES {
                 next = Some(write);
                 break;
             }
             if !write.respond_to.is_closed() && !write.is_claimed.swap(true, Ordering::Relaxed) {
-                batch.push(&write.change);
-                waiting.push(write.respond_to);
+                n_bytes += write.change.len();
                 deadline = deadline.max(write.deadline);
+                waiting.push(write);
             }
             candidate = match writes.try_recv() {
                 Ok(write) => Some(write),
@@ -202,22 +211,22 @@ async fn collect(
             continue;
         }
         debug_assert!(
-            waiting.len() == 1 || batch.len() <= MAX_BATCH_BYTES,
+            waiting.len() == 1 || n_bytes <= MAX_BATCH_BYTES,
             "only a single write may exceed the batch size"
         );
         let (client, batches, last) = (Arc::clone(&client), Arc::clone(&batches), Arc::clone(&last));
         tasks.spawn_until_stopped("raft batch", async move {
             let (started_at, n_writes) = (Instant::now(), waiting.len());
-            let response = propose(&client, batch, deadline).await;
+            let response = propose(&client, &mut waiting, deadline).await;
             match &response {
-                Ok(index) => _ = batches.last_index.fetch_max(*index, Ordering::Relaxed),
-                Err(DeliveryError::NotSent(_)) => {}
+                Ok(Some(index)) => _ = batches.last_index.fetch_max(*index, Ordering::Relaxed),
+                Ok(None) | Err(DeliveryError::NotSent(_)) => {}
                 Err(_) => _ = batches.n_in_doubt.fetch_add(1, Ordering::Relaxed),
             }
-            for respond_to in waiting {
-                let _ = respond_to.send(response.clone());
+            for write in waiting {
+                let _ = write.respond_to.send(response.clone());
             }
-            if let Ok(index) = response {
+            if let Ok(Some(index)) = response {
                 // Callers send their next writes once this batch is applied locally, so hold the next batch until then.
                 client.local.is_applied(index, client.local.heartbeat_timeout).await;
             }
@@ -227,11 +236,31 @@ async fn collect(
     }
 }
 
-/// Proposes a batch to the leader, and returns the index of its log entry once it is committed.
-async fn propose(client: &LeaderClient, batch: BatchWriter, deadline: Instant) -> Result<u64, DeliveryError> {
-    let base = client.local.contact.committed().max(*client.local.applied.borrow());
-    match client.deliver_by(Request::Propose(batch.finish(&rng::bytes(), base)), deadline).await? {
-        (_, Reply::Index(index)) => Ok(index),
-        (_, other) => Err(DeliveryError::Refused(format!("unexpected reply {other:?}"))),
+/// Proposes writes to the leader as one batch, and returns the index of its log entry once it is committed. A write whose
+/// condition does not hold gets its response here and leaves `writes`. Returns `None` if that leaves none.
+async fn propose(
+    client: &LeaderClient,
+    writes: &mut Vec<QueuedWrite>,
+    deadline: Instant,
+) -> Result<Option<u64>, DeliveryError> {
+    loop {
+        let mut batch = BatchWriter::default();
+        writes.iter().for_each(|write| batch.push(&write.change));
+        let base = client.local.contact.committed().max(*client.local.applied.borrow());
+        match client.deliver_by(Request::Propose(batch.finish(&rng::bytes(), base)), deadline).await? {
+            (_, Reply::Index(index)) => return Ok(Some(index)),
+            (_, Reply::Replaced(holds)) if holds.len() == writes.len() && holds.contains(&false) => {
+                for (write, holds) in std::mem::take(writes).into_iter().zip(holds) {
+                    match holds {
+                        true => writes.push(write),
+                        false => drop(write.respond_to.send(Ok(None))),
+                    }
+                }
+                if writes.is_empty() {
+                    return Ok(None);
+                }
+            }
+            (_, other) => return Err(DeliveryError::Refused(format!("unexpected reply {other:?}"))),
+        }
     }
 }

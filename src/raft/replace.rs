@@ -1,16 +1,29 @@
-//! Compare-and-swap of pins: a pin is replaced only if its stored value has not changed since the caller read it.
+//! Conditional writes: a pin is written or removed only if its stored value has not changed since the caller read it.
 //!
-//! The leader performs the operation for all members. It blocks other proposals while it compares and writes, so it
-//! cannot miss a concurrent unpin. If it is deposed meanwhile, its entry is committed before all later writes or not at
-//! all.
+//! The leader decides for all members. It blocks other proposals while it compares and writes, so it cannot miss a
+//! concurrent write. If it is deposed meanwhile, its entry is committed before all later writes or not at all. The log
+//! has only the writes whose conditions held, so members of every release apply it in the same way.
+
+use std::collections::HashSet;
 
 use state::consensus::{Error, Replacement, operation};
+use store::kv;
+use tokio::sync::SemaphorePermit;
 
 use super::leader_client::{DeliveryError, LeaderClient};
 use super::node::{MAX_PROPOSALS, RaftNode};
 use super::propose::MAX_WRITE_BYTES;
-use super::rng;
-use crate::protocol::{Batch, BatchWriter, Change, EncodedChange, Reply, Request};
+use super::{rng, snapshot};
+use crate::protocol::{Batch, BatchWriter, Change, Condition, EncodedChange, Reply, Request};
+
+/// The leader's verdict on a batch with conditions.
+enum Checked {
+    Holds,
+    /// An earlier proposal of the same batch has been committed.
+    Applied,
+    /// Whether the condition of each change holds. Some do not.
+    Fails(Vec<bool>),
+}
 
 impl LeaderClient {
     /// Asks the leader to compare and swap pins, and returns for each pin whether it was replaced. After a retry, a pin
@@ -48,6 +61,71 @@ impl LeaderClient {
 }
 
 impl RaftNode {
+    /// Handles a batch of writes on the leader. It is committed only if all of its conditions hold. Otherwise the reply
+    /// says which of them do.
+    pub(super) async fn on_propose(&self, batch: Batch) -> Reply {
+        let conditions = batch.conditions().unwrap_or_default();
+        if conditions.iter().all(Option::is_none) {
+            let Ok(_permit) = self.proposals.acquire().await else { return Reply::Failed("stopping".into()) };
+            return self.write(batch).await;
+        }
+        let (_permit, last) = match self.exclude_proposals().await {
+            Ok(excluded) => excluded,
+            Err(refusal) => return refusal,
+        };
+        match self.check(&batch, &conditions) {
+            Ok(Checked::Holds) => self.write(batch).await,
+            Ok(Checked::Applied) => Reply::Index(last),
+            // A deposed leader may have compared against a stale pinset.
+            Ok(Checked::Fails(_)) if self.leader() != Some(self.peer) => Reply::NotLeader(None),
+            Ok(Checked::Fails(holds)) => Reply::Replaced(holds),
+            Err(cause) => Reply::Failed(cause),
+        }
+    }
+
+    fn check(&self, batch: &Batch, conditions: &[Option<Condition>]) -> Result<Checked, String> {
+        let (id, _, changes) = batch.read().map_err(|cause| cause.to_string())?;
+        let (mut written, mut holds) = (HashSet::new(), Vec::with_capacity(changes.len()));
+        for (change, condition) in changes.iter().zip(conditions) {
+            let cid = match change {
+                Change::Pin(pin) => pin.cid,
+                Change::Unpin(cid) => *cid,
+                Change::Forget(_) => {
+                    holds.push(true);
+                    continue;
+                }
+            };
+            let stored = self.pinset.stored(&cid).map_err(|cause| cause.to_string())?;
+            let found = Condition::of(stored.as_ref().map(|stored| &stored.bytes[..]));
+            let is_first = written.insert(cid);
+            holds.push(condition.as_ref().is_none_or(|condition| is_first && *condition == found));
+        }
+        if holds.iter().all(|holds| *holds) {
+            return Ok(Checked::Holds);
+        }
+        // A batch that is proposed again after a lost reply fails on its own writes.
+        let metadata =
+            kv::read(self.disk.kv(), snapshot::read_metadata).map_err(|cause| cause.to_string())?;
+        let is_applied = metadata.recent.iter().any(|(_, applied)| *applied == id);
+        Ok(if is_applied { Checked::Applied } else { Checked::Fails(holds) })
+    }
+
+    /// Blocks other proposals, and waits until the whole log is applied. Returns the index of its last entry too.
+    async fn exclude_proposals(&self) -> Result<(SemaphorePermit<'_>, u64), Reply> {
+        let permit =
+            self.proposals.acquire_many(MAX_PROPOSALS).await.map_err(|_| Reply::Failed("stopping".into()))?;
+        // The log may hold an unapplied entry whose proposer has given up.
+        let last = self.last_submitted().await.map_or(0, |last| last.index);
+        tokio::select! {
+            biased;
+            is_applied = self.is_applied(last, self.network_timeout) => match is_applied {
+                true => Ok((permit, last)),
+                false => Err(Reply::Failed("the last writes are not agreed on yet".into())),
+            },
+            () = self.wait_until_deposed(self.peer) => Err(Reply::NotLeader(None)),
+        }
+    }
+
     /// Handles a compare-and-swap on the leader: replaces each pin whose stored bytes still equal those in `read`.
     pub(super) async fn on_replace(&self, read: Vec<Vec<u8>>, pins: &Batch) -> Reply {
         let changes = match pins.read() {
@@ -55,24 +133,10 @@ impl RaftNode {
             Ok(_) => return Reply::Failed("pins without what they replace".into()),
             Err(cause) => return Reply::Failed(cause.to_string()),
         };
-        let Ok(_permit) = self.proposals.acquire_many(MAX_PROPOSALS).await else {
-            return Reply::Failed("stopping".into());
+        let (_permit, last) = match self.exclude_proposals().await {
+            Ok(excluded) => excluded,
+            Err(refusal) => return refusal,
         };
-        // The log may hold an unapplied entry whose proposer has given up, so wait until the whole log is applied.
-        let last = self.last_submitted().await.map_or(0, |last| last.index);
-        let is_applied = tokio::select! {
-            biased;
-            is_applied = self.is_applied(last, self.network_timeout) => is_applied,
-            () = self.wait_until_deposed(self.peer) => return Reply::NotLeader(None),
-        };
-        if !is_applied {
-            return Reply::Failed("the last writes are not agreed on yet".into());
-        }
-        debug_assert_eq!(
-            self.proposals.available_permits(),
-            0,
-            "a compare-and-swap must exclude other proposals"
-        );
         let (mut batch, mut replaced) = (BatchWriter::default(), Vec::with_capacity(read.len()));
         for (read, change) in read.iter().zip(&changes) {
             let Change::Pin(pin) = change else { return Reply::Failed("only pins can be replaced".into()) };

@@ -193,7 +193,43 @@ impl EncodedChange {
     }
 }
 
+/// What a write has read: a hash of the stored pin, or nothing if there was none.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Condition(Vec<u8>);
+
+impl Condition {
+    /// Returns the condition that a pin is stored with these bytes, or is absent.
+    pub fn of(stored: Option<&[u8]>) -> Self {
+        Self(stored.map(|bytes| wire::crdt_pb::node_cid(bytes).hash().digest().to_vec()).unwrap_or_default())
+    }
+}
+
+impl EncodedChange {
+    /// Makes the change conditional. Older members ignore the condition.
+    #[must_use]
+    pub fn on(self, condition: &Condition) -> Self {
+        let mut out = Vec::with_capacity(self.0.len() + condition.0.len() + 2);
+        put_bytes(&mut out, 6, &condition.0);
+        out.extend_from_slice(&self.0);
+        Self(out)
+    }
+}
+
 impl Batch {
+    /// Returns the condition of each change, in the order of [`Batch::read`].
+    pub fn conditions(&self) -> Result<Vec<Option<Condition>>, Error> {
+        let (mut conditions, mut next) = (Vec::new(), None);
+        let mut fields = Fields::new(&self.0);
+        while let Some(field) = fields.next()? {
+            match field {
+                (3..=5, Value::Bytes(_)) => conditions.push(next.take()),
+                (6, Value::Bytes(bytes)) => next = Some(Condition(bytes.to_vec())),
+                _ => {}
+            }
+        }
+        Ok(conditions)
+    }
+
     /// Decodes the batch into its id, the log index that was committed when it was created, and its changes.
     pub fn read(&self) -> Result<(BatchId, u64, Vec<Change>), Error> {
         let (mut id, mut base, mut changes) = (BatchId::default(), 0, Vec::new());

@@ -21,6 +21,11 @@ pub(super) struct Call {
 pub(super) enum Action {
     Write(Value),
     Read(Value),
+    /// A write that takes effect only if the register has the value that the client has read, as for a claim.
+    Swap {
+        from: Value,
+        to: Value,
+    },
 }
 
 /// Maximum number of calls per register, because the checker represents a set of calls as a `u128`.
@@ -46,7 +51,8 @@ pub(super) fn is_linearizable(calls: &[Call]) -> bool {
             match calls[i].action {
                 Action::Write(written) => next.push((done | 1 << i, written)),
                 Action::Read(read) if read == value => next.push((done | 1 << i, value)),
-                Action::Read(_) => {}
+                Action::Swap { from, to } if from == value => next.push((done | 1 << i, to)),
+                Action::Read(_) | Action::Swap { .. } => {}
             }
         }
     }
@@ -59,7 +65,7 @@ fn bits(calls: &[Call], is_set: impl Fn(&Call) -> bool) -> u128 {
 
 #[cfg(test)]
 mod tests {
-    use super::Action::{Read, Write};
+    use super::Action::{Read, Swap, Write};
     use super::*;
 
     fn history(calls: &[(u64, Option<u64>, Action)]) -> Vec<Call> {
@@ -95,6 +101,11 @@ mod tests {
                 (1, Some(2), Read(Some(1))),
                 (3, Some(4), Write(None)),
                 (5, Some(6), Read(Some(1))),
+            ]),
+            // Two parties both extend the pin that they have read, so one claim is lost.
+            history(&[
+                (0, Some(3), Swap { from: None, to: Some(1) }),
+                (1, Some(2), Swap { from: None, to: Some(2) }),
             ]),
             // A read returns a value that no client wrote.
             history(&[(0, Some(1), Read(Some(7)))]),

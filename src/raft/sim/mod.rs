@@ -90,7 +90,7 @@ fn value_of(raft: &Raft, cid: &Cid) -> Value {
     raft.pinset().get(cid).unwrap().map(|pin| pin.options.name.parse().unwrap())
 }
 
-/// Runs one client, which reads, pins and unpins on random members until the time `until`.
+/// Runs one client, which reads, pins, unpins and claims on random members until the time `until`.
 async fn client(handles: Handles, history: Arc<History>, until: Instant, bug: Option<Bug>) {
     while Instant::now() < until {
         sleep(Duration::from_millis(20) + random_duration(Duration::from_millis(500))).await;
@@ -113,12 +113,18 @@ async fn client(handles: Handles, history: Arc<History>, until: Instant, bug: Op
             continue;
         }
         let value = with_probability(0.7).then_some(begin as u32);
+        let name = value.map(|value| value.to_string()).unwrap_or_default();
+        let changed = Pin { timestamp: Time::ZERO, ..pin(key, &name) };
+        // A claim is added to the pin that this member has, which may be stale.
+        let is_claim = with_probability(0.5);
+        let read = raft.pinset().stored(&cid(key)).unwrap();
+        let from = value_of(&raft, &cid(key));
+        let action = if is_claim { Action::Swap { from, to: value } } else { Action::Write(value) };
         let written = async {
             match value {
-                Some(value) => {
-                    raft.log_pin(Pin { timestamp: Time::ZERO, ..pin(key, &value.to_string()) }).await
-                }
-                None => raft.log_unpin(pin(key, "")).await,
+                _ if is_claim => raft.log_if(read.as_ref(), changed, value.is_none()).await,
+                Some(_) => raft.log_pin(changed).await.map(|()| true),
+                None => raft.log_unpin(changed).await.map(|()| true),
             }
         };
         // Some clients wait long enough to receive the member's own error instead of timing out first.
@@ -126,12 +132,13 @@ async fn client(handles: Handles, history: Arc<History>, until: Instant, bug: Op
             match timeout(if with_probability(0.2) { CONVERGENCE_TIMEOUT } else { CLIENT_TIMEOUT }, written)
                 .await
             {
-                Ok(Ok(())) => Some(history.now()),
+                Ok(Ok(true)) => Some(history.now()),
                 // A write reported as not applied is left out of the history, so any read of its value is a violation.
+                Ok(Ok(false)) => continue,
                 Ok(Err(error)) if error.to_string().ends_with(NOT_APPLIED) => continue,
                 Ok(Err(_)) | Err(_) => None,
             };
-        history.add(key, Call { begin, end, action: Action::Write(value) });
+        history.add(key, Call { begin, end, action });
     }
 }
 

@@ -91,6 +91,12 @@ pub trait Consensus: Send + Sync + 'static {
     async fn log_pin(&self, pin: Pin) -> Result<(), Error>;
     /// Removes a pin, with the same guarantees as [`Consensus::log_pin`].
     async fn log_unpin(&self, pin: Pin) -> Result<(), Error>;
+    /// Writes or removes a pin if it is still as in `read`, and returns whether it did. Unlike [`Consensus::edit`], such
+    /// writes are batched. The default implementation ignores the condition, for modes that merge concurrent writes.
+    async fn log_if(&self, read: Option<&Stored>, pin: Pin, is_removal: bool) -> Result<bool, Error> {
+        let _ = read;
+        if is_removal { self.log_unpin(pin).await } else { self.log_pin(pin).await }.map(|()| true)
+    }
     /// Replaces each pin that is unchanged since it was read, and returns which replacements were applied. A concurrent
     /// write or removal by another peer wins over a replacement. The pins must have distinct CIDs.
     async fn replace(&self, replacements: Vec<Replacement>) -> Result<Vec<bool>, Error>;
