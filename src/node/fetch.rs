@@ -85,6 +85,8 @@ pub(super) struct Session {
     search_lock: Semaphore,
     /// The only peers that may be asked, or `None` if any provider may be.
     only: Option<Arc<[PeerId]>>,
+    /// Whether the blocks are only passed on to a client, so that they need not be stored.
+    is_for_reading: bool,
 }
 
 struct SessionState {
@@ -133,6 +135,7 @@ impl Fetcher {
             byte_budget: Semaphore::new(MAX_IN_FLIGHT_KIB),
             search_lock: Semaphore::new(1),
             only: None,
+            is_for_reading: false,
         }
     }
 }
@@ -198,8 +201,10 @@ impl Remote for Session {
             (data, gateway) = search => (data, Sender::Gateway(gateway)),
         };
         self.state.lock().record_block(from, data.len());
-        self.fetcher.writes.store(Block { cid, data: data.clone(), is_spare: false }).await?;
-        Ok(data)
+        match self.fetcher.writes.store(Block { cid, data: data.clone(), is_spare: false }).await {
+            Err(Error::Write(_)) if self.is_for_reading => Ok(data),
+            stored => stored.map(|()| data),
+        }
     }
 }
 
@@ -207,6 +212,11 @@ impl Session {
     /// Limits a new session to Bitswap requests to the given peers.
     pub(super) fn limited_to(self, peers: Arc<[PeerId]>) -> Self {
         Self { only: Some(peers), ..self }
+    }
+
+    /// Lets a new session return blocks that the node cannot store, so that a file may be larger than the node.
+    pub(super) fn for_reading(self) -> Self {
+        Self { is_for_reading: true, ..self }
     }
 
     async fn over_bitswap(

@@ -246,17 +246,23 @@ struct Core {
 impl Core {
     /// Returns a block source for one request. An offline source does not ask other IPFS nodes.
     fn source(&self, is_offline: bool) -> Source {
-        self.source_with(is_offline, is_offline)
+        self.source_with((!is_offline).then(|| self.fetcher.session()), is_offline)
+    }
+
+    /// Like [`Self::source`] for a request that only passes content on. It works even if the node is full.
+    fn reading_source(&self, is_offline: bool) -> Source {
+        self.source_with((!is_offline).then(|| self.fetcher.session().for_reading()), is_offline)
     }
 
     /// Returns a block source for a gateway request. If the node has no connected peers, the source resolves IPNS names
     /// from local records.
     fn gateway_source(&self, is_offline: bool) -> Source {
-        self.source_with(is_offline, is_offline || self.swarm.connections().is_empty())
+        let session = (!is_offline).then(|| self.fetcher.session().for_reading());
+        self.source_with(session, is_offline || self.swarm.connections().is_empty())
     }
 
-    fn source_with(&self, is_offline: bool, has_offline_names: bool) -> Source {
-        let session = (!is_offline).then(|| Arc::new(self.fetcher.session()) as Arc<dyn source::Remote>);
+    fn source_with(&self, session: Option<fetch::Session>, has_offline_names: bool) -> Source {
+        let session = session.map(|session| Arc::new(session) as Arc<dyn source::Remote>);
         Source::new(self.repo.clone(), session, Some((self.names.clone(), has_offline_names)))
     }
 

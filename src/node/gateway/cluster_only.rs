@@ -23,7 +23,7 @@ pub(super) fn source(core: &Core, is_offline: bool) -> Source {
     }
     let session = (!is_offline).then(|| {
         let members = core.cluster.members().into_iter().map(|member| member.node.peer).collect();
-        Arc::new(core.fetcher.session().limited_to(members)) as Arc<dyn Remote>
+        Arc::new(core.fetcher.session().for_reading().limited_to(members)) as Arc<dyn Remote>
     });
     Source::new(core.repo.clone(), session, Some((names(core), is_offline)))
         .within(Scope::new(core.content.clone(), is_offline))

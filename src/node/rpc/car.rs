@@ -47,7 +47,7 @@ pub(super) async fn export(core: Arc<Core>, call: Call) -> Result<Reply, Failure
             "--local-only implies --offline and cannot be combined with --offline=false; please drop one of them",
         ));
     }
-    let source = core.source(call.is_offline() || is_local);
+    let source = core.reading_source(call.is_offline() || is_local);
     let root = root_of(&source, &call.args[0]).await?;
     let spec = ExportSpec {
         root,

@@ -42,7 +42,7 @@ async fn entry(source: &Source, text: &str) -> Result<Entry, Failure> {
 
 /// Handles the `cat` endpoint.
 pub(super) async fn cat(core: Arc<Core>, mut call: Call) -> Result<Reply, Failure> {
-    let source = core.source(call.is_offline());
+    let source = core.reading_source(call.is_offline());
     let offset = call.number("offset").unwrap_or(0);
     if offset < 0 {
         return Err(Failure::new("cannot specify negative offset"));
@@ -96,7 +96,7 @@ pub(super) async fn cat(core: Arc<Core>, mut call: Call) -> Result<Reply, Failur
 
 /// Handles `get`, which returns a tar archive, a gzipped tar archive, or a single gzipped file.
 pub(super) async fn get(core: Arc<Core>, mut call: Call) -> Result<Reply, Failure> {
-    let source = core.source(call.is_offline());
+    let source = core.reading_source(call.is_offline());
     let (archives, compresses) = (call.flag("archive"), call.flag("compress"));
     let level = call.number("compression-level").unwrap_or(if compresses { 6 } else { 0 });
     if compresses && !(1..=9).contains(&level) {
@@ -182,7 +182,7 @@ struct LsLink {
 
 /// Handles the `ls` endpoint.
 pub(super) async fn ls(core: Arc<Core>, mut call: Call) -> Result<Reply, Failure> {
-    let source = core.source(call.is_offline());
+    let source = core.reading_source(call.is_offline());
     let resolves = call.flag("resolve-type") || call.flag("size");
     let (encoder, streams) = (call.encoder()?, call.flag("stream"));
     let args = call.take_args().await?;
