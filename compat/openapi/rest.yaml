@@ -419,6 +419,23 @@ paths:
         "403": { $ref: "#/components/responses/Forbidden" }
         "404": { $ref: "#/components/responses/NotFound" }
         "500": { $ref: "#/components/responses/Failed" }
+  /replicas:
+    get:
+      operationId: replicas
+      tags: [pins]
+      summary: Counts the replicas of some pins
+      description: >-
+        A replica counts if its peer confirms it. Untrusted peers count only beside a trusted replica, and a sharded pin has
+        the replicas of its weakest shard. CIDs that are not in the pinset are left out.
+      parameters:
+        - { name: cids, in: query, required: true, description: "At most 64 CIDs, separated by commas", schema: { type: string } }
+        - { name: verify, in: query, description: "Counts only trusted peers whose daemons have read the replica. A large replica is `pinning` until it has been read, so repeat the request", schema: { type: boolean } }
+      responses:
+        "200": { description: "One count for each pin", content: { application/json: { schema: { type: array, items: { $ref: "#/components/schemas/ReplicaCount" } } } } }
+        "400": { $ref: "#/components/responses/Refused" }
+        "401": { $ref: "#/components/responses/Unauthorized" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "500": { $ref: "#/components/responses/Failed" }
   /pins/{hash}/fetching:
     parameters:
       - { $ref: "#/components/parameters/hash" }
@@ -971,7 +988,7 @@ paths:
       summary: Creates a scoped token
       parameters:
         - { name: name, in: query, required: true, schema: { type: string, pattern: "^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$" } }
-        - { name: scope, in: query, description: Required without `publish`, schema: { $ref: "#/components/schemas/Scope" } }
+        - { name: scope, in: query, description: Required without `publish`, schema: { type: string, enum: [own, read, add, write, admin] } }
         - { name: publish, in: query, description: "In place of a scope, up to 8 comma-separated names that the token may publish", schema: { type: string } }
         - { name: expire-in, in: query, description: "A lifetime such as 12h or 30d. Without it the token does not expire.", schema: { type: string } }
       responses:
@@ -1421,6 +1438,17 @@ components:
       additionalProperties: false
       required: [replication_factor_min, replication_factor_max, name, mode, shard_size, user_allocations, expire_at, metadata, pin_update, origins, cid, type, allocations, max_depth, reference, timestamp]
       properties:
+        overruled:
+          type: array
+          description: Only in the response to a pin or an edit, and only if another claim outweighs one of its options
+          items:
+            type: object
+            additionalProperties: false
+            required: [option, party, message]
+            properties:
+              option: { type: string, enum: [expire_at, replication_factor] }
+              party: { type: string }
+              message: { type: string }
         replication_factor_min: { type: integer }
         replication_factor_max: { type: integer }
         name: { type: string }
@@ -1790,6 +1818,7 @@ components:
         expires_at: { type: string, format: date-time, nullable: true }
         revoked_at: { type: string, format: date-time, nullable: true }
         created_by: { type: string, description: "Only in the list of tokens, if known: user:NAME, token:NAME or anonymous" }
+        own: { type: boolean, description: "If present, the token has the scope `own`, and its `scope` is `add`" }
         publish: { type: array, items: { type: string }, description: "If present, the token can only publish these names, and its scope does not apply" }
     PublishedName:
       type: object
@@ -1867,6 +1896,18 @@ components:
         surplus: { type: integer }
         peers: { type: array, items: { $ref: "#/components/schemas/AuditPeer" } }
         shared_zone: { type: boolean, description: Present if replicas share a failure domain and could be spread }
+    ReplicaCount:
+      type: object
+      additionalProperties: false
+      required: [cid, confirmed, minimum, wanted, lost, lacking, error]
+      properties:
+        cid: { $ref: "#/components/schemas/Cid" }
+        confirmed: { type: integer, description: Number of replicas that count }
+        minimum: { type: integer, description: "The minimum replication factor. For a pin on every peer it is 2, or 1 in a cluster of one" }
+        wanted: { type: integer, description: "Number of allocated peers. For a pin on every peer, the members that respond" }
+        lost: { type: boolean, description: "No replica can be reached, and the pin is not simply new" }
+        lacking: { type: array, description: The allocated peers whose replicas do not count, items: { $ref: "#/components/schemas/AuditPeer" } }
+        error: { type: string, description: Why the shards of a sharded pin cannot be counted }
     AuditPeer:
       type: object
       additionalProperties: false
@@ -1903,6 +1944,7 @@ components:
       properties:
         peername: { type: string }
         build: { type: string, description: The version and commit of ipfs-cluster-rs; absent in older releases }
+        own: { type: boolean, description: "Present if the token of the request has the scope `own`" }
         read_only: { type: boolean }
         gateways: { type: array, items: { $ref: "#/components/schemas/Multiaddr" } }
     Summary:

@@ -11,6 +11,7 @@
 //! - An API without configured credentials gives anonymous callers full access. Even on such an API, a request that
 //!   presents a scoped token is limited to the token's scope.
 //! - A token that is limited to publishing is refused everywhere but on the REST routes of its names.
+//! - A token with the scope `own` is refused everywhere but on a few routes of the REST API and the pinning service.
 //! - A request with a scoped token ends when the token is revoked or expires, whatever state the request is in.
 //! - The guard removes the query parameter `api-auth`, so that no handler can pass it on.
 //! - Secrets are compared by digest and in constant time, to prevent timing attacks.

@@ -8,6 +8,7 @@ mod error;
 mod file_info;
 mod names;
 mod proxied;
+mod upload;
 
 use std::sync::Arc;
 
@@ -25,14 +26,15 @@ pub use self::names::{NameApi, Publication};
 pub use self::proxied::{
     DaemonResponse, FetchLimits, FetchProgress, LocalBlocks, MfsWrite, PinRequest, Requester,
 };
+pub use self::upload::{Entry, EntryKind, Upload};
 use crate::go::time::Duration;
 use crate::types::{
     About, Activity, AddParams, AddedOutput, Alert, AuditRow, Bandwidths, Cid, ConnectGraph, ContentEntry,
-    ContentFormat, ContentPath, CreatedToken, Drain, EventBatch, Fetching, FileMetadata, GlobalPinInfo,
-    GlobalRepoGc, HealthSummary, Id, ImportEvent, ImportOptions, IpfsRepoStat, ListedToken, Maintenance,
-    Metric, MissingPeer, MoveProgress, NOT_UTF8, Orphan, Page, Party, PeerId, Pin, PinAtRisk, PinEdit,
-    PinMove, PinOptions, PinQuery, PinTypes, RaftHealth, RemovedPin, RestoredPin, Revocation, Shortlist,
-    Summary, Token, TokenRequest, TrackerStatus, Version, Why,
+    ContentFormat, ContentPath, CreatedToken, Drain, EventBatch, Fetching, GlobalPinInfo, GlobalRepoGc,
+    HealthSummary, Id, ImportEvent, ImportOptions, IpfsRepoStat, ListedToken, Maintenance, Metric,
+    MissingPeer, MoveProgress, NOT_UTF8, Orphan, Page, Party, PeerId, Pin, PinAtRisk, PinEdit, PinMove,
+    PinOptions, PinQuery, PinTypes, Purpose, RaftHealth, RemovedPin, ReplicaCount, RestoredPin, Revocation,
+    Shortlist, Summary, Token, TokenRequest, TrackerStatus, Version, Why,
 };
 
 /// Strips the appended causes from the error messages of an add request, because the Go implementation sends none.
@@ -76,43 +78,6 @@ fn no_undo<T>() -> Result<T> {
 
 fn no_tokens<T>() -> Result<T> {
     Err(Error::internal("scoped tokens are not offered by this peer"))
-}
-
-/// The type of an entry in an uploaded file tree.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum EntryKind {
-    /// A file; its content is read with [`Upload::read`].
-    File,
-    /// A directory, which is sent as a separate part of the upload.
-    Directory,
-    /// A symbolic link and its target.
-    Symlink(Vec<u8>),
-}
-
-/// A file, directory or symbolic link in an [`Upload`].
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Entry {
-    /// The path as sent, without a leading slash: `dir/sub/file`. It need not be valid UTF-8.
-    pub path: Vec<u8>,
-    /// Whether the entry is a file, a directory or a symbolic link.
-    pub kind: EntryKind,
-    /// The file's absolute path on the client (the `abspath` header), used by the `nocopy` option.
-    pub abspath: Option<String>,
-}
-
-/// A streamed file tree, the input of [`ClusterApi::add`].
-///
-/// Read a file's content before requesting the next entry; unread content is skipped.
-#[async_trait]
-pub trait Upload: Send {
-    /// Returns the next entry, or `None` at the end of the upload.
-    async fn next_entry(&mut self) -> Result<Option<Entry>>;
-    /// Returns the next chunk of the current file, or `None` at the end of the file. Chunks may have any length.
-    async fn read(&mut self) -> Result<Option<Bytes>>;
-    /// Returns the mode and modification time that the client sent with the current entry.
-    fn metadata(&self) -> FileMetadata {
-        FileMetadata::default()
-    }
 }
 
 /// Implements [`ClusterApi::why`] using only calls that Go peers support too.
@@ -290,6 +255,23 @@ pub trait ClusterApi: Send + Sync + 'static {
     /// Returns [`ClusterApi::status`] for each of `cids`, in the same order. Intended for a few dozen CIDs per call.
     async fn statuses(&self, cids: &[Cid], local: bool) -> Vec<Result<GlobalPinInfo>> {
         future::join_all(cids.iter().map(|cid| self.status(*cid, local))).await
+    }
+    /// Counts the replicas of a few dozen pins at most. CIDs that are not in the pinset are left out. The default
+    /// implementation reads their statuses, and verifies nothing.
+    async fn replica_counts(&self, cids: &[Cid], _purpose: Purpose) -> Result<Vec<ReplicaCount>> {
+        let mut counts = Vec::new();
+        for cid in cids {
+            match self.allocation(*cid).await {
+                Ok(pin) => counts.push(ReplicaCount::of_statuses(&pin, &self.status(*cid, false).await?)),
+                Err(error) if error.kind == ErrorKind::NotFound => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(counts)
+    }
+    /// Like [`ClusterApi::replica_counts`] for a report, for a pin whose unfiltered statuses the caller already has.
+    async fn listed_replica_count(&self, pin: &Pin, info: &GlobalPinInfo) -> ReplicaCount {
+        ReplicaCount::of_statuses(pin, info)
     }
     /// Lists the status of every pin that matches `filter`. [`TrackerStatus::UNDEFINED`] matches all pins.
     fn status_all(&self, filter: TrackerStatus, local: bool) -> Items<GlobalPinInfo>;
@@ -500,6 +482,14 @@ pub trait ClusterApi: Send + Sync + 'static {
     /// Returns the operations on published names.
     fn names(&self) -> Result<Arc<dyn NameApi>> {
         Err(Error { kind: ErrorKind::NotFound, message: "this peer has no published names".into() })
+    }
+    /// Creates a token with the scope `own`. The scope of the request is not used.
+    async fn create_own_token(&self, _request: TokenRequest, _creator: &str) -> Result<CreatedToken> {
+        no_tokens()
+    }
+    /// On the API of a [`Session`], returns whether its token has the scope `own`.
+    fn is_limited_to_own_pins(&self) -> bool {
+        false
     }
     /// On the API of a [`Session`], returns the names that its token is limited to publishing, if it is limited.
     fn publishable_names(&self) -> &[String] {

@@ -118,6 +118,7 @@ whenUnauthorized((reason) => {
 /** @param {import('./types.js').About} about */
 function introduce(about) {
   setAbout(about);
+  seesOnlyOwnFiles = about.own ?? false;
   const name = document.getElementById('peername');
   if (name) name.textContent = about.peername || 'IPFS Cluster';
   const build = document.getElementById('build');
@@ -128,6 +129,9 @@ function introduce(about) {
 function dispatch(event) {
   for (const listener of [...listeners]) listener(event);
 }
+
+/** Whether the token has the scope `own`. It cannot follow events. */
+let seesOnlyOwnFiles = false;
 
 /** Whether the event stream is connected; null until known. @type {boolean | null} */
 let wasLive = null;
@@ -151,6 +155,10 @@ async function start() {
   // Only a token for publishing may not read this. It cannot follow events either.
   const mayOnlyPublish = failure instanceof Refused && failure.code === 403;
   if (failure) note(errorText(failure));
+  if (seesOnlyOwnFiles) {
+    for (const link of document.querySelectorAll('nav a')) link.toggleAttribute('hidden', link.getAttribute('href') !== '#/files');
+    if (!/^#\/(files|add)/.test(location.hash)) history.replaceState(null, '', '#/files');
+  }
   if (mayOnlyPublish && !location.hash.startsWith('#/name')) history.replaceState(null, '', '#/names');
   leave.hidden = !authorization().Authorization;
   leave.addEventListener('click', signOut);
@@ -164,7 +172,7 @@ async function start() {
   window.addEventListener('hashchange', () => show(false));
   // Stop the browser from navigating to a file that is dropped outside the drop zone.
   for (const type of ['dragover', 'drop']) window.addEventListener(type, (event) => event.preventDefault());
-  if (mayOnlyPublish) {
+  if (mayOnlyPublish || seesOnlyOwnFiles) {
     live.textContent = 'Limited access';
     return;
   }

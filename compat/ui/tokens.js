@@ -11,7 +11,7 @@ import { apiDuration } from './values.js';
 export function tokens({ root, signal }) {
   const secret = el('div', { role: 'status' });
   const list = table('Tokens', ['Name', 'Scope', 'Created', 'Created by', 'Expires', 'Action'], (/** @type {Token} */ token) => token.id, (token) => [
-    named(token.name), token.publish?.length ? `publish: ${token.publish.join(', ')}` : token.scope, time(token.created_at), token.created_by ?? 'unknown',
+    named(token.name), token.publish?.length ? `publish: ${token.publish.join(', ')}` : token.own ? 'own' : token.scope, time(token.created_at), token.created_by ?? 'unknown',
     token.expires_at ? time(token.expires_at) : 'never',
     token.revoked_at ? 'revoked' : action('Revoke', renew, () => revoke(token), 'danger'),
   ]);
@@ -25,7 +25,7 @@ export function tokens({ root, signal }) {
   });
   const create = action('Create token', renew, async () => {
     const name = el('input', { name: 'name', required: true, maxlength: 64, autocomplete: 'off' });
-    const scope = el('select', { name: 'scope' }, ['read', 'add', 'write', 'admin', 'publish'].map((one) => el('option', {}, one)));
+    const scope = el('select', { name: 'scope' }, ['read', 'add', 'write', 'admin', 'own', 'publish'].map((one) => el('option', {}, one)));
     const lifetime = el('input', { name: 'lifetime', placeholder: '12h or 30d', autocomplete: 'off' });
     const published = el('input', { name: 'publish', placeholder: 'docs, blog', autocomplete: 'off' });
     const publishedField = field('Names that it may publish', published);

@@ -161,7 +161,7 @@
 
 /** @typedef {{ cid: string | null, peer: string, peername: string, from_cluster: boolean, error: string }} Orphan */
 
-/** @typedef {{ id: string, name: string, scope: string, created_at: string, expires_at: string | null, revoked_at: string | null, created_by?: string, publish?: string[] }} Token */
+/** @typedef {{ id: string, name: string, scope: string, created_at: string, expires_at: string | null, revoked_at: string | null, created_by?: string, publish?: string[], own?: boolean }} Token */
 
 /**
  * @typedef {object} Activity
@@ -173,7 +173,7 @@
 
 /** @typedef {{ cluster_links: Record<string, string[] | null> | null }} Graph */
 
-/** @typedef {{ peername: string, read_only: boolean, gateways: string[], build?: string }} About */
+/** @typedef {{ peername: string, read_only: boolean, gateways: string[], build?: string, own?: boolean }} About */
 
 /** @typedef {{ name: string, cid: string | null, size?: number }} Added */
 

@@ -168,7 +168,7 @@ async function send({ title, isNamed, isWrapped, cidVersion, items }, onProgress
   const { signal } = stopped;
   onProgress(0);
   // Check the credentials with a small request first, so that a large upload does not end in a 401.
-  await request('GET', '/id', signal);
+  await request('GET', '/version', signal);
   for (;;) {
     const { status, text } = await new Promise((resolve, reject) => {
       const sending = new XMLHttpRequest();

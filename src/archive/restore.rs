@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use cluster_compat::client::{self, RestClient};
 use cluster_compat::go::time::Time;
-use cluster_compat::types::{Pin, PinType, TrackerStatus};
+use cluster_compat::types::{self, Pin, PinType, Threshold};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use serde::Serialize;
 use tokio::sync::mpsc;
@@ -253,13 +253,10 @@ impl Restorer<'_> {
     /// Returns the cluster's pin, and whether a peer has all the content that the archived pin asks for.
     async fn look_up(&self, pin: &Pin) -> client::Result<(Option<Pin>, bool)> {
         let Some(existing) = existing_pin(self.client, pin.cid).await? else { return Ok((None, false)) };
-        let is_present = if existing.pin_type == PinType::Meta {
-            true
-        } else if existing.max_depth == 0 && (pin.max_depth != 0 || pin.pin_type == PinType::Meta) {
-            false
-        } else {
-            let status = self.client.status(pin.cid, false).await?;
-            status.peer_map.values().any(|info| info.status == TrackerStatus::PINNED)
+        let is_recursive = |pin: &Pin| pin.max_depth != 0 || pin.pin_type == PinType::Meta;
+        let is_present = (is_recursive(&existing) || !is_recursive(pin)) && {
+            let counts = self.client.count_replicas(&[&existing], types::Purpose::Release).await?;
+            counts.iter().any(|count| count.has(Threshold::One) || count.is_unsupported())
         };
         Ok((Some(existing), is_present))
     }

@@ -17,6 +17,11 @@ pub trait InProcessDaemon: Debug + Send + Sync + 'static {
     /// Runs a command, given as the path and query after `/api/v0/`. Request bodies are not passed on. Returns the HTTP
     /// status and the body, or the reason why the daemon cannot be reached.
     fn run(&self, command: &str) -> BoxFuture<'static, Result<(u16, InProcessBody), String>>;
+
+    /// Returns the headers of its responses, by which the proxy of a cluster is recognised.
+    fn headers(&self) -> http::HeaderMap {
+        http::HeaderMap::new()
+    }
 }
 
 impl Client {

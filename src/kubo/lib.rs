@@ -31,6 +31,7 @@ mod in_process;
 mod inflate;
 mod json;
 mod local;
+mod lower;
 mod ls;
 mod pin;
 mod released;
@@ -62,6 +63,7 @@ use self::http_proxy::HttpProxy;
 pub use self::in_process::{InProcessBody, InProcessDaemon};
 pub use self::local::LocalContent;
 use self::local::LookupBreaker;
+pub use self::lower::UNOBSERVED;
 pub use self::pin::Progress;
 use self::request::{Daemon, Limit};
 use self::temp_pin::TempPins;
@@ -263,6 +265,7 @@ struct Inner {
     burst: burst::Burst,
     fetched: content::FetchedBytes,
     lookup_breaker: LookupBreaker,
+    go_cluster: lower::GoCluster,
     /// Notified while a request waits for the daemon's GC lock.
     lock_contention: Notify,
     trigger: Arc<Notify>,
@@ -306,6 +309,7 @@ impl Client {
             events,
             temp_pins,
             burst: burst::Burst::default(),
+            go_cluster: lower::GoCluster::default(),
             lookup_breaker: LookupBreaker::default(),
             fetched: content::FetchedBytes::default(),
             lock_contention: Notify::new(),

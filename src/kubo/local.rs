@@ -89,6 +89,7 @@ impl Client {
         if self.pin_ls_cid(&pin.cid, depth).await?.is_pinned(depth) {
             return Ok(LocalContent::WasPinned);
         }
+        self.before_pin(&pin.cid).await?;
         if depth < 0 && self.update_offline(pin).await {
             return Ok(LocalContent::Pinned);
         }
@@ -143,7 +144,7 @@ impl Client {
     pub async fn has_pin(&self, cid: &Cid) -> Result<bool, Error> {
         for depth in [-1, 0] {
             if self.pin_ls_cid(cid, depth).await? != super::IpfsPinStatus::Unpinned {
-                return Ok(true);
+                return Ok(!self.is_foreign_pin(cid)?);
             }
         }
         Ok(false)

@@ -14,10 +14,13 @@ use super::json::{self, Documents, Text};
 use super::reply::Reply;
 use super::request::Limit;
 use super::upload::Outgoing;
-use super::{Cause, Client, Error, Inner, IpfsPinStatus};
+use super::{Cause, Client, Error, Inner, IpfsPinStatus, UNOBSERVED};
 
 /// Suffix of the daemon's error message for a CID that is not pinned.
 const NOT_PINNED: &str = "not pinned";
+
+/// The end of a `pin/ls` query that asks a lower cluster for its verdict on each pin.
+pub(super) const WITH_STATUSES: &str = "&cluster-status=true";
 
 /// Kubo lists about this many pins in the time that it needs to answer a query for one CID.
 const LISTED_PER_QUERY: usize = 16;
@@ -40,8 +43,12 @@ json::object! {
 }
 
 impl LsLine<'_> {
-    fn pin_status(&self) -> IpfsPinStatus {
+    fn pin_status(&self, client: &Inner, cid: &Cid) -> IpfsPinStatus {
+        let is_cluster = client.daemon.is_cluster.load(Ordering::Relaxed);
         match &*self.status.0 {
+            "" if is_cluster && !client.go_cluster.has_evidence(cid) => {
+                IpfsPinStatus::Below(TrackerStatus::PINNING)
+            }
             "" => IpfsPinStatus::parse(&self.kind.0),
             status => IpfsPinStatus::Below(TrackerStatus::parse_filter(status)),
         }
@@ -57,15 +64,26 @@ impl Client {
     /// Like [`Client::pin_ls_cid`], but if the daemon is the IPFS proxy of another cluster, also returns that cluster's
     /// error message for the pin.
     pub async fn pin_state(&self, cid: &Cid, depth: i64) -> Result<(IpfsPinStatus, String), Error> {
+        self.query_pin(cid, depth, "").await
+    }
+
+    /// Like [`Client::pin_state`], with further options for the query.
+    pub(super) async fn query_pin(
+        &self,
+        cid: &Cid,
+        depth: i64,
+        options: &str,
+    ) -> Result<(IpfsPinStatus, String), Error> {
         let kind = match depth {
             0 => "direct",
-            -1 => "recursive",
+            // A shard has the depth 1 or 2.
+            -1 | 1 | 2 => "recursive",
             _ => {
                 warn!(target: "apitypes", "bad pin depth: {depth}");
                 "recursive"
             }
         };
-        let path = format!("pin/ls?stream=true&arg={cid}&type={kind}");
+        let path = format!("pin/ls?stream=true&arg={cid}&type={kind}{options}");
         let reply = self.inner.list(&path, self.request_limit()).await;
         let mut reply = match reply {
             Err(Error::Daemon { message, .. }) if message.ends_with(NOT_PINNED) => {
@@ -83,7 +101,13 @@ impl Client {
                         if !line.cid.0.is_empty() {
                             parse_cid(&line.cid.0)?;
                         }
-                        found = Some((line.pin_status(), line.error.0.into_owned()));
+                        let status = line.pin_status(&self.inner, cid);
+                        let is_unobserved =
+                            line.status.0.is_empty() && matches!(status, IpfsPinStatus::Below(_));
+                        found = Some((
+                            status,
+                            if is_unobserved { UNOBSERVED.into() } else { line.error.0.into_owned() },
+                        ));
                     } else {
                         failure = Some(line.message.0.into_owned());
                     }
@@ -209,7 +233,7 @@ impl Inner {
                 return Ok(reply);
             }
         }
-        self.daemon.post(&format!("{path}&cluster-status=true"), None, Outgoing::Empty, limit).await
+        self.daemon.post(&format!("{path}{WITH_STATUSES}"), None, Outgoing::Empty, limit).await
     }
 }
 
@@ -275,7 +299,7 @@ impl Listing {
             self.reply = None;
             return Ok(());
         };
-        let (ready, n_listed) = (&mut self.ready, &mut self.n_listed);
+        let (client, ready, n_listed) = (&self.client, &mut self.ready, &mut self.n_listed);
         let read = self.documents.feed(&chunk, |lines| {
             while let Some(line) = lines.next::<LsLine<'_>>()? {
                 *n_listed += 1;
@@ -283,7 +307,8 @@ impl Listing {
                     ready.push_back(Err(reply.failure(line.message.0.into_owned())));
                     return Ok(());
                 }
-                ready.push_back(Ok((parse_cid(&line.cid.0)?, line.pin_status())));
+                let cid = parse_cid(&line.cid.0)?;
+                ready.push_back(Ok((cid, line.pin_status(client, &cid))));
             }
             Ok(())
         });

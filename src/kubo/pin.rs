@@ -67,6 +67,7 @@ impl Client {
         if is_pinned && !self.merges_pins() {
             debug!(target: "ipfshttp", "IPFS object is already pinned: {}", pin.cid);
         } else {
+            self.before_pin(&pin.cid).await?;
             self.connect_and_fetch(pin, progress).await?;
         }
         self.inner.temp_pins.on_pinned(&pin.cid);
@@ -224,11 +225,16 @@ impl Client {
         if self.inner.options.unpin_disable {
             return Err(Error::UnpinDisabled);
         }
+        if !self.may_unpin(cid).await? {
+            info!(target: "ipfshttp", "{cid} stays in the lower cluster, because this peer has not pinned it there");
+            return Ok(());
+        }
         match self.remove_pin(cid).await {
             // The IPFS proxy of a lower cluster reports a missing pin in its own words.
-            Err(Error::Daemon { message, .. }) if message == PIN_NOT_FOUND => Ok(()),
-            removed => removed,
+            Err(Error::Daemon { message, .. }) if message == PIN_NOT_FOUND => {}
+            removed => removed?,
         }
+        self.after_unpin(cid).await
     }
 
     pub(super) async fn remove_pin(&self, cid: &Cid) -> Result<(), Error> {

@@ -87,6 +87,10 @@ pub(super) struct Daemon {
     pub(super) throttle: Throttle,
     /// Whether the last `pin/ls` response came from the IPFS proxy of another cluster rather than from Kubo.
     pub(super) is_cluster: AtomicBool,
+    /// Whether a response has shown what the daemon is.
+    pub(super) is_kind_known: AtomicBool,
+    /// Notified when that becomes known or changes.
+    pub(super) kind_changed: tokio::sync::Notify,
     /// Whether that proxy keeps the options of an existing pin if it is pinned again.
     pub(super) merges_pins: AtomicBool,
     /// Whether a `pin/ls` response has shown that the daemon is not such a proxy.
@@ -150,6 +154,8 @@ impl Daemon {
             authorization,
             throttle,
             is_cluster,
+            is_kind_known: AtomicBool::new(false),
+            kind_changed: tokio::sync::Notify::new(),
             merges_pins,
             is_kubo: AtomicBool::new(false),
             identity: OnceLock::new(),
@@ -181,7 +187,18 @@ impl Daemon {
 
     /// Sends a POST request, and returns the response for streaming if its status is 200. `path` is the part of the URL
     /// after `/api/v0/`.
-    pub(super) async fn post(
+    pub(super) fn post<'a>(
+        self: &'a Arc<Self>,
+        path: &'a str,
+        content_type: Option<HeaderValue>,
+        body: Outgoing,
+        limit: Limit,
+    ) -> futures::future::BoxFuture<'a, Result<Reply, Error>> {
+        // The future is boxed, so that its code is compiled once and not in every crate that awaits it.
+        Box::pin(self.post_unboxed(path, content_type, body, limit))
+    }
+
+    async fn post_unboxed(
         self: &Arc<Self>,
         path: &str,
         content_type: Option<HeaderValue>,
@@ -240,6 +257,7 @@ impl Daemon {
             let (status, body) = daemon.run(path).await.map_err(|cause| self.unreachable(path, cause))?;
             in_flight.has_response = true;
             self.throttle.on_response();
+            self.note_kind(path, &daemon.headers(), status == 200);
             return Ok(Reply::new(path, status, http::HeaderMap::new(), Body::InProcess(body)));
         }
         let uri = format!("/api/v0/{path}");
@@ -260,14 +278,29 @@ impl Daemon {
         Err(self.failed(&target, format!("stopped after {MAX_REDIRECTS} redirects")))
     }
 
-    fn reply(&self, path: &str, response: RawResponse) -> Reply {
-        if path.starts_with("pin/ls?stream=true") {
-            let server = response.headers().get(SERVER);
-            let is_cluster = server.is_some_and(|name| name.as_bytes().starts_with(PROXY));
-            self.is_cluster.store(is_cluster, Ordering::Relaxed);
-            self.is_kubo.store(!is_cluster && response.status().is_success(), Ordering::Relaxed);
-            self.merges_pins.store(response.headers().contains_key(MERGES_PINS), Ordering::Relaxed);
+    /// Learns from the headers of a `pin/ls` response whether the daemon is the proxy of a cluster, and of which kind.
+    fn note_kind(&self, path: &str, headers: &http::HeaderMap, is_success: bool) {
+        if !path.starts_with("pin/ls?stream=true") {
+            return;
         }
+        let is_cluster = headers.get(SERVER).is_some_and(|name| name.as_bytes().starts_with(PROXY));
+        // Only the response to a request for statuses tells a Rust cluster from a Go cluster.
+        let is_known = !is_cluster || path.ends_with(super::ls::WITH_STATUSES);
+        if is_known {
+            self.merges_pins.store(headers.contains_key(MERGES_PINS), Ordering::Relaxed);
+        }
+        self.is_kubo.store(!is_cluster && is_success, Ordering::Relaxed);
+        let has_changed = self.is_cluster.swap(is_cluster, Ordering::Relaxed) != is_cluster;
+        if has_changed {
+            self.is_kind_known.store(false, Ordering::Relaxed);
+        }
+        if is_known && !self.is_kind_known.swap(true, Ordering::Relaxed) {
+            self.kind_changed.notify_one();
+        }
+    }
+
+    fn reply(&self, path: &str, response: RawResponse) -> Reply {
+        self.note_kind(path, response.headers(), response.status().is_success());
         let (head, body) = response.into_parts();
         Reply::new(path, head.status.as_u16(), head.headers, Body::Http(body))
     }

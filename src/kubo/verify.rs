@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use cluster_compat::types::{Cid, Pin};
+use cluster_compat::types::{Cid, Pin, TrackerStatus};
 use ipld::names::IDENTITY;
 use multihash_codetable::{Code, MultihashDigest as _};
 use tokio::time::Instant;
@@ -14,7 +14,7 @@ use super::json::{self, Documents, Text};
 use super::pin::{Progress, StallTimer};
 use super::request::Limit;
 use super::upload::Outgoing;
-use super::{Client, Error};
+use super::{Client, Error, IpfsPinStatus, UNOBSERVED};
 
 /// Timeout for checking one pin. A large DAG on a slow disk takes hours.
 const VERIFY_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
@@ -28,8 +28,11 @@ const TRANSIENT_ERRORS: [&str; 7] = [
     "leveldb: closed",
     "too many open files",
     "cannot allocate memory",
-    "no decoder registered",
+    NO_DECODER,
 ];
+
+/// The error of `dag/stat` for a codec that the daemon does not know.
+const NO_DECODER: &str = "no decoder registered";
 
 /// The error of `dag/stat` for a DAG of zero bytes, because Go's `encoding/json` cannot encode the resulting ratio.
 const NO_BYTES: &str = "unsupported value: NaN";
@@ -52,6 +55,19 @@ json::object! {
     }
 }
 
+impl Error {
+    /// Returns whether a check has failed because the daemon cannot check this pin at all, and never will.
+    pub fn is_unverifiable(&self) -> bool {
+        match self {
+            Self::Refused { status, .. } => (400..500).contains(status) && *status != 429,
+            Self::Daemon { message, status, .. } => {
+                (400..500).contains(status) || message.contains(NO_DECODER) || message.ends_with(NO_BYTES)
+            }
+            _ => false,
+        }
+    }
+}
+
 /// Returns whether the CID's block is non-empty, by comparing its hash with the hash of no data. Returns `None` for an
 /// unsupported hash function.
 fn has_bytes(cid: &Cid) -> Option<bool> {
@@ -67,12 +83,34 @@ impl Client {
     /// Makes the daemon read every block of a pin. An error means that the check could not run, not that the pin is
     /// damaged.
     pub async fn verify(&self, pin: &Pin) -> Result<Verified, Error> {
-        if !self.pin_ls_cid(&pin.cid, pin.max_depth).await?.is_pinned(pin.max_depth) {
-            return Ok(Verified::NotPinned);
+        let depth = if pin.max_depth == 0 { 0 } else { -1 };
+        let options = if self.merges_pins() { "&cluster-verify=true" } else { "" };
+        match self.query_pin(&pin.cid, depth, options).await? {
+            (IpfsPinStatus::Unpinned, _) => Ok(Verified::NotPinned),
+            _ if self.is_go_cluster() => self.observe(pin).await,
+            (IpfsPinStatus::Below(TrackerStatus::PINNED), _) => Ok(Verified::Whole),
+            (IpfsPinStatus::Below(TrackerStatus::UNEXPECTEDLY_UNPINNED), reason) => {
+                Ok(Verified::Damaged(reason))
+            }
+            (IpfsPinStatus::Below(status), reason) => {
+                Err(Error::Reply(format!("the lower cluster reports {status}; {reason}")))
+            }
+            (status, _) if status.is_pinned(depth) => self.read_offline(pin).await,
+            _ => Ok(Verified::NotPinned),
         }
-        if self.is_cluster() {
-            return Err(Error::Argument("the peers of the cluster below check their own daemons".into()));
-        }
+    }
+
+    /// Reads a pin through the proxy of a Go cluster. A failure is no damage, because another daemon may have the content.
+    async fn observe(&self, pin: &Pin) -> Result<Verified, Error> {
+        let is_whole = self.trusts_go_cluster()
+            || self.has_block(&pin.cid).await?
+                && self.is_pinned_behind_proxy(&pin.cid).await?
+                && self.read_offline(pin).await? == Verified::Whole;
+        self.inner.go_cluster.set_observed(&pin.cid, is_whole);
+        if is_whole { Ok(Verified::Whole) } else { Err(Error::Reply(UNOBSERVED.into())) }
+    }
+
+    async fn read_offline(&self, pin: &Pin) -> Result<Verified, Error> {
         let path = match pin.max_depth {
             0 => format!("block/stat?arg={}&offline=true", pin.cid),
             // Kubo pins a shard (one part of a sharded pin) recursively, even if the cluster pin has a depth limit.
@@ -100,6 +138,10 @@ impl Client {
     /// Makes the daemon fetch the missing blocks of a damaged pin. `pin/add` alone would find the existing pin and
     /// fetch nothing. There is no deadline as long as the repair makes progress.
     pub async fn repair(&self, pin: &Pin, progress: &Progress) -> Result<(), Error> {
+        // A lower cluster repairs its own replicas, and a repeated request makes it try again.
+        if self.is_cluster() {
+            return self.pin_counting(pin, progress).await;
+        }
         if pin.max_depth != 0 {
             self.read_dag(&pin.cid, "").await?;
         } else {

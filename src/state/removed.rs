@@ -2,6 +2,7 @@
 //!
 //! A pin is recorded if it loses a claim of the users, a token or a secret, or the version of a published name.
 //! The pin of an upper cluster is recorded if it is removed and has no record yet.
+//! The removal of a token's or a secret's claim never displaces what other parties can restore.
 //! Pins that only the cluster itself needs are not recorded.
 
 use std::ops::ControlFlow;
@@ -63,12 +64,51 @@ pub(super) fn on_change(
     if lost.iter().any(|claim| claim.party.is_client() || version(claim).is_some_and(|lost| !is_left(&lost)))
         || !lost.is_empty() && now.is_none() && !t.has(Table::Meta, &row)?
     {
+        let merged = match with_earlier_claims(t, key, before, &lost)? {
+            Merged::Replaces => None,
+            Merged::Adds(pin) => Some(pin),
+            Merged::KeepsEarlier => return Ok(()),
+        };
         forget_key(t, key)?;
         let time = Time::now().unix_nanos().to_be_bytes();
-        t.put(Table::Meta, &row, &[&time, before].concat())?;
+        t.put(Table::Meta, &row, &[&time, merged.as_deref().unwrap_or(before)].concat())?;
         t.put(Table::Meta, &[REMOVED_TIME_PREFIX, &time, key].concat(), b"")?;
     }
     Ok(())
+}
+
+/// What a removal does to the earlier record of its CID.
+enum Merged {
+    Replaces,
+    /// The record becomes this encoded pin.
+    Adds(Vec<u8>),
+    KeepsEarlier,
+}
+
+/// Keeps the claims of other parties in the earlier record, if only tokens or secrets have `lost` theirs.
+fn with_earlier_claims(t: &dyn KvWrite, key: &[u8], before: &[u8], lost: &[Claim]) -> Result<Merged, Error> {
+    let cid = key::to_cid(key).filter(|_| lost.iter().all(|claim| claim.party.is_restricted()));
+    let Some(RemovedPin { mut pin, .. }) = cid.map(|cid| get(t, &cid)).transpose()?.flatten() else {
+        return Ok(Merged::Replaces);
+    };
+    let mut claims = pin.claims();
+    claims.retain(|claim| !claim.party.is_internal() && lost.iter().all(|other| other.party != claim.party));
+    if claims.is_empty() {
+        return Ok(Merged::Replaces);
+    }
+    let now = Time::now();
+    // An expired claim would come back without its expiry whenever another party restores the pin.
+    if lost.iter().all(|claim| claim.is_expired_at(now)) {
+        return Ok(Merged::KeepsEarlier);
+    }
+    if let Ok(removed) = pin_pb::decode_as(pin.cid, before)
+        && pin.max_depth == 0
+        && pin.reference.is_none()
+    {
+        pin = removed;
+    }
+    pin.set_claims([&claims, lost].concat());
+    Ok(Merged::Adds(pin_pb::encode(&pin)))
 }
 
 /// Returns the most recent record of a CID, with its file names.

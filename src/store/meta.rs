@@ -56,6 +56,12 @@ pub const TRACKER_SCRUB_ROUND: &[u8] = b"tracker round";
 
 /// Tracker: the peer id of the IPFS daemon that has confirmed this peer's replicas.
 pub const TRACKER_DAEMON: &[u8] = b"tracker daemon";
+/// Tracker: key prefix, followed by the bytes of a CID that this peer has pinned in a lower Go cluster. Value: empty.
+pub const LOWER_PIN_PREFIX: &[u8] = b"lower/pin/";
+
+/// Tracker: present once the pins that predate [`LOWER_PIN_PREFIX`] have been recorded there. Value: empty.
+pub const LOWER_PINS_ADOPTED: &[u8] = b"lower/adopted";
+
 /// Tracker: where this database's own history begins. Value: the time of its first start in Unix seconds (`i64`). It
 /// is written when the first synchronisation ends.
 pub const TRACKER_HISTORY_START: &[u8] = b"tracker history";

@@ -1,4 +1,4 @@
-//! Follows the embedded IPFS node's list of pins that lack blocks.
+//! Follows the embedded IPFS node's list of pins that lack blocks, or a lower cluster's list of lost pins.
 //!
 //! The node finds damage and fetches the missing blocks itself, so the tracker reads no DAG. While a pin is listed, its
 //! operation is marked as damaged and cannot succeed. The replica therefore does not count as confirmed, although the node
@@ -6,6 +6,7 @@
 
 use std::collections::HashSet;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use cluster_compat::go::time::Time;
@@ -21,27 +22,30 @@ use super::{Shared, Tracker};
 /// Minimum time between two updates. Each compares the whole list, which is long after the loss of a disk.
 const MIN_UPDATE_INTERVAL: Duration = Duration::from_millis(50);
 
+const BEING_FETCHED: &str = "the node is fetching them again";
+/// The reason why the replica of a peer whose daemon is a lower cluster is lost.
+pub const LOST_BELOW: &str = "the lower cluster has no available replica";
+
 /// Returns the failure of a pin that is on the list.
-pub(super) fn failure() -> Failure {
-    Failure { cause: Cause::Damaged, text: "the node is fetching them again".to_owned() }
+pub(super) fn failure(ipfs: &kubo::Client) -> Failure {
+    let text = if ipfs.is_cluster() { LOST_BELOW } else { BEING_FETCHED };
+    Failure { cause: Cause::Damaged, text: text.to_owned() }
 }
 
 /// Returns whether a pin was on the list before a restart. It is retried at once, because its disk may be back.
 pub(super) fn was_listed(row: &Resumed) -> bool {
-    row.retry_state.reason.contains(&failure().text)
+    [BEING_FETCHED, LOST_BELOW].iter().any(|text| row.retry_state.reason.contains(text))
 }
 
 impl Tracker {
     /// Follows the IPFS node's list of the pins that lack blocks, starting with its current value. Call this only once.
     pub fn follow_damaged_pins(&self, mut list: watch::Receiver<Arc<[Cid]>>) {
-        self.shared.checks.get_or_init(super::vouch::Checks::new);
+        self.shared.checks.hashes_reads.store(true, Ordering::Relaxed);
         let shared = Arc::clone(&self.shared);
         self.shared.tasks.spawn_until_stopped("tracker damaged pins", async move {
             loop {
-                let (roots, stop) = (Arc::clone(&list.borrow_and_update()), shared.tasks.token());
-                let updating = Arc::clone(&shared);
-                // The blocking task is cancelled if the runtime is shutting down.
-                let _ = base::task::spawn_blocking(move || updating.update_damaged(&roots, &stop)).await;
+                let roots = Arc::clone(&list.borrow_and_update());
+                shared.set_damaged(roots).await;
                 tokio::time::sleep(MIN_UPDATE_INTERVAL).await;
                 if list.changed().await.is_err() {
                     return;
@@ -52,6 +56,13 @@ impl Tracker {
 }
 
 impl Shared {
+    /// Replaces the list of damaged pins.
+    pub(super) async fn set_damaged(self: &Arc<Self>, roots: Arc<[Cid]>) {
+        let (shared, stop) = (Arc::clone(self), self.tasks.token());
+        // The blocking task is cancelled if the runtime is shutting down.
+        let _ = base::task::spawn_blocking(move || shared.update_damaged(&roots, &stop)).await;
+    }
+
     /// Replaces the list of damaged pins, and updates the operations of those that entered or left it. Performs blocking
     /// I/O.
     fn update_damaged(&self, roots: &[Cid], stop: &CancellationToken) {
@@ -79,7 +90,7 @@ impl Shared {
         // If the pin has an outbox row, its operation must carry that row's version in order to delete it later.
         self.sync_within(cid, None, usize::MAX);
         if !self.lock().ops.mark_damaged(cid) {
-            self.on_damaged(*cid, failure().text);
+            self.on_damaged(*cid, failure(&self.ipfs).text);
         }
     }
 }

@@ -34,6 +34,7 @@ mod failing;
 mod fingerprints;
 mod handover;
 mod index;
+mod lower;
 mod merge_join;
 mod operation;
 mod ops;
@@ -72,6 +73,7 @@ use tracing::{debug, error, info};
 use wire::pin_pb;
 
 use self::daemon_watch::DaemonWatch;
+pub use self::damage::LOST_BELOW;
 pub use self::failing::{Failing, FailureCursor};
 pub use self::handover::ReplicaCheck;
 use self::handover::RetainedReplicas;
@@ -101,7 +103,7 @@ pub enum Error {
     QueueFull,
     /// The daemon failed to list its pins.
     #[error("could not get pinset from IPFS: {0}")]
-    Listing(#[source] kubo::Error),
+    Listing(#[from] kubo::Error),
     /// The pinset could not be read.
     #[error("{0}")]
     State(#[from] state::Error),
@@ -195,8 +197,10 @@ struct Shared {
     probe_interval: Duration,
     reports: OnceLock<Reports>,
     replica_check: OnceLock<Arc<dyn ReplicaCheck>>,
-    /// The checks of replicas for other peers. It is set only if the daemon is the embedded IPFS node.
-    checks: OnceLock<vouch::Checks>,
+    /// The checks of replicas for other peers.
+    checks: vouch::Checks,
+    /// Notified when this peer has added a pin to a lower Go cluster.
+    pinned_in_go_cluster: Notify,
     replica_retained: Notify,
     aborted_pins: aborted::AbortedPins,
     daemon_watch: DaemonWatch,
@@ -293,12 +297,16 @@ impl Tracker {
             probe_interval: Duration(args.max_retry_pause.0.min(NOT_TRIED_BACKOFF.0)),
             reports: OnceLock::new(),
             replica_check: OnceLock::new(),
-            checks: OnceLock::new(),
+            checks: vouch::Checks::new(),
+            pinned_in_go_cluster: Notify::new(),
             replica_retained: Notify::new(),
             aborted_pins: aborted::AbortedPins::default(),
             released: Notify::new(),
             tasks: args.tasks.clone(),
         });
+        shared.ipfs.expect_go_cluster(Arc::clone(&shared.kv), args.verify.trust_go_cluster);
+        let had_pins = shared.pinset.len().is_ok_and(|n_pins| n_pins > 0);
+        args.tasks.spawn_until_stopped("tracker lower cluster", lower::run(Arc::clone(&shared), had_pins));
         worker::start(&shared, &args.tasks, n_pin_workers);
         args.tasks.spawn("tracker journal", Arc::clone(&shared.outbox).run(args.tasks.token()));
         args.tasks.spawn(

@@ -77,7 +77,7 @@ impl Shared {
         let is_pending = self.outbox.get(cid).map_err(state::Error::from)?.is_some();
         Ok(Some(Orphan {
             cid: Some(*cid),
-            from_cluster: is_pending || candidate.is_some(),
+            from_cluster: (is_pending || candidate.is_some()) && !self.ipfs.is_foreign_pin(cid)?,
             name: candidate.map(|pin| pin.options.name).unwrap_or_default(),
             peer: self.peer,
             peername: self.peername.clone(),

@@ -142,23 +142,33 @@ impl Tracker {
         let (shared, before) = (self.shared.clone(), self.shared.daemon_watch.withdrawals());
         let listed = base::task::spawn_blocking(move || shared.list_unconfirmed()).await;
         let (mut pins, is_complete) = listed.map_err(|cause| state::Error::Aborted(cause.to_string()))??;
+        let mut n_unobserved = 0;
         if self.shared.ipfs.is_cluster() {
             let listed: HashSet<Cid> = pins.iter().map(|pin| pin.cid).collect();
-            let mut below = self.status_all(UNFINISHED).take(MAX_UNCONFIRMED + 1);
+            let filter = UNFINISHED.union(TrackerStatus::UNEXPECTEDLY_UNPINNED);
+            let mut below = self.status_all(filter).take(MAX_UNCONFIRMED + 1);
             while let Some(info) = below.try_next().await? {
-                let has_failed = info.short.status == TrackerStatus::PIN_ERROR;
-                let replica = if has_failed { Replica::Missing } else { Replica::Pending };
-                pins.extend((!listed.contains(&info.cid)).then_some(Unconfirmed {
-                    cid: info.cid,
-                    replica,
-                    has_failed,
-                }));
+                let (replica, has_failed) = match info.short.status {
+                    _ if listed.contains(&info.cid) => continue,
+                    TrackerStatus::UNEXPECTEDLY_UNPINNED => (Replica::Lost, false),
+                    TrackerStatus::PIN_ERROR => (Replica::Missing, true),
+                    _ if self.shared.ipfs.is_go_cluster() => {
+                        n_unobserved += 1;
+                        continue;
+                    }
+                    _ => (Replica::Pending, false),
+                };
+                pins.push(Unconfirmed { cid: info.cid, replica, has_failed });
             }
         }
         let gap = if before.is_active() || self.shared.daemon_watch.withdrawals().n_begun != before.n_begun {
             "its IPFS daemon is being checked for lost pins".to_owned()
         } else if !is_complete || pins.len() > MAX_UNCONFIRMED {
             format!("it has more than {MAX_UNCONFIRMED} unfinished pins")
+        } else if n_unobserved > 0 {
+            format!(
+                "the content of {n_unobserved} of its pins cannot be read through the proxy of its lower Go cluster"
+            )
         } else {
             String::new()
         };
@@ -270,7 +280,18 @@ impl Shared {
             Question::Confirmed(depth) | Question::Unconfirmed(depth) => depth,
         };
         let (held, error) = self.ipfs.pin_state(&cid, if depth == 0 { 0 } else { -1 }).await?;
+        let is_unobserved = error == kubo::UNOBSERVED
+            || self.ipfs.is_go_cluster()
+                && held.to_tracker_status() == TrackerStatus::PINNED
+                && !self.ipfs.recheck_root(&cid).await?;
         Ok(match held.to_tracker_status() {
+            _ if is_unobserved => Evidence {
+                error: kubo::UNOBSERVED.into(),
+                ..Evidence::new(Replica::Unknown, TrackerStatus::PINNING)
+            },
+            TrackerStatus::UNEXPECTEDLY_UNPINNED => {
+                Evidence { error, ..Evidence::new(Replica::Lost, TrackerStatus::UNEXPECTEDLY_UNPINNED) }
+            }
             TrackerStatus::PINNED => Evidence::new(Replica::Confirmed, TrackerStatus::PINNED),
             TrackerStatus::UNPINNED if self.withdraw_confirmation(&cid) => {
                 Evidence { replica: Replica::Lost, ..otherwise }
@@ -281,7 +302,9 @@ impl Shared {
                 otherwise
             }
             status if status.0 & UNFINISHED.0 != 0 => {
-                Evidence { error, ..Evidence::new(Replica::Missing, status) }
+                let replica =
+                    if status == TrackerStatus::PIN_ERROR { Replica::Missing } else { Replica::Pending };
+                Evidence { error, ..Evidence::new(replica, status) }
             }
             _ => Evidence::unknown(error),
         })

@@ -5,6 +5,7 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use cluster_compat::types::{Cid, Replica};
@@ -21,10 +22,12 @@ const FORGET_AFTER: Duration = Duration::from_secs(30);
 /// Maximum number of replicas that are read at a time.
 const MAX_RUNNING: usize = 4;
 /// Maximum number of results that are kept.
-const MAX_KEPT: usize = 4096;
+const MAX_KEPT: usize = 32_768;
 
 /// The running and the recent checks.
 pub(super) struct Checks {
+    /// Whether the daemon is the embedded IPFS node, which also compares each block with its hash.
+    pub(super) hashes_reads: AtomicBool,
     slots: Arc<Semaphore>,
     /// The lock is never held across an await.
     by_cid: Mutex<HashMap<Cid, Check>>,
@@ -37,7 +40,11 @@ struct Check {
 
 impl Checks {
     pub(super) fn new() -> Self {
-        Self { slots: Arc::new(Semaphore::new(MAX_RUNNING)), by_cid: Mutex::default() }
+        Self {
+            hashes_reads: AtomicBool::new(false),
+            slots: Arc::new(Semaphore::new(MAX_RUNNING)),
+            by_cid: Mutex::default(),
+        }
     }
 
     /// Returns a check that is running or has recently succeeded.
@@ -64,13 +71,18 @@ impl Checks {
 }
 
 impl Tracker {
-    /// Returns whether another peer may rely on this peer's replica. The embedded IPFS node first reads all of its
-    /// blocks. Kubo is only asked for the pin, because it does not verify what it reads.
+    /// Returns whether the daemon is the embedded IPFS node.
+    pub fn has_embedded_node(&self) -> bool {
+        self.shared.checks.hashes_reads.load(Ordering::Relaxed)
+    }
+
+    /// Returns whether another peer may rely on this peer's replica. The daemon first reads all of its blocks. The embedded
+    /// IPFS node finds changed blocks that way, Kubo only missing ones, and a lower cluster asks its own daemons.
     pub async fn vouches_for(&self, cid: &Cid) -> bool {
         if !Replica::of(&self.status(cid).await.short).counts() {
             return false;
         }
-        let Some(checks) = self.shared.checks.get() else { return true };
+        let checks = &self.shared.checks;
         let is_whole = async {
             let mut result = match checks.current(cid) {
                 Some(result) => result,
@@ -80,7 +92,11 @@ impl Tracker {
                     let (shared, (done, result)) = (Arc::clone(&self.shared), watch::channel(None));
                     checks.insert(*cid, result.clone());
                     self.shared.tasks.spawn_until_stopped("tracker replica check", async move {
-                        done.send_replace(Some(matches!(shared.verify(&pin).await, Ok(true))));
+                        let is_whole = shared.verify(&pin).await;
+                        // The list of a Go cluster is no evidence, even if its proxy refuses to read the DAG.
+                        let is_excused =
+                            |cause: kubo::Error| cause.is_unverifiable() && !shared.ipfs.is_cluster();
+                        done.send_replace(Some(is_whole.unwrap_or_else(is_excused)));
                         drop(slot);
                     });
                     result

@@ -139,7 +139,7 @@ impl Worker {
         }
         match result {
             Ok(WorkResult::Retained(retention)) => self.on_retained(job, retention),
-            Ok(WorkResult::Damaged) => self.on_done(job, Some(damage::failure()), run),
+            Ok(WorkResult::Damaged) => self.on_done(job, Some(damage::failure(&self.shared.ipfs)), run),
             result => self.on_done(job, result.err().map(Failure::from), run),
         }
     }
@@ -182,6 +182,9 @@ impl Worker {
             Kind::Pin => {
                 let looked_up = self.shared.lock().lookups.take(&job.pin).filter(|_| !ipfs.is_cluster());
                 ipfs.pin_after_lookup(&job.pin, looked_up, progress).await?;
+                if ipfs.is_go_cluster() {
+                    self.shared.pinned_in_go_cluster.notify_one();
+                }
             }
             Kind::Unpin => ipfs.unpin(cid).await?,
             Kind::Remote => return Box::pin(self.check_handover(&job.pin)).await,
@@ -288,7 +291,7 @@ impl Worker {
         let is_listed = job.kind == Kind::Pin && state.damaged.contains(cid);
         let is_repaired =
             !is_listed && failure.as_ref().is_some_and(|failure| failure.cause == Cause::Damaged);
-        let failure = failure.or_else(|| is_listed.then(damage::failure));
+        let failure = failure.or_else(|| is_listed.then(|| damage::failure(&self.shared.ipfs)));
         match state.ops.finish(job.id, failure, Time::now(), jitter) {
             Finished::Done { noted_by } => {
                 match noted_by {

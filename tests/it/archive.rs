@@ -177,6 +177,10 @@ async fn start_cluster() -> Members {
 async fn pinset(peer: &Peer) -> BTreeMap<String, Value> {
     let describe = |mut pin: Value| {
         pin["allocations"] = pin["allocations"].as_array().map(Vec::len).into();
+        // A restored part gets the present time, so that it does not look abandoned before its root is restored.
+        if pin["type"] == "shard-pin" || pin["type"] == "clusterdag-pin" {
+            pin["timestamp"] = Value::Null;
+        }
         pin["file"] = json!([pin["file"]["name"], pin["file"]["other_names"]]);
         (pin["cid"].as_str().unwrap().to_owned(), pin)
     };
@@ -430,7 +434,8 @@ async fn import_from_a_pinning_service_includes_sharded_pins() {
     let sharded = root["cid"].as_str().unwrap();
     let client = reqwest::Client::builder().no_proxy().build().unwrap();
     let plain = client.get(format!("http://{address}/pins")).send().await.unwrap().text().await.unwrap();
-    assert_eq!(serde_json::from_str::<Value>(&plain).unwrap()["count"], 0);
+    let plain: Value = serde_json::from_str(&plain).unwrap();
+    assert_eq!((&plain["count"], &plain["results"][0]["pin"]["cid"]), (&json!(1), &root["cid"]));
 
     let mut import = Command::new(env!("CARGO_BIN_EXE_ipfs-cluster-ctl"));
     import.env_clear().args(["--host", &format!("/unix{}", peer.path("rest").display())]);

@@ -71,6 +71,7 @@ mod node_websites;
 mod observability;
 mod open_swarm;
 mod operators;
+mod own_tokens;
 mod packaging;
 mod pin_tracker;
 mod placement;

@@ -127,3 +127,23 @@ async fn offline_member_fetches_missed_content_after_restart() {
         .await
         .unwrap_or_else(|e| panic!("{e}\n{}", members.logs()));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn sharded_file_may_be_larger_than_every_node() {
+    let members =
+        start_with(|_, config| config["ipfs_connector"]["embedded"]["storage_max_bytes"] = json!(5 << 20))
+            .await;
+    let (peer, bytes) = (&members.peers[0], content(8 << 20));
+    add(peer, "shard=true&shard-size=800000&replication=1", &bytes).await;
+    let root = peer.rest("GET", "/allocations?filter=meta-pin").await.documents().remove(0);
+    let cid = root["cid"].as_str().unwrap();
+    let is_stored = async || {
+        let counts = peer.rest("GET", &format!("/replicas?cids={cid}&verify=true")).await.documents();
+        counts[0][0]["confirmed"] == 1
+    };
+    eventually("every shard is stored", is_stored)
+        .await
+        .unwrap_or_else(|e| panic!("{e}\n{}", members.logs()));
+    let (status, content) = call_node(&members, 1, &format!("cat?arg={cid}")).await;
+    assert!(status == 200 && content == bytes, "{status}, {} bytes", content.len());
+}

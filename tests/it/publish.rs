@@ -15,14 +15,14 @@ fn ctl(peer: &Peer, args: &str) -> Output {
 }
 
 #[track_caller]
-fn run(peer: &Peer, args: &str) -> String {
+pub(crate) fn run(peer: &Peer, args: &str) -> String {
     let output = ctl(peer, args);
     assert!(output.status.success(), "{args}: {output:?}");
     String::from_utf8(output.stdout).unwrap().trim().to_owned()
 }
 
 #[track_caller]
-fn assert_refused(peer: &Peer, args: &str, reason: &str) {
+pub(crate) fn assert_refused(peer: &Peer, args: &str, reason: &str) {
     let Output { status, stdout, stderr } = ctl(peer, args);
     let text = String::from_utf8([stdout, stderr].concat()).unwrap();
     assert!(!status.success() && text.contains(reason), "{args}: {text}");

@@ -21,6 +21,7 @@ mod methods;
 mod names;
 mod path;
 mod removed;
+mod replicas;
 mod request;
 mod restore;
 #[cfg(test)]

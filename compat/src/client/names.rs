@@ -55,9 +55,27 @@ impl RestClient {
         names: &[String],
         expire_in: Option<Duration>,
     ) -> Result<CreatedToken> {
+        self.create_limited_token(token_name, ("publish", names.join(",")), expire_in).await
+    }
+
+    /// Creates a token with the scope `own` (`POST /tokens`).
+    pub async fn create_own_token(
+        &self,
+        token_name: &str,
+        expire_in: Option<Duration>,
+    ) -> Result<CreatedToken> {
+        self.create_limited_token(token_name, ("scope", crate::types::OWN_SCOPE.into()), expire_in).await
+    }
+
+    async fn create_limited_token(
+        &self,
+        token_name: &str,
+        (key, limit): (&str, String),
+        expire_in: Option<Duration>,
+    ) -> Result<CreatedToken> {
         let mut query = Query::parse("");
         query.set("name", token_name);
-        query.set("publish", names.join(","));
+        query.set(key, limit);
         if let Some(span) = expire_in {
             query.set("expire-in", span.to_string());
         }

@@ -186,12 +186,16 @@ impl RestClient {
         Ok(Page { items, next })
     }
 
-    pub(super) async fn documents(
-        &self,
+    pub(super) fn documents<'a>(
+        &'a self,
         method: Method,
-        target: &str,
+        target: &'a str,
         payload: Payload,
-    ) -> Result<Documents> {
+    ) -> futures::future::BoxFuture<'a, Result<Documents>> {
+        Box::pin(self.open_documents(method, target, payload))
+    }
+
+    async fn open_documents(&self, method: Method, target: &str, payload: Payload) -> Result<Documents> {
         let response = self.open(method, target, payload).await?;
         let status = response.status;
         if status != StatusCode::OK && status != StatusCode::NO_CONTENT {
@@ -248,7 +252,18 @@ impl RestClient {
     }
 
     /// Sends a request to each endpoint in turn until one responds.
-    async fn send(
+    fn send<'a>(
+        &'a self,
+        method: &'a Method,
+        target: &'a str,
+        payload: Payload,
+        deadline: Option<Instant>,
+    ) -> futures::future::BoxFuture<'a, Result<OpenResponse>> {
+        // The future is boxed, so that its code is compiled once and not in every crate that awaits it.
+        Box::pin(self.try_endpoints(method, target, payload, deadline))
+    }
+
+    async fn try_endpoints(
         &self,
         method: &Method,
         target: &str,

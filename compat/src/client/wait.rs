@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::time::{Instant, MissedTickBehavior};
 
 use super::{Error, RestClient};
-use crate::types::{Cid, GlobalPinInfo, TrackerStatus};
+use crate::types::{Cid, GlobalPinInfo, Purpose, ReplicaCount, Threshold, TrackerStatus};
 
 /// Parameters of [`RestClient::wait`].
 #[derive(Debug, Clone, Copy)]
@@ -37,15 +37,33 @@ pub enum WaitError {
 }
 
 impl RestClient {
-    /// Polls the status of a CID until enough peers have reached the target, and returns the final status.
+    /// Polls the status of a CID until enough peers have reached the target, and returns the final status. For
+    /// `pinned`, the peer's [count of the replicas](RestClient::replica_counts) has the last word, if it offers one.
     pub async fn wait(&self, wait: Wait) -> Result<GlobalPinInfo, WaitError> {
         let polling = async {
             let mut ticks = tokio::time::interval_at(Instant::now() + wait.every, wait.every);
             ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+            let mut counts_replicas = wait.target == TrackerStatus::PINNED;
             loop {
                 ticks.tick().await;
-                let status = self.status(wait.cid, false).await?;
-                if is_reached(&wait, &status)? {
+                let status = match self.status(wait.cid, false).await {
+                    // A token with the scope `own` no longer sees a pin that it has removed.
+                    Err(error) if error.code == 404 && wait.target == TrackerStatus::UNPINNED => {
+                        return Ok(GlobalPinInfo { cid: Some(wait.cid), ..GlobalPinInfo::default() });
+                    }
+                    status => status?,
+                };
+                let verdict = is_reached(&wait, &status);
+                // The statuses of a sharded pin's root say nothing about its shards.
+                let is_sharded = status.peer_map.values().any(|row| row.status == TrackerStatus::SHARDED);
+                if counts_replicas && (is_sharded || verdict != Ok(false)) {
+                    match self.replica_counts(&[wait.cid], Purpose::Report).await?.as_deref() {
+                        Some([count]) if is_stored(&wait, count)? => return Ok(status),
+                        Some(_) => continue,
+                        None => counts_replicas = false,
+                    }
+                }
+                if verdict? {
                     return Ok(status);
                 }
             }
@@ -55,6 +73,31 @@ impl RestClient {
         }
         tokio::time::timeout(wait.timeout, polling).await.map_err(|_| WaitError::DeadlineExceeded)?
     }
+}
+
+/// Returns whether enough replicas count. Fails if too few peers are still trying.
+fn is_stored(wait: &Wait, count: &ReplicaCount) -> Result<bool, WaitError> {
+    let n_needed = match u64::try_from(wait.limit) {
+        Ok(limit @ 1..) => limit.min(count.wanted),
+        _ => count.n_needed(Threshold::All),
+    };
+    if count.confirmed >= n_needed {
+        return Ok(true);
+    }
+    let has_untrusted = count.has_status(TrackerStatus::PINNED);
+    // The replicas of untrusted peers count as soon as a trusted peer has its own.
+    if count.confirmed + count.n_trying() >= n_needed
+        || has_untrusted && count.n_trying() > 0
+        || count.is_undecided()
+    {
+        return Ok(false);
+    }
+    Err(match has_untrusted || !count.error.is_empty() {
+        true => {
+            Error { code: 500, message: format!("{} is not stored; {}", count.cid, count.reason()) }.into()
+        }
+        false => WaitError::Failed(wait.target),
+    })
 }
 
 /// Returns whether enough peers have the target status. Fails if any peer reports an error.

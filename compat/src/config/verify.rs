@@ -1,6 +1,6 @@
 //! The `pin_tracker.verify` section: periodic verification that the IPFS daemon has the blocks of its pins.
 
-use super::declare::{NonEmpty, section};
+use super::declare::{NonEmpty, Plain, section};
 use super::section::{Component, require};
 use crate::go::time::Duration;
 
@@ -13,6 +13,9 @@ section! {
         /// Time per day that the IPFS daemon may spend on verification. Default 1 h, at most 24 h. Zero disables
         /// verification.
         pub daily_budget: Duration = Duration::from_hours(1) => "DailyBudget" NonEmpty;
+        /// Whether the pins that a lower Go cluster lists count as replicas, although their content cannot be read
+        /// through its proxy. Default false.
+        pub trust_go_cluster: bool = false => "TrustGoCluster" Plain unless_default;
     }
 }
 

@@ -170,7 +170,12 @@ impl Server {
         let guard = Guard::default()
             .with_passwords(config.basic_auth_credentials.clone().map(Credentials::new))
             .with_tokens(cluster, config.require_token)
-            .with_names(matches!(site.facility, Facility::RestApi));
+            .with_names(matches!(site.facility, Facility::RestApi))
+            .with_own_routes(match site.facility {
+                Facility::RestApi => super::access::OwnRoutes::Rest,
+                Facility::PinSvc => super::access::OwnRoutes::PinningService,
+                _ => super::access::OwnRoutes::None,
+            });
         let permissions =
             Mux::new(permissions.map(|(method, pattern, target)| Route { method, pattern, target }));
         let tls =

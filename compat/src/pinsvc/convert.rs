@@ -1,28 +1,27 @@
 //! Conversions between the cluster's pins and statuses and those of the Pinning Service API.
 
 use super::delegates;
+use super::lookup::Found;
 use super::types::{Filters, Pin, PinStatus, Status};
 use crate::go::time::{Duration, Time};
-use crate::types::{self, Cid, GlobalPinInfo, PinOptions, TrackerStatus};
+use crate::types::{self, Cid, PinOptions, ReplicaCount, Threshold, TrackerStatus};
 
-/// Maps each Pinning Service status to cluster statuses, in order of precedence.
-const STATUSES: [(Status, TrackerStatus); 4] = [
-    (Status::FAILED, TrackerStatus::ERROR),
-    (Status::QUEUED, TrackerStatus::PIN_QUEUED),
-    (Status::PINNING, TrackerStatus::PINNING),
-    (Status::PINNED, TrackerStatus::PINNED),
-];
-
-/// Converts a Pinning Service status filter to a cluster status filter.
-pub(super) fn to_tracker(filter: Status) -> TrackerStatus {
-    let wanted = STATUSES.iter().filter(|(status, _)| filter.contains(*status));
-    wanted.fold(TrackerStatus::UNDEFINED, |union, (_, status)| union.union(*status))
-}
-
-/// Converts the union of the peers' statuses to a Pinning Service status, or `None` if the API has no equivalent. A pin
-/// that no peer reports counts as failed.
-pub(super) fn from_tracker(union: TrackerStatus) -> Option<Status> {
-    STATUSES.iter().find(|(_, status)| union.matches(*status)).map(|(status, _)| *status)
+/// Returns the status of a pin. Clients delete failed pins, so any doubt counts as an unfinished pin.
+pub(super) fn status_of(count: &ReplicaCount) -> Status {
+    let awaits_offline_peer = count.has(Threshold::One) && count.has_status(TrackerStatus::CLUSTER_ERROR);
+    if count.has(Threshold::Minimum) {
+        Status::PINNED
+    } else if count.has_status(TrackerStatus::PINNING) && !count.has_status(TrackerStatus::PIN_QUEUED) {
+        Status::PINNING
+    } else if count.n_trying() > 0 || count.is_undecided() {
+        Status::QUEUED
+    } else if count.has_status(TrackerStatus::PINNED)
+        || awaits_offline_peer && !count.has_status(TrackerStatus::PIN_ERROR)
+    {
+        Status::PINNING
+    } else {
+        Status::FAILED
+    }
 }
 
 /// Builds a recursive cluster pin with the default replication factors.
@@ -52,10 +51,8 @@ pub(super) fn submitted(pin: types::Pin) -> PinStatus {
     }
 }
 
-/// Combines all peers' statuses of `cid` into one Pinning Service status, or `None` if the API has no equivalent.
-pub(super) fn to_pin_status(cid: Cid, info: GlobalPinInfo) -> Option<PinStatus> {
-    let union = info.peer_map.values().fold(TrackerStatus::UNDEFINED, |union, row| union.union(row.status));
-    let status = from_tracker(union)?;
+/// Returns the entry of a pin in a response.
+pub(super) fn to_pin_status(cid: Cid, Found { info, status }: Found) -> PinStatus {
     let allocated = info.peer_map.into_values().filter(|row| row.status != TrackerStatus::REMOTE);
     let delegates = delegates::choose(allocated.map(|row| (row.ipfs_peer_id, row.ipfs_peer_addresses)));
     let pin = Pin {
@@ -64,14 +61,12 @@ pub(super) fn to_pin_status(cid: Cid, info: GlobalPinInfo) -> Option<PinStatus> 
         origins: info.origins.unwrap_or_default(),
         meta: info.metadata.unwrap_or_default(),
     };
-    Some(PinStatus { request_id: cid, status, created: list_time(info.created, &cid), pin, delegates })
+    PinStatus { request_id: cid, status, created: list_time(info.created, &cid), pin, delegates }
 }
 
-/// Returns whether a pin belongs in a list: it has a Pinning Service status and matches the name, metadata and time
-/// filters.
-pub(super) fn is_listed(info: &GlobalPinInfo, at: Time, filters: &Filters, before: Time) -> bool {
-    let union = info.peer_map.values().fold(TrackerStatus::UNDEFINED, |union, row| union.union(row.status));
-    from_tracker(union).is_some()
+/// Returns whether a pin matches the status, name, metadata and time filters.
+pub(super) fn is_listed(Found { info, status }: &Found, at: Time, filters: &Filters, before: Time) -> bool {
+    filters.status.contains(*status)
         && is_after(at, filters.after)
         && is_before(at, before)
         && filters.match_pin(&info.name, info.metadata.as_ref())
@@ -134,22 +129,27 @@ mod tests {
     ];
 
     #[test]
-    fn worst_peer_status_takes_precedence() {
+    fn pin_fails_only_below_its_minimum_when_no_peer_is_trying() {
+        use TrackerStatus as S;
+        use types::{PeerId, Purpose, Replica, ReplicaReport};
         let cases = [
-            (0, Some(Status::FAILED)),
-            (TrackerStatus::PINNED.0 | TrackerStatus::UNPIN_ERROR.0, Some(Status::FAILED)),
-            (TrackerStatus::PINNED.0 | TrackerStatus::PIN_QUEUED.0, Some(Status::QUEUED)),
-            (TrackerStatus::PINNED.0 | TrackerStatus::PINNING.0, Some(Status::PINNING)),
-            (TrackerStatus::PINNED.0 | TrackerStatus::REMOTE.0, Some(Status::PINNED)),
-            (TrackerStatus::REMOTE.0 | TrackerStatus::UNEXPECTEDLY_UNPINNED.0, None),
-            (TrackerStatus::UNPINNED.0, None),
-            (TrackerStatus::UNPIN_QUEUED.0, None),
+            ([S::PINNED, S::PINNED, S::PIN_ERROR], Status::PINNED),
+            ([S::PINNED, S::PINNED, S::CLUSTER_ERROR], Status::PINNED),
+            ([S::PINNED, S::PINNING, S::PIN_ERROR], Status::PINNING),
+            ([S::PINNED, S::PIN_QUEUED, S::PIN_ERROR], Status::QUEUED),
+            ([S::PINNED, S::CLUSTER_ERROR, S::CLUSTER_ERROR], Status::PINNING),
+            ([S::PINNED, S::PIN_ERROR, S::PIN_ERROR], Status::FAILED),
         ];
-        for (union, expected) in cases {
-            assert_eq!(from_tracker(TrackerStatus(union)), expected, "{union}");
+        let mut pin = types::Pin::new(Cid::default());
+        pin.options.set_factors((2, 3));
+        for (statuses, expected) in cases {
+            let report = |status| {
+                let replica = if status == S::PINNED { Replica::Confirmed } else { Replica::Missing };
+                ReplicaReport::new(PeerId::random(), replica, status, String::new())
+            };
+            let count = ReplicaCount::of(&pin, statuses.map(report).into(), Purpose::Report);
+            assert_eq!(status_of(&count), expected, "{statuses:?}");
         }
-        assert_eq!(to_tracker(Status::ANY).0, 14 | 16 | 32 | 512);
-        assert_eq!(to_tracker(Status::FAILED), TrackerStatus::ERROR);
     }
 
     #[test]

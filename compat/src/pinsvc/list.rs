@@ -12,37 +12,30 @@
 //! - Pages are ordered newest first, and a page never repeats pins of the previous page.
 
 use std::cmp::Reverse;
-use std::collections::HashSet;
-use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, future, stream};
 use http::StatusCode;
 use http_body::Frame;
-use parking_lot::Mutex;
 
-use super::convert::{is_listed, list_time, to_pin_status, to_tracker};
+use super::convert::{is_listed, list_time, to_pin_status};
 use super::error::Failure;
-use super::lookup::Lookup;
+use super::lookup::{Found, Lookup};
 use super::page_cache::{CachedListing, MAX_CACHED_KEYS, SortKey, TopK};
-use super::types::{Filters, ListOptions, PinList, PinStatus, Status};
-use super::{Answer, Call, PREFERS_SHARDED, Shared, delegates};
-use crate::api::{self, Items};
+use super::types::{Filters, ListOptions, PinList, PinStatus};
+use super::{Answer, Call, Shared, delegates};
+use crate::api::Items;
 use crate::go::json;
-use crate::go::time::{Duration, Time};
-use crate::http::relay::prefers;
+use crate::go::time::Time;
 use crate::http::respond::{self, Body, BodyError, Coalesce, Response};
-use crate::types::{Cid, FirstPage, GlobalPinInfo, MAX_PAGE_PINS, Multiaddr, PinQuery, TrackerStatus};
+use crate::types::{Cid, FirstPage, MAX_PAGE_PINS, Multiaddr, PinQuery, TrackerStatus};
 
 /// Maximum number of concurrent status lookups per request.
 const MAX_CONCURRENT: usize = 64;
 
 /// Maximum size of a page built in memory. It is also the largest limit that the API specification allows.
 const MAX_PAGE: usize = 1000;
-
-/// A pin that was written within this time may not have reached its allocated peers.
-const RECENT: Duration = Duration::from_secs(10);
 
 /// Pins with more excess bytes are listed only by a scan, which bounds the size of a page, and never from cached keys.
 const MAX_CACHED_EXCESS_BYTES: usize = 4096;
@@ -53,9 +46,8 @@ const LOOKUP_COST: usize = 8;
 /// Handles `GET /pins`: lists the pins that match the request's filters.
 pub(super) async fn list(call: Call) -> Answer {
     let mut options = ListOptions::from_query(&call.query).map_err(Failure::bad_request)?;
-    let shows_sharded = prefers(call.request.headers(), PREFERS_SHARDED);
-    options.filters.includes_sharded = shows_sharded;
-    let (shared, lookup) = (&call.shared, &Lookup { shows_sharded, ..call.lookup.clone() });
+    let (shared, lookup) = (&call.shared, &call.lookup);
+    options.filters.party = Some(lookup.party.clone());
     if !options.cids.is_empty() {
         return Ok(page_response(shared, list_cids(lookup, &options).await?).await);
     }
@@ -85,14 +77,11 @@ async fn page_response(shared: &Shared, mut page: PinList) -> Response {
     respond::json(StatusCode::OK, &page)
 }
 
-/// Lists the requested CIDs that match all filters, newest first. Pins without a Pinning Service status are omitted.
+/// Lists the requested CIDs that match all filters, newest first.
 async fn list_cids(lookup: &Lookup, options: &ListOptions) -> Result<PinList, Failure> {
     let statuses = stream::iter(options.cids.iter().copied()).map(|cid| async move {
-        let Some(info) = lookup.status(cid).await? else { return Ok(None) };
-        let is_listed = is_listed(&info, list_time(info.created, &cid), &options.filters, options.before);
-        let status = to_pin_status(cid, info)
-            .filter(|status| is_listed && options.filters.status.contains(status.status));
-        Ok::<_, Failure>(status)
+        let found = lookup.status(cid).await?;
+        Ok::<_, Failure>(found.and_then(|found| entry(cid, found, &options.filters, options.before)))
     });
     let mut statuses = statuses.buffered(MAX_CONCURRENT);
     let (mut results, mut failures) = (Vec::new(), Vec::new());
@@ -134,7 +123,7 @@ async fn next_page(
         let mut statuses = stream::iter(next)
             .map(|(_, cid)| async move {
                 let info = lookup.status(cid).await?;
-                Ok::<_, Failure>(info.and_then(|info| current_entry(cid, info, &options.filters, boundary)))
+                Ok::<_, Failure>(info.and_then(|info| entry(cid, info, &options.filters, boundary)))
             })
             .buffered(MAX_CONCURRENT);
         while let Some(status) = statuses.try_next().await? {
@@ -158,85 +147,47 @@ async fn next_page(
     Ok(Some(PinList { count, results }))
 }
 
-/// Returns a pin's entry for the list response, or `None` if the pin no longer matches the filters. As in a full scan
-/// of the pinset, only peers whose status matches the status filter are considered.
-fn current_entry(cid: Cid, mut info: GlobalPinInfo, filters: &Filters, boundary: Time) -> Option<PinStatus> {
-    let wanted = to_tracker(filters.status).union(TrackerStatus::CLUSTER_ERROR);
-    info.peer_map.retain(|_, row| row.status.matches(wanted));
-    let at = list_time(info.created, &cid);
-    let is_present = !info.peer_map.is_empty() && is_listed(&info, at, filters, boundary);
-    is_present.then(|| to_pin_status(cid, info)).flatten()
+/// Returns a pin's entry for the list response, or `None` if the pin does not match the filters.
+fn entry(cid: Cid, found: Found, filters: &Filters, before: Time) -> Option<PinStatus> {
+    let at = list_time(found.info.created, &cid);
+    is_listed(&found, at, filters, before).then(|| to_pin_status(cid, found))
 }
 
 /// Finds candidate pins through the index and streams their statuses. Returns `None` if no filter can use the index, or
 /// if there are so many matches that a full scan is cheaper.
 async fn search_index(
-    shared: &Shared,
     lookup: &Lookup,
     filters: &Filters,
     before: Time,
-) -> Result<Option<Items<GlobalPinInfo>>, Failure> {
+) -> Result<Option<Items<Found>>, Failure> {
     let Some(query) = filters.to_query(before) else { return Ok(None) };
-    let page = shared.api.find_pins(PinQuery { limit: Some(MAX_PAGE), ..query }).await?;
-    if page.next.is_some() || !is_larger_than(shared, page.items.len() * LOOKUP_COST).await? {
+    let page = lookup.api.find_pins(PinQuery { limit: Some(MAX_PAGE), ..query }).await?;
+    if page.next.is_some() || !is_larger_than(lookup, page.items.len() * LOOKUP_COST).await? {
         return Ok(None);
     }
-    Ok(Some(statuses_of(lookup, page.items.into_iter().map(|pin| pin.cid).collect(), filters)))
-}
-
-/// Looks up the statuses of some pins. As in a scan, only peers whose status matches the filter are considered.
-fn statuses_of(lookup: &Lookup, cids: Vec<Cid>, filters: &Filters) -> Items<GlobalPinInfo> {
-    let (lookup, wanted) = (lookup.clone(), to_tracker(filters.status).union(TrackerStatus::CLUSTER_ERROR));
-    let statuses = stream::iter(cids).map(move |cid| {
+    let lookup = lookup.clone();
+    let statuses = stream::iter(page.items).map(move |pin| {
         let lookup = lookup.clone();
-        async move { lookup.status(cid).await }
+        async move { lookup.status(pin.cid).await }
     });
-    let statuses = statuses.buffered(MAX_CONCURRENT).try_filter_map(move |info| {
-        future::ready(Ok(info.and_then(|mut info| {
-            info.peer_map.retain(|_, row| row.status.matches(wanted));
-            (!info.peer_map.is_empty()).then_some(info)
-        })))
-    });
-    statuses.boxed()
+    Ok(Some(statuses.buffered(MAX_CONCURRENT).try_filter_map(future::ok).boxed()))
 }
 
-/// Streams the statuses of all pins that the client sees. A list of queued pins also includes the new pins that their
-/// allocated peers have not received yet.
-fn scan(lookup: &Lookup, filters: &Filters) -> Items<GlobalPinInfo> {
-    let (lookup, filters) = (lookup.clone(), filters.clone());
-    let listing = async move {
-        let mut recent = Vec::new();
-        if filters.status.contains(Status::QUEUED) {
-            let mut query = PinQuery { after: Time::now().add(Duration(-RECENT.0)), ..PinQuery::default() };
-            while recent.len() < MAX_PAGE {
-                query.limit = Some(MAX_PAGE - recent.len());
-                let page = lookup.api.find_pins(query.clone()).await?;
-                recent.extend(page.items.iter().map(|pin| pin.cid));
-                let Some(cursor) = page.next else { break };
-                query.cursor = cursor;
-            }
-        }
-        let unlisted = Arc::new(Mutex::new(HashSet::<Cid>::from_iter(recent)));
-        let (seen, correcting) = (Arc::clone(&unlisted), lookup.clone());
-        let mut wanted = to_tracker(filters.status);
-        if filters.includes_sharded && filters.status.contains(Status::PINNED) {
-            wanted = wanted.union(TrackerStatus::SHARDED);
-        }
-        let listed = lookup.api.status_all(wanted, false).try_filter_map(move |info| {
-            info.cid.inspect(|cid| _ = seen.lock().remove(cid));
-            let lookup = correcting.clone();
-            async move { lookup.correct(info).await }
-        });
-        let late = future::lazy(move |_| statuses_of(&lookup, unlisted.lock().drain().collect(), &filters));
-        Ok::<_, api::Error>(listed.chain(stream::once(late).flatten()))
-    };
-    stream::once(listing).try_flatten().boxed()
+/// Streams the statuses of all pins that the client sees. The status of a pin depends on all of its peers, so they
+/// cannot filter their lists.
+fn scan(lookup: &Lookup) -> Items<Found> {
+    let (infos, lookup) = (lookup.api.status_all(TrackerStatus::UNDEFINED, false), lookup.clone());
+    let found = infos.map_ok(move |info| {
+        let lookup = lookup.clone();
+        async move { lookup.complete(info).await }
+    });
+    found.try_buffered(MAX_CONCURRENT).try_filter_map(future::ok).boxed()
 }
 
 /// Returns whether the pinset has more than `n_pins` pins.
-async fn is_larger_than(shared: &Shared, n_pins: usize) -> Result<bool, Failure> {
+async fn is_larger_than(lookup: &Lookup, n_pins: usize) -> Result<bool, Failure> {
     let limit = Some(n_pins.clamp(1, MAX_PAGE_PINS));
-    let first = shared.api.find_pins(PinQuery { limit, ..PinQuery::default() }).await?;
+    let first = lookup.api.find_pins(PinQuery { limit, ..PinQuery::default() }).await?;
     Ok(first.next.is_some())
 }
 
@@ -256,28 +207,28 @@ async fn search(
 ) -> Result<SearchResult, Failure> {
     let is_paged = page_size <= MAX_PAGE;
     let n_cached = if is_paged && page_size > 0 { page_size + MAX_CACHED_KEYS } else { 0 };
-    let mut page: FirstPage<SortKey, GlobalPinInfo> = FirstPage::new(page_size.min(MAX_PAGE), true);
+    let mut page: FirstPage<SortKey, Found> = FirstPage::new(page_size.min(MAX_PAGE), true);
     let mut keys: TopK<SortKey, bool> = TopK::new(n_cached);
     let mut times: TopK<i64, ()> = TopK::new(if is_paged { 0 } else { page_size });
     let mut count = 0;
-    let mut items = match search_index(shared, lookup, &options.filters, options.before).await? {
+    let mut items = match search_index(lookup, &options.filters, options.before).await? {
         Some(items) => items,
-        None => scan(lookup, &options.filters),
+        None => scan(lookup),
     };
-    while let Some(info) = items.try_next().await? {
-        let Some(cid) = info.cid else { continue };
-        let at = list_time(info.created, &cid);
-        if !is_listed(&info, at, &options.filters, options.before) {
+    while let Some(found) = items.try_next().await? {
+        let Some(cid) = found.info.cid else { continue };
+        let at = list_time(found.info.created, &cid);
+        if !is_listed(&found, at, &options.filters, options.before) {
             continue;
         }
         count += 1;
         times.push(at.unix_nanos(), ());
-        let n_excess_bytes = info.excess_bytes();
+        let n_excess_bytes = found.info.excess_bytes();
         keys.push((at, cid), n_excess_bytes <= MAX_CACHED_EXCESS_BYTES);
-        page.push((at, cid), info, n_excess_bytes);
+        page.push((at, cid), found, n_excess_bytes);
     }
     let results: Vec<PinStatus> =
-        page.into_sorted().into_iter().filter_map(|((_, cid), info)| to_pin_status(cid, info)).collect();
+        page.into_sorted().into_iter().map(|((_, cid), found)| to_pin_status(cid, found)).collect();
     if is_paged && let Some(last) = results.last() {
         let later = keys.into_sorted().into_iter().skip(results.len());
         let next = later.map_while(|(key, is_small)| is_small.then_some(key)).collect();
@@ -299,15 +250,10 @@ fn stream_list(
 ) -> Response {
     let n_results = usize::try_from(found.count.min(options.limit)).unwrap_or(usize::MAX);
     let (oldest, options) = (found.oldest, options.clone());
-    let items = scan(lookup, &options.filters);
-    let results = items.try_filter_map(move |info| {
-        let result = info.cid.and_then(|cid| {
-            let at = list_time(info.created, &cid);
-            let is_shown = at.unix_nanos() >= oldest.unix_nanos()
-                && is_listed(&info, at, &options.filters, options.before);
-            is_shown.then(|| to_pin_status(cid, info)).flatten()
-        });
-        future::ready(Ok(result))
+    let items = scan(lookup);
+    let results = items.try_filter_map(move |found| {
+        let result = found.info.cid.and_then(|cid| entry(cid, found, &options.filters, options.before));
+        future::ok(result.filter(|entry| entry.created.unix_nanos() >= oldest.unix_nanos()))
     });
     let results = results.take(n_results).enumerate().map(move |(n, result)| {
         let mut result = result.map_err(|failure| Box::new(failure) as BodyError)?;

@@ -4,8 +4,15 @@
 use std::sync::Arc;
 
 use super::convert;
+use super::types::Status;
 use crate::api::{ClusterApi, ErrorKind, Result};
-use crate::types::{Cid, GlobalPinInfo, Party, Pin, TrackerStatus};
+use crate::types::{Cid, GlobalPinInfo, Party, Pin};
+
+/// A pin with the options that one client sees, its statuses on the peers, and its status in this API.
+pub(super) struct Found {
+    pub(super) info: GlobalPinInfo,
+    pub(super) status: Status,
+}
 
 /// The pins as one client sees them.
 #[derive(Clone)]
@@ -13,8 +20,6 @@ pub(super) struct Lookup {
     pub(super) api: Arc<dyn ClusterApi>,
     /// The client's party.
     pub(super) party: Party,
-    /// Whether the root of a sharded pin counts as pinned. Otherwise it has no status in this API.
-    pub(super) shows_sharded: bool,
 }
 
 impl Lookup {
@@ -29,43 +34,30 @@ impl Lookup {
     }
 
     /// Returns the status of a pin, or `None` if the client does not see it.
-    pub(super) async fn status(&self, cid: Cid) -> Result<Option<GlobalPinInfo>> {
+    pub(super) async fn status(&self, cid: Cid) -> Result<Option<Found>> {
         let Some(pin) = visible(self.api.submitted_allocation(cid).await)? else { return Ok(None) };
-        let mut info = self.api.status(cid, false).await?;
-        // An allocated peer that has not received or processed the pin yet reports a status that the API lacks.
-        for (peer, row) in info.peer_map.iter_mut() {
-            let is_allocated =
-                pin.allocations.iter().flatten().any(|allocated| allocated.to_string() == *peer);
-            let is_unaware =
-                convert::from_tracker(row.status).is_none() && row.status != TrackerStatus::SHARDED;
-            if is_unaware && (is_allocated || pin.is_pin_everywhere()) {
-                row.status = TrackerStatus::PIN_QUEUED;
-            }
-        }
-        Ok(Some(self.with_options(info, pin)))
+        Ok(Some(self.judge(self.api.status(cid, false).await?, pin).await))
     }
 
-    /// Corrects a status from a listing, or returns `None` if the client does not see its pin.
-    pub(super) async fn correct(&self, info: GlobalPinInfo) -> Result<Option<GlobalPinInfo>> {
+    /// Completes a status from a listing, or returns `None` if the client does not see its pin.
+    pub(super) async fn complete(&self, info: GlobalPinInfo) -> Result<Option<Found>> {
         let Some(cid) = info.cid else { return Ok(None) };
-        Ok(visible(self.api.allocation(cid).await)?.map(|pin| self.with_options(info, pin)))
+        let Some(pin) = visible(self.api.allocation(cid).await)? else { return Ok(None) };
+        Ok(Some(self.judge(info, pin).await))
     }
 
-    fn with_options(&self, mut info: GlobalPinInfo, pin: Pin) -> GlobalPinInfo {
-        for (_, row) in info.peer_map.iter_mut() {
-            if self.shows_sharded && row.status == TrackerStatus::SHARDED {
-                row.status = TrackerStatus::PINNED;
-            }
-        }
+    async fn judge(&self, info: GlobalPinInfo, pin: Pin) -> Found {
+        let status = convert::status_of(&self.api.listed_replica_count(&pin, &info).await);
         let Pin { options, timestamp, cid, .. } = self.shown(pin);
-        GlobalPinInfo {
+        let info = GlobalPinInfo {
             cid: Some(cid),
             name: options.name,
             metadata: options.metadata,
             origins: options.origins,
             created: timestamp,
             ..info
-        }
+        };
+        Found { info, status }
     }
 }
 

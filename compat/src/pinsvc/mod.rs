@@ -43,7 +43,7 @@ use crate::http::server::{self, Server, Site};
 use crate::http::{auth, openapi};
 use crate::types::{Party, Scope};
 
-/// The preference (RFC 7240) with which `GET /pins` also lists the roots of sharded pins, as `pinned`.
+/// The preference (RFC 7240) that an older Rust peer needs to list the roots of sharded pins in `GET /pins`.
 pub const PREFERS_SHARDED: &str = "sharded-pins";
 
 /// The result of a request handler.
@@ -140,7 +140,7 @@ impl PinSvc {
                 Some(Caller::Token(session)) => Party::of_token(&session.token),
                 _ => Party::users(),
             };
-            let lookup = Lookup { api: Arc::clone(&api), party, shows_sharded: false };
+            let lookup = Lookup { api: Arc::clone(&api), party };
             let answer =
                 endpoint.answer(Call { shared: Arc::clone(&shared), api, lookup, params, query, request });
             async move { answer.await.unwrap_or_else(Failure::into_response) }.boxed()

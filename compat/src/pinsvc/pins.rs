@@ -52,7 +52,7 @@ pub(super) async fn replace(call: Call) -> Answer {
     if old == cid {
         return accepted(&call.shared, &call.lookup, api.pin(wanted).await?).await;
     }
-    if replaced.pin_type != PinType::Data {
+    if !matches!(replaced.pin_type, PinType::Data | PinType::Meta) {
         return Err(api::Error::internal("this pin type cannot be updated").into());
     }
     if wanted.options.name.is_empty() {
@@ -76,7 +76,7 @@ pub(super) async fn get(call: Call) -> Answer {
     let cid = request_id(call.params.get("requestID"))?;
     debug!(target: "pinsvcapi", "getPin: {cid}");
     let info = call.lookup.status(cid).await?;
-    let status = info.and_then(|info| convert::to_pin_status(cid, info)).ok_or_else(Failure::no_pin)?;
+    let status = info.map(|info| convert::to_pin_status(cid, info)).ok_or_else(Failure::no_pin)?;
     Ok(status_response(&call.shared, StatusCode::OK, status).await)
 }
 

@@ -119,8 +119,8 @@ pub(super) struct Filters {
     meta: BTreeMap<String, String>,
     /// Exclusive lower bound on the creation time. The zero time means no bound.
     pub(super) after: Time,
-    /// Whether the roots of sharded pins are listed too.
-    pub(super) includes_sharded: bool,
+    /// The party whose view of the pins is listed.
+    pub(super) party: Option<crate::types::Party>,
 }
 
 /// The query parameters of `GET /pins`.
@@ -180,8 +180,7 @@ impl ListOptions {
             text => read_meta_filter(text)
                 .map_err(|error| format!("error unmarshalling 'meta' query param: {text}: {error}"))?,
         };
-        let filters =
-            Filters { name: name.to_owned(), matching, status, meta, after, includes_sharded: false };
+        let filters = Filters { name: name.to_owned(), matching, status, meta, after, party: None };
         Ok(Self { cids, filters, before, limit })
     }
 }

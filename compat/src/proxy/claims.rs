@@ -46,7 +46,7 @@ pub(super) async fn release(context: &Context, cid: Cid) -> Result<()> {
     api.release_pin(cid, *requester).await?;
     if *requester == Requester::UpperCluster
         && api.allocation(cid).await.is_ok_and(|pin| has_anonymous_claim(&**api, &pin))
-        && !shared.anonymous_upper.is_active().await
+        && !shared.anonymous_upper.runs_beside(context.upper_peer).await
     {
         // The upper peer may have made its claim before it was upgraded.
         return shared.api.release_pin(cid, *requester).await.or_else(|cause| match cause.kind {

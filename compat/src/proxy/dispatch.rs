@@ -11,7 +11,7 @@ use tracing::{error, warn};
 
 use super::authorization::AccessRequest;
 use super::put::{self, Put};
-use super::upper::{MERGES_PINS, requester};
+use super::upper::{MERGES_PINS, identity, requester};
 use super::{
     Shared, add, claims, error as reply, headers, kubo_mode, options, pin, pin_ls_status, reads, repo,
     update, uri_args, with_headers,
@@ -93,6 +93,8 @@ pub(super) struct Context {
     pub(super) api: Arc<dyn ClusterApi>,
     pub(super) query: Query,
     pub(super) requester: Requester,
+    /// The ID of the upper peer that has sent the request, if it identifies itself.
+    pub(super) upper_peer: Option<crate::types::PeerId>,
     /// The format of CIDs in the responses of the default mode.
     pub(super) encoder: Encoder,
     pub(super) is_daemon_up: bool,
@@ -267,6 +269,7 @@ async fn run(shared: Arc<Shared>, matched: Matched, query: Query, request: Reque
     let context = Context {
         api,
         requester: requester(request.headers()),
+        upper_peer: identity(request.headers()),
         encoder: Encoder::default(),
         is_daemon_up: permit.is_daemon_up,
         shared,

@@ -225,7 +225,7 @@ pub(super) async fn ls(context: &Context, query: &Query) -> Response {
     };
     let shows_statuses = pin_ls_status::is_requested(query) && filter.streams;
     if args.is_empty() && shows_statuses {
-        return pin_ls_status::all(api, filter.kind == Kind::Direct);
+        return pin_ls_status::all(std::sync::Arc::clone(&context.api), filter.kind == Kind::Direct);
     }
     if args.is_empty() {
         let pins = api.allocations(PinTypes::ALL);
@@ -244,7 +244,7 @@ pub(super) async fn ls(context: &Context, query: &Query) -> Response {
     let mut lines: Vec<Vec<u8>> = Vec::with_capacity(found.len());
     for pin in &found {
         let line = match shows_statuses {
-            true => pin_ls_status::one(api, pin.cid, filter.reported_type(pin)).await,
+            true => pin_ls_status::one(api, pin.cid, filter.reported_type(pin), query).await,
             false => Ok(json::to_vec(&filter.line(pin))),
         };
         match line {

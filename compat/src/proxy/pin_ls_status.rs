@@ -1,34 +1,32 @@
 //! `pin/ls` with pin statuses, for an outer cluster that uses this proxy as its IPFS daemon.
 //!
 //! A plain `pin/ls` reports every pin in the pinset as pinned. With `cluster-status=true`, which Kubo's clients never
-//! send, each line also carries the pin's status, so that the outer cluster can show it.
+//! send, each line also carries the [verdict](ReplicaCount::verdict) on the pin, which is the state of the outer
+//! peer's replica.
 
-use futures::{StreamExt, stream};
+use std::sync::Arc;
+
+use futures::{StreamExt, TryStreamExt, stream};
 use http::header::HeaderMap;
 use http_body::Frame;
 use serde::Serialize;
 
 use super::lines::streamed;
 use super::options;
-use crate::api::ClusterApi;
+use crate::api::{self, ClusterApi, ErrorKind};
 use crate::go::json;
 use crate::go::query::Query;
 use crate::http::respond::{self, Lines, Response, X_STREAM_ERROR};
-use crate::types::{Cid, GlobalPinInfo, PinInfoShort, TrackerStatus};
+use crate::types::{Cid, GlobalPinInfo, Purpose, ReplicaCount, Threshold, TrackerStatus};
 
 /// The query option with which a client asks `pin/ls` to include each pin's cluster status.
 const OPTION: &str = "cluster-status";
 
-/// Precedence of the peers' statuses, highest first. The highest status present is reported for the pin.
-const PRECEDENCE: [TrackerStatus; 7] = [
-    TrackerStatus::PIN_ERROR,
-    TrackerStatus::UNEXPECTEDLY_UNPINNED,
-    TrackerStatus::PIN_QUEUED,
-    TrackerStatus::PINNING,
-    TrackerStatus::PINNED,
-    TrackerStatus::SHARDED,
-    TrackerStatus::CLUSTER_ERROR,
-];
+/// The query option with which a client asks for a replica that has been read, because it will release its own.
+const VERIFY_OPTION: &str = "cluster-verify";
+
+/// Maximum number of listed pins whose replicas are counted concurrently.
+const MAX_CONCURRENT: usize = 32;
 
 /// One `pin/ls` line with the pin's status.
 #[derive(Debug, PartialEq, Eq, Serialize)]
@@ -44,17 +42,10 @@ struct Line {
 }
 
 impl Line {
-    fn new(cid: &Cid, kind: &'static str, info: &GlobalPinInfo) -> Self {
-        let rank = |row: &&PinInfoShort| PRECEDENCE.iter().position(|status| *status == row.status);
-        let reported = info.peer_map.values().filter(|row| PRECEDENCE.contains(&row.status)).min_by_key(rank);
-        let (status, error) = match reported {
-            // A sharded pin counts as pinned, because its shards are separate pins with their own statuses.
-            Some(row) if row.status == TrackerStatus::SHARDED => (TrackerStatus::PINNED, String::new()),
-            Some(row) if row.error.is_empty() => (row.status, String::new()),
-            Some(row) => (row.status, format!("{}: {}", row.peername, row.error)),
-            None => (TrackerStatus::PIN_QUEUED, String::new()),
-        };
-        Self { cid: cid.to_string(), kind, status, error }
+    fn new(count: &ReplicaCount, kind: &'static str) -> Self {
+        let status = count.verdict();
+        let error = if status == TrackerStatus::PINNED { String::new() } else { count.reason() };
+        Self { cid: count.cid.to_string(), kind, status, error }
     }
 }
 
@@ -64,22 +55,43 @@ pub(super) fn is_requested(query: &Query) -> bool {
 }
 
 /// Returns the JSON line with the status of one existing pin.
-pub(super) async fn one(api: &dyn ClusterApi, cid: Cid, kind: &'static str) -> Result<Vec<u8>, String> {
-    let info = api.status(cid, false).await.map_err(|cause| cause.message)?;
-    Ok(json::to_vec(&Line::new(&cid, kind, &info)))
+pub(super) async fn one(
+    api: &dyn ClusterApi,
+    cid: Cid,
+    kind: &'static str,
+    query: &Query,
+) -> Result<Vec<u8>, String> {
+    let purpose = if options::is_on(query, &[VERIFY_OPTION]) { Purpose::Release } else { Purpose::Report };
+    let counts = api.replica_counts(&[cid], purpose).await.map_err(|cause| cause.message)?;
+    let count = counts.first().ok_or_else(|| format!("path '{cid}' is not pinned"))?;
+    Ok(json::to_vec(&Line::new(count, kind)))
+}
+
+/// Counts the replicas of a listed pin, unless it has been removed.
+async fn count(api: Arc<dyn ClusterApi>, info: GlobalPinInfo) -> api::Result<Option<ReplicaCount>> {
+    let Some(cid) = info.cid else { return Ok(None) };
+    let listed = match api.allocation(cid).await {
+        Ok(pin) => api.listed_replica_count(&pin, &info).await,
+        Err(cause) if cause.kind == ErrorKind::NotFound => return Ok(None),
+        Err(cause) => return Err(cause),
+    };
+    if listed.has(Threshold::One) {
+        return Ok(Some(listed));
+    }
+    // A status does not tell a lost replica from a first download, so the peers are asked.
+    Ok(api.replica_counts(&[cid], Purpose::Report).await?.pop())
 }
 
 /// Streams all pins with their statuses. All are reported as recursive, so a list of direct pins is empty.
-pub(super) fn all(api: &dyn ClusterApi, is_direct: bool) -> Response {
-    let pins =
+pub(super) fn all(api: Arc<dyn ClusterApi>, is_direct: bool) -> Response {
+    let infos =
         if is_direct { stream::empty().boxed() } else { api.status_all(TrackerStatus::UNDEFINED, false) };
+    let pins = infos.map_ok(move |info| count(Arc::clone(&api), info)).try_buffered(MAX_CONCURRENT);
     let mut lines = Lines::default();
     let mut trailers = HeaderMap::new();
     let frames = pins.map(Some).chain(stream::once(async { None })).filter_map(move |item| {
         let frame = match item {
-            Some(Ok(info)) => {
-                info.cid.map(|cid| Frame::data(lines.line(&Line::new(&cid, "recursive", &info))))
-            }
+            Some(Ok(count)) => count.map(|count| Frame::data(lines.line(&Line::new(&count, "recursive")))),
             Some(Err(e)) => {
                 trailers.append(X_STREAM_ERROR, respond::header_safe(&e.message));
                 None
@@ -90,44 +102,4 @@ pub(super) fn all(api: &dyn ClusterApi, is_direct: bool) -> Response {
         futures::future::ready(frame.map(Ok))
     });
     streamed(frames)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::go::time::Time;
-    use crate::types::parse_cid;
-
-    #[test]
-    fn highest_precedence_peer_status_is_reported() {
-        let cid = parse_cid("QmP63DkAFEnDYNjDYBpyNDfttu1fvUw99x1brscPzpqmmq").unwrap();
-        let reported = |statuses: &[TrackerStatus]| {
-            let mut info = GlobalPinInfo::default();
-            for (n, status) in statuses.iter().enumerate() {
-                let error = if *status == TrackerStatus::PIN_ERROR { "no" } else { "" };
-                let short = PinInfoShort {
-                    peername: format!("peer{n}"),
-                    ipfs_peer_id: None,
-                    ipfs_peer_addresses: Vec::new(),
-                    status: *status,
-                    timestamp: Time::ZERO,
-                    error: error.into(),
-                    attempt_count: 0,
-                    priority_pin: false,
-                    retained: None,
-                };
-                info.peer_map.insert(n.to_string(), short);
-            }
-            let line = Line::new(&cid, "recursive", &info);
-            (line.status, line.error)
-        };
-        let (pinned, pinning, failed) =
-            (TrackerStatus::PINNED, TrackerStatus::PINNING, TrackerStatus::PIN_ERROR);
-        assert_eq!(reported(&[pinned, TrackerStatus::REMOTE]), (pinned, String::new()));
-        assert_eq!(reported(&[pinned, pinning]), (pinning, String::new()));
-        assert_eq!(reported(&[pinning, failed]), (failed, "peer1: no".into()));
-        assert_eq!(reported(&[TrackerStatus::CLUSTER_ERROR, pinned]), (pinned, String::new()));
-        assert_eq!(reported(&[TrackerStatus::SHARDED]), (pinned, String::new()));
-        assert_eq!(reported(&[TrackerStatus::REMOTE]), (TrackerStatus::PIN_QUEUED, String::new()));
-    }
 }

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use http::StatusCode;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 use tracing::warn;
 
 use super::dispatch::Context;
@@ -13,7 +13,7 @@ use super::provide::Provide;
 use super::{claims, error as reply, options, path, pin};
 use crate::api::{ClusterApi, PinRequest};
 use crate::go::query::Query;
-use crate::types::{Cid, Pin, PinOptions, TrackerStatus};
+use crate::types::{Cid, Pin, PinOptions, Purpose, Threshold, TrackerStatus};
 
 /// How long the response waits for the new pin. If pinning takes longer, the old pin is removed in the background.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -83,21 +83,19 @@ async fn perform(context: &Context, from: &str, to: &str, keeps: bool) -> crate:
     released.map(|()| (from, to)).map_err(crate::api::Error::after_other_writes)
 }
 
-/// Polls a pin's status. Returns `Some(true)` once it is pinned, `Some(false)` if it failed, and `None` on timeout.
+/// Waits until a pin may take the place of another. Returns `Some(true)` once it has its minimum of replicas,
+/// `Some(false)` if it has failed, and `None` on timeout.
 pub(super) async fn wait(api: &dyn ClusterApi, cid: Cid, timeout: Duration) -> Option<bool> {
     let until = Instant::now() + timeout;
     let mut pause = INITIAL_POLL_INTERVAL;
     loop {
-        if let Ok(info) = api.status(cid, false).await {
-            let statuses: Vec<TrackerStatus> = info.peer_map.values().map(|peer| peer.status).collect();
-            let is = |wanted: TrackerStatus| move |status: &TrackerStatus| *status == wanted;
-            if statuses.iter().any(is(TrackerStatus::PIN_ERROR)) {
-                return Some(false);
-            }
-            let is_there =
-                |status: &TrackerStatus| *status == TrackerStatus::PINNED || *status == TrackerStatus::REMOTE;
-            if statuses.iter().any(is(TrackerStatus::PINNED)) && statuses.iter().all(is_there) {
+        let counts = timeout_at(until, api.replica_counts(&[cid], Purpose::Release)).await.ok()?;
+        if let Ok([count]) = counts.as_deref() {
+            if count.has(Threshold::Minimum) {
                 return Some(true);
+            }
+            if count.n_trying() == 0 && count.has_status(TrackerStatus::PIN_ERROR) {
+                return Some(false);
             }
         }
         if Instant::now() + pause > until {

@@ -1,5 +1,6 @@
 //! Recognises the requests of an upper cluster, whose peer uses this proxy as its IPFS daemon.
 
+use std::collections::HashMap;
 use std::time::Duration;
 
 use http::HeaderMap;
@@ -20,6 +21,9 @@ const ACTIVE_FOR: Duration = Duration::from_secs(120);
 
 /// How long such a peer may take to notice that the proxy has started.
 const FIRST_REQUEST_WITHIN: Duration = Duration::from_secs(20);
+
+/// Maximum number of upper peers whose requests are tracked.
+const MAX_UPPER_PEERS: usize = 1024;
 
 /// The response header of `pin/ls?cluster-status=true`. It tells an upper cluster that `pin/add` records it as an owner
 /// of the pin and does not reset the options of an existing pin.
@@ -52,31 +56,48 @@ pub(super) fn identity(headers: &HeaderMap) -> Option<PeerId> {
 pub(super) struct AnonymousUpper {
     started_at: Instant,
     seen_at: Mutex<Option<Instant>>,
+    /// The times of the first and the last request in the current run of each upper peer that identifies itself.
+    runs: Mutex<HashMap<PeerId, (Instant, Instant)>>,
 }
 
 impl Default for AnonymousUpper {
     fn default() -> Self {
-        Self { started_at: Instant::now(), seen_at: Mutex::default() }
+        Self { started_at: Instant::now(), seen_at: Mutex::default(), runs: Mutex::default() }
     }
 }
 
 impl AnonymousUpper {
     /// Records a request, and returns whether it comes from such a peer.
     pub(super) fn observe(&self, headers: &HeaderMap) -> bool {
-        let is_anonymous = requester(headers) == Requester::UpperCluster && identity(headers).is_none();
-        if is_anonymous {
-            *self.seen_at.lock() = Some(Instant::now());
+        if requester(headers) != Requester::UpperCluster {
+            return false;
         }
-        is_anonymous
+        let now = Instant::now();
+        let Some(peer) = identity(headers) else {
+            *self.seen_at.lock() = Some(now);
+            return true;
+        };
+        let mut runs = self.runs.lock();
+        runs.retain(|_, (_, last_at)| now < *last_at + FIRST_REQUEST_WITHIN);
+        if runs.len() < MAX_UPPER_PEERS || runs.contains_key(&peer) {
+            runs.entry(peer).or_insert((now, now)).1 = now;
+        }
+        false
     }
 
-    /// Returns whether such a peer is running. Just after the proxy's start, this waits for that peer's first request.
-    pub(super) async fn is_active(&self) -> bool {
-        let is_seen = || self.seen_at.lock().is_some_and(|at| at.elapsed() < ACTIVE_FOR);
-        while !is_seen() && self.started_at.elapsed() < FIRST_REQUEST_WITHIN {
-            tokio::time::sleep(Duration::from_millis(250)).await;
+    /// Returns whether such a peer runs beside the upper peer `asking`. Earlier requests may have come from the same
+    /// machine before its upgrade, so this waits for a later request, or until such a peer has been silent for too long.
+    pub(super) async fn runs_beside(&self, asking: Option<PeerId>) -> bool {
+        let run = asking.and_then(|peer| self.runs.lock().get(&peer).copied());
+        let since = run.map_or_else(Instant::now, |(first_at, _)| first_at);
+        loop {
+            let seen_at = self.seen_at.lock().filter(|at| at.elapsed() < ACTIVE_FOR);
+            match seen_at {
+                Some(at) if at >= since || asking.is_none() => return true,
+                None if self.started_at.elapsed() >= FIRST_REQUEST_WITHIN => return false,
+                _ => tokio::time::sleep(Duration::from_millis(250)).await,
+            }
         }
-        is_seen()
     }
 }
 
@@ -84,16 +105,28 @@ impl AnonymousUpper {
 mod tests {
     use super::*;
 
+    fn from(sender: &str) -> HeaderMap {
+        HeaderMap::from_iter([(FROM_CLUSTER, sender.parse().unwrap())])
+    }
+
     #[tokio::test(start_paused = true)]
     async fn upper_peer_is_not_taken_for_stopped_before_it_can_have_sent_a_request() {
-        let (upper, mut headers) = (AnonymousUpper::default(), HeaderMap::new());
-        headers.insert(FROM_CLUSTER, http::HeaderValue::from_static("true"));
+        let (upper, peer) = (AnonymousUpper::default(), Some(PeerId::random()));
         let request = async {
             tokio::time::sleep(Duration::from_secs(15)).await;
-            upper.observe(&headers)
+            upper.observe(&from("true"))
         };
-        assert_eq!(tokio::join!(upper.is_active(), request), (true, true));
+        assert_eq!(tokio::join!(upper.runs_beside(peer), request), (true, true));
         tokio::time::sleep(ACTIVE_FOR).await;
-        assert!(!upper.is_active().await);
+        assert!(!upper.runs_beside(peer).await);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn requests_before_an_upgrade_are_not_taken_for_those_of_another_peer() {
+        let (upper, peer) = (AnonymousUpper::default(), PeerId::random());
+        upper.observe(&from("true"));
+        tokio::time::sleep(Duration::from_secs(5)).await;
+        upper.observe(&from(&peer.to_string()));
+        assert!(!upper.runs_beside(Some(peer)).await);
     }
 }

@@ -40,11 +40,18 @@ struct AboutResponse {
     peer: About,
     /// The version and commit of the program that serves the request.
     build: &'static str,
+    /// Whether the caller's token has the scope `own`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    own: bool,
 }
 
 /// Handles `GET /about`: returns facts about this peer from which a user interface decides which actions to offer.
 pub(super) async fn about(call: Call) -> Answer {
-    let about = AboutResponse { peer: call.api.about().await?, build: crate::build() };
+    let about = AboutResponse {
+        peer: call.api.about().await?,
+        build: crate::build(),
+        own: call.api.is_limited_to_own_pins(),
+    };
     Ok(respond::json(StatusCode::OK, &about))
 }
 

@@ -152,10 +152,11 @@ enum Endpoint {
     File,
     RenameFile,
     Capacity,
+    Replicas,
 }
 
 /// All routes. Their order determines whether an unmatched request gets 404 or 405.
-const ROUTES: [(&str, &str, Endpoint); 74] = [
+const ROUTES: [(&str, &str, Endpoint); 75] = [
     ("GET", "/id", Endpoint::Id),
     ("GET", "/version", Endpoint::Version),
     ("GET", "/peers", Endpoint::Peers),
@@ -231,6 +232,7 @@ const ROUTES: [(&str, &str, Endpoint); 74] = [
     ("GET", "/files/{hash}", Endpoint::File),
     ("PUT", "/files/{hash}", Endpoint::RenameFile),
     ("GET", "/health/capacity", Endpoint::Capacity),
+    ("GET", "/replicas", Endpoint::Replicas),
 ];
 
 impl Endpoint {
@@ -240,7 +242,7 @@ impl Endpoint {
         use Endpoint::*;
         Permission::Needs(match self {
             Health | Ready => return Permission::Public,
-            Files | File | Capacity => Scope::Read,
+            Files | File | Capacity | Replicas => Scope::Read,
             RenameFile => Scope::Write,
             Id | Version | Peers | Allocations | Allocation | StatusAll | Status | Graph | Alerts
             | Bandwidth | Metrics | MetricNames | OpenApi | Raft | Why | Summary | Fetching
@@ -303,6 +305,7 @@ impl Endpoint {
             Self::Publish => names::publish(call).boxed(),
             Self::Rollback => names::rollback(call).boxed(),
             Self::RemoveName => names::remove(call).boxed(),
+            Self::Replicas => status::replicas(call).boxed(),
             Self::Why => status::why(call).boxed(),
             Self::Fetching => status::fetching(call).boxed(),
             Self::Summary => health::summary(call).boxed(),

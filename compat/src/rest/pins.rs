@@ -11,13 +11,28 @@ use crate::http::respond;
 use crate::types::{Cid, NOT_UTF8, Pin, PinEdit, PinOptions, parse_cid};
 use crate::values::resolve_allocations;
 
+/// A written pin, with the options of the request that have no effect.
+#[derive(serde::Serialize)]
+struct Written {
+    #[serde(flatten)]
+    pin: Pin,
+    overruled: Vec<crate::types::Overruled>,
+}
+
+fn written(pin: Pin, expire_at: crate::go::time::Time, factors: (i64, i64)) -> respond::Response {
+    match pin.overruled(expire_at, factors) {
+        overruled if overruled.is_empty() => respond::json(StatusCode::OK, &pin),
+        overruled => respond::json(StatusCode::OK, &Written { pin, overruled }),
+    }
+}
+
 /// Handles `POST /pins/{hash}`: adds the CID to the pinset.
 pub(super) async fn pin(call: Call) -> Answer {
     let (cid, mut options) = target(&call)?;
     check_utf8(&call)?;
     resolve_allocations(&*call.api, &call.query, &mut options).await?;
-    let pin = call.api.pin(Pin::with_options(cid, options)).await?;
-    Ok(respond::json(StatusCode::OK, &pin))
+    let (expire_at, factors) = (options.expire_at, options.factors());
+    Ok(written(call.api.pin(Pin::with_options(cid, options)).await?, expire_at, factors))
 }
 
 /// Handles `PATCH /pins/{hash}`: changes selected options of an existing pin.
@@ -25,7 +40,8 @@ pub(super) async fn edit(call: Call) -> Answer {
     let cid = cid(&call)?;
     let edit = PinEdit::from_query(&call.query).map_err(Failure::bad_request)?;
     check_utf8(&call)?;
-    Ok(respond::json(StatusCode::OK, &call.api.edit(cid, edit).await?))
+    let (expire_at, factors) = edit.requested();
+    Ok(written(call.api.edit(cid, edit).await?, expire_at, factors))
 }
 
 /// Handles `DELETE /pins/{hash}`: removes the CID from the pinset.
@@ -40,8 +56,8 @@ pub(super) async fn pin_path(call: Call) -> Answer {
     let (path, mut options) = path_target(&call)?;
     check_utf8(&call)?;
     resolve_allocations(&*call.api, &call.query, &mut options).await?;
-    let pin = call.api.pin_path(&path, options).await?;
-    Ok(respond::json(StatusCode::OK, &pin))
+    let (expire_at, factors) = (options.expire_at, options.factors());
+    Ok(written(call.api.pin_path(&path, options).await?, expire_at, factors))
 }
 
 /// Handles `DELETE /pins/{keyType}/{path}`: unpins the CID that an IPFS path resolves to.

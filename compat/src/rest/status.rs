@@ -1,14 +1,15 @@
 //! Handlers that report pin statuses and retry failed pins.
 
-use futures::{StreamExt, stream};
+use futures::{StreamExt, future, stream};
 use http::StatusCode;
 
 use super::error::{Failure, document};
 use super::pins::target;
 use super::{Answer, Call, query};
+use crate::api::ErrorKind;
 use crate::go::quote::quote;
 use crate::http::respond;
-use crate::types::{TrackerStatus, parse_cid, parse_peer_id};
+use crate::types::{Cid, MAX_COUNTED_PINS, Purpose, TrackerStatus, parse_cid, parse_peer_id};
 
 /// Maximum number of concurrent status lookups per request.
 const MAX_CONCURRENT: usize = 64;
@@ -40,11 +41,7 @@ pub(super) async fn status_all(call: Call) -> Answer {
 
 /// Handles `GET /pins?cids=…`. Statuses are returned in order of completion.
 async fn status_cids(call: &Call, cids: &str) -> Answer {
-    let cids: Vec<_> = cids
-        .split(',')
-        .map(parse_cid)
-        .collect::<Result<_, _>>()
-        .map_err(|error| Failure::bad_request(format!("error decoding Cid: {error}")))?;
+    let cids = parse_cids(cids)?;
     let (api, is_local) = (call.api.clone(), call.is_local());
     let items = stream::iter(cids)
         .map(move |cid| {
@@ -52,8 +49,28 @@ async fn status_cids(call: &Call, cids: &str) -> Answer {
             async move { api.status(cid, is_local).await }
         })
         .buffer_unordered(MAX_CONCURRENT)
+        // A token with the scope `own` gets no status of a CID that it has not pinned.
+        .filter(|status| {
+            future::ready(!status.as_ref().is_err_and(|cause| cause.kind == ErrorKind::NotFound))
+        })
         .boxed();
     Ok(respond::stream(items, document).await)
+}
+
+fn parse_cids(text: &str) -> Result<Vec<Cid>, Failure> {
+    let cids: Result<_, _> = text.split(',').map(parse_cid).collect();
+    cids.map_err(|error| Failure::bad_request(format!("error decoding Cid: {error}")))
+}
+
+/// Handles `GET /replicas`: counts the replicas of some pins.
+pub(super) async fn replicas(call: Call) -> Answer {
+    let purpose = if call.flag("verify")? { Purpose::Release } else { Purpose::Report };
+    let cids = parse_cids(call.query.get("cids"))?;
+    if cids.len() > MAX_COUNTED_PINS {
+        let n_cids = cids.len();
+        return Err(Failure::bad_request(format!("cids has {n_cids} CIDs; send at most {MAX_COUNTED_PINS}")));
+    }
+    Ok(respond::json(StatusCode::OK, &call.api.replica_counts(&cids, purpose).await?))
 }
 
 /// Handles `GET /pins/{hash}`: returns the status of one pin on each peer.

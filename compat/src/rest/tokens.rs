@@ -19,6 +19,8 @@ struct Created {
     created: CreatedToken,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     publish: Vec<String>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    own: bool,
 }
 
 /// Handles `GET /tokens`: lists the scoped access tokens.
@@ -41,10 +43,12 @@ pub(super) async fn create(call: Call) -> Answer {
     if !publish.is_empty() && query.contains("scope") {
         return Err(Failure::bad_request("a token has either a scope or names to publish; give one of them"));
     }
-    let scope = if publish.is_empty() { query.get("scope") } else { Scope::Read.as_str() };
+    let own = query.get("scope") == crate::types::OWN_SCOPE;
+    let scope = if publish.is_empty() && !own { query.get("scope") } else { Scope::Read.as_str() };
     let request = TokenRequest::parse(query.get("name"), scope, query.get("expire-in"));
     let (request, creator) = (request.map_err(Failure::bad_request)?, Caller::creator(&call.request));
     let mut created = match publish.is_empty() {
+        true if own => call.api.create_own_token(request, &creator).await?,
         true => call.api.create_token_as(request, &creator).await?,
         false => {
             call.api
@@ -57,7 +61,7 @@ pub(super) async fn create(call: Call) -> Answer {
         let separator = if created.warning.is_empty() { "" } else { "; also, " };
         created.warning = format!("{OPEN_API}{separator}{}", created.warning);
     }
-    let mut response = respond::json(StatusCode::OK, &Created { created, publish });
+    let mut response = respond::json(StatusCode::OK, &Created { created, publish, own });
     response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
     Ok(response)
 }

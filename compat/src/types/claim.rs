@@ -24,6 +24,16 @@ pub const REVIEW_SUCCESSOR: &str = "successor";
 /// The value of [`REVIEW_KEY`] if a claim expires before the pin does.
 pub const REVIEW_EXPIRY: &str = "expiry";
 
+/// Returns whether a metadata key is the mark of a claim. Other keys that begin with [`CLAIM_PREFIX`] belong to clients.
+pub fn is_mark(key: &str) -> bool {
+    key.strip_prefix(CLAIM_PREFIX).is_some_and(super::party::is_known)
+}
+
+/// Returns whether an entry in the metadata of a pin with marks belongs to the cluster.
+pub fn is_reserved(key: &str, value: &str) -> bool {
+    is_mark(key) || key == REVIEW_KEY && [REVIEW_SUCCESSOR, REVIEW_EXPIRY].contains(&value)
+}
+
 /// The value of a mark that stores no options.
 const PLAIN_MARK: &str = "true";
 
@@ -41,6 +51,8 @@ pub struct Claim {
     pub supersedes: Vec<Party>,
     /// The allocations that the pin had before another claim asked for every peer.
     pub peers: Vec<PeerId>,
+    /// For a token that shares the pin, when it first claimed it. Otherwise the pin's time applies.
+    pub since: Option<Time>,
 }
 
 /// The JSON value of a mark. The lead claim's name, metadata and origins are those of the pin, and are left out.
@@ -61,12 +73,24 @@ struct Mark {
     supersedes: Vec<Party>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     peers: Vec<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    since: Option<i64>,
+    /// The lead claim's own value of [`REVIEW_KEY`], which the cluster may need to replace in the pin.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    review: Option<String>,
 }
 
 impl Claim {
     /// Creates a claim.
     pub const fn new(party: Party, options: PinOptions) -> Self {
-        Self { party, options, peername: String::new(), supersedes: Vec::new(), peers: Vec::new() }
+        Self {
+            party,
+            options,
+            peername: String::new(),
+            supersedes: Vec::new(),
+            peers: Vec::new(),
+            since: None,
+        }
     }
 
     /// Returns the minimum and the maximum replication factor.
@@ -82,6 +106,11 @@ impl Claim {
     /// Returns whether two claims would be stored in the same way.
     pub fn is_same(&self, other: &Self) -> bool {
         self.party == other.party && self.mark(false) == other.mark(false)
+    }
+
+    /// Returns the number of bytes that the claim takes in a pin that has another lead claim.
+    pub fn encoded_len(&self) -> usize {
+        self.party.0.len() + serde_json::to_vec(&self.mark(false)).map_or(0, |mark| mark.len())
     }
 
     /// Names the party for a reader, as in `the token "ci"`.
@@ -116,11 +145,18 @@ impl Claim {
             origins: own.iter().flat_map(|own| own.origins.iter().flatten()).map(multiaddr_text).collect(),
             supersedes: self.supersedes.clone(),
             peers: self.peers.iter().map(ToString::to_string).collect(),
+            since: self.since.map(|since| since.unix()),
+            review: options
+                .metadata
+                .as_ref()
+                .filter(|_| is_lead)
+                .and_then(|all| all.get(REVIEW_KEY))
+                .cloned(),
         }
     }
 
     /// Reads a mark, and returns whether it can be the lead claim. `shown` are the pin's options without marks.
-    fn read(party: Party, value: &str, shown: &PinOptions) -> (Self, bool) {
+    fn read(party: Party, value: &str, shown: &mut PinOptions) -> (Self, bool) {
         let mut claim = Self::new(party, PinOptions::default());
         if has_peername(&claim.party) {
             value.clone_into(&mut claim.peername);
@@ -134,6 +170,10 @@ impl Claim {
         };
         let can_lead = mark.name.is_none();
         claim.supersedes = mark.supersedes;
+        claim.since = mark.since.map(|seconds| Time::from_unix(seconds, 0));
+        if let Some(review) = mark.review {
+            shown.metadata.get_or_insert_default().insert(REVIEW_KEY.to_owned(), review);
+        }
         claim.peers = mark.peers.iter().filter_map(|peer| parse_peer_id(peer).ok()).collect();
         claim.options = PinOptions {
             replication_factor_min: mark.min,
@@ -218,7 +258,7 @@ impl Pin {
         let mut shown = self.options.clone();
         shown.clear_owners();
         let read = |(key, value): (&str, &str)| {
-            Claim::read(Party(key[CLAIM_PREFIX.len()..].to_owned()), value, &shown)
+            Claim::read(Party(key[CLAIM_PREFIX.len()..].to_owned()), value, &mut shown)
         };
         let mut claims: Vec<(Claim, bool)> = self.options.owners().map(read).collect();
         claims.sort_by_key(|(claim, can_lead)| {
@@ -266,7 +306,13 @@ impl Pin {
         for (n, claim) in claims.iter().enumerate() {
             let value = match claim {
                 _ if has_peername(&claim.party) => claim.peername.clone(),
-                _ if is_alone && claim.supersedes.is_empty() => PLAIN_MARK.to_owned(),
+                _ if is_alone
+                    && claim.supersedes.is_empty()
+                    && claim.since.is_none()
+                    && !metadata.contains_key(REVIEW_KEY) =>
+                {
+                    PLAIN_MARK.to_owned()
+                }
                 // A mark has only strings, numbers and maps with string keys, so it can always be encoded.
                 _ => serde_json::to_string(&claim.mark(n == 0)).unwrap_or_default(),
             };

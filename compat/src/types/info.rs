@@ -134,10 +134,6 @@ impl PeerMap {
         self.0.iter().map(|(peer, short)| (peer, short))
     }
 
-    pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = (&String, &mut PinInfoShort)> {
-        self.0.iter_mut().map(|(peer, short)| (&*peer, short))
-    }
-
     /// Iterates over the statuses in key order.
     pub fn values(&self) -> impl Iterator<Item = &PinInfoShort> {
         self.0.iter().map(|(_, short)| short)

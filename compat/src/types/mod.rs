@@ -35,6 +35,7 @@ mod moves;
 mod names;
 mod options;
 mod orphan;
+mod overruled;
 mod owner;
 mod page_size;
 mod party;
@@ -44,6 +45,7 @@ mod query;
 mod raft;
 mod removed;
 mod replica;
+mod replica_count;
 mod retention;
 mod status;
 mod token;
@@ -62,8 +64,8 @@ pub use self::capacity::Capacity;
 pub(crate) use self::cid::CidJson;
 pub use self::cid::{Cid, cid_text, max_block_bytes, parse_cid, parse_cid_bytes};
 pub use self::claim::{
-    CLAIM_PREFIX, Claim, REVIEW_EXPIRY, REVIEW_KEY, REVIEW_SUCCESSOR, larger_factors, later_expiry,
-    mfs_pin_name,
+    CLAIM_PREFIX, Claim, REVIEW_EXPIRY, REVIEW_KEY, REVIEW_SUCCESSOR, is_mark, is_reserved, larger_factors,
+    later_expiry, mfs_pin_name,
 };
 pub use self::content::{ContentEntry, ContentFormat, ContentPath, MAX_BLOCKS_PER_REQUEST};
 pub use self::document::Document;
@@ -89,6 +91,7 @@ pub use self::moves::{Drain, Maintenance, MoveProgress, PinAtRisk, PinMove};
 pub use self::names::{DEFAULT_KEEP, MAX_KEEP, NameVersion, PublishedName, VersionState};
 pub use self::options::{NOT_UTF8, PinMode, PinOptions};
 pub use self::orphan::Orphan;
+pub use self::overruled::Overruled;
 pub use self::owner::Owner;
 pub(crate) use self::page_size::FirstPage;
 pub use self::page_size::{MAX_PAGE_EXCESS_BYTES, USUAL_PIN_BYTES};
@@ -103,11 +106,12 @@ pub use self::query::{
 pub use self::raft::{RaftHealth, RaftMember};
 pub use self::removed::{ContentState, RemovedPin, RestoredPin};
 pub use self::replica::Replica;
+pub use self::replica_count::{MAX_COUNTED_PINS, Purpose, ReplicaCount, ReplicaReport, Threshold};
 pub use self::retention::Retention;
 pub use self::status::TrackerStatus;
 pub use self::token::{
-    CreatedToken, ListedToken, Revocation, Scope, TOKEN_PREFIX, Token, TokenRequest, check_publishable_names,
-    check_token_name, parse_span, token_id_of,
+    CreatedToken, ListedToken, OWN_SCOPE, Revocation, Scope, TOKEN_PREFIX, Token, TokenRequest,
+    check_publishable_names, check_token_name, parse_span, token_id_of,
 };
 pub use self::version_claim::{VersionClaim, check_published_name};
 pub use self::why::{About, Choice, Fetching, MissingPeer, Summary, Why, WhyPeer};

@@ -1,6 +1,6 @@
 //! The marks of [claims](super::Claim) as metadata entries, and the inheritance of options.
 
-use super::{CLAIM_PREFIX as PREFIX, PeerId, Pin, PinOptions, REVIEW_KEY};
+use super::{CLAIM_PREFIX as PREFIX, PeerId, Pin, PinOptions, is_mark, is_reserved};
 
 /// The metadata key that marks a pin with other owners as also belonging to the cluster's users.
 const USER_KEY: &str = "pinned-for:user";
@@ -43,7 +43,7 @@ impl Owner {
 impl PinOptions {
     /// Returns the metadata entries that record owners.
     pub fn owners(&self) -> impl Iterator<Item = (&str, &str)> {
-        let entries = self.metadata.iter().flatten().filter(|(key, _)| key.starts_with(PREFIX));
+        let entries = self.metadata.iter().flatten().filter(|(key, _)| is_mark(key));
         entries.map(|(key, value)| (key.as_str(), value.as_str()))
     }
 
@@ -54,9 +54,11 @@ impl PinOptions {
 
     /// Removes the metadata entries that record owners.
     pub fn clear_owners(&mut self) {
-        self.metadata
-            .iter_mut()
-            .for_each(|metadata| metadata.retain(|key, _| !key.starts_with(PREFIX) && key != REVIEW_KEY));
+        if self.has_marks() {
+            self.metadata
+                .iter_mut()
+                .for_each(|metadata| metadata.retain(|key, value| !is_reserved(key, value)));
+        }
     }
 
     /// Gives every option that is not set the value that it has in `existing`. The mode is always set.

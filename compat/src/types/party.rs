@@ -51,6 +51,14 @@ const KINDS: [(&str, PartyKind); 9] = [
     ("name", PartyKind::Name),
 ];
 
+/// Returns whether a text names a party of a known kind.
+pub(super) fn is_known(text: &str) -> bool {
+    let kind = text.split_once('/').map(|(kind, _)| kind);
+    KINDS
+        .iter()
+        .any(|(name, known)| if *known == PartyKind::Users { text == *name } else { kind == Some(*name) })
+}
+
 impl Party {
     /// Returns the party of the cluster's users.
     pub fn users() -> Self {

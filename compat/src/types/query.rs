@@ -432,7 +432,10 @@ impl PinQuery {
         let has = |text: &str| Self::has_part(text, &self.text);
         self.text.is_empty()
             || has(name)
-            || metadata.into_iter().flatten().any(|(key, value)| has(key) || has(value))
+            || metadata
+                .into_iter()
+                .flatten()
+                .any(|(key, value)| (has(key) || has(value)) && !super::is_reserved(key, value))
             || cid.is_some_and(|cid| cid_begins(cid, &self.text))
     }
 

@@ -16,6 +16,9 @@ const MAX_NAME_BYTES: usize = 64;
 /// Maximum number of names that one token can be limited to.
 const MAX_PUBLISHABLE_NAMES: usize = 8;
 
+/// The scope of a token that adds pins, and sees and removes only its own. It is no [`Scope`], because it includes no other.
+pub const OWN_SCOPE: &str = "own";
+
 /// The permissions of a token. Each scope includes all narrower ones.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -47,7 +50,7 @@ impl Scope {
     /// Parses the name of a scope.
     pub fn parse(text: &str) -> Result<Self, String> {
         let found = Self::ALL.into_iter().find(|scope| scope.as_str() == text);
-        found.ok_or_else(|| format!("the scope must be read, add, write or admin, not {}", quote(text)))
+        found.ok_or_else(|| format!("the scope must be own, read, add, write or admin, not {}", quote(text)))
     }
 }
 
@@ -104,12 +107,15 @@ pub struct ListedToken {
     /// The names that the token is limited to publishing. If there are any, its scope does not apply.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub publish: Vec<String>,
+    /// Whether the token has the scope `own`. Its `scope` is then `add`, which clients of earlier releases can read.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub own: bool,
 }
 
 impl ListedToken {
     /// Combines a token with its creator.
     pub fn new(details: Token, created_by: String) -> Self {
-        Self { details, created_by, publish: Vec::new() }
+        Self { details, created_by, publish: Vec::new(), own: false }
     }
 }
 

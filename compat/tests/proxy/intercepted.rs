@@ -49,10 +49,11 @@ async fn arguments_are_read_from_a_multipart_stdin_file() {
 #[tokio::test]
 async fn pin_ls_reports_cluster_status_on_request() {
     let (server, _kubo) = with_kubo().await;
+    let peer = cluster_compat::testing::samples::peer(1);
     for (cid, status, error) in [(ALPHA, "pinning", ""), (BRAVO, "pin_error", "no")] {
         server.fake.insert_pin(pin(cid, PinMode::Recursive, ""));
         let info = format!(
-            r#"{{"cid":"{cid}","peer_map":{{"one":{{"peername":"one","status":"{status}","error":"{error}",
+            r#"{{"cid":"{cid}","peer_map":{{"{peer}":{{"peername":"one","status":"{status}","error":"{error}",
             "timestamp":"2026-01-02T03:04:05Z","attempt_count":0,"priority_pin":false}}}}}}"#
         );
         server.fake.insert_info(serde_json::from_str(&info).unwrap());

@@ -69,6 +69,12 @@ pub trait Host: Send + Sync {
     /// Unpins roots that [`Hold::keep`] pinned in the local IPFS daemon, because their cluster pins failed.
     fn let_go(&self, _roots: Vec<Cid>) {}
 
+    /// Returns whether a shard should link to each block that has links as if it were a raw block. A daemon then pins
+    /// only the blocks of that shard, and not the DAGs below them. Such shards have other CIDs than Go's.
+    fn isolates_shards(&self) -> bool {
+        false
+    }
+
     /// Refuses the roots of an unsharded import before any of them is pinned.
     fn check_roots(&self, _roots: &[Cid]) -> Result<(), Error> {
         Ok(())

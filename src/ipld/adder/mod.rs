@@ -22,6 +22,7 @@
 mod buffer;
 mod car;
 mod chunker;
+mod completeness;
 mod decode;
 mod describe;
 mod directory;
@@ -52,7 +53,7 @@ pub use self::directory::{DirectoryEntry, directory_of};
 pub use self::host::{Batch, Guard, Hold, Host};
 pub use self::import::{Shape, import, import_shaped, import_with, memory_of};
 pub use self::root_finder::RootFinder;
-pub use self::shard_dag::shard_links;
+pub use self::shard_dag::{MAX_INDEX_LINKS, shard_links};
 pub use self::temp_pin::TempPinBuilder;
 pub use crate::hash::digest;
 use crate::{cids, hamt};
@@ -121,6 +122,14 @@ pub enum Error {
     /// A block is at least as large as the shard size. Go: `adder/sharding/dag_service.go`.
     #[error("block doesn't fit in empty shard: shard size too small?")]
     BlockTooLarge,
+    /// The CAR file of a sharded upload lacks blocks of its DAG.
+    #[error("the CAR file lacks {n_missing} of the blocks of {root}; sharding needs the whole DAG")]
+    Incomplete {
+        /// The root that the CAR file names.
+        root: cluster_compat::types::Cid,
+        /// Number of linked blocks that it lacks.
+        n_missing: usize,
+    },
     /// A sharded upload has no parts. Go: `adder/sharding/dag_service.go`.
     #[error("cannot flush a nil shard")]
     NoShard,
@@ -158,6 +167,7 @@ impl From<Error> for api::Error {
             | Error::TooDeep(_)
             | Error::PartedDirectory(_)
             | Error::TooManyEntries
+            | Error::Incomplete { .. }
             | Error::NotADirectory(_) => Self::bad_request(error.to_string()),
             Error::AllDestinationsFailed(_)
             | Error::Chunker(_)

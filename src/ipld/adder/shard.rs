@@ -10,6 +10,7 @@
 //! - A shard is pinned as soon as it is full, and all other pins are made at the end. An import that fails or is
 //!   cancelled rolls back the pins that it created, but not pins that existed before.
 //! - The IPFS daemon protects the blocks of a shard from garbage collection until it has pinned the shard.
+//! - A CAR file must contain its whole DAG, because nothing would fetch the rest.
 //! - Each root gets its own shards, as if it had been added alone, so unpinning one root does not affect the others.
 
 use std::collections::HashSet;
@@ -19,6 +20,7 @@ use cluster_compat::go::time::Time;
 use cluster_compat::types::{AddedOutput, Block, Cid, ImportEvent, Imported, PeerId, Pin, PinType};
 use tracing::{debug, info};
 
+use super::completeness::Completeness;
 use super::placement::{Allocated, SinkArgs};
 use super::shard_dag::Index;
 use super::transfer::Transfer;
@@ -40,6 +42,7 @@ pub(super) struct Sharded {
 struct CurrentRoot {
     cid: Option<Cid>,
     seen: SeenBlocks,
+    completeness: Completeness,
     shard: Option<Shard>,
     /// The list of this root's finished shards, which is built as a DAG with one link per shard.
     shards: Index,
@@ -82,6 +85,13 @@ impl Sharded {
         if !self.current.seen.insert(&block.cid) {
             return Ok(());
         }
+        if self.args.may_lack && !self.args.no_pin {
+            self.current.completeness.add(&block.cid, &block.data)?;
+        }
+        let link = match self.args.host.isolates_shards() && has_links(&block) {
+            true => Cid::new_v1(crate::RAW, *block.cid.hash()),
+            false => block.cid,
+        };
         let len = block.data.len() as u64;
         loop {
             let shard = match &mut self.current.shard {
@@ -91,7 +101,7 @@ impl Sharded {
             if shard.n_bytes.saturating_add(len) < self.args.options.shard_size
                 && shard.blocks.len() < MAX_BLOCKS
             {
-                shard.blocks.push(&block.cid);
+                shard.blocks.push(&link);
                 shard.n_bytes += len;
                 // Even a block that is not part of the imported DAG is sent as a required block, because the shard
                 // links to every block and cannot be pinned without it.
@@ -148,6 +158,9 @@ impl Sharded {
             if self.args.omits(&inlined) {
                 // An inlined root is listed in a shard, so that each root has a shard and a cluster DAG of its own.
                 self.add(inlined).await?;
+            }
+            if self.args.may_lack && !self.args.no_pin {
+                self.current.completeness.check(root)?;
             }
             self.flush().await?;
             let CurrentRoot { shards, n_bytes, .. } = std::mem::take(&mut self.current);
@@ -247,6 +260,11 @@ impl Sharded {
     async fn report(&self, output: AddedOutput) {
         let _ = self.args.outputs.send(ImportEvent::new(output, Imported::Other, false)).await;
     }
+}
+
+fn has_links(block: &Block) -> bool {
+    // The first link ends the visit with an error.
+    crate::each_link(&block.cid, &block.data, &mut |_| Err(String::new())).is_err()
 }
 
 impl Shard {

@@ -15,7 +15,7 @@ use crate::DAG_CBOR;
 use crate::cbor::{LINK_TAG, put_head};
 
 /// Maximum number of links in an index node. Go: `adder/sharding/dag.go`.
-const MAX_LINKS: usize = 5984;
+pub const MAX_INDEX_LINKS: usize = 5984;
 
 /// CBOR major types.
 const BYTES: u8 = 2;
@@ -34,7 +34,7 @@ pub(super) struct Index {
 impl Index {
     /// Appends a link to `cid` to the shard index.
     pub(super) fn push(&mut self, cid: &Cid) {
-        if self.last.n == MAX_LINKS {
+        if self.last.n == MAX_INDEX_LINKS {
             self.leaves.push(std::mem::take(&mut self.last).into_node());
         }
         self.last.push(cid);
@@ -42,7 +42,7 @@ impl Index {
 
     /// Returns the number of links added so far.
     pub(super) fn len(&self) -> usize {
-        self.leaves.len() * MAX_LINKS + self.last.n
+        self.leaves.len() * MAX_INDEX_LINKS + self.last.n
     }
 
     /// Finishes the index and returns its root CID and all nodes, root first.
@@ -51,7 +51,7 @@ impl Index {
             let root = self.last.into_node();
             return (root.cid, vec![root]);
         }
-        let is_full = self.last.n == MAX_LINKS;
+        let is_full = self.last.n == MAX_INDEX_LINKS;
         self.leaves.push(self.last.into_node());
         if is_full {
             // The Go implementation appends an empty leaf after a full last leaf, and the root CID must match.
@@ -160,15 +160,15 @@ mod tests {
     /// Covers test vectors F25 and F26.
     #[test]
     fn large_indexes_have_leaves_under_a_root() {
-        let links = files(0, 2 * MAX_LINKS);
+        let links = files(0, 2 * MAX_INDEX_LINKS);
         let full = ("bafyreifpo3q5bcy5vg3pf7dgoqvbjyyebvxpa2qsyndg2vsl3owg2ee4am".to_string(), 262_189);
-        assert_eq!(sizes(&nodes(&links[..MAX_LINKS])), std::slice::from_ref(&full));
+        assert_eq!(sizes(&nodes(&links[..MAX_INDEX_LINKS])), std::slice::from_ref(&full));
         let root = ("bafyreihmj2q34f2nmooasa5obkdpxzyhfbuzxfgbk4ydpxfhm4wgnrhkbi".to_string(), 87);
         let leaf = ("bafyreig5w7eqj7wfgsk7s2zj7wrgx7eyi7l7lm7thkheu5yfvva2gk7fii".to_string(), 42);
-        let found = nodes(&links[..=MAX_LINKS]);
+        let found = nodes(&links[..=MAX_INDEX_LINKS]);
         assert_eq!(sizes(&found), [root, full, leaf]);
         assert_eq!(shard_links(&found[0].data).unwrap(), [found[1].cid, found[2].cid]);
-        assert_eq!(shard_links(&found[1].data).unwrap(), links[..MAX_LINKS]);
+        assert_eq!(shard_links(&found[1].data).unwrap(), links[..MAX_INDEX_LINKS]);
         let found = nodes(&links);
         assert_eq!(found.len(), 4);
         assert_eq!(found[3].data[..], [0xa0]);

@@ -14,8 +14,8 @@ use cluster_compat::types::{
     ContentFormat, ContentPath, CreatedToken, Drain, Event, Fetching, GlobalPinInfo, GlobalRepoGc,
     HealthSummary, Id, ImportEvent, ImportOptions, IpfsRepoStat, ListedToken, Maintenance, Metric,
     MissingPeer, MoveProgress, Multiaddr, Orphan, Page, Party, PeerId, Pin, PinAtRisk, PinEdit, PinMove,
-    PinOptions, PinQuery, PinTypes, RaftHealth, RemovedPin, RestoredPin, Revocation, Scope, Summary, Token,
-    TokenRequest, TrackerStatus, Version, Why,
+    PinOptions, PinQuery, PinTypes, Purpose, RaftHealth, RemovedPin, ReplicaCount, RestoredPin, Revocation,
+    Scope, Summary, Token, TokenRequest, TrackerStatus, Version, Why,
 };
 use futures::future::{self, BoxFuture};
 use futures::{StreamExt as _, TryStreamExt as _};
@@ -25,6 +25,7 @@ use wire::daemon::FetchRequest;
 use wire::moves::MovesRequest;
 use wire::orphan::Wanted;
 
+use super::own::OwnView;
 use super::uploads::add::Client;
 use super::writes::fetch::Origin;
 use super::writes::{Change, Options, Request, Source};
@@ -47,7 +48,12 @@ impl Cluster {
     }
 
     async fn write(&self, request: Request) -> Result<Pin> {
-        operation(self.inner.writer.apply(Request { author: self.author(), ..request })).await
+        operation(self.inner.writer.apply(Request {
+            author: self.author(),
+            may_remove: self.is_own_only,
+            ..request
+        }))
+        .await
     }
 
     /// Applies a change that ends claims. MFS may link to their content, so its recent writes are replicated first.
@@ -63,7 +69,14 @@ impl Cluster {
     }
 
     pub(super) fn client(&self, options: Options, local: LocalBlocks) -> Client {
-        Client { party: self.party.clone(), author: self.author(), options, local, draft: None }
+        Client {
+            party: self.party.clone(),
+            author: self.author(),
+            is_own_only: self.is_own_only,
+            options,
+            local,
+            draft: None,
+        }
     }
 
     /// Builds a list response once [`LIST_BYTES`] of memory are available for it.
@@ -266,6 +279,14 @@ impl ClusterApi for Cluster {
         self.inner.statuses.statuses(cids, local).await
     }
 
+    async fn replica_counts(&self, cids: &[Cid], purpose: Purpose) -> Result<Vec<ReplicaCount>> {
+        self.inner.writer.replicas.count_all(cids, purpose).await
+    }
+
+    async fn listed_replica_count(&self, pin: &Pin, info: &GlobalPinInfo) -> ReplicaCount {
+        self.inner.writer.replicas.count_listed(pin, info).await
+    }
+
     fn status_all(&self, filter: TrackerStatus, local: bool) -> Items<GlobalPinInfo> {
         // Memory is reserved per pin, because a pin that the IPFS daemon lists is buffered until the scan of the pinset
         // reaches it.
@@ -457,6 +478,11 @@ impl ClusterApi for Cluster {
         self.token_registry()?.create(request, creator).await
     }
 
+    async fn create_own_token(&self, request: TokenRequest, creator: &str) -> Result<CreatedToken> {
+        refuse_follower(&self.inner.config)?;
+        self.token_registry()?.create_own(request, creator).await
+    }
+
     async fn tokens(&self) -> Result<Vec<Token>> {
         Ok(self.token_registry()?.list().into_iter().map(|token| token.details).collect())
     }
@@ -477,12 +503,15 @@ impl ClusterApi for Cluster {
             // to its API.
             token.scope = Scope::Read;
         }
-        let api = Arc::new(Self {
+        let cluster = Self {
             inner: Arc::clone(&self.inner),
             caller: Some(Arc::new(token.clone())),
             party: Party::of_token(&token),
             publishable: crate::tokens::publishable_names(secret),
-        });
+            is_own_only: crate::tokens::is_own_only(secret),
+        };
+        let api: Arc<dyn ClusterApi> =
+            if cluster.is_own_only { Arc::new(OwnView(cluster)) } else { Arc::new(cluster) };
         Ok(Session { token, api })
     }
 

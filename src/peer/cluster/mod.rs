@@ -44,6 +44,7 @@ mod ipfs;
 mod lifecycle;
 mod membership;
 mod names;
+mod own;
 mod pins;
 mod readiness;
 mod reports;
@@ -178,6 +179,8 @@ pub struct Cluster {
     party: Party,
     /// The names that the caller's token is limited to publishing.
     publishable: Vec<String>,
+    /// Whether the caller's token has the scope `own`.
+    is_own_only: bool,
 }
 
 impl Cluster {
@@ -216,6 +219,7 @@ impl Cluster {
             caller: None,
             party: Party::users(),
             publishable: Vec::new(),
+            is_own_only: false,
         }
     }
 

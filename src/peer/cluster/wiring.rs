@@ -26,6 +26,7 @@ use super::ipfs::temp_pins::TempPinReleaser;
 use super::lifecycle::Lifecycle;
 use super::membership::alerts::Alerts;
 use super::membership::connector::Connector;
+use super::membership::go_recovery::GoRecovery;
 use super::membership::join::Joiner;
 use super::membership::members::MemberClient;
 use super::membership::peers::PeerDirectory;
@@ -40,6 +41,7 @@ use super::pins::events::EventDispatcher;
 use super::pins::expiry::Expiry;
 use super::pins::pinset_watch::PinsetWatch;
 use super::pins::reader::PinReader;
+use super::pins::shard_keeper::ShardKeeper;
 use super::pins::sharded::ShardedPins;
 use super::pins::successors::Successors;
 use super::pins::undo::Undo;
@@ -166,23 +168,25 @@ impl Components {
         let reader = PinReader::new(&handles);
         let publisher = MetricPublisher::new(&handles, args.informers);
         let allocator = PinAllocator::new(&handles, &publisher);
-        let shards = ShardedPins::new(&handles, &reader);
+        let daemons = Daemons::new(&handles, &members);
+        let shards = ShardedPins::new(&handles, &daemons);
         let writer = PinWriter::new(&handles, &members, &reader, &allocator, &shards);
         let conflicts = Conflicts::new(&handles, &writer);
-        let daemons = Daemons::new(&handles, &members);
         let content = Content::new(&handles, &reader, &daemons);
-        let fetcher = PinFetcher::new(&handles, &members, &allocator, &writer, &daemons);
-        let mfs = MfsReplicator::new(&handles, args.db.clone(), &allocator, &daemons, &writer);
-        let successors = Successors::start(&handles, &allocator, &writer);
+        let fetcher = PinFetcher::new(&handles, &members, &writer, &daemons);
+        let mfs = MfsReplicator::new(&handles, args.db.clone(), &daemons, &writer);
+        let successors = Successors::start(&handles, &writer);
         let name_directory = NameDirectory::start(&handles);
-        let names = Publisher::start(&handles, &name_directory, &allocator, &writer);
+        let names = Publisher::start(&handles, &name_directory, &writer);
         let undo = Undo::start(&handles, undo, args.db.clone(), &members, &daemons, &writer, &name_directory);
         let (records, file_exchange, learner) = files::start(&handles, args.db.clone(), &members, &daemons);
         let block_sender = BlockSender::new(&handles, &members);
         let uploads = Uploads::new(&handles, &allocator, &writer, &block_sender, &records);
+        let shard_keeper = ShardKeeper::start(&handles, args.db.clone(), &writer, &uploads.running);
+        GoRecovery::start(&handles, &members);
         let statuses = StatusQueries::new(&handles, &members, &reader, &shards);
         let orphans = Orphans::new(&handles, &members, &reader);
-        let auditor = Auditor::new(&handles, &members, &reader, &shards, &statuses, &orphans);
+        let auditor = Auditor::new(&handles, &members, &reader, &writer.replicas, &statuses, &orphans);
         let repos = Repos::new(&handles, &members);
         let directory = PeerDirectory::new(&handles, &members);
         let removal = PeerRemoval::new(&handles, &members, &auditor);
@@ -204,7 +208,7 @@ impl Components {
             &temp_pins,
         );
         let readiness = Readiness::new(&handles, Arc::clone(&args.db), &joiner, &lifecycle);
-        let health = Health::new(&handles, args.db, &members, &readiness, &mfs);
+        let health = Health::new(&handles, args.db, &members, &readiness, &mfs, &shard_keeper);
         let alerts = Alerts::new(&handles, &members);
         let dispatcher = EventDispatcher::new(
             &handles,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use cluster_compat::types::{Cid, PeerId};
 
-use super::context::Context;
+use super::context::{Context, counts_untrusted};
 use super::view::ClusterView;
 
 /// Whether lost replicas are replaced automatically.
@@ -33,6 +33,8 @@ pub struct Conditions {
     pub peers: Vec<PeerId>,
     /// Whether this peer has run long enough to count a peer that it has never heard from as offline.
     pub has_waited_for_pings: bool,
+    /// Whether the operator relies on the replicas of untrusted peers.
+    pub(crate) counts_untrusted: bool,
     /// Whether lost replicas are replaced.
     pub repair: RepairState,
     /// Number of unfinished replica moves of all members.
@@ -57,6 +59,7 @@ impl Conditions {
             peers,
             has_waited_for_pings: !view.unknown_peer.is_online(),
             repair,
+            counts_untrusted: counts_untrusted(config),
             n_moves: context.moves.counts().left.saturating_add(context.reports.n_moves()),
             view,
         }

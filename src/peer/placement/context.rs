@@ -1,13 +1,13 @@
 //! The state that the components of placement share, and the construction of a [`ClusterView`] from it.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_compat::config;
 use cluster_compat::go::time::Time;
 use cluster_compat::types::{Cid, IpfsRepoStat, PeerId, Pin, PinType, Replica};
-use futures::future::join_all;
+use futures::future::{BoxFuture, join_all};
 use net::monitor::Monitor;
 use net::rpc;
 use net::rpc::Call;
@@ -35,8 +35,11 @@ const STAT_TIMEOUT: Duration = Duration::from_secs(15);
 /// Timeout for another member to respond to a drain or move command.
 pub(super) const COMMAND_TIMEOUT: Duration = Duration::from_secs(15);
 
+/// The reason why the replicas of a peer that is not online are unknown.
+pub(super) const OFFLINE: &str = "the peer or its IPFS daemon is offline";
+
 /// Name of the free-space metric, which a peer with a full disk stops publishing.
-const FREE_SPACE: &str = "freespace";
+pub(crate) const FREE_SPACE: &str = "freespace";
 
 /// The components that placement reads from. No lock is held across an await.
 pub(super) struct Context {
@@ -144,10 +147,14 @@ impl Context {
     }
 
     /// Asks one peer about its replicas of a few dozen CIDs at most. The result has one entry per CID.
-    pub(super) async fn replicas_on(&self, peer: PeerId, cids: &[Cid]) -> Vec<Evidence> {
+    pub(super) fn replicas_on<'a>(&'a self, peer: PeerId, cids: &'a [Cid]) -> BoxFuture<'a, Vec<Evidence>> {
+        Box::pin(self.ask_about_replicas(peer, cids))
+    }
+
+    async fn ask_about_replicas(&self, peer: PeerId, cids: &[Cid]) -> Vec<Evidence> {
         let unknown = |cause: &str| vec![Evidence::unknown(cause); cids.len()];
         if cids.is_empty() || !self.membership.is_online(&peer) {
-            return unknown("the peer or its IPFS daemon is offline");
+            return unknown(OFFLINE);
         }
         if peer != self.peer {
             return self.probe.replicas(peer, cids).await;
@@ -161,6 +168,41 @@ impl Context {
     pub(super) async fn replicas_of(&self, cid: &Cid, peers: &[PeerId]) -> Vec<Evidence> {
         let replicas = peers.iter().map(|peer| self.replicas_on(*peer, std::slice::from_ref(cid)));
         join_all(replicas.collect::<Vec<_>>()).await.into_iter().flatten().collect()
+    }
+
+    /// Asks the given peers of each of a few dozen CIDs at most, with one request to each peer. A peer that is given twice
+    /// still has one replica.
+    pub(super) async fn replicas_among(&self, wanted: &[(Cid, Vec<PeerId>)]) -> Vec<Vec<(PeerId, Evidence)>> {
+        let mut asked = BTreeMap::<PeerId, BTreeSet<usize>>::new();
+        for (index, (_, peers)) in wanted.iter().enumerate() {
+            peers.iter().for_each(|peer| _ = asked.entry(*peer).or_default().insert(index));
+        }
+        let questions = asked.iter().map(|(peer, indexes)| {
+            let cids: Vec<Cid> = indexes.iter().map(|index| wanted[*index].0).collect();
+            async move { self.replicas_on(*peer, &cids).await }
+        });
+        let responses = join_all(questions.collect::<Vec<_>>()).await;
+        let mut replicas = vec![Vec::new(); wanted.len()];
+        for ((peer, indexes), response) in asked.into_iter().zip(responses) {
+            for (index, evidence) in indexes.into_iter().zip(response) {
+                replicas[index].push((peer, evidence));
+            }
+        }
+        replicas
+    }
+
+    /// Returns whether a peer's daemon has read its replica of a CID, as far as it can. A large replica takes several calls.
+    pub(super) fn verifies<'a>(&'a self, peer: PeerId, cid: &'a Cid) -> BoxFuture<'a, bool> {
+        match peer == self.peer {
+            true => Box::pin(self.tracker.vouches_for(cid)),
+            false => Box::pin(self.probe.confirms(peer, cid)),
+        }
+    }
+
+    /// Returns the time on the slowest clock among the members. Only a pin that has expired by then may be neglected.
+    pub(super) fn slowest_clock(&self) -> Time {
+        let skews = self.membership.members().into_iter().filter_map(|peer| self.monitor.clock_skew(&peer));
+        Time::now().add(skews.min().unwrap_or_default().min(Default::default()))
     }
 
     /// Returns how many replicas a member still keeps although their pins are allocated to other peers.

@@ -132,6 +132,8 @@ impl Attempt {
         match (evidence.status, evidence.n_attempts) {
             _ if evidence.replica.counts() => Health::Pinned,
             _ if is_new => Health::Fetching,
+            // A lower cluster has already tried to repair the pin.
+            _ if evidence.error.contains(tracker::LOST_BELOW) => Health::Failed,
             // A drained peer is not waited for, because it would only have to pass the content on.
             _ if view.is_leaving && evidence.is_stalled => Health::Failed,
             // The attempt count includes the running attempt, which has not failed yet.
@@ -324,12 +326,13 @@ impl Controller {
         // If a peer that this controller added to the pin is no longer allocated, another member has given up on that
         // peer. Record the peer as having failed to fetch the pin.
         without(&attempt.added, peers).into_iter().for_each(|peer| self.failed_targets.insert(pin.cid, peer));
-        let (mut healths, mut lost) = (HashMap::new(), Vec::new());
+        let (mut healths, mut lost, mut is_lost_below) = (HashMap::new(), Vec::new(), false);
         for (peer, evidence) in peers.iter().zip(replicas) {
             let health = attempt.health(peer, &evidence, view.peer(peer), grace);
             healths.insert(*peer, health);
             lost.extend(matches!(evidence.replica, Replica::Lost | Replica::Missing).then_some(*peer));
             let Evidence { replica, status, error, .. } = evidence;
+            is_lost_below |= error.contains(tracker::LOST_BELOW);
             if replica != Replica::Unknown && !error.is_empty() {
                 attempt.last_error = format!("; {peer} reported: {error}");
             }
@@ -344,31 +347,51 @@ impl Controller {
             }
         }
         let has = |wanted: Health| healths.values().any(|health| *health == wanted);
-        let is_retained =
-            has(Health::Failed) && !has(Health::Pinned) && self.context.is_retained_anywhere(&pin.cid).await;
+        // Like an offline peer, a lower cluster may have lost only its access to the content, so it is replaced.
+        let is_retained = has(Health::Failed)
+            && !has(Health::Pinned)
+            && (is_lost_below || self.context.is_retained_anywhere(&pin.cid).await);
         attempt.has_source = is_retained || has(Health::Pinned);
-        let situation = Situation {
-            is_retained,
-            lost: &lost,
-            pin,
-            view: &view,
-            health: &|peer| healths.get(peer).copied().unwrap_or(Health::Unknown),
-            failed_targets: &self.failed_targets.of(&pin.cid, AVOIDED_FOR),
-            repairs: repairs && !has_expired(pin, Time::now()),
-        };
-        match move_request.map_or_else(|| situation.plan(), |move_request| situation.plan_move(move_request))
-        {
-            Step::Blocked(Obstacle::NoCandidate) | Step::Done
-                if move_request.is_none() && attempt.has_source =>
+        let step = {
+            let situation = Situation {
+                is_retained,
+                lost: &lost,
+                pin,
+                view: &view,
+                health: &|peer| healths.get(peer).copied().unwrap_or(Health::Unknown),
+                failed_targets: &self.failed_targets.of(&pin.cid, AVOIDED_FOR),
+                repairs: repairs
+                    && !(has_expired(pin, Time::now()) && has_expired(pin, self.context.slowest_clock())),
+            };
+            match move_request
+                .map_or_else(|| situation.plan(), |move_request| situation.plan_move(move_request))
             {
-                Situation {
-                    failed_targets: &self.failed_targets.of(&pin.cid, LAST_RESORT_AFTER),
-                    ..situation
+                Step::Blocked(Obstacle::NoCandidate) | Step::Done
+                    if move_request.is_none() && attempt.has_source =>
+                {
+                    Situation {
+                        failed_targets: &self.failed_targets.of(&pin.cid, LAST_RESORT_AFTER),
+                        ..situation
+                    }
+                    .plan()
                 }
-                .plan()
+                step => step,
             }
-            step => step,
+        };
+        // The handover rule verifies a remaining replica only for an online Rust peer, and a drain must hold for any.
+        if let Step::Release(staying) = &step
+            && has(Health::Pinned)
+            && without(peers, staying).iter().any(|peer| view.peer(peer).is_leaving)
+        {
+            for peer in staying {
+                if healths.get(peer) == Some(&Health::Pinned) && self.context.verifies(*peer, &pin.cid).await
+                {
+                    return step;
+                }
+            }
+            return Step::Wait;
         }
+        step
     }
 
     /// Returns the result of a replica move if the planned `step` ends the move without a pinset write. A move that

@@ -2,23 +2,30 @@
 //!
 //! The pinset is read in small pages, and the members' daemons are asked about each page. Memory is therefore constant.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use cluster_compat::api::{Error, Items};
-use cluster_compat::go::time::Time;
 use cluster_compat::types::{Cid, PeerId, Pin, PinAtRisk, PinQuery, PinType, Replica, TrackerStatus};
-use futures::future::join_all;
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt as _, TryStreamExt as _, future};
+use tokio::time::Instant;
 use wire::replicas::{Evidence, MAX_ASKED};
 
 use super::context::Context;
 use super::failed;
-use super::plan::has_expired;
 
 /// Number of pages that are asked about concurrently.
 const MAX_CONCURRENT_PAGES: usize = 4;
+
+/// Number of replicas that are verified concurrently for one drain.
+const MAX_VERIFYING: usize = 4;
+/// Maximum number of unverified pins that a drain remembers. With more, it checks all pins again.
+const MAX_UNVERIFIED: usize = 10_000;
+/// A peer that takes this long to deny that a replica is verified is still reading it.
+const STILL_READING_AFTER: Duration = Duration::from_millis(1500);
+/// How long a drain waits for one replica to be read. The scrub has the same limit.
+const MAX_VERIFY_WAIT: Duration = Duration::from_hours(24);
 
 /// A pin whose content a peer may have, and the replicas that would remain without that peer.
 pub(super) struct Coverage {
@@ -71,9 +78,15 @@ pub(super) async fn stranded(context: &Arc<Context>, peer: PeerId) -> Result<Str
     while let Some(Coverage { mut others, .. }) = pins.try_next().await? {
         others.retain(|(other, _)| context.membership.is_online(other));
         let lacking = || others.iter().filter(|(_, evidence)| !evidence.replica.counts());
-        let reason = match lacking().find(|(_, evidence)| evidence.status == TrackerStatus::PIN_ERROR) {
+        let is_stuck = |evidence: &Evidence| {
+            evidence.status == TrackerStatus::PIN_ERROR || evidence.error == kubo::UNOBSERVED
+        };
+        let reason = match lacking().find(|(_, evidence)| is_stuck(evidence)) {
             _ if others.is_empty() => {
                 Some("every other member is offline, drained or in maintenance".to_owned())
+            }
+            Some((other, evidence)) if evidence.replica == Replica::Unknown => {
+                Some(format!("{other} reported: {}", evidence.error))
             }
             Some((other, evidence)) => Some(format!("{other} cannot fetch the content: {}", evidence.error)),
             None if lacking().next().is_some() => None,
@@ -85,6 +98,43 @@ pub(super) async fn stranded(context: &Arc<Context>, peer: PeerId) -> Result<Str
         }
     }
     Ok(stranded)
+}
+
+/// Has a remaining member read its replica of each pin for every peer that the drained `peer` may have. No handover does
+/// that, because such a pin never moves. `only` limits the pass to some pins, and `on_checked` is called after each.
+/// Returns the pins that are not verified yet, or `None` if those are too many to remember.
+pub(super) async fn verify_everywhere(
+    context: &Arc<Context>,
+    peer: PeerId,
+    only: Option<Vec<Pin>>,
+    on_checked: impl Fn(bool) + Send,
+) -> Result<Option<Vec<Pin>>, state::Error> {
+    let pages = only.map_or_else(|| everywhere(context), |pins| stream::iter([Ok(pins)]).boxed());
+    let verify = |Coverage { pin, others }| async move {
+        let deadline = Instant::now() + MAX_VERIFY_WAIT;
+        let mut is_verified = false;
+        for (other, _) in others.iter().filter(|(_, evidence)| evidence.replica.counts()) {
+            // A peer that is still reading responds slowly, and any other promptly.
+            while !is_verified && Instant::now() < deadline {
+                let asked_at = Instant::now();
+                is_verified = context.verifies(*other, &pin.cid).await;
+                if asked_at.elapsed() < STILL_READING_AFTER {
+                    break;
+                }
+            }
+        }
+        let is_pinned = context.consensus.pinset().get(&pin.cid)?.is_some_and(|pin| pin.is_pin_everywhere());
+        Ok((is_pinned && !is_verified).then_some(pin))
+    };
+    let mut checks =
+        survey(Arc::clone(context), peer, pages).map_ok(verify).try_buffered(MAX_VERIFYING).boxed();
+    let mut left = Some(Vec::new());
+    while let Some(unverified) = checks.try_next().await? {
+        on_checked(unverified.is_none());
+        left = left.filter(|left| left.len() < MAX_UNVERIFIED);
+        left.iter_mut().for_each(|left| left.extend(unverified.clone()));
+    }
+    Ok(left)
 }
 
 /// Counts the pins that are allocated to every peer (replication factor -1).
@@ -104,8 +154,9 @@ fn survey(
     pages: BoxStream<'static, Result<Vec<Pin>, state::Error>>,
 ) -> BoxStream<'static, Result<Coverage, state::Error>> {
     let split = |mut pins: Vec<Pin>| {
-        let now = Time::now();
-        pins.retain(|pin| pin.pin_type != PinType::Meta && !has_expired(pin, now));
+        // An expired pin counts until it is removed, because the clock of this peer may be wrong. The root of a sharded
+        // pin is on no daemon, and its parts are pins of their own.
+        pins.retain(|pin| pin.pin_type != PinType::Meta);
         stream::iter(pins).chunks(MAX_ASKED).map(Ok::<_, state::Error>)
     };
     let ask = move |pins: Vec<Pin>| {
@@ -124,8 +175,7 @@ async fn cover(context: &Context, peer: PeerId, pins: Vec<Pin>) -> Vec<Coverage>
         Replica::Unknown if retains_any => true,
         replica => !replica.is_lacking() && !pin.is_remote(&peer),
     };
-    let held = pins.into_iter().zip(own).filter(may_hold);
-    let mut covered: Vec<Coverage> = held.map(|(pin, _)| Coverage { pin, others: Vec::new() }).collect();
+    let held: Vec<Pin> = pins.into_iter().zip(own).filter(may_hold).map(|(pin, _)| pin).collect();
 
     // A peer that is drained or in maintenance may be stopped at any moment, so it vouches for nothing.
     let view = context.view();
@@ -137,27 +187,11 @@ async fn cover(context: &Context, peer: PeerId, pins: Vec<Pin>) -> Vec<Coverage>
             && (other_view.is_trusted || !view.is_trusted(&peer))
     };
     let members: Vec<PeerId> = view.peers.keys().copied().filter(vouches).collect();
-    let mut asked = BTreeMap::<PeerId, Vec<usize>>::new();
-    for (index, Coverage { pin, .. }) in covered.iter().enumerate() {
+    let others_of = |pin: &Pin| {
         let allocated =
             if pin.is_pin_everywhere() { &members } else { pin.allocations.as_deref().unwrap_or_default() };
-        for other in allocated.iter().filter(|other| vouches(other)) {
-            let indexes = asked.entry(*other).or_default();
-            // A peer that is allocated twice still has one replica.
-            if indexes.last() != Some(&index) {
-                indexes.push(index);
-            }
-        }
-    }
-    let questions = asked.iter().map(|(other, indexes)| {
-        let cids: Vec<Cid> = indexes.iter().map(|index| covered[*index].pin.cid).collect();
-        async move { context.replicas_on(*other, &cids).await }
-    });
-    let answers = join_all(questions.collect::<Vec<_>>()).await;
-    for ((other, indexes), replicas) in asked.into_iter().zip(answers) {
-        for (index, evidence) in indexes.into_iter().zip(replicas) {
-            covered[index].others.push((other, evidence));
-        }
-    }
-    covered
+        (pin.cid, allocated.iter().copied().filter(vouches).collect())
+    };
+    let others = context.replicas_among(&held.iter().map(others_of).collect::<Vec<_>>()).await;
+    held.into_iter().zip(others).map(|(pin, others)| Coverage { pin, others }).collect()
 }

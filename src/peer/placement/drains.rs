@@ -16,12 +16,13 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 use wire::directives::{Directive, DirectiveKind};
+use wire::replicas::MAX_ASKED;
 
 use super::closest::rank;
 use super::context::Context;
 use super::controller::{Controller, Lane, NO_SOURCE_DELAY, WINDOW};
-use super::coverage::{Stranded, count_everywhere, stranded};
-use super::plan::Replication;
+use super::coverage::{Stranded, count_everywhere, stranded, verify_everywhere};
+use super::plan::{Replication, without};
 use super::reports::Share;
 
 /// Maximum time between two attempts to move the remaining pins off a drained peer.
@@ -48,6 +49,8 @@ struct ActiveDrain {
     progress: Mutex<Progress>,
     /// How many pins of this peer's share are stuck, and why.
     stuck: Mutex<(u64, String)>,
+    /// Number of pins for every peer of which no remaining replica has been verified. `None` until they are counted.
+    n_unverified: Mutex<Option<u64>>,
     /// The other members that move a share of the pins.
     helpers: Mutex<Vec<PeerId>>,
     pass_due: Notify,
@@ -103,8 +106,11 @@ impl Drains {
                 let (drains, drain) = (Arc::clone(self), Arc::<ActiveDrain>::default());
                 let running = Arc::clone(&drain);
                 self.tasks.spawn_until_stopped("draining a peer", async move {
-                    let work =
-                        future::join(drains.move_share(peer, &running), drains.coordinate(peer, &running));
+                    let work = future::join3(
+                        drains.move_share(peer, &running),
+                        drains.coordinate(peer, &running),
+                        drains.verify(peer, &running),
+                    );
                     running.stop.run_until_cancelled(work).await;
                 });
                 drain
@@ -275,6 +281,48 @@ impl Drains {
         }
     }
 
+    /// Verifies a remaining replica of each pin for every peer, once this peer is the coordinator. Content that a remaining
+    /// peer fetches later is verified as it arrives.
+    async fn verify(&self, peer: PeerId, drain: &ActiveDrain) {
+        let (context, mut pause) = (&self.context, MIN_COUNT_PAUSE);
+        let mut left: Option<Vec<Pin>> = None;
+        loop {
+            let directive = context.directives.get(&peer, DirectiveKind::Drain);
+            if directive.is_some_and(|directive| self.mover(&directive) == context.peer) {
+                let pass = async {
+                    if left.is_none() {
+                        context.sync.catch_up().await.map_err(|cause| cause.message)?;
+                        *drain.n_unverified.lock() =
+                            Some(count_everywhere(context).await.map_err(|cause| cause.to_string())?);
+                    }
+                    // The count stays above zero until the pass has ended.
+                    let on_checked = |is_verified: bool| {
+                        let mut n_unverified = drain.n_unverified.lock();
+                        *n_unverified = n_unverified.map(|n| n.saturating_sub(u64::from(is_verified)).max(1));
+                    };
+                    verify_everywhere(context, peer, left.clone(), on_checked)
+                        .await
+                        .map_err(|cause| cause.to_string())
+                };
+                match pass.await {
+                    Ok(unverified) => left = unverified,
+                    Err(cause) => {
+                        warn!(target: "cluster", "verifying the replicas that replace {peer}: {cause}")
+                    }
+                }
+                if let Some(left) = &left {
+                    *drain.n_unverified.lock() = Some(left.len() as u64);
+                    drain.count_due.notify_one();
+                    if left.is_empty() {
+                        return;
+                    }
+                }
+            }
+            sleep(pause).await;
+            pause = MAX_PASS_PAUSE.min(pause * 2);
+        }
+    }
+
     /// Counts the pins that still need a drained peer. With `is_cautious`, a result of zero must hold for the latest pinset
     /// of the other members too.
     async fn count(&self, peer: PeerId, is_cautious: bool) -> Progress {
@@ -293,15 +341,44 @@ impl Drains {
     async fn count_once(&self, peer: PeerId) -> Result<Progress, state::Error> {
         let n_allocated = self.count_allocated(peer).await?;
         let Stranded { n_everywhere, n_left, n_stuck, mut reason } = stranded(&self.context, peer).await?;
-        let own = self.active.lock().get(&peer).map(|drain| drain.stuck.lock().clone());
+        let drain = self.active.lock().get(&peer).cloned();
+        let n_unverified = drain.as_ref().and_then(|drain| *drain.n_unverified.lock());
+        let n_unverified = n_unverified.unwrap_or(n_everywhere).min(n_everywhere);
+        if n_unverified > n_left && reason.is_empty() {
+            reason =
+                format!("the remaining replicas of {n_unverified} pins for every peer are being verified");
+        }
+        let own = drain.map(|drain| drain.stuck.lock().clone());
         let others =
             self.context.reports.shares(&peer).into_iter().map(|(_, share)| (share.stuck, share.reason));
         let mut n_blocked: u64 = 0;
         for (n_pins, cause) in others.chain(own).filter(|(n_pins, _)| *n_pins > 0 && n_allocated > 0) {
             (n_blocked, reason) = (n_blocked.saturating_add(n_pins), cause);
         }
-        let stuck = n_blocked.min(n_allocated) + n_stuck;
-        Ok(Progress { left: Some(n_allocated + n_left), stuck, everywhere: n_everywhere, reason })
+        let mut stuck = n_blocked.min(n_allocated) + n_stuck;
+        if n_allocated > 0
+            && let Some(cause) = self.unobserved_target(peer).await?
+        {
+            (stuck, reason) = (stuck.max(1), cause);
+        }
+        Ok(Progress {
+            left: Some(n_allocated + n_left.max(n_unverified)),
+            stuck,
+            everywhere: n_everywhere,
+            reason,
+        })
+    }
+
+    /// Looks among the first pins of a drained peer for one that waits for a lower Go cluster, and returns the reason. Such
+    /// a pin neither arrives nor fails, so nothing else would report it.
+    async fn unobserved_target(&self, peer: PeerId) -> Result<Option<String>, state::Error> {
+        let mut pins = self.pins_on(peer).try_filter(|page| future::ready(!page.is_empty()));
+        let targets = |pin: Pin| (pin.cid, without(pin.allocations.as_deref().unwrap_or_default(), &[peer]));
+        let asked: Vec<_> =
+            pins.try_next().await?.into_iter().flatten().take(MAX_ASKED).map(targets).collect();
+        let mut replicas = self.context.replicas_among(&asked).await.into_iter().flatten();
+        let unobserved = replicas.find(|(_, evidence)| evidence.error == kubo::UNOBSERVED);
+        Ok(unobserved.map(|(target, evidence)| format!("{target} reported: {}", evidence.error)))
     }
 
     /// Counts the pins that need a peer which is about to be drained. If the members take long to report on the pins for every

@@ -33,6 +33,7 @@ mod rate_limit;
 mod rebalance;
 mod rebalance_plan;
 mod registry;
+mod replicas;
 mod reports;
 mod scanner;
 mod service;
@@ -42,6 +43,7 @@ mod writer;
 
 pub use self::closest::n_closer;
 pub use self::conditions::{Conditions, RepairState};
+pub(crate) use self::context::FREE_SPACE;
 pub use self::holders::Holders;
 pub use self::membership::{EventSink, Membership};
 pub use self::move_commands::MoveCommands;

@@ -104,7 +104,7 @@ impl Probe {
     }
 
     /// Returns whether a peer confirms that it has pinned a CID, and has verified the blocks if it can.
-    async fn confirms(&self, peer: PeerId, cid: &Cid) -> bool {
+    pub(super) async fn confirms(&self, peer: PeerId, cid: &Cid) -> bool {
         match self.status(peer, cid).await {
             Ok(short) if Replica::of(&short).counts() => {}
             // A peer that does not trust this one refuses `Status`, but still responds to `Holds`.

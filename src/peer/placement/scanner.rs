@@ -234,13 +234,13 @@ impl Scanner {
 
     /// Streams the pins that have not expired. If repair is off, nothing is urgent, and the stream is throttled.
     fn pages(&self) -> BoxStream<'static, Result<Vec<Pin>, state::Error>> {
-        let is_throttled = !self.context.is_repair_enabled();
+        let (is_throttled, now) = (!self.context.is_repair_enabled(), self.context.slowest_clock());
         let pages = self.context.consensus.pinset().pages().zip(futures::stream::iter(1_u32..));
         let pages = pages.then(move |(page, n_pages)| async move {
             if is_throttled && n_pages > PAGES_AT_ONCE {
                 sleep((PAGE_PAUSE * n_pages).min(MAX_PAGE_PAUSE)).await;
             }
-            let (mut page, now) = (page?, Time::now());
+            let mut page = page?;
             page.retain(|pin| !has_expired(pin, now));
             Ok(page)
         });
@@ -327,15 +327,17 @@ impl Scanner {
         }
     }
 
-    /// Finds pins that this peer has been failing to fetch for at least the repair grace period, and submits them for
-    /// reallocation. Returns the cursor for the next call.
+    /// Finds pins that this peer has been failing to fetch for at least the repair grace period, or that its lower
+    /// cluster has lost, and submits them for reallocation. Returns the cursor for the next call.
     async fn check_failures(&self, mut mark: FailureCursor) -> FailureCursor {
         let context = &self.context;
         let grace = i64::try_from(context.membership.detector().base_grace().as_nanos()).unwrap_or(i64::MAX);
         for failing in context.tracker.failing_after(mark, FAILURES_PER_PING) {
             mark = failing.mark;
             let failed_for = Time::now().unix_nanos().saturating_sub(failing.since.unix_nanos());
-            if !failing.could_move || failing.n_failures < MAX_ATTEMPTS || failed_for < grace {
+            let is_hopeless = failing.reason.contains(tracker::LOST_BELOW)
+                || failing.n_failures >= MAX_ATTEMPTS && failed_for >= grace;
+            if !failing.could_move || !is_hopeless {
                 continue;
             }
             let Ok(Some(pin)) = context.consensus.pinset().get(&failing.cid) else { continue };

@@ -6,7 +6,9 @@ use std::time::Duration;
 use base::task::Tasks;
 use cluster_compat::api::Items;
 use cluster_compat::config;
-use cluster_compat::types::{Cid, PeerId, Pin, PinAtRisk, Replica};
+use cluster_compat::go::time::Time;
+use cluster_compat::types::{Cid, GlobalPinInfo, PeerId, Pin, PinAtRisk, Purpose, Replica, ReplicaCount};
+use futures::future::BoxFuture;
 use net::monitor::Monitor;
 use net::rpc;
 use parking_lot::Mutex;
@@ -263,6 +265,25 @@ impl Placement {
             }
         }
         holders
+    }
+
+    /// Asks the allocated peers of a few dozen unsharded pins at most, and counts the replicas of each.
+    pub(crate) fn count_replicas<'a>(
+        &'a self,
+        pins: &'a [Pin],
+        purpose: Purpose,
+    ) -> BoxFuture<'a, Vec<ReplicaCount>> {
+        Box::pin(super::replicas::count(&self.context, pins, purpose))
+    }
+
+    /// Counts the replicas of an unsharded pin from the statuses of all members.
+    pub(crate) fn count_listed(&self, pin: &Pin, info: &GlobalPinInfo) -> ReplicaCount {
+        super::replicas::count_listed(&self.context, pin, info)
+    }
+
+    /// Returns the time on the slowest clock among the members. Only a pin that has expired by then may be neglected.
+    pub(crate) fn slowest_clock(&self) -> Time {
+        self.context.slowest_clock()
     }
 
     /// Lists the pins that would have fewer replicas than their minimum if `peer` stopped.

@@ -30,8 +30,8 @@ use tracing::info;
 use wire::tokens::Record;
 
 use self::registry::Registry;
-pub(crate) use self::set::publishable_names;
 use self::set::{MAX_TOKENS, TokenSet};
+pub(crate) use self::set::{is_own_only, publishable_names};
 use self::sync::Syncer;
 
 /// How long a command waits for the other peers to store its change. Replication continues after the timeout.
@@ -92,6 +92,12 @@ impl Tokens {
         self.create_limited(request, &[], creator).await
     }
 
+    /// Creates a token with the scope `own`.
+    pub(crate) async fn create_own(&self, request: TokenRequest, creator: &str) -> Result<CreatedToken> {
+        let request = TokenRequest { scope: cluster_compat::types::Scope::Add, ..request };
+        self.create_limited(request, &[set::OWN.to_owned()], creator).await
+    }
+
     /// Creates a token that can do nothing but publish the names in `publish`, unless there are none.
     pub(crate) async fn create_limited(
         &self,
@@ -123,6 +129,9 @@ impl Tokens {
             [] => {
                 info!(target: "cluster", "created the token {} with the scope {}", details.name, details.scope)
             }
+            [own] if own == set::OWN => {
+                info!(target: "cluster", "created the token {} with the scope own", details.name)
+            }
             names => {
                 info!(target: "cluster", "created the token {} to publish {}", details.name, names.join(", "))
             }
@@ -134,7 +143,10 @@ impl Tokens {
     pub fn list(&self) -> Vec<ListedToken> {
         let listed = |record: &Record| {
             let mut listed = ListedToken::new(record.token.clone(), record.created_by.clone());
-            listed.publish.clone_from(&record.publish);
+            listed.own = record.publish == [set::OWN];
+            if !listed.own {
+                listed.publish.clone_from(&record.publish);
+            }
             listed
         };
         let mut tokens: Vec<ListedToken> = self.registry.snapshot().set.records().map(listed).collect();

@@ -13,6 +13,12 @@ use cluster_compat::types::{
 use sha2::{Digest as _, Sha256};
 use wire::tokens::Record;
 
+/// Stands for the scope `own` in the list of names of a token's record. It is not a valid name.
+pub(super) const OWN: &str = "(own)";
+
+/// The end of the secret of a token with the scope `own`. It is not hexadecimal, as a list of names is.
+const OWN_SUFFIX: &str = "own";
+
 /// Number of records at which creating a token is refused. Revoked tokens count until they expire.
 pub(super) const MAX_TOKENS: usize = 10_000;
 /// Maximum number of records after a merge. It exceeds `MAX_TOKENS` because peers can create tokens concurrently.
@@ -41,7 +47,9 @@ pub(super) fn issue(
     let (id, key) = random.split_at(ID_BYTES);
     let (id, created_at) = (hex::encode(id), now.truncate_to_secs());
     let mut secret = format!("{TOKEN_PREFIX}{id}_{}", hex::encode(key));
-    if !publish.is_empty() {
+    if publish == [OWN] {
+        secret = format!("{secret}_{OWN_SUFFIX}");
+    } else if !publish.is_empty() {
         secret = format!("{secret}_{}", hex::encode(publish.join(",")));
     }
     let expires_at = request.expire_in.map(|lifetime| now.add(lifetime));
@@ -59,10 +67,15 @@ pub(super) fn issue(
     )
 }
 
+/// Returns whether the token of a verified secret has the scope `own`. The hash covers that too.
+pub(crate) fn is_own_only(secret: &str) -> bool {
+    encoded_names(secret) == Some(OWN_SUFFIX)
+}
+
 /// Returns the names that the token of a verified secret is limited to publishing. The hash covers them, so the holder
 /// can neither change nor drop them.
 pub(crate) fn publishable_names(secret: &str) -> Vec<String> {
-    let Some(encoded) = encoded_names(secret) else { return Vec::new() };
+    let Some(encoded) = encoded_names(secret).filter(|_| !is_own_only(secret)) else { return Vec::new() };
     let names = hex::decode(encoded).unwrap_or_default();
     String::from_utf8_lossy(&names).split(',').map(str::to_owned).collect()
 }
@@ -82,7 +95,11 @@ fn plain_creator(creator: &str) -> String {
 ///
 /// A limited token is hashed differently, so that earlier releases, which do not know the limit, reject it.
 fn hash(secret: &str) -> String {
-    let domain = if encoded_names(secret).is_some() { "publish:" } else { "" };
+    let domain = match encoded_names(secret) {
+        Some(OWN_SUFFIX) => "own:",
+        Some(_) => "publish:",
+        None => "",
+    };
     hex::encode(Sha256::new().chain_update(domain).chain_update(secret).finalize())
 }
 
@@ -121,7 +138,7 @@ impl TokenSet {
                 continue;
             }
             record.created_by = plain_creator(&record.created_by);
-            if check_publishable_names(&record.publish).is_err() {
+            if record.publish != [OWN] && check_publishable_names(&record.publish).is_err() {
                 record.publish.clear();
             }
             let has_capacity = self.0.len() < MAX_MERGED;

@@ -3,6 +3,7 @@
 mod commands;
 mod hosts;
 mod origins;
+mod own;
 
 use std::sync::Arc;
 
@@ -15,6 +16,7 @@ pub use self::commands::{command_scope, rpc_commands, rpc_permission, rpc_refusa
 pub(crate) use self::hosts::host_layer;
 pub use self::hosts::{is_host_allowed, requested_host};
 pub(crate) use self::origins::{is_cross_origin, refuse_cross_origin_writes};
+pub(crate) use self::own::OwnRoutes;
 use super::auth::{self, Credentials, Document, User};
 use super::conn::{Handler, Request};
 use super::cutoff::Cutoff;
@@ -83,8 +85,24 @@ impl Caller {
 
     /// `name` is the published name that the request reads, publishes or rolls back, if it does. It is empty for the list
     /// of names, which its handler filters.
-    fn authorise(&self, needed: Scope, path: &[u8], name: Option<&str>) -> Result<(), Refusal> {
+    fn authorise(
+        &self,
+        needed: Scope,
+        path: &[u8],
+        name: Option<&str>,
+        is_own_route: impl FnOnce() -> bool,
+    ) -> Result<(), Refusal> {
         match self {
+            // On a follower, every token has the scope `read`.
+            Self::Token(Session { token, api }) if api.is_limited_to_own_pins() => {
+                match is_own_route() && (token.scope > Scope::Read || needed == Scope::Read) {
+                    true => Ok(()),
+                    false => Err(Refusal::Forbidden(format!(
+                        "the token {:?} has the scope own, and can only add, list and remove its own pins",
+                        token.name
+                    ))),
+                }
+            }
             Self::Token(Session { token, api }) if !api.publishable_names().is_empty() => {
                 let names = api.publishable_names();
                 match name.is_some_and(|name| name.is_empty() || names.iter().any(|allowed| allowed == name))
@@ -181,6 +199,7 @@ pub struct Guard {
     cluster: Option<Arc<dyn ClusterApi>>,
     requires_token: bool,
     serves_names: bool,
+    own_routes: OwnRoutes,
 }
 
 impl Guard {
@@ -207,6 +226,12 @@ impl Guard {
     #[must_use]
     pub(crate) fn with_names(self, serves_names: bool) -> Self {
         Self { serves_names, ..self }
+    }
+
+    /// Sets the routes that a token with the scope `own` may use. By default there are none.
+    #[must_use]
+    pub(crate) fn with_own_routes(self, own_routes: OwnRoutes) -> Self {
+        Self { own_routes, ..self }
     }
 
     /// Returns the name that a request reads, publishes or rolls back, or an empty one if it lists the names.
@@ -250,7 +275,9 @@ impl Guard {
                 let name = caller.logged_name();
                 let verdict = {
                     let path = mux::decoded_path(request.uri());
-                    caller.authorise(scope, &path, guard.published_name(request.method(), &path))
+                    caller.authorise(scope, &path, guard.published_name(request.method(), &path), || {
+                        guard.own_routes.allow(request.method(), &path)
+                    })
                 };
                 let mut response = match verdict {
                     Ok(()) => {

@@ -128,6 +128,13 @@ pub(super) async fn add(request: &Request<'_>, output: &mut Output<'_>) -> Resul
     if let Some(root) = buffered.last().filter(|_| !params.options.expire_at.is_zero()) {
         warn_shared_expiry(request, &root.output, output).await;
     }
+    let (expire_at, factors) = (params.options.expire_at, params.options.factors());
+    if let Some(cid) = buffered.last().and_then(|root| root.output.cid)
+        && (!expire_at.is_zero() || factors.0 > 0 || factors.1 > 0)
+        && let Ok(found) = request.client.file(cid).await
+    {
+        super::pin::warn_overruled(&found.pin, expire_at, factors, output);
+    }
     match is_buffered {
         true => output.list(Some(&buffered[..]))?,
         false => buffered.iter().try_for_each(|added| output.show(added))?,
@@ -157,7 +164,7 @@ async fn warn_shared_expiry(request: &Request<'_>, root: &AddedOutput, output: &
     let Some(cid) = root.cid else { return };
     // The upload has succeeded, and a peer that knows no file names cannot tell.
     let Ok(found) = request.client.file(cid).await else { return };
-    let other = found.file.names().find(|name| *name != root.name);
+    let other = found.file.names().find(|name| *name != root.name && *name != found.pin.options.name);
     if let Some(other) = other.filter(|_| !found.pin.options.expire_at.is_zero()) {
         output.note(&format!(
             "{other:?} has the same content, so it shares the pin and expires too. To keep it, run \

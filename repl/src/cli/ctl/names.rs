@@ -134,7 +134,11 @@ pub(crate) async fn matching_pins(
     let named = pins.try_filter(|pin| future::ready(pin.options.name == text));
     let mut found = first_matches(named.map_ok(|pin| pin.cid)).await?;
     let published = match ClusterApi::names(client) {
-        Ok(names) => names.current(text).await.map_err(|cause| Failure::new(ERROR_CONTEXT, cause))?,
+        Ok(names) => match names.current(text).await {
+            // A token with the scope `own` has no published names.
+            Err(cause) if cause.kind == cluster_compat::api::ErrorKind::Unauthorized => None,
+            current => current.map_err(|cause| Failure::new(ERROR_CONTEXT, cause))?,
+        },
         Err(_) => None,
     };
     match (published, lookup) {

@@ -37,6 +37,7 @@ pub(super) async fn add(request: &Request<'_>, output: &mut Output<'_>) -> Resul
     let pin = request.client.pin_path(&path, &options).await?;
     let allocated = pin.allocations.as_deref().unwrap_or_default();
     peer_names::warn_unallocated(options.user_allocations.as_deref(), allocated, output);
+    warn_overruled(&pin, options.expire_at, options.factors(), output);
     finish_write(request, output, &pin, TrackerStatus::PINNED).await
 }
 
@@ -77,6 +78,7 @@ pub(super) async fn update(request: &Request<'_>, output: &mut Output<'_>) -> Re
     };
     let path = path(&request.arg(1))?;
     let pin = request.client.pin_path(&path, &options).await?;
+    warn_overruled(&pin, options.expire_at, options.factors(), output);
     finish_write(request, output, &pin, TrackerStatus::PINNED).await
 }
 
@@ -145,7 +147,16 @@ pub(super) async fn edit(request: &Request<'_>, output: &mut Output<'_>) -> Resu
     if edit.is_empty() {
         return Err(Failure::new("", "no change was requested; \"pin edit --help\" lists the options"));
     }
-    output.show(&request.client.edit(cid, &edit).await?)
+    let (pin, (expire_at, factors)) = (request.client.edit(cid, &edit).await?, edit.requested());
+    warn_overruled(&pin, expire_at, factors, output);
+    output.show(&pin)
+}
+
+/// Says which of the requested options have no effect, and whose claim is the reason.
+pub(super) fn warn_overruled(pin: &Pin, expire_at: Time, factors: (i64, i64), output: &mut Output<'_>) {
+    for overruled in pin.overruled(expire_at, factors) {
+        output.note(&format!("{}.", overruled.message));
+    }
 }
 
 /// Normalizes a pin type filter for the API, dropping unknown type names.
@@ -185,7 +196,13 @@ async fn finish_write(
         Some(status) => status,
         None => {
             tokio::time::sleep(POLL_INTERVAL).await;
-            request.client.status(pin.cid, false).await?
+            match request.client.status(pin.cid, false).await {
+                // A token with the scope `own` no longer sees a pin that it has removed.
+                Err(error) if error.code == 404 && target == TrackerStatus::UNPINNED => {
+                    return output.show(pin);
+                }
+                status => status?,
+            }
         }
     };
     output.show(&status)

@@ -32,11 +32,12 @@ Each scope includes those above it:
   write  change and remove pins
   admin  manage peers, tokens and the IPFS daemons
 
+A token with the scope own adds pins, and sees and removes only its own.
 A token with --publish can only publish, list and roll back the given names.
 ",
         vec![
             Flag::string("name, n", "Name of the token in logs and events (required)", ""),
-            Flag::string("scope", "read, add, write or admin (required without --publish)", ""),
+            Flag::string("scope", "own, read, add, write or admin (required without --publish)", ""),
             Flag::list("publish", "A name that the token may publish, in place of a scope. Can be repeated"),
             Flag::string("expire-in", "Lifetime, for example 12h or 30d. Default: until it is revoked", ""),
         ],
@@ -65,16 +66,18 @@ pub(super) async fn create(request: &Request<'_>, output: &mut Output<'_>) -> Re
     if !names.is_empty() && !flag("scope").is_empty() {
         return Err(Failure::new("", "a token has either --scope or --publish; give one of them"));
     }
-    let scope = if names.is_empty() { flag("scope") } else { "read" };
+    let is_own = flag("scope") == cluster_compat::types::OWN_SCOPE;
+    let scope = if names.is_empty() && !is_own { flag("scope") } else { "read" };
     if !request.args.is_empty() || flag("name").is_empty() || scope.is_empty() {
         return Err(Failure::new(
             "",
-            "usage: token create --name NAME --scope read|add|write|admin [--expire-in 30d]",
+            "usage: token create --name NAME --scope own|read|add|write|admin [--expire-in 30d]",
         ));
     }
     let wanted = TokenRequest::parse(flag("name"), scope, flag("expire-in"));
     let wanted = wanted.map_err(|cause| Failure::new("", cause))?;
     let created = match names {
+        [] if is_own => request.client.create_own_token(&wanted.name, wanted.expire_in).await?,
         [] => request.client.create_token(&wanted).await?,
         names => request.client.create_token_for_names(&wanted.name, names, wanted.expire_in).await?,
     };
@@ -174,6 +177,7 @@ fn cells(token: &Token, scope: &str) -> Vec<Cell> {
 
 fn scope(token: &ListedToken) -> String {
     match &token.publish[..] {
+        [] if token.own => cluster_compat::types::OWN_SCOPE.to_owned(),
         [] => token.details.scope.to_string(),
         names => format!("publish {}", names.join(",")),
     }

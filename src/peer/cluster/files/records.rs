@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use cluster_compat::api::Result;
 use cluster_compat::go::time::Time;
-use cluster_compat::types::{Cid, FileInfo};
+use cluster_compat::types::{Cid, FileInfo, Party};
 use parking_lot::Mutex;
 use state::files;
 use store::{Kv, KvWrite, kv};
@@ -36,6 +36,8 @@ pub(super) struct Update {
     /// The names that a client of this peer has given.
     pub(super) names: Vec<String>,
     pub(super) replaces_names: bool,
+    /// The restricted party that gives the names. It gives none while another party can restore the pin.
+    pub(super) named_by: Option<Party>,
     /// Whether the members are told.
     pub(super) is_shared: bool,
 }
@@ -47,6 +49,7 @@ impl Update {
             learned: FileRecord::default(),
             names: Vec::new(),
             replaces_names: false,
+            named_by: None,
             is_shared: true,
         }
     }
@@ -57,8 +60,16 @@ impl Update {
     }
 
     fn apply(&self, t: &mut dyn KvWrite, now: i64) -> Result<(), store::Error> {
+        let is_foreign = match &self.named_by {
+            Some(party) => state::removed::get(t, &self.cid)?
+                .is_some_and(|removed| removed.pin.claims().iter().any(|claim| claim.party != *party)),
+            None => false,
+        };
         files::update(t, &self.cid, |record| {
             record.merge(&self.learned);
+            if is_foreign {
+                return;
+            }
             if self.replaces_names {
                 record.clear_names(now);
             }
@@ -110,12 +121,23 @@ impl Records {
     }
 
     /// Records an upload whose root has been pinned. If an earlier pin of it was removed, the old names are replaced.
-    pub(crate) async fn on_upload(self: &Arc<Self>, cid: Cid, file: &FileInfo, was_removed: bool) {
+    pub(crate) async fn on_upload(
+        self: &Arc<Self>,
+        cid: Cid,
+        file: &FileInfo,
+        party: &Party,
+        was_removed: bool,
+    ) {
         let names: Vec<String> = file.names().map(str::to_owned).collect();
         let replaces_names = was_removed && !names.is_empty();
         let n_queued = {
             let mut queued = self.queued.lock();
-            queued.push(Update { names, replaces_names, ..Update::of(cid, file) });
+            queued.push(Update {
+                names,
+                replaces_names,
+                named_by: party.is_restricted().then(|| party.clone()),
+                ..Update::of(cid, file)
+            });
             queued.len()
         };
         if n_queued < MAX_QUEUED { self.has_queued.notify_one() } else { self.flush().await }

@@ -5,8 +5,8 @@ use std::time::Duration;
 use cluster_compat::go::size;
 use cluster_compat::go::time::{self, Time};
 use cluster_compat::types::{
-    Drain, HealthPeer, HealthProblem, HealthState, HealthSummary, MAX_HEALTH_EXAMPLES, PeerId, ProblemKind,
-    Replica, Severity,
+    Cid, Drain, HealthPeer, HealthProblem, HealthState, HealthSummary, MAX_HEALTH_EXAMPLES, PeerId,
+    ProblemKind, Replica, Severity,
 };
 use wire::health::{Report, StoreReport};
 
@@ -40,6 +40,10 @@ pub(super) struct Facts {
     /// Set if this peer does not know the pinset, to a sentence that says what to do.
     pub(super) never_synced: Option<String>,
     pub(super) lacks_leader: bool,
+    /// Whether the operator relies on the replicas of untrusted peers.
+    pub(super) counts_untrusted: bool,
+    /// The sharded pins whose shards are not known to contain their DAG.
+    pub(super) broken_roots: Vec<Cid>,
     pub(super) repair: RepairState,
     pub(super) n_moves: u64,
 }
@@ -128,7 +132,7 @@ pub(super) fn assess(facts: &Facts, could_spread: CouldSpread<'_>) -> HealthSumm
     let notes = notes(facts, &members, &replicas);
     let state = if facts.never_synced.is_some() {
         HealthState::Unknown
-    } else if replicas.unavailable.n_pins > 0 {
+    } else if replicas.unavailable.n_pins > 0 || !facts.broken_roots.is_empty() {
         HealthState::DataUnavailable
     } else if problems.iter().any(|problem| problem.severity != Severity::Info) {
         HealthState::Degraded
@@ -206,6 +210,10 @@ fn cluster_problems(facts: &Facts, replicas: &Replicas) -> Vec<HealthProblem> {
         affected.examples.first().map_or_else(|| "audit".to_owned(), |cid| format!("why {cid}"))
     };
     of_pins(ProblemKind::PinsUnavailable, Severity::Critical, unavailable, what, &explain(unavailable));
+    let mut broken = Affected::default();
+    broken.add(facts.broken_roots.len() as u64, &facts.broken_roots, &[]);
+    let what = "shards that are missing or incomplete; add the content again, or remove the pin".to_owned();
+    of_pins(ProblemKind::PinsUnavailable, Severity::Critical, &broken, what, "audit");
     let what = "never been stored, because no peer could fetch the content".to_owned();
     of_pins(ProblemKind::PinsFetching, Severity::Warning, never_stored, what, &explain(never_stored));
     let what = format!("too few replicas because {}", cause(facts, under_replicated));
@@ -397,6 +405,12 @@ fn notes(facts: &Facts, members: &[&Member], replicas: &Replicas) -> Vec<String>
         let unconfirmed = counted(replicas.n_unconfirmed, "older pin has", "older pins have");
         notes.push(format!(
             "{unconfirmed} no confirmed replica, and the allocated peers are still looking for the content."
+        ));
+    }
+    if replicas.n_untrusted > 0 {
+        notes.push(format!(
+            "{} replicas only on untrusted peers. Those count only with cluster.repair.count_untrusted_replicas.",
+            counted(replicas.n_untrusted, "pin has", "pins have")
         ));
     }
     let (mut silent, mut partial) = (Vec::new(), Vec::new());

@@ -37,6 +37,7 @@ use super::internal_error;
 use super::readiness::Readiness;
 use crate::cluster::ipfs::mfs::MfsReplicator;
 use crate::cluster::membership::members::MemberClient;
+use crate::cluster::pins::shard_keeper::ShardKeeper;
 use crate::pinset_sync::PinsetSync;
 use crate::placement::Placement;
 
@@ -60,6 +61,7 @@ pub(crate) struct Health {
     readiness: Arc<Readiness>,
     counter: Arc<PinCounter>,
     reports: Arc<Reports>,
+    pub(super) shard_keeper: Arc<ShardKeeper>,
 }
 
 impl Health {
@@ -69,6 +71,7 @@ impl Health {
         members: &Arc<MemberClient>,
         readiness: &Arc<Readiness>,
         mfs: &Arc<MfsReplicator>,
+        shard_keeper: &Arc<ShardKeeper>,
     ) -> Arc<Self> {
         Arc::new(Self {
             peer: handles.peer,
@@ -80,6 +83,7 @@ impl Health {
             readiness: Arc::clone(readiness),
             counter: PinCounter::new(handles.consensus.pinset(), handles.tasks.clone()),
             reports: Reports::new(handles, db, members, mfs),
+            shard_keeper: Arc::clone(shard_keeper),
         })
     }
 
@@ -170,6 +174,8 @@ impl Health {
             not_ready: self.readiness.check_startup().err(),
             never_synced: self.sync.require().err().map(|cause| cause.message),
             lacks_leader,
+            counts_untrusted: conditions.counts_untrusted,
+            broken_roots: self.shard_keeper.broken_roots(),
             repair: conditions.repair,
             n_moves: conditions.n_moves,
         };

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use cluster_compat::types::{Cid, MAX_HEALTH_EXAMPLES, PeerId, Replica};
+use cluster_compat::types::{Cid, MAX_HEALTH_EXAMPLES, PeerId, Purpose, Replica};
 
 use super::assess::Facts;
 use super::census::Allocation;
@@ -20,6 +20,7 @@ pub(super) struct Holder {
     pub(super) replica: Replica,
     pub(super) has_failed: bool,
     is_drained: bool,
+    is_trusted: bool,
 }
 
 impl Holder {
@@ -39,7 +40,7 @@ pub(super) struct Affected {
 }
 
 impl Affected {
-    fn add(&mut self, n_pins: u64, examples: &[Cid], holders: &[(PeerId, Holder)]) {
+    pub(super) fn add(&mut self, n_pins: u64, examples: &[Cid], holders: &[(PeerId, Holder)]) {
         self.n_pins += n_pins;
         self.examples.extend(examples.iter().take(MAX_HEALTH_EXAMPLES - self.examples.len()));
         let is_alone = !holders.iter().any(|(_, holder)| holder.replica.counts() && !holder.is_drained);
@@ -60,6 +61,8 @@ pub(super) struct Replicas {
     pub(super) never_stored: Affected,
     /// Number of pins without a confirmed replica that are older than their peers' records, and are being fetched.
     pub(super) n_unconfirmed: u64,
+    /// Number of pins that only untrusted peers confirm.
+    pub(super) n_untrusted: u64,
     /// Number of pins that name each peer in their allocations.
     pub(super) n_allocated: HashMap<PeerId, u64>,
     /// Number of pins that every member holds.
@@ -73,6 +76,7 @@ enum Verdict {
     Fetching,
     NeverStored,
     Unconfirmed,
+    Untrusted,
     UnderReplicated,
     Unavailable,
 }
@@ -107,7 +111,15 @@ fn judge(allocation: &Allocation, holders: &[(PeerId, Holder)]) -> Verdict {
     let is_stranded = *allocation == Allocation::Everywhere
         && count(|holder| !holder.is_drained && !holder.replica.is_lacking()) == 0;
     let is_short = n_held + n_unknown < n_needed && (count(Holder::is_overdue) > 0 || !has_enough_peers);
-    if is_short || is_stranded { Verdict::UnderReplicated } else { Verdict::Sufficient }
+    if is_short || is_stranded {
+        Verdict::UnderReplicated
+    } else if n_held > 0
+        && !Purpose::Report.counts_untrusted(count(|holder| holder.replica.counts() && holder.is_trusted))
+    {
+        Verdict::Untrusted
+    } else {
+        Verdict::Sufficient
+    }
 }
 
 /// The members that have listed one pin as unconfirmed.
@@ -118,14 +130,17 @@ struct Exception<'a> {
 
 impl Replicas {
     pub(super) fn of(facts: &Facts, could_spread: CouldSpread<'_>) -> Self {
-        let holder = |replica, is_drained| Holder { replica, has_failed: false, is_drained };
-        let members = facts
-            .members
-            .iter()
-            .map(|member| (member.id, holder(member.unlisted_replicas(), member.drain.is_some())));
+        let members = facts.members.iter().map(|member| {
+            let (is_drained, is_trusted) =
+                (member.drain.is_some(), member.is_trusted || facts.counts_untrusted);
+            (
+                member.id,
+                Holder { replica: member.unlisted_replicas(), has_failed: false, is_drained, is_trusted },
+            )
+        });
         let members: HashMap<PeerId, Holder> = members.collect();
-        let stranger =
-            holder(if facts.has_waited_for_pings { Replica::Lost } else { Replica::Unknown }, false);
+        let replica = if facts.has_waited_for_pings { Replica::Lost } else { Replica::Unknown };
+        let stranger = Holder { replica, has_failed: false, is_drained: false, is_trusted: false };
         // Anybody can become an untrusted peer, so a pin for every peer needs replicas on the trusted ones only.
         let trusted: Vec<PeerId> =
             facts.members.iter().filter(|member| member.is_trusted).map(|member| member.id).collect();
@@ -183,6 +198,7 @@ impl Replicas {
         let affected = match judge(allocation, holders) {
             Verdict::Sufficient => return,
             Verdict::Unconfirmed => return self.n_unconfirmed += n_pins,
+            Verdict::Untrusted => return self.n_untrusted += n_pins,
             Verdict::Fetching => &mut self.fetching,
             Verdict::NeverStored => &mut self.never_stored,
             Verdict::UnderReplicated => &mut self.under_replicated,

@@ -2,6 +2,7 @@
 
 pub(super) mod alerts;
 pub(super) mod connector;
+pub(super) mod go_recovery;
 pub(super) mod join;
 pub(super) mod members;
 pub(super) mod peers;

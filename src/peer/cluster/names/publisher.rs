@@ -15,7 +15,6 @@ use tokio::time::timeout;
 use super::directory::NameDirectory;
 use super::switcher::Switcher;
 use crate::cluster::handles::Handles;
-use crate::cluster::pins::allocate::PinAllocator;
 use crate::cluster::refuse_follower;
 use crate::cluster::writes::{Change, Options, PinWriter, Request};
 use crate::pinset_sync::PinsetSync;
@@ -44,7 +43,6 @@ impl Publisher {
     pub(crate) fn start(
         handles: &Handles,
         directory: &Arc<NameDirectory>,
-        allocator: &Arc<PinAllocator>,
         writer: &Arc<PinWriter>,
     ) -> Arc<Self> {
         let this = Arc::new(Self {
@@ -57,9 +55,7 @@ impl Publisher {
             own: Mutex::default(),
         });
         if !handles.config.follower_mode {
-            handles
-                .tasks
-                .spawn_until_stopped("switching names", Switcher::new(handles, allocator, &this).run());
+            handles.tasks.spawn_until_stopped("switching names", Switcher::new(handles, &this).run());
         }
         this
     }

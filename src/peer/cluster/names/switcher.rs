@@ -8,14 +8,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_compat::api::Result;
-use cluster_compat::types::{NameVersion, Party, PeerId, PinType, PublishedName, VersionClaim, VersionState};
+use cluster_compat::types::{
+    NameVersion, Party, PeerId, PublishedName, Purpose, Threshold, VersionClaim, VersionState,
+};
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use tokio::time::{Instant, sleep_until};
 use tracing::{info, warn};
 
 use super::publisher::Publisher;
 use crate::cluster::handles::Handles;
-use crate::cluster::pins::allocate::PinAllocator;
 use crate::cluster::writes::{Change, Request};
 use crate::placement::{Placement, n_closer};
 
@@ -45,18 +46,12 @@ struct Step {
 pub(super) struct Switcher {
     peer: PeerId,
     placement: Placement,
-    allocator: Arc<PinAllocator>,
     publisher: Arc<Publisher>,
 }
 
 impl Switcher {
-    pub(super) fn new(handles: &Handles, allocator: &Arc<PinAllocator>, publisher: &Arc<Publisher>) -> Self {
-        Self {
-            peer: handles.peer,
-            placement: handles.placement.clone(),
-            allocator: Arc::clone(allocator),
-            publisher: Arc::clone(publisher),
-        }
+    pub(super) fn new(handles: &Handles, publisher: &Arc<Publisher>) -> Self {
+        Self { peer: handles.peer, placement: handles.placement.clone(), publisher: Arc::clone(publisher) }
     }
 
     pub(super) async fn run(self) {
@@ -141,23 +136,15 @@ impl Switcher {
         }
     }
 
-    /// Returns whether a version has its own minimum of confirmed replicas, or else each of its shards has.
+    /// Returns whether a version has its own minimum of replicas.
     async fn is_replicated(&self, version: &NameVersion) -> Result<bool> {
         let writer = &self.publisher.writer;
         let Some(pin) = writer.reader.get_local(&version.cid)? else { return Ok(false) };
-        if pin.pin_type != PinType::Meta {
-            return Ok(match usize::try_from(version.replication_factor_min) {
-                Ok(min @ 1..) => self.allocator.n_replicas(&pin).await >= min,
-                _ => self.allocator.is_replicated(&pin).await,
-            });
-        }
-        for cid in writer.shards.sharded_parts(&pin).await? {
-            match writer.reader.get_local(&cid)? {
-                Some(part) if self.allocator.is_replicated(&part).await => {}
-                _ => return Ok(false),
-            }
-        }
-        Ok(true)
+        let count = writer.replicas.count(&pin, Purpose::Release).await;
+        Ok(match u64::try_from(version.replication_factor_min) {
+            Ok(min @ 1..) => count.confirmed >= min,
+            _ => count.has(Threshold::Minimum),
+        })
     }
 }
 

@@ -13,10 +13,13 @@ use crate::allocator::{AllocateArgs, allocate};
 use crate::cluster::handles::Handles;
 use crate::cluster::membership::publisher::MetricPublisher;
 use crate::cluster::{internal_error, refuse_follower};
-use crate::placement::Placement;
+use crate::placement::{FREE_SPACE, Placement};
 
 /// Name of the heartbeat metric that every member publishes. Go: `pubsubmon`, `ping`.
 pub(crate) const PING: &str = "ping";
+
+/// The number of bytes that an upload has sent to each peer.
+pub(crate) type SentBytes = std::collections::BTreeMap<PeerId, u64>;
 
 /// How long an upload waits for this peer's first metrics after startup.
 const OWN_METRICS_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(2);
@@ -102,19 +105,6 @@ impl PinAllocator {
         }
     }
 
-    /// Counts the peers that confirm their replica of a pin.
-    pub(crate) async fn n_replicas(&self, pin: &Pin) -> usize {
-        self.placement.holders_among(&pin.cid, &self.possible_holders(pin)).await.pinned.len()
-    }
-
-    /// Returns whether a pin has enough replicas to take the place of an older one. For a pin on all peers two suffice,
-    /// so that one failed daemon does not keep the older pin for ever.
-    pub(crate) async fn is_replicated(&self, pin: &Pin) -> bool {
-        let n_members = self.placement.membership().members().len();
-        self.n_replicas(pin).await
-            >= usize::try_from(pin.options.replication_factor_min).unwrap_or(n_members.clamp(1, 2))
-    }
-
     /// Whether a peer may hold pins and has a valid value for every allocation metric.
     fn is_usable(&self, peer: &PeerId) -> bool {
         let now = Time::now();
@@ -133,7 +123,7 @@ impl PinAllocator {
         options: &PinOptions,
         complete: &[PeerId],
     ) -> Result<Vec<PeerId>> {
-        self.allocate_except(cid, current, options, complete, &[])
+        self.allocate_except(cid, current, options, complete, &[], &SentBytes::new())
     }
 
     fn allocate_except(
@@ -143,9 +133,14 @@ impl PinAllocator {
         options: &PinOptions,
         complete: &[PeerId],
         blacklist: &[PeerId],
+        sent: &SentBytes,
     ) -> Result<Vec<PeerId>> {
-        let metrics: Vec<_> =
+        let mut metrics: Vec<_> =
             self.allocate_by.iter().map(|name| (name.clone(), self.monitor.latest_valid(name))).collect();
+        for metric in metrics.iter_mut().filter(|(name, _)| name == FREE_SPACE).flat_map(|(_, all)| all) {
+            let n_bytes = metric.peer.and_then(|peer| sent.get(&peer)).copied().unwrap_or(0);
+            metric.weight = metric.weight.saturating_sub_unsigned(n_bytes);
+        }
         let chosen = allocate(&AllocateArgs {
             cid,
             min: options.replication_factor_min,
@@ -179,6 +174,17 @@ impl PinAllocator {
         options: &PinOptions,
         excluded: &[PeerId],
     ) -> Result<Vec<PeerId>> {
+        self.allocate_shard(options, excluded, &SentBytes::new()).await
+    }
+
+    /// Like [`Self::allocate_blocks`], for an upload that has already sent some shards. The metrics of free space are too
+    /// slow to show that.
+    pub(crate) async fn allocate_shard(
+        &self,
+        options: &PinOptions,
+        excluded: &[PeerId],
+        sent: &SentBytes,
+    ) -> Result<Vec<PeerId>> {
         refuse_follower(&self.config)?;
         let mut pin = Pin::with_options(Cid::default(), options.clone());
         self.apply_default_factors(&mut pin);
@@ -194,7 +200,7 @@ impl PinAllocator {
             }
             return Ok(live);
         }
-        self.allocate_except(&pin.cid, &[], &pin.options, &[], excluded)
+        self.allocate_except(&pin.cid, &[], &pin.options, &[], excluded, sent)
     }
 
     /// Returns this peer as the destination of blocks that are not pinned. A follower accepts no uploads.

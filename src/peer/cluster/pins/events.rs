@@ -10,6 +10,7 @@ use tracing::error;
 use tracker::Tracker;
 
 use super::conflicts::Conflicts;
+use super::shard_keeper::ShardKeeper;
 use super::successors::Successors;
 use crate::cluster::feed::Feed;
 use crate::cluster::files::Learner;
@@ -33,6 +34,7 @@ pub(crate) struct EventDispatcher {
     tasks: Tasks,
     conflicts: Conflicts,
     health: Arc<Health>,
+    shard_keeper: Arc<ShardKeeper>,
 }
 
 impl EventDispatcher {
@@ -57,6 +59,7 @@ impl EventDispatcher {
             tasks: handles.tasks.clone(),
             conflicts,
             health: Arc::clone(health),
+            shard_keeper: Arc::clone(&health.shard_keeper),
         })
     }
 
@@ -87,6 +90,7 @@ impl EventDispatcher {
                             this.placement.on_pinned(Some(&pin));
                             this.health.on_change(Some(&pin.cid));
                             this.successors.on_pinned(Some(&pin));
+                            this.shard_keeper.on_pinned(Some(&pin));
                             this.learner.on_pinned(Some(&pin));
                             this.names.on_change(pin.cid, Some(&pin));
                             let token = this.match_write(pin.cid, Some(&pin));
@@ -100,6 +104,7 @@ impl EventDispatcher {
                         Some(PinsetEvent::ManyPinned { is_over: true }) => {
                             this.placement.on_pinned(None);
                             this.successors.on_pinned(None);
+                            this.shard_keeper.on_pinned(None);
                             this.learner.on_pinned(None);
                             this.names.on_bulk_load();
                             this.health.on_change(None);
@@ -109,6 +114,7 @@ impl EventDispatcher {
                         Some(PinsetEvent::Unpinned(cid)) => {
                             this.health.on_change(Some(&cid));
                             this.names.on_change(cid, None);
+                            this.shard_keeper.on_unpinned(&cid);
                             let token = this.match_write(cid, None);
                             this.feed.record(Event { token, ..Event::unpinned(cid) });
                             tracker.sync(&cid);

@@ -9,6 +9,8 @@ pub(super) mod expiry;
 pub(super) mod parts;
 pub(super) mod pinset_watch;
 pub(super) mod reader;
+pub(super) mod replicas;
+pub(super) mod shard_keeper;
 pub(super) mod sharded;
 pub(super) mod successors;
 pub(super) mod undo;

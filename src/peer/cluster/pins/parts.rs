@@ -1,36 +1,34 @@
-//! Changes and removes the parts of a sharded pin together with its root. A part stays while another sharded pin or a
-//! running upload needs it.
+//! Writes, changes and removes the parts of a sharded pin together with its root.
+//!
+//! The parts are written before the root and removed after it, so an interrupted request never leaves a root without
+//! its parts. A part stays while another sharded pin or a running upload needs it.
 
 use cluster_compat::api::{ErrorKind, Result};
-use cluster_compat::types::{Cid, Party, Pin, PinEdit, PinType, larger_factors};
+use cluster_compat::types::{Cid, Party, Pin, PinEdit, PinOptions, PinType, is_mark, larger_factors};
 use tracing::{info, warn};
 
-use crate::cluster::internal_error;
-use crate::cluster::membership::members::REQUEST_TIMEOUT;
 use crate::cluster::writes::{Change, PinWriter, Request};
 
-/// Applies the change of a meta pin from `before` to `now` to its parts. `None` means that it is being removed. The
-/// request can be repeated after a partial failure.
-pub(crate) async fn follow(
-    writer: &PinWriter,
-    before: &Pin,
-    now: Option<&Pin>,
-    change: &Change,
-) -> Result<()> {
-    let Some(now) = now else {
-        return remove_unused(writer, writer.shards.sharded_parts(before).await?, Some(before.cid)).await;
-    };
+/// Prepares the parts of a sharded pin for the change of its root from `before` to `now`. The request can be repeated
+/// after a partial failure.
+pub(crate) async fn prepare(writer: &PinWriter, before: &Pin, now: &Pin, change: &Change) -> Result<()> {
     let mut edit = match change {
-        Change::Edit(edit) => edit.clone(),
-        // An upload has written its parts itself.
+        // The pin is no longer sharded, or an upload has written its parts itself.
+        _ if now.pin_type != PinType::Meta => return Ok(()),
         Change::Claim(pin, _) if pin.reference.is_some() && pin.reference == now.reference => return Ok(()),
-        _ if now.options.factors() == before.options.factors() => return Ok(()),
+        Change::Edit(edit) => edit.clone(),
+        _ if now.options.factors() == before.options.factors() => PinEdit::default(),
         _ => PinEdit { replication_factor_min: Some(0), ..PinEdit::default() },
     };
-    edit.metadata.retain(|key, _| !key.starts_with(cluster_compat::types::CLAIM_PREFIX));
-    let parts = tokio::time::timeout(REQUEST_TIMEOUT, writer.shards.sharded_parts(before)).await;
-    let parts =
-        parts.map_err(|_| internal_error(format!("the cluster DAG of {} cannot be read", before.cid)))??;
+    // These writes win over a concurrent unpin of the root, so its parts must win too.
+    if matches!(change, Change::Claim(..) | Change::Join) || edit.expire_at.is_some() {
+        keep(writer, now, writer.shards.parts_of(now).await?).await?;
+    }
+    if edit.is_empty() {
+        return Ok(());
+    }
+    edit.metadata.retain(|key, _| !is_mark(key));
+    let parts = writer.shards.parts_of(before).await?;
     let shared = writer.shards.used_parts(Some(before.cid)).await?;
     let changes_factors = edit.replication_factor_min.is_some() || edit.replication_factor_max.is_some();
     for part in read_parts(writer, parts).await? {
@@ -44,24 +42,61 @@ pub(crate) async fn follow(
         // The cluster DAG keeps its replication factors, because it is pinned on every peer.
         let factors = (changes_factors && part.pin_type == PinType::Shard).then_some(factors);
         (of_part.replication_factor_min, of_part.replication_factor_max) = factors.unzip();
-        Box::pin(writer.apply(Request::new(part.cid, Party::users(), Change::EditPart(of_part)))).await?;
+        writer.apply(Request::new(part.cid, Party::users(), Change::EditPart(of_part))).await?;
     }
     Ok(())
 }
 
-/// Removes those of `parts` that nobody needs. The sharded pin `except` does not count.
-pub(crate) async fn remove_unused(writer: &PinWriter, parts: Vec<Cid>, except: Option<Cid>) -> Result<()> {
+/// Writes some parts of a sharded pin again. Those that the pinset lacks follow from the root.
+pub(crate) async fn keep(writer: &PinWriter, root: &Pin, parts: Vec<Cid>) -> Result<()> {
+    // The cluster DAG comes first, because it tells whose parts they are if the root is never written.
+    for cid in parts.into_iter().rev() {
+        writer
+            .apply(Request::new(cid, Party::users(), Change::KeepPart(Box::new(part_of(root, cid)))))
+            .await?;
+    }
+    Ok(())
+}
+
+/// Returns the pin of a part as it follows from its root.
+fn part_of(root: &Pin, cid: Cid) -> Pin {
+    let is_index = root.reference == Some(cid);
+    let name = format!("{}-{}", root.options.name, if is_index { "clusterDAG" } else { "shard" });
+    let mut options = PinOptions { name, ..PinOptions::default() };
+    options.set_factors(if is_index { (-1, -1) } else { root.options.factors() });
+    let part = Pin { timestamp: root.timestamp, ..Pin::with_options(cid, options) };
+    match is_index {
+        true => Pin { pin_type: PinType::ClusterDag, max_depth: 0, reference: Some(root.cid), ..part },
+        false => Pin { pin_type: PinType::Shard, max_depth: 1, ..part },
+    }
+}
+
+/// Removes the parts of a root that has just been removed or replaced. What fails is left to the
+/// [`ShardKeeper`](super::shard_keeper::ShardKeeper).
+pub(crate) async fn release(writer: &PinWriter, root: &Pin) {
+    let released = async {
+        // With CRDT batching, this commits the change of the root.
+        writer.reader.get_submitted(&root.cid).await?;
+        remove_unused(writer, writer.shards.parts_of(root).await?).await
+    };
+    if let Err(cause) = released.await {
+        warn!(target: "cluster", "the shards of {} stay pinned for now: {}", root.cid, cause.message);
+    }
+}
+
+/// Removes those of `parts` that nobody needs.
+pub(crate) async fn remove_unused(writer: &PinWriter, parts: Vec<Cid>) -> Result<()> {
     // An upload writes its meta pin before it releases its parts. So a part that has no such claim now is either found
     // below, or is claimed later and then differs from what was read.
     let parts = read_parts(writer, parts).await?;
-    let used = writer.shards.used_parts(except).await?;
+    let used = writer.shards.used_parts(None).await?;
     for part in parts {
         if used.contains(&part.cid) {
             info!(target: "cluster", "{} stays: it is a shard of another pin too", part.cid);
             continue;
         }
         let request = Request::new(part.cid, Party::users(), Change::RemovePart(Box::new(part)));
-        if let Err(cause) = Box::pin(writer.apply(request)).await
+        if let Err(cause) = writer.apply(request).await
             && cause.kind != ErrorKind::NotFound
         {
             return Err(cause);

@@ -1,123 +1,214 @@
-//! Sharded pins. Go: `cluster.go`, `cidsFromMetaPin`.
+//! Reads the structure of sharded pins. Go: `cluster.go`, `cidsFromMetaPin`.
 //!
 //! A meta pin references a cluster DAG, which links to the shards. Uploads that start with the same data share shards.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_compat::api::{Error, PIN_NOT_FOUND, Result};
-use cluster_compat::types::{Cid, Pin, PinInfo, PinType, PinTypes};
+use cluster_compat::api::{DaemonResponse, Error, Result};
+use cluster_compat::types::{Cid, PeerId, Pin, PinInfo, PinType, PinTypes};
+use futures::future::{self, BoxFuture, Either, FutureExt as _};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use ipld::adder::shard_links;
+use parking_lot::Mutex;
 use state::consensus::Consensus;
-use tracing::warn;
+use tokio::time::{sleep, timeout};
 use tracker::Tracker;
 
-use super::reader::PinReader;
 use crate::cluster::handles::Handles;
 use crate::cluster::internal_error;
+use crate::cluster::ipfs::daemons::Daemons;
 
-/// Maximum number of cluster DAG blocks that are read from the IPFS daemon concurrently.
-const MAX_READING: usize = 8;
+/// Maximum number of index nodes that are read concurrently.
+pub(super) const MAX_READING: usize = 8;
 
-/// Timeout for checking whether other sharded pins use the same shards. A shard counts as unshared if no other pin is
-/// found to use it within this time.
-const OTHERS_TIMEOUT: Duration = Duration::from_secs(30);
+/// Timeout for reading one index node.
+const READ_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Finds and recovers the parts of sharded pins.
+/// How long the local daemon may look for an index node before the other members are asked too.
+const LOCAL_HEAD_START: Duration = Duration::from_millis(300);
+
+/// Maximum size of an index node. A full one has about 500 kB.
+const MAX_NODE_BYTES: usize = 1 << 20;
+
+/// Maximum number of cluster DAGs, and of roots, whose contents are remembered.
+const MAX_REMEMBERED: usize = 16_384;
+
+/// Finds the parts of sharded pins.
 pub(crate) struct ShardedPins {
     consensus: Arc<dyn Consensus>,
     ipfs: kubo::Client,
     tracker: Tracker,
-    reader: Arc<PinReader>,
+    daemons: Arc<Daemons>,
+    /// The shards of recently read cluster DAGs, which never change. No lock is held across an await.
+    shards: Mutex<HashMap<Cid, Arc<[Cid]>>>,
+    /// Whether the shards of a cluster DAG contain a root block, by both CIDs.
+    has_root: Mutex<HashMap<(Cid, Cid), bool>>,
 }
 
 impl ShardedPins {
-    pub(crate) fn new(handles: &Handles, reader: &Arc<PinReader>) -> Arc<Self> {
+    pub(crate) fn new(handles: &Handles, daemons: &Arc<Daemons>) -> Arc<Self> {
         Arc::new(Self {
             consensus: Arc::clone(&handles.consensus),
             ipfs: handles.ipfs.clone(),
             tracker: handles.tracker.clone(),
-            reader: Arc::clone(reader),
+            daemons: Arc::clone(daemons),
+            shards: Mutex::default(),
+            has_root: Mutex::default(),
         })
     }
 
     /// Recovers every part of a sharded pin, and returns the status of the meta pin.
     pub(crate) async fn recover_meta(&self, meta: &Pin) -> Result<PinInfo> {
-        for cid in self.sharded_parts(meta).await? {
+        for cid in self.parts_of(meta).await? {
             self.tracker.recover(&cid).await.map_err(internal_error)?;
         }
         self.tracker.recover(&meta.cid).await.map_err(internal_error)
     }
 
-    /// Returns the CIDs of a sharded pin's shards, followed by the CID of its cluster DAG (the index of the shards).
-    pub(crate) async fn sharded_parts(&self, meta: &Pin) -> Result<Vec<Cid>> {
-        let index = meta.reference.ok_or_else(|| Error::internal("metaPin.Reference is unset"))?;
-        if self.reader.get_local(&index)?.is_none() {
-            return Err(Error::internal(format!(
-                "could not get clusterDAG pin from state. Malformed pin?: {PIN_NOT_FOUND}"
-            )));
-        }
-        let mut parts = self.shards_in(&index).await?;
-        parts.push(index);
-        Ok(parts)
+    /// Returns the CIDs of a sharded pin's shards, followed by the CID of its cluster DAG.
+    pub(crate) async fn parts_of(&self, meta: &Pin) -> Result<Vec<Cid>> {
+        Ok(self.shards_of(meta).await?.iter().copied().chain(meta.reference).collect())
     }
 
-    /// Reads the CIDs of the shards in a cluster DAG from the IPFS daemon, following one level of intermediate nodes if
-    /// needed.
-    pub(crate) async fn shards_in(&self, index: &Cid) -> Result<Vec<Cid>> {
-        let links = self.index_links(index).await?;
-        let mut has_shards = links.len() < 2;
-        for link in &links {
-            has_shards = has_shards || self.consensus.pinset().is_known(link).map_err(internal_error)?;
-        }
-        if has_shards {
-            return Ok(links);
-        }
-        // None of the linked CIDs has been a pin lately. Either the shards were unpinned, or the links point to
-        // intermediate index nodes, which have no pins of their own.
-        let leaves = stream::iter(links.clone()).map(|leaf| async move { self.index_links(&leaf).await });
-        let shards = leaves.buffered(MAX_READING).try_concat();
-        match tokio::time::timeout(OTHERS_TIMEOUT, shards).await {
-            Ok(Ok(shards)) => Ok(shards),
-            Ok(Err(_)) | Err(_) => Ok(links),
-        }
+    /// Returns the CIDs of a sharded pin's shards.
+    pub(crate) async fn shards_of(&self, meta: &Pin) -> Result<Arc<[Cid]>> {
+        self.shards_in(meta.reference.ok_or_else(|| Error::internal("metaPin.Reference is unset"))?).await
     }
 
-    async fn index_links(&self, index: &Cid) -> Result<Vec<Cid>> {
-        let block = self.ipfs.block_get(index).await;
-        let block = block
-            .map_err(|cause| internal_error(format!("error reading clusterDAG block from ipfs: {cause}")))?;
-        shard_links(&block)
+    /// Returns the CIDs of the shards in a cluster DAG.
+    pub(crate) fn shards_in(&self, index: Cid) -> BoxFuture<'_, Result<Arc<[Cid]>>> {
+        async move {
+            if let Some(shards) = self.shards.lock().get(&index) {
+                return Ok(Arc::clone(shards));
+            }
+            let mut links = self.links(index).await?;
+            // Only a cluster DAG of thousands of shards links to intermediate nodes, and its first one is full.
+            if let [first, _, ..] = links[..] {
+                let pinset = self.consensus.pinset();
+                let is_part = |cid: &Cid| pinset.is_known(cid).unwrap_or(false);
+                if !links.iter().any(is_part) {
+                    let Ok(below) = self.links(first).await else { return Ok(links.into()) };
+                    if below.len() == ipld::adder::MAX_INDEX_LINKS && below.iter().all(is_index_node) {
+                        let leaves = stream::iter(links).map(|leaf| self.links(leaf));
+                        links = leaves.buffered(MAX_READING).try_concat().await?;
+                    }
+                }
+            }
+            let shards: Arc<[Cid]> = links.into();
+            remember(&self.shards, index, Arc::clone(&shards));
+            Ok(shards)
+        }
+        .boxed()
+    }
+
+    /// Returns whether a shard of a sharded pin lists its root block. Go peers and older Rust peers do not check that an
+    /// uploaded CAR file is complete, but their shards are pinned with everything below the blocks that they list.
+    pub(crate) async fn contain_root(&self, meta: &Pin) -> Result<bool> {
+        let (shards, key) = (self.shards_of(meta).await?, (meta.reference.unwrap_or_default(), meta.cid));
+        if let Some(has_root) = self.has_root.lock().get(&key) {
+            return Ok(*has_root);
+        }
+        let lists_root = |links: &[Cid]| links.iter().any(|link| link.hash() == meta.cid.hash());
+        // The importer writes the root last, and a CAR file usually has it first.
+        let mut order = shards.to_vec();
+        order.rotate_right(shards.len().min(1));
+        let mut has_root = false;
+        for shard in order {
+            let links = self.links(shard).await?;
+            has_root = lists_root(&links);
+            // A shard of thousands of blocks links to intermediate nodes, and its first one is full.
+            if !has_root && links.iter().all(is_index_node) {
+                for (n, leaf) in links.into_iter().enumerate() {
+                    let below =
+                        self.read_node(leaf).await.map(|node| shard_links(&node).unwrap_or_default())?;
+                    has_root = lists_root(&below);
+                    if has_root || n == 0 && below.len() < ipld::adder::MAX_INDEX_LINKS {
+                        break;
+                    }
+                }
+            }
+            if has_root {
+                break;
+            }
+        }
+        remember(&self.has_root, key, has_root);
+        Ok(has_root)
+    }
+
+    /// Returns the shards and cluster DAGs of all sharded pins. Fails if one of them cannot be read, because it may need
+    /// any shard.
+    pub(crate) async fn used_parts(&self, except: Option<Cid>) -> Result<HashSet<Cid>> {
+        let roots = self.consensus.pinset().of_types(PinTypes(PinType::Meta.bit())).map_err(internal_error);
+        let others =
+            roots.try_filter(|root| future::ready(Some(root.cid) != except && root.reference.is_some()));
+        let parts = others.map_ok(|root| async move {
+            let parts = self.parts_of(&root).await;
+            parts.map_err(|cause| {
+                internal_error(format!("the shards of {} are unknown: {}", root.cid, cause.message))
+            })
+        });
+        let mut used = HashSet::new();
+        let mut parts = parts.try_buffered(MAX_READING).boxed();
+        while let Some(parts) = parts.try_next().await? {
+            used.extend(parts);
+        }
+        Ok(used)
+    }
+
+    async fn links(&self, node: Cid) -> Result<Vec<Cid>> {
+        shard_links(&self.read_node(node).await?)
             .map_err(|cause| internal_error(format!("error parsing clusterDAG block: {cause}")))
     }
 
-    /// Returns the shards and cluster DAGs of all sharded pins but one.
-    pub(crate) async fn used_parts(&self, except: Option<Cid>) -> Result<HashSet<Cid>> {
-        let mut indexes = HashSet::new();
-        let mut pins = self.consensus.pinset().of_types(PinTypes(PinType::Meta.bit()));
-        while let Some(pin) = pins.next().await {
-            let pin = pin.map_err(internal_error)?;
-            if Some(pin.cid) != except {
-                indexes.extend(pin.reference);
-            }
-        }
-        let mut shards = indexes.clone();
-        let read = async {
-            let mut reads = stream::iter(indexes)
-                .map(|index| async move { (index, self.shards_in(&index).await) })
-                .buffer_unordered(MAX_READING);
-            while let Some((index, links)) = reads.next().await {
-                match links {
-                    Ok(links) => shards.extend(links),
-                    Err(cause) => warn!(target: "cluster", "cluster DAG {index}: {}", cause.message),
+    /// Reads an index node through the local daemon, or else from another member's.
+    fn read_node(&self, node: Cid) -> BoxFuture<'_, Result<Vec<u8>>> {
+        let remote = async move {
+            sleep(LOCAL_HEAD_START).await;
+            for peer in self.daemons.peers().into_iter().skip(1) {
+                if let Some(block) = self.read_from(peer, node).await {
+                    return Some(block);
                 }
             }
+            None
         };
-        if tokio::time::timeout(OTHERS_TIMEOUT, read).await.is_err() {
-            warn!(target: "cluster", "not all cluster DAGs could be read to find the shards that are in use");
+        let read = async move {
+            let local = self.ipfs.block_get(&node).map(|read| read.map(|block| block.to_vec()));
+            match future::select(pin!(local), pin!(remote)).await {
+                Either::Left((Ok(block), _)) | Either::Right((Some(block), _)) => Ok(block),
+                Either::Left((Err(cause), remote)) => remote.await.ok_or_else(|| cause.to_string()),
+                Either::Right((None, local)) => local.await.map_err(|cause| cause.to_string()),
+            }
+        };
+        async move {
+            let read = timeout(READ_TIMEOUT, read).await;
+            read.unwrap_or_else(|_| Err(format!("no online daemon has {node}")))
+                .map_err(|cause| internal_error(format!("error reading clusterDAG block from ipfs: {cause}")))
         }
-        Ok(shards)
+        .boxed()
     }
+
+    async fn read_from(&self, peer: PeerId, node: Cid) -> Option<Vec<u8>> {
+        let response = self.daemons.query(peer, &format!("block/get?arg={node}&offline=true")).await;
+        let Ok(DaemonResponse::Output { mut body, .. }) = response else { return None };
+        let mut block = Vec::new();
+        while let Some(chunk) = body.try_next().await.ok().filter(|_| block.len() <= MAX_NODE_BYTES)? {
+            block.extend_from_slice(&chunk);
+        }
+        Some(block)
+    }
+}
+
+fn is_index_node(cid: &Cid) -> bool {
+    cid.codec() == ipld::DAG_CBOR
+}
+
+fn remember<K: std::hash::Hash + Eq, V>(cache: &Mutex<HashMap<K, V>>, key: K, value: V) {
+    let mut cache = cache.lock();
+    if cache.len() >= MAX_REMEMBERED {
+        cache.clear();
+    }
+    cache.insert(key, value);
 }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_compat::api::Result;
-use cluster_compat::types::{Cid, Party, PeerId, Pin, PinType, REVIEW_KEY, REVIEW_SUCCESSOR};
+use cluster_compat::types::{Cid, Party, PeerId, Pin, Purpose, REVIEW_KEY, REVIEW_SUCCESSOR, Threshold};
 use futures::TryStreamExt as _;
 use parking_lot::Mutex;
 use state::consensus::Consensus;
@@ -16,7 +16,6 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout_at};
 use tracing::warn;
 
-use super::allocate::PinAllocator;
 use crate::cluster::handles::Handles;
 use crate::cluster::writes::{Change, PinWriter, Request};
 use crate::pinset_sync::PinsetSync;
@@ -38,7 +37,6 @@ pub(crate) struct Successors {
     consensus: Arc<dyn Consensus>,
     placement: Placement,
     sync: Arc<PinsetSync>,
-    allocator: Arc<PinAllocator>,
     writer: Arc<PinWriter>,
     /// The pins that were replaced through this peer since the last search. The lock is never held across an await.
     own: Mutex<Vec<Cid>>,
@@ -46,17 +44,12 @@ pub(crate) struct Successors {
 }
 
 impl Successors {
-    pub(crate) fn start(
-        handles: &Handles,
-        allocator: &Arc<PinAllocator>,
-        writer: &Arc<PinWriter>,
-    ) -> Arc<Self> {
+    pub(crate) fn start(handles: &Handles, writer: &Arc<PinWriter>) -> Arc<Self> {
         let this = Arc::new(Self {
             peer: handles.peer,
             consensus: Arc::clone(&handles.consensus),
             placement: handles.placement.clone(),
             sync: Arc::clone(&handles.sync),
-            allocator: Arc::clone(allocator),
             writer: Arc::clone(writer),
             own: Mutex::default(),
             changed: Notify::new(),
@@ -131,7 +124,7 @@ impl Successors {
     async fn check(&self, cid: Cid, party: Party) -> Result<()> {
         let (Some(successor), reader) = (party.successor_cid(), &self.writer.reader) else { return Ok(()) };
         let change = match reader.get_submitted(&successor).await? {
-            Some(pin) if pin.pin_type == PinType::Meta || self.allocator.is_replicated(&pin).await => {
+            Some(pin) if self.writer.replicas.has(&pin, Threshold::Minimum, Purpose::Release).await => {
                 Change::Succeed
             }
             // The successor was written before the claim, but can arrive after it.

@@ -19,6 +19,7 @@ use store::{Kv, KvRead, KvWrite, kv};
 use tokio::time::timeout;
 use tracing::warn;
 
+use super::parts;
 use crate::cluster::handles::Handles;
 use crate::cluster::ipfs::daemons::Daemons;
 use crate::cluster::membership::members::{MemberClient, REQUEST_TIMEOUT};
@@ -115,21 +116,42 @@ impl Undo {
         Time::from_unix_nanos(Time::now().unix_nanos().saturating_sub(age.0))
     }
 
-    /// Deletes the records that are too old or too many.
+    /// Deletes the records that are too old or too many. Tokens and secrets have a limit of their own, so that they cannot
+    /// push out the records of the users.
     async fn trim(&self) -> Result<()> {
-        let (horizon, mut n_left, mut after) = (self.horizon(None), self.limits.max_pins, None);
+        let (horizon, max_pins) = (self.horizon(None), self.limits.max_pins);
+        let n_records = self.read(|view| {
+            let mut n_records: u64 = 0;
+            removed::scan(view, None, |_| {
+                n_records += 1;
+                ControlFlow::Continue(())
+            })?;
+            Ok(n_records)
+        });
+        let is_full = n_records.await? > max_pins;
+        let (mut n_kept, mut after) = ([0_u64; 2], None);
         loop {
             let page = self.page(after).await?;
             let Some(last) = page.last().cloned() else { return Ok(()) };
-            let n_kept = page
-                .iter()
-                .take_while(|position| position.time() > horizon)
-                .count()
-                .min(usize::try_from(n_left).unwrap_or(usize::MAX));
-            n_left -= n_kept as u64;
-            if n_kept < page.len() {
+            let classified = self.read(move |view| {
+                let classify = |position: Position| {
+                    let record = position.cid().filter(|_| is_full).map(|cid| removed::get(view, &cid));
+                    let claims = record.transpose()?.flatten().map(|record| record.pin.claims());
+                    let is_restricted =
+                        claims.is_some_and(|all| all.iter().all(|claim| claim.party.is_restricted()));
+                    Ok((position, is_restricted))
+                };
+                page.into_iter().map(classify).collect::<Result<Vec<_>, store::Error>>()
+            });
+            let mut surplus = classified.await?;
+            surplus.retain(|(position, is_restricted)| {
+                let n_kept = &mut n_kept[usize::from(*is_restricted)];
+                *n_kept += 1;
+                *n_kept > max_pins || position.time() <= horizon
+            });
+            if !surplus.is_empty() {
                 self.write(move |t| {
-                    page[n_kept..].iter().try_for_each(|position| removed::forget_at(t, position))
+                    surplus.iter().try_for_each(|(position, _)| removed::forget_at(t, position))
                 })
                 .await?;
             }
@@ -190,7 +212,9 @@ impl Undo {
                 Ok::<_, Error>(page.last().cloned().map(|last| (stream::iter(page).map(Ok), Some(last))))
             }
         });
-        let positions = pages.try_flatten().take(usize::try_from(self.limits.max_pins).unwrap_or(usize::MAX));
+        let positions = pages
+            .try_flatten()
+            .take(usize::try_from(self.limits.max_pins.saturating_mul(2)).unwrap_or(usize::MAX));
         let recent =
             positions.try_take_while(move |position: &Position| future::ready(Ok(position.time() > horizon)));
         let records = recent.try_filter_map(move |position| {
@@ -264,33 +288,20 @@ impl Undo {
         Ok(RestoredPin::new(pin, content, was_expired))
     }
 
-    /// Restores the cluster DAG and the shards of a sharded pin, and returns the CIDs of the shards.
+    /// Restores the cluster DAG and the shards of a sharded pin, and returns the CIDs of those that hold its content. If no
+    /// daemon has the list of the shards, the root gets them back when that list returns.
     async fn restore_parts(&self, meta: &Pin, index: Cid, author: &str) -> Result<Vec<Cid>> {
-        let lost = |what: String| {
-            Error::internal(format!(
-                "the sharded pin {} cannot be restored, because {what}; add it again",
-                meta.cid
-            ))
-        };
-        if timeout(CONTENT_TIMEOUT, self.daemons.find_content(index, true)).await != Ok(ContentState::Present)
-        {
-            return Err(lost("no online daemon has the list of its shards".to_owned()));
-        }
-        let shards = timeout(REQUEST_TIMEOUT, self.writer.shards.shards_in(&index)).await;
-        let shards = shards.map_err(|_| lost("the list of its shards cannot be read".to_owned()))??;
-        let mut parts = Vec::new();
+        let shards =
+            self.writer.shards.shards_in(index).await.map(|shards| shards.to_vec()).unwrap_or_default();
+        let mut forgotten = Vec::new();
         for cid in shards.iter().chain([&index]) {
             match self.record(*cid).await? {
-                None if self.writer.reader.get_local(cid)?.is_none() => {
-                    return Err(lost(format!("its part {cid} has been forgotten")));
-                }
-                record => parts.extend(record),
+                Some(part) => drop(self.write_back(part.pin, author).await?),
+                None => forgotten.push(*cid),
             }
         }
-        for part in parts {
-            self.write_back(part.pin, author).await?;
-        }
-        Ok(shards)
+        parts::keep(&self.writer, meta, forgotten).await?;
+        Ok(if shards.is_empty() { vec![index] } else { shards })
     }
 
     /// Writes the claims of a removed pin again. Returns the pin, and whether an expiry time had to be removed.
@@ -358,11 +369,12 @@ impl Undo {
         {
             cids.push(index);
             cids.extend(
-                timeout(Duration::from_secs(2), self.writer.shards.shards_in(&index))
+                timeout(Duration::from_secs(2), self.writer.shards.shards_in(index))
                     .await
                     .ok()
                     .and_then(Result::ok)
-                    .unwrap_or_default(),
+                    .unwrap_or_default()
+                    .iter(),
             );
         }
         self.write(move |t| cids.iter().try_for_each(|cid| removed::forget(t, cid))).await

@@ -7,7 +7,8 @@ use cluster_compat::api::{Error, Items};
 use cluster_compat::config;
 use cluster_compat::go::time::Time;
 use cluster_compat::types::{
-    AuditRow, Cid, GlobalPinInfo, MissingPeer, PeerId, Pin, PinAtRisk, PinType, TrackerStatus, parse_peer_id,
+    AuditRow, Cid, GlobalPinInfo, MissingPeer, PeerId, Pin, PinAtRisk, PinType, Purpose, TrackerStatus,
+    parse_peer_id,
 };
 use futures::{StreamExt as _, TryStreamExt as _, future, stream};
 use net::rpc::Call;
@@ -19,9 +20,9 @@ use wire::orphan::Wanted;
 use super::status::StatusQueries;
 use crate::cluster::handles::Handles;
 use crate::cluster::ipfs::orphans::Orphans;
-use crate::cluster::membership::members::{MemberClient, REQUEST_TIMEOUT, WaitBudget};
+use crate::cluster::membership::members::{MemberClient, WaitBudget};
 use crate::cluster::pins::reader::PinReader;
-use crate::cluster::pins::sharded::ShardedPins;
+use crate::cluster::pins::replicas::ReplicaCounter;
 use crate::cluster::refuse_follower;
 use crate::pinset_sync::PinsetSync;
 use crate::placement::Placement;
@@ -39,9 +40,10 @@ struct Audit {
     missing: Vec<MissingPeer>,
     /// For each CID, the peers whose IPFS daemons pin it although it is not allocated to them.
     strays: HashMap<Cid, Vec<PeerId>>,
-    /// The roots of sharded pins, and the audit rows of the shards seen so far. At the end of the audit, they are
-    /// combined into one row per sharded pin. The lock is never held across an await.
-    sharded: Mutex<(Vec<Pin>, HashMap<Cid, AuditRow>)>,
+    /// The roots of sharded pins, whose rows come last. The lock is never held across an await.
+    sharded: Mutex<Vec<Pin>>,
+    /// Pins that have expired by this time need no replicas.
+    now: Time,
 }
 
 impl Audit {
@@ -61,7 +63,7 @@ impl Audit {
                 strays.entry(cid).or_default().push(orphan.peer);
             }
         }
-        Self { auditor, missing, strays, sharded: Mutex::default() }
+        Self { now: auditor.placement.slowest_clock(), auditor, missing, strays, sharded: Mutex::default() }
     }
 
     /// Builds the audit row of a pin. Returns `None` for the root of a sharded pin, whose row is built after those of
@@ -69,7 +71,7 @@ impl Audit {
     fn row(&self, mut pin: Pin, mut info: GlobalPinInfo) -> Option<AuditRow> {
         let auditor = &self.auditor;
         if pin.pin_type == PinType::Meta {
-            self.sharded.lock().0.push(pin);
+            self.sharded.lock().push(pin);
             return None;
         }
         for peer in self.strays.get(&pin.cid).into_iter().flatten().filter(|peer| pin.is_remote(peer)) {
@@ -83,7 +85,15 @@ impl Audit {
         if auditor.config.follower_mode {
             keep_own_replica(&mut pin, auditor.peer);
         }
-        let mut row = AuditRow::compose(&pin, &info, &self.missing, Time::now());
+        let mut row = AuditRow::compose(&pin, &info, &self.missing, self.now);
+        // The statuses alone would count the word of untrusted peers.
+        if row.held > 0 && !auditor.config.follower_mode {
+            let count = auditor.placement.count_listed(&pin, &info);
+            for peer in count.lacking.into_iter().filter(|peer| peer.status == TrackerStatus::PINNED) {
+                (row.held, row.missing) = (row.held.saturating_sub(1), row.max.min(row.missing + 1));
+                row.peers.push(peer);
+            }
+        }
         for peer in row.peers.iter_mut().filter(|peer| peer.peername.is_empty()) {
             peer.peername = self.auditor.members.last_ping(&peer.peer).peer_name;
         }
@@ -91,26 +101,17 @@ impl Audit {
             pin.allocations.as_deref().filter(|peers| peers.len() > 1 && peers.len() as u64 <= row.max);
         row.shared_zone =
             peers.is_some_and(|peers| auditor.placement.view().better_spread(&pin.cid, peers).is_some());
-        if pin.pin_type == PinType::Shard {
-            self.sharded.lock().1.insert(pin.cid, row.clone());
-        }
         Some(row)
     }
 
     /// Builds the audit row of a sharded pin, which is only as well replicated as its least replicated shard.
     async fn sharded_row(&self, meta: Pin) -> AuditRow {
-        let mut row = AuditRow::compose(&meta, &GlobalPinInfo::default(), &[], Time::now());
-        let parts = tokio::time::timeout(REQUEST_TIMEOUT, self.auditor.shards.sharded_parts(&meta)).await;
-        let Ok(Ok(mut parts)) = parts else {
-            // If the cluster DAG (the index of the shards) cannot be read, no replica of the sharded pin can be
-            // confirmed.
-            return AuditRow { min: 1, max: 1, missing: 1, ..row };
-        };
-        parts.retain(|part| Some(*part) != meta.reference);
-        let shards = &self.sharded.lock().1;
-        let absent = AuditRow { min: 1, max: 1, missing: 1, ..row.clone() };
-        row.combine(parts.iter().map(|part| shards.get(part).unwrap_or(&absent)));
-        row
+        let row = AuditRow::compose(&meta, &GlobalPinInfo::default(), &[], self.now);
+        let count = self.auditor.replicas.count(&meta, Purpose::Report).await;
+        let min = if meta.is_pin_everywhere() { count.wanted.max(count.minimum) } else { count.minimum };
+        let max = u64::try_from(meta.options.replication_factor_max).unwrap_or(0).max(min);
+        let missing = count.wanted.max(min).saturating_sub(count.confirmed);
+        AuditRow { min, max, held: count.confirmed, missing, peers: count.lacking, ..row }
     }
 }
 
@@ -124,7 +125,7 @@ pub(crate) struct Auditor {
     placement: Placement,
     members: Arc<MemberClient>,
     reader: Arc<PinReader>,
-    shards: Arc<ShardedPins>,
+    replicas: Arc<ReplicaCounter>,
     statuses: Arc<StatusQueries>,
     orphans: Arc<Orphans>,
 }
@@ -134,7 +135,7 @@ impl Auditor {
         handles: &Handles,
         members: &Arc<MemberClient>,
         reader: &Arc<PinReader>,
-        shards: &Arc<ShardedPins>,
+        replicas: &Arc<ReplicaCounter>,
         statuses: &Arc<StatusQueries>,
         orphans: &Arc<Orphans>,
     ) -> Arc<Self> {
@@ -147,7 +148,7 @@ impl Auditor {
             placement: handles.placement.clone(),
             members: Arc::clone(members),
             reader: Arc::clone(reader),
-            shards: Arc::clone(shards),
+            replicas: Arc::clone(replicas),
             statuses: Arc::clone(statuses),
             orphans: Arc::clone(orphans),
         })
@@ -162,7 +163,7 @@ impl Auditor {
             let audit = Arc::new(audit);
             let (pins, last) = (audit.auditor.pins_with_statuses(), Arc::clone(&audit));
             let sharded = stream::once(async move {
-                let metas = std::mem::take(&mut last.sharded.lock().0);
+                let metas = std::mem::take(&mut *last.sharded.lock());
                 stream::iter(metas).then(move |meta| {
                     let audit = Arc::clone(&last);
                     async move { Ok(audit.sharded_row(meta).await) }

@@ -29,10 +29,11 @@ use wire::crdt_pb::SNAPSHOT_PROTOCOL;
 
 use super::blocks::BlockSender;
 use super::ingest::Ingest;
+use super::running::RunningUploads;
 use crate::cluster::files::Records;
 use crate::cluster::handles::Handles;
 use crate::cluster::names::draft::Draft;
-use crate::cluster::pins::allocate::PinAllocator;
+use crate::cluster::pins::allocate::{PinAllocator, SentBytes};
 use crate::cluster::pins::parts;
 use crate::cluster::with_memory;
 use crate::cluster::writes::protection::Protection;
@@ -52,6 +53,7 @@ pub(crate) struct Uploads {
     connect_daemons: Arc<Notify>,
     block_sender: Arc<BlockSender>,
     records: Arc<Records>,
+    pub(crate) running: Arc<RunningUploads>,
 }
 
 impl Uploads {
@@ -75,6 +77,7 @@ impl Uploads {
             connect_daemons: Arc::clone(&handles.connect_daemons),
             block_sender: Arc::clone(block_sender),
             records: Arc::clone(records),
+            running: Arc::new(RunningUploads::new(handles.peer)),
         })
     }
 
@@ -96,7 +99,8 @@ impl Uploads {
         UploadHost {
             uploads: Arc::clone(self),
             client,
-            party: Party::upload(rand::random()),
+            party: self.running.begin(),
+            sent: Mutex::default(),
             guards: Arc::default(),
             parts: Mutex::default(),
             files: Mutex::default(),
@@ -123,6 +127,8 @@ pub(crate) struct Client {
     pub(crate) party: Party,
     /// The name of the client's token. Empty if there is none.
     pub(crate) author: String,
+    /// Whether the client has a token with the scope `own`.
+    pub(crate) is_own_only: bool,
     pub(crate) options: Options,
     /// The role of the local daemon.
     pub(crate) local: LocalBlocks,
@@ -226,6 +232,8 @@ struct UploadHost {
     client: Client,
     /// The party that claims the parts of a sharded upload until its meta pin is written.
     party: Party,
+    /// The bytes of the finished shards. The lock is never held across an await.
+    sent: Mutex<SentBytes>,
     guards: Guards,
     /// The parts that have such a claim. The lock is never held across an await.
     parts: Mutex<HashSet<Cid>>,
@@ -241,6 +249,7 @@ impl UploadHost {
         Request {
             source: Source::Upload,
             author,
+            may_remove: self.client.is_own_only,
             protection,
             ..Request::new(cid, self.client.party.clone(), change)
         }
@@ -260,6 +269,9 @@ impl UploadHost {
             PinType::Meta => return self.pin_meta(pin).await,
             PinType::Shard | PinType::ClusterDag => {
                 self.parts.lock().insert(cid);
+                for peer in pin.allocations.iter().flatten().filter(|_| pin.pin_type == PinType::Shard) {
+                    *self.sent.lock().entry(*peer).or_default() += pin.options.shard_size;
+                }
                 Change::ClaimPart(Box::new(pin), self.party.clone())
             }
             _ => Change::Claim(Box::new(pin), self.client.options),
@@ -271,32 +283,25 @@ impl UploadHost {
         })
     }
 
-    /// Writes a meta pin. Then releases its parts, and removes those of an earlier upload that it has replaced.
+    /// Writes a meta pin. Then ends the claims of this upload on its parts.
     async fn pin_meta(&self, meta: Pin) -> Result<Pin, Error> {
         let writer = &self.uploads.writer;
-        let before =
-            writer.reader.get_submitted(&meta.cid).await?.filter(|before| before.pin_type == PinType::Meta);
         let pin = writer
             .apply(self.request(meta.cid, Change::Claim(Box::new(meta.clone()), self.client.options)))
             .await?;
         let cleanup = async {
             writer.reader.get_submitted(&meta.cid).await?;
-            for cid in writer.shards.sharded_parts(&meta).await? {
+            for cid in writer.shards.parts_of(&meta).await? {
                 // If the pin has kept its old shards, the new ones are removed when the upload ends.
                 if pin.reference == meta.reference && self.parts.lock().contains(&cid) {
                     writer.apply(Request::new(cid, self.party.clone(), Change::Release)).await?;
                     self.parts.lock().remove(&cid);
                 }
             }
-            match before.filter(|before| before.reference != pin.reference) {
-                Some(before) => {
-                    parts::remove_unused(writer, writer.shards.sharded_parts(&before).await?, None).await
-                }
-                None => Ok(()),
-            }
+            Ok::<_, api::Error>(())
         };
         if let Err(cause) = cleanup.await {
-            warn!(target: "adder", "old shards of {} may stay pinned: {}", pin.cid, cause.message);
+            warn!(target: "adder", "the shards of {} keep the claim of their upload for now: {}", pin.cid, cause.message);
         }
         Ok(pin)
     }
@@ -308,6 +313,7 @@ impl Drop for UploadHost {
         if !parts.is_empty() {
             drop(self.take_back(parts));
         }
+        self.uploads.running.end(&self.party);
     }
 }
 
@@ -319,16 +325,17 @@ impl Host for UploadHost {
 
     async fn allocate(&self, options: &PinOptions) -> Result<Vec<PeerId>, Error> {
         let Uploads { peer, allocator, connect_daemons, .. } = &*self.uploads;
+        let sent = self.sent.lock().clone();
         let without_self = match self.client.local {
             LocalBlocks::Only => return Ok(vec![allocator.local_destination()?]),
-            LocalBlocks::Never => allocator.allocate_blocks(options, &[*peer]).await.ok(),
+            LocalBlocks::Never => allocator.allocate_shard(options, &[*peer], &sent).await.ok(),
             _ => None,
         };
         // The client may read the content through the local daemon next, and a destination that fails must fetch it.
         connect_daemons.notify_one();
         match without_self {
             Some(peers) => Ok(peers),
-            None => Ok(allocator.allocate_blocks(options, &[]).await?),
+            None => Ok(allocator.allocate_shard(options, &[], &sent).await?),
         }
     }
 
@@ -372,6 +379,10 @@ impl Host for UploadHost {
         }))
     }
 
+    fn isolates_shards(&self) -> bool {
+        self.uploads.tracker.has_embedded_node()
+    }
+
     fn check_roots(&self, roots: &[Cid]) -> Result<(), Error> {
         if self.client.draft.is_some() && roots.len() > 1 {
             let text =
@@ -390,13 +401,26 @@ impl Host for UploadHost {
         }
     }
 
-    async fn pin(&self, pin: Pin) -> Result<Pin, Error> {
-        let (cid, pinset) = (pin.cid, self.uploads.consensus.pinset());
-        let file = self.files.lock().remove(&cid);
+    async fn pin(&self, mut pin: Pin) -> Result<Pin, Error> {
+        let (cid, pinset, party) = (pin.cid, self.uploads.consensus.pinset(), &self.client.party);
+        let mut file = self.files.lock().remove(&cid);
+        // Everybody sees the file names of a pin. So a restricted party that shares the pin, or that sees only its own
+        // claims, has its file name in its claim instead.
+        let is_shared = || matches!(pinset.get(&cid), Ok(Some(pin)) if pin.claims().iter().any(|claim| claim.party != *party));
+        if let Some(file) = &mut file
+            && self.client.draft.is_none()
+            && (self.client.is_own_only || party.is_restricted() && is_shared())
+        {
+            let name = std::mem::take(&mut file.name);
+            file.other_names.clear();
+            if pin.options.name.is_empty() {
+                pin.options.name = name;
+            }
+        }
         let was_removed = matches!((pinset.contains(&cid), pinset.is_known(&cid)), (Ok(false), Ok(true)));
         let pin = self.write_pin(pin).await?;
         if let Some(file) = file {
-            self.uploads.records.on_upload(cid, &file, was_removed).await;
+            self.uploads.records.on_upload(cid, &file, party, was_removed).await;
         }
         Ok(pin)
     }
@@ -425,7 +449,7 @@ impl Host for UploadHost {
                         return Err(cause);
                     }
                 }
-                parts::remove_unused(writer, cids.clone(), None).await
+                parts::remove_unused(writer, cids.clone()).await
             };
             match rollback.await {
                 // The receiver is closed if the import was cancelled.

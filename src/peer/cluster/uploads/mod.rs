@@ -4,3 +4,4 @@ pub(super) mod add;
 pub(super) mod blocks;
 pub(super) mod ingest;
 pub(super) mod received;
+pub(super) mod running;

@@ -1,18 +1,21 @@
 //! Decides what a request does to a pin. There is no I/O here.
 
+mod budget;
+mod claim;
+
 use cluster_compat::api::{Error, Result};
 use cluster_compat::go::time::Duration;
 use cluster_compat::go::time::Time;
 use cluster_compat::types::{
-    CLAIM_PREFIX, Claim, Party, PartyKind, Pin, PinEdit, PinMode, PinOptions, PinType, VersionClaim,
+    Claim, Party, PartyKind, Pin, PinEdit, PinMode, PinOptions, PinType, VersionClaim, is_mark,
     larger_factors, later_expiry,
 };
 use wire::pin_pb::encode;
 
-use super::request::{Change, Options, Request, Source, check_size};
+use super::request::{Change, Request, Source, check_size};
 
 /// How long the claim of a sharded upload keeps others from removing a shard, in case its peer has crashed.
-const UPLOAD_LIFETIME: Duration = Duration::from_hours(7 * 24);
+pub(crate) const UPLOAD_LIFETIME: Duration = Duration::from_hours(7 * 24);
 
 /// What a decision depends on, apart from the request.
 #[derive(Clone, Copy)]
@@ -20,9 +23,22 @@ pub(super) struct Facts<'a> {
     pub(super) existing: Option<&'a Pin>,
     /// The pin that the request's `pin_update` names.
     pub(super) updated: Option<&'a Pin>,
+    /// What is known about the shards of the existing pin.
+    pub(super) shards: ShardState,
     pub(super) default_factors: (i64, i64),
     pub(super) peername: &'a str,
     pub(super) now: Time,
+}
+
+/// Whether the shards of a pin can stand for its CID.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum ShardState {
+    /// Each shard has a replica, or the pin is not sharded.
+    Stored,
+    /// Some shard has no replica at present.
+    Unavailable,
+    /// The shards do not contain the DAG.
+    Incomplete,
 }
 
 /// What to do with the pin that [`decide`] returns.
@@ -46,11 +62,21 @@ type Decision = Result<(Pin, Action)>;
 pub(super) fn decide(request: &Request, facts: Facts<'_>) -> Decision {
     let party = &request.party;
     let existing = match (&request.change, facts.existing) {
-        (Change::Claim(pin, options), _) => return claim(request, Pin::clone(pin), *options, facts),
+        (Change::Claim(pin, options), _) => return claim::claim(request, pin, *options, facts),
         (Change::ClaimPart(pin, upload), _) => return claim_part(party, Pin::clone(pin), upload, facts),
-        // A pin from an archive keeps its time, and its peers have been chosen for its content.
+        (Change::KeepPart(_), Some(existing)) => {
+            return Ok((existing.clone(), if is_part(existing) { Action::Write } else { Action::None }));
+        }
+        (Change::KeepPart(pin), None) => {
+            let action =
+                if has_replicas(pin) { Action::Allocate { is_required: true } } else { Action::Write };
+            return Ok((Pin { allocations: Some(Vec::new()), ..Pin::clone(pin) }, action));
+        }
+        // A pin from an archive keeps its time, and its peers have been chosen for its content. A part gets the present
+        // time, or it would look abandoned until its root is restored.
         (Change::Restore(pin), None) if request.source == Source::Upload => {
-            return Ok((Pin::clone(pin), Action::Write));
+            let timestamp = if is_part(pin) { facts.now } else { pin.timestamp };
+            return Ok((Pin { timestamp, ..Pin::clone(pin) }, Action::Write));
         }
         (Change::Restore(pin), None) => {
             let mut pin = Pin { timestamp: facts.now, ..Pin::clone(pin) };
@@ -64,7 +90,7 @@ pub(super) fn decide(request: &Request, facts: Facts<'_>) -> Decision {
     let mut claims = existing.claims();
     let is_released = |claim: &Claim| claim.party == *party || is_users(party) && claim.party.is_client();
     match &request.change {
-        Change::Claim(..) | Change::ClaimPart(..) => {}
+        Change::Claim(..) | Change::ClaimPart(..) | Change::KeepPart(_) => {}
         Change::Edit(_) if is_part(existing) => {
             return Err(Error::internal(format!("{} is a part of a sharded pin", existing.cid)));
         }
@@ -111,12 +137,16 @@ pub(super) fn decide(request: &Request, facts: Facts<'_>) -> Decision {
         Change::Release => claims.retain(|claim| !is_released(claim)),
         Change::Supersede { .. } if !claims.iter().any(is_released) => {}
         Change::Supersede { successor, keeps_claims } => {
-            let mut claim = Claim::new(Party::successor(*successor), existing.options.clone());
+            let own = claims.iter().find(|claim| claim.party == *party && party.is_restricted());
+            let mut options = own.map_or(&existing.options, |own| &own.options).clone();
+            // A restricted party must not get around its size budget this way.
+            options.metadata.take_if(|_| own.is_some());
+            let mut claim = Claim::new(Party::successor(*successor), options);
             claim.options.clear_owners();
-            claims.retain(|other| other.party != claim.party && (*keeps_claims || !is_released(other)));
+            claims.retain(|other| *keeps_claims || !is_released(other));
             claim.supersedes =
                 claims.iter().filter(|other| is_released(other)).map(|other| other.party.clone()).collect();
-            claims.push(claim);
+            add_successor(&mut claims, claim);
         }
         Change::Succeed => {
             let own = claims.iter().find(|claim| claim.party == *party);
@@ -138,6 +168,17 @@ pub(super) fn decide(request: &Request, facts: Facts<'_>) -> Decision {
         }
     }
     Ok(with_claims(existing.clone(), claims, facts))
+}
+
+/// Adds the claim of a successor. Parties that name the same successor share one claim, which must satisfy them all.
+fn add_successor(claims: &mut Vec<Claim>, new: Claim) {
+    let Some(shared) = claims.iter_mut().find(|claim| claim.party == new.party) else {
+        return claims.push(new);
+    };
+    shared.options.set_factors(larger_factors(shared.factors(), new.factors()));
+    shared.options.expire_at = later_expiry(shared.options.expire_at, new.options.expire_at);
+    shared.supersedes.retain(|party| !new.supersedes.contains(party));
+    shared.supersedes.extend(new.supersedes);
 }
 
 /// Refuses an unpin that ends no claim, if a published name keeps the pin.
@@ -226,127 +267,6 @@ fn with_claims(mut pin: Pin, mut claims: Vec<Claim>, facts: Facts<'_>) -> (Pin, 
     (pin, if is_moved { Action::Allocate { is_required: false } } else { Action::Write })
 }
 
-/// Makes or renews a claim. Go: `cluster.go`, `pin`.
-fn claim(request: &Request, mut pin: Pin, options: Options, facts: Facts<'_>) -> Decision {
-    let (party, existing) = (&request.party, facts.existing);
-    let mut claims = existing.map(Pin::claims).unwrap_or_default();
-    let at = claims.iter().position(|claim| claim.party == *party);
-    let own = at.map(|at| claims[at].options.clone());
-    let is_alone = claims.len() == usize::from(at.is_some());
-    let replaces = options == Options::Replace && is_users(party);
-    let is_placed = options != Options::Keep
-        && (pin.options.factors() != (0, 0)
-            || pin.options.user_allocations.as_ref().is_some_and(|peers| !peers.is_empty()));
-
-    let is_copy = facts.updated.is_some() && (existing.is_none() || replaces);
-    if let Some(from) = facts.updated {
-        let copy = copy_of(from, &pin, party, facts.now)?;
-        pin.options.pin_update = None;
-        if is_copy {
-            pin = copy;
-        } else if is_users(party) && (own.is_none() || existing.is_some_and(|pin| pin.max_depth == 0)) {
-            pin.options.inherit(&copy.options);
-        }
-    }
-    // The users' first claim starts from the options that they can see.
-    let shown = claims.first().filter(|lead| is_users(party) && !lead.party.is_internal());
-    if let Some(earlier) = own.as_ref().or(shown.map(|lead| &lead.options)).filter(|_| !replaces) {
-        let given = pin.options.clone();
-        if options == Options::Keep {
-            pin.options = PinOptions { mode: given.mode, ..earlier.clone() };
-        }
-        pin.options.inherit(if options == Options::Keep { &given } else { earlier });
-        pin.options.expire_at = given.expire_at;
-    }
-    if !is_copy {
-        complete_factors(&mut pin.options, facts.default_factors)?;
-        pin.options.check_expiry().map_err(Error::internal)?;
-    }
-    if let Some(own) = own.as_ref().filter(|_| party.is_restricted()) {
-        // Otherwise a party that may not remove pins could do so with an expiry.
-        pin.options.set_factors(larger_factors(pin.options.factors(), own.factors()));
-        pin.options.expire_at = later_expiry(pin.options.expire_at, own.expire_at);
-    }
-    if let Some(existing) = existing {
-        let may_reshape = is_users(party) && is_alone;
-        let is_covered = !replaces && pin.max_depth != 0 && request.source != Source::Upload;
-        // A sharded or recursive pin serves every claim on its CID.
-        if existing.pin_type == PinType::Meta && (!may_reshape || is_covered)
-            || existing.max_depth != 0
-                && !may_reshape
-                && (pin.pin_type == existing.pin_type
-                    || pin.pin_type == PinType::Meta
-                        && existing.pin_type == PinType::Data
-                        && party.is_restricted())
-        {
-            let Pin { pin_type, reference, max_depth, .. } = *existing;
-            (pin.pin_type, pin.reference, pin.max_depth, pin.options.mode) =
-                (pin_type, reference, max_depth, existing.options.mode);
-            pin.allocations.take_if(|_| pin_type == PinType::Meta);
-        }
-        check_repin(existing, &pin)?;
-    }
-
-    check_growth(existing, &pin)?;
-    let wanted = pin.options.factors();
-    let new = new_claim(party, pin.options.clone(), facts);
-    claims.iter_mut().for_each(|claim| claim.supersedes.retain(|superseded| superseded != party));
-    match at {
-        Some(at) => claims[at] = new,
-        None => claims.push(new),
-    }
-    // An upper cluster repeats a request to have its pin retried, so that pin is written again.
-    let is_renewed = is_users(party) || is_alone && party.kind() == PartyKind::UpperCluster;
-    if let Some(existing) = existing.filter(|_| !is_renewed) {
-        let (pin, action) = with_claims(Pin { timestamp: existing.timestamp, ..pin }, claims, facts);
-        // The claims of restricted parties and names share the limit, so that they leave room for the others.
-        if party.is_restricted() || party.kind() == PartyKind::Name {
-            check_growth(Some(existing), &pin)?;
-        }
-        let is_required = is_placed && wanted.0 > existing.options.replication_factor_min;
-        return Ok((
-            pin,
-            if matches!(action, Action::Allocate { .. }) { Action::Allocate { is_required } } else { action },
-        ));
-    }
-    pin.set_claims(claims);
-    pin.timestamp = facts.now;
-    let n_given = i64::try_from(pin.allocations.as_ref().map_or(0, Vec::len)).unwrap_or(i64::MAX);
-    let is_required = existing.is_none() || (replaces || is_placed) && pin.options.factors() == wanted;
-    let action = if !has_replicas(&pin) {
-        pin.allocations = pin.is_pin_everywhere().then(Vec::new).or(pin.allocations);
-        Action::Write
-    } else if is_required && is_copy {
-        Action::WriteCopy
-    } else if is_required && n_given > 0 && (existing.is_none() || replaces || n_given == wanted.1) {
-        Action::Write
-    } else {
-        Action::Allocate { is_required }
-    };
-    Ok((pin, action))
-}
-
-/// Copies the pin `from` for another CID. Only the name and the expiry are taken from `wanted`. Go: `PinUpdate`.
-fn copy_of(from: &Pin, wanted: &Pin, party: &Party, now: Time) -> Result<Pin> {
-    if from.pin_type != PinType::Data {
-        return Err(Error::internal("this pin type cannot be updated"));
-    }
-    let mut pin = Pin { cid: wanted.cid, ..from.clone() };
-    pin.options.clear_owners();
-    pin.options.pin_update = Some(from.cid);
-    if !wanted.options.name.is_empty() {
-        pin.options.name.clone_from(&wanted.options.name);
-    }
-    if party.is_internal() {
-        pin.options.metadata.clone_from(&wanted.options.metadata);
-    }
-    pin.options.expire_at = match from.claims().iter().find(|claim| claim.party == *party) {
-        _ if wanted.options.expire_at > now || !party.is_client() => wanted.options.expire_at,
-        own => own.map_or(from.options.expire_at, |own| own.options.expire_at),
-    };
-    Ok(pin)
-}
-
 /// Writes a part of a sharded pin. Another sharded pin may use the same part, so its options never get weaker.
 fn claim_part(party: &Party, mut pin: Pin, upload: &Party, facts: Facts<'_>) -> Decision {
     complete_factors(&mut pin.options, facts.default_factors)?;
@@ -398,7 +318,12 @@ fn edit(existing: &Pin, edit: &PinEdit, facts: Facts<'_>) -> Decision {
     let has_users = claims.iter().any(|claim| is_users(&claim.party));
     for (n, claim) in claims.iter_mut().enumerate() {
         if n == 0 || !has_users && claim.party.is_restricted() {
+            // The other tokens must follow in what decides the pin's fate, but they keep their names and metadata.
+            let PinOptions { name, metadata, origins, .. } = claim.options.clone();
             edit.apply(&mut claim.options);
+            if n > 0 {
+                claim.options = PinOptions { name, metadata, origins, ..claim.options.clone() };
+            }
             if edit.expire_at.is_some() {
                 claim.options.check_expiry().map_err(Error::internal)?;
             }
@@ -407,7 +332,7 @@ fn edit(existing: &Pin, edit: &PinEdit, facts: Facts<'_>) -> Decision {
             }
         }
     }
-    match edit.metadata.keys().any(|key| key.starts_with(CLAIM_PREFIX)) {
+    match edit.metadata.keys().any(|key| is_mark(key)) {
         true => edit.apply(&mut pin.options),
         false => pin.set_claims(claims),
     }
@@ -420,13 +345,18 @@ fn edit(existing: &Pin, edit: &PinEdit, facts: Facts<'_>) -> Decision {
     Ok((pin, if is_moved { Action::Allocate { is_required: true } } else { Action::Write }))
 }
 
-/// A pin that already exceeds the size limit may be changed, but must not grow.
+/// Limits the size of the lead claim. One that already exceeds the limit may be changed, but must not grow.
 fn check_growth(existing: Option<&Pin>, pin: &Pin) -> Result<()> {
     let text_bytes = |pin: &Pin| {
-        let entries = pin.options.metadata.iter().flatten();
+        let entries = pin.options.metadata.iter().flatten().filter(|(key, _)| !is_mark(key));
         pin.options.name.len() + entries.map(|(key, value)| key.len() + value.len()).sum::<usize>()
     };
-    if text_bytes(pin) > existing.map_or(0, text_bytes) { check_size(pin) } else { Ok(()) }
+    if text_bytes(pin) <= existing.map_or(0, text_bytes) {
+        return Ok(());
+    }
+    let mut lead = pin.clone();
+    lead.options.clear_owners();
+    check_size(&lead)
 }
 
 /// Rejects a repin that changes the pin's type or turns a recursive pin into a direct one, or whose fields are invalid

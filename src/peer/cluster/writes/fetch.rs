@@ -11,7 +11,7 @@ use std::time::Duration;
 use base::task::Tasks;
 use cluster_compat::api::{Error, FetchLimits, FetchProgress, Items, Result};
 use cluster_compat::rpc::lines::documents;
-use cluster_compat::types::{Cid, PeerId, Pin, PinType, TrackerStatus};
+use cluster_compat::types::{Cid, PeerId, Pin, Purpose, Threshold, TrackerStatus};
 use futures::channel::mpsc;
 use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _, future, stream};
 use kubo::IpfsPinStatus;
@@ -28,7 +28,6 @@ use crate::cluster::handles::Handles;
 use crate::cluster::internal_error;
 use crate::cluster::ipfs::daemons::{Daemons, daemon_error, peer_error};
 use crate::cluster::membership::members::MemberClient;
-use crate::cluster::pins::allocate::PinAllocator;
 use crate::cluster::transfers::{Transfer, Transfers};
 
 /// Kubo's error message for a pin that exceeded its `timeout`.
@@ -44,7 +43,6 @@ pub(crate) struct PinFetcher {
     ipfs: kubo::Client,
     tasks: Tasks,
     members: Arc<MemberClient>,
-    allocator: Arc<PinAllocator>,
     writer: Arc<PinWriter>,
     daemons: Arc<Daemons>,
     transfers: Arc<Transfers>,
@@ -72,7 +70,6 @@ impl PinFetcher {
     pub(crate) fn new(
         handles: &Handles,
         members: &Arc<MemberClient>,
-        allocator: &Arc<PinAllocator>,
         writer: &Arc<PinWriter>,
         daemons: &Arc<Daemons>,
     ) -> Arc<Self> {
@@ -80,7 +77,6 @@ impl PinFetcher {
             ipfs: handles.ipfs.clone(),
             tasks: handles.tasks.clone(),
             members: Arc::clone(members),
-            allocator: Arc::clone(allocator),
             writer: Arc::clone(writer),
             daemons: Arc::clone(daemons),
             transfers: Arc::clone(&handles.transfers),
@@ -145,9 +141,8 @@ impl PinFetcher {
     /// Returns whether some peer has already pinned everything that `wanted` covers.
     async fn has_replica(&self, existing: Option<&Pin>, wanted: &Pin) -> bool {
         match existing {
-            Some(pin) if pin.pin_type == PinType::Meta => true,
-            Some(pin) if pin.max_depth != 0 || wanted.max_depth == 0 => {
-                self.allocator.n_replicas(pin).await > 0
+            Some(pin) if pin.max_depth != 0 || pin.reference.is_some() || wanted.max_depth == 0 => {
+                self.writer.replicas.has(pin, Threshold::One, Purpose::Report).await
             }
             _ => false,
         }
@@ -175,6 +170,7 @@ impl PinFetcher {
                 }
                 _ => format!("pin/add?arg={cid}&recursive={}&progress=true", depth != 0),
             };
+            self.ipfs.before_pin(&cid).await?;
             guard.on_daemon_pin(was_direct);
             self.daemons.prepare_read();
             let output = self.ipfs.run(&format!("{command}&offline={is_offline}")).await?;
@@ -187,8 +183,8 @@ impl PinFetcher {
                 }
             }
         }
-        // The proxy of a lower cluster may accept a pin before it has the content.
-        while self.ipfs.is_cluster() {
+        // The proxy of a lower cluster may accept a pin before it has the content. That of a Go cluster never tells.
+        while self.ipfs.merges_pins() {
             match self.ipfs.pin_state(&cid, depth).await? {
                 (IpfsPinStatus::Below(TrackerStatus::PIN_ERROR), reason) => {
                     return Err(kubo::Error::Reply(reason));

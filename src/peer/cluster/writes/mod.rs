@@ -8,8 +8,8 @@
 //!
 //! Invariants:
 //! - A request changes only the claims that its party may change. `decide` enforces that, and does no I/O.
-//! - A pin with marks is rewritten only by compare-and-swap. If an unconditional write displaces a claim that it had not
-//!   seen, the claim is restored (`pending`).
+//! - In Raft mode, every write is conditional on what was read. In CRDT mode, and under a Raft leader of an older release,
+//!   only a pin with marks is. If another write displaces a claim that it had not seen, the claim is restored (`pending`).
 //!
 //! `docs/design/writes.md` explains the design.
 
@@ -22,5 +22,6 @@ pub(super) mod protection;
 mod request;
 mod writer;
 
+pub(super) use self::decide::UPLOAD_LIFETIME;
 pub(super) use self::request::{Change, Options, Request, Source, check_size};
 pub(super) use self::writer::PinWriter;

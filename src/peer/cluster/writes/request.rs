@@ -2,7 +2,7 @@
 
 use cluster_compat::api::{Error, Result};
 use cluster_compat::go::time::Time;
-use cluster_compat::types::{CLAIM_PREFIX, Cid, Party, Pin, PinEdit, REVIEW_KEY};
+use cluster_compat::types::{CLAIM_PREFIX, Cid, Party, Pin, PinEdit, REVIEW_KEY, is_mark, is_reserved};
 
 use super::protection::Protection;
 
@@ -16,6 +16,8 @@ pub(crate) struct Request {
     pub(crate) author: String,
     /// Whether another peer has authorised the request and chosen this peer as its coordinator.
     pub(crate) is_forwarded: bool,
+    /// Whether a restricted party may end or weaken its own claim.
+    pub(crate) may_remove: bool,
     /// The guard of content that the caller has already protected.
     pub(crate) protection: Option<Protection>,
 }
@@ -49,6 +51,8 @@ pub(crate) enum Change {
     /// Removes the pin, whoever needs it. Only the versions of published names stay, and content that MFS has just
     /// linked to, until MFS is replicated.
     Remove,
+    /// Writes a shard or a cluster DAG again, so that it outlives a concurrent removal, or writes this one if it is absent.
+    KeepPart(Box<Pin>),
     /// Removes a shard or a cluster DAG if it is still as given, and no running upload needs it.
     RemovePart(Box<Pin>),
 }
@@ -80,7 +84,7 @@ pub(crate) enum Source {
 impl Request {
     pub(crate) fn new(cid: Cid, party: Party, change: Change) -> Self {
         let (source, author) = (Source::Network, String::new());
-        Self { cid, party, change, source, author, is_forwarded: false, protection: None }
+        Self { cid, party, change, source, author, is_forwarded: false, may_remove: false, protection: None }
     }
 
     pub(crate) fn claim(party: Party, pin: Pin, options: Options) -> Self {
@@ -90,17 +94,33 @@ impl Request {
     /// Returns the pin whose content the request needs, if there is one.
     pub(super) fn wanted(&self) -> Option<&Pin> {
         match &self.change {
-            Change::Claim(pin, _) | Change::ClaimPart(pin, _) | Change::Restore(pin) => Some(pin),
+            Change::Claim(pin, _)
+            | Change::ClaimPart(pin, _)
+            | Change::Restore(pin)
+            | Change::KeepPart(pin) => Some(pin),
             _ => None,
         }
     }
 
-    /// Refuses what the party may not do, and keeps a client from forging or removing claims through metadata.
-    pub(super) fn authorise(&mut self) -> Result<()> {
+    /// Returns whether the metadata of the request has reserved keys.
+    pub(super) fn names_marks(&self) -> bool {
+        match &self.change {
+            Change::Edit(edit) => edit.metadata.keys().any(|key| is_mark(key) || key == REVIEW_KEY),
+            _ => self.wanted().is_some_and(|pin| pin.options.has_marks()),
+        }
+    }
+
+    /// Refuses what the party may not do, and keeps a client from forging or removing claims through metadata. Marks that
+    /// it has read from the `existing` pin and posts back are ignored.
+    pub(super) fn authorise(&mut self, existing: Option<&Pin>) -> Result<()> {
         let party = &self.party;
+        let shown = |key: &str| existing?.options.metadata.as_ref()?.get(key).map(String::as_str);
         match &mut self.change {
             Change::Claim(pin, _) | Change::ClaimPart(pin, _) => {
-                if let Some((key, _)) = pin.options.owners().next().filter(|_| party.is_restricted()) {
+                let own = format!("{CLAIM_PREFIX}{party}");
+                let is_forged = |(key, value): &(&str, &str)| *key != own && shown(key) != Some(*value);
+                if let Some((key, _)) = pin.options.owners().find(is_forged).filter(|_| party.is_restricted())
+                {
                     return Err(Error::forbidden(format!("{party} may not set the metadata key {key:?}")));
                 }
                 // Clients copy pins together with their metadata, so the marks of the users' requests are only dropped.
@@ -109,10 +129,17 @@ impl Request {
             }
             // Credentials that allow `pin/update` may replace their own claim.
             Change::Supersede { .. } => Ok(()),
+            Change::Release if self.may_remove => Ok(()),
             _ if party.is_restricted() => Err(Error::forbidden(format!("{party} may only add pins"))),
             // Peers of the last release change their marks with edits.
             Change::Edit(edit) if !self.is_forwarded => {
-                match edit.metadata.keys().find(|key| key.starts_with(CLAIM_PREFIX) || *key == REVIEW_KEY) {
+                let has_marks = existing.is_some_and(|pin| pin.options.has_marks());
+                edit.metadata.retain(|key, value| {
+                    let is_ours =
+                        |value: &str| has_marks && is_reserved(key, value) && shown(key) == Some(value);
+                    !value.as_deref().is_some_and(is_ours)
+                });
+                match edit.metadata.keys().find(|key| is_mark(key)) {
                     Some(key) => Err(Error::bad_request(format!(
                         "the metadata key {key:?} records who needs the pin and cannot be edited; leave it out"
                     ))),

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use cluster_compat::api::{Error, ErrorKind, Result};
 use cluster_compat::config;
 use cluster_compat::go::time::Time;
-use cluster_compat::types::{Cid, PartyKind, Pin, PinType};
+use cluster_compat::types::{Cid, PartyKind, Pin, PinType, Purpose, Threshold};
+use futures::future::BoxFuture;
 use state::Stored;
 use state::consensus::{Consensus, Replacement, operation};
 use tokio::sync::Notify;
@@ -15,7 +16,7 @@ use wire::edit::{Edited, PinVersion};
 use wire::pin_pb;
 
 use super::coordinator::Coordinators;
-use super::decide::{Action, Facts, decide};
+use super::decide::{Action, Facts, ShardState, decide};
 use super::pending::PendingWrites;
 use super::protection::Protector;
 use super::request::{Change, Options, Request, Source};
@@ -24,6 +25,7 @@ use crate::cluster::membership::members::MemberClient;
 use crate::cluster::pins::allocate::PinAllocator;
 use crate::cluster::pins::parts;
 use crate::cluster::pins::reader::PinReader;
+use crate::cluster::pins::replicas::ReplicaCounter;
 use crate::cluster::pins::sharded::ShardedPins;
 use crate::cluster::{internal_error, refuse_follower};
 use crate::placement::Placement;
@@ -43,6 +45,7 @@ pub(crate) struct PinWriter {
     allocator: Arc<PinAllocator>,
     pub(crate) reader: Arc<PinReader>,
     pub(crate) shards: Arc<ShardedPins>,
+    pub(crate) replicas: Arc<ReplicaCounter>,
     pub(crate) protector: Arc<Protector>,
 }
 
@@ -65,14 +68,19 @@ impl PinWriter {
             allocator: Arc::clone(allocator),
             reader: Arc::clone(reader),
             shards: Arc::clone(shards),
+            replicas: ReplicaCounter::new(&handles.placement, reader, shards),
             protector: Protector::new(handles),
         })
     }
 
     /// Applies a request. Returns the pin as it was written, or as it was before a removal.
-    pub(crate) async fn apply(&self, mut request: Request) -> Result<Pin> {
+    pub(crate) fn apply(&self, request: Request) -> BoxFuture<'_, Result<Pin>> {
+        Box::pin(self.run(request))
+    }
+
+    async fn run(&self, mut request: Request) -> Result<Pin> {
         refuse_follower(&self.config)?;
-        request.authorise()?;
+        self.authorise(&mut request)?;
         let (cid, is_claim) = (request.cid, request.wanted().is_some());
         let mut guard = request.protection.take().or_else(|| is_claim.then(|| self.protector.guard(cid)));
         let coordinators = self.coordinators.of(&request).await;
@@ -107,20 +115,20 @@ impl PinWriter {
             if let Some(guard) = &mut guard {
                 self.protector.protect(&pin, request.source, guard).await?;
             }
-            if let Some(meta) = existing.filter(|existing| existing.pin_type == PinType::Meta) {
-                Box::pin(parts::follow(
-                    self,
-                    meta,
-                    (action != Action::Delete).then_some(&pin),
-                    &request.change,
-                ))
-                .await?;
+            let sharded = existing.filter(|existing| existing.pin_type == PinType::Meta).cloned();
+            if let Some(root) = sharded.as_ref().filter(|_| action != Action::Delete) {
+                Box::pin(parts::prepare(self, root, &pin, &request.change)).await?;
             }
             let removed = existing.filter(|_| matches!(request.change, Change::Remove)).cloned();
             if self.commit(&request, read, &pin, action).await? {
                 if let Some(guard) = guard {
                     self.connect_daemons.notify_one();
                     guard.commit(&pin);
+                }
+                let is_resharded =
+                    |root: &Pin| pin.pin_type == PinType::Meta && pin.reference != root.reference;
+                if let Some(root) = sharded.filter(|root| action == Action::Delete || is_resharded(root)) {
+                    Box::pin(parts::release(self, &root)).await;
                 }
                 return Ok(removed.unwrap_or(pin));
             }
@@ -144,12 +152,17 @@ impl PinWriter {
     /// Returns the existing pin, or the reason why [`Self::apply`] would refuse a request. Changes nothing.
     pub(crate) async fn check(&self, request: &mut Request) -> Result<Option<Pin>> {
         refuse_follower(&self.config)?;
-        request.authorise()?;
+        self.authorise(request)?;
         let (read, pin, action) = self.plan(request).await?;
         if read.is_none() && matches!(action, Action::Allocate { .. }) {
             self.allocator.allocate_blocks(&pin.options, &[]).await?;
         }
         Ok(read.map(|read| read.pin))
+    }
+
+    fn authorise(&self, request: &mut Request) -> Result<()> {
+        let existing = if request.names_marks() { self.reader.get_local(&request.cid)? } else { None };
+        request.authorise(existing.as_ref())
     }
 
     /// Reads the pin, and decides what the request does to it.
@@ -172,7 +185,18 @@ impl PinWriter {
             Some(from) => Some(Box::pin(self.reader.get_fresh(&from)).await?.ok_or_else(Error::not_found)?),
             None => None,
         };
+        let shards = match (&request.change, &read) {
+            (Change::Claim(..), Some(read)) if read.pin.pin_type == PinType::Meta => {
+                match self.replicas.count(&read.pin, Purpose::Report).await {
+                    count if count.has(Threshold::One) => ShardState::Stored,
+                    count if count.lost && !count.error.is_empty() => ShardState::Incomplete,
+                    _ => ShardState::Unavailable,
+                }
+            }
+            _ => ShardState::Stored,
+        };
         let facts = Facts {
+            shards,
             existing: read.as_ref().map(|read| &read.pin),
             updated: updated.as_ref(),
             default_factors: (self.config.replication_factor_min, self.config.replication_factor_max),
@@ -186,6 +210,7 @@ impl PinWriter {
     async fn allocate(&self, pin: &mut Pin, existing: Option<&Pin>, action: Action) -> Result<()> {
         match (action, existing) {
             (Action::Allocate { is_required }, _) => {
+                let existing = existing.filter(|existing| existing.pin_type == pin.pin_type);
                 match self.allocator.reallocate(&pin.cid, existing, &pin.options).await {
                     Ok(peers) => pin.allocations = Some(peers),
                     Err(cause) if is_required => return Err(cause),
@@ -233,24 +258,30 @@ impl PinWriter {
         }
         let seen = read.iter().flat_map(|read| read.pin.claims()).map(|claim| claim.party);
         let seen = (!matches!(request.change, Change::Remove)).then(|| seen.collect());
-        let written =
-            match read.filter(|read| !is_claim || read.pin.options.has_marks() || pin.options.has_marks()) {
-                _ if action == Action::Delete => {
-                    info!(target: "cluster", "unpinning {cid}");
-                    self.pending.insert(cid, None, &request.author, seen);
-                    self.consensus.log_unpin(pin.clone()).await.map(|()| true)
+        let is_edit = |read: &Stored| !is_claim || read.pin.options.has_marks() || pin.options.has_marks();
+        let written = match read {
+            Some(read) if action != Action::Delete && is_edit(&read) => {
+                info!(target: "cluster", "changing the pin of {cid} for {}", request.party);
+                self.pending.insert(cid, Some(pin), &request.author, None);
+                self.consensus.edit(Replacement { read, pin: pin.clone() }).await
+            }
+            read => {
+                let is_removal = action == Action::Delete;
+                self.pending.insert(cid, Some(pin).filter(|_| !is_removal), &request.author, seen);
+                // A write that has arrived since the read has no event left by which `pending` could notice it.
+                match self.consensus.pinset().stored(&cid) {
+                    Ok(now)
+                        if now.as_ref().map(|now| &now.bytes) != read.as_ref().map(|read| &read.bytes) =>
+                    {
+                        Ok(false)
+                    }
+                    _ => {
+                        log_write(pin, is_removal);
+                        self.consensus.log_if(read.as_ref(), pin.clone(), is_removal).await
+                    }
                 }
-                Some(read) => {
-                    info!(target: "cluster", "changing the pin of {cid} for {}", request.party);
-                    self.pending.insert(cid, Some(pin), &request.author, None);
-                    Box::pin(self.consensus.edit(Replacement { read, pin: pin.clone() })).await
-                }
-                None => {
-                    log_allocations(pin);
-                    self.pending.insert(cid, Some(pin), &request.author, seen);
-                    self.consensus.log_pin(pin.clone()).await.map(|()| true)
-                }
-            };
+            }
+        };
         if !written.as_ref().map_or_else(state::consensus::Error::may_take_effect, |is_written| *is_written) {
             self.pending.remove(&cid);
         }
@@ -266,8 +297,9 @@ impl PinWriter {
     }
 }
 
-fn log_allocations(pin: &Pin) {
+fn log_write(pin: &Pin, is_removal: bool) {
     match pin.allocations.as_deref() {
+        _ if is_removal => info!(target: "cluster", "unpinning {}", pin.cid),
         None | Some([]) => info!(target: "cluster", "pinning {} everywhere:", pin.cid),
         Some(peers) => {
             let peers: Vec<String> = peers.iter().map(ToString::to_string).collect();

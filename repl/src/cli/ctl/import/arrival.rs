@@ -1,11 +1,9 @@
 //! Waits until each imported pin has its replicas or has failed.
 
-use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
-use cluster_compat::client::{self, RestClient};
-use cluster_compat::types::{Cid, GlobalPinInfo, Pin, PinType, TrackerStatus};
-use futures::TryStreamExt as _;
+use cluster_compat::client::RestClient;
+use cluster_compat::types::{Pin, Purpose, ReplicaCount, Threshold, TrackerStatus};
 
 use super::Report;
 use super::listing::Entry;
@@ -24,10 +22,7 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// A pin whose content has not arrived yet.
 pub(super) struct Pending<'a> {
     entry: &'a Entry,
-    /// The minimum replication factor, or `None` for every peer that responds.
-    n_needed: Option<usize>,
-    /// The root of a sharded pin is allocated to no peer, and is pinned only after its shards.
-    is_sharded: bool,
+    pin: Pin,
     /// Whether a failure may be that of an earlier run, and so deserves a retry.
     may_recover: bool,
     idle_since: Option<Instant>,
@@ -38,38 +33,37 @@ pub(super) struct Pending<'a> {
 #[derive(Debug, PartialEq, Eq)]
 enum Verdict {
     Arrived,
+    /// The pin is sharded, and a Go peer or an older Rust peer cannot say more about it.
+    Unchecked,
     Working,
     Idle,
     Failed,
 }
 
 impl<'a> Pending<'a> {
-    pub(super) fn new(entry: &'a Entry, pin: &Pin, may_recover: bool) -> Self {
-        let n_needed = usize::try_from(pin.options.replication_factor_min).ok().filter(|n| *n > 0);
-        let is_sharded = pin.pin_type == PinType::Meta;
-        Self { entry, n_needed, is_sharded, may_recover, idle_since: None, state: "no status".to_owned() }
+    pub(super) fn new(entry: &'a Entry, pin: Pin, may_recover: bool) -> Self {
+        Self { entry, pin, may_recover, idle_since: None, state: "no status".to_owned() }
     }
 
-    /// Takes in the latest status of the pin.
-    fn update(&mut self, info: &GlobalPinInfo) -> Verdict {
-        use TrackerStatus as Status;
-        let count = |any: &[Status]| info.peer_map.values().filter(|row| any.contains(&row.status)).count();
-        let n_responding = info.peer_map.len() - count(&[Status::REMOTE, Status::CLUSTER_ERROR]);
-        let n_pinned = count(&[Status::PINNED]);
-        if self.is_sharded || n_pinned >= self.n_needed.unwrap_or(n_responding).max(1) {
+    /// Takes in the latest count of the pin's replicas.
+    fn update(&mut self, count: &ReplicaCount) -> Verdict {
+        if count.is_unsupported() {
+            return Verdict::Unchecked;
+        }
+        if count.has(if self.pin.is_pin_everywhere() { Threshold::All } else { Threshold::Minimum }) {
             return Verdict::Arrived;
         }
-        let lacking =
-            info.peer_map.iter().filter(|(_, row)| ![Status::PINNED, Status::REMOTE].contains(&row.status));
-        let states = lacking.take(3).map(|(id, row)| match row.error.as_str() {
-            "" => format!("; {}: {}", label(&row.peername, id), row.status),
-            error => format!("; {}: {}", label(&row.peername, id), essence(error)),
+        let states = count.lacking.iter().take(3).map(|row| match row.error.as_str() {
+            "" => format!("; {}: {}", label(&row.peername, row.peer.to_string()), row.status),
+            error => format!("; {}: {}", label(&row.peername, row.peer.to_string()), essence(error)),
         });
-        self.state = format!("replicas: {n_pinned}{}", states.collect::<String>());
-        let n_failed = count(&[Status::PIN_ERROR]);
+        self.state = match count.error.as_str() {
+            "" => format!("replicas: {}{}", count.confirmed, states.collect::<String>()),
+            error => error.to_owned(),
+        };
         match () {
-            () if count(&[Status::PIN_QUEUED, Status::PINNING]) > 0 => Verdict::Working,
-            () if n_failed > 0 && n_failed + n_pinned == n_responding => Verdict::Failed,
+            () if count.n_trying() > 0 => Verdict::Working,
+            () if count.has_status(TrackerStatus::PIN_ERROR) => Verdict::Failed,
             () => Verdict::Idle,
         }
     }
@@ -91,12 +85,20 @@ pub(super) async fn wait(
         let mut rest = std::mem::take(&mut pending).into_iter();
         while failure.is_none() && rest.len() > 0 {
             let batch: Vec<Pending<'_>> = rest.by_ref().take(BATCH).collect();
-            let cids: Vec<Cid> = batch.iter().map(|pin| pin.entry.cid).collect();
-            let statuses = retry(|| statuses(client, &cids)).await;
-            let statuses = statuses.map_err(|error| failure = Some(error.message)).unwrap_or_default();
+            let pins: Vec<&Pin> = batch.iter().map(|pending| &pending.pin).collect();
+            let counts = retry(|| client.count_replicas(&pins, Purpose::Report)).await;
+            let counts = counts.map_err(|error| failure = Some(error.message)).unwrap_or_default();
             for mut pin in batch {
-                match statuses.get(&pin.entry.cid).map_or(Verdict::Idle, |info| pin.update(info)) {
+                let count = counts.iter().find(|count| count.cid == pin.entry.cid);
+                match count.map_or(Verdict::Idle, |count| pin.update(count)) {
                     Verdict::Arrived => n_arrived += 1,
+                    Verdict::Unchecked => {
+                        n_arrived += 1;
+                        progress.note(&format!(
+                            "Warning: the existing pin {} is sharded, and counts as arrived; \"audit\" checks its shards",
+                            pin.entry.cid
+                        ));
+                    }
                     Verdict::Working => pending.push(Pending { idle_since: None, ..pin }),
                     Verdict::Failed
                         if pin.may_recover && client.recover(pin.entry.cid, false).await.is_ok() =>
@@ -127,9 +129,4 @@ pub(super) async fn wait(
             None => format!("still waiting after --wait-timeout; {}", pin.state),
         })
     }));
-}
-
-async fn statuses(client: &RestClient, cids: &[Cid]) -> client::Result<HashMap<Cid, GlobalPinInfo>> {
-    let infos: Vec<GlobalPinInfo> = client.status_cids(cids, false).try_collect().await?;
-    Ok(infos.into_iter().filter_map(|info| Some((info.cid?, info))).collect())
 }

@@ -45,13 +45,7 @@ pub(super) async fn all<'a>(
                         pin.cid, pin.options.expire_at
                     ));
                 }
-                if pin.pin_type == PinType::Meta {
-                    progress.note(&format!(
-                        "Warning: the existing pin {} is sharded, and counts as arrived; \"audit\" checks its shards",
-                        pin.cid
-                    ));
-                }
-                pending.push(Pending::new(entry, &pin, existed));
+                pending.push(Pending::new(entry, pin, existed));
             }
             Err(error) if matches!(error.code, 0 | 401) => {
                 progress.note(&format!(

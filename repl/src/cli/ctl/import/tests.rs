@@ -185,7 +185,7 @@ async fn url_that_is_no_pinning_service_suggests_the_kubo_flag() {
 }
 
 #[tokio::test]
-async fn existing_sharded_pin_is_not_waited_for() {
+async fn sharded_pin_is_not_waited_for_if_the_peer_cannot_count_its_shards() {
     let cluster = FakeCluster::new();
     cluster.insert_pin(Pin { pin_type: PinType::Meta, reference: Some(cid(2)), ..Pin::new(cid(1)) });
     // The root is allocated to no peer.

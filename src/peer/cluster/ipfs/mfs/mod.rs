@@ -15,7 +15,9 @@ use std::time::Duration;
 use base::task::Tasks;
 use cluster_compat::api::{Error, ErrorKind, MfsWrite, Result};
 use cluster_compat::config;
-use cluster_compat::types::{CLAIM_PREFIX, Cid, Claim, Party, PartyKind, Pin, PinOptions, PinQuery};
+use cluster_compat::types::{
+    CLAIM_PREFIX, Cid, Claim, Party, PartyKind, Pin, PinOptions, PinQuery, Purpose, Threshold,
+};
 use futures::TryStreamExt as _;
 use parking_lot::Mutex;
 use store::{Kv, Table, meta};
@@ -28,7 +30,6 @@ use self::history::History;
 use super::daemons::Daemons;
 use crate::cluster::handles::Handles;
 use crate::cluster::internal_error;
-use crate::cluster::pins::allocate::PinAllocator;
 use crate::cluster::writes::{Change, Options, PinWriter, Request, Source};
 
 /// The root is pinned once there has been no write for this long, but at the latest after [`MAX_DEBOUNCE`].
@@ -59,7 +60,6 @@ pub(crate) struct MfsReplicator {
     ipfs: kubo::Client,
     tasks: Tasks,
     connect_daemons: Arc<Notify>,
-    allocator: Arc<PinAllocator>,
     daemons: Arc<Daemons>,
     writer: Arc<PinWriter>,
     /// The incarnation number that is taken if the database has none.
@@ -93,7 +93,6 @@ impl MfsReplicator {
     pub(crate) fn new(
         handles: &Handles,
         db: Arc<dyn Kv>,
-        allocator: &Arc<PinAllocator>,
         daemons: &Arc<Daemons>,
         writer: &Arc<PinWriter>,
     ) -> Arc<Self> {
@@ -103,7 +102,6 @@ impl MfsReplicator {
             ipfs: handles.ipfs.clone(),
             tasks: handles.tasks.clone(),
             connect_daemons: Arc::clone(&handles.connect_daemons),
-            allocator: Arc::clone(allocator),
             daemons: Arc::clone(daemons),
             writer: Arc::clone(writer),
             new_incarnation: rand::random(),
@@ -113,6 +111,12 @@ impl MfsReplicator {
             turn: Semaphore::new(1),
             progress: Mutex::default(),
         })
+    }
+
+    /// Returns whether a pin has enough replicas. They are not read, because a root shares all but its newest blocks with
+    /// the one before, and each write would have the daemons read all of MFS.
+    async fn has_replicas(&self, pin: &Pin, threshold: Threshold) -> bool {
+        self.writer.replicas.has(pin, threshold, Purpose::Report).await
     }
 
     /// Names the paths that are not replicated because no daemon has all of their blocks. Empty if there are none.
@@ -230,7 +234,7 @@ impl MfsReplicator {
                 Ok(None) => break,
                 Ok(Some(_)) if started_at.elapsed() < REPLICATION_TIMEOUT => sleep(FIRST_BACKOFF).await,
                 Ok(Some(pin))
-                    if self.allocator.n_replicas(&pin).await > 0
+                    if self.has_replicas(&pin, Threshold::One).await
                         || self.ipfs.has_pin(&pin.cid).await == Ok(true) =>
                 {
                     break;
@@ -269,11 +273,11 @@ impl MfsReplicator {
             self.progress.lock().is_watching = true;
             let (pending, is_complete) = self.replicate(&party, root, &mut history).await?;
             let is_covered = match &pending {
-                Some(pin) => !is_complete && self.allocator.is_replicated(pin).await,
+                Some(pin) => !is_complete && self.has_replicas(pin, Threshold::Minimum).await,
                 None => true,
             };
             for link in links.iter().filter(|_| is_covered) {
-                if is_complete || self.allocator.n_replicas(link).await > 0 {
+                if is_complete || self.has_replicas(link, Threshold::One).await {
                     self.apply(link.cid, &link_party, Change::Release).await?;
                 }
             }
@@ -350,7 +354,7 @@ impl MfsReplicator {
             let pin = self
                 .pin(party, root, PinOptions { pin_update, ..PinOptions::default() }, Source::Network)
                 .await?;
-            if !self.allocator.is_replicated(&pin).await {
+            if !self.has_replicas(&pin, Threshold::Minimum).await {
                 pending = Some(pin);
             }
         }
@@ -359,7 +363,7 @@ impl MfsReplicator {
             // The newest root with a replica may be only on this peer, so the newest replicated one is kept too.
             kept.extend(fallback.or(older.last()).map(|pin| pin.cid));
             for pin in &older {
-                if self.allocator.is_replicated(pin).await {
+                if self.has_replicas(pin, Threshold::Minimum).await {
                     kept.push(pin.cid);
                     break;
                 }
@@ -405,7 +409,7 @@ impl MfsReplicator {
     /// If a root has had no replica for a while because entries are unavailable, returns a root without them, and their
     /// paths.
     async fn prune(&self, root: &Pin, replicated: Option<&Pin>) -> Result<Option<(Cid, String)>> {
-        if self.allocator.n_replicas(root).await > 0 {
+        if self.has_replicas(root, Threshold::One).await {
             let progress = &mut *self.progress.lock();
             (progress.stalled_since, progress.gaps) = (None, String::new());
             return Ok(None);
@@ -508,7 +512,7 @@ impl MfsReplicator {
     /// Returns the first of `pins` that some peer has pinned completely.
     async fn newest_with_replica<'a>(&self, pins: &'a [Pin]) -> Option<&'a Pin> {
         for pin in pins {
-            if self.allocator.n_replicas(pin).await > 0 {
+            if self.has_replicas(pin, Threshold::One).await {
                 return Some(pin);
             }
         }
@@ -525,7 +529,7 @@ impl MfsReplicator {
             let is_current = claim.party == own && current.contains(&pin.cid);
             claim.party.kind() == PartyKind::Mfs && (is_named && !is_current || pin.cid.to_string() == peer)
         };
-        let mut query = PinQuery { text: "pinned-for:mfs/".into(), ..PinQuery::default() };
+        let mut query = PinQuery::default();
         let mut pins = Vec::new();
         loop {
             let mut page = self.writer.reader.find_pins(query.clone()).await?;

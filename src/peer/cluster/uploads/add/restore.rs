@@ -10,7 +10,6 @@ use cluster_compat::types::{
 use futures::{TryStreamExt as _, future};
 
 use super::{Client, Uploads};
-use crate::cluster::writes::check_size;
 
 impl Uploads {
     /// Restores an archived pin, with a CAR file of its content if there is one. Returns the pin of the pinset.
@@ -46,7 +45,11 @@ fn check(pin: &Pin, has_content: bool) -> Result<()> {
         PinType::Meta if has_content => {
             "the root of a sharded pin has no content of its own; restore its shards"
         }
-        _ => return pin.options.check_factors().map_err(Error::bad_request).and_then(|()| check_size(pin)),
+        _ => {
+            return pin.options.check_factors().map_err(Error::bad_request).and_then(|()| {
+                wire::crdt_pb::check_value_size(wire::pin_pb::encode(pin).len()).map_err(Error::bad_request)
+            });
+        }
     };
     Err(Error::bad_request(fault))
 }

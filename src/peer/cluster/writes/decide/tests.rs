@@ -4,6 +4,7 @@ use cluster_compat::go::query::Query;
 use cluster_compat::testing::samples::peer;
 use cluster_compat::types::Cid;
 
+use super::super::request::Options;
 use super::*;
 
 /// A pinset with one CID.
@@ -25,10 +26,11 @@ fn upper() -> Party {
 impl Record {
     fn apply(&mut self, party: Party, change: Change) -> Result<Action> {
         let mut request = Request::new(Cid::default(), party, change);
-        request.authorise()?;
+        request.authorise(self.0.as_ref())?;
         let facts = Facts {
             existing: self.0.as_ref(),
             updated: None,
+            shards: ShardState::Stored,
             default_factors: (2, 2),
             peername: "a",
             now: Time::now(),
@@ -138,6 +140,31 @@ fn successor_ends_only_the_claims_that_were_not_renewed() {
 }
 
 #[test]
+fn second_replacement_by_the_same_successor_does_not_shorten_the_first() {
+    let (mut record, successor) = (Record::default(), wire::crdt_pb::node_cid(b"new"));
+    record.claim(Party::users(), "replication=3", Options::Replace);
+    record.apply(Party::users(), Change::Supersede { successor, keeps_claims: false }).unwrap();
+    let mut short = Claim::new(Party::successor(successor), pin("replication=1&expire-in=1h").options);
+    short.supersedes.push(ci());
+    let mut claims = record.0.unwrap().claims();
+    add_successor(&mut claims, short);
+    let shared = claims.iter().find(|claim| claim.party == Party::successor(successor)).unwrap();
+    assert_eq!((shared.factors(), shared.options.expire_at.is_zero()), ((3, 3), true));
+    assert_eq!(shared.supersedes, [ci()]);
+}
+
+#[test]
+fn edit_renames_only_the_lead_claim() {
+    let mut record = Record::default();
+    record.claim(ci(), "name=first", Options::Replace);
+    record.claim(Party::secret("other"), "name=second", Options::Replace);
+    let edit = PinEdit::from_query(&Query::parse("name=edited&expire-in=1h")).unwrap();
+    record.apply(Party::users(), Change::Edit(edit)).unwrap();
+    assert_eq!(record.shown(), ("edited", 2, true));
+    assert_eq!(record.0.unwrap().claims()[1].options.name, "second");
+}
+
+#[test]
 fn shard_stays_while_an_upload_needs_it() {
     let (mut record, shard) = (Record::default(), Pin { pin_type: PinType::Shard, max_depth: 1, ..pin("") });
     for n in 0..2 {
@@ -172,6 +199,7 @@ fn pin_returns_to_its_peers_after_a_claim_on_every_peer() {
         Change::Expire(Time::now().add(Duration::from_hours(1))),
     );
     let facts = Facts {
+        shards: ShardState::Stored,
         existing: record.0.as_ref(),
         updated: None,
         default_factors: (2, 2),
@@ -187,4 +215,98 @@ fn sharded_upload_of_a_restricted_party_joins_an_ordinary_pin() {
     let meta = Pin { pin_type: PinType::Meta, reference: Some(Cid::default()), ..pin("") };
     record.apply(ci(), Change::Claim(Box::new(meta), Options::Replace)).unwrap();
     assert_eq!((record.parties(), record.0.unwrap().pin_type), (vec![Party::users(), ci()], PinType::Data));
+}
+
+fn claiming<'a>(
+    party: &'a Party,
+    options: Options,
+    claims: &'a [Claim],
+    existing: Option<&'a Pin>,
+) -> claim::Claiming<'a> {
+    let (shards, default_factors, now) = (ShardState::Stored, (2, 2), Time::now());
+    let facts = Facts { existing, updated: None, shards, default_factors, peername: "a", now };
+    claim::Claiming { party, options, source: Source::Network, may_remove: false, claims, facts }
+}
+
+/// Returns a pin that one party needs.
+fn held_by(party: Party, mut pin: Pin) -> Pin {
+    pin.set_claims(vec![Claim::new(party, pin.options.clone())]);
+    pin
+}
+
+#[test]
+fn options_of_a_claim_depend_on_the_party_and_on_how_they_combine() {
+    for (party, options, may_remove, expected) in [
+        (Party::users(), Options::Replace, false, ("", 1)),
+        (Party::users(), Options::Merge, false, ("a", 1)),
+        (Party::users(), Options::Keep, false, ("a", 3)),
+        (ci(), Options::Replace, false, ("a", 3)),
+        (ci(), Options::Replace, true, ("a", 1)),
+    ] {
+        let existing = held_by(party.clone(), pin("name=a&replication=3"));
+        let claims = existing.claims();
+        let claiming = claim::Claiming { may_remove, ..claiming(&party, options, &claims, Some(&existing)) };
+        let found = claim::with_options(claiming, pin("replication=1")).unwrap().options;
+        assert_eq!((&found.name[..], found.replication_factor_max), expected, "{party} {options:?}");
+    }
+}
+
+#[test]
+fn sharded_pin_serves_a_claim_only_while_its_shards_can_be_relied_on() {
+    use ShardState::{Incomplete, Stored, Unavailable};
+    let meta = Pin { pin_type: PinType::Meta, max_depth: 0, reference: Some(Cid::default()), ..pin("") };
+    let existing = held_by(Party::secret("other"), meta);
+    for (party, shards, source, expected) in [
+        (Party::users(), Stored, Source::Upload, Some(PinType::Meta)),
+        (Party::users(), Unavailable, Source::Network, Some(PinType::Meta)),
+        (Party::users(), Unavailable, Source::Upload, Some(PinType::Data)),
+        (Party::users(), Incomplete, Source::Network, Some(PinType::Data)),
+        (ci(), Stored, Source::Upload, Some(PinType::Meta)),
+        (ci(), Unavailable, Source::Upload, None),
+    ] {
+        let claims = existing.claims();
+        let base = claiming(&party, Options::Replace, &claims, Some(&existing));
+        let shaped =
+            claim::shape(claim::Claiming { source, facts: Facts { shards, ..base.facts }, ..base }, pin(""));
+        assert_eq!(shaped.ok().map(|pin| pin.pin_type), expected, "{party} {shards:?} {source:?}");
+    }
+}
+
+#[test]
+fn allocation_is_required_only_for_a_new_pin_or_a_request_about_replication() {
+    let (users, existing) = (Party::users(), pin("replication=2"));
+    let allocate = |is_required| Action::Allocate { is_required };
+    for (is_new, options, query, peers, is_placed, expected) in [
+        (true, Options::Merge, "replication=2", None, false, allocate(true)),
+        (true, Options::Merge, "replication=2", Some(vec![peer(1)]), false, Action::Write),
+        (true, Options::Merge, "replication=-1", None, true, Action::Write),
+        (false, Options::Merge, "replication=2", None, false, allocate(false)),
+        (false, Options::Merge, "replication=2", None, true, allocate(true)),
+        (false, Options::Replace, "replication=2", None, false, allocate(true)),
+    ] {
+        let claiming = claiming(&users, options, &[], Some(&existing).filter(|_| !is_new));
+        let mut wanted = Pin { allocations: peers, ..pin(query) };
+        let factors = wanted.options.factors();
+        assert_eq!(
+            claim::allocation(claiming, &mut wanted, factors, is_placed),
+            expected,
+            "{options:?} {query}"
+        );
+    }
+}
+
+#[test]
+fn marks_that_are_posted_back_are_ignored_and_similar_keys_are_kept() {
+    let mut record = Record::default();
+    record.claim(
+        Party::users(),
+        "meta-pinned-review=soon&meta-pinned-for:ann=1&expire-in=1h",
+        Options::Replace,
+    );
+    record.claim(ci(), "", Options::Replace);
+    let shown = record.0.clone().unwrap();
+    record.apply(ci(), Change::Claim(Box::new(shown.clone()), Options::Replace)).unwrap();
+    assert_eq!(record.parties(), [Party::users(), ci()]);
+    let metadata = shown.claims().remove(0).options.metadata.unwrap();
+    assert_eq!(metadata.into_values().collect::<Vec<_>>(), ["1", "soon"]);
 }

@@ -1,0 +1,82 @@
+//! Checks that the blocks of a CAR file form a whole DAG, in whatever order they arrive.
+
+use std::collections::HashSet;
+use std::hash::{BuildHasher as _, RandomState};
+
+use cluster_compat::types::Cid;
+
+use super::Error;
+use crate::names::IDENTITY;
+
+/// The blocks that have arrived, and those that they link to. Both are kept as 128-bit hashes with random keys.
+#[derive(Default)]
+pub(super) struct Completeness {
+    keys: [RandomState; 2],
+    present: HashSet<[u64; 2]>,
+    missing: HashSet<[u64; 2]>,
+}
+
+impl Completeness {
+    /// The codec is a part of the fingerprint, because the same bytes have other links under another codec.
+    fn fingerprint(&self, cid: &Cid) -> [u64; 2] {
+        self.keys.each_ref().map(|key| key.hash_one((cid.codec(), cid.hash())))
+    }
+
+    /// Records a block and its links.
+    pub(super) fn add(&mut self, cid: &Cid, block: &[u8]) -> Result<(), Error> {
+        let fingerprint = self.fingerprint(cid);
+        self.present.insert(fingerprint);
+        self.missing.remove(&fingerprint);
+        let linked = crate::each_link(cid, block, &mut |link| {
+            // A link that is too long for `Cid` contains its block.
+            if link.long_cid.is_none() {
+                self.require(&link.cid).map_err(|cause| cause.to_string())?;
+            }
+            Ok(())
+        });
+        linked.map_err(|cause| Error::NotSupported(format!("sharding the block {cid} ({cause})")))
+    }
+
+    fn require(&mut self, cid: &Cid) -> Result<(), Error> {
+        let fingerprint = self.fingerprint(cid);
+        match self.present.contains(&fingerprint) {
+            true => {}
+            false if cid.hash().code() == IDENTITY => return self.add(cid, cid.hash().digest()),
+            false => drop(self.missing.insert(fingerprint)),
+        }
+        Ok(())
+    }
+
+    /// Fails unless the root and all linked blocks have arrived.
+    pub(super) fn check(&mut self, root: Cid) -> Result<(), Error> {
+        self.require(&root)?;
+        match self.missing.len() {
+            0 => Ok(()),
+            n_missing => Err(Error::Incomplete { root, n_missing }),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::shard_dag::Index;
+    use super::*;
+    use crate::RAW;
+
+    #[test]
+    fn dag_is_whole_only_with_its_root_and_every_linked_block() {
+        let (_, nodes) = Index::default().into_nodes();
+        let mut index = Index::default();
+        index.push(&nodes[0].cid);
+        let (leaf, root) = (&nodes[0], &index.into_nodes().1[0]);
+        let is_whole = |blocks: &[(Cid, &[u8])]| {
+            let mut seen = Completeness::default();
+            blocks.iter().for_each(|(cid, data)| seen.add(cid, data).unwrap());
+            seen.check(root.cid).is_ok()
+        };
+        let (leaf_block, root_block) = ((leaf.cid, &leaf.data[..]), (root.cid, &root.data[..]));
+        assert!(is_whole(&[leaf_block, root_block]) && is_whole(&[root_block, leaf_block]));
+        assert!(!is_whole(&[leaf_block]) && !is_whole(&[root_block]));
+        assert!(!is_whole(&[(Cid::new_v1(RAW, *root.cid.hash()), &root.data)]));
+    }
+}

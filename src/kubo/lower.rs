@@ -1,0 +1,208 @@
+//! The IPFS proxy of a lower Go cluster as the daemon.
+//!
+//! That proxy lists its pinset, whether or not any daemon has the content, and it does not know who needs a pin. So a
+//! listed pin counts as pinned only if the proxy's daemon has pinned it and its whole DAG has been read offline. This peer
+//! unpins only what it has recorded as its own.
+
+use std::collections::HashSet;
+use std::hash::{BuildHasher as _, RandomState};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use cluster_compat::types::{Cid, parse_cid};
+use parking_lot::Mutex;
+use store::{Kv, KvWrite, Table, kv, meta};
+use tokio::time::Instant;
+
+use super::json::{self, Documents, Text};
+use super::request::Limit;
+use super::upload::Outgoing;
+use super::{Client, Error, IpfsPinStatus};
+
+/// The reason why a pin of a lower Go cluster does not count.
+pub const UNOBSERVED: &str = "the lower Go cluster lists the pin, but the daemon behind its proxy has not \
+    pinned all of the content; if you have checked that another daemon there has, set \
+    pin_tracker.verify.trust_go_cluster on this peer";
+
+/// The daemon's pins are listed again after this multiple of the time that the last listing took, at the earliest.
+const IDLE_FACTOR: u32 = 10;
+/// Maximum time for which the daemon may read one pin while it lists them.
+const LISTING_TIMEOUT: Duration = Duration::from_hours(24);
+
+json::object! {
+    /// One line of a `pin/verify` response.
+    VerifyLine {
+        cid: Text<'a> = "Cid",
+    }
+}
+
+/// The recursive pins of the daemon behind the proxy.
+struct DaemonPins {
+    hashes: HashSet<u64>,
+    valid_until: Instant,
+}
+
+/// What this peer knows about the pins of a lower Go cluster.
+#[derive(Default)]
+pub(super) struct GoCluster {
+    /// The database with the pins that this peer has made. Without one, all pins count as its own.
+    ledger: OnceLock<Arc<dyn Kv>>,
+    is_trusted: AtomicBool,
+    hasher: RandomState,
+    /// The hashes of the CIDs whose DAGs have been read. The lock is never held across an await.
+    observed: Mutex<HashSet<u64>>,
+    /// The lock is never held across an await.
+    daemon_pins: Mutex<Option<DaemonPins>>,
+}
+
+impl std::fmt::Debug for GoCluster {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("GoCluster").finish_non_exhaustive()
+    }
+}
+
+impl GoCluster {
+    /// Returns whether the listing of a pin may be taken for its content.
+    pub(super) fn has_evidence(&self, cid: &Cid) -> bool {
+        self.is_trusted.load(Ordering::Relaxed) || self.observed.lock().contains(&self.hasher.hash_one(cid))
+    }
+
+    pub(super) fn set_observed(&self, cid: &Cid, is_whole: bool) {
+        let (mut observed, hash) = (self.observed.lock(), self.hasher.hash_one(cid));
+        match is_whole {
+            true => observed.insert(hash),
+            false => observed.remove(&hash),
+        };
+    }
+
+    async fn write(
+        &self,
+        job: impl FnOnce(&mut dyn KvWrite) -> Result<(), store::Error> + Send + 'static,
+    ) -> Result<(), Error> {
+        let Some(db) = self.ledger.get().cloned() else { return Ok(()) };
+        let written = base::task::spawn_blocking(move || kv::write(&*db, job)).await;
+        written.map_err(ledger_error)?.map_err(ledger_error)
+    }
+}
+
+fn row_of(cid: &Cid) -> Vec<u8> {
+    [meta::LOWER_PIN_PREFIX, &cid.to_bytes()].concat()
+}
+
+fn ledger_error(cause: impl std::fmt::Display) -> Error {
+    Error::Reply(format!("the list of this peer's pins in the lower cluster: {cause}"))
+}
+
+impl Client {
+    /// Prepares for a daemon that turns out to be a Go cluster. `db` records the pins that this peer makes there. If
+    /// `is_trusted` is set, that cluster's list of pins counts as evidence.
+    pub fn expect_go_cluster(&self, db: Arc<dyn Kv>, is_trusted: bool) {
+        self.inner.go_cluster.ledger.get_or_init(|| db);
+        self.inner.go_cluster.is_trusted.store(is_trusted, Ordering::Relaxed);
+    }
+
+    /// Returns whether the daemon is known to be the proxy of a lower cluster that has no claims.
+    pub fn is_go_cluster(&self) -> bool {
+        self.is_cluster() && !self.merges_pins()
+    }
+
+    /// Returns whether the operator relies on the list of pins of a lower Go cluster.
+    pub fn trusts_go_cluster(&self) -> bool {
+        self.inner.go_cluster.is_trusted.load(Ordering::Relaxed)
+    }
+
+    /// Waits until a response has shown for the first time whether the daemon is a cluster, or that has changed.
+    pub async fn kind_changed(&self) {
+        self.inner.daemon.kind_changed.notified().await;
+    }
+
+    /// Withdraws the evidence for a pin of a lower Go cluster if the proxy's daemon lacks its root block. Returns whether
+    /// evidence is left.
+    pub async fn recheck_root(&self, cid: &Cid) -> Result<bool, Error> {
+        if !self.trusts_go_cluster() && !self.has_block(cid).await? {
+            self.inner.go_cluster.set_observed(cid, false);
+        }
+        Ok(self.inner.go_cluster.has_evidence(cid))
+    }
+
+    /// Returns whether the daemon behind a Go proxy has pinned a CID, and does not just have its blocks in its cache.
+    pub(super) async fn is_pinned_behind_proxy(&self, cid: &Cid) -> Result<bool, Error> {
+        let go_cluster = &self.inner.go_cluster;
+        let hash = go_cluster.hasher.hash_one(cid);
+        if let Some(pins) = go_cluster.daemon_pins.lock().as_ref()
+            && Instant::now() < pins.valid_until
+        {
+            return Ok(pins.hashes.contains(&hash));
+        }
+        let pins = self.list_pins_behind_proxy().await?;
+        Ok(go_cluster.daemon_pins.lock().insert(pins).hashes.contains(&hash))
+    }
+
+    /// The proxy answers `pin/ls` itself. `pin/verify` is the only command with which its daemon names its pins.
+    async fn list_pins_behind_proxy(&self) -> Result<DaemonPins, Error> {
+        let (began, mut hashes, mut documents) = (Instant::now(), HashSet::new(), Documents::default());
+        let limit = Limit::after(LISTING_TIMEOUT);
+        let mut reply =
+            self.inner.daemon.post("pin/verify?verbose=true", None, Outgoing::Empty, limit).await?;
+        while let Some(chunk) = reply.chunk().await? {
+            let read = documents.feed(&chunk, |lines| {
+                while let Some(line) = lines.next::<VerifyLine<'_>>()? {
+                    let cid = parse_cid(&line.cid.0).ok();
+                    hashes.extend(cid.map(|cid| self.inner.go_cluster.hasher.hash_one(cid)));
+                }
+                Ok(())
+            });
+            read.map_err(Error::Reply)?;
+            reply.limit = Limit::after(LISTING_TIMEOUT);
+        }
+        documents.finish().map_err(Error::Reply)?;
+        Ok(DaemonPins { hashes, valid_until: Instant::now() + began.elapsed() * IDLE_FACTOR })
+    }
+
+    /// Must precede each request that pins a CID. In a lower Go cluster it records the pin as this peer's, unless
+    /// somebody else has made it.
+    pub async fn before_pin(&self, cid: &Cid) -> Result<(), Error> {
+        if self.is_go_cluster() && self.pin_ls_cid(cid, -1).await? == IpfsPinStatus::Unpinned {
+            self.adopt_pins(vec![*cid]).await?;
+        }
+        Ok(())
+    }
+
+    /// Records pins of a lower Go cluster as this peer's.
+    pub async fn adopt_pins(&self, cids: Vec<Cid>) -> Result<(), Error> {
+        let record =
+            move |t: &mut dyn KvWrite| cids.iter().try_for_each(|cid| t.put(Table::Meta, &row_of(cid), b""));
+        self.inner.go_cluster.write(record).await
+    }
+
+    /// Returns whether the daemon is a lower Go cluster in which this peer has not pinned the CID.
+    pub fn is_foreign_pin(&self, cid: &Cid) -> Result<bool, Error> {
+        let Some(db) = self.inner.go_cluster.ledger.get().filter(|_| self.is_go_cluster()) else {
+            return Ok(false);
+        };
+        let is_own =
+            kv::read(&**db, |view| Ok::<_, store::Error>(view.get(Table::Meta, &row_of(cid))?.is_some()));
+        Ok(!is_own.map_err(ledger_error)?)
+    }
+
+    /// Returns whether this peer may unpin a CID. It first finds out what the daemon is, if that is not known yet.
+    pub(super) async fn may_unpin(&self, cid: &Cid) -> Result<bool, Error> {
+        if self.inner.go_cluster.ledger.get().is_some()
+            && !self.inner.daemon.is_kind_known.load(Ordering::Relaxed)
+        {
+            self.pin_ls_cid(cid, -1).await?;
+        }
+        Ok(!self.is_foreign_pin(cid)?)
+    }
+
+    /// Forgets a pin that this peer has removed.
+    pub(super) async fn after_unpin(&self, cid: &Cid) -> Result<(), Error> {
+        if !self.is_go_cluster() {
+            return Ok(());
+        }
+        self.inner.go_cluster.set_observed(cid, false);
+        let row = row_of(cid);
+        self.inner.go_cluster.write(move |t| t.delete(Table::Meta, &row).map(drop)).await
+    }
+}

@@ -1,0 +1,321 @@
+//! The cluster as a token with the scope `own` sees it: a pinset with only its own claims.
+//!
+//! This type passes on a few calls and refuses the rest, so a new call of [`ClusterApi`] shows such a token nothing. The
+//! pins of other parties look like CIDs that are not pinned.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use cluster_compat::api::{ClusterApi, Error, FileInfoApi, Items, LocalBlocks, Requester, Result, Upload};
+use cluster_compat::types::{
+    About, AddParams, AddedOutput, Alert, Bandwidths, Capacity, Cid, ConnectGraph, FetchPercentage, FilePin,
+    FileQuery, GlobalPinInfo, GlobalRepoGc, Id, ImportEvent, ImportOptions, IpfsRepoStat, MAX_COUNTED_PINS,
+    Metric, Page, PeerId, Pin, PinInfoShort, PinOptions, PinTypes, Purpose, ReplicaCount, Shortlist,
+    TrackerStatus, Version,
+};
+use futures::future::{self, BoxFuture};
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+
+use super::Cluster;
+use super::pins::allocate::PING;
+
+/// A handle to the cluster for one token.
+#[derive(Clone)]
+pub(super) struct OwnView(pub(super) Cluster);
+
+fn refused<T>() -> Result<T> {
+    Err(Error::forbidden("a token with the scope own can only add, list and remove its own pins"))
+}
+
+fn refused_items<T: Send + 'static>() -> Items<T> {
+    stream::iter([refused()]).boxed()
+}
+
+impl OwnView {
+    /// Returns a pin with the options and the time of the token's claim, if it has one.
+    fn view(&self, pin: Pin) -> Option<Pin> {
+        let mut claims = pin.options.has_marks().then(|| pin.claims())?.into_iter();
+        let claim = claims.find(|claim| claim.party == self.0.party)?;
+        let options = PinOptions { mode: pin.options.mode, pin_update: None, ..claim.options };
+        Some(Pin { options, timestamp: claim.since.unwrap_or(pin.timestamp), ..pin })
+    }
+
+    fn own(&self, read: Result<Pin>) -> Result<Pin> {
+        self.view(read?).ok_or_else(Error::not_found)
+    }
+
+    fn is_own(&self, cid: &Cid) -> Result<bool> {
+        Ok(self.0.inner.reader.get_local(cid)?.and_then(|pin| self.view(pin)).is_some())
+    }
+
+    /// Replaces the names of a file, which any party may have given, with that of the token's claim.
+    fn view_file(&self, FilePin { pin, mut file }: FilePin) -> Option<FilePin> {
+        let pin = self.view(pin)?;
+        (file.name, file.other_names) = (pin.options.name.clone(), Vec::new());
+        Some(FilePin { pin, file })
+    }
+
+    /// An update of another pin would copy the options of its other parties.
+    fn check_update(&self, options: &PinOptions) -> Result<()> {
+        match options.pin_update {
+            Some(_) => Err(Error::forbidden(
+                "a token with the scope own cannot update a pin; pin the new CID instead",
+            )),
+            None => Ok(()),
+        }
+    }
+}
+
+fn with_options(mut info: GlobalPinInfo, Pin { options, timestamp, .. }: Pin) -> GlobalPinInfo {
+    for (peer, row) in std::mem::take(&mut info.peer_map).iter() {
+        // An earlier time would tell when another party has pinned the content.
+        info.peer_map
+            .insert(peer.clone(), PinInfoShort { timestamp: row.timestamp.max(timestamp), ..row.clone() });
+    }
+    GlobalPinInfo {
+        name: options.name,
+        metadata: options.metadata,
+        origins: options.origins,
+        created: timestamp,
+        ..info
+    }
+}
+
+#[async_trait]
+impl ClusterApi for OwnView {
+    fn is_limited_to_own_pins(&self) -> bool {
+        true
+    }
+
+    fn session_ended(&self) -> BoxFuture<'static, String> {
+        self.0.session_ended()
+    }
+
+    fn record_write(&self, request: &str) {
+        self.0.record_write(request);
+    }
+
+    async fn version(&self) -> Result<Version> {
+        self.0.version().await
+    }
+
+    async fn about(&self) -> Result<About> {
+        self.0.about().await
+    }
+
+    /// The pinning service reads the addresses of its delegates from the pings.
+    async fn metrics(&self, name: &str) -> Result<Vec<Metric>> {
+        if name == PING { self.0.metrics(name).await } else { refused() }
+    }
+
+    async fn resolve(&self, path: &str) -> Result<Cid> {
+        self.0.resolve(path).await
+    }
+
+    async fn pin(&self, pin: Pin) -> Result<Pin> {
+        self.check_update(&pin.options)?;
+        self.own(self.0.pin(pin).await)
+    }
+
+    async fn pin_path(&self, path: &str, options: PinOptions) -> Result<Pin> {
+        self.pin(Pin::with_options(self.resolve(path).await?, options)).await
+    }
+
+    async fn unpin(&self, cid: Cid) -> Result<Pin> {
+        let pin = self.allocation_for_write(cid).await?;
+        self.0.release_pin(cid, Requester::User).await?;
+        Ok(pin)
+    }
+
+    async fn unpin_path(&self, path: &str) -> Result<Pin> {
+        self.unpin(self.resolve(path).await?).await
+    }
+
+    async fn release_pin(&self, cid: Cid, _: Requester) -> Result<()> {
+        self.unpin(cid).await.map(drop)
+    }
+
+    async fn release_pin_for(&self, cid: Cid, successor: Cid, _: Requester) -> Result<()> {
+        self.allocation_for_write(cid).await?;
+        self.0.release_pin_for(cid, successor, Requester::User).await
+    }
+
+    fn allocations(&self, types: PinTypes) -> Items<Pin> {
+        let this = self.clone();
+        self.0.allocations(types).try_filter_map(move |pin| future::ok(this.view(pin))).boxed()
+    }
+
+    async fn allocation(&self, cid: Cid) -> Result<Pin> {
+        self.own(self.0.allocation(cid).await)
+    }
+
+    async fn allocation_for_write(&self, cid: Cid) -> Result<Pin> {
+        self.own(self.0.allocation_for_write(cid).await)
+    }
+
+    async fn submitted_allocation(&self, cid: Cid) -> Result<Pin> {
+        self.own(self.0.submitted_allocation(cid).await)
+    }
+
+    async fn status(&self, cid: Cid, local: bool) -> Result<GlobalPinInfo> {
+        let pin = self.submitted_allocation(cid).await?;
+        Ok(with_options(self.0.status(cid, local).await?, pin))
+    }
+
+    fn status_all(&self, filter: TrackerStatus, local: bool) -> Items<GlobalPinInfo> {
+        let this = self.clone();
+        let view = move |info: GlobalPinInfo| {
+            let pin = info.cid.map(|cid| this.0.inner.reader.get_local(&cid)).transpose()?.flatten();
+            Ok(pin.and_then(|pin| this.view(pin)).map(|pin| with_options(info, pin)))
+        };
+        self.0.status_all(filter, local).try_filter_map(move |info| future::ready(view(info))).boxed()
+    }
+
+    async fn replica_counts(&self, cids: &[Cid], purpose: Purpose) -> Result<Vec<ReplicaCount>> {
+        let mut own = Vec::new();
+        for cid in cids {
+            own.extend(self.is_own(cid)?.then_some(*cid));
+        }
+        self.0.replica_counts(&own, purpose).await
+    }
+
+    async fn listed_replica_count(&self, pin: &Pin, info: &GlobalPinInfo) -> ReplicaCount {
+        // The replicas are those of the whole pin, but the minimum is the token's own.
+        let whole = self.0.inner.reader.get_local(&pin.cid).ok().flatten();
+        let mut count = self.0.listed_replica_count(whole.as_ref().unwrap_or(pin), info).await;
+        if let Ok(min @ 1..) = u64::try_from(pin.options.replication_factor_min) {
+            count.minimum = min;
+        }
+        count
+    }
+
+    fn file_info(&self) -> Option<Arc<dyn FileInfoApi>> {
+        Some(Arc::new(self.clone()))
+    }
+
+    fn add(&self, params: AddParams, upload: Box<dyn Upload>) -> Items<AddedOutput> {
+        self.0.add(params, upload)
+    }
+
+    fn import(
+        &self,
+        params: AddParams,
+        options: ImportOptions,
+        upload: Box<dyn Upload>,
+    ) -> Items<ImportEvent> {
+        self.0.import(params, options, upload)
+    }
+
+    fn merge_import(
+        &self,
+        params: AddParams,
+        options: ImportOptions,
+        local: LocalBlocks,
+        upload: Box<dyn Upload>,
+    ) -> Items<ImportEvent> {
+        self.0.merge_import(params, options, local, upload)
+    }
+
+    fn import_keeping_options(
+        &self,
+        params: AddParams,
+        options: ImportOptions,
+        upload: Box<dyn Upload>,
+    ) -> Items<ImportEvent> {
+        self.0.import_keeping_options(params, options, upload)
+    }
+
+    async fn id(&self) -> Result<Id> {
+        refused()
+    }
+
+    fn peers(&self) -> Items<Id> {
+        refused_items()
+    }
+
+    async fn peer_add(&self, _: PeerId) -> Result<Id> {
+        refused()
+    }
+
+    async fn peer_rm(&self, _: PeerId) -> Result<()> {
+        refused()
+    }
+
+    async fn recover(&self, _: Cid, _: bool) -> Result<GlobalPinInfo> {
+        refused()
+    }
+
+    fn recover_all(&self, _: bool) -> Items<GlobalPinInfo> {
+        refused_items()
+    }
+
+    async fn repo_gc(&self, _: bool) -> Result<GlobalRepoGc> {
+        refused()
+    }
+
+    async fn repo_stat(&self) -> Result<IpfsRepoStat> {
+        refused()
+    }
+
+    async fn connect_graph(&self) -> Result<ConnectGraph> {
+        refused()
+    }
+
+    async fn alerts(&self) -> Result<Vec<Alert>> {
+        refused()
+    }
+
+    async fn bandwidth(&self) -> Result<Bandwidths> {
+        refused()
+    }
+
+    async fn metric_names(&self) -> Result<Vec<String>> {
+        refused()
+    }
+}
+
+#[async_trait]
+impl FileInfoApi for OwnView {
+    async fn find_files(&self, query: FileQuery) -> Result<Page<FilePin>> {
+        if query.sort.is_some() {
+            return Err(Error::bad_request(
+                "a token with the scope own can sort its files by name, time or expiry, but not by size, kind or file name",
+            ));
+        }
+        let mut shortlist = Shortlist::new(&query.pins).map_err(Error::bad_request)?;
+        let mut pins = self.allocations(query.pins.types).map_ok(|pin| pin.cid).try_chunks(MAX_COUNTED_PINS);
+        while let Some(cids) = pins.try_next().await.map_err(|failed| failed.1)? {
+            let files = self.files_of(cids).await?.into_iter();
+            files
+                .filter(|found| query.matches(&found.pin, &found.file))
+                .for_each(|found| shortlist.push_matching(found.pin));
+        }
+        let page = shortlist.finish();
+        Ok(Page {
+            items: self.files_of(page.items.iter().map(|pin| pin.cid).collect()).await?,
+            next: page.next,
+        })
+    }
+
+    async fn files_of(&self, cids: Vec<Cid>) -> Result<Vec<FilePin>> {
+        let files = self.0.inner.files.files_of(cids).await?;
+        Ok(files.into_iter().filter_map(|file| self.view_file(file)).collect())
+    }
+
+    async fn file(&self, cid: Cid) -> Result<FilePin> {
+        self.allocation(cid).await?;
+        self.view_file(self.0.inner.files.file(cid).await?).ok_or_else(Error::not_found)
+    }
+
+    async fn set_file_names(&self, _: Cid, _: &[&str]) -> Result<FilePin> {
+        refused()
+    }
+
+    async fn fetch_percentages(&self, _: Cid) -> Result<Vec<FetchPercentage>> {
+        refused()
+    }
+
+    async fn capacity(&self, _: Option<u64>) -> Result<Capacity> {
+        refused()
+    }
+}

@@ -1,0 +1,258 @@
+//! Makes the parts of sharded pins follow from their roots, after partitions, kills and the writes of other
+//! implementations. A root gets its missing parts back, and parts without a root are released.
+//!
+//! A root and its parts are separate writes, which arrive one by one and in any order. So the keeper acts only on what
+//! it has found in two consecutive passes, and only while its pinset is current.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use cluster_compat::api::Result;
+use cluster_compat::go::time::Time;
+use cluster_compat::types::{Cid, Party, PartyKind, Pin, PinType, PinTypes, Purpose, Threshold};
+use futures::TryStreamExt as _;
+use parking_lot::Mutex;
+use state::consensus::Consensus;
+use store::{Kv, kv};
+use tokio::sync::Notify;
+use tokio::time::{Instant, sleep, timeout};
+use tracing::{info, warn};
+
+use super::parts;
+use crate::cluster::handles::Handles;
+use crate::cluster::internal_error;
+use crate::cluster::uploads::running::RunningUploads;
+use crate::cluster::writes::{Change, PinWriter, Request, UPLOAD_LIFETIME};
+use crate::pinset_sync::PinsetSync;
+
+/// The pause between two passes starts at the first value, and doubles up to the second while nothing changes.
+const MIN_PAUSE: Duration = Duration::from_secs(3);
+const MAX_PAUSE: Duration = Duration::from_secs(600);
+
+/// A pass is followed by a pause of at least this multiple of the time that it took.
+const IDLE_FACTOR: u32 = 10;
+
+/// What one pass has found.
+#[derive(Default)]
+struct Findings {
+    /// The parts that a root needs and the pinset lacks.
+    missing: BTreeSet<Cid>,
+    /// The parts that no root needs any more.
+    abandoned: BTreeSet<Cid>,
+    /// Whether anything may change without a write, such as a root that cannot be read yet.
+    is_waiting: bool,
+}
+
+/// Restores and releases the parts of sharded pins, and knows which roots are broken.
+pub(crate) struct ShardKeeper {
+    may_write: bool,
+    consensus: Arc<dyn Consensus>,
+    sync: Arc<PinsetSync>,
+    db: Arc<dyn Kv>,
+    writer: Arc<PinWriter>,
+    uploads: Arc<RunningUploads>,
+    /// Whether the pinset may have sharded pins. If not, an unpin needs no pass.
+    has_sharded_pins: AtomicBool,
+    /// The roots whose shards are not known to contain their DAG. The lock is never held across an await.
+    broken: Mutex<BTreeSet<Cid>>,
+    changed: Notify,
+}
+
+impl ShardKeeper {
+    pub(crate) fn start(
+        handles: &Handles,
+        db: Arc<dyn Kv>,
+        writer: &Arc<PinWriter>,
+        uploads: &Arc<RunningUploads>,
+    ) -> Arc<Self> {
+        let this = Arc::new(Self {
+            may_write: !handles.config.follower_mode,
+            consensus: Arc::clone(&handles.consensus),
+            sync: Arc::clone(&handles.sync),
+            db,
+            writer: Arc::clone(writer),
+            uploads: Arc::clone(uploads),
+            has_sharded_pins: AtomicBool::new(true),
+            broken: Mutex::default(),
+            changed: Notify::new(),
+        });
+        handles.tasks.spawn_until_stopped("shard keeper", Arc::clone(&this).run());
+        this
+    }
+
+    /// Records that any member has written a pin. `None` means that many pins may have changed.
+    pub(crate) fn on_pinned(&self, pin: Option<&Pin>) {
+        if pin.is_none_or(|pin| pin.pin_type != PinType::Data || self.broken.lock().contains(&pin.cid)) {
+            self.has_sharded_pins.store(true, Ordering::Relaxed);
+            self.changed.notify_one();
+        }
+    }
+
+    /// Records that any member has removed a pin.
+    pub(crate) fn on_unpinned(&self, cid: &Cid) {
+        self.broken.lock().remove(cid);
+        if self.has_sharded_pins.load(Ordering::Relaxed) {
+            self.changed.notify_one();
+        }
+    }
+
+    /// Returns the sharded pins that lack a part or their root block, or have lacked a part and have no replica yet.
+    pub(crate) fn broken_roots(&self) -> Vec<Cid> {
+        self.broken.lock().iter().copied().collect()
+    }
+
+    async fn run(self: Arc<Self>) {
+        let (mut before, mut pause) = (Findings::default(), MIN_PAUSE);
+        sleep(MIN_PAUSE).await;
+        loop {
+            let began = Instant::now();
+            before = self.pass(&before).await.unwrap_or_else(|cause| {
+                warn!(target: "cluster", "checking the parts of sharded pins: {cause}");
+                Findings { is_waiting: true, ..Findings::default() }
+            });
+            // Most of a slow pass is spent waiting for daemons, so the pause has a limit.
+            sleep((began.elapsed() * IDLE_FACTOR).clamp(MIN_PAUSE, MIN_PAUSE * IDLE_FACTOR)).await;
+            if before.is_waiting || !before.missing.is_empty() || !before.abandoned.is_empty() {
+                let has_changed = timeout(pause - MIN_PAUSE, self.changed.notified()).await.is_ok();
+                pause = if has_changed { MIN_PAUSE } else { MAX_PAUSE.min(pause * 2) };
+            } else {
+                self.changed.notified().await;
+                pause = MIN_PAUSE;
+            }
+        }
+    }
+
+    async fn pass(&self, before: &Findings) -> Result<Findings> {
+        self.has_sharded_pins.store(false, Ordering::Relaxed);
+        let types = PinTypes(PinType::Meta.bit() | PinType::ClusterDag.bit() | PinType::Shard.bit());
+        let mut pins = self.consensus.pinset().of_types(types).map_err(internal_error);
+        let (mut roots, mut unused) = (Vec::new(), BTreeSet::new());
+        while let Some(pin) = pins.try_next().await? {
+            self.has_sharded_pins.store(true, Ordering::Relaxed);
+            match pin.pin_type {
+                PinType::Meta => roots.push(pin.cid),
+                _ => drop(unused.insert(pin.cid)),
+            }
+        }
+        self.broken.lock().retain(|cid| roots.contains(cid));
+        let (mut found, mut are_all_read) = (Findings::default(), true);
+        for root in roots {
+            let Some(root) = self.writer.reader.get_local(&root)? else { continue };
+            let parts = self.writer.shards.parts_of(&root).await;
+            are_all_read &= parts.is_ok();
+            let parts = parts.unwrap_or_else(|_| root.reference.into_iter().collect());
+            parts.iter().for_each(|cid| _ = unused.remove(cid));
+            self.complete(&root, parts, before, &mut found).await?;
+        }
+        // A root that cannot be read may need any shard.
+        found.is_waiting |= !are_all_read;
+        if are_all_read && self.may_write {
+            self.release(&unused, before, &mut found).await?;
+        }
+        Ok(found)
+    }
+
+    async fn may_act(&self) -> bool {
+        self.may_write && self.sync.is_synced() && self.consensus.is_caught_up().await
+    }
+
+    /// Gives a root its missing parts back, and records whether it is broken.
+    async fn complete(
+        &self,
+        root: &Pin,
+        mut parts: Vec<Cid>,
+        before: &Findings,
+        found: &mut Findings,
+    ) -> Result<()> {
+        let PinWriter { reader, shards, replicas, .. } = &*self.writer;
+        parts.retain(|cid| matches!(reader.get_local(cid), Ok(None)));
+        found.missing.extend(&parts);
+        let was_broken = self.broken.lock().contains(&root.cid);
+        let has_root = if parts.is_empty() { shards.contain_root(root).await.ok() } else { None };
+        let is_broken = !parts.is_empty()
+            || has_root == Some(false)
+            || was_broken && !replicas.has(root, Threshold::One, Purpose::Report).await;
+        found.is_waiting |= has_root.is_none() || is_broken && has_root == Some(true);
+        match is_broken {
+            true => self.broken.lock().insert(root.cid),
+            false => self.broken.lock().remove(&root.cid),
+        };
+        parts.retain(|cid| before.missing.contains(cid));
+        if !parts.is_empty() && self.may_act().await && reader.get_fresh(&root.cid).await?.is_some() {
+            info!(target: "cluster", "restoring {} parts of the sharded pin {}", parts.len(), root.cid);
+            parts::keep(&self.writer, root, parts).await?;
+        }
+        Ok(())
+    }
+
+    /// Releases those of the `unused` parts that are known to be abandoned. Any other may belong to an upload of a Go peer
+    /// or to a restore, which write the root last and make no claims.
+    async fn release(&self, unused: &BTreeSet<Cid>, before: &Findings, found: &mut Findings) -> Result<()> {
+        let (reader, now) = (&self.writer.reader, Time::now());
+        let mut ended_at = BTreeMap::<Cid, Time>::new();
+        for cid in unused {
+            let Some(index) = reader.get_local(cid)?.filter(|pin| pin.pin_type == PinType::ClusterDag) else {
+                continue;
+            };
+            let (Some(at), Ok(shards)) =
+                (self.root_ended_at(&index).await?, self.writer.shards.shards_in(*cid).await)
+            else {
+                continue;
+            };
+            ended_at.extend(shards.iter().chain([cid]).map(|part| (*part, at)));
+        }
+        for cid in unused {
+            let Some(part) = reader.get_local(cid)? else { continue };
+            let uploads: Vec<Party> = part.claims().into_iter().map(|claim| claim.party).collect();
+            let killed: Vec<Party> = uploads
+                .into_iter()
+                .filter(|party| party.kind() == PartyKind::Upload && self.uploads.was_killed(party))
+                .collect();
+            let ended_at = match ended_at.get(cid) {
+                Some(at) => Some(*at),
+                None => self.removed_at(*cid).await?,
+            };
+            if killed.is_empty()
+                && ended_at.is_none_or(|at| at < part.timestamp)
+                && now < part.timestamp.add(UPLOAD_LIFETIME)
+            {
+                found.is_waiting = true;
+                continue;
+            }
+            found.abandoned.insert(*cid);
+            if before.abandoned.contains(cid) && self.may_act().await {
+                for party in killed {
+                    self.writer.apply(Request::new(*cid, party, Change::Release)).await?;
+                }
+            }
+        }
+        let mut due: Vec<Cid> = found.abandoned.intersection(&before.abandoned).copied().collect();
+        if due.is_empty() || !self.may_act().await {
+            return Ok(());
+        }
+        // A cluster DAG goes last, because it tells whose parts the others are.
+        due.sort_by_cached_key(|cid| matches!(reader.get_local(cid), Ok(Some(pin)) if pin.max_depth == 0));
+        info!(target: "cluster", "releasing {} parts of sharded pins that have no root", due.len());
+        parts::remove_unused(&self.writer, due).await
+    }
+
+    /// Returns when the root of a cluster DAG stopped needing it, if that is known. A pin that has replaced a sharded one
+    /// needs its shards as a source until it is stored.
+    async fn root_ended_at(&self, index: &Pin) -> Result<Option<Time>> {
+        let Some(cid) = index.reference else { return Ok(None) };
+        let Some(root) = self.writer.reader.get_local(&cid)? else { return self.removed_at(cid).await };
+        let is_stored = root.timestamp >= index.timestamp
+            && self.writer.replicas.has(&root, Threshold::Minimum, Purpose::Release).await;
+        Ok(is_stored.then_some(root.timestamp))
+    }
+
+    async fn removed_at(&self, cid: Cid) -> Result<Option<Time>> {
+        let db = Arc::clone(&self.db);
+        let record =
+            base::task::spawn_blocking(move || kv::read(&*db, |view| state::removed::get(view, &cid)));
+        let record = record.await.map_err(internal_error)?.map_err(internal_error)?;
+        Ok(record.map(|record| record.removed_at))
+    }
+}
