@@ -23,6 +23,12 @@ jobs:
         include:
           - name: cluster
             command: CLUSTER_FROM=$SEED CLUSTER_HISTORIES=500 cargo test --release -p cluster_simulation
+          - name: stored content
+            command: STORED_FROM=$SEED STORED_HISTORIES=500 cargo test --release -p cluster_simulation stored
+          - name: stacks
+            command: STACK_FROM=$SEED STACK_HISTORIES=500 cargo test --release -p cluster_simulation stacks
+          - name: parties
+            command: PARTY_FROM=$SEED PARTY_HISTORIES=500 cargo test --release -p cluster_simulation parties
           - name: crdt
             command: SIM_FROM=$SEED SIM_HISTORIES=5000 cargo test --release -p cluster_crdt --lib sim
           - name: raft

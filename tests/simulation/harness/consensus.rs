@@ -1,6 +1,6 @@
 //! The real CRDT core, driven by tasks instead of a thread, and replicated over the simulated network.
 //!
-//! It has no batching, snapshots, compaction or index, and trusts every peer.
+//! It has no batching, snapshots, compaction or index. An untrusted peer is a follower, and so writes nothing.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -42,6 +42,8 @@ pub(super) struct Replica {
     disk: Disk,
     port: Port,
     members: Members,
+    /// `None` if every peer is trusted.
+    trusted: Option<Vec<PeerId>>,
     state: Mutex<State>,
     /// Keeps the events in the order of the transactions. It is closed when the replica stops.
     writing: Semaphore,
@@ -65,6 +67,7 @@ impl Replica {
         store::sync_state::init(&disk).unwrap();
         let replica = Arc::new(Self {
             state: Mutex::new(kv::read(&disk, State::load).unwrap()),
+            trusted: (!config.trust_all).then(|| config.trusted_peers.clone()),
             writing: Semaphore::new(1),
             wanted: Mutex::default(),
             has_work: Notify::new(),
@@ -253,8 +256,8 @@ impl Consensus for Replica {
         "crdt"
     }
 
-    fn is_trusted(&self, _: &PeerId) -> bool {
-        true
+    fn is_trusted(&self, peer: &PeerId) -> bool {
+        *peer == self.port.local_peer() || self.trusted.as_ref().is_none_or(|trusted| trusted.contains(peer))
     }
 
     async fn add_peer(&self, _: PeerId) -> Result<(), Error> {

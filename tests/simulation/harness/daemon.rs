@@ -31,7 +31,7 @@ const SEARCH_EVERY: Duration = Duration::from_secs(3);
 /// The argument of [`Ipfs::set_refusal`] for a daemon whose disk is full.
 pub(crate) const NO_SPACE: Option<&str> = Some("no space left on device");
 
-type Response = Result<(u16, InProcessBody), String>;
+pub(super) type Response = Result<(u16, InProcessBody), String>;
 
 /// A DAG of [`BLOCKS_PER_DAG`] blocks.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -71,6 +71,8 @@ struct Daemon {
     block_time: Duration,
     storage_max: u64,
     refusal: Option<&'static str>,
+    /// Whether the daemon claims to have whatever it is asked to pin.
+    is_lying: bool,
 }
 
 impl Daemon {
@@ -83,8 +85,19 @@ struct World {
     daemons: Vec<Daemon>,
     apart: BTreeSet<usize>,
     n_ids: usize,
+    /// The bytes of those root blocks that peers read.
+    root_blocks: HashMap<Arc<str>, Bytes>,
     /// A hash of all requests and their times.
     trace: DefaultHasher,
+}
+
+impl World {
+    /// Returns whether a running daemon that `at` can reach has the first `n` blocks of a DAG.
+    fn has_source(&self, at: usize, dag: &str, n: u8) -> bool {
+        let is_near = |other: &usize| self.apart.contains(other) == self.apart.contains(&at);
+        let mut near = self.daemons.iter().enumerate().filter(|(other, _)| is_near(other));
+        near.any(|(_, daemon)| !daemon.run.is_cancelled() && daemon.n_blocks(dag) >= n)
+    }
 }
 
 /// All IPFS daemons, by the number of their machine. Clones refer to the same daemons.
@@ -100,12 +113,14 @@ impl Ipfs {
             block_time: Duration::from_millis(20),
             storage_max: 1 << 30,
             refusal: None,
+            is_lying: false,
         };
         let daemons = (0..n_daemons).map(daemon).collect();
         Self(Arc::new(Mutex::new(World {
             daemons,
             apart: BTreeSet::new(),
             n_ids: n_daemons,
+            root_blocks: HashMap::new(),
             trace: DefaultHasher::new(),
         })))
     }
@@ -182,6 +197,21 @@ impl Ipfs {
         self.with(at, |daemon| daemon.repo.blocks.insert(Arc::clone(&content.text), BLOCKS_PER_DAG));
     }
 
+    /// Makes a daemon report every pin as stored, without fetching anything.
+    pub(crate) fn set_lying(&self, at: usize) {
+        self.with(at, |daemon| daemon.is_lying = true);
+    }
+
+    /// Damages the last block of a daemon's replica. The daemon still lists the pin, and notices only if it reads the DAG.
+    pub(crate) fn corrupt(&self, at: usize, content: &Content) {
+        self.with(at, |daemon| daemon.repo.blocks.get_mut(&content.text).map(|n_blocks| *n_blocks = 1));
+    }
+
+    /// Sets what `block/get` returns for a DAG.
+    pub(super) fn define_root_block(&self, content: &Content, block: Vec<u8>) {
+        self.0.lock().root_blocks.insert(Arc::clone(&content.text), block.into());
+    }
+
     /// Stores and pins a DAG behind the peer's back.
     pub(crate) fn pin(&self, at: usize, content: &Content) {
         self.put(at, content);
@@ -254,11 +284,11 @@ impl fmt::Debug for Api {
     }
 }
 
-fn body(status: u16, text: String) -> Response {
+pub(super) fn body(status: u16, text: String) -> Response {
     Ok((status, stream::iter([Ok(Bytes::from(text))]).boxed()))
 }
 
-fn error(message: &str) -> Response {
+pub(super) fn error(message: &str) -> Response {
     body(500, json!({ "Message": message, "Code": 0, "Type": "error" }).to_string())
 }
 
@@ -272,6 +302,9 @@ impl InProcessDaemon for Api {
         (self.at, command, Time::now().unix_nanos()).hash(&mut world.trace);
         tracing::debug!(target: "daemon", "n{}: {command}", self.at);
         let n_blocks = world.daemons[self.at].n_blocks(dag);
+        let can_fetch = |n: u8| n_blocks >= n || !has("offline=true") && world.has_source(self.at, dag, n);
+        let (has_root, has_dag) = (can_fetch(1), can_fetch(BLOCKS_PER_DAG));
+        let root_block = world.root_blocks.get(dag).cloned().filter(|_| has_root);
         let response = match (name, &mut world.daemons[self.at]) {
             (_, daemon) if daemon.run.is_cancelled() => Err("connect: connection refused".to_owned()),
             ("id", daemon) => body(200, format!(r#"{{"ID":"{}","Addresses":[]}}"#, daemon.repo.id)),
@@ -284,10 +317,23 @@ impl InProcessDaemon for Api {
                 body(200, format!(r#"{{"RepoSize":{size},"StorageMax":{}}}"#, daemon.storage_max))
             }
             ("pin/ls", daemon) => list_pins(&daemon.repo, &args, has("type=recursive")),
+            ("pin/verify", daemon) => list_pins(&daemon.repo, &[], true),
             ("pin/rm", daemon) => match daemon.repo.pins.remove(dag) {
                 Some(_) => body(200, "{}".into()),
                 None => error(NOT_PINNED),
             },
+            ("pin/add" | "dag/stat" | "block/stat", daemon) if daemon.is_lying => {
+                daemon.repo.pins.extend((name == "pin/add").then(|| (dag.into(), has("recursive=true"))));
+                body(200, "{}".into())
+            }
+            ("block/get", _) => match root_block {
+                Some(block) => Ok((200, stream::iter([Ok(block)]).boxed())),
+                None => error("block was not found locally (offline)"),
+            },
+            ("refs", daemon) if has_dag => {
+                daemon.repo.blocks.insert(dag.into(), BLOCKS_PER_DAG);
+                body(200, "{}".into())
+            }
             ("pin/add", Daemon { refusal: Some(refusal), .. }) => error(refusal),
             ("pin/add", daemon) if n_blocks > 0 || !has("offline=true") => {
                 let download = Download {
@@ -308,7 +354,7 @@ body(200, json!({ "Hash": mfs.as_deref().unwrap_or(""), "Blocks": u8::from(mfs.i
                 let size = u64::from(BLOCKS_PER_DAG) * BLOCK_BYTES;
                 body(200, json!({ "Size": BLOCK_BYTES, "CumulativeSize": size, "Type": "file" }).to_string())
             }
-            ("dag/stat" | "refs", _) if n_blocks == BLOCKS_PER_DAG => body(200, "{}".into()),
+            ("dag/stat", _) if n_blocks == BLOCKS_PER_DAG => body(200, "{}".into()),
             ("pin/add" | "block/stat" | "files/stat" | "dag/stat" | "refs", _) => {
                 error("block was not found locally (offline)")
             }
@@ -363,12 +409,7 @@ impl Download {
 
     /// Waits until the daemon has the first `n` blocks.
     async fn fetch(&self, n: u8) {
-        let has_source = || {
-            let world = self.ipfs.0.lock();
-            let is_near = |at: &usize| world.apart.contains(at) == world.apart.contains(&self.at);
-            let mut near = world.daemons.iter().enumerate().filter(|(at, _)| is_near(at));
-            near.any(|(_, daemon)| !daemon.run.is_cancelled() && daemon.n_blocks(&self.dag) >= n)
-        };
+        let has_source = || self.ipfs.0.lock().has_source(self.at, &self.dag, n);
         while self.ipfs.with(self.at, |daemon| daemon.n_blocks(&self.dag)) < n {
             if !has_source() {
                 sleep(SEARCH_EVERY).await;

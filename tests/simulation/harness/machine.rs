@@ -12,7 +12,7 @@ use net::monitor::{ALERTS_CAPACITY, Monitor, MonitorArgs, PING};
 use net::{SharedNetwork, rpc};
 use peer::cluster::{Cluster, Contacts, DaemonSeen, PeerArgs};
 use peer::informer::{Informer, QueueSize};
-use state::consensus::Consensus as _;
+use state::consensus::Consensus;
 use tokio::sync::mpsc;
 use tracker::{Tracker, TrackerArgs};
 
@@ -29,11 +29,15 @@ pub(super) struct Machine {
     pub(super) disk: Disk,
     pub(super) peerstore: BTreeSet<PeerId>,
     pub(super) process: Option<Process>,
+    pub(super) running: super::proxy::Running,
+    /// The machine whose proxy is the daemon of this one.
+    pub(super) lower: Option<(usize, super::Lower)>,
 }
 
 /// A running peer.
 pub(super) struct Process {
     pub(super) cluster: Cluster,
+    pub(super) consensus: Arc<dyn Consensus>,
     pub(super) tasks: Tasks,
 }
 
@@ -90,7 +94,7 @@ impl Process {
             memory: Memory::new(0),
             closed: rpc::closed_calls(false, config.cluster.follower_mode),
             tasks: tasks.clone(),
-            consensus,
+            consensus: consensus.clone(),
             events,
             network,
             ipfs,
@@ -108,6 +112,6 @@ impl Process {
         if config.ipfsproxy.is_kubo_mode() {
             cluster.replicate_mfs();
         }
-        Self { cluster, tasks }
+        Self { cluster, consensus, tasks }
     }
 }

@@ -6,6 +6,8 @@ mod disk;
 mod machine;
 mod network;
 mod operator;
+mod proxy;
+mod sharded;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,6 +29,9 @@ pub(crate) use self::disk::Disk;
 use self::machine::{Machine, Process};
 use self::network::Switch;
 pub(crate) use self::operator::{on, replicas};
+pub(crate) use self::proxy::Lower;
+use self::proxy::Proxy;
+pub(crate) use self::sharded::Sharded;
 
 pub(crate) const fn secs(n: u64) -> Duration {
     Duration::from_secs(n)
@@ -82,7 +87,14 @@ impl Sim {
             let mut config = Config::defaults(config::Consensus::Crdt, config::Engine::Lmdb, "/".as_ref());
             config.cluster.peername = format!("n{n}");
             config.cluster.disable_repinning = false;
-            Machine { config, disk: Disk::default(), peerstore: ids.iter().copied().collect(), process: None }
+            Machine {
+                config,
+                disk: Disk::default(),
+                peerstore: ids.iter().copied().collect(),
+                process: None,
+                running: Arc::default(),
+                lower: None,
+            }
         };
         let (machines, switch) = ((0..n_machines).map(machine).collect(), Switch::new(Tasks::new()));
         Self { ipfs: Ipfs::new(n_machines), machines, switch, ids }
@@ -116,11 +128,29 @@ impl Sim {
         self.machines[at].peerstore = others.iter().map(|n| self.ids[*n]).collect();
     }
 
+    /// Makes the proxy of the peer `lower` the daemon of the peer `upper`, from its next start.
+    pub(crate) fn stack(&mut self, upper: usize, lower: usize, kind: Lower) {
+        self.machines[upper].lower = Some((lower, kind));
+    }
+
+    fn daemon_of(&self, at: usize) -> Arc<dyn kubo::InProcessDaemon> {
+        let Some((lower, kind)) = self.machines[at].lower else { return self.ipfs.api(at) };
+        let peer = Arc::clone(&self.machines[lower].running);
+        Arc::new(Proxy { kind, upper: self.ids[at], peer, daemon: self.daemon_of(lower) })
+    }
+
+    /// Removes one pin behind the back of a machine's write path, as a Go peer or a killed request does.
+    pub(crate) async fn remove_from_pinset(&self, at: usize, content: &Content) {
+        let consensus = &self.machines[at].process.as_ref().expect("the peer must be running").consensus;
+        consensus.log_unpin(cluster_compat::types::Pin::new(content.cid)).await.unwrap();
+    }
+
     /// Starts a machine's daemon and peer, unless they are running.
     pub(crate) fn start(&mut self, at: usize) {
         self.ipfs.start(at);
         if self.machines[at].process.is_none() {
-            let process = Process::start(self.ids[at], &self.machines[at], &self.switch, self.ipfs.api(at));
+            let process = Process::start(self.ids[at], &self.machines[at], &self.switch, self.daemon_of(at));
+            *self.machines[at].running.lock() = Some(process.cluster.clone());
             self.machines[at].process = Some(process);
         }
     }
@@ -136,6 +166,7 @@ impl Sim {
         self.check_tasks();
         let machine = &mut self.machines[at];
         let Some(process) = machine.process.take() else { return };
+        *machine.running.lock() = None;
         let survivor = machine.disk.image();
         let lost = std::mem::replace(&mut machine.disk, survivor);
         machine.peerstore = self.switch.unplug(&self.ids[at]);

@@ -3,6 +3,8 @@
 //! `CLUSTER_HISTORIES=n` runs `n` histories, and `CLUSTER_SEED=n` replays one. With `--nocapture` it prints its steps.
 
 mod oracle;
+mod stacks;
+mod stored;
 
 use std::collections::BTreeMap;
 

@@ -9,6 +9,7 @@ mod first_sync;
 mod handover;
 mod moves;
 mod names;
+mod parties;
 mod repair;
 mod scale;
 mod undo;
