@@ -58,11 +58,13 @@ fn manifest_keys(package: &str, table: &str) -> BTreeSet<String> {
 /// Checks that no crate has a dependency that `ARCHITECTURE.md` forbids. Cargo itself only rejects cycles.
 #[test]
 fn crates_keep_to_their_layers() {
-    let forbidden: [(&str, &[&str]); 5] = [
+    let forbidden: [(&str, &[&str]); 7] = [
         ("compat", &["base", "net", "libp2p", "heed", "openraft"]),
         ("repl", &["base", "store", "wire", "net", "libp2p"]),
-        ("src/peer", &["crdt", "raft", "node"]),
+        ("src/peer", &["crdt", "raft", "node", "blockstore"]),
         ("src/tracker", &["net", "crdt", "raft", "node"]),
+        ("src/ipld", &["store", "blockstore", "net", "libp2p"]),
+        ("src/blockstore", &["net", "libp2p", "hyper", "reqwest"]),
         ("src/node", &["state", "kubo", "tracker"]),
     ];
     for (package, names) in forbidden {

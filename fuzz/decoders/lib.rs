@@ -5,7 +5,7 @@
 //! round trip, and stored state must load again after any input.
 #![allow(clippy::expect_used, reason = "a fuzz target reports a bug by panicking")]
 
-#[path = "../../src/node/denylist/format.rs"]
+#[path = "../../src/node/content/denylist/format.rs"]
 mod denylist;
 #[path = "../../src/node/gateway/sniff/mod.rs"]
 mod sniff;

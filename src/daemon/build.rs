@@ -220,7 +220,9 @@ pub(super) async fn build(mut args: RunArgs) -> Result<RunningPeer, Error> {
     });
     cluster.set_tokens(tokens.map_err(Error::step("setting up API tokens"))?);
     cluster.set_admission(admission);
-    cluster.set_dag_reader(node::Reader::new(node.as_ref()));
+    if let Some(denylist) = node.as_ref().and_then(Node::denylist) {
+        cluster.set_denylist(denylist);
+    }
     cluster.set_gateways(node.as_ref().map_or(&[], Node::gateways));
     if let Some(node) = &node {
         node.set_holders(Box::new(cluster.holders()));

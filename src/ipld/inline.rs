@@ -19,6 +19,11 @@ type Long = CidGeneric<MAX_BYTES>;
 /// The binary form of an identity CID whose inline data does not fit in a `Cid`.
 pub type LongCid = Box<[u8]>;
 
+/// Returns the block that is inlined in an identity CID, or `None` for any other CID.
+pub fn inline_block(cid: &Cid) -> Option<Bytes> {
+    (cid.hash().code() == IDENTITY).then(|| Bytes::copy_from_slice(cid.hash().digest()))
+}
+
 /// Decodes the CID of a link. For an identity CID that is too long for `Cid`, returns the SHA2-256 CID of its inline
 /// data together with the original bytes.
 pub(crate) fn read(bytes: &[u8]) -> Result<(Cid, Option<LongCid>), String> {

@@ -1,5 +1,5 @@
-//! IPLD values and codecs, hashes and CIDs, UnixFS, CAR files, and the importer that turns uploads into blocks. The
-//! importer's design is described in `docs/design/add.md`.
+//! IPLD values and codecs, hashes and CIDs, UnixFS, CAR files, the importer that turns uploads into blocks, and
+//! [`read`], which turns blocks into files again. The importer's design is described in `docs/design/add.md`.
 //!
 //! Blocks are untrusted input. Decoders limit lengths and nesting depth, and return an error for an invalid block.
 //! [`check`] and [`value`] refuse what Kubo refuses. [`each_link`] overlooks faults that leave the links readable, so
@@ -18,8 +18,10 @@ mod jose;
 mod json;
 pub mod names;
 pub mod pb;
-pub mod reader;
+pub mod read;
 mod sink;
+#[cfg(test)]
+mod testing;
 #[cfg(test)]
 mod tests;
 pub mod unixfs;
@@ -47,7 +49,7 @@ pub(crate) const GIT_RAW: u64 = 0x78;
 const MAX_DEPTH: usize = 1024;
 
 pub use self::cbor::{decode as decode_cbor, encode as encode_cbor};
-pub use self::inline::{LongCid, parse as parse_long_cid, stored_apart, take as take_cid};
+pub use self::inline::{LongCid, inline_block, parse as parse_long_cid, stored_apart, take as take_cid};
 pub use self::json::{decode as decode_json, encode as encode_json};
 
 /// A value in the IPLD data model.

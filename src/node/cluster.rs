@@ -22,6 +22,7 @@ mod server;
 use std::collections::HashSet;
 use std::sync::{Arc, OnceLock};
 
+use blockstore::{PinKind, Repo};
 use cluster_compat::types::{Cid, PeerId, Pin};
 use net::Contact;
 
@@ -29,8 +30,7 @@ pub(super) use self::content::{Content, Ownership};
 pub(super) use self::scope::Scope;
 pub(super) use self::server::start;
 use super::Error;
-use super::repo::{PinKind, Repo};
-use super::swarm::{Members, Swarm};
+use crate::network::swarm::{Members, Swarm};
 
 /// Another member of the cluster that is online.
 #[derive(Debug, Clone)]

@@ -53,6 +53,10 @@ use http::header::{
 };
 use http::request::Parts;
 use http::{Method, StatusCode};
+use ipld::read::car::{ExportScope, ExportSpec, Walk};
+use ipld::read::path::{self, Path, Resolved};
+use ipld::read::unixfs::{self, EntryKind};
+use ipld::read::{Filter as _, tar};
 use multibase::Base;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, percent_encode};
 use tokio::sync::Semaphore;
@@ -61,12 +65,10 @@ use self::access::Access;
 use self::format::{Format, accepts_html};
 use self::host::{Hosts, Origin, Route};
 use self::response::{GatewayError, TIMEOUT, redirect, text_response, without_body};
-use super::car::{ExportScope, ExportSpec, Walk};
-use super::denylist::Denylist;
-use super::path::{self, Path, Resolved};
-use super::source::Source;
-use super::unixfs::{self, EntryKind};
-use super::{Core, Error, ipns, names, tar};
+use super::{Core, Error, names};
+use crate::content::denylist::Denylist;
+use crate::content::source::Source;
+use crate::names::ipns;
 
 /// Timeout for resolving the path of an `only-if-cached` request, which may still need a DNS lookup.
 const CACHED_TIMEOUT: Duration = Duration::from_secs(1);
@@ -334,10 +336,10 @@ enum Lookup {
 /// Resolves the request's path, and applies the website's `_redirects` rules if the path does not exist.
 async fn resolve_request(source: &Source, request: &ContentRequest<'_>) -> Result<Lookup, GatewayError> {
     let failed = |cause: &Error| GatewayError::unresolved(&request.text, cause);
-    let (path, max_age) = path::follow(source, request.path.clone()).await.map_err(|cause| failed(&cause))?;
+    let (path, max_age) = source.follow(request.path.clone()).await.map_err(|cause| failed(&cause))?;
     source.enter(&path)?;
     cluster_only::check_root(source, &path).await?;
-    let cause = match path::resolve(source, &path).await {
+    let cause = match source.resolve(&path).await {
         Ok(resolved) => {
             denied::check(source, &path, &resolved, request).await?;
             return Ok(Lookup::Content(Resolved { max_age, ..resolved }));
@@ -355,7 +357,7 @@ async fn resolve_request(source: &Source, request: &ContentRequest<'_>) -> Resul
             Some(website::Fallback::Response(response)) => return Ok(Lookup::Response(response)),
             Some(website::Fallback::Path(other)) => {
                 denied::enter_target(source, &other, request)?;
-                let resolved = path::resolve(source, &other).await;
+                let resolved = source.resolve(&other).await;
                 let resolved =
                     resolved.map_err(|cause| GatewayError::unresolved(&other.to_string(), &cause))?;
                 denied::check(source, &other, &resolved, request).await?;
@@ -501,7 +503,7 @@ async fn serve_tar(
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
     let now = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
     let pieces = tar::pack(
-        source,
+        source.reader(),
         entry,
         resolved.cid.to_string().into_bytes(),
         tar::Times { now, has_fractions: false },
@@ -522,7 +524,7 @@ fn is_only_if_cached(headers: &HeaderMap) -> bool {
 
 /// Returns whether the blocks for a response are stored locally. Checks at most [`MAX_CHECKED`] blocks.
 async fn is_local(source: &Source, resolved: &Resolved, request: &ContentRequest<'_>) -> bool {
-    Walk::new(source.unrecorded(), blocks_of(resolved.cid, request)).is_local(MAX_CHECKED).await
+    Walk::new(source.unrecorded().reader(), blocks_of(resolved.cid, request)).is_local(MAX_CHECKED).await
 }
 
 /// Returns the blocks that the response for `cid` consists of.

@@ -4,74 +4,38 @@
 //! a Unix socket.
 //!
 //! ```text
-//!   rpc ─────┬─▶ pins, mfs, unixfs, path ─▶ source ─┬─▶ repo ◀─ gc (honours leases)
-//!   gateway ─┘                                      ├─▶ fetch ─▶ swarm (Bitswap, DHTs)
-//!                                                   └─▶ names ─▶ swarm, DNS
+//!   rpc ─────┬─▶ content, ipld::read ─▶ content::source ─┬─▶ blockstore
+//!   gateway ─┘                                           ├─▶ network::fetch ─▶ swarm (Bitswap, DHTs), HTTP
+//!                                                        └─▶ names ─▶ swarm, DNS
 //! ```
 //!
 //! # Map
 //!
-//! - Repository: `repo` stores blocks in pack files and pins in a journal. `upkeep` scrubs, compacts and converts it,
-//!   `heal` fetches lost blocks again, and `monitor` reports on both.
-//! - Pins: `pins` fetches a whole DAG and then records the pin. `mfs` is the mutable file system.
-//! - Garbage collection: `gc` marks and sweeps concurrently with other work, which `lease` protects.
-//! - Fetching: `source` reads a block from the repository or through `fetch`, which finds providers and uses Bitswap or
-//!   HTTP. `providers` announces local blocks to the DHTs.
-//! - Peers: `peering` redials chosen peers. `peer_lists` stores what RPC clients change about them and the bootstrap list.
-//!   `connectivity` keeps the node in the public DHT, and reports whether it is.
-//! - RPC: `rpc` dispatches Kubo's `/api/v0` endpoints from one table.
-//! - Gateway: `gateway` serves files, blocks and CARs over read-only HTTP. `denylist` withholds content from it and
-//!   from Bitswap.
-//! - Cluster: `cluster` tells which blocks belong to the pinset, for the cluster-only gateway and `/routing/v1`.
-//! - Names: `names` manages keys and publishes and resolves `ipns` records. `dnslink` resolves domains, and
-//!   `published` the hosts of the cluster's published names.
+//! - `rpc` dispatches Kubo's `/api/v0` endpoints from one table.
+//! - `gateway` serves files, blocks and CARs over read-only HTTP.
+//! - `content` pins, edits and repairs what the crate `blockstore` stores.
+//! - `network` has the swarm, and fetches and announces blocks.
+//! - `names` manages keys, publishes and resolves IPNS records, and resolves domains.
+//! - `cluster` tells which blocks belong to the pinset, for the cluster-only gateway and `/routing/v1`.
 //!
 //! # Invariants
 //!
 //! - Acknowledged writes are durable: a block is on disk before `block/put` responds, and a pin before `pin/add` does.
-//! - Garbage collection never removes a block that is pinned, being added, or being pinned (see `lease`).
+//! - Garbage collection never removes a block that is pinned, being added, or being pinned (see `blockstore::lease`).
 //! - Blocks and IPNS records from the network, and blocks from the disk, are verified before they are used.
-//! - Request bodies and responses are streamed, and the DAG traversals of a request have memory limits (see `walk`). A
-//!   garbage collection keeps its marks on disk.
+//! - Request bodies and responses are streamed, and the DAG traversals of a request have memory limits (see
+//!   `ipld::read`). A garbage collection keeps its marks on disk.
 //! - No CID or block causes a panic. At the storage limit, new blocks are rejected with an error that starts like Kubo's.
 
-mod car;
 mod cluster;
-mod connectivity;
-mod denylist;
-mod directory;
-mod dnslink;
-mod fetch;
+mod content;
+mod error;
 mod gateway;
-mod gc;
-mod heal;
-mod ipns;
-mod lease;
-mod listen;
-mod local_walk;
-mod mfs;
-mod monitor;
 mod names;
-mod path;
-mod peer_lists;
-mod peering;
-mod pins;
-mod provide_strategy;
-mod providers;
-mod published;
-mod reader;
-mod repo;
+mod network;
 mod rpc;
-mod source;
-mod swarm;
-pub mod swarm_key;
-mod swarm_options;
-mod tar;
 #[cfg(test)]
 mod testing;
-mod unixfs;
-mod upkeep;
-mod walk;
 
 use std::collections::BTreeMap;
 use std::os::unix::fs::PermissionsExt as _;
@@ -79,11 +43,14 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use base::task::{GRACE, Tasks};
+use blockstore::blocks::Coverage;
+use blockstore::{Pin, PinKind, Repo, RepoArgs, upkeep};
 use bytes::Bytes;
 use cluster_compat::config::{Blockstore, Config, Embedded, Env, Identity, NodeNetwork};
 use cluster_compat::http::conn::{self, ConnOptions};
 use cluster_compat::http::listen::Listener;
 use cluster_compat::types::{Block, Cid, Multiaddr};
+use ipld::read::NewFilter;
 use libp2p::identity::Keypair;
 use libp2p::multiaddr::Protocol;
 use multihash_codetable::{Code, MultihashDigest as _};
@@ -92,28 +59,28 @@ use tracing::{info, warn};
 
 use self::cluster::{Cluster, Content};
 pub use self::cluster::{ClusterView, Member};
-pub use self::connectivity::{ConnectivityMonitor, ConnectivityStatus, DhtState, Sighting, Visitor};
-pub use self::denylist::check_denylists;
-use self::denylist::{Denylist, ServedBlocks};
-use self::dnslink::DnsLinks;
-use self::fetch::{Fetcher, Searcher};
-pub use self::fetch::{Holders, router_lists};
-use self::mfs::Mfs;
-pub use self::monitor::{StoreMonitor, StoreStatus, rebuild_index};
+pub use self::content::denylist::check_denylists;
+use self::content::denylist::{Denylist, ServedBlocks};
+use self::content::heal;
+use self::content::mfs::Mfs;
+pub use self::content::monitor::{StoreMonitor, StoreStatus, rebuild_index};
+use self::content::source::Source;
+pub use self::error::Error;
+use self::names::dnslink::DnsLinks;
 pub use self::names::keystore;
+pub use self::names::published::CurrentVersions;
+use self::names::published::PublishedHosts;
 use self::names::{Names, Replicas};
-use self::peer_lists::PeerLists;
-use self::peering::Peering;
-pub use self::published::CurrentVersions;
-use self::published::PublishedHosts;
-pub use self::reader::Reader;
-use self::repo::blocks::Coverage;
-use self::repo::{Pin, PinKind, Repo, RepoArgs};
+pub use self::network::connectivity::{ConnectivityMonitor, ConnectivityStatus, DhtState, Sighting, Visitor};
+use self::network::fetch::{Fetcher, Searcher};
+pub use self::network::fetch::{Holders, router_lists};
+use self::network::peer_lists::PeerLists;
+use self::network::peering::Peering;
+use self::network::swarm::{Swarm, SwarmArgs};
+pub use self::network::swarm_key;
+use self::network::{connectivity, listen, provide_strategy, swarm_options};
 use self::rpc::Access;
 pub use self::rpc::rpc_signatures;
-use self::source::Source;
-
-use self::swarm::{Swarm, SwarmArgs};
 
 /// File name of the RPC's Unix socket in the configuration directory.
 const SOCKET: &str = "node-socket";
@@ -125,68 +92,6 @@ const EMPTY_DIRECTORY: &[u8] = &[0x0a, 2, 8, 1];
 const MAX_HEADER_BYTES: usize = 1 << 20;
 /// How long the start waits for the block index. A longer scan continues in the background.
 const INDEX_START_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(3);
-
-/// An error of the embedded node. Messages match Kubo's if Kubo has the same error.
-#[derive(Debug, Clone, thiserror::Error)]
-pub enum Error {
-    /// The node could not be started.
-    #[error("{0}")]
-    Start(String),
-    /// The node is stopping.
-    #[error("the node is stopping")]
-    Stopped,
-    /// The database cannot be read.
-    #[error("{0}")]
-    Store(Arc<store::Error>),
-    /// A write failed or was refused.
-    #[error("{0}")]
-    Write(String),
-    /// The start of the message of an [`Error::Write`] at the storage limit or on a full disk. Go: Kubo `core/corerepo/gc.go`.
-    #[error("maximum storage limit exceeded. Try to unpin some files")]
-    Full,
-    /// The CID to unpin has no pin of its own. Go: boxo `pinning/pinner`.
-    #[error("not pinned or pinned indirectly")]
-    NotPinned,
-    /// A direct pin was requested for a CID that is pinned recursively.
-    #[error("{0} already pinned recursively")]
-    PinnedRecursively(Cid),
-    /// A non-recursive unpin was requested for a CID that is pinned recursively.
-    #[error("{0} is pinned recursively")]
-    IsPinnedRecursively(Cid),
-    /// The source of a pin update is not pinned recursively.
-    #[error("'from' cid was not recursively pinned already")]
-    UpdateFrom,
-    /// The target of a pin update is already pinned recursively.
-    #[error("'to' cid was already recursively pinned")]
-    UpdateTo,
-    /// A block is not stored locally, and fetching is disabled.
-    #[error("block was not found locally (offline): ipld: could not find {0}")]
-    NotFound(Cid),
-    /// A string is not a valid content path. Go: boxo `path`.
-    #[error("invalid path {0}")]
-    BadPath(String),
-    /// A content path does not exist. The message matches that of boxo's resolver.
-    #[error("{0}")]
-    NoPath(String),
-    /// A garbage collection was requested while another was running.
-    #[error("garbage collection is already running")]
-    Collecting,
-    /// Any other error, with its message.
-    #[error("{0}")]
-    Message(String),
-}
-
-impl From<store::Error> for Error {
-    fn from(cause: store::Error) -> Self {
-        Self::Store(Arc::new(cause))
-    }
-}
-
-impl Error {
-    fn message(text: impl Into<String>) -> Self {
-        Self::Message(text.into())
-    }
-}
 
 /// Arguments of [`Node::start`].
 pub struct NodeArgs {
@@ -256,7 +161,7 @@ impl Core {
     }
 
     fn source_with(&self, is_offline: bool, has_offline_names: bool) -> Source {
-        let session = (!is_offline).then(|| Arc::new(self.fetcher.session()) as Arc<dyn source::Remote>);
+        let session = (!is_offline).then(|| self.fetcher.session());
         Source::new(self.repo.clone(), session, Some((self.names.clone(), has_offline_names)))
     }
 
@@ -352,7 +257,7 @@ impl Node {
         let effective = Embedded { bootstrap: peer_lists.get().bootstrap, ..config.clone() };
         let searcher = Searcher::new(swarm.clone(), &effective, secret.is_some()).map_err(Error::Start)?;
         let fetcher =
-            Fetcher::start(swarm.clone(), searcher, Arc::new(move |blocks| to_repo.put(blocks)), &tasks);
+            Fetcher::start(swarm.clone(), searcher, Arc::new(move |blocks| Ok(to_repo.put(blocks)?)), &tasks);
         let links = DnsLinks::new(&config.dnslinks).with_published(PublishedHosts::new(&published_hosts));
         let cluster = Cluster::new(swarm.clone(), is_alone);
         let content = Content::new(cluster.clone(), repo.clone());
@@ -412,6 +317,12 @@ impl Node {
     /// Returns a handle for observing the block store.
     pub fn store(&self) -> StoreMonitor {
         self.store.clone()
+    }
+
+    /// Returns the function that applies the node's denylists to a request, if it has any.
+    pub fn denylist(&self) -> Option<NewFilter> {
+        let denylist = self.core.denylist.clone()?;
+        Some(Box::new(move || denylist.filter()))
     }
 
     /// Returns a handle for observing the connection to the public DHT.
@@ -488,7 +399,7 @@ impl Node {
         self.serving.join(GRACE).await;
         self.core.tasks.stop();
         let repo = self.core.repo.clone();
-        if let Err(cause) = blocking(move || repo.stop()).await {
+        if let Err(cause) = blocking(move || Ok(repo.stop()?)).await {
             warn!(target: "node", "{cause}");
         }
         self.core.tasks.join(GRACE).await;

@@ -5,8 +5,11 @@
 //! `replicas` shares records with the other members.
 
 mod cache;
+pub(crate) mod dnslink;
+pub(crate) mod ipns;
 pub mod keystore;
 mod lookup;
+pub(crate) mod published;
 mod replicas;
 
 use std::collections::{HashMap, HashSet};
@@ -15,9 +18,11 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use base::task::Tasks;
+use blockstore::Repo;
 use cluster_compat::go::time::Time;
 use cluster_compat::types::{PeerId, parse_cid};
 use ipld::LIBP2P_KEY;
+use ipld::read::path;
 use libp2p::identity::Keypair;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
@@ -25,15 +30,14 @@ use tokio_util::sync::CancellationToken;
 use tracing::{debug, info, warn};
 
 use self::cache::{Outcome, RecordCache};
+use self::dnslink::{DnsLinks, Resolution, UNRESOLVED};
+use self::ipns::{Record, SignedRecord};
 use self::keystore::{Keystore, MAX_KEY_NAME, PrivateKey};
 use self::lookup::Lookup;
+use self::published::is_unknown_version;
 pub(super) use self::replicas::Replicas;
-use super::dnslink::{DnsLinks, Resolution, UNRESOLVED};
-use super::ipns::{self, Record, SignedRecord};
-use super::published::is_unknown_version;
-use super::repo::Repo;
-use super::swarm::Swarm;
-use super::{Error, blocking, path};
+use super::{Error, blocking};
+use crate::network::swarm::Swarm;
 
 /// Name of the node's own key.
 pub(super) const SELF: &str = "self";
@@ -341,7 +345,7 @@ impl Names {
     /// Returns the locally stored record of a name, even if it has expired.
     async fn local_record(&self, name: &PeerId) -> Result<Option<Record>, Error> {
         let (repo, row) = (self.repo.clone(), name.to_bytes());
-        let bytes = blocking(move || repo.name_record(&row)).await?;
+        let bytes = blocking(move || Ok(repo.name_record(&row)?)).await?;
         // Verifying at the Unix epoch accepts an expired record, whose sequence number still matters.
         Ok(bytes.and_then(|bytes| ipns::verify(name, &bytes, UNIX_EPOCH).ok()))
     }
@@ -485,7 +489,7 @@ impl Names {
     /// Returns the locally stored record of a name, unless it has expired.
     async fn valid_local_record(&self, name: &PeerId) -> Result<Option<SignedRecord>, Error> {
         let (repo, row) = (self.repo.clone(), name.to_bytes());
-        let bytes = blocking(move || repo.name_record(&row)).await?;
+        let bytes = blocking(move || Ok(repo.name_record(&row)?)).await?;
         let stored = bytes.and_then(|bytes| SignedRecord::read(name, bytes, SystemTime::now()).ok());
         Ok(stored.or_else(|| self.replicas.guest(name)))
     }
@@ -536,7 +540,7 @@ impl Names {
             let Some(record) = self.local_record(&name).await? else { continue };
             let (repo, row, remaining) =
                 (self.repo.clone(), name.to_bytes(), record.remaining_lifetime(SystemTime::now()));
-            let lifetime = blocking(move || repo.name_lifetime(&row)).await?;
+            let lifetime = blocking(move || Ok(repo.name_lifetime(&row)?)).await?;
             // A record without a stored lifetime gets the default lifetime, or its remaining lifetime if that is
             // longer.
             let lifetime = lifetime.unwrap_or_else(|| LIFETIME.max(remaining));

@@ -1,35 +1,29 @@
 //! Blocks and repositories for the unit tests of this crate.
 
-use std::path::Path;
 use std::time::Duration;
 
+use blockstore::blocks::Coverage;
+use blockstore::{Repo, RepoArgs};
 use bytes::Bytes;
 use cluster_compat::config::Blockstore;
 use cluster_compat::types::{Block, Cid};
 use ipld::Value;
 use multihash_codetable::{Code, MultihashDigest as _};
 
-use super::repo::blocks::Coverage;
-use super::repo::{Repo, RepoArgs};
-
 /// Opens an empty repository in a temporary directory.
 pub(super) fn repo() -> (tempfile::TempDir, Repo) {
     let dir = tempfile::tempdir().unwrap();
-    let repo = open(&args(dir.path(), 1 << 30));
-    (dir, repo)
-}
-
-/// Returns the arguments of a repository with default settings.
-pub(super) fn args(dir: &Path, max_bytes: u64) -> RepoArgs {
-    let (dir, config_dir) = (dir.to_owned(), dir.to_owned());
-    RepoArgs { dir, max_bytes, blockstore: Blockstore::default(), config_dir, owner: "test".into() }
-}
-
-/// Opens a repository and waits for its index.
-pub(super) fn open(args: &RepoArgs) -> Repo {
-    let repo = Repo::open(args).unwrap();
+    let (path, blockstore) = (dir.path().to_owned(), Blockstore::default());
+    let args = RepoArgs {
+        dir: path.clone(),
+        max_bytes: 1 << 30,
+        blockstore,
+        config_dir: path,
+        owner: "test".into(),
+    };
+    let repo = Repo::open(&args).unwrap();
     assert!(repo.blocks().health.wait_for_within(Coverage::Complete, Duration::from_secs(120)));
-    repo
+    (dir, repo)
 }
 
 /// Creates a block with the raw codec.

@@ -4,16 +4,16 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use base::task::Tasks;
+use blockstore::Repo;
 use cluster_compat::types::{Cid, Pin, PinType};
 use futures::StreamExt as _;
+use ipld::read::walk::Fingerprint;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 use super::Cluster;
 use super::parents::{ParentIndex, Table, to_v1};
 use super::protocol::Message;
-use crate::repo::Repo;
-use crate::walk::Fingerprint;
 use crate::{Error, blocking};
 
 /// Number of blocks in each of the two generations of [`Confirmed`]. Both together take about 7 MB.

@@ -10,16 +10,17 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use blockstore::blocks::Coverage;
+use blockstore::local_walk::scratch_failed;
+use blockstore::lsm::Lsm;
+use blockstore::{Lookup, PinKind, Repo};
 use cluster_compat::types::Cid;
+use ipld::inline_block;
 use parking_lot::Mutex;
 use tokio::sync::broadcast::error::{RecvError, TryRecvError};
 use tokio::sync::{Notify, broadcast, watch};
 use tracing::warn;
 
-use crate::local_walk::scratch_failed;
-use crate::repo::blocks::Coverage;
-use crate::repo::lsm::Lsm;
-use crate::repo::{Lookup, PinKind, Repo, inline};
 use crate::{Error, blocking};
 
 /// Maximum number of links that one search follows.
@@ -90,7 +91,7 @@ impl Table {
         let (mut pending, mut n_links) = (vec![root], 0);
         while let Some(cid) = pending.pop() {
             repo.blocks().check_running()?;
-            let is_leaf = inline(&cid).is_none()
+            let is_leaf = inline_block(&cid).is_none()
                 && matches!(repo.lookup(&cid)?, Lookup::Present(entry) if entry.is_leaf(cid.codec()));
             if is_leaf || self.0.get(&key(EXPANDED, &cid, &[])).map_err(scratch_failed)?.is_some() {
                 continue;
@@ -247,8 +248,9 @@ async fn add_pins(table: &Arc<Table>, repo: &Repo, roots: Option<Vec<Cid>>) -> R
 
 #[cfg(test)]
 mod tests {
+    use blockstore::Pin;
+
     use super::*;
-    use crate::repo::Pin;
     use crate::testing::{block, node, repo};
 
     fn is_below(table: &Table, cid: &Cid, root: &Cid) -> bool {

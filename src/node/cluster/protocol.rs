@@ -12,7 +12,7 @@ use futures::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, Stre
 use tracing::debug;
 
 use super::Cluster;
-use crate::ipns;
+use crate::names::ipns;
 
 pub(super) const PROTOCOL: &str = "/ipfs-cluster-rs/ipfs-node/1.0.0";
 

@@ -7,12 +7,12 @@ use std::sync::OnceLock;
 
 use bytes::Bytes;
 use cluster_compat::types::Cid;
+use ipld::inline_block;
 
 use super::parents::links;
 use super::{Content, Ownership};
 use crate::Error;
-use crate::repo::inline;
-use crate::source::compute;
+use crate::content::source::compute;
 
 /// The start of the message for a block outside the scope.
 const REFUSED: &str = "this gateway serves only its own pinned content";
@@ -42,7 +42,7 @@ impl Scope {
 
     /// Returns whether a CID is `bafkqaaa`, the empty block with which clients probe a gateway.
     pub(crate) fn is_probe(cid: &Cid) -> bool {
-        cid.codec() == ipld::RAW && inline(cid).is_some_and(|block| block.is_empty())
+        cid.codec() == ipld::RAW && inline_block(cid).is_some_and(|block| block.is_empty())
     }
 
     /// Fails unless the request may read a block.

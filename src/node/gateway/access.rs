@@ -20,7 +20,7 @@ use http::header::{ACCESS_CONTROL_ALLOW_ORIGIN, CONTENT_SECURITY_POLICY, HeaderV
 
 use super::host::Hosts;
 use super::response::text_response;
-use crate::published::PublishedHosts;
+use crate::names::published::PublishedHosts;
 
 /// A response extension for content that is part of its own URL, and is served in the gateway's shared origin.
 #[derive(Debug, Clone, Copy)]

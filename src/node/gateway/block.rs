@@ -6,14 +6,14 @@ use http::StatusCode;
 use http::header::{
     CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_TYPE, ETAG, HeaderValue, X_CONTENT_TYPE_OPTIONS,
 };
+use ipld::read::path::Resolved;
 
 use super::format::{Format, accepts_html};
 use super::headers::{self, Disposition};
 use super::ranges::{self, ByteRange};
 use super::response::{GatewayError, redirect};
 use super::{ContentRequest, listing, pages, preview};
-use crate::path::Resolved;
-use crate::source::Source;
+use crate::content::source::Source;
 
 /// Serves the last block of a path as raw bytes.
 pub(super) async fn raw(

@@ -6,16 +6,17 @@ use cluster_compat::go::query::Query;
 use cluster_compat::http::respond::Response;
 use cluster_compat::types::{Cid, parse_cid};
 use http::header::{ACCEPT, ACCEPT_RANGES, CACHE_CONTROL, CONTENT_TYPE, ETAG, HeaderMap, HeaderValue};
+use ipld::read::car::{ExportScope, ExportSpec, write};
+use ipld::read::path::Resolved;
+use ipld::read::unixfs;
 use sha2::{Digest as _, Sha256};
 
 use super::format::Format;
 use super::headers::{Disposition, file_name};
 use super::response::{GatewayError, prefetched_body};
 use super::{IMMUTABLE, X_IPFS_ROOTS, block, listing};
-use crate::car::{ExportScope, ExportSpec, write};
-use crate::path::Resolved;
-use crate::source::Source;
-use crate::{Error, unixfs};
+use crate::Error;
+use crate::content::source::Source;
 
 /// The empty identity CID, used as the root of a CAR whose path does not exist. Go: boxo `gateway`, `emptyRoot`.
 const EMPTY_ROOT: &str = "bafkqaaa";
@@ -206,7 +207,7 @@ async fn respond(
         last => format!("{root}_{last}"),
     };
     // The first chunk is only the CAR header, so a second chunk is awaited to detect a missing first block.
-    let mut response = Response::new(prefetched_body(write(source, wanted), 2).await?);
+    let mut response = Response::new(prefetched_body(write(source.reader(), wanted), 2).await?);
     block::set_content_headers(
         &mut response,
         Format::Car,

@@ -1,15 +1,13 @@
 //! The gateway's `cluster_only_gateway` mode, in which it serves only the cluster's content and asks only members.
 
-use std::sync::Arc;
-
 use http::StatusCode;
+use ipld::read::path::Path;
 
 use super::response::GatewayError;
 use crate::Core;
 use crate::cluster::{Ownership, Scope};
+use crate::content::source::Source;
 use crate::names::Names;
-use crate::path::Path;
-use crate::source::{Remote, Source};
 
 /// Returns the name resolver for requests of the public.
 pub(super) fn names(core: &Core) -> Names {
@@ -23,7 +21,7 @@ pub(super) fn source(core: &Core, is_offline: bool) -> Source {
     }
     let session = (!is_offline).then(|| {
         let members = core.cluster.members().into_iter().map(|member| member.node.peer).collect();
-        Arc::new(core.fetcher.session().limited_to(members)) as Arc<dyn Remote>
+        core.fetcher.session().limited_to(members)
     });
     Source::new(core.repo.clone(), session, Some((names(core), is_offline)))
         .within(Scope::new(core.content.clone(), is_offline))

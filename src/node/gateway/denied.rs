@@ -1,14 +1,15 @@
 //! Looks for denied content before a response starts, so that the client gets status 410 instead of a 304 or a body that
 //! breaks off. The request's `Source` refuses every denied block anyway.
 
+use ipld::read::car::Walk;
+use ipld::read::path::{Namespace, Path, Resolved};
+use ipld::read::unixfs::{self, EntryKind};
+use ipld::read::{self, Filter as _};
+
 use super::format::Format;
 use super::{ContentRequest, blocks_of};
 use crate::Error;
-use crate::car::Walk;
-use crate::denylist::is_denial;
-use crate::path::{self, Namespace, Path, Resolved};
-use crate::source::Source;
-use crate::unixfs::{self, EntryKind};
+use crate::content::source::Source;
 
 /// Maximum number of CIDs that are checked before a response starts.
 const MAX_CIDS: usize = 4096;
@@ -42,16 +43,16 @@ pub(super) async fn check(
         && resolved.remainder.is_empty()
         && unixfs::stat(&source, target).await?.kind == EntryKind::Directory
     {
-        target = match path::resolve(&source, &below(target, &[INDEX])).await {
+        target = match source.resolve(&below(target, &[INDEX])).await {
             Ok(index) => index.cid,
             Err(Error::NoPath(_)) => return Ok(()),
             Err(cause) => return Err(cause),
         };
         filter.check_below(INDEX.as_bytes())?;
     }
-    let mut walk = Walk::new(source.local(), blocks_of(target, request));
+    let mut walk = Walk::new(source.local().reader(), blocks_of(target, request));
     match walk.check_ahead(MAX_CIDS, MAX_READ_BYTES).await {
-        Err(cause) if is_denial(&cause) => Err(cause),
+        Err(cause @ read::Error::Denied) => Err(cause.into()),
         // The response reports any other fault when it gets there.
         _ => Ok(()),
     }
@@ -67,7 +68,7 @@ pub(super) fn enter_target(
     if let (Path::Mutable { name, .. }, Path::Immutable { segments, .. }) = (&request.path, target) {
         filter.enter(&Path::Mutable { name: name.clone(), segments: segments.clone() })?;
     }
-    filter.enter(target)
+    Ok(filter.enter(target)?)
 }
 
 fn below(root: crate::Cid, segments: &[&str]) -> Path {

@@ -3,14 +3,13 @@
 use cluster_compat::http::respond::{Body, Response};
 use futures::TryStreamExt as _;
 use http::header::{CONTENT_DISPOSITION, CONTENT_TYPE, HeaderValue, LAST_MODIFIED};
+use ipld::read::unixfs::{self, Entry};
 
 use super::headers::Disposition;
 use super::ranges::{self, ByteRange};
 use super::response::{GatewayError, prefetched_body};
 use super::{ContentRequest, media_type, sniff};
-use crate::source::Source;
-use crate::unixfs;
-use crate::unixfs::Entry;
+use crate::content::source::Source;
 
 /// Serves a file. The extension of `name` determines the media type, unless the `filename` parameter overrides it.
 pub(super) async fn serve(
@@ -34,7 +33,7 @@ pub(super) async fn serve(
     };
     let body = match request.is_head {
         true => Body::empty(),
-        false => prefetched_body(unixfs::bytes(source.clone(), entry.cid, part.range.clone()), 1).await?,
+        false => prefetched_body(unixfs::bytes(source.reader(), entry.cid, part.range.clone()), 1).await?,
     };
     let mut response = part.into_response(body);
     let headers = response.headers_mut();
@@ -55,7 +54,7 @@ pub(super) async fn serve(
 /// Detects the media type of a file from its first bytes.
 async fn type_of(source: &Source, entry: &Entry) -> Result<String, GatewayError> {
     let n_bytes = entry.size.min(sniff::SAMPLE_BYTES as u64);
-    let pieces = unixfs::bytes(source.clone(), entry.cid, 0..n_bytes);
+    let pieces = unixfs::bytes(source.reader(), entry.cid, 0..n_bytes);
     let begin: Vec<bytes::Bytes> = pieces.try_collect().await?;
     Ok(sniff::media_type(&begin.concat()))
 }

@@ -24,9 +24,8 @@ use multibase::Base;
 
 use super::headers;
 use super::response::GatewayError;
-use crate::dnslink::DnsLinks;
-use crate::ipns;
-use crate::names::parse_ipns_name;
+use crate::names::dnslink::DnsLinks;
+use crate::names::{ipns, parse_ipns_name};
 
 /// Maximum length of a DNS label. See RFC 1034, section 3.1.
 const MAX_LABEL: usize = 63;

@@ -9,14 +9,14 @@ use cluster_compat::types::Cid;
 use http::StatusCode;
 use http::header::{CACHE_CONTROL, ETAG, HeaderValue};
 use ipld::pb::PbLink;
+use ipld::read::directory::Entries;
+use ipld::read::path::{self, Namespace, Path, Resolved};
+use ipld::read::unixfs::{self, Entry, EntryKind};
 
 use super::response::{GatewayError, redirect};
 use super::{ContentRequest, file, headers, pages};
-use crate::directory::Entries;
-use crate::path::{Namespace, Path, Resolved};
-use crate::source::Source;
-use crate::unixfs::{Entry, EntryKind};
-use crate::{Error, path, unixfs};
+use crate::Error;
+use crate::content::source::Source;
 
 /// Maximum number of entries in a directory listing, which keeps the page readable.
 const MAX_LISTED: usize = 10_000;
@@ -52,7 +52,7 @@ pub(super) async fn serve(
     }
     let segments = vec!["index.html".to_owned()];
     let index = Path::Immutable { namespace: Namespace::Ipfs, root: entry.cid, inlined: None, segments };
-    match path::resolve(source, &index).await {
+    match source.resolve(&index).await {
         Ok(found) => {
             let index = unixfs::stat(source, found.cid).await?;
             if index.kind != EntryKind::File {

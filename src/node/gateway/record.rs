@@ -5,16 +5,15 @@ use std::time::SystemTime;
 use cluster_compat::http::respond::{self, Body, Response};
 use http::StatusCode;
 use http::header::{CACHE_CONTROL, ETAG, HeaderValue};
+use ipld::read::path::Path;
 use sha2::{Digest as _, Sha256};
 
 use super::block::set_content_headers;
 use super::format::Format;
-use super::headers::Disposition;
+use super::headers::{self, Disposition};
 use super::response::GatewayError;
-use super::{ContentRequest, headers, ranges};
-use crate::names;
-use crate::names::Names;
-use crate::path::Path;
+use super::{ContentRequest, ranges};
+use crate::names::{self, Names};
 
 /// Serves the current IPNS record of the requested name.
 pub(super) async fn serve(

@@ -1,8 +1,9 @@
 //! Parses and applies a website's `_redirects` file, whose rules handle paths that do not exist. See
 //! <https://specs.ipfs.tech/http-gateways/web-redirects-file/>. Error messages match `go-ipfs-redirects-file`.
 
+use ipld::read::path::MAX_PATH_BYTES;
+
 use super::headers;
-use crate::path::MAX_PATH_BYTES;
 
 /// Maximum size of a `_redirects` file.
 pub(super) const MAX_BYTES: usize = 65_536;

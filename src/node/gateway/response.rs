@@ -13,13 +13,13 @@ use http::header::{
     HeaderValue, LOCATION, X_CONTENT_TYPE_OPTIONS,
 };
 use hyper::body::{Body as _, Frame};
+use ipld::read;
 use tracing::debug;
 
 use super::pages;
 use crate::Error;
 use crate::cluster::Scope;
-use crate::denylist::is_denial;
-use crate::published::is_unknown_version;
+use crate::names::published::is_unknown_version;
 
 /// Timeout for the start of a response, and then for each further chunk. Go: Kubo `Gateway.RetrievalTimeout`.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(30);
@@ -81,7 +81,7 @@ impl From<&Error> for GatewayError {
             Error::BadPath(_) => StatusCode::BAD_REQUEST,
             Error::NoPath(_) => StatusCode::NOT_FOUND,
             _ if is_missing => StatusCode::NOT_FOUND,
-            _ if is_denial(cause) => StatusCode::GONE,
+            _ if cause.is_denial() => StatusCode::GONE,
             Error::Stopped => StatusCode::SERVICE_UNAVAILABLE,
             _ if is_unknown_version(cause) => StatusCode::SERVICE_UNAVAILABLE,
             _ => StatusCode::INTERNAL_SERVER_ERROR,
@@ -93,6 +93,12 @@ impl From<&Error> for GatewayError {
 impl From<Error> for GatewayError {
     fn from(cause: Error) -> Self {
         Self::from(&cause)
+    }
+}
+
+impl From<read::Error> for GatewayError {
+    fn from(cause: read::Error) -> Self {
+        Error::from(cause).into()
     }
 }
 
@@ -136,7 +142,7 @@ pub(super) fn add_cors_headers(headers: &mut HeaderMap) {
 
 /// Awaits the first `n_pieces` chunks before building a body, so that an early failure gets an error status.
 pub(super) async fn prefetched_body(
-    pieces: impl Stream<Item = Result<Bytes, Error>> + Send + 'static,
+    pieces: impl Stream<Item = Result<Bytes, read::Error>> + Send + 'static,
     n_pieces: usize,
 ) -> Result<Body, Error> {
     let mut pieces = pieces.boxed();
@@ -151,7 +157,7 @@ pub(super) async fn prefetched_body(
 
 /// Builds a response body that aborts if producing the next chunk times out. Time spent waiting for a slow client does
 /// not count.
-fn body(pieces: BoxStream<'static, Result<Bytes, Error>>) -> Body {
+fn body(pieces: BoxStream<'static, Result<Bytes, read::Error>>) -> Body {
     Body::frames(stream::try_unfold(pieces, |mut pieces| async move {
         let piece = tokio::time::timeout(TIMEOUT, pieces.next()).await;
         let failed = |cause: String| {
@@ -183,8 +189,8 @@ mod tests {
         let pieces: Vec<_> = stuck.into_data_stream().into_stream().collect().await;
         assert_eq!(pieces.len(), 2);
         assert_eq!(pieces[1].as_ref().unwrap_err().to_string(), "no block within 30 s");
-        let refused = prefetched_body(stream::iter([Err(Error::Full)]), 1).await;
-        assert!(matches!(refused, Err(Error::Full)));
+        let refused = prefetched_body(stream::iter([Err(read::Error::Stopped)]), 1).await;
+        assert!(matches!(refused, Err(Error::Stopped)));
     }
 
     #[test]

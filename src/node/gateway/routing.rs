@@ -20,6 +20,7 @@ use http::header::{
 };
 use http::request::Parts;
 use http::{Method, StatusCode};
+use ipld::read::Filter as _;
 use libp2p::multiaddr::Protocol;
 use net::Contact;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};

@@ -3,13 +3,13 @@
 use cluster_compat::byte_text;
 use cluster_compat::types::Cid;
 use http::header::{HeaderName, HeaderValue};
+use ipld::read::path::Path;
 use multibase::Base;
 use percent_encoding::percent_encode;
 use reqwest::Url;
 
 use super::PATH_HEADER_ESCAPES;
-use crate::path::Path;
-use crate::{ipns, names};
+use crate::names::{self, ipns};
 
 pub(super) const IPFS_URI: HeaderName = HeaderName::from_static("ipfs-uri");
 /// A longer value is left out, because reverse proxies reject responses with very long headers.
@@ -68,7 +68,7 @@ mod tests {
             ("/ipns/user@example.org".to_owned(), None),
             (format!("{v0}/{}", "&".repeat(3000)), None),
         ] {
-            let value = header(&crate::path::parse(&text).unwrap(), text.ends_with('/'));
+            let value = header(&ipld::read::path::parse(&text).unwrap(), text.ends_with('/'));
             assert_eq!(value.as_ref().map(|value| value.to_str().unwrap()), expected.as_deref(), "{text}");
         }
     }

@@ -7,15 +7,15 @@ use cluster_compat::http::respond::{Body, Response};
 use futures::TryStreamExt as _;
 use http::StatusCode;
 use http::header::{CONTENT_LENGTH, CONTENT_TYPE, ETAG, HeaderValue};
+use ipld::read::path::{self, Path};
+use ipld::read::unixfs::{self, EntryKind};
 use percent_encoding::{AsciiSet, CONTROLS, percent_encode};
 
 use super::redirects::{self, Rule};
 use super::response::{GatewayError, prefetched_body, redirect};
 use super::{ContentRequest, denied, headers};
-use crate::path::Path;
-use crate::source::Source;
-use crate::unixfs::EntryKind;
-use crate::{Error, blocking, path, unixfs};
+use crate::content::source::Source;
+use crate::{Error, blocking};
 
 /// Characters that are percent-encoded in the `Location` header of a redirect.
 const UNSAFE: &AsciiSet = &CONTROLS.add(b' ').add(b'"').add(b'<').add(b'>');
@@ -75,7 +75,7 @@ fn website_path(website: &Path, to: &str) -> Result<Path, Error> {
 }
 
 async fn rules(source: &Source, website: &Path) -> Result<Vec<Rule>, GatewayError> {
-    let file = match path::resolve(source, &website_path(website, "/_redirects")?).await {
+    let file = match source.resolve(&website_path(website, "/_redirects")?).await {
         Ok(found) => unixfs::stat(source, found.cid).await?,
         Err(Error::NoPath(_)) => return Ok(Vec::new()),
         Err(cause) => return Err(cause.into()),
@@ -86,7 +86,7 @@ async fn rules(source: &Source, website: &Path) -> Result<Vec<Rule>, GatewayErro
     }
     // One byte beyond the limit is read, so that the parser can detect an oversized file.
     let n_bytes = file.size.min(redirects::MAX_BYTES as u64 + 1);
-    let pieces: Vec<_> = unixfs::bytes(source.clone(), file.cid, 0..n_bytes).try_collect().await?;
+    let pieces: Vec<_> = unixfs::bytes(source.reader(), file.cid, 0..n_bytes).try_collect().await?;
     redirects::parse(&pieces.concat())
         .map_err(|cause| internal_error(&format!("could not parse _redirects: {cause}")))
 }
@@ -121,15 +121,15 @@ async fn error_page(
 ) -> Result<Response, GatewayError> {
     let refused = |cause: Error| GatewayError::unresolved(&path.to_string(), &cause);
     denied::enter_target(source, path, request).map_err(refused)?;
-    let found = path::resolve(source, path).await.map_err(refused)?;
-    let entry = unixfs::stat(source, found.cid).await.map_err(refused)?;
+    let found = source.resolve(path).await.map_err(refused)?;
+    let entry = unixfs::stat(source, found.cid).await.map_err(|cause| refused(cause.into()))?;
     if entry.kind != EntryKind::File {
         let message = format!("could not convert node for {status} page to file");
         return Err(GatewayError::new(StatusCode::INTERNAL_SERVER_ERROR, message));
     }
     let body = match request.is_head {
         true => Body::empty(),
-        false => prefetched_body(unixfs::bytes(source.clone(), entry.cid, 0..entry.size), 1).await?,
+        false => prefetched_body(unixfs::bytes(source.reader(), entry.cid, 0..entry.size), 1).await?,
     };
     let mut response = Response::new(body);
     *response.status_mut() = StatusCode::from_u16(status).unwrap_or(StatusCode::NOT_FOUND);

@@ -9,8 +9,8 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use super::ipns::SignedRecord;
 use crate::Error;
-use crate::ipns::SignedRecord;
 
 /// Maximum number of cached records. Clients choose the names, so the least recently used record is evicted.
 const MAX_CACHED: usize = 1024;
@@ -98,7 +98,7 @@ mod tests {
     use tokio::time::advance;
 
     use super::*;
-    use crate::ipns::Record;
+    use crate::names::ipns::Record;
 
     const TTL: Duration = Duration::from_secs(60);
 

@@ -13,8 +13,8 @@ use base64::engine::general_purpose::STANDARD;
 use libp2p::identity::{KeyType, Keypair, secp256k1};
 use multibase::Base;
 
-use super::super::{Error, ipns};
-use super::SELF;
+use super::{SELF, ipns};
+use crate::Error;
 
 /// Maximum size of an imported key file.
 pub const MAX_KEY_BYTES: usize = 16 << 10;

@@ -8,7 +8,7 @@ use tokio::time::{Instant, timeout_at};
 use tracing::debug;
 
 use super::Search;
-use crate::ipns::SignedRecord;
+use super::ipns::SignedRecord;
 
 /// How long a lookup waits for a newer record after it has found the first valid record.
 const NEWER_WAIT: Duration = Duration::from_secs(5);
@@ -87,7 +87,7 @@ mod tests {
     use libp2p::identity::Keypair;
 
     use super::*;
-    use crate::ipns::{Record, sign};
+    use crate::names::ipns::{Record, sign};
 
     /// Starts a lookup. Returns it with a function that delivers a record with the given sequence number.
     fn start() -> (Lookup, impl Fn(u64)) {

@@ -15,10 +15,10 @@ use tokio::sync::Semaphore;
 use tracing::debug;
 
 use super::Names;
+use super::dnslink::UNRESOLVED;
+use super::ipns::{self, SignedRecord};
 use crate::cluster::Cluster;
 use crate::cluster::protocol::Message;
-use crate::dnslink::UNRESOLVED;
-use crate::ipns::{self, SignedRecord};
 use crate::{Error, blocking};
 
 /// Maximum number of guest records, which have at most 10 KiB each. The least recently used is evicted.
@@ -212,7 +212,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::ipns::Record;
+    use crate::names::ipns::Record;
 
     #[test]
     fn guest_records_are_bounded_and_expire() {

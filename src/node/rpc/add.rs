@@ -10,10 +10,10 @@ use futures::{StreamExt as _, future, stream};
 use ipld::adder::import_with;
 use parking_lot::Mutex;
 
-use super::super::Core;
 use super::host::NodeHost;
 use super::mfs;
 use super::options::Announcement;
+use crate::Core;
 
 /// Handles the `add` endpoint.
 pub(super) async fn add(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {

@@ -11,9 +11,9 @@ use cluster_compat::types::kubo::Link;
 use futures::{StreamExt as _, stream};
 use serde::Serialize;
 
-use super::super::Core;
-use super::super::swarm::Swarm;
 use super::swarm::peer_id;
+use crate::Core;
+use crate::network::swarm::Swarm;
 
 /// Minimum polling interval of `stats/bw`.
 const MIN_INTERVAL: Duration = Duration::from_millis(10);

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use blockstore::lease::Lease;
+use blockstore::{Pin, PinKind};
 use bytes::Bytes;
 use cluster_compat::api::{EntryKind, Upload as _};
 use cluster_compat::rpc::call::{Call, Files, content, failed};
@@ -12,12 +14,10 @@ use futures::{StreamExt as _, stream};
 use ipld::names;
 use serde::Serialize;
 
-use super::super::lease::Lease;
-use super::super::pins::{self, Progress};
-use super::super::repo::{Pin, PinKind};
-use super::super::source::{Source, compute};
-use super::super::{Core, Error, blocking};
 use super::pin::root_of;
+use crate::content::pins::{self, Progress};
+use crate::content::source::{Source, compute};
+use crate::{Core, Error, blocking};
 
 /// Size of the largest block that every Bitswap implementation must exchange. Go: Kubo `cmdutils.SoftBlockLimit`.
 const SOFT_LIMIT: usize = 2 << 20;
@@ -170,8 +170,8 @@ impl Put {
         let (cid_options, hashed) = (self.cid_options, data.clone());
         let cid = compute(data.len(), move || cid_options.cid_of(&hashed)).await?;
         let size = data.len() as u64;
-        let (repo, block) = (self.source.repo()?.clone(), Block { cid, data, is_spare: false });
-        blocking(move || repo.put(&[block])).await?;
+        let (repo, block) = (self.source.repo().clone(), Block { cid, data, is_spare: false });
+        blocking(move || Ok(repo.put(&[block])?)).await?;
         if self.pins {
             let pin = Pin { kind: PinKind::Recursive, name: String::new() };
             pins::pin(&self.source, cid, pin, Arc::new(Progress::default())).await?;
@@ -220,7 +220,7 @@ pub(super) async fn rm(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
 
 /// Removes a block, unless it is pinned directly, recursively or indirectly.
 async fn remove(source: Source, cid: Cid, force: bool) -> Result<(), Error> {
-    let repo = source.repo()?.clone();
+    let repo = source.repo().clone();
     blocking(move || {
         if let Some(pin) = repo.pins().get(&cid)? {
             let kind = match pin.kind {
@@ -236,7 +236,7 @@ async fn remove(source: Source, cid: Cid, force: bool) -> Result<(), Error> {
         if repo.size(&cid)?.is_none() && !force {
             return Err(Error::message(format!("ipld: could not find {cid}")));
         }
-        repo.remove(&[cid])
+        Ok(repo.remove(&[cid])?)
     })
     .await
 }

@@ -3,6 +3,7 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
+use blockstore::{Pin, PinKind};
 use bytes::{Buf as _, Bytes, BytesMut};
 use cluster_compat::api::{EntryKind, Upload as _};
 use cluster_compat::rpc::call::{Call, Files, failed};
@@ -13,18 +14,17 @@ use futures::StreamExt as _;
 use ipld::Value;
 use ipld::hash::verify;
 use ipld::names::no_such_hash;
+use ipld::read::car::{self, ExportScope, ExportSpec};
+use ipld::read::walk::MAX_VISITED;
 use serde::Serialize;
 
-use super::super::car::{self, ExportScope, ExportSpec};
-use super::super::pins::{self, Progress};
-use super::super::repo::{Pin, PinKind};
-use super::super::source::{Source, compute};
-use super::super::walk::MAX_VISITED;
-use super::super::{Core, Error, blocking};
 use super::block::check_size;
 use super::options::Announcement;
 use super::pin::root_of;
 use super::refs::async_rows;
+use crate::content::pins::{self, Progress};
+use crate::content::source::{Source, compute};
+use crate::{Core, Error, blocking};
 
 /// Maximum size of a CAR header or section. Go: `go-car/v2`, `DefaultMaxAllowedSectionSize`.
 const MAX_SECTION_BYTES: u64 = 8 << 20;
@@ -58,7 +58,7 @@ pub(super) async fn export(core: Arc<Core>, call: Call) -> Result<Reply, Failure
         allows_duplicates: false,
         max_blocks: MAX_VISITED,
     };
-    let pieces = car::write(source, spec).map(|piece| piece.map_err(Failure::from));
+    let pieces = car::write(source.reader(), spec).map(|piece| piece.map_err(Failure::from));
     Ok(Reply::Bytes("application/vnd.ipld.car", None, pieces.boxed()))
 }
 
@@ -165,9 +165,9 @@ async fn import_car(
             batch.push(block);
         }
         if is_end || n_bytes >= BATCH_BYTES {
-            let (repo, blocks) = (source.repo()?.clone(), std::mem::take(&mut batch));
+            let (repo, blocks) = (source.repo().clone(), std::mem::take(&mut batch));
             n_bytes = 0;
-            blocking(move || repo.put(&blocks)).await?;
+            blocking(move || Ok(repo.put(&blocks)?)).await?;
         }
         if is_end {
             return Ok(roots);

@@ -12,11 +12,11 @@ use libp2p::multiaddr::Protocol;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use super::super::peer_lists::Lists;
-use super::super::peering::contacts;
-use super::super::{Core, Error};
 use super::peers::{AddrInfo, edit, texts};
 use super::swarm::peer_id;
+use crate::network::peer_lists::Lists;
+use crate::network::peering::contacts;
+use crate::{Core, Error};
 
 /// Maximum size of the document that `config/replace` reads.
 const MAX_DOCUMENT_BYTES: usize = 1 << 20;

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use blockstore::{Pin, PinKind};
 use bytes::Bytes;
 use cluster_compat::byte_text;
 use cluster_compat::rpc::call::Call;
@@ -10,15 +11,15 @@ use cluster_compat::types::kubo::Link;
 use cluster_compat::types::{Block, Cid};
 use futures::{StreamExt as _, stream};
 use ipld::names;
+use ipld::read::walk::{Fingerprint, LinkList, MAX_VISITED, Visited};
+use ipld::read::{self, path};
 use serde::Serialize;
 
-use super::super::pins::{self, Progress};
-use super::super::repo::{Pin, PinKind};
-use super::super::source::compute;
-use super::super::walk::{Fingerprint, LinkList, MAX_VISITED, Visited};
-use super::super::{Core, Error, blocking, path};
 use super::block::{HARD_LIMIT, check_size, next_file};
 use super::refs::async_rows;
+use crate::content::pins::{self, Progress};
+use crate::content::source::compute;
+use crate::{Core, Error, blocking};
 
 /// Reads a multicodec that is given by its code, or by a name that `look_up` knows.
 fn multicodec(text: &str, look_up: fn(&str) -> Option<u64>) -> Result<u64, Failure> {
@@ -38,13 +39,13 @@ pub(super) async fn get(core: Arc<Core>, mut call: Call) -> Result<Reply, Failur
     let codec = codec(call.text("output-codec"))?;
     let source = core.source(call.is_offline());
     let arg = call.take_args().await?.into_iter().next().unwrap_or_default();
-    let resolved = path::resolve(&source, &path::parse_arg(&arg)?).await?;
+    let resolved = source.resolve(&path::parse_arg(&arg)?).await?;
     let encoded = source.decode(resolved.cid, move |block| {
-        let mut value = ipld::value(&resolved.cid, &block).map_err(Error::message)?;
+        let mut value = ipld::value(&resolved.cid, &block).map_err(read::Error::Message)?;
         if resolved.cid.codec() == ipld::DAG_PB && codec != ipld::DAG_PB {
             ipld::pb::add_absent_fields(&mut value);
         }
-        ipld::encode(codec, path::value_at(&value, &resolved.remainder)?).map_err(Error::message)
+        ipld::encode(codec, path::value_at(&value, &resolved.remainder)?).map_err(read::Error::Message)
     });
     let encoded = encoded.await?;
     Ok(Reply::Bytes("text/plain", None, stream::iter([Ok(Bytes::from(encoded))]).boxed()))
@@ -80,8 +81,8 @@ pub(super) async fn put(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
                 Ok(Block { cid: Cid::new_v1(store, digest), data: block.into(), is_spare: false })
             });
             let block = block.await?;
-            let (repo, cid) = (source.repo()?.clone(), block.cid);
-            blocking(move || repo.put(&[block])).await?;
+            let (repo, cid) = (source.repo().clone(), block.cid);
+            blocking(move || Ok(repo.put(&[block])?)).await?;
             if pins {
                 let pin = Pin { kind: PinKind::Recursive, name: String::new() };
                 pins::pin(&source, cid, pin, Arc::new(Progress::default())).await?;
@@ -114,7 +115,7 @@ struct Resolved {
 pub(super) async fn resolve(core: Arc<Core>, mut call: Call) -> Result<Reply, Failure> {
     let source = core.source(call.is_offline());
     let arg = call.take_args().await?.into_iter().next().unwrap_or_default();
-    let resolved = path::resolve(&source, &path::parse_arg(&arg)?).await?;
+    let resolved = source.resolve(&path::parse_arg(&arg)?).await?;
     let rem_path =
         resolved.remainder.iter().map(|segment| format!("/{}", byte_text::printable(segment))).collect();
     Ok(Reply::one(&Resolved { cid: Link { cid: resolved.cid_text() }, rem_path }))
@@ -170,7 +171,7 @@ pub(super) async fn stat(core: Arc<Core>, mut call: Call) -> Result<Reply, Failu
         let mut redundant = 0u64;
         let mut all = Visited::with_limit(MAX_VISITED);
         for arg in &args {
-            let resolved = path::resolve(&source, &path::parse_arg(arg)?).await?;
+            let resolved = source.resolve(&path::parse_arg(arg)?).await?;
             if !resolved.remainder.is_empty() {
                 let message = "cannot return size for anything other than a DAG with a root CID";
                 return Err(Failure::new(message));
@@ -198,13 +199,13 @@ pub(super) async fn stat(core: Arc<Core>, mut call: Call) -> Result<Reply, Failu
                     summary.total_size += size;
                 }
                 todo.push_reversed(links)?;
-                let is_due = seen.len() as u64 % PROGRESS_BLOCKS == 1;
+                let is_due = seen.n_blocks() as u64 % PROGRESS_BLOCKS == 1;
                 if shows_progress && is_due && rows.send(Ok(summary.clone())).await.is_err() {
                     return Ok(());
                 }
             }
         }
-        summary.unique_blocks = all.len() as u64;
+        summary.unique_blocks = all.n_blocks() as u64;
         summary.shared_size = redundant - summary.total_size;
         summary.ratio =
             if summary.total_size == 0 { 0.0 } else { redundant as f32 / summary.total_size as f32 };

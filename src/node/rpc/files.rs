@@ -19,21 +19,22 @@ use flate2::write::GzEncoder;
 use futures::stream::BoxStream;
 use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use ipld::pb::PbLink;
+use ipld::read::directory::Entries;
+use ipld::read::unixfs::{self, Entry, EntryKind};
+use ipld::read::walk::LinkList;
+use ipld::read::{Error, compute, path, tar};
 use ipld::{DAG_PB, RAW};
 use serde::Serialize;
 
-use super::super::directory::Entries;
-use super::super::source::{Source, compute};
-use super::super::unixfs::{self, Entry, EntryKind};
-use super::super::walk::LinkList;
-use super::super::{Core, Error, path, tar};
+use crate::Core;
+use crate::content::source::Source;
 
 /// Number of directory entries whose metadata is fetched concurrently.
 const PREFETCH: usize = 16;
 
 /// Resolves a content path to a UnixFS entry. Fails if the path ends inside a block.
 async fn entry(source: &Source, text: &str) -> Result<Entry, Failure> {
-    let resolved = path::resolve(source, &path::parse_arg(text)?).await?;
+    let resolved = source.resolve(&path::parse_arg(text)?).await?;
     if !resolved.remainder.is_empty() {
         return Err(Failure::new("got unixfs node with remaining path"));
     }
@@ -81,7 +82,7 @@ pub(super) async fn cat(core: Arc<Core>, mut call: Call) -> Result<Reply, Failur
         .flat_map(move |(cid, is_file, range)| {
             let source = source.clone();
             if is_file {
-                return unixfs::bytes(source, cid, range).boxed();
+                return unixfs::bytes(source.reader(), cid, range).boxed();
             }
             let target = async move {
                 let target = source.decode(cid, |block| unixfs::decode(&block)).await?.data;
@@ -112,10 +113,10 @@ pub(super) async fn get(core: Arc<Core>, mut call: Call) -> Result<Reply, Failur
         if entry.kind != EntryKind::File {
             return Err(Failure::new("file is not regular"));
         }
-        unixfs::bytes(source, entry.cid, 0..entry.size).boxed()
+        unixfs::bytes(source.reader(), entry.cid, 0..entry.size).boxed()
     } else {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |now| now.as_secs() as i64);
-        tar::pack(source, entry, name, tar::Times { now, has_fractions: !archives }).boxed()
+        tar::pack(source.reader(), entry, name, tar::Times { now, has_fractions: !archives }).boxed()
     };
     let pieces = pieces.map(|piece| piece.map_err(Failure::from));
     if !is_gzipped {
@@ -227,7 +228,7 @@ pub(super) type Links = BoxStream<'static, Result<PbLink, Error>>;
 
 /// Streams the entries of a directory, or the links of any other DAG node.
 async fn links_of(source: &Source, text: &str, sorts: bool) -> Result<Links, Error> {
-    let cid = path::resolve(source, &path::parse_arg(text)?).await?.cid;
+    let cid = source.resolve(&path::parse_arg(text)?).await?.cid;
     let directory = if cid.codec() == DAG_PB { Entries::open(source, cid).await? } else { None };
     Ok(match directory {
         Some(entries) if sorts => stream::iter(entries.sorted().await?).boxed(),

@@ -3,14 +3,14 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use blockstore::lease::Lease;
+use blockstore::{Pin, PinKind};
 use cluster_compat::types::{Cid, PeerId, Pin as ClusterPin, PinOptions};
 use ipld::adder;
 use ipld::adder::{Batch, Hold, Host};
 use tokio::sync::{mpsc, oneshot};
 
-use super::super::lease::Lease;
-use super::super::repo::{Pin, PinKind};
-use super::super::{Core, blocking};
+use crate::{Core, blocking};
 
 /// Total size up to which queued blocks are merged into one write, so that they share a disk sync.
 const WRITE_BYTES: usize = 8 << 20;
@@ -58,7 +58,7 @@ impl Host for NodeHost {
             }
             let repo = self.core.repo.clone();
             let cids: Vec<Cid> = batch.iter().map(|block| block.cid).collect();
-            blocking(move || repo.put(&batch)).await.map_err(failed)?;
+            blocking(move || Ok(repo.put(&batch)?)).await.map_err(failed)?;
             self.core.stored(&cids);
         }
         Ok(())
@@ -67,14 +67,14 @@ impl Host for NodeHost {
     async fn pin(&self, pin: ClusterPin) -> Result<ClusterPin, adder::Error> {
         let (repo, cid) = (self.core.repo.clone(), pin.cid);
         let stored = Pin { kind: PinKind::Recursive, name: self.name.clone() };
-        blocking(move || repo.pins().set(cid, stored)).await.map_err(failed)?;
+        blocking(move || Ok(repo.pins().set(cid, stored)?)).await.map_err(failed)?;
         self.core.provide(&[cid]);
         Ok(pin)
     }
 
     async fn is_pinned(&self, cid: &Cid) -> Result<bool, adder::Error> {
         let (repo, cid) = (self.core.repo.clone(), *cid);
-        Ok(blocking(move || repo.pins().get(&cid)).await.map_err(failed)?.is_some())
+        Ok(blocking(move || Ok(repo.pins().get(&cid)?)).await.map_err(failed)?.is_some())
     }
 
     /// Does nothing. Only sharded imports create pins that may need a rollback, and the node never shards.
@@ -85,6 +85,6 @@ impl Host for NodeHost {
     }
 }
 
-fn failed(cause: super::super::Error) -> adder::Error {
+fn failed(cause: crate::Error) -> adder::Error {
     adder::Error::Api(cluster_compat::api::Error::internal(cause.to_string()))
 }

@@ -12,7 +12,7 @@ use futures::StreamExt as _;
 use serde_json::json;
 use tracing::info;
 
-use super::super::Core;
+use crate::Core;
 
 /// The log facilities of the node and its swarm.
 const SUBSYSTEMS: &[&str] = &[

@@ -15,16 +15,17 @@ use cluster_compat::rpc::reply::{Failure, Reply, enclosed};
 use cluster_compat::types::Cid;
 use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use ipld::pb::PbLink;
+use ipld::read::directory::Entries;
+use ipld::read::path;
+use ipld::read::unixfs::{self, EntryKind};
+use ipld::read::walk::{Fingerprint, LinkList, MAX_VISITED, Visited};
 use ipld::{DAG_PB, RAW, names};
 use serde::Serialize;
 
-use super::super::directory::Entries;
-use super::super::mfs::{self, CidFormat, Edit, WriteArgs, parent_dir};
-use super::super::source::Source;
-use super::super::unixfs::{self, EntryKind};
-use super::super::walk::{Fingerprint, LinkList, MAX_VISITED, Visited};
-use super::super::{Core, Error, path};
 use super::files::with_entries;
+use crate::content::mfs::{self, CidFormat, Edit, WriteArgs, parent_dir};
+use crate::content::source::Source;
+use crate::{Core, Error};
 
 /// The `format` that Kubo's command line sends with every `files/stat` unless the user gives another.
 const DEFAULT_STAT_FORMAT: &str = "<hash>\nSize: <size>\nCumulativeSize: <cumulsize>\nChildBlocks: <childs>\n\
@@ -86,7 +87,7 @@ async fn node_at(source: &Source, text: &str) -> Result<Cid, Error> {
             found => return found,
         }
     }
-    let resolved = path::resolve(source, &path::parse(text)?).await?;
+    let resolved = source.resolve(&path::parse(text)?).await?;
     match resolved.remainder.is_empty() {
         true => Ok(resolved.cid),
         false => Err(Error::message("got unixfs node with remaining path")),
@@ -167,7 +168,7 @@ pub(super) async fn stat(core: Arc<Core>, call: Call) -> Result<Reply, Failure> 
 /// Returns whether all blocks of a DAG are stored locally, and the total size of those that are. A block counts once
 /// for each link to it.
 async fn locality(source: &Source, root: Cid) -> Result<(bool, u64), Failure> {
-    let source = Source::new(source.repo()?.clone(), None, None);
+    let source = Source::new(source.repo().clone(), None, None);
     // The size of each finished sub-DAG is memoized, so that it is traversed once however often it is linked.
     let mut sizes = Visited::<u64>::with_limit(MAX_VISITED);
     // Each block is popped from the stack twice. The first visit records the running total of bytes and pushes the
@@ -191,7 +192,7 @@ async fn locality(source: &Source, root: Cid) -> Result<(bool, u64), Failure> {
                     total = total.saturating_add(size as u64);
                     pending.push_reversed(links)?;
                 }
-                Err(Error::NotFound(_)) => is_complete = false,
+                Err(ipld::read::Error::NotFound(_)) => is_complete = false,
                 Err(cause) => return Err(cause.into()),
             }
         }
@@ -261,7 +262,7 @@ pub(super) async fn read(core: Arc<Core>, call: Call) -> Result<Reply, Failure> 
         return Err(Failure::new("cannot specify negative 'count'"));
     };
     let end = entry.size.min(offset.saturating_add(count));
-    let pieces = unixfs::bytes(source, cid, offset..end).map(|piece| piece.map_err(Failure::from));
+    let pieces = unixfs::bytes(source.reader(), cid, offset..end).map(|piece| piece.map_err(Failure::from));
     Ok(Reply::Bytes("text/plain", None, pieces.boxed()))
 }
 

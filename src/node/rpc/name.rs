@@ -10,14 +10,15 @@ use cluster_compat::rpc::encoder::base;
 use cluster_compat::rpc::reply::{Failure, Reply};
 use cluster_compat::types::PeerId;
 use futures::stream;
+use ipld::read::path;
 use libp2p::identity::{KeyType, Keypair};
 use multibase::Base;
 use serde::Serialize;
 
-use super::super::names::keystore::{KeyFormat, MAX_KEY_BYTES, PrivateKey};
-use super::super::names::{self, Names, PublishArgs, SELF};
-use super::super::{Core, ipns, path};
 use super::options::resolver;
+use crate::Core;
+use crate::names::keystore::{KeyFormat, MAX_KEY_BYTES, PrivateKey};
+use crate::names::{self, Names, PublishArgs, SELF, ipns};
 
 #[derive(Serialize)]
 struct Key {
@@ -183,7 +184,7 @@ pub(super) async fn publish(core: Arc<Core>, mut call: Call) -> Result<Reply, Fa
     let arg = call.take_args().await?.into_iter().next().unwrap_or_default();
     let parsed = path::parse_arg(&arg)?;
     if checks {
-        let resolved = path::resolve(&source, &parsed).await?;
+        let resolved = source.resolve(&parsed).await?;
         source.block(resolved.cid).await?;
     }
     let value = String::from_utf8(cluster_compat::byte_text::to_bytes(&parsed.to_string()))

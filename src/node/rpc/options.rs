@@ -7,8 +7,8 @@ use cluster_compat::rpc::call::Call;
 use cluster_compat::rpc::reply::Failure;
 use cluster_compat::types::Cid;
 
-use super::super::Core;
-use super::super::names::{Names, Search};
+use crate::Core;
+use crate::names::{Names, Search};
 
 /// Refuses the `offline` option for a command that cannot work without the network.
 pub(super) fn require_online(call: &Call) -> Result<(), Failure> {

@@ -12,10 +12,10 @@ use net::Contact;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::super::peer_lists::Lists;
-use super::super::peering::{contacts, split_peer};
-use super::super::{Core, Error, blocking};
 use super::swarm::peer_id;
+use crate::network::peer_lists::Lists;
+use crate::network::peering::{contacts, split_peer};
+use crate::{Core, Error, blocking};
 
 /// A peer and its addresses in the JSON form of libp2p's `peer.AddrInfo`.
 #[derive(Serialize, Deserialize)]

@@ -4,21 +4,22 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use blockstore::{Pin, PinKind, Repo};
 use cluster_compat::go::json;
 use cluster_compat::rpc::call::Call;
 use cluster_compat::rpc::encoder::Encoder;
 use cluster_compat::rpc::reply::{Failure, Reply, enclosed};
 use cluster_compat::types::Cid;
 use futures::{Stream, StreamExt as _, stream};
+use ipld::read::path;
+use ipld::read::walk::Fingerprint;
 use serde::Serialize;
 use tokio::sync::mpsc;
 
-use super::super::pins::{self, Progress};
-use super::super::repo::{Pin, PinKind, Repo};
-use super::super::source::Source;
-use super::super::walk::Fingerprint;
-use super::super::{Core, Error, blocking, path};
 use super::options::Announcement;
+use crate::content::pins::{self, Progress};
+use crate::content::source::Source;
+use crate::{Core, Error, blocking};
 
 /// Interval between two progress lines of `pin/add`.
 const PROGRESS_EVERY: Duration = Duration::from_millis(500);
@@ -51,7 +52,7 @@ fn is_zero(number: &u64) -> bool {
 
 /// Resolves a path argument to the CID of its last block.
 pub(super) async fn root_of(source: &Source, text: &str) -> Result<Cid, Error> {
-    Ok(path::resolve(source, &path::parse_arg(text)?).await?.cid)
+    Ok(source.resolve(&path::parse_arg(text)?).await?.cid)
 }
 
 fn check_name(name: &str) -> Result<(), Failure> {
@@ -119,8 +120,8 @@ pub(super) async fn rm(core: Arc<Core>, mut call: Call) -> Result<Reply, Failure
     for arg in call.take_args().await? {
         let cid = root_of(&source, &arg).await?;
         pins.push(encoder.text(&cid));
-        let repo = source.repo()?.clone();
-        blocking(move || repo.pins().remove(cid, recursive)).await?;
+        let repo = source.repo().clone();
+        blocking(move || Ok(repo.pins().remove(cid, recursive)?)).await?;
     }
     Ok(Reply::one(&Pins { pins }))
 }
@@ -195,7 +196,7 @@ pub(super) async fn ls(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
     let filter = call.text("name").to_owned();
     let shows_names = call.flag("names") || !filter.is_empty();
     let rows = if call.args.is_empty() {
-        list(source.repo()?.clone(), wanted, shows_names, filter, encoder).boxed()
+        list(source.repo().clone(), wanted, shows_names, filter, encoder).boxed()
     } else {
         let rows = of_args(&source, &call.args, wanted, shows_names, encoder).await?;
         stream::iter(rows.into_iter().map(Ok)).boxed()
@@ -232,7 +233,7 @@ async fn of_args(
     for arg in args {
         cids.push(root_of(source, arg).await?);
     }
-    let repo = source.repo()?.clone();
+    let repo = source.repo().clone();
     let requested = cids.clone();
     let found = blocking(move || {
         let mut found: Vec<Option<(String, String)>> = Vec::with_capacity(requested.len());
@@ -365,14 +366,14 @@ pub(super) async fn verify(core: Arc<Core>, call: Call) -> Result<Reply, Failure
         return Err(Failure::new("the --verbose and --quiet options can not be used at the same time"));
     }
     let encoder = call.encoder()?;
-    let repo = core.source(true).repo()?.clone();
+    let repo = core.source(true).repo().clone();
     let (rows, received) = mpsc::channel(MAX_QUEUED);
     let work = tokio::task::spawn_blocking(move || {
         for pin in repo.pins().all() {
             let (root, pin) = match pin {
                 Ok(pin) => pin,
                 Err(cause) => {
-                    let _ = rows.blocking_send(Err(Failure::from(cause)));
+                    let _ = rows.blocking_send(Err(Failure::new(cause.to_string())));
                     return;
                 }
             };

@@ -11,9 +11,9 @@ use futures::stream;
 use net::Scope;
 use serde_json::{Value, json};
 
-use super::super::Core;
-use super::super::providers::{INTERVAL, Progress, REPLICATION, WORKERS};
 use super::options::require_online;
+use crate::Core;
+use crate::network::providers::{INTERVAL, Progress, REPLICATION, WORKERS};
 
 /// Handles the `provide/stat` endpoint and its aliases.
 pub(super) async fn stat(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {

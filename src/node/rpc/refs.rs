@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use blockstore::gc;
 use cluster_compat::go::query::lossy;
 use cluster_compat::rpc::call::Call;
 use cluster_compat::rpc::encoder::Encoder;
@@ -9,14 +10,14 @@ use cluster_compat::rpc::reply::{Failure, Reply};
 use cluster_compat::types::Cid;
 use futures::stream;
 use ipld::pb::PbLink;
+use ipld::read::walk::{Fingerprint, LinkList, MAX_VISITED, Visited};
 use serde::Serialize;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-use super::super::source::Source;
-use super::super::walk::{Fingerprint, LinkList, MAX_VISITED, Visited};
-use super::super::{Core, Error, blocking, gc};
 use super::pin::root_of;
+use crate::content::source::Source;
+use crate::{Core, Error, blocking};
 
 /// Number of buffered output rows. It is small, because one task both produces and consumes the rows, and a row can be
 /// as large as a block.
@@ -89,12 +90,12 @@ impl Writer {
         let links = self.source.decode(cid, move |block| {
             let mut links = LinkList::new();
             ipld::each_link(&cid, &block, &mut |link| links.push(&link, parent.clone()))
-                .map_err(Error::message)?;
+                .map_err(ipld::read::Error::Message)?;
             Ok(links)
         });
-        let Some(deadline) = self.deadline else { return links.await };
+        let Some(deadline) = self.deadline else { return Ok(links.await?) };
         let late = |_| Error::message(Failure::deadline().to_string());
-        tokio::time::timeout_at(deadline, links).await.map_err(late)?
+        Ok(tokio::time::timeout_at(deadline, links).await.map_err(late)??)
     }
 
     /// Returns whether to descend into a CID, and whether to list it. Go: Kubo `commands/refs.go`, `visit`.
@@ -219,7 +220,7 @@ pub(super) async fn local(core: Arc<Core>, call: Call) -> Result<Reply, Failure>
         let mut after: Option<Vec<u8>> = None;
         loop {
             let (repo, from) = (repo.clone(), after.take());
-            let page = blocking(move || repo.blocks_after(from.as_deref())).await?;
+            let page = blocking(move || Ok(repo.blocks_after(from.as_deref())?)).await?;
             let Some((last, _)) = page.last() else { return Ok(()) };
             after = Some(last.clone());
             for cid in page.iter().filter_map(|(key, _)| gc::raw_cid(key)) {

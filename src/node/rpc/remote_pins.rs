@@ -6,7 +6,7 @@ use cluster_compat::rpc::call::Call;
 use cluster_compat::rpc::reply::{Failure, Reply};
 use serde_json::json;
 
-use super::super::Core;
+use crate::Core;
 
 /// Handles the `pin/remote/service/ls` endpoint.
 pub(super) async fn list_services(_core: Arc<Core>, _call: Call) -> Result<Reply, Failure> {

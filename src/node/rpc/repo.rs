@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use blockstore::{Lookup, Repo, gc};
 use cluster_compat::rpc::call::Call;
 use cluster_compat::rpc::reply::{Failure, Reply};
 use cluster_compat::types::kubo::{Link, RemovedBlock, RepoDetails, RepoStat};
@@ -9,10 +10,9 @@ use futures::stream;
 use serde::Serialize;
 use tokio::sync::mpsc;
 
-use super::super::repo::{Lookup, Repo};
-use super::super::{Core, blocking, gc};
 use super::options::time_limit;
 use super::system::REPO_VERSION;
+use crate::{Core, blocking};
 
 /// Number of output rows buffered before a slow client applies backpressure.
 const MAX_QUEUED: usize = 256;
@@ -102,7 +102,7 @@ pub(super) async fn verify(core: Arc<Core>, call: Call) -> Result<Reply, Failure
             let page = match repo.blocks_after(after.as_deref()) {
                 Ok(page) => page,
                 Err(cause) => {
-                    let _ = rows.blocking_send(Err(Failure::from(cause)));
+                    let _ = rows.blocking_send(Err(Failure::new(cause.to_string())));
                     return;
                 }
             };

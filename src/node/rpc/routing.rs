@@ -9,15 +9,15 @@ use cluster_compat::rpc::call::Call;
 use cluster_compat::rpc::reply::{Failure, Reply};
 use cluster_compat::types::{Cid, Multiaddr, PeerId, parse_cid};
 use futures::{StreamExt as _, stream};
+use ipld::read::path::{self, Path};
 use libp2p::multiaddr::Protocol;
 use net::Contact;
 use serde::Serialize;
 
-use super::super::names::{Search, parse_ipns_name};
-use super::super::path::{self, Path};
-use super::super::{Core, blocking, ipns};
 use super::options::require_online;
 use super::swarm::peer_id;
+use crate::names::{Search, ipns, parse_ipns_name};
+use crate::{Core, blocking};
 
 /// Default number of providers that `routing/findprovs` searches for.
 const N_PROVIDERS: i64 = 20;
@@ -125,7 +125,7 @@ pub(super) async fn provide(core: Arc<Core>, mut call: Call) -> Result<Reply, Fa
     let cids: Vec<Cid> = call.take_args().await?.iter().map(|text| parse(text)).collect::<Result<_, _>>()?;
     for cid in &cids {
         let (repo, wanted) = (core.repo.clone(), *cid);
-        if blocking(move || repo.size(&wanted)).await?.is_none() {
+        if blocking(move || Ok(repo.size(&wanted)?)).await?.is_none() {
             return Err(Failure::new(format!("block {cid} not found locally, cannot provide")));
         }
     }

@@ -16,9 +16,9 @@ use net::{Connection, Contact, Identity};
 use serde::Serialize;
 use tokio::time::Instant;
 
-use super::super::Core;
-use super::super::swarm::{Pinger, Swarm};
 use super::options::require_online;
+use crate::Core;
+use crate::network::swarm::{Pinger, Swarm};
 
 /// Interval between two pings of one `ping` call.
 const PING_EVERY: Duration = Duration::from_secs(1);

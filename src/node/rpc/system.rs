@@ -7,14 +7,15 @@ use cluster_compat::rpc::call::Call;
 use cluster_compat::rpc::encoder::Encoder;
 use cluster_compat::rpc::reply::{Failure, Reply};
 use cluster_compat::rpc::signature::{GLOBAL, Opt};
+use ipld::read::path;
 use serde::Serialize;
 
-use super::super::{Core, path};
 use super::KUBO_VERSION;
 use super::name::{encode_name, resolve_name};
 use super::options::resolver;
 use super::swarm::{PeerInfo, id_of, peer_id};
 use super::table::ENDPOINTS;
+use crate::Core;
 
 /// The Kubo repository version that the node reports to clients.
 pub(super) const REPO_VERSION: &str = "18";
@@ -121,7 +122,7 @@ pub(super) async fn resolve(core: Arc<Core>, mut call: Call) -> Result<Reply, Fa
         let root = if arg.starts_with('/') { arg.split('/').nth(2) } else { Some(arg.as_str()) };
         encoder = Encoder::like(root.unwrap_or_default());
     }
-    let resolved = path::resolve(&source, &parsed).await?;
+    let resolved = source.resolve(&parsed).await?;
     Ok(Reply::one(&Path { path: resolved.to_path(encoder) }))
 }
 

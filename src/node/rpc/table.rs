@@ -11,11 +11,11 @@ use cluster_compat::rpc::signature::{
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 
-use super::super::Core;
 use super::{
     add, bitswap, block, car, config, dag, files, log, mfs, name, peers, pin, provide, refs, remote_pins,
     repo, routing, swarm, system,
 };
+use crate::Core;
 
 /// Handler function of an RPC endpoint.
 type Run = fn(Arc<Core>, Call) -> BoxFuture<'static, Result<Reply, Failure>>;

@@ -265,9 +265,9 @@ impl Cluster {
         let _ = self.inner.admission.set(Arc::new(admission));
     }
 
-    /// Sets the code that reads files and directories for the REST API. Only the first call has an effect.
-    pub fn set_dag_reader(&self, reader: impl ipld::reader::DagReader + 'static) {
-        let _ = self.inner.content.dag_reader.set(Box::new(reader));
+    /// Applies the denylists of the embedded IPFS node to the content of the REST API. Only the first call has an effect.
+    pub fn set_denylist(&self, denylist: ipld::read::NewFilter) {
+        let _ = self.inner.content.denylist.set(denylist);
     }
 
     /// Sets the gateway addresses of the embedded IPFS node. Only the first call has an effect.

@@ -10,6 +10,8 @@ use http::StatusCode;
 use http::header::{ACCEPT, CACHE_CONTROL, CONTENT_TYPE, ETAG, EXPIRES, HeaderValue};
 use http::request::Parts;
 use hyper::body::Body as _;
+use ipld::read::Filter as _;
+use ipld::read::path::{self, Path};
 use sha2::{Digest as _, Sha256};
 
 use super::super::ranges;
@@ -17,8 +19,7 @@ use super::super::response::{GatewayError, text_response};
 use super::{CACHE_BRIEFLY, Router, SEARCH_TIMEOUT, accepts};
 use crate::Error;
 use crate::cluster::Ownership;
-use crate::ipns::{self, SignedRecord};
-use crate::path::{self, Path};
+use crate::names::ipns::{self, SignedRecord};
 
 const MEDIA_TYPE: &str = "application/vnd.ipfs.ipns-record";
 
@@ -68,7 +69,7 @@ impl Router {
 
     fn check_denylist(&self, name: &PeerId) -> Result<(), Error> {
         let path = Path::Mutable { name: name.to_base58(), segments: Vec::new() };
-        self.core.denylist.as_ref().map_or(Ok(()), |denylist| denylist.filter().enter(&path))
+        self.core.denylist.as_ref().map_or(Ok(()), |denylist| Ok(denylist.filter().enter(&path)?))
     }
 
     async fn find_record(&self, name: &PeerId) -> Result<Option<SignedRecord>, GatewayError> {
@@ -138,7 +139,7 @@ fn found(result: Result<SignedRecord, Error>) -> Result<Option<SignedRecord>, Ga
     match result {
         Ok(signed) => Ok(Some(signed)),
         Err(Error::NoPath(_)) => Ok(None),
-        Err(Error::Message(message)) if message == crate::dnslink::UNRESOLVED => Ok(None),
+        Err(Error::Message(message)) if message == crate::names::dnslink::UNRESOLVED => Ok(None),
         Err(cause) => Err(cause.into()),
     }
 }

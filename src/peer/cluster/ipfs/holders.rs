@@ -17,12 +17,12 @@ use std::time::Duration;
 use async_trait::async_trait;
 use base::task::Tasks;
 use bytes::Bytes;
-use cluster_compat::api::{Error, ErrorKind, Result};
+use cluster_compat::api;
 use cluster_compat::types::{Cid, PeerId};
 use futures::future::{BoxFuture, Shared};
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
-use ipld::reader::BlockSource;
+use ipld::read::{self, BlockSource};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
@@ -50,7 +50,7 @@ pub(crate) enum Location {
 #[async_trait]
 pub(crate) trait BlockReader: Send + Sync {
     /// Returns a block without verifying it. There is no timeout.
-    async fn read_block(&self, location: Location, cid: Cid) -> Result<Bytes>;
+    async fn read_block(&self, location: Location, cid: Cid) -> api::Result<Bytes>;
 }
 
 /// The blocks of a request that are known to be pinned, and that the local daemon may therefore fetch.
@@ -61,7 +61,7 @@ pub(crate) enum Fetchable {
     Dag,
 }
 
-type Read = Shared<BoxFuture<'static, Result<Bytes>>>;
+type Read = Shared<BoxFuture<'static, Result<Bytes, read::Error>>>;
 
 /// The [`BlockSource`] of one request.
 pub(crate) struct Holders {
@@ -93,14 +93,13 @@ impl Holders {
             }
         });
         response
-            .map(|block| block.unwrap_or_else(|_| Err(Error::internal("the peer is stopping"))))
+            .map(|block| block.unwrap_or_else(|_| Err(read::Error::message("the peer is stopping"))))
             .boxed()
             .shared()
     }
-}
 
-impl BlockSource for Holders {
-    fn block(&self, cid: Cid) -> BoxFuture<'static, Result<Bytes>> {
+    /// Starts to read a block, or joins a recent read of it.
+    fn read(&self, cid: Cid) -> Read {
         let mut recent = self.recent.lock();
         let known = recent.iter().position(|(other, _)| *other == cid).and_then(|at| recent.remove(at));
         let read = known.map_or_else(|| self.start(cid), |(_, read)| read);
@@ -108,7 +107,18 @@ impl BlockSource for Holders {
             recent.pop_front();
         }
         recent.push_back((cid, read.clone()));
-        read.boxed()
+        read
+    }
+}
+
+#[async_trait]
+impl BlockSource for Holders {
+    async fn block(&self, cid: Cid) -> Result<Bytes, read::Error> {
+        self.read(cid).await
+    }
+
+    fn prefetch(&self, cids: &mut dyn Iterator<Item = Cid>) {
+        cids.for_each(|cid| drop(self.read(cid)));
     }
 }
 
@@ -120,7 +130,7 @@ struct Search {
 }
 
 impl Search {
-    async fn find(&self, cid: Cid) -> Result<Bytes> {
+    async fn find(&self, cid: Cid) -> Result<Bytes, read::Error> {
         let is_pinned = self.fetchable == Fetchable::Dag || self.fetchable == Fetchable::Block(cid);
         let mut waiting: VecDeque<Location> = self.order.lock().iter().copied().collect();
         waiting.retain(|location| is_pinned || *location != Location::Network);
@@ -133,16 +143,11 @@ impl Search {
                 Ok(Some(Some(block))) => return Ok(block),
                 Ok(Some(None)) | Err(_) => {}
                 Ok(None) if is_pinned => {
-                    return Err(Error::internal(format!(
+                    return Err(read::Error::Message(format!(
                         "no online peer has the block {cid} of this pin; \"why\" shows the peers that should have it"
                     )));
                 }
-                Ok(None) => {
-                    return Err(Error {
-                        kind: ErrorKind::NotFound,
-                        message: format!("no online peer has the block {cid}"),
-                    });
-                }
+                Ok(None) => return Err(read::Error::NotFound(cid)),
             }
         }
     }

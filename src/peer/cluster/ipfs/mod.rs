@@ -8,5 +8,6 @@ mod holders;
 pub(super) mod ipns;
 pub(super) mod mfs;
 pub(super) mod orphans;
+mod reader;
 pub(super) mod repos;
 pub(super) mod temp_pins;

@@ -20,12 +20,12 @@ struct Scripted {
 
 #[async_trait]
 impl BlockReader for Scripted {
-    async fn read_block(&self, location: Location, cid: Cid) -> Result<Bytes> {
+    async fn read_block(&self, location: Location, cid: Cid) -> api::Result<Bytes> {
         self.asked.lock().push(location);
         let behaviour = self.behaviours.lock().iter().find(|(known, _)| *known == location).unwrap().1;
         match behaviour {
             Behaviour::Serves => Ok(vec![(0..=u8::MAX).find(|n| block(*n) == cid).unwrap()].into()),
-            Behaviour::Fails => Err(Error::internal("down")),
+            Behaviour::Fails => Err(api::Error::internal("down")),
             Behaviour::Hangs => std::future::pending().await,
             Behaviour::Corrupts => Ok(Bytes::from_static(b"damaged")),
         }
@@ -76,8 +76,9 @@ async fn only_pinned_blocks_are_fetched() {
         (Fetchable::Dag, true),
     ] {
         let (holders, daemons) = holders(&[Behaviour::Fails, Behaviour::Hangs], fetchable);
-        let refusal = holders.block(block(0)).await.err().map(|cause| cause.kind);
-        assert_eq!(refusal, (!is_fetched).then_some(ErrorKind::NotFound), "{fetchable:?}");
+        let is_absent =
+            holders.block(block(0)).await.err().map(|cause| matches!(cause, read::Error::NotFound(_)));
+        assert_eq!(is_absent, (!is_fetched).then_some(true), "{fetchable:?}");
         assert_eq!(daemons.asked.lock().contains(&Location::Network), is_fetched, "{fetchable:?}");
     }
 }
@@ -85,7 +86,7 @@ async fn only_pinned_blocks_are_fetched() {
 #[tokio::test(start_paused = true)]
 async fn prefetched_block_is_read_once() {
     let (holders, daemons) = holders(&[Behaviour::Serves], Fetchable::Nothing);
-    drop(holders.block(block(7)));
+    holders.prefetch(&mut [block(7)].into_iter());
     assert_eq!(holders.block(block(7)).await.unwrap(), vec![7]);
     assert_eq!(daemons.asked.lock().len(), 1);
 }

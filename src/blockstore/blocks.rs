@@ -1,0 +1,372 @@
+//! The block store: blocks in append-only pack files, and an index of their locations. See `docs/design/blockstore.md`.
+//!
+//! Invariants:
+//! - A block is verified against its multihash whenever it is read. One that fails is dropped and counts as missing.
+//! - A block is indexed only after its pack has been synced, and the index can be recomputed from the packs.
+//! - Data is destroyed only after the index that no longer points to it is durable, or by cutting a pack short, which
+//!   makes the entries beyond its end invalid.
+//!
+//! All methods perform blocking I/O.
+
+pub(crate) mod compaction;
+pub(crate) mod conversion;
+pub(crate) mod disk;
+mod health;
+mod index;
+pub(crate) mod recovery;
+pub(crate) mod scrub;
+mod writer;
+
+use std::fs::File;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use cluster_compat::types::{Block, Cid};
+use multihash::Multihash;
+use parking_lot::{Mutex, MutexGuard, RwLock};
+use store::pages::Reader;
+use tracing::error;
+
+use self::disk::Disk;
+pub use self::health::{Coverage, Health};
+pub use self::index::Entry;
+use self::index::{Index, LEGACY_PACK, Location, NO_PACK};
+pub(crate) use self::writer::NoSpace;
+use self::writer::{DISK_RESERVE_BYTES, Job, NewBlock, Writer};
+use super::Stat;
+use super::files::{self, Ballast};
+use super::group_commit::GroupCommit;
+use super::record::MAX_DATA_BYTES;
+use crate::Error;
+use crate::lease::{Leases, key};
+
+/// The codecs for which a record's flags can say that the block has no links. The flags are the position plus one.
+const LEAF_CODECS: [u64; 3] = [ipld::DAG_PB, ipld::DAG_CBOR, ipld::DAG_JSON];
+
+pub struct Blocks {
+    disks: Vec<Disk>,
+    index: Index,
+    /// The write lock. It is held for one append and sync, or for one batch of index changes.
+    writer: Mutex<Writer>,
+    jobs: GroupCommit<Job, Option<NoSpace>>,
+    /// Held for each step that destroys data, and while the index is discarded.
+    reclaiming: Mutex<()>,
+    /// The LMDB file of an earlier release, until it is converted.
+    legacy: RwLock<Option<Arc<Reader>>>,
+    ballast: Ballast,
+    pub(crate) leases: Leases,
+    pub health: Health,
+}
+
+/// What the store has under a multihash.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Lookup {
+    Present(Entry),
+    /// The block was stored, but was corrupt or its pack has disappeared.
+    Lost(Entry),
+    Absent,
+}
+
+impl Entry {
+    /// Returns whether the block is known to have no links if it is decoded with a codec.
+    pub fn is_leaf(&self, codec: u64) -> bool {
+        codec == ipld::RAW || LEAF_CODECS.get(usize::from(self.leaf_flags).wrapping_sub(1)) == Some(&codec)
+    }
+}
+
+impl Blocks {
+    /// Opens the store in `dir`, with further directories for packs. The index is incomplete until
+    /// [`recovery::maintain`] has run.
+    pub(crate) fn open(
+        dir: &Path,
+        max_bytes: u64,
+        others: Vec<(PathBuf, u64)>,
+        legacy: Option<Reader>,
+        ballast: Ballast,
+        is_new: bool,
+    ) -> io::Result<Self> {
+        let (index, summary) = Index::open(&dir.join("index"))?;
+        let disks = [(dir.to_owned(), max_bytes)].into_iter().chain(others);
+        let leases = Leases::new(summary.map_or(0, |summary| summary.stamp).max(LEGACY_PACK));
+        let store = Self {
+            disks: disks.map(|(dir, max_bytes)| Disk::new(dir, max_bytes)).collect(),
+            index,
+            writer: Mutex::default(),
+            jobs: GroupCommit::new(),
+            reclaiming: Mutex::new(()),
+            legacy: RwLock::new(legacy.map(Arc::new)),
+            ballast,
+            health: Health::new(leases.clone(), summary.map(|summary| summary.doubt).unwrap_or_default()),
+            leases,
+        };
+        recovery::start(&store, summary, is_new)?;
+        Ok(store)
+    }
+
+    /// Returns the number and total size of the stored blocks.
+    pub(crate) fn stat(&self) -> Stat {
+        self.index.packs().live.values().fold(Stat::default(), |sum, disk| sum + *disk)
+    }
+
+    /// Returns the sum of the configured limits.
+    pub fn max_bytes(&self) -> u64 {
+        self.disks.iter().fold(0, |sum, disk| disk.max_bytes.saturating_add(sum))
+    }
+
+    /// Returns how many more bytes of blocks the limits and the file systems allow.
+    pub(crate) fn space(&self) -> u64 {
+        (0..self.disks.len()).fold(0, |sum, disk| self.space_on(disk).saturating_add(sum))
+    }
+
+    fn used_on(&self, disk: usize) -> u64 {
+        self.index.packs().live.get(&disk).map_or(0, |live| live.n_bytes)
+    }
+
+    fn space_on(&self, disk: usize) -> u64 {
+        let below_limit = self.disks[disk].max_bytes.saturating_sub(self.used_on(disk));
+        below_limit.min(self.disks[disk].free_bytes().saturating_sub(DISK_RESERVE_BYTES))
+    }
+
+    /// Returns the size of the blocks that are still in the LMDB file of an earlier release.
+    pub fn unconverted_bytes(&self) -> u64 {
+        self.index.pack(LEGACY_PACK).map_or(0, |pack| pack.live.n_bytes)
+    }
+
+    /// Describes the directories that are out of use, cannot be emptied or have read errors.
+    pub fn faults(&self) -> Vec<String> {
+        let mut faults = Vec::from_iter(self.disks.iter().filter_map(Disk::fault));
+        for (i, disk) in self.disks.iter().enumerate() {
+            let n_left = self.used_on(i);
+            if disk.max_bytes == 0 && n_left > self.space() {
+                let (dir, n_left) = (disk.dir.display(), cluster_compat::go::size::bytes(n_left));
+                faults.push(format!(
+                    "The other block directories lack space for the {n_left} in {dir}. Raise their limits."
+                ));
+            }
+        }
+        let packs = self.index.packs();
+        if let Some(pack) =
+            packs.by_id.values().find(|pack| pack.is_partly_indexed || !pack.unreadable.is_empty())
+        {
+            let dir = self.disks[pack.disk].dir.display();
+            faults.push(format!(
+                "The disk of {dir} reports read errors. Check or replace it, and restart the peer."
+            ));
+        }
+        faults
+    }
+
+    /// Looks up a block without reading it. If the index is incomplete and lacks the block, waits for the index.
+    pub fn lookup(&self, key: &[u8]) -> Result<Lookup, Error> {
+        loop {
+            let coverage = self.health.coverage();
+            let entry = match self.entry(key) {
+                Ok(Some(entry)) if self.is_present(&entry) => return Ok(Lookup::Present(entry)),
+                Err(cause) if self.health.coverage() != Coverage::Damaged => return Err(cause),
+                entry => entry,
+            };
+            if coverage < Coverage::Complete
+                && let Some(entry) = conversion::find(self, key)
+            {
+                return Ok(Lookup::Present(entry));
+            }
+            match entry {
+                Ok(entry) if coverage >= Coverage::Packs && self.health.coverage() == coverage => {
+                    return Ok(entry.map_or(Lookup::Absent, Lookup::Lost));
+                }
+                _ => self.wait_for(Coverage::Packs)?,
+            }
+        }
+    }
+
+    /// Looks up a block without waiting. It misses blocks while the index is incomplete or damaged.
+    pub(crate) fn peek(&self, key: &[u8]) -> Option<Entry> {
+        let indexed = self.entry(key).ok().flatten().filter(|entry| self.is_present(entry));
+        indexed
+            .or_else(|| (self.health.coverage() < Coverage::Complete).then(|| conversion::find(self, key))?)
+    }
+
+    /// Reads and verifies a block.
+    pub fn get(&self, key: &[u8]) -> Result<Option<Bytes>, Error> {
+        // A read also fails if the block was moved or removed after the lookup, so the lookup is repeated.
+        while let Lookup::Present(entry) = self.lookup(key)? {
+            match self.read(entry.location) {
+                Ok(data) if is_intact(key, &data) => return Ok(Some(data)),
+                read => {
+                    if self.drop_damaged(key, entry.location, read.err())? {
+                        break;
+                    }
+                }
+            }
+        }
+        Ok(None)
+    }
+
+    /// Stores blocks durably, or returns why there is no space for them. A stored copy is compared with the new one, and
+    /// is replaced if it differs.
+    pub(crate) fn put(&self, blocks: &[Block]) -> Result<Option<NoSpace>, Error> {
+        let generation = self.health.generation();
+        match self.try_put(blocks) {
+            Err(_)
+                if self.health.coverage() == Coverage::Damaged || self.health.generation() != generation =>
+            {
+                self.wait_for(Coverage::Partial).and_then(|()| self.try_put(blocks))
+            }
+            stored => stored,
+        }
+    }
+
+    fn try_put(&self, blocks: &[Block]) -> Result<Option<NoSpace>, Error> {
+        let mut job = Job { blocks: Vec::with_capacity(blocks.len()), home: None };
+        for Block { cid, data, .. } in blocks {
+            if data.len() > MAX_DATA_BYTES {
+                return Err(Error::message(format!(
+                    "block {cid} exceeds the limit of {MAX_DATA_BYTES} bytes"
+                )));
+            }
+            let key = key(cid);
+            if let Some(Entry { location, .. }) = self.entry(&key)?.filter(|entry| self.is_present(entry)) {
+                match self.read(location) {
+                    Ok(stored) if stored == *data => {}
+                    read => drop(self.drop_damaged(&key, location, read.err())?),
+                }
+            }
+            let leaf_flags = leaf_flags(cid.codec(), data);
+            job.blocks.push(NewBlock { key, data: data.clone(), leaf_flags, moved_from: None });
+        }
+        self.jobs.submit(job, &self.writer, |writer, jobs| writer.commit(self, &jobs))
+    }
+
+    /// Returns a page of the entries after a multihash, including those of lost blocks.
+    pub(crate) fn entries_after(&self, after: &[u8]) -> Result<Vec<(Vec<u8>, Entry)>, Error> {
+        self.wait_for(Coverage::Complete)?;
+        let page = self.index.page(after).map_err(|cause| self.index_failed(&cause))?;
+        if self.health.coverage() == Coverage::Complete { Ok(page) } else { Err(index_incomplete()) }
+    }
+
+    pub(crate) fn is_present(&self, entry: &Entry) -> bool {
+        self.index.exists(entry.location)
+    }
+
+    /// Fails unless the index has a coverage, or reaches it soon.
+    pub fn wait_for(&self, coverage: Coverage) -> Result<(), Error> {
+        if self.health.wait_for(coverage) {
+            Ok(())
+        } else {
+            self.check_running().and(Err(index_incomplete()))
+        }
+    }
+
+    /// Takes the lock under which data is destroyed. Fails if packs have been scanned since `generation`.
+    fn lock_reclaiming(&self, generation: u64) -> Result<MutexGuard<'_, ()>, Error> {
+        let guard = self.reclaiming.lock();
+        let is_current =
+            self.health.coverage() == Coverage::Complete && self.health.generation() == generation;
+        if is_current { Ok(guard) } else { Err(index_incomplete()) }
+    }
+
+    /// Fails if the node is stopping.
+    pub fn check_running(&self) -> Result<(), Error> {
+        if self.health.is_stopping() { Err(Error::Stopped) } else { Ok(()) }
+    }
+
+    fn entry(&self, key: &[u8]) -> Result<Option<Entry>, Error> {
+        self.index.get(key).map_err(|cause| self.index_failed(&cause))
+    }
+
+    /// Schedules a rebuild if an error shows that the index is damaged.
+    fn index_failed(&self, cause: &io::Error) -> Error {
+        let message = format!("reading the block index in {}: {cause}", self.index.dir.display());
+        if files::is_damage(cause) && self.health.coverage() != Coverage::Damaged {
+            error!(target: "node", "{message}");
+            self.health.set_coverage(Coverage::Damaged);
+            self.health.wake();
+        }
+        Error::message(message)
+    }
+
+    fn pack_path(&self, id: u64) -> PathBuf {
+        let disk = self.index.packs().by_id.get(&id).map_or(0, |pack| pack.disk);
+        self.disks[disk].pack_path(id)
+    }
+
+    /// Reads unverified data. The file is opened for each read, which costs little beside the hash, needs no cache of
+    /// descriptors, and notices a deleted file.
+    fn read(&self, location: Location) -> io::Result<Bytes> {
+        let file = File::open(self.pack_path(location.pack))?;
+        let mut data = Vec::with_capacity(location.n_bytes as usize);
+        while data.len() < location.n_bytes as usize {
+            let offset = location.offset + data.len() as u64;
+            match rustix::io::pread(&file, rustix::buffer::spare_capacity(&mut data), offset) {
+                Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
+                Ok(_) | Err(rustix::io::Errno::INTR) => {}
+                Err(cause) => return Err(cause.into()),
+            }
+        }
+        data.truncate(location.n_bytes as usize);
+        Ok(data.into())
+    }
+
+    /// Makes a block missing after a read has failed or, without a `cause`, has returned wrong bytes. Returns false if
+    /// the block has been moved or removed meanwhile.
+    fn drop_damaged(&self, key: &[u8], location: Location, cause: Option<io::Error>) -> Result<bool, Error> {
+        let path = self.pack_path(location.pack);
+        let name = Multihash::from_bytes(key)
+            .map(|hash| Cid::new_v1(ipld::RAW, hash).to_string())
+            .unwrap_or_default();
+        if let Some(cause) = cause.as_ref().filter(|cause| !files::is_damage(cause)) {
+            return Err(Error::message(format!("reading block {name} from {}: {cause}", path.display())));
+        }
+        // An incomplete index may point to a place from which the block was moved before a crash.
+        if location.pack == LEGACY_PACK && self.health.coverage() < Coverage::Complete {
+            return self.wait_for(Coverage::Complete).map(|()| false);
+        }
+        let mut writer = self.writer.lock();
+        let Some(old) = self.entry(key)?.filter(|entry| entry.location == location) else {
+            return Ok(false);
+        };
+        match &cause {
+            Some(cause) if files::is_disk_error(cause) => {
+                self.index.edit_pack(location.pack, |pack| pack.unreadable.push(location.offset));
+            }
+            // The file or its whole disk is missing. Its entries stay, because it may come back.
+            Some(cause) if cause.kind() == io::ErrorKind::NotFound => {
+                recovery::update_packs(self, &mut writer)
+                    .map_err(|cause| Error::message(cause.to_string()))?;
+                return Ok(self
+                    .index
+                    .pack(location.pack)
+                    .is_none_or(|_| !self.pack_path(location.pack).exists()));
+            }
+            _ => {
+                let lost = Entry { location: Location { pack: NO_PACK, ..location }, ..old };
+                writer.set(self, key, Some(old), Some(lost));
+            }
+        }
+        let reason = cause.map_or_else(|| "it does not match its hash".to_owned(), |cause| cause.to_string());
+        error!(target: "node", "block {name} in {} is corrupt and was dropped: {reason}", path.display());
+        self.health.record_loss(1);
+        Ok(true)
+    }
+}
+
+fn index_incomplete() -> Error {
+    Error::message("the block index is being built from the stored blocks; try again later")
+}
+
+/// Returns whether data has the multihash `key`. A hash function that this program lacks cannot be checked.
+fn is_intact(key: &[u8], data: &[u8]) -> bool {
+    let verify = |hash| !matches!(ipld::hash::verify(&Cid::new_v1(ipld::RAW, hash), data), Err(Some(_)));
+    Multihash::from_bytes(key).is_ok_and(verify)
+}
+
+/// Computes the flags of a block's record. Blocks are also linked under other codecs than they are stored with, so a
+/// raw block is tried as DAG-PB.
+fn leaf_flags(codec: u64, data: &[u8]) -> u8 {
+    let position = LEAF_CODECS.iter().position(|known| *known == codec).unwrap_or(0);
+    let cid = Cid::new_v1(LEAF_CODECS[position], Multihash::default());
+    let is_leaf = ipld::each_link(&cid, data, &mut |_| Err(String::new())).is_ok();
+    if is_leaf { position as u8 + 1 } else { 0 }
+}

@@ -1,0 +1,236 @@
+//! Keeps the index in step with the files. One mechanism serves a crash, a lost index, and a disk that leaves or returns:
+//! the packs are listed, and whatever the index does not cover is scanned.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io::{self, ErrorKind};
+use std::time::{Duration, Instant};
+
+use cluster_compat::go::size;
+use tracing::{error, info, warn};
+
+use super::index::{Entry, LEGACY_PACK, Location, NO_PACK, Pack, Summary};
+use super::writer::Writer;
+use super::{Blocks, Coverage, conversion, is_intact};
+use crate::lsm::run_path;
+use crate::record::Scanner;
+use crate::{Error, Stat, files};
+
+/// Number of bytes of a pack that are read and indexed at a time.
+const STEP_BYTES: u64 = 4 << 20;
+/// Interval of the log lines about a long scan.
+const LOG_EVERY: Duration = Duration::from_secs(10);
+
+/// Compares a newly opened index with the packs.
+pub(super) fn start(store: &Blocks, summary: Option<Summary>, is_new: bool) -> io::Result<()> {
+    let mut writer = store.writer.lock();
+    writer.is_legacy_indexed = summary.is_some_and(|summary| summary.is_legacy_indexed);
+    update_packs(store, &mut writer)?;
+    let has_packs = store.index.packs().by_id.keys().any(|id| *id != LEGACY_PACK);
+    match summary {
+        Some(summary) if summary.needs_pin_check => store.health.request_pin_check(),
+        Some(_) => {}
+        None if has_packs => {
+            warn!(target: "node", "there is no usable block index, so it is built from the pack files");
+            store.health.start_rebuild();
+        }
+        // Without a manifest, a crash would look like the loss of the index. A full disk must not prevent the start.
+        None if is_new => drop(writer.checkpoint(store)),
+        // The packs may have been lost together with the index.
+        None => store.health.record_unknown_loss(),
+    }
+    Ok(())
+}
+
+/// Returns the disk and the length of each pack. Of two copies of a pack, the longer one counts.
+fn list(store: &Blocks) -> io::Result<BTreeMap<u64, (usize, u64)>> {
+    let mut found = BTreeMap::new();
+    for (i, disk) in store.disks.iter().enumerate() {
+        for (id, n_bytes) in disk.list()? {
+            if (id != LEGACY_PACK || i == 0) && found.get(&id).is_none_or(|(_, other)| *other < n_bytes) {
+                found.insert(id, (i, n_bytes));
+            }
+        }
+    }
+    Ok(found)
+}
+
+/// Brings the list of packs in line with the directories.
+pub(super) fn update_packs(store: &Blocks, writer: &mut Writer) -> io::Result<()> {
+    let found = list(store)?;
+    let (mut lost, mut has_lost_records) = (Stat::default(), false);
+    let is_unindexed = |(id, (_, n_bytes)): (&u64, &(usize, u64))| {
+        *id != LEGACY_PACK && store.index.pack(*id).map_or(0, |pack| pack.indexed_bytes) < *n_bytes
+    };
+    if found.iter().any(is_unindexed) {
+        store.health.set_coverage(Coverage::Partial);
+        store.health.wake();
+    }
+    store.index.edit_packs(|packs| {
+        for (id, pack) in packs.extract_if(.., |id, _| !found.contains_key(id)) {
+            lost = lost + pack.live;
+            writer.seal(id);
+        }
+        for (&id, &(disk, file_bytes)) in &found {
+            store.leases.observe(id);
+            let pack = packs.entry(id).or_default();
+            if file_bytes < pack.file_bytes.min(pack.indexed_bytes) {
+                (pack.is_damaged, has_lost_records) = (true, true);
+            }
+            (pack.disk, pack.file_bytes) = (disk, file_bytes);
+            if id == LEGACY_PACK {
+                // Entries beyond the end of a truncated file count too, until they are found to be lost.
+                pack.indexed_bytes = u64::MAX;
+            }
+        }
+    });
+    if lost.n_objects > 0 {
+        error!(target: "node", "the pack files of {} blocks ({}) are missing; check that all disks are mounted and listed in ipfs_connector.blockstore.directories", lost.n_objects, size::bytes(lost.n_bytes));
+    }
+    if lost.n_objects > 0 || has_lost_records {
+        store.health.record_loss(0);
+    }
+    writer.count_bytes(0);
+    Ok(())
+}
+
+/// Rebuilds or completes the index if necessary, saves it, and merges its runs. `probes` says whether to look for files
+/// that have disappeared or appeared.
+pub(crate) fn maintain(store: &Blocks, probes: bool) -> Result<(), Error> {
+    let failed = |cause: io::Error| Error::message(format!("listing the block files: {cause}"));
+    if probes && !store.index.has_its_files() {
+        store.index_failed(&ErrorKind::NotFound.into());
+    }
+    if store.health.coverage() == Coverage::Damaged {
+        let _reclaiming = store.reclaiming.lock();
+        let mut writer = store.writer.lock();
+        *writer = Writer::default();
+        store.index.clear().and_then(|()| update_packs(store, &mut writer)).map_err(failed)?;
+        info!(target: "node", "rebuilding the block index from the pack files");
+        store.health.start_rebuild();
+    }
+    // The write lock is taken only if something has changed, because listing many packs takes long.
+    if probes {
+        let found = list(store).map_err(failed)?;
+        let place = |(id, pack): (&u64, &Pack)| (*id, (pack.disk, pack.file_bytes));
+        let is_unchanged = store.index.packs().by_id.iter().map(place).eq(found);
+        if !is_unchanged {
+            update_packs(store, &mut store.writer.lock()).map_err(failed)?;
+        }
+    }
+    if store.health.coverage() < Coverage::Complete {
+        index_packs(store)?;
+    }
+    checkpoint(store)?;
+    merge_runs(store)?;
+    store.ballast.restore();
+    Ok(())
+}
+
+/// Merges runs of the index if that is due. Only the maintenance thread calls this.
+pub(super) fn merge_runs(store: &Blocks) -> Result<(), Error> {
+    let coverage = store.health.coverage();
+    let is_stopped = || store.health.is_stopping() || store.health.coverage() < coverage;
+    let replaced = match store.index.rows.merge(&is_stopped) {
+        Err(cause) if cause.kind() == ErrorKind::Interrupted => return Ok(()),
+        merged => merged.map_err(|cause| store.index_failed(&cause))?,
+    };
+    if !replaced.is_empty() {
+        store.writer.lock().count_bytes(0);
+        checkpoint(store)?;
+        replaced.into_iter().for_each(|id| drop(fs::remove_file(run_path(&store.index.dir, id))));
+    }
+    Ok(())
+}
+
+/// Makes all changes of the index durable.
+pub(crate) fn checkpoint(store: &Blocks) -> Result<(), Error> {
+    store.writer.lock().checkpoint(store)
+}
+
+/// Indexes the parts of the packs that the index does not cover, oldest first.
+fn index_packs(store: &Blocks) -> Result<(), Error> {
+    let (mut logged_at, mut from) = (Instant::now(), LEGACY_PACK + 1);
+    let unindexed_bytes = |pack: &Pack| pack.file_bytes.saturating_sub(pack.indexed_bytes);
+    while store.health.coverage() != Coverage::Damaged {
+        store.check_running()?;
+        let writer = store.writer.lock();
+        let next = {
+            let packs = store.index.packs();
+            let mut all = packs.by_id.range(from..).chain(packs.by_id.range(..from));
+            all.find(|(_, pack)| unindexed_bytes(pack) > 0).map(|(id, pack)| (*id, pack.clone()))
+        };
+        let Some((id, pack)) = next else {
+            let needs_legacy = store.legacy.read().is_some() && !writer.is_legacy_indexed;
+            store.health.set_coverage(if needs_legacy { Coverage::Packs } else { Coverage::Complete });
+            drop(writer);
+            if !needs_legacy {
+                break;
+            }
+            conversion::index_legacy(store)?;
+            continue;
+        };
+        drop(writer);
+        from = id;
+        index_step(store, id, &pack)?;
+        merge_runs(store)?;
+        if logged_at.elapsed() >= LOG_EVERY {
+            let n_left: u64 = store.index.packs().by_id.values().map(unindexed_bytes).sum();
+            info!(target: "node", "indexing the pack files: {} are left", size::bytes(n_left));
+            logged_at = Instant::now();
+        }
+    }
+    Ok(())
+}
+
+/// Verifies and indexes the next records of a pack.
+fn index_step(store: &Blocks, id: u64, pack: &Pack) -> Result<(), Error> {
+    let (path, start) = (store.pack_path(id), pack.indexed_bytes);
+    let opened = File::open(&path)
+        .and_then(|file| Scanner::new(file, id, start, pack.file_bytes, STEP_BYTES as usize / 4));
+    let (mut found, mut end, mut has_read_errors, mut has_gaps) = (Vec::new(), pack.file_bytes, true, true);
+    match opened {
+        Ok(mut scanner) => {
+            while scanner.position() < start + STEP_BYTES
+                && let Some((header, offset)) = scanner.next_header()
+            {
+                let is_intact = is_intact(&header.key, scanner.read(offset, header.n_bytes as usize));
+                found.push((header, offset, is_intact));
+            }
+            (has_read_errors, has_gaps) = (scanner.has_read_errors, scanner.has_gaps);
+            end = Some(scanner.position()).filter(|end| *end > start).unwrap_or(end);
+        }
+        Err(cause) if files::is_damage(&cause) || cause.kind() == ErrorKind::PermissionDenied => {
+            error!(target: "node", "{} cannot be indexed: {cause}", path.display());
+        }
+        Err(cause) => return Err(Error::message(format!("opening {}: {cause}", path.display()))),
+    }
+    let mut writer = store.writer.lock();
+    // An incomplete record is usually a write that was never acknowledged, but it may be damage.
+    if has_gaps || found.iter().any(|(_, _, is_intact)| !is_intact) {
+        store.health.record_unknown_loss();
+    }
+    for (header, offset, is_intact) in found {
+        store.leases.observe(header.stamp);
+        let old = store.entry(&header.key)?;
+        let created = old.map_or(header.stamp, |old| old.created.min(header.stamp));
+        // A lease may rely on a later write of the block, whose stamp only the lost index had.
+        let touched = store.leases.next_stamp();
+        let location =
+            Location { pack: if is_intact { id } else { NO_PACK }, offset, n_bytes: header.n_bytes };
+        let new = Entry { location, created, touched, leaf_flags: header.flags };
+        // An entry from before the pack's disk was offline is not counted among the live blocks.
+        let is_leftover = old.is_some_and(|old| old.location.pack == id && old.location.offset >= offset);
+        store.index.edit_pack(id, |pack| pack.indexed_bytes = location.end().min(end));
+        if is_intact || old.is_none() || is_leftover {
+            writer.set(store, &header.key, old.filter(|_| !is_leftover), Some(new));
+        }
+    }
+    store.index.edit_pack(id, |pack| {
+        pack.indexed_bytes = end;
+        pack.is_partly_indexed |= has_read_errors;
+    });
+    writer.count_bytes(end - start);
+    writer.checkpoint_if_due(store);
+    Ok(())
+}

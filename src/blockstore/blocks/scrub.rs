@@ -1,0 +1,66 @@
+//! The sequential scrub, which reads the packs in order and verifies their live blocks.
+
+use std::fs::File;
+use std::sync::atomic::Ordering;
+
+use super::index::{LEGACY_PACK, Location};
+use super::{Blocks, Coverage, is_intact};
+use crate::record::Scanner;
+use crate::{Error, files};
+
+/// Number of bytes that one step covers.
+const STEP_BYTES: u64 = 8 << 20;
+
+/// The pack and the offset at which the scrub continues.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct Cursor {
+    pub(crate) pack: u64,
+    pub(crate) offset: u64,
+}
+
+/// Verifies the next blocks, and drops those that are corrupt. Returns the next cursor and the number of bytes that were
+/// verified, or `None` after the last pack.
+pub(crate) fn step(store: &Blocks, cursor: Cursor) -> Result<Option<(Cursor, u64)>, Error> {
+    store.wait_for(Coverage::Complete)?;
+    let next = store
+        .index
+        .packs()
+        .by_id
+        .range(cursor.pack.max(LEGACY_PACK + 1)..)
+        .next()
+        .map(|(id, pack)| (*id, pack.file_bytes));
+    let Some((id, end)) = next else { return Ok(None) };
+    let (start, path) = (if id == cursor.pack { cursor.offset } else { 0 }, store.pack_path(id));
+    let next_pack = Cursor { pack: id + 1, offset: 0 };
+    let mut scanner = match File::open(&path).and_then(|file| Scanner::new(file, id, start, end, 1 << 20)) {
+        Ok(scanner) => scanner,
+        // The pack has been compacted, or the maintenance thread will find it missing.
+        Err(cause) if files::is_damage(&cause) => return Ok(Some((next_pack, 0))),
+        Err(cause) => {
+            tracing::warn!(target: "node", "the scrub skips {}: {cause}", path.display());
+            return Ok(Some((next_pack, 0)));
+        }
+    };
+    files::evict(scanner.file(), start, STEP_BYTES);
+    let mut n_verified = 0;
+    while scanner.position() < start + STEP_BYTES
+        && let Some((header, offset)) = scanner.next_header()
+    {
+        let location = Location { pack: id, offset, n_bytes: header.n_bytes };
+        if store.entry(&header.key)?.is_some_and(|entry| entry.location == location) {
+            n_verified += u64::from(header.n_bytes);
+            // The ordinary read tells corruption from a move and from a disk error.
+            if !is_intact(&header.key, scanner.read(offset, header.n_bytes as usize)) {
+                store.get(&header.key)?;
+            }
+        }
+    }
+    // The scrub must not displace what clients read from the page cache.
+    files::evict(scanner.file(), start, STEP_BYTES);
+    if scanner.has_gaps {
+        store.index.edit_pack(id, |pack| pack.is_damaged = true);
+    }
+    store.health.scrubbed_bytes.fetch_add(n_verified, Ordering::Relaxed);
+    let offset = scanner.position();
+    Ok(Some((if offset < start + STEP_BYTES { next_pack } else { Cursor { pack: id, offset } }, n_verified)))
+}

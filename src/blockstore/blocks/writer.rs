@@ -1,0 +1,286 @@
+//! The state behind the block store's write lock: it appends records to packs, updates the index and checkpoints it.
+
+use std::collections::{BTreeMap, HashSet};
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::{FileExt as _, MetadataExt as _};
+
+use bytes::Bytes;
+use cluster_compat::go::size;
+
+use super::Blocks;
+use super::index::{Entry, Location, Pack, Summary};
+use crate::record::Header;
+use crate::{Error, files};
+
+/// Size at which a pack is sealed.
+const MAX_PACK_BYTES: u64 = if cfg!(test) { 256 << 10 } else { 1 << 30 };
+/// Maximum number of records in a pack, which bounds the memory of a compaction.
+const MAX_PACK_RECORDS: u64 = 1 << 18;
+/// Number of appended bytes after which a checkpoint is due. It bounds the scan after a crash.
+const MAX_UNSAVED_BYTES: u64 = 1 << 30;
+/// Blocks up to this size are copied next to their headers, so that many share one system call.
+const MAX_COPIED_BYTES: usize = 32 << 10;
+/// Free disk space below which new blocks are refused.
+pub(super) const DISK_RESERVE_BYTES: u64 = 64 << 20;
+/// Free disk space that a compaction leaves for the index and the catalog.
+const COMPACTION_RESERVE_BYTES: u64 = 1 << 20;
+
+/// A block to store.
+pub(super) struct NewBlock {
+    pub(super) key: Vec<u8>,
+    pub(super) data: Bytes,
+    pub(super) leaf_flags: u8,
+    /// The block's present location if it is being moved. The move is skipped if the block is no longer there.
+    pub(super) moved_from: Option<Location>,
+}
+
+/// Blocks that are stored together or not at all.
+pub(super) struct Job {
+    pub(super) blocks: Vec<NewBlock>,
+    /// The disk that the blocks are being moved from. Its limit does not apply to them.
+    pub(super) home: Option<usize>,
+}
+
+/// Why a job's blocks were not stored.
+pub(crate) struct NoSpace {
+    pub(crate) n_bytes: u64,
+    pub(crate) error: Error,
+}
+
+type Stored = Result<Option<NoSpace>, Error>;
+
+/// A block that must be written, and its present entry.
+type Selected<'j> = (&'j NewBlock, Option<Entry>);
+
+#[derive(Default)]
+pub(super) struct Writer {
+    /// The pack that each disk appends to. Packs from before the start of the program are never appended to.
+    open_packs: BTreeMap<usize, OpenPack>,
+    unsaved_bytes: u64,
+    has_unsaved_changes: bool,
+    is_checkpoint_due: bool,
+    saved: Option<Summary>,
+    pub(super) is_legacy_indexed: bool,
+}
+
+struct OpenPack {
+    id: u64,
+    file: File,
+    n_bytes: u64,
+    n_records: u64,
+}
+
+impl Writer {
+    /// Stores the blocks of several jobs with one sync per disk, starting with the disk that has the most space.
+    pub(super) fn commit(&mut self, store: &Blocks, jobs: &[Job]) -> Vec<Stored> {
+        let stamp = store.leases.next_stamp();
+        let mut results: Vec<Option<Stored>> = jobs.iter().map(|_| None).collect();
+        let mut disks: Vec<(u64, usize)> =
+            (0..store.disks.len()).map(|disk| (store.space_on(disk), disk)).collect();
+        disks.sort_by_key(|(space, disk)| (std::cmp::Reverse(*space), *disk));
+        let mut failure = None;
+        for (space, disk) in disks {
+            let (mut admitted, mut blocks, mut keys, mut n_bytes) =
+                (Vec::new(), Vec::new(), HashSet::new(), 0);
+            for (i, job) in jobs.iter().enumerate() {
+                if results[i].is_some() {
+                    continue;
+                }
+                let space = match job.home == Some(disk) && store.disks[disk].max_bytes > 0 {
+                    true => store.disks[disk].free_bytes().saturating_sub(COMPACTION_RESERVE_BYTES),
+                    false => space,
+                };
+                match self.select(store, job, stamp, &keys) {
+                    Ok(new) if new.is_empty() && blocks.is_empty() => results[i] = Some(Ok(None)),
+                    Ok(new) if new.is_empty() || (space > 0 && n_bytes + size_of_all(&new) <= space) => {
+                        n_bytes += size_of_all(&new);
+                        keys.extend(new.iter().map(|(block, _)| &block.key[..]));
+                        blocks.extend(new);
+                        admitted.push(i);
+                    }
+                    Ok(_) => {}
+                    Err(cause) => results[i] = Some(Err(cause)),
+                }
+            }
+            match self.append(store, disk, &blocks, stamp) {
+                Ok(()) => admitted.into_iter().for_each(|i| results[i] = Some(Ok(None))),
+                Err(cause) if files::is_full(&cause) => {}
+                Err(cause) => {
+                    let (disk, dir) = (&store.disks[disk], store.disks[disk].dir.display());
+                    if files::is_damage(&cause) || cause.kind() == io::ErrorKind::ReadOnlyFilesystem {
+                        disk.set_fault(Some(format!(
+                            "Writing to the block directory {dir} failed: {cause}. Check its disk."
+                        )));
+                    }
+                    failure = Some(Error::Write(format!("writing blocks to {dir}: {cause}")));
+                }
+            }
+        }
+        self.checkpoint_if_due(store);
+        let refuse = |job: &Job| failure.clone().map_or_else(|| Ok(Some(no_space(store, job))), Err);
+        results.into_iter().zip(jobs).map(|(result, job)| result.unwrap_or_else(|| refuse(job))).collect()
+    }
+
+    /// Returns the blocks of a job that must be written. Stamps the others, so that a collection treats them as just
+    /// written.
+    fn select<'j>(
+        &mut self,
+        store: &Blocks,
+        job: &'j Job,
+        stamp: u64,
+        pending: &HashSet<&[u8]>,
+    ) -> Result<Vec<Selected<'j>>, Error> {
+        let (mut new, mut seen) = (Vec::<Selected<'j>>::new(), HashSet::new());
+        for block in
+            job.blocks.iter().filter(|block| !pending.contains(&block.key[..]) && seen.insert(&block.key))
+        {
+            let old = store.entry(&block.key)?;
+            match (old, block.moved_from) {
+                (_, Some(from)) if old.is_none_or(|old| old.location != from) => {}
+                (Some(entry), None) if store.is_present(&entry) => {
+                    self.set(store, &block.key, old, Some(Entry { touched: stamp, ..entry }));
+                }
+                _ => new.push((block, old)),
+            }
+        }
+        Ok(new)
+    }
+
+    /// Appends blocks to a disk's open pack, syncs it, and only then indexes them.
+    fn append(&mut self, store: &Blocks, disk: usize, blocks: &[Selected<'_>], stamp: u64) -> io::Result<()> {
+        if blocks.is_empty() {
+            return Ok(());
+        }
+        // Nothing is appended to a file that someone else has deleted or cut.
+        let open = self.open_packs.remove(&disk).filter(|pack| pack.is_intact(store, disk));
+        let mut pack = open.map_or_else(|| OpenPack::create(store, disk), Ok)?;
+        let (start, mut entries) = (pack.n_bytes, Vec::with_capacity(blocks.len()));
+        let mut write = || {
+            let (mut buffer, mut at) = (Vec::new(), start);
+            for (block, old) in blocks {
+                let created = old.map_or(stamp, |old| old.created);
+                let (n_bytes, leaf_flags) = (block.data.len() as u32, block.leaf_flags);
+                let header = Header { key: block.key.clone(), stamp: created, flags: leaf_flags, n_bytes };
+                header.encode(pack.id, at + buffer.len() as u64, &mut buffer);
+                let location = Location { pack: pack.id, offset: at + buffer.len() as u64, n_bytes };
+                let touched = old.filter(|_| block.moved_from.is_some()).map_or(stamp, |old| old.touched);
+                entries.push(Entry { location, created, touched, leaf_flags });
+                if block.data.len() <= MAX_COPIED_BYTES {
+                    buffer.extend_from_slice(&block.data);
+                } else {
+                    pack.file.write_all_at(&buffer, at)?;
+                    pack.file.write_all_at(&block.data, location.offset)?;
+                    at = location.end();
+                    buffer.clear();
+                }
+            }
+            pack.file.write_all_at(&buffer, at)?;
+            files::sync(&pack.file).map(|()| at + buffer.len() as u64)
+        };
+        // After a failed write or sync, the state of the file is unknown, so the pack is sealed.
+        let end = write().inspect_err(|_| drop(pack.file.set_len(start)))?;
+        store.index.edit_pack(pack.id, |pack| (pack.file_bytes, pack.indexed_bytes) = (end, end));
+        for ((block, old), entry) in blocks.iter().zip(entries) {
+            self.set(store, &block.key, *old, Some(entry));
+        }
+        self.count_bytes(end - start);
+        (pack.n_bytes, pack.n_records) = (end, pack.n_records + blocks.len() as u64);
+        if pack.n_bytes < MAX_PACK_BYTES && pack.n_records < MAX_PACK_RECORDS {
+            self.open_packs.insert(disk, pack);
+        }
+        Ok(())
+    }
+
+    /// Ends the appends to a pack.
+    pub(super) fn seal(&mut self, id: u64) {
+        self.open_packs.retain(|_, pack| pack.id != id);
+    }
+
+    /// Replaces the entry of a block, which must be `old` now.
+    pub(super) fn set(&mut self, store: &Blocks, key: &[u8], old: Option<Entry>, new: Option<Entry>) {
+        self.is_checkpoint_due |= store.index.set(key, old, new);
+        self.has_unsaved_changes = true;
+    }
+
+    /// Records that the index covers more bytes of the packs, or that the manifest is outdated.
+    pub(super) fn count_bytes(&mut self, n_bytes: u64) {
+        self.unsaved_bytes += n_bytes;
+        self.is_checkpoint_due |= self.unsaved_bytes >= MAX_UNSAVED_BYTES;
+        self.has_unsaved_changes = true;
+    }
+
+    /// Checkpoints if many changes are unsaved. A failure loses nothing, because the packs have the blocks.
+    pub(super) fn checkpoint_if_due(&mut self, store: &Blocks) {
+        if std::mem::take(&mut self.is_checkpoint_due) {
+            if let Err(cause) = self.checkpoint(store) {
+                tracing::warn!(target: "node", "{cause}");
+            }
+            store.health.wake();
+        }
+    }
+
+    /// Makes all changes of the index durable.
+    pub(super) fn checkpoint(&mut self, store: &Blocks) -> Result<(), Error> {
+        let (needs_pin_check, is_legacy_indexed) = (store.health.needs_pin_check(), self.is_legacy_indexed);
+        let summary = Summary { stamp: 0, needs_pin_check, is_legacy_indexed, doubt: store.health.doubt() };
+        if self.has_unsaved_changes || self.saved != Some(summary) {
+            let saved = store
+                .ballast
+                .spend(|| store.index.checkpoint(Summary { stamp: store.leases.stamp(), ..summary }));
+            saved.map_err(|cause| {
+                Error::Write(format!("saving the block index in {}: {cause}", store.index.dir.display()))
+            })?;
+            (self.unsaved_bytes, self.has_unsaved_changes, self.saved) = (0, false, Some(summary));
+        }
+        Ok(())
+    }
+}
+
+impl OpenPack {
+    fn create(store: &Blocks, disk: usize) -> io::Result<Self> {
+        // Stamps only grow, so the ID of a deleted pack is not used again.
+        let id = store.leases.next_stamp();
+        let path = store.disks[disk].pack_path(id);
+        let file = files::create(&path)?;
+        store.index.edit_packs(|packs| drop(packs.insert(id, Pack { disk, ..Pack::default() })));
+        files::sync_parent(&path)?;
+        Ok(Self { id, file, n_bytes: 0, n_records: 0 })
+    }
+
+    fn is_intact(&self, store: &Blocks, disk: usize) -> bool {
+        let (named, open) = (store.disks[disk].pack_path(self.id).metadata(), self.file.metadata());
+        matches!((named, open), (Ok(named), Ok(open)) if named.ino() == open.ino() && named.len() == self.n_bytes)
+            && store
+                .index
+                .pack(self.id)
+                .is_some_and(|pack| pack.indexed_bytes == self.n_bytes && pack.unreadable.is_empty())
+    }
+}
+
+fn size_of_all(blocks: &[Selected<'_>]) -> u64 {
+    blocks.iter().map(|(block, _)| block.data.len() as u64).sum()
+}
+
+/// Explains a refusal. The message starts with Kubo's.
+fn no_space(store: &Blocks, job: &Job) -> NoSpace {
+    let n_bytes: u64 = job.blocks.iter().map(|block| block.data.len() as u64).sum();
+    let keys = match store.disks.len() {
+        1 => "ipfs_connector.embedded.storage_max_bytes",
+        _ => "ipfs_connector.embedded.storage_max_bytes or a limit in ipfs_connector.blockstore.directories",
+    };
+    let is_at_limit =
+        (0..store.disks.len()).all(|disk| store.used_on(disk) + n_bytes > store.disks[disk].max_bytes);
+    let remedy = match is_at_limit {
+        true => format!("raise {keys}"),
+        false => format!("free disk space, of which {} must stay free", size::ibytes(DISK_RESERVE_BYTES)),
+    };
+    let (used, limit, needed) =
+        (size::bytes(store.stat().n_bytes), size::bytes(store.max_bytes()), size::bytes(n_bytes));
+    let message = format!(
+        "{} and run `ipfs-cluster-ctl ipfs gc`, or {remedy} (the limit is {limit}, {used} are used, and the next write \
+         needs {needed})",
+        Error::FULL
+    );
+    NoSpace { n_bytes, error: Error::Write(message) }
+}

@@ -1,0 +1,352 @@
+//! The catalog: the rows that cannot be recomputed from blocks, such as pins, the MFS root and IPNS records.
+//!
+//! Changes are appended to a journal of which there are two copies. The first is synced before a change is
+//! acknowledged. The second only guards against damage, so it is synced later. Records are numbered consecutively, and
+//! loading takes each one from whichever copy has it intact. The rows are then served from a temporary [`Lsm`].
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::{self, BufWriter, ErrorKind, Write as _};
+use std::os::unix::fs::FileExt as _;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use parking_lot::{Mutex, RwLock};
+use tracing::{error, warn};
+
+use super::files::{self, Ballast};
+use super::group_commit::GroupCommit;
+use super::lsm::{Change, Lsm, Row, paged};
+use super::record::{Header, Scanner, checksum};
+use crate::Error;
+
+const FILES: [&str; 2] = ["catalog.a", "catalog.b"];
+const SALT: u64 = 0;
+
+/// The flags of a record. `START` is followed by all rows, and replaces whatever came before.
+const PUT: u8 = 0;
+const DELETE: u8 = 1;
+const START: u8 = 2;
+
+/// A row that exists if records were lost from both copies.
+pub(crate) const LOSS_KEY: &[u8] = b"lost";
+
+/// Size below which the journal is not compacted.
+const MIN_COMPACTED_BYTES: u64 = if cfg!(test) { 2 << 10 } else { 4 << 20 };
+
+type Job = Box<dyn FnOnce(&mut Transaction<'_>) -> Result<(), Error> + Send>;
+
+pub(crate) struct Catalog {
+    dir: PathBuf,
+    rows: RwLock<Arc<Lsm>>,
+    journal: Mutex<Journal>,
+    jobs: GroupCommit<Job, ()>,
+    /// Set if the temporary table could not be read.
+    needs_reload: AtomicBool,
+    /// Whether the row [`LOSS_KEY`] exists.
+    has_loss: AtomicBool,
+    ballast: Ballast,
+}
+
+struct Journal {
+    paths: [PathBuf; 2],
+    /// The length of each copy.
+    ends: [u64; 2],
+    next_number: u64,
+    /// The size at which the journal is compacted.
+    compact_at_bytes: u64,
+    /// Whether a copy lacks records or has damaged ones.
+    needs_rewrite: bool,
+    is_mirror_synced: bool,
+}
+
+/// The changes of a commit in progress, which later jobs of the same commit can read.
+pub(crate) struct Transaction<'a> {
+    catalog: &'a Catalog,
+    /// The changes in the order in which they are written. A crash may cut this list short.
+    changes: Vec<Change>,
+    latest: BTreeMap<Vec<u8>, usize>,
+}
+
+impl Transaction<'_> {
+    pub(crate) fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, Error> {
+        self.latest.get(key).map_or_else(|| self.catalog.get(key), |i| Ok(self.changes[*i].1.clone()))
+    }
+
+    pub(crate) fn set(&mut self, key: Vec<u8>, value: Option<Vec<u8>>) {
+        self.latest.insert(key.clone(), self.changes.len());
+        self.changes.push((key, value));
+    }
+}
+
+impl Catalog {
+    /// Loads or creates the catalog, and also returns whether it was created. That counts as a loss if `has_blocks`.
+    pub(crate) fn open(dir: &Path, has_blocks: bool, ballast: Ballast) -> io::Result<(Self, bool)> {
+        let (rows, mut journal, has_loss) = load(dir)?;
+        let is_new = journal.next_number == 0;
+        if has_loss || (is_new && has_blocks) {
+            error!(target: "node", "both copies of the catalog in {} are damaged, so pins may be lost", dir.display());
+            rows.set_and_spill(LOSS_KEY.to_vec(), Some(Vec::new()));
+        }
+        // A node on a full disk must still start. The rewrite is then tried again before the first change.
+        if journal.needs_rewrite
+            && let Err(cause) = ballast.spend(|| journal.rewrite(&rows))
+        {
+            warn!(target: "node", "the catalog in {} cannot be rewritten: {cause}", dir.display());
+        }
+        let has_loss = AtomicBool::new(rows.get(LOSS_KEY)?.is_some());
+        let (rows, journal, jobs) = (RwLock::new(Arc::new(rows)), Mutex::new(journal), GroupCommit::new());
+        let (dir, needs_reload) = (dir.to_owned(), AtomicBool::new(false));
+        Ok((Self { dir, rows, journal, jobs, needs_reload, has_loss, ballast }, is_new))
+    }
+
+    /// Returns whether records were lost from both copies. It does not block.
+    pub(crate) fn has_loss(&self) -> bool {
+        self.has_loss.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, Error> {
+        self.rows().get(key).map_err(|cause| self.unreadable(&cause))
+    }
+
+    /// Returns a page of the rows whose keys start with `prefix` and are greater than `prefix` followed by `after`. The
+    /// returned keys lack the prefix.
+    pub(crate) fn page(&self, prefix: &[u8], after: &[u8]) -> Result<Vec<Row>, Error> {
+        let rows = self.rows().page(&[prefix, after].concat()).map_err(|cause| self.unreadable(&cause))?;
+        Ok(rows
+            .into_iter()
+            .map_while(|(key, value)| Some((key.strip_prefix(prefix)?.to_vec(), value)))
+            .collect())
+    }
+
+    /// Runs `job` in a transaction, which is durable when this returns. A job that fails must not have changed anything.
+    pub(crate) fn write(
+        &self,
+        job: impl FnOnce(&mut Transaction<'_>) -> Result<(), Error> + Send + 'static,
+    ) -> Result<(), Error> {
+        self.jobs.submit(Box::new(job), &self.journal, |journal, jobs| {
+            let mut transaction = Transaction { catalog: self, changes: Vec::new(), latest: BTreeMap::new() };
+            let results: Vec<Result<(), Error>> = jobs.into_iter().map(|job| job(&mut transaction)).collect();
+            let committed = self.commit(journal, transaction.changes);
+            results.into_iter().map(|result| committed.clone().and(result)).collect()
+        })
+    }
+
+    /// Sets or deletes rows durably.
+    pub(crate) fn set(&self, changes: Vec<Change>) -> Result<(), Error> {
+        self.write(move |transaction| {
+            changes.into_iter().for_each(|(key, value)| transaction.set(key, value));
+            Ok(())
+        })
+    }
+
+    fn commit(&self, journal: &mut Journal, changes: Vec<Change>) -> Result<(), Error> {
+        if changes.is_empty() {
+            return Ok(());
+        }
+        let rows = self.rows();
+        let appended = self.ballast.spend(|| {
+            if journal.needs_rewrite || !journal.has_its_length(0) {
+                journal.rewrite(&rows)?;
+            }
+            journal.append(&changes)
+        });
+        appended.map_err(|cause| {
+            Error::Write(format!("writing the catalog in {}: {cause}", self.dir.display()))
+        })?;
+        for (key, value) in changes {
+            if key == LOSS_KEY {
+                self.has_loss.store(value.is_some(), Ordering::Relaxed);
+            }
+            rows.set_and_spill(key, value);
+        }
+        Ok(())
+    }
+
+    /// Syncs the second copy, and compacts or repairs the journal if that is due.
+    pub(crate) fn maintain(&self) -> io::Result<()> {
+        let mut journal = self.journal.lock();
+        if self.needs_reload.load(Ordering::Relaxed) {
+            let (rows, loaded, has_loss) = load(&self.dir)?;
+            if has_loss || loaded.next_number < journal.next_number {
+                rows.set_and_spill(LOSS_KEY.to_vec(), Some(Vec::new()));
+                self.has_loss.store(true, Ordering::Relaxed);
+            }
+            (*self.rows.write(), *journal) = (Arc::new(rows), loaded);
+            self.needs_reload.store(false, Ordering::Relaxed);
+        }
+        let is_intact = !journal.needs_rewrite && journal.has_its_length(0) && journal.has_its_length(1);
+        if !is_intact || journal.ends[0] > journal.compact_at_bytes {
+            journal.rewrite(&self.rows())?;
+        }
+        if !journal.is_mirror_synced {
+            files::sync(&File::open(&journal.paths[1])?)?;
+            journal.is_mirror_synced = true;
+        }
+        Ok(())
+    }
+
+    /// Reads both copies from the disk, and schedules a rewrite if one is damaged.
+    pub(crate) fn scrub(&self) -> io::Result<()> {
+        let mut journal = self.journal.lock();
+        for path in journal.paths.clone() {
+            let mut copy = Copy::open(&path)?;
+            while copy.next().is_some() {}
+            journal.needs_rewrite |= copy.is_damaged;
+        }
+        Ok(())
+    }
+
+    fn rows(&self) -> Arc<Lsm> {
+        Arc::clone(&self.rows.read())
+    }
+
+    fn unreadable(&self, cause: &io::Error) -> Error {
+        self.needs_reload.store(true, Ordering::Relaxed);
+        Error::message(format!("reading the catalog in {}: {cause}", self.dir.display()))
+    }
+}
+
+/// Replays the two copies. Also returns whether records are missing from both.
+fn load(dir: &Path) -> io::Result<(Lsm, Journal, bool)> {
+    let paths = FILES.map(|name| dir.join(name));
+    let mut copies = [Copy::open(&paths[0])?, Copy::open(&paths[1])?];
+    let mut heads = [copies[0].next(), copies[1].next()];
+    let (mut rows, mut next_number, mut live_bytes) = (Lsm::temporary(dir), 0, 0);
+    let (mut has_loss, mut differ) = (false, false);
+    while let Some(number) = heads.iter().flatten().map(|(header, _)| header.stamp).min() {
+        let mut record = None;
+        for (head, copy) in heads.iter_mut().zip(&mut copies) {
+            match head.as_ref().is_some_and(|(header, _)| header.stamp == number) {
+                true => record = record.or(std::mem::replace(head, copy.next())),
+                false => differ = true,
+            }
+        }
+        let Some((header, value)) = record else { break };
+        has_loss |= number != next_number || next_number == 0;
+        next_number = number + 1;
+        let n_bytes = Header::size(&header.key) + u64::from(header.n_bytes);
+        match header.flags {
+            START => (rows, has_loss, live_bytes) = (Lsm::temporary(dir), false, 0),
+            PUT => {
+                live_bytes += n_bytes;
+                rows.set_and_spill(header.key, Some(value));
+            }
+            _ => {
+                live_bytes = live_bytes.saturating_sub(n_bytes);
+                rows.set_and_spill(header.key, None);
+            }
+        }
+    }
+    let journal = Journal {
+        ends: [copies[0].end, copies[1].end],
+        paths,
+        next_number,
+        compact_at_bytes: MIN_COMPACTED_BYTES.max(2 * live_bytes),
+        needs_rewrite: differ || has_loss || next_number == 0 || copies.iter().any(|copy| copy.is_damaged),
+        is_mirror_synced: false,
+    };
+    Ok((rows, journal, has_loss))
+}
+
+/// Reads the intact records of one copy of the journal.
+struct Copy {
+    scanner: Option<Scanner>,
+    /// The end of the last intact record.
+    end: u64,
+    is_damaged: bool,
+}
+
+impl Copy {
+    fn open(path: &Path) -> io::Result<Self> {
+        let scanner = match File::open(path) {
+            Ok(file) => Some(Scanner::new(file, SALT, 0, u64::MAX, 256 << 10)?),
+            Err(cause) if cause.kind() == ErrorKind::NotFound => None,
+            Err(cause) => return Err(cause),
+        };
+        Ok(Self { is_damaged: scanner.is_none(), scanner, end: 0 })
+    }
+
+    fn next(&mut self) -> Option<(Header, Vec<u8>)> {
+        let scanner = self.scanner.as_mut()?;
+        while let Some((header, offset)) = scanner.next_header() {
+            let data = scanner.read(offset, header.n_bytes as usize);
+            if let Some((value, sum)) = data.split_last_chunk()
+                && data.len() == header.n_bytes as usize
+                && checksum(SALT, header.stamp, value) == *sum
+            {
+                self.end = offset + u64::from(header.n_bytes);
+                return Some((header, value.to_vec()));
+            }
+            self.is_damaged = true;
+        }
+        self.is_damaged |= scanner.has_gaps;
+        None
+    }
+}
+
+/// Appends a record to `out`, whose first byte belongs at the offset `start`.
+fn encode(number: u64, flags: u8, key: &[u8], value: &[u8], start: u64, out: &mut Vec<u8>) {
+    let header = Header { key: key.to_vec(), stamp: number, flags, n_bytes: value.len() as u32 + 4 };
+    header.encode(SALT, start + out.len() as u64, out);
+    out.extend_from_slice(value);
+    out.extend(checksum(SALT, number, value));
+}
+
+impl Journal {
+    fn has_its_length(&self, copy: usize) -> bool {
+        self.paths[copy].metadata().is_ok_and(|file| file.len() == self.ends[copy])
+    }
+
+    fn append(&mut self, changes: &[Change]) -> io::Result<()> {
+        self.append_to(0, changes)?;
+        self.needs_rewrite |= self.append_to(1, changes).is_err();
+        self.next_number += changes.len() as u64;
+        self.is_mirror_synced = false;
+        Ok(())
+    }
+
+    fn append_to(&mut self, copy: usize, changes: &[Change]) -> io::Result<()> {
+        let (start, mut bytes) = (self.ends[copy], Vec::new());
+        for (number, (key, value)) in (self.next_number..).zip(changes) {
+            let flags = if value.is_some() { PUT } else { DELETE };
+            encode(number, flags, key, value.as_deref().unwrap_or_default(), start, &mut bytes);
+        }
+        let file = File::options().write(true).open(&self.paths[copy])?;
+        let written = file
+            .write_all_at(&bytes, start)
+            .and_then(|()| if copy == 0 { files::sync(&file) } else { Ok(()) });
+        match written {
+            Ok(()) => self.ends[copy] += bytes.len() as u64,
+            Err(_) => self.needs_rewrite |= file.set_len(start).is_err(),
+        }
+        written
+    }
+
+    /// Replaces both copies, one after the other, with a journal of the current rows.
+    fn rewrite(&mut self, rows: &Lsm) -> io::Result<()> {
+        // Numbers are not used twice, even if an earlier attempt has replaced one copy.
+        let first = self.next_number + 1;
+        self.needs_rewrite = true;
+        for copy in 0..2 {
+            let (mut number, mut end) = (first, 0);
+            files::replace(&self.paths[copy], |file| {
+                let (mut out, mut bytes) = (BufWriter::new(file), Vec::new());
+                let start = [Ok((Vec::new(), Vec::new()))];
+                for row in start.into_iter().chain(paged(Vec::new(), |after| rows.page(after))) {
+                    let (key, value) = row?;
+                    bytes.clear();
+                    encode(number, if number == first { START } else { PUT }, &key, &value, end, &mut bytes);
+                    out.write_all(&bytes)?;
+                    (number, end) = (number + 1, end + bytes.len() as u64);
+                }
+                out.flush()
+            })?;
+            (self.ends[copy], self.next_number) = (end, number);
+        }
+        self.compact_at_bytes = MIN_COMPACTED_BYTES.max(2 * self.ends[0]);
+        (self.needs_rewrite, self.is_mirror_synced) = (false, true);
+        Ok(())
+    }
+}

@@ -1,0 +1,150 @@
+//! File operations of the repository: syncs, atomic replacement, holes and the space reserved for a full disk.
+
+use std::fs::{self, File, TryLockError};
+use std::io::{self, ErrorKind, Write as _};
+use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use rustix::io::Errno;
+
+/// Size of the file that is deleted to let unpins and collections write on a full disk.
+pub(crate) const BALLAST_BYTES: u64 = 16 << 20;
+/// How long opening a repository waits for its lock.
+const LOCK_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Creates a directory and its parents, readable only by this user, and makes its name durable.
+pub(crate) fn create_dir(dir: &Path) -> io::Result<()> {
+    if dir.is_dir() {
+        return Ok(());
+    }
+    fs::DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
+    sync_parent(dir)
+}
+
+/// Creates or empties a file that only this user can read.
+pub(crate) fn create(path: &Path) -> io::Result<File> {
+    File::options().read(true).write(true).create(true).truncate(true).mode(0o600).open(path)
+}
+
+/// Locks a directory until the returned handle is dropped. A repository that is just closing gets a moment to finish.
+pub(crate) fn lock(dir: &Path) -> io::Result<File> {
+    let (handle, until) = (File::open(dir)?, Instant::now() + LOCK_TIMEOUT);
+    loop {
+        match handle.try_lock() {
+            Err(TryLockError::WouldBlock) if Instant::now() < until => std::thread::sleep(LOCK_TIMEOUT / 200),
+            Err(TryLockError::WouldBlock) => return Err(io::Error::other("another IPFS node is using it")),
+            // Some network file systems cannot lock a directory. The lock of the configuration directory remains.
+            Ok(()) | Err(TryLockError::Error(_)) => return Ok(handle),
+        }
+    }
+}
+
+/// Makes the content of a file durable.
+pub(crate) fn sync(file: &File) -> io::Result<()> {
+    #[cfg(test)]
+    super::tests::power_cut::on_sync(file);
+    file.sync_data()
+}
+
+/// Makes the name of a file durable.
+pub(crate) fn sync_parent(path: &Path) -> io::Result<()> {
+    let dir = File::open(path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new(".")))?;
+    #[cfg(test)]
+    super::tests::power_cut::on_sync(&dir);
+    dir.sync_all()
+}
+
+/// Atomically and durably replaces a file with what `fill` writes.
+pub(crate) fn replace(path: &Path, fill: impl FnOnce(&mut File) -> io::Result<()>) -> io::Result<()> {
+    let temporary = path.with_added_extension("new");
+    let written = create(&temporary).and_then(|mut file| fill(&mut file).and_then(|()| sync(&file)));
+    if let Err(cause) = written.and_then(|()| fs::rename(&temporary, path)) {
+        let _ = fs::remove_file(&temporary);
+        return Err(cause);
+    }
+    sync_parent(path)
+}
+
+/// Returns the free space of the file system. If it is not reported, a full disk shows up as a failed write.
+pub(crate) fn free_bytes(dir: &Path) -> u64 {
+    rustix::fs::statvfs(dir).map_or(u64::MAX, |stat| stat.f_bavail.saturating_mul(stat.f_frsize))
+}
+
+/// Returns whether a write failed for lack of space.
+pub(crate) fn is_full(cause: &io::Error) -> bool {
+    matches!(cause.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded)
+}
+
+/// Returns whether a read failed because of the disk or the file. Other errors, such as too many open files, say
+/// nothing about the stored data.
+pub(crate) fn is_damage(cause: &io::Error) -> bool {
+    matches!(cause.kind(), ErrorKind::InvalidData | ErrorKind::UnexpectedEof | ErrorKind::NotFound)
+        || is_disk_error(cause)
+}
+
+/// Returns whether the disk, or a file system with checksums, could not deliver the data.
+pub(crate) fn is_disk_error(cause: &io::Error) -> bool {
+    let errors = [Errno::IO, Errno::BADMSG, Errno::NXIO, Errno::NODEV, Errno::STALE];
+    Errno::from_io_error(cause).is_some_and(|errno| errors.contains(&errno))
+}
+
+/// Returns a range of a file to the file system. The range reads as zeros afterwards.
+#[cfg(target_os = "linux")]
+pub(crate) fn punch_hole(file: &File, offset: u64, n_bytes: u64) -> io::Result<()> {
+    use rustix::fs::{FallocateFlags, fallocate};
+    Ok(fallocate(file, FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE, offset, n_bytes)?)
+}
+
+/// Fails as a file system without holes does.
+#[cfg(not(target_os = "linux"))]
+pub(crate) fn punch_hole(_file: &File, _offset: u64, _n_bytes: u64) -> io::Result<()> {
+    Err(ErrorKind::Unsupported.into())
+}
+
+/// Drops a range of a file from the page cache, so that the next read comes from the disk.
+#[cfg(target_os = "linux")]
+pub(crate) fn evict(file: &File, offset: u64, n_bytes: u64) {
+    let _ =
+        rustix::fs::fadvise(file, offset, std::num::NonZeroU64::new(n_bytes), rustix::fs::Advice::DontNeed);
+}
+
+/// Does nothing, because this system has no such call.
+#[cfg(not(target_os = "linux"))]
+pub(crate) fn evict(_file: &File, _offset: u64, _n_bytes: u64) {}
+
+/// A file that only occupies space. Freeing space needs a few writes, so it is deleted when one of them fails.
+#[derive(Clone)]
+pub(crate) struct Ballast {
+    path: PathBuf,
+    n_bytes: u64,
+}
+
+impl Ballast {
+    pub(crate) fn new(dir: &Path, n_bytes: u64) -> Self {
+        Self { path: dir.join("reserve"), n_bytes }
+    }
+
+    /// Creates the file if it is missing and the disk has ample space.
+    pub(crate) fn restore(&self) {
+        let has_space = self.path.parent().is_some_and(|dir| free_bytes(dir) > 3 * self.n_bytes);
+        if self.path.exists() || !has_space {
+            return;
+        }
+        let fill = |mut file: File| {
+            rustix::fs::fallocate(&file, rustix::fs::FallocateFlags::empty(), 0, self.n_bytes)
+                .or_else(|_| (0..self.n_bytes / 4096).try_for_each(|_| file.write_all(&[0xff; 4096])))
+        };
+        if create(&self.path).and_then(fill).is_err() {
+            let _ = fs::remove_file(&self.path);
+        }
+    }
+
+    /// Runs a write. If the disk is full, gives up the reserved space and runs it again.
+    pub(crate) fn spend<R>(&self, mut write: impl FnMut() -> io::Result<R>) -> io::Result<R> {
+        match write() {
+            Err(cause) if is_full(&cause) && fs::remove_file(&self.path).is_ok() => write(),
+            result => result,
+        }
+    }
+}

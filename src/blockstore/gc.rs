@@ -1,0 +1,244 @@
+//! Mark-and-sweep garbage collection. Pins and the mutable file system (MFS) are the roots.
+//!
+//! Adding and pinning continue during a collection, and leases protect their blocks (see [`super::lease`]). The marks are
+//! a sorted table that spills to disk, and the sweep joins it with the index.
+//!
+//! If a DAG node of a pin is missing, the blocks below it look like garbage. All of them were written before the pin was
+//! complete, so the collection keeps the blocks of that age and removes only newer garbage.
+
+mod auto;
+
+use std::rc::Rc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+
+use cluster_compat::config::Blockstore;
+use cluster_compat::types::Cid;
+use multihash::Multihash;
+use parking_lot::Mutex;
+use tracing::warn;
+
+pub use self::auto::reported_limit;
+pub(crate) use self::auto::{forget_old_unpins, make_space};
+use super::Error;
+use super::lease::{CollectionStart, key};
+use super::local_walk::{Found, LocalWalk, scratch_failed};
+use crate::blocks::compaction::{Remover, compact};
+use crate::blocks::{Coverage, Entry};
+use crate::lsm::{Lsm, paged};
+use crate::{PinKind, Repo};
+
+/// Number of blocks that are removed each time the write lock is taken.
+const BATCH: usize = 1024;
+/// A pack is compacted after a collection if dead blocks take more than one part in this number.
+const WASTE_DIVISOR: u64 = 4;
+/// The stamp until which a pinned block is kept.
+const FOREVER: u64 = u64::MAX;
+
+/// The settings and counters of garbage collection.
+pub struct Collector {
+    policy: Option<auto::Policy>,
+    /// Held for a whole collection. It has the last automatic one if that did not free enough.
+    running: Mutex<Option<auto::Attempt>>,
+    is_requested: AtomicBool,
+    has_kept_garbage: AtomicBool,
+    pub n_collections: AtomicU64,
+    pub collected_bytes: AtomicU64,
+}
+
+impl Collector {
+    pub(crate) fn new(config: &Blockstore) -> Self {
+        Self {
+            policy: auto::Policy::of(config),
+            running: Mutex::default(),
+            is_requested: AtomicBool::new(false),
+            has_kept_garbage: AtomicBool::new(false),
+            n_collections: AtomicU64::new(0),
+            collected_bytes: AtomicU64::new(0),
+        }
+    }
+
+    /// Returns whether the last collection has met a missing DAG node.
+    pub(crate) fn has_kept_garbage(&self) -> bool {
+        self.has_kept_garbage.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn is_automatic(&self) -> bool {
+        self.policy.is_some()
+    }
+}
+
+/// Removes all unreachable blocks. Calls `removed` for each with a CID of the raw codec, as Kubo reports it. If a pin is
+/// incomplete, it removes what is safe and then fails. Performs blocking I/O.
+pub fn collect(repo: &Repo, mut removed: impl FnMut(Cid)) -> Result<(), Error> {
+    let collector = repo.collector();
+    if collector.is_requested.swap(true, Ordering::SeqCst) {
+        return Err(Error::Collecting);
+    }
+    let mut run = || {
+        let _running = collector.running.lock();
+        let collection = Collection::mark(repo, None)?;
+        collection.sweep(FOREVER, &mut removed)?;
+        let gap = collection.end();
+        compact_packs(repo, WASTE_DIVISOR);
+        repo.pins().forget_unpins(repo.leases().stamp())?;
+        repo.forget_lost_pins()?;
+        gap.map_or(Ok(()), Err)
+    };
+    let result = run();
+    collector.is_requested.store(false, Ordering::SeqCst);
+    result
+}
+
+/// Marks the local blocks of a DAG as live if a garbage collection is running, because the DAG is about to become
+/// reachable. Performs blocking I/O.
+pub fn protect(repo: &Repo, root: Cid) -> Result<(), Error> {
+    if !repo.leases().is_collecting() {
+        return Ok(());
+    }
+    let mut walk = LocalWalk::new(repo, false, |cid: &Cid, (): &(), _| repo.leases().mark([cid]));
+    walk.add(root, ()).and_then(|()| walk.finish())
+}
+
+/// Converts a block's storage key to the raw-codec CID that garbage collection and `refs/local` report.
+pub fn raw_cid(key: &[u8]) -> Option<Cid> {
+    Multihash::from_bytes(key).ok().map(|hash| Cid::new_v1(ipld::RAW, hash))
+}
+
+/// Compacts packs. A failure is not fatal, because the blocks are removed anyway.
+fn compact_packs(repo: &Repo, waste_divisor: u64) {
+    match compact(repo.blocks(), Some(waste_divisor)) {
+        Ok(()) | Err(Error::Stopped) => {}
+        Err(cause) => warn!(target: "node", "the space of some removed blocks is not returned yet: {cause}"),
+    }
+}
+
+/// Why a DAG is kept.
+enum Root {
+    /// All blocks of the pin had been written at the stamp.
+    Pin(Cid, u64),
+    /// The MFS may link to blocks that were never fetched, so only the loss of a block counts.
+    Mfs(Cid, u64),
+    /// An operation is using the DAG, which may be incomplete.
+    Leased,
+    /// The DAG was unpinned at the stamp, and counts as written then.
+    Unpinned(u64),
+}
+
+/// A collection whose marking is done.
+struct Collection<'a> {
+    repo: &'a Repo,
+    start: CollectionStart,
+    /// The keys are a multihash, followed by a stamp until which the block was in use.
+    marks: Lsm,
+    /// The stamp up to which blocks may lie below a missing DAG node, and the error that names this node.
+    gap: Option<(u64, Error)>,
+}
+
+impl<'a> Collection<'a> {
+    /// Starts a collection, and marks what is reachable or was unpinned since the stamp `unpinned_since`.
+    fn mark(repo: &'a Repo, unpinned_since: Option<u64>) -> Result<Self, Error> {
+        repo.blocks().wait_for(Coverage::Complete)?;
+        let start = repo.leases().start_collection().ok_or(Error::Collecting)?;
+        repo.collector().n_collections.fetch_add(1, Ordering::Relaxed);
+        let (marks, mut gap) = (Lsm::temporary(&repo.scratch_dir()), None::<(u64, Error)>);
+        let mark = |cid: &Cid, until: u64| {
+            marks.set_and_spill([&key(cid)[..], &until.to_be_bytes()].concat(), Some(Vec::new()))
+        };
+        let mut walk = LocalWalk::new(repo, false, |cid: &Cid, root: &Rc<Root>, found| {
+            mark(cid, if let Root::Unpinned(stamp) = **root { stamp } else { FOREVER });
+            let Found::Missing { was_stored, may_have_links: true } = found else { return };
+            let (stamp, what) = match **root {
+                Root::Pin(pin, stamp) => (stamp, format!("{pin}, which is pinned")),
+                Root::Mfs(mfs, stamp) if was_stored || mfs == *cid => {
+                    (stamp, format!("{mfs}, which is the MFS root"))
+                }
+                Root::Mfs(..) | Root::Leased | Root::Unpinned(_) => return,
+            };
+            if gap.as_ref().is_none_or(|(other, _)| *other < stamp) {
+                let message = format!(
+                    "could not walk {what}: ipld: could not find {cid}; garbage that is older than it was kept, so add \
+                     the content again or remove it"
+                );
+                gap = Some((stamp, Error::message(message)));
+            }
+        });
+        for pin in repo.pins().stamped() {
+            let pin = pin?;
+            match pin.pin.kind {
+                PinKind::Direct => mark(&pin.cid, FOREVER),
+                PinKind::Recursive => walk.add(pin.cid, Rc::new(Root::Pin(pin.cid, pin.complete_at)))?,
+            }
+        }
+        // A DAG node is visited once, so each kind of root must be done before a weaker kind starts.
+        walk.finish()?;
+        if let Some(mfs) = repo.mfs_root()? {
+            walk.add(mfs, Rc::new(Root::Mfs(mfs, repo.mfs_stamp()?))).and_then(|()| walk.finish())?;
+        }
+        start.roots.iter().try_for_each(|root| walk.add(*root, Rc::new(Root::Leased)))?;
+        walk.finish()?;
+        for unpin in unpinned_since.into_iter().flat_map(|_| repo.pins().unpins()) {
+            let (cid, stamp) = unpin?;
+            if Some(stamp) < unpinned_since {
+                break;
+            }
+            walk.add(cid, Rc::new(Root::Unpinned(stamp)))?;
+        }
+        walk.finish()?;
+        drop(walk);
+        let gap = gap.map(|(stamp, error)| (stamp.max(repo.blocks().health.repaired_until()), error));
+        Ok(Self { repo, start, marks, gap })
+    }
+
+    /// Removes the unmarked blocks that were last written or unpinned before a stamp.
+    fn sweep(&self, before: u64, removed: &mut dyn FnMut(Cid)) -> Result<(), Error> {
+        let (blocks, horizon) = (self.repo.blocks(), self.start.horizon.min(before));
+        let is_old = |entry: &Entry| {
+            entry.touched < horizon && self.gap.as_ref().is_none_or(|(gap, _)| entry.created > *gap)
+        };
+        let mut remover = Remover::new(blocks)?;
+        let mut remove = |keys: Vec<Vec<u8>>| {
+            for (key, n_bytes) in remover.remove(keys, |entry, is_marked| !is_marked && is_old(entry))? {
+                self.repo.collector().collected_bytes.fetch_add(n_bytes, Ordering::Relaxed);
+                raw_cid(&key).map(&mut *removed);
+            }
+            Ok::<_, Error>(())
+        };
+        let mut marks = paged(Vec::new(), |after| self.marks.page(after)).peekable();
+        let mut garbage = Vec::new();
+        for row in
+            paged(Vec::new(), |after| blocks.check_running().and_then(|()| blocks.entries_after(after)))
+        {
+            let (key, entry) = row?;
+            let mut is_kept = !is_old(&entry);
+            // No multihash is the start of another, so the marks are in the order of the index.
+            let is_reached = |mark: &[u8]| mark <= &key[..] || mark.starts_with(&key);
+            while let Some(mark) =
+                marks.next_if(|mark| mark.as_ref().ok().is_none_or(|(mark, _)| is_reached(mark)))
+            {
+                let mark = mark.map_err(scratch_failed)?.0;
+                is_kept |=
+                    mark.strip_prefix(&key[..]).is_some_and(|until| until >= &before.to_be_bytes()[..]);
+            }
+            garbage.extend((!is_kept).then_some(key));
+            if garbage.len() == BATCH {
+                remove(std::mem::take(&mut garbage))?;
+            }
+        }
+        remove(garbage)?;
+        remover.finish()
+    }
+
+    /// Ends the collection, and returns the error about a missing DAG node.
+    fn end(self) -> Option<Error> {
+        self.repo.collector().has_kept_garbage.store(self.gap.is_some(), Ordering::Relaxed);
+        let (_, error) = self.gap?;
+        // The repair may not know about the block yet.
+        if !self.repo.blocks().health.needs_pin_check() {
+            self.repo.blocks().health.request_pin_check();
+        }
+        Some(error)
+    }
+}
+
+#[cfg(test)]
+mod tests;

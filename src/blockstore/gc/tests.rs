@@ -1,0 +1,220 @@
+//! Tests of what a collection removes and keeps.
+
+use std::sync::atomic::Ordering::Relaxed;
+
+use cluster_compat::types::Block;
+
+use super::*;
+use crate::Pin;
+use crate::testing::{args, block, block_with_codec, node, open, repo};
+use crate::tests::{allocated_bytes, corrupt, noise};
+
+fn removed(repo: &Repo) -> Vec<Cid> {
+    let mut all = Vec::new();
+    collect(repo, |cid| all.push(cid)).unwrap();
+    all
+}
+
+fn recursive() -> Pin {
+    Pin { kind: PinKind::Recursive, name: String::new() }
+}
+
+#[test]
+fn collection_removes_only_unpinned_blocks() {
+    let (_dir, repo) = repo();
+    let (leaf, lone, direct) = (block(b"leaf"), block(b"lone"), block(b"direct"));
+    let root = node(&[leaf.cid]);
+    repo.put(&[leaf.clone(), lone.clone(), direct.clone(), root.clone()]).unwrap();
+    repo.pins().set(root.cid, recursive()).unwrap();
+    repo.pins().set(direct.cid, Pin { kind: PinKind::Direct, name: "x".into() }).unwrap();
+    assert_eq!(removed(&repo), [lone.cid]);
+    assert_eq!(repo.stat().n_objects, 3);
+    repo.pins().remove(root.cid, true).unwrap();
+    assert_eq!(removed(&repo).len(), 2);
+    assert!(repo.get(&direct.cid).unwrap().is_some() && repo.get(&leaf.cid).unwrap().is_none());
+}
+
+#[test]
+fn lease_protects_new_and_rewritten_blocks() {
+    let (_dir, repo) = repo();
+    let (old, new) = (block(b"old"), block(b"new"));
+    repo.put(std::slice::from_ref(&old)).unwrap();
+    let lease = repo.leases().acquire(None);
+    repo.put(&[old.clone(), new.clone()]).unwrap();
+    assert_eq!(removed(&repo), []);
+    drop(lease);
+    assert_eq!(removed(&repo).len(), 2);
+}
+
+#[test]
+fn lease_protects_the_dag_of_its_root() {
+    let (_dir, repo) = repo();
+    let leaf = block(b"leaf");
+    let root = node(&[leaf.cid]);
+    repo.put(&[leaf.clone(), root.clone()]).unwrap();
+    let lease = repo.leases().acquire(Some(root.cid));
+    assert_eq!(removed(&repo), []);
+    drop(lease);
+    assert_eq!(removed(&repo).len(), 2);
+}
+
+#[test]
+fn block_marked_during_a_collection_is_not_swept() {
+    let (_dir, repo) = repo();
+    let leaf = block(b"leaf");
+    repo.put(std::slice::from_ref(&leaf)).unwrap();
+    let collection = Collection::mark(&repo, None).unwrap();
+    assert!(repo.leases().start_collection().is_none(), "only one collection may run at a time");
+    repo.leases().mark([&leaf.cid]);
+    collection.sweep(FOREVER, &mut |cid| panic!("{cid} was removed")).unwrap();
+    assert!(repo.get(&leaf.cid).unwrap().is_some());
+}
+
+#[test]
+fn mfs_blocks_survive_even_if_linked_during_a_collection() {
+    let (_dir, repo) = repo();
+    let (leaf, other, lone) = (block(b"leaf"), block(b"other"), block(b"lone"));
+    let (root, copied) = (node(&[leaf.cid]), node(&[other.cid]));
+    repo.put(&[leaf.clone(), other.clone(), lone.clone(), root.clone(), copied.clone()]).unwrap();
+    repo.set_mfs_root(root.cid).unwrap();
+    let (collection, mut swept) = (Collection::mark(&repo, None).unwrap(), Vec::new());
+    protect(&repo, copied.cid).unwrap();
+    collection.sweep(FOREVER, &mut |cid| swept.push(cid)).unwrap();
+    assert_eq!(swept, [lone.cid]);
+}
+
+/// Stores a DAG of `n` leaves of 20 KB, and returns its blocks with the root last.
+fn file(repo: &Repo, seed: u64, n: u64) -> Vec<Block> {
+    let mut blocks: Vec<Block> = (0..n).map(|i| noise(seed * 1000 + i, 20_000)).collect();
+    blocks.push(node(&Vec::from_iter(blocks.iter().map(|leaf| leaf.cid))));
+    repo.put(&blocks).unwrap();
+    blocks
+}
+
+fn pin(repo: &Repo, file: &[Block]) {
+    repo.pins().set(file[file.len() - 1].cid, recursive()).unwrap();
+}
+
+fn n_stored(repo: &Repo, blocks: &[Block]) -> usize {
+    blocks.iter().filter(|block| repo.get(&block.cid).unwrap().is_some()).count()
+}
+
+#[test]
+fn corrupt_root_keeps_its_leaves_but_not_newer_garbage() {
+    let (dir, repo) = repo();
+    let pinned = file(&repo, 1, 5);
+    pin(&repo, &pinned);
+    // A repaired leaf is a new record, but is as old as the pin.
+    corrupt(dir.path(), &pinned[0]);
+    assert_eq!(repo.get(&pinned[0].cid).unwrap(), None);
+    repo.put(&pinned[..1]).unwrap();
+    corrupt(dir.path(), &pinned[5]);
+    for seed in 2..4 {
+        let garbage = file(&repo, seed, 3);
+        let refused = collect(&repo, |_| {}).unwrap_err().to_string();
+        assert!(refused.contains(&format!("could not find {}", pinned[5].cid)), "{refused}");
+        assert_eq!((n_stored(&repo, &pinned), n_stored(&repo, &garbage)), (5, 0));
+    }
+    repo.put(&pinned).unwrap();
+    assert_eq!((removed(&repo), n_stored(&repo, &pinned)), (vec![], 6));
+}
+
+#[test]
+fn corrupt_mfs_directory_keeps_its_files() {
+    let (dir, repo) = repo();
+    let inner = file(&repo, 1, 3);
+    let root = node(&[inner[3].cid, node(&[]).cid]);
+    repo.put(std::slice::from_ref(&root)).unwrap();
+    repo.set_mfs_root(root.cid).unwrap();
+    assert_eq!(removed(&repo), [], "a block that was never fetched is no obstacle");
+    corrupt(dir.path(), &inner[3]);
+    assert!(collect(&repo, |_| {}).is_err() && collect(&repo, |_| {}).is_err());
+    assert_eq!(n_stored(&repo, &inner), 3);
+}
+
+#[test]
+fn marking_reads_no_leaves_and_a_lost_leaf_is_no_obstacle() {
+    let (dir, repo) = repo();
+    let garbage = file(&repo, 1, 2);
+    let leaves: Vec<Block> = (0..300_u32)
+        .map(|n| block_with_codec(ipld::DAG_PB, &[&[0x0a, 8][..], b"leaf", &n.to_be_bytes()].concat()))
+        .collect();
+    let root = node(&Vec::from_iter(leaves.iter().map(|leaf| leaf.cid)));
+    repo.put(&leaves).and_then(|()| repo.put(std::slice::from_ref(&root))).unwrap();
+    repo.pins().set(root.cid, recursive()).unwrap();
+    corrupt(dir.path(), &leaves[0]);
+    corrupt(dir.path(), &leaves[1]);
+    assert_eq!(repo.get(&leaves[1].cid).unwrap(), None);
+    Collection::mark(&repo, None).unwrap();
+    assert_eq!(repo.blocks().health.n_corrupt_blocks.load(Relaxed), 1, "the other leaf was not read");
+    assert_eq!((removed(&repo).len(), n_stored(&repo, &leaves)), (garbage.len(), 298));
+}
+
+#[test]
+fn collection_returns_the_space_of_small_and_large_blocks() {
+    for n_bytes in [1000, 60_000] {
+        let (dir, repo) = repo();
+        let all: Vec<Block> = (0..1_200_000 / n_bytes).map(|seed| noise(seed as u64, n_bytes)).collect();
+        all.chunks(100_000 / n_bytes).for_each(|chunk| repo.put(chunk).unwrap());
+        let kept: Vec<Block> = all.iter().step_by(4).cloned().collect();
+        let root = node(&Vec::from_iter(kept.iter().map(|leaf| leaf.cid)));
+        repo.put(std::slice::from_ref(&root)).and_then(|()| repo.pins().set(root.cid, recursive())).unwrap();
+        assert_eq!((removed(&repo).len(), n_stored(&repo, &kept)), (all.len() - kept.len(), kept.len()));
+        let allocated = allocated_bytes(&dir.path().join("blocks/packs"));
+        assert!(allocated < 480_000, "{allocated} bytes hold 300,000 in blocks of {n_bytes}");
+    }
+}
+
+/// Opens a repository of 1 MB with automatic collection.
+fn automatic(grace_seconds: i64) -> (tempfile::TempDir, Repo) {
+    let dir = tempfile::tempdir().unwrap();
+    let mut args = args(dir.path(), 1_000_000);
+    (args.blockstore.auto_gc, args.blockstore.gc_watermark) = (true, 50);
+    args.blockstore.gc_grace = cluster_compat::go::time::Duration(grace_seconds * 1_000_000_000);
+    let repo = open(&args);
+    (dir, repo)
+}
+
+#[test]
+fn watermark_spares_recent_writes_and_recent_unpins() {
+    let (_dir, repo) = automatic(5);
+    let (old, unpinned) = (file(&repo, 1, 10), file(&repo, 2, 10));
+    pin(&repo, &unpinned);
+    std::thread::sleep(std::time::Duration::from_millis(5100));
+    make_space(&repo, 0);
+    assert_eq!(n_stored(&repo, &old), 11, "nothing is collected below the watermark");
+    let recent = file(&repo, 3, 10);
+    repo.pins().remove(unpinned[10].cid, true).unwrap();
+    make_space(&repo, 0);
+    assert_eq!([&old, &unpinned, &recent].map(|blocks| n_stored(&repo, blocks)), [0, 11, 11]);
+    assert_eq!(removed(&repo).len(), 22, "a requested collection spares nothing");
+}
+
+#[test]
+fn write_that_does_not_fit_displaces_recent_garbage_but_nothing_in_use() {
+    let (_dir, repo) = automatic(86_400);
+    let pinned = file(&repo, 0, 20);
+    pin(&repo, &pinned);
+    for seed in 1..8 {
+        let _lease = repo.leases().acquire(None);
+        let added = file(&repo, seed, 20);
+        pin(&repo, &added);
+        repo.pins().remove(added[20].cid, true).unwrap();
+    }
+    let _lease = repo.leases().acquire(None);
+    let upload = file(&repo, 8, 20);
+    let too_much: Vec<Block> = (0..20).map(|seed| noise(seed + 9000, 20_000)).collect();
+    assert!(repo.put(&too_much).unwrap_err().to_string().starts_with("maximum storage limit exceeded"));
+    assert_eq!((n_stored(&repo, &pinned), n_stored(&repo, &upload)), (21, 21));
+}
+
+#[test]
+fn repository_counts_as_full_before_its_last_byte() {
+    let dir = tempfile::tempdir().unwrap();
+    let repo = open(&args(dir.path(), 1_000_000));
+    repo.put(&[noise(1, 900_000)]).unwrap();
+    assert_eq!(reported_limit(&repo), 1_000_000);
+    repo.put(&[noise(2, 60_000)]).unwrap();
+    assert_eq!(reported_limit(&repo), 960_000);
+    assert!(repo.put(&[noise(3, 60_000)]).is_err(), "nothing is collected unless that is configured");
+}

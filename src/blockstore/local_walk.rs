@@ -1,0 +1,101 @@
+//! Traverses stored DAGs of any size with bounded memory, without reading their leaves.
+//!
+//! The index says which blocks have no links. Links are looked up in sorted batches, so that the blocks of one index
+//! page share a read. The set of visited DAG nodes spills to disk.
+
+use cluster_compat::types::Cid;
+use ipld::inline_block;
+
+use super::Error;
+use crate::lsm::Lsm;
+use crate::{Lookup, Repo};
+
+/// Number of links that are looked up together. The traversal keeps at most one batch per level of the DAG.
+const BATCH: usize = 16_384;
+
+/// What the repository has of a linked block.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Found {
+    /// The block is stored, or it is a raw block that was not looked up.
+    Present,
+    /// `was_stored` tells a lost block from one that was never fetched, as far as the index remembers.
+    Missing { was_stored: bool, may_have_links: bool },
+}
+
+/// A traversal of several DAGs that visits each DAG node once. `R` describes the root from which a block was reached.
+pub struct LocalWalk<'a, R, V> {
+    repo: &'a Repo,
+    looks_up_raw_blocks: bool,
+    /// Called for each block at least once. A DAG node that turns out to be corrupt is reported again as missing.
+    visit: V,
+    visited: Lsm,
+    links: Vec<(Cid, R)>,
+    nodes: Vec<(Cid, R)>,
+}
+
+impl<'a, R: Clone, V: FnMut(&Cid, &R, Found)> LocalWalk<'a, R, V> {
+    pub fn new(repo: &'a Repo, looks_up_raw_blocks: bool, visit: V) -> Self {
+        let visited = Lsm::temporary(&repo.scratch_dir());
+        Self { repo, looks_up_raw_blocks, visit, visited, links: Vec::new(), nodes: Vec::new() }
+    }
+
+    /// Adds a DAG. It has been traversed at the latest when [`LocalWalk::finish`] returns.
+    pub fn add(&mut self, cid: Cid, root: R) -> Result<(), Error> {
+        self.links.push((cid, root));
+        if self.links.len() >= BATCH { self.finish() } else { Ok(()) }
+    }
+
+    /// Traverses the DAGs that have been added.
+    pub fn finish(&mut self) -> Result<(), Error> {
+        while !self.links.is_empty() || !self.nodes.is_empty() {
+            self.look_up()?;
+            while self.links.len() < BATCH
+                && let Some((cid, root)) = self.nodes.pop()
+            {
+                self.repo.blocks().check_running()?;
+                let Some(block) = self.repo.get(&cid)? else {
+                    (self.visit)(&cid, &root, Found::Missing { was_stored: true, may_have_links: true });
+                    continue;
+                };
+                // The block matches its CID, so if it cannot be decoded, nobody can follow further links of it.
+                let _ = ipld::each_link(&cid, &block, &mut |link| {
+                    self.links.push((link.cid, root.clone()));
+                    Ok(())
+                });
+            }
+        }
+        Ok(())
+    }
+
+    /// Visits the pending links, and keeps those that must be read.
+    fn look_up(&mut self) -> Result<(), Error> {
+        self.repo.blocks().check_running()?;
+        self.links.sort_by(|(a, _), (b, _)| a.hash().digest().cmp(b.hash().digest()));
+        for (cid, root) in self.links.drain(..) {
+            let is_raw = cid.codec() == ipld::RAW;
+            let (found, is_node) = match inline_block(&cid).is_some() || (is_raw && !self.looks_up_raw_blocks)
+            {
+                true => (Found::Present, !is_raw),
+                false => match self.repo.lookup(&cid)? {
+                    Lookup::Present(entry) => (Found::Present, !entry.is_leaf(cid.codec())),
+                    Lookup::Lost(entry) => (
+                        Found::Missing { was_stored: true, may_have_links: !entry.is_leaf(cid.codec()) },
+                        false,
+                    ),
+                    Lookup::Absent => (Found::Missing { was_stored: false, may_have_links: !is_raw }, false),
+                },
+            };
+            (self.visit)(&cid, &root, found);
+            if is_node && self.visited.get(&cid.to_bytes()).map_err(scratch_failed)?.is_none() {
+                self.visited.set_and_spill(cid.to_bytes(), Some(Vec::new()));
+                self.nodes.push((cid, root));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Converts the error of a temporary table.
+pub fn scratch_failed(cause: std::io::Error) -> Error {
+    Error::message(format!("reading a temporary file: {cause}"))
+}

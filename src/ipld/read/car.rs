@@ -1,0 +1,221 @@
+//! Streaming CARv1 export of all or part of a DAG. See <https://ipld.io/specs/transport/car/carv1/>.
+
+use std::ops::Range;
+
+use crate::car::{MAX_LENGTH_BYTES, header, put_section};
+use crate::pb;
+use crate::unixfs::{Kind, UnixFs};
+use bytes::{Bytes, BytesMut};
+use cluster_compat::types::Cid;
+use futures::{Stream, StreamExt as _, stream};
+use sha2::{Digest as _, Sha256};
+
+use super::walk::{Fingerprint, LinkList, Visited};
+use super::{Error, Source, compute};
+
+/// Number of blocks that are read ahead, if they come from other machines.
+const PREFETCH: usize = 6;
+
+/// How much of the DAG below a block is exported.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub enum ExportScope {
+    /// Export the block and all its descendants.
+    All,
+    /// Export only the block itself, without its descendants.
+    Block,
+    /// The blocks needed to read one UnixFS entity: the given byte range of a file, or all entry names of a directory.
+    Entity(Range<u64>),
+}
+
+/// Specification of the contents of a CAR export.
+#[derive(Debug, Clone)]
+pub struct ExportSpec {
+    /// Root CID in the CAR header.
+    pub root: Cid,
+    /// Blocks read while resolving the request's path. They are written first.
+    pub path_blocks: Vec<Cid>,
+    /// The DAG to write after the path's blocks, and how much of it.
+    pub rest: Option<(Cid, ExportScope)>,
+    /// Whether missing blocks are skipped instead of failing the export.
+    pub skips_missing: bool,
+    /// Whether blocks of identity CIDs are written. Kubo's `dag/export` writes them, and its gateway does not.
+    pub includes_inlined: bool,
+    /// Whether a block is written every time that the traversal reaches it.
+    pub allows_duplicates: bool,
+    /// Maximum number of distinct blocks in the export.
+    pub max_blocks: usize,
+}
+
+/// Depth-first traversal that yields the blocks of a CAR export.
+pub struct Walk {
+    source: Source,
+    /// Starting points not visited yet: the blocks of the path, then the root of the target DAG.
+    starts: std::vec::IntoIter<(Cid, ExportScope)>,
+    pending: LinkList<ExportScope>,
+    /// Blocks that the traversal has reached.
+    seen: Visited,
+    /// The blocks whose links have already been followed. A block has one entry for each byte range that was exported
+    /// from it.
+    followed: Visited,
+    spec: ExportSpec,
+}
+
+impl Walk {
+    pub fn new(source: Source, mut spec: ExportSpec) -> Self {
+        let path_blocks =
+            std::mem::take(&mut spec.path_blocks).into_iter().map(|cid| (cid, ExportScope::Block));
+        let starts = path_blocks.chain(spec.rest.take()).collect::<Vec<_>>().into_iter();
+        let [seen, followed] = [(); 2].map(|()| Visited::with_limit(spec.max_blocks));
+        Self { source, starts, pending: LinkList::new(), seen, followed, spec }
+    }
+
+    /// Returns the next block to write, or `None` at the end of the export.
+    pub async fn next(&mut self) -> Result<Option<(Cid, Bytes)>, Error> {
+        while let Some((cid, scope, is_new)) = self.pop().await? {
+            let block = match self.source.block(cid).await {
+                Ok(block) => block,
+                Err(Error::NotFound(_)) if self.spec.skips_missing => continue,
+                Err(cause) => return Err(cause),
+            };
+            self.follow(cid, block.clone(), scope).await?;
+            self.source.prefetch(self.pending.upcoming().take(PREFETCH));
+            let is_left_out = crate::inline_block(&cid).is_some() && !self.spec.includes_inlined;
+            if !is_left_out && is_new {
+                return Ok(Some((cid, block)));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns whether the first `n_blocks` blocks of the export are available. Local raw blocks are not read.
+    pub async fn is_local(&mut self, n_blocks: usize) -> bool {
+        for _ in 0..n_blocks {
+            let Ok(next) = self.pop().await else { return false };
+            let Some((cid, scope, _)) = next else { return true };
+            let is_local = match cid.codec() {
+                crate::RAW => self.source.size(cid).await.is_ok(),
+                _ => match self.source.block(cid).await {
+                    Ok(block) => self.follow(cid, block, scope).await.is_ok(),
+                    Err(_) => false,
+                },
+            };
+            if !is_local {
+                return false;
+            }
+        }
+        true
+    }
+
+    /// Checks the first `n_cids` CIDs of the export against the source's denylist. To find them, it reads blocks until
+    /// they add up to `n_bytes`, and skips those that are missing.
+    pub async fn check_ahead(&mut self, n_cids: usize, mut n_bytes: usize) -> Result<(), Error> {
+        /// What a read counts as at least, which limits the number of reads.
+        const MIN_READ_BYTES: usize = 4096;
+        for _ in 0..n_cids {
+            let Some((cid, scope, _)) = self.pop().await? else { break };
+            self.source.check_block(&cid)?;
+            tokio::task::coop::consume_budget().await;
+            if n_bytes == 0 || cid.codec() == crate::RAW || scope == ExportScope::Block {
+                continue;
+            }
+            let block = self.source.block(cid).await.ok();
+            n_bytes = n_bytes.saturating_sub(block.as_ref().map_or(0, Bytes::len).max(MIN_READ_BYTES));
+            if let Some(block) = block {
+                self.follow(cid, block, scope).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Pops the next block that must be written or whose links must be followed. The flag is true if it must be
+    /// written.
+    async fn pop(&mut self) -> Result<Option<(Cid, ExportScope, bool)>, Error> {
+        loop {
+            let next = self.pending.pop()?.map(|(link, scope)| (link.cid, scope));
+            let Some((cid, scope)) = next.or_else(|| self.starts.next()) else { return Ok(None) };
+            if self.spec.allows_duplicates {
+                return Ok(Some((cid, scope, true)));
+            }
+            let is_new = self.seen.insert(Fingerprint::of(&cid), ())?;
+            // A block that was already written while resolving the path may also be the root of the exported DAG. Its
+            // links must then still be followed.
+            let must_follow = cid.codec() != crate::RAW
+                && scope != ExportScope::Block
+                && self.followed.insert(fingerprint(&cid, &scope), ())?;
+            if is_new || must_follow {
+                return Ok(Some((cid, scope, is_new)));
+            }
+            tokio::task::coop::consume_budget().await;
+        }
+    }
+
+    /// Pushes the links of a block that are in scope onto the traversal stack.
+    async fn follow(&mut self, cid: Cid, block: Bytes, scope: ExportScope) -> Result<(), Error> {
+        if cid.codec() == crate::RAW {
+            return Ok(());
+        }
+        let next = compute(block.len(), move || match scope {
+            ExportScope::Block => Ok(LinkList::new()),
+            ExportScope::All => LinkList::of_block(&cid, &block, ExportScope::All),
+            ExportScope::Entity(range) => entity(cid, &block, &range).map_err(Error::message),
+        });
+        self.pending.push_reversed(next.await?)
+    }
+}
+
+/// Hashes a CID together with the byte range to export from it, as a key for the visited set. The scope's variant is
+/// not hashed, because one traversal never mixes `All` and `Entity`.
+fn fingerprint(cid: &Cid, scope: &ExportScope) -> Fingerprint {
+    let mut hasher = Sha256::new_with_prefix(cid.to_bytes());
+    if let ExportScope::Entity(range) = scope {
+        hasher.update(range.start.to_be_bytes());
+        hasher.update(range.end.to_be_bytes());
+    }
+    Fingerprint::from_hasher(hasher)
+}
+
+/// Returns the links of a block that lead to other parts of the same UnixFS file or directory. A block that is not
+/// UnixFS has none.
+fn entity(cid: Cid, block: &[u8], range: &Range<u64>) -> Result<LinkList<ExportScope>, String> {
+    let mut next = LinkList::new();
+    if cid.codec() != crate::DAG_PB {
+        return Ok(next);
+    }
+    let Some(Ok(unixfs)) = pb::read(block, |_| Ok(()))?.map(UnixFs::decode) else { return Ok(next) };
+    let mut start = unixfs.data.len() as u64;
+    let mut sizes = unixfs.block_sizes.iter();
+    pb::each_link(block, |link| match unixfs.kind {
+        // A HAMT link whose name is only the bucket prefix points to another shard of the same directory.
+        Kind::Hamt if link.name.len() == crate::hamt::prefix_len(unixfs.fanout) => {
+            next.push(&link, ExportScope::Entity(0..u64::MAX))
+        }
+        Kind::File => {
+            let Some(size) = sizes.next() else { return Ok(()) };
+            let end = start.saturating_add(*size);
+            if start < range.end && end > range.start {
+                let sub_range = range.start.saturating_sub(start)..(range.end - start).min(*size);
+                next.push(&link, ExportScope::Entity(sub_range))?;
+            }
+            start = end;
+            Ok(())
+        }
+        _ => Ok(()),
+    })?;
+    Ok(next)
+}
+
+/// Streams a CAR file, writing each block as soon as it is available.
+pub fn write(source: Source, spec: ExportSpec) -> impl Stream<Item = Result<Bytes, Error>> + Send + 'static {
+    let header = stream::iter([Ok(section(&header(&[spec.root]), &[]))]);
+    header.chain(stream::try_unfold(Walk::new(source, spec), |mut walk| async move {
+        let Some((cid, block)) = walk.next().await? else { return Ok(None) };
+        Ok(Some((section(&cid.to_bytes(), &block), walk)))
+    }))
+}
+
+/// Encodes a block with its CID as `head`, or the header.
+pub fn section(head: &[u8], body: &[u8]) -> Bytes {
+    let mut out = BytesMut::with_capacity(MAX_LENGTH_BYTES + head.len() + body.len());
+    put_section(&mut out, head, body);
+    out.freeze()
+}

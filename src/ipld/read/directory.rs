@@ -1,0 +1,162 @@
+//! Reads plain and sharded UnixFS directories, one DAG node at a time. The shard format is in [`crate::hamt`].
+
+use std::collections::HashSet;
+
+use crate::hamt::{Listed, Lookup};
+use crate::pb::PbLink;
+use crate::unixfs::{Kind, UnixFs};
+use crate::{RAW, hamt, pb};
+use cluster_compat::byte_text;
+use cluster_compat::types::Cid;
+
+use super::walk::{Fingerprint, LinkList, MAX_LINK_BYTES};
+use super::{Error, Source, compute, unixfs};
+
+/// Maximum number of shards remembered to detect repeated shards. A directory may have millions of shards.
+const MAX_REMEMBERED_SHARDS: usize = 16_384;
+
+/// Result of looking up a name in a dag-pb node.
+pub enum Child {
+    Found(Box<PbLink>),
+    Missing,
+    /// The DAG node is a file, whose links have no names.
+    InFile,
+}
+
+/// Looks up a name in a directory, or among the links of any other dag-pb node. The name has the form of
+/// [`byte_text`].
+pub async fn child(source: &Source, mut cid: Cid, name: &str) -> Result<Child, Error> {
+    let name = byte_text::to_bytes(name);
+    let mut lookup = Lookup::new(&name);
+    let mut is_shard = false;
+    loop {
+        let name = name.clone();
+        let step = source.decode(cid, move |block| {
+            let data = pb::read(&block, |_| Ok(())).map_err(Error::message)?;
+            let found = match UnixFs::decode(data.unwrap_or_default()) {
+                Ok(unixfs) if is_shard || unixfs.kind == Kind::Hamt => lookup.step(&block, unixfs.fanout),
+                Err(cause) if is_shard => Err(cause),
+                Ok(UnixFs { kind: Kind::File | Kind::Raw, .. }) => return Ok(None),
+                _ => pb::find_link(&block, |other| other == name).map(|link| link.map(Listed::Entry)),
+            };
+            Ok(Some((found.map_err(Error::message)?, lookup)))
+        });
+        // The loop terminates, because each shard consumes bits of the name's hash.
+        match step.await? {
+            None => return Ok(Child::InFile),
+            Some((None, _)) => return Ok(Child::Missing),
+            Some((Some(Listed::Entry(link)), _)) => return Ok(Child::Found(Box::new(link))),
+            Some((Some(Listed::Node(shard)), rest)) => (cid, lookup, is_shard) = (shard, rest, true),
+        }
+    }
+}
+
+/// The target of a directory's link: an entry or a HAMT shard.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Target {
+    /// A directory entry, with the cumulative size of its DAG.
+    Entry(u64),
+    Shard,
+}
+
+/// Streams the entries of a directory in DAG order, so that the directory may be larger than memory.
+pub struct Entries {
+    source: Source,
+    pending: LinkList<Target>,
+    /// Shards already read. A valid directory has each shard once; with repeated shards, a few blocks could list
+    /// billions of entries.
+    shards: HashSet<Fingerprint>,
+}
+
+impl Entries {
+    /// Opens a directory. Returns `None` if the DAG node is not a directory.
+    pub async fn open(source: &Source, cid: Cid) -> Result<Option<Self>, Error> {
+        Self::open_within(source, cid, MAX_LINK_BYTES).await
+    }
+
+    /// Like [`Self::open`], but the directory's unvisited links may use at most `max_bytes` of memory. A recursive
+    /// traversal passes the amount that the parent directories have not used.
+    pub async fn open_within(source: &Source, cid: Cid, max_bytes: usize) -> Result<Option<Self>, Error> {
+        if cid.codec() == RAW {
+            return Ok(None);
+        }
+        let pending = LinkList::with_limit(max_bytes);
+        let mut entries = Self { source: source.clone(), pending, shards: HashSet::new() };
+        let is_directory = entries.read(cid).await?.is_some();
+        Ok(is_directory.then_some(entries))
+    }
+
+    /// Returns the next directory entry, or `None` after the last.
+    pub async fn next(&mut self) -> Result<Option<PbLink>, Error> {
+        tokio::task::coop::consume_budget().await;
+        while let Some((mut link, target)) = self.pending.pop()? {
+            if let Target::Entry(tsize) = target {
+                link.tsize = tsize;
+                return Ok(Some(link));
+            }
+            let (cid, shard) = (link.cid, Fingerprint::of(&link.cid));
+            if self.shards.contains(&shard) {
+                return Err(Error::message(format!(
+                    "invalid sharded directory: the shard {cid} occurs twice"
+                )));
+            }
+            if self.shards.len() < MAX_REMEMBERED_SHARDS {
+                self.shards.insert(shard);
+            }
+            if self.read(cid).await? != Some(Kind::Hamt) {
+                return Err(Error::message(format!("invalid sharded directory: {cid} is not a shard")));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Reads all remaining directory entries and returns them sorted by name.
+    pub async fn sorted(mut self) -> Result<impl Iterator<Item = Result<PbLink, Error>> + use<>, Error> {
+        let mut all = LinkList::new();
+        while let Some(link) = self.next().await? {
+            let unsortable = |cause| Error::message(format!("{cause}; list it with `ls --stream`"));
+            all.push(&link, link.tsize).map_err(unsortable)?;
+        }
+        let n_bytes = MAX_LINK_BYTES - all.unused_bytes();
+        let sorted = compute(n_bytes, move || {
+            all.sort_by_name();
+            Ok(all)
+        });
+        Ok(sorted.await?.into_sized_links())
+    }
+
+    /// Returns the names of the upcoming directory entries that are known without reading further shards.
+    pub fn known_names(&self) -> impl Iterator<Item = &[u8]> {
+        self.pending.names().filter(|(_, target)| **target != Target::Shard).map(|(name, _)| name)
+    }
+
+    /// Returns the memory budget that remains for subdirectories.
+    pub fn unused_bytes(&self) -> usize {
+        self.pending.unused_bytes().saturating_sub(self.shards.capacity() * size_of::<Fingerprint>())
+    }
+
+    /// Queues the links of a DAG node and returns its UnixFS kind, or `None` if it is neither a directory nor a shard.
+    async fn read(&mut self, cid: Cid) -> Result<Option<Kind>, Error> {
+        unixfs::check_codec(&cid)?;
+        let decoded = self.source.decode(cid, |block| {
+            let UnixFs { kind, fanout, .. } = unixfs::decode(&block)?;
+            if !matches!(kind, Kind::Directory | Kind::Hamt) {
+                return Ok(None);
+            }
+            let mut links = LinkList::new();
+            let visited = pb::each_link(&block, |link| {
+                let listed =
+                    if kind == Kind::Hamt { hamt::listed(link, fanout)? } else { Listed::Entry(link) };
+                match listed {
+                    Listed::Entry(link) => links.push(&link, Target::Entry(link.tsize)),
+                    Listed::Node(cid) => links.push(&PbLink::unnamed(cid, None), Target::Shard),
+                }
+            });
+            visited.map_err(Error::message)?;
+            Ok(Some((kind, links)))
+        });
+        let Some((kind, links)) = decoded.await? else { return Ok(None) };
+        self.pending.push_reversed(links)?;
+        Ok(Some(kind))
+    }
+}

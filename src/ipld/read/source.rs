@@ -1,0 +1,166 @@
+//! The supplier of blocks, and the handle through which one request reads them.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use cluster_compat::types::{Block, Cid};
+use parking_lot::Mutex;
+use tokio::sync::Semaphore;
+
+use super::Error;
+use super::path::Path;
+
+/// Size of the largest input that is decoded, hashed or compressed directly on an async runtime thread.
+const MAX_INLINE_BYTES: usize = 32 << 10;
+
+/// Supplies verified blocks.
+#[async_trait]
+pub trait BlockSource: Send + Sync {
+    async fn block(&self, cid: Cid) -> Result<Bytes, Error>;
+
+    async fn size(&self, cid: Cid) -> Result<u64, Error> {
+        Ok(self.block(cid).await?.len() as u64)
+    }
+
+    /// Names the blocks that will be needed next, in order. A source that waits for each block may start to read them.
+    fn prefetch(&self, _cids: &mut dyn Iterator<Item = Cid>) {}
+}
+
+/// A denylist as one request sees it. Its methods fail with [`Error::Denied`].
+pub trait Filter: Send + Sync {
+    fn check_block(&self, cid: &Cid) -> Result<(), Error>;
+
+    /// Checks a path, and records that it leads to the requested content.
+    fn enter(&self, path: &Path) -> Result<(), Error>;
+
+    /// Checks a relative path below the requested content.
+    fn check_below(&self, relative: &[u8]) -> Result<(), Error>;
+}
+
+/// Creates the filter of a request.
+pub type NewFilter = Box<dyn Fn() -> Arc<dyn Filter> + Send + Sync>;
+
+/// Runs CPU work on an input of `n_bytes`, on a blocking thread unless the input is small.
+pub async fn compute<R: Send + 'static>(
+    n_bytes: usize,
+    job: impl FnOnce() -> Result<R, Error> + Send + 'static,
+) -> Result<R, Error> {
+    if n_bytes > MAX_INLINE_BYTES {
+        return tokio::task::spawn_blocking(job).await.map_err(|_| Error::Stopped)?;
+    }
+    tokio::task::coop::consume_budget().await;
+    job()
+}
+
+/// Reads the blocks of one request.
+#[derive(Clone)]
+pub struct Source {
+    blocks: Arc<dyn BlockSource>,
+    filter: Option<Arc<dyn Filter>>,
+    /// CIDs requested so far, if recording is enabled. The lock is never held across an await.
+    recorded: Option<Arc<Mutex<Vec<Cid>>>>,
+    request: Arc<Request>,
+}
+
+/// The state that all clones of a source share.
+struct Request {
+    /// Blocks that the request has inlined in identity CIDs too long for the `Cid` type. The lock is never held across an
+    /// await.
+    inlined: Mutex<Vec<Block>>,
+    /// Allows one large block to be decoded at a time, because decoding can use many times the block's size in memory.
+    decoding: Arc<Semaphore>,
+}
+
+impl Source {
+    pub fn new(blocks: Arc<dyn BlockSource>) -> Self {
+        let request = Request { inlined: Mutex::default(), decoding: Arc::new(Semaphore::new(1)) };
+        Self { blocks, filter: None, recorded: None, request: Arc::new(request) }
+    }
+
+    /// Returns a source for the same request that gets its blocks elsewhere.
+    pub fn with_blocks(&self, blocks: Arc<dyn BlockSource>) -> Self {
+        Self { blocks, ..self.clone() }
+    }
+
+    /// Makes the source refuse what `filter` denies.
+    pub fn filtered(self, filter: Option<Arc<dyn Filter>>) -> Self {
+        Self { filter, ..self }
+    }
+
+    pub(super) fn filter(&self) -> Option<&dyn Filter> {
+        self.filter.as_deref()
+    }
+
+    /// Fails if the filter denies a block.
+    pub(super) fn check_block(&self, cid: &Cid) -> Result<(), Error> {
+        self.filter().map_or(Ok(()), |filter| filter.check_block(cid))
+    }
+
+    /// Fails if the filter denies a path that leads to the requested content.
+    pub fn enter(&self, path: &Path) -> Result<(), Error> {
+        self.filter().map_or(Ok(()), |filter| filter.enter(path))
+    }
+
+    /// Returns a clone of the source that records the CID of each requested block, or one that does not.
+    pub fn with_recording(&self, records: bool) -> Self {
+        Self { recorded: records.then(Arc::default), ..self.clone() }
+    }
+
+    /// Returns the recorded CIDs in the order in which they were requested.
+    pub fn recorded(&self) -> Vec<Cid> {
+        self.recorded.as_ref().map(|recorded| recorded.lock().clone()).unwrap_or_default()
+    }
+
+    /// Makes a block readable that is inlined in an identity CID too long for `Cid`.
+    pub(super) fn add_inlined(&self, block: Block) {
+        self.request.inlined.lock().push(block);
+    }
+
+    /// Returns a block that the request's path has inlined in an identity CID too long for `Cid`.
+    pub fn inlined(&self, cid: &Cid) -> Option<Block> {
+        self.request.inlined.lock().iter().find(|block| block.cid == *cid).cloned()
+    }
+
+    /// Says which blocks will be needed next.
+    pub(super) fn prefetch(&self, mut cids: impl Iterator<Item = Cid>) {
+        self.blocks.prefetch(&mut cids);
+    }
+
+    pub async fn block(&self, cid: Cid) -> Result<Bytes, Error> {
+        self.check_block(&cid)?;
+        if let Some(recorded) = &self.recorded {
+            recorded.lock().push(cid);
+        }
+        match self.inlined(&cid) {
+            Some(block) => Ok(block.data),
+            None => self.blocks.block(cid).await,
+        }
+    }
+
+    pub async fn size(&self, cid: Cid) -> Result<u64, Error> {
+        self.check_block(&cid)?;
+        match self.inlined(&cid) {
+            Some(block) => Ok(block.data.len() as u64),
+            None => self.blocks.size(cid).await,
+        }
+    }
+
+    /// Loads a block and decodes it. A large block is decoded on a blocking thread.
+    pub async fn decode<R: Send + 'static>(
+        &self,
+        cid: Cid,
+        decode: impl FnOnce(Bytes) -> Result<R, Error> + Send + 'static,
+    ) -> Result<R, Error> {
+        let block = self.block(cid).await?;
+        if block.len() <= MAX_INLINE_BYTES {
+            return decode(block);
+        }
+        let permit = Arc::clone(&self.request.decoding).acquire_owned().await.map_err(|_| Error::Stopped)?;
+        compute(block.len(), move || {
+            let _permit = permit;
+            decode(block)
+        })
+        .await
+    }
+}

@@ -1,0 +1,244 @@
+//! Reads the metadata of UnixFS nodes and streams the content of files.
+
+use std::collections::VecDeque;
+use std::ops::Range;
+
+use crate::unixfs::{Kind, UnixFs};
+use crate::{DAG_PB, RAW, pb};
+use bytes::Bytes;
+use cluster_compat::types::Cid;
+use futures::future::BoxFuture;
+use futures::stream::{FuturesOrdered, Stream};
+use futures::{StreamExt as _, stream};
+
+use super::walk::LinkList;
+use super::{Error, Source, compute};
+
+/// Number of blocks of a file that are fetched ahead of the reader.
+const PREFETCH: usize = 8;
+/// Maximum depth of the DAG of a file.
+const MAX_DEPTH: usize = 128;
+/// Maximum number of consecutive blocks without content that are read from one file. A small DAG that links to the same
+/// blocks repeatedly could otherwise cause billions of reads.
+const MAX_EMPTY_BLOCKS: usize = 1024;
+
+/// Metadata of a UnixFS file, directory or symbolic link.
+#[derive(Debug, Clone)]
+pub struct Entry {
+    pub cid: Cid,
+    pub kind: EntryKind,
+    pub size: u64,
+    /// Cumulative DAG size for a directory, and content size for a file or symbolic link.
+    pub total: u64,
+    /// The Unix permission bits, unless all are zero.
+    pub mode: Option<u32>,
+    pub mtime: Option<(i64, u32)>,
+}
+
+impl Entry {
+    /// Returns the mode as Kubo reports it: as Go's `fs.FileMode`, which has its own bits for the type, setuid, setgid
+    /// and the sticky bit.
+    pub fn go_mode(&self) -> Option<u32> {
+        let kind = match self.kind {
+            EntryKind::File => 0,
+            EntryKind::Directory => 1 << 31,
+            EntryKind::Symlink(_) => 1 << 27,
+        };
+        self.mode.map(|mode| kind | (mode & 0o6000) << 12 | (mode & 0o1000) << 11 | mode & 0o777)
+    }
+}
+
+/// Type of a UnixFS entry. A symbolic link carries its target.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum EntryKind {
+    File,
+    Directory,
+    Symlink(Vec<u8>),
+}
+
+/// Reads the UnixFS metadata of a CID. Fails with Kubo's error message if the block is not UnixFS.
+pub async fn stat(source: &Source, cid: Cid) -> Result<Entry, Error> {
+    if cid.codec() == RAW {
+        let size = source.size(cid).await?;
+        return Ok(Entry { cid, kind: EntryKind::File, size, total: size, mode: None, mtime: None });
+    }
+    check_codec(&cid)?;
+    let entry = source.decode(cid, move |block| {
+        let unixfs = decode(&block)?;
+        let size = unixfs.size();
+        let (kind, total) = match unixfs.kind {
+            Kind::File | Kind::Raw => (EntryKind::File, size),
+            Kind::Directory | Kind::Hamt => (EntryKind::Directory, measure(&block)?.1),
+            Kind::Symlink => (EntryKind::Symlink(unixfs.data), size),
+            Kind::Metadata => return Err(Error::message("unrecognized object in IPFS")),
+        };
+        let mode = unixfs.mode.map(|mode| mode & 0o7777).filter(|mode| *mode != 0);
+        let mtime = unixfs.mtime.filter(|(_, nanos)| *nanos < 1_000_000_000);
+        Ok(Entry { cid, kind, size, total, mode, mtime })
+    });
+    entry.await
+}
+
+/// Rejects a CID whose codec is not dag-pb.
+pub fn check_codec(cid: &Cid) -> Result<(), Error> {
+    if cid.codec() == DAG_PB { Ok(()) } else { Err(Error::message("unrecognized node type")) }
+}
+
+/// Decodes the UnixFS message in a dag-pb block.
+pub fn decode(block: &[u8]) -> Result<UnixFs, Error> {
+    let data = pb::read(block, |_| Ok(())).map_err(Error::message)?;
+    UnixFs::decode(data.unwrap_or_default()).map_err(Error::message)
+}
+
+/// Returns the number of links of a dag-pb block, and the cumulative DAG size that the links declare.
+pub fn measure(block: &[u8]) -> Result<(usize, u64), Error> {
+    let (mut n_links, mut tsize) = (0, block.len() as u64);
+    let counted = pb::read(block, |link| {
+        n_links += 1;
+        tsize = tsize.saturating_add(link.tsize.unwrap_or_default());
+        Ok(())
+    });
+    counted.map_err(Error::message)?;
+    Ok((n_links, tsize))
+}
+
+/// Streams a byte range of a file. Blocks outside of `range` are not read, and the stream is never longer than `range`,
+/// even if the DAG nodes declare wrong sizes.
+pub fn bytes(
+    source: Source,
+    cid: Cid,
+    range: Range<u64>,
+) -> impl Stream<Item = Result<Bytes, Error>> + Send + 'static {
+    let mut reader = FileReader {
+        source,
+        n_bytes_left: range.end.saturating_sub(range.start),
+        range,
+        pending: LinkList::new(),
+        ahead: VecDeque::new(),
+        blocks: FuturesOrdered::new(),
+    };
+    reader.request(cid, Position { start: 0, depth: 1 });
+    stream::try_unfold(
+        reader,
+        |mut reader| async move { Ok(reader.next().await?.map(|piece| (piece, reader))) },
+    )
+}
+
+/// Byte offset and depth of a DAG node within its file.
+#[derive(Clone, Copy)]
+struct Position {
+    start: u64,
+    depth: usize,
+}
+
+struct FileReader {
+    source: Source,
+    range: Range<u64>,
+    n_bytes_left: u64,
+    pending: LinkList<Position>,
+    /// DAG nodes being prefetched, in the same order as `blocks`. They precede the nodes in `pending`.
+    ahead: VecDeque<(Cid, Position)>,
+    blocks: FuturesOrdered<BoxFuture<'static, Result<Bytes, Error>>>,
+}
+
+impl FileReader {
+    async fn next(&mut self) -> Result<Option<Bytes>, Error> {
+        if self.n_bytes_left == 0 {
+            return Ok(None);
+        }
+        for _ in 0..MAX_EMPTY_BLOCKS {
+            while self.ahead.len() < PREFETCH
+                && let Some((link, position)) = self.pending.pop()?
+            {
+                self.request(link.cid, position);
+            }
+            let Some((cid, position)) = self.ahead.pop_front() else { return Ok(None) };
+            let Some(block) = self.blocks.next().await else { return Ok(None) };
+            let data = if cid.codec() == RAW { block? } else { self.descend(cid, position, block?).await? };
+            let mut piece = slice_to_range(&data, position.start, &self.range);
+            piece.truncate(usize::try_from(self.n_bytes_left).unwrap_or(usize::MAX));
+            if !piece.is_empty() {
+                self.n_bytes_left -= piece.len() as u64;
+                return Ok(Some(piece));
+            }
+        }
+        Err(Error::message(format!(
+            "the file exceeds the limit of {MAX_EMPTY_BLOCKS} consecutive blocks without content"
+        )))
+    }
+
+    fn request(&mut self, cid: Cid, position: Position) {
+        let source = self.source.clone();
+        self.ahead.push_back((cid, position));
+        self.blocks.push_back(Box::pin(async move { source.block(cid).await }));
+    }
+
+    /// Schedules the children of a DAG node to be read next, and returns the file bytes stored in the node itself.
+    async fn descend(&mut self, cid: Cid, position: Position, block: Bytes) -> Result<Bytes, Error> {
+        let range = self.range.clone();
+        let (data, children) = compute(block.len(), move || open(&cid, position, &block, &range)).await?;
+        if !children.is_empty() {
+            // Blocks that were prefetched for later siblings are dropped and read again later, because keeping them
+            // would use memory at every level of the DAG.
+            self.blocks = FuturesOrdered::new();
+            while let Some((cid, position)) = self.ahead.pop_back() {
+                self.pending.push_cid(&cid, position)?;
+            }
+            self.pending.push_reversed(children)?;
+        }
+        Ok(data)
+    }
+}
+
+/// Decodes a file node into its own bytes and the links to the children that overlap `range`.
+fn open(
+    cid: &Cid,
+    position: Position,
+    block: &[u8],
+    range: &Range<u64>,
+) -> Result<(Bytes, LinkList<Position>), Error> {
+    let unixfs = decode(block)?;
+    if !matches!(unixfs.kind, Kind::File | Kind::Raw) {
+        return Err(Error::message("this dag node is a directory"));
+    }
+    let mut start = position.start.saturating_add(unixfs.data.len() as u64);
+    let mut sizes = unixfs.block_sizes.iter();
+    let mut children = LinkList::new();
+    let visited = pb::each_link(block, |link| {
+        if position.depth == MAX_DEPTH {
+            return Err(format!("{cid} is nested too deep: the limit for a file is {MAX_DEPTH} levels"));
+        }
+        let size = sizes.next().ok_or_else(|| format!("{cid} does not say how large its parts are"))?;
+        let end = start.checked_add(*size).ok_or_else(|| format!("{cid} has more bytes than there are"))?;
+        if end > range.start && start < range.end {
+            children.push(&link, Position { start, depth: position.depth + 1 })?;
+        }
+        start = end;
+        Ok(())
+    });
+    visited.map_err(Error::message)?;
+    Ok((Bytes::from(unixfs.data), children))
+}
+
+/// Returns the part of `data` that overlaps `range`, given that `data` starts at file offset `start`.
+fn slice_to_range(data: &Bytes, start: u64, range: &Range<u64>) -> Bytes {
+    let len = data.len() as u64;
+    let from = range.start.saturating_sub(start).min(len);
+    let to = range.end.saturating_sub(start).min(len);
+    data.slice(from as usize..to.max(from) as usize)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn chunks_are_sliced_to_the_range() {
+        let data = Bytes::from_static(b"0123456789");
+        assert_eq!(slice_to_range(&data, 100, &(0..u64::MAX)), data);
+        assert_eq!(slice_to_range(&data, 100, &(105..107)), "56");
+        assert_eq!(slice_to_range(&data, 100, &(0..100)), "");
+        assert_eq!(slice_to_range(&data, 100, &(110..200)), "");
+        assert_eq!(slice_to_range(&data, 0, &(9..u64::MAX)), "9");
+    }
+}

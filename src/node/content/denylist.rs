@@ -1,0 +1,114 @@
+//! The denylist: content that the gateway and Bitswap do not serve to the public.
+//!
+//! ```text
+//!   files ─ format ─▶ rules ─┬─▶ filter: the names, paths and blocks of a gateway request
+//!                            └─▶ ServedBlocks: the blocks that Bitswap sends
+//! ```
+//!
+//! Invariants:
+//! - Pins are kept and replicated whatever the lists say. The RPC, fetching and Bitswap to members are not filtered.
+//! - The rules are replaced only if all lists are valid.
+
+mod files;
+mod filter;
+mod format;
+mod rules;
+#[cfg(test)]
+mod tests;
+
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, OnceLock};
+
+use base::task::Tasks;
+use blockstore::Repo;
+use cluster_compat::types::{Cid, PeerId};
+use parking_lot::RwLock;
+
+pub(crate) use self::filter::Filter;
+use self::format::Root;
+use self::rules::{Rules, Verdict};
+use crate::network::swarm::Members;
+use crate::{Error, blocking};
+
+/// The current rules of the configured lists.
+pub(crate) struct Denylist {
+    /// The lock is never held across an await.
+    rules: RwLock<Arc<Rules>>,
+    members: OnceLock<Members>,
+    paths: Arc<[PathBuf]>,
+    /// The files as they were at the start.
+    first_snapshot: files::Snapshot,
+}
+
+impl Denylist {
+    /// Loads the lists at `paths`, which are relative to `config_dir`. Returns `None` if there are no paths.
+    pub(crate) async fn open(config_dir: &Path, paths: &[String]) -> Result<Option<Arc<Self>>, Error> {
+        if paths.is_empty() {
+            return Ok(None);
+        }
+        let paths: Arc<[PathBuf]> = paths.iter().map(|path| config_dir.join(path)).collect();
+        let opened = blocking(move || {
+            let first_snapshot = files::scan(&paths)?;
+            let rules = RwLock::new(Arc::new(files::load(&first_snapshot)?));
+            Ok(Some(Arc::new(Self { rules, members: OnceLock::new(), paths, first_snapshot })))
+        });
+        opened.await.map_err(|cause| Error::Start(format!("network.denylists: {cause}")))
+    }
+
+    /// Starts reloading the lists when their files change.
+    pub(crate) fn watch(self: &Arc<Self>, tasks: &Tasks) {
+        let watching = files::watch(Arc::clone(self), Arc::clone(&self.paths), self.first_snapshot.clone());
+        tasks.spawn_until_stopped("denylist", watching);
+    }
+
+    /// Sets the function that names the IPFS nodes which still get denied blocks. Only the first call has an effect.
+    pub(crate) fn set_members(&self, members: Members) {
+        let _ = self.members.set(members);
+    }
+
+    /// Returns a filter for one gateway request.
+    pub(crate) fn filter(self: &Arc<Self>) -> Arc<Filter> {
+        Arc::new(Filter::new(Arc::clone(self)))
+    }
+
+    fn verdict(&self, root: &Root, path: &[u8]) -> Verdict {
+        let rules = Arc::clone(&self.rules.read());
+        rules.verdict(root, path)
+    }
+
+    fn is_member(&self, peer: &PeerId) -> bool {
+        self.members.get().is_some_and(|members| members().iter().any(|member| member.peer == *peer))
+    }
+}
+
+/// Fails if a node with the denylists at `paths`, which are relative to `config_dir`, would not start.
+pub async fn check_denylists(config_dir: &Path, paths: &[String]) -> Result<(), Error> {
+    Denylist::open(config_dir, paths).await.map(drop)
+}
+
+/// The blocks that Bitswap serves.
+pub(crate) struct ServedBlocks {
+    pub(crate) repo: Repo,
+    pub(crate) denylist: Option<Arc<Denylist>>,
+}
+
+impl net::Blocks for ServedBlocks {
+    fn block(&self, cid: &Cid) -> Option<Vec<u8>> {
+        self.size(cid)?;
+        self.repo.get(cid).ok().flatten().map(Vec::from)
+    }
+
+    /// Does not wait for an incomplete index, because other nodes mostly ask for blocks that this one lacks.
+    fn size(&self, cid: &Cid) -> Option<usize> {
+        self.repo.peek_size(cid).map(|n_bytes| n_bytes as usize)
+    }
+
+    /// The rules are not searched for a block that the node lacks, because most wants are for such blocks.
+    fn is_withheld(&self, cid: &Cid, peer: &PeerId) -> bool {
+        self.denylist.as_ref().is_some_and(|denylist| {
+            self.size(cid).is_none()
+                || denylist.verdict(&Root::Block(*cid.hash()), b"") == Verdict::Denied
+                    && !denylist.is_member(peer)
+        })
+    }
+}

@@ -1,0 +1,78 @@
+//! Applies the denylist to the names, paths and blocks that one gateway request reads.
+
+use std::sync::Arc;
+
+use cluster_compat::byte_text;
+use cluster_compat::types::Cid;
+use ipld::read::Error;
+use ipld::read::path::Path;
+use parking_lot::Mutex;
+
+use super::Denylist;
+use super::format::Root;
+use super::rules::Verdict;
+
+/// The denylist as one request sees it. A reload also applies to a response that is being sent.
+pub(crate) struct Filter {
+    denylist: Arc<Denylist>,
+    /// The paths that lead to the requested content: one for each name that was resolved, and those below CIDs. The lock
+    /// is never held across an await.
+    aliases: Mutex<Vec<(Root, Vec<u8>)>>,
+    /// Denied roots that the request may read, because a rule allows its path below them. The lock is never held across
+    /// an await.
+    excepted: Mutex<Vec<Root>>,
+}
+
+impl Filter {
+    pub(super) fn new(denylist: Arc<Denylist>) -> Self {
+        Self { denylist, aliases: Mutex::default(), excepted: Mutex::default() }
+    }
+
+    /// Fails if a path below a CID is denied.
+    pub(crate) fn check_path(&self, cid: &Cid, segments: &[String]) -> Result<(), Error> {
+        self.check(&Root::Block(*cid.hash()), &join(segments)).map(drop)
+    }
+
+    fn check(&self, root: &Root, path: &[u8]) -> Result<Verdict, Error> {
+        match self.denylist.verdict(root, path) {
+            Verdict::Denied => Err(Error::Denied),
+            verdict => Ok(verdict),
+        }
+    }
+}
+
+impl ipld::read::Filter for Filter {
+    fn check_block(&self, cid: &Cid) -> Result<(), Error> {
+        let root = Root::Block(*cid.hash());
+        if self.excepted.lock().contains(&root) {
+            return Ok(());
+        }
+        self.check(&root, b"").map(drop)
+    }
+
+    fn enter(&self, path: &Path) -> Result<(), Error> {
+        let (root, path) = match path {
+            Path::Immutable { root, segments, .. } => (Root::Block(*root.hash()), join(segments)),
+            Path::Mutable { name, segments } => (Root::of_name(name), join(segments)),
+        };
+        if self.check(&root, &path)? == Verdict::Excepted {
+            self.excepted.lock().push(root.clone());
+        }
+        let (alias, mut aliases) = ((root, path), self.aliases.lock());
+        if !aliases.contains(&alias) {
+            aliases.push(alias);
+        }
+        Ok(())
+    }
+
+    fn check_below(&self, relative: &[u8]) -> Result<(), Error> {
+        self.aliases.lock().iter().try_for_each(|(root, path)| {
+            let separator: &[u8] = if path.is_empty() { b"" } else { b"/" };
+            self.check(root, &[path.as_slice(), separator, relative].concat()).map(drop)
+        })
+    }
+}
+
+fn join(segments: &[String]) -> Vec<u8> {
+    byte_text::to_bytes(&segments.join("/"))
+}

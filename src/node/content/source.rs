@@ -1,0 +1,207 @@
+//! Supplies the blocks of a request from the local repository, falling back to the network, and resolves its names.
+
+use std::ops::Deref;
+use std::sync::Arc;
+use std::time::Duration;
+
+use blockstore::Repo;
+use bytes::Bytes;
+use cluster_compat::byte_text;
+use cluster_compat::types::Cid;
+use ipld::read::path::{self, Path, Resolved};
+use ipld::read::{self, BlockSource};
+
+use super::denylist::Filter;
+use crate::cluster::Scope;
+use crate::names::Names;
+use crate::network::fetch::Session;
+use crate::{Error, blocking};
+
+/// Interval at which a fetch checks whether its block has been stored meanwhile.
+const LOOK_AGAIN_EVERY: Duration = Duration::from_secs(3);
+
+/// Like [`read::compute`], for a job of the node.
+pub(crate) async fn compute<R: Send + 'static>(
+    n_bytes: usize,
+    job: impl FnOnce() -> Result<R, Error> + Send + 'static,
+) -> Result<R, Error> {
+    read::compute(n_bytes, move || Ok(job())).await?
+}
+
+/// A [`read::Source`] over the node's repository, with what a request needs to write blocks and resolve names.
+#[derive(Clone)]
+pub(crate) struct Source {
+    reader: read::Source,
+    blocks: Arc<Blocks>,
+    /// The name resolver, and whether it is restricted to local IPNS records.
+    names: Option<(Names, bool)>,
+    /// Refuses the blocks and names that are on the denylist.
+    filter: Option<Arc<Filter>>,
+}
+
+impl Deref for Source {
+    type Target = read::Source;
+
+    fn deref(&self) -> &read::Source {
+        &self.reader
+    }
+}
+
+impl Source {
+    /// Creates a block source. Without a session, it serves only local blocks.
+    pub(crate) fn new(repo: Repo, session: Option<Session>, names: Option<(Names, bool)>) -> Self {
+        let blocks = Arc::new(Blocks { repo, session: session.map(Arc::new), scope: None });
+        Self { reader: read::Source::new(Arc::clone(&blocks) as _), blocks, names, filter: None }
+    }
+
+    /// Returns the handle with which the functions of [`read`] stream content.
+    pub(crate) fn reader(&self) -> read::Source {
+        self.reader.clone()
+    }
+
+    /// Makes the source refuse what `filter` denies.
+    pub(crate) fn filtered(self, filter: Option<Arc<Filter>>) -> Self {
+        Self { reader: self.reader.filtered(filter.clone().map(|filter| filter as _)), filter, ..self }
+    }
+
+    pub(crate) fn filter(&self) -> Option<&Filter> {
+        self.filter.as_deref()
+    }
+
+    /// Returns a clone of the source that fetches no blocks.
+    pub(crate) fn local(&self) -> Self {
+        self.reading_from(Blocks { session: None, ..Blocks::clone(&self.blocks) })
+    }
+
+    /// Confines the source to the cluster's content. Other blocks are not found, even if they are stored.
+    pub(crate) fn within(self, scope: Scope) -> Self {
+        self.reading_from(Blocks { scope: Some(Arc::new(scope)), ..Blocks::clone(&self.blocks) })
+    }
+
+    fn reading_from(&self, blocks: Blocks) -> Self {
+        let blocks = Arc::new(blocks);
+        Self { reader: self.reader.with_blocks(Arc::clone(&blocks) as _), blocks, ..self.clone() }
+    }
+
+    pub(crate) fn scope(&self) -> Option<&Scope> {
+        self.blocks.scope.as_deref()
+    }
+
+    /// Returns a clone of the source that records the CID of each requested block.
+    pub(crate) fn recording(&self) -> Self {
+        Self { reader: self.reader.with_recording(true), ..self.clone() }
+    }
+
+    /// Returns a clone of the source that does not record requested blocks.
+    pub(crate) fn unrecorded(&self) -> Self {
+        Self { reader: self.reader.with_recording(false), ..self.clone() }
+    }
+
+    /// Resolves a content path to its last block.
+    pub(crate) async fn resolve(&self, path: &Path) -> Result<Resolved, Error> {
+        let (path, max_age) = self.follow(path.clone()).await?;
+        Ok(Resolved { max_age, ..path::resolve(self, &path).await? })
+    }
+
+    /// Resolves the name at the start of a mutable path. Returns the immutable path and how long it may be cached.
+    pub(crate) async fn follow(&self, path: Path) -> Result<(Path, Option<Duration>), Error> {
+        let Path::Mutable { name, segments } = path else { return Ok((path, None)) };
+        let (names, is_offline) =
+            self.names.as_ref().ok_or_else(|| Error::message("could not resolve name"))?;
+        let check = |name: &str, below: &str| {
+            let below = byte_text::from_bytes(below.as_bytes());
+            let below = below.split('/').filter(|segment| !segment.is_empty()).map(str::to_owned);
+            let segments = below.chain(segments.clone()).collect();
+            Ok(self.enter(&Path::Mutable { name: name.to_owned(), segments })?)
+        };
+        let found = names.resolve_checked(&name, *is_offline, check).await?;
+        let mut text = byte_text::from_bytes(found.path.as_bytes());
+        for segment in &segments {
+            text.push('/');
+            text.push_str(segment);
+        }
+        Ok((path::parse(&text)?, Some(found.max_age)))
+    }
+
+    /// See [`Session::set_root`].
+    pub(crate) fn set_root(&self, root: Cid) {
+        if let Some(session) = &self.blocks.session {
+            session.set_root(root);
+        }
+    }
+
+    pub(crate) fn repo(&self) -> &Repo {
+        &self.blocks.repo
+    }
+
+    /// Fetches a block that is missing from the repository, and stores it.
+    pub(crate) async fn fetch(&self, cid: Cid) -> Result<Bytes, Error> {
+        let Some(block) = self.inlined(&cid) else { return self.blocks.fetch(cid).await };
+        let (repo, data) = (self.repo().clone(), block.data.clone());
+        blocking(move || Ok(repo.put(&[block])?)).await?;
+        Ok(data)
+    }
+}
+
+#[derive(Clone)]
+struct Blocks {
+    repo: Repo,
+    session: Option<Arc<Session>>,
+    /// Confines the request to the cluster's content.
+    scope: Option<Arc<Scope>>,
+}
+
+#[async_trait::async_trait]
+impl BlockSource for Blocks {
+    async fn block(&self, cid: Cid) -> Result<Bytes, read::Error> {
+        // The futures are boxed so that they do not enlarge the future of a local read.
+        if let Some(scope) = &self.scope {
+            Box::pin(scope.check(cid)).await?;
+        }
+        let block = match self.stored(cid).await? {
+            Some(block) => block,
+            None => Box::pin(self.fetch(cid)).await?,
+        };
+        if let Some(scope) = &self.scope {
+            Box::pin(scope.confirm_links(cid, &block)).await?;
+        }
+        Ok(block)
+    }
+
+    async fn size(&self, cid: Cid) -> Result<u64, read::Error> {
+        if let Some(scope) = &self.scope {
+            Box::pin(scope.check(cid)).await?;
+        }
+        let repo = self.repo.clone();
+        match blocking(move || Ok(repo.size(&cid)?)).await? {
+            Some(size) => Ok(size),
+            None => Ok(self.block(cid).await?.len() as u64),
+        }
+    }
+}
+
+impl Blocks {
+    async fn stored(&self, cid: Cid) -> Result<Option<Bytes>, Error> {
+        let repo = self.repo.clone();
+        blocking(move || Ok(repo.get(&cid)?)).await
+    }
+
+    async fn fetch(&self, cid: Cid) -> Result<Bytes, Error> {
+        let Some(session) = &self.session else { return Err(Error::NotFound(cid)) };
+        tokio::select! {
+            biased;
+            fetched = Box::pin(session.block(cid)) => fetched,
+            stored = Box::pin(self.stored_by_others(cid)) => stored,
+        }
+    }
+
+    /// Waits until another request, such as an upload, has stored a block.
+    async fn stored_by_others(&self, cid: Cid) -> Result<Bytes, Error> {
+        loop {
+            tokio::time::sleep(LOOK_AGAIN_EVERY).await;
+            if let Some(block) = self.stored(cid).await? {
+                return Ok(block);
+            }
+        }
+    }
+}

@@ -1,0 +1,235 @@
+//! DNSLink: resolves domains to content paths. See <https://dnslink.org>. Go: boxo `namesys/dns_resolver.go`, also for
+//! the error messages.
+//!
+//! Domains listed in the configuration are resolved without DNS. DNS responses are cached for their TTL. Failed lookups
+//! are cached for [`NEGATIVE_TTL`], because the gateway looks up the `Host` of every request.
+
+use std::collections::{BTreeMap, HashMap};
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use cluster_compat::go::quote::quote;
+use hickory_resolver::TokioResolver;
+use hickory_resolver::proto::rr::RData;
+use ipld::read::path::parse;
+use parking_lot::Mutex;
+
+use super::published::PublishedHosts;
+use crate::Error;
+
+pub(crate) const UNRESOLVED: &str = "could not resolve name";
+
+/// Timeout of one DNS query.
+const DNS_TIMEOUT: Duration = Duration::from_secs(10);
+/// Shorter DNS timeout for checking whether a request's `Host` has a DNSLink record.
+const HOST_CHECK_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long a failed DNSLink lookup is cached.
+const NEGATIVE_TTL: Duration = Duration::from_secs(30);
+/// Maximum number of cached domains. The cache must be bounded, because clients choose the domains.
+const MAX_CACHED: usize = 1024;
+/// Maximum length of a domain name in text form.
+const MAX_DOMAIN_BYTES: usize = 253;
+/// Maximum length of one label of a domain name.
+const MAX_LABEL_BYTES: usize = 63;
+
+/// The path to which an IPNS name or a domain resolves.
+#[derive(Debug, Clone)]
+pub(crate) struct Resolution {
+    pub(crate) path: String,
+    /// How long the resolved path may be cached.
+    pub(crate) max_age: Duration,
+}
+
+/// Caching DNSLink resolver. Clones share the cache.
+#[derive(Clone)]
+pub(crate) struct DnsLinks {
+    configured: Arc<BTreeMap<String, String>>,
+    published: PublishedHosts,
+    /// Cached lookup results by domain. The lock is never held across an await.
+    cache: Arc<Mutex<HashMap<String, CacheEntry>>>,
+}
+
+struct CacheEntry {
+    link: Result<Resolution, Error>,
+    expires_at: Instant,
+}
+
+impl DnsLinks {
+    /// Creates a resolver. `configured` maps domains to paths and takes precedence over DNS.
+    pub(crate) fn new(configured: &BTreeMap<String, String>) -> Self {
+        let configured = configured.iter().map(|(domain, path)| (normalize(domain), path.clone()));
+        let configured = Arc::new(configured.collect());
+        Self { configured, published: PublishedHosts::default(), cache: Arc::default() }
+    }
+
+    /// Adds the hosts of published names, which take precedence over all other domains.
+    pub(crate) fn with_published(self, published: PublishedHosts) -> Self {
+        Self { published, ..self }
+    }
+
+    pub(crate) fn published(&self) -> &PublishedHosts {
+        &self.published
+    }
+
+    /// Returns whether a domain stands for a published name.
+    pub(crate) fn is_published(&self, domain: &str) -> bool {
+        self.published.name_of(domain).is_some()
+    }
+
+    /// Resolves a domain to a content path.
+    pub(crate) async fn resolve(&self, domain: &str) -> Result<Resolution, Error> {
+        if let Some(name) = self.published.name_of(domain) {
+            let cid = self.published.current(name).await?;
+            return Ok(Resolution { path: format!("/ipfs/{cid}"), max_age: Duration::ZERO });
+        }
+        let domain = normalize(domain);
+        if let Some(path) = self.configured.get(&domain) {
+            // A configured path may change at the next restart, so clients must not cache it.
+            return Ok(Resolution { path: path.clone(), max_age: Duration::ZERO });
+        }
+        if let Some(cache) = self.cached(&domain) {
+            return cache;
+        }
+        let link = query_dns(&domain).await;
+        self.cache_result(domain, link.clone());
+        link
+    }
+
+    /// Removes the cached result for a domain.
+    pub(crate) fn forget(&self, domain: &str) {
+        self.cache.lock().remove(&normalize(domain));
+    }
+
+    /// Returns whether a domain has a DNSLink, either configured or in DNS.
+    pub(crate) async fn has(&self, domain: &str) -> bool {
+        let domain = normalize(domain);
+        if self.configured.contains_key(&domain) || self.is_published(&domain) {
+            return true;
+        }
+        if !may_be_public(&domain) {
+            return false;
+        }
+        match tokio::time::timeout(HOST_CHECK_TIMEOUT, self.resolve(&domain)).await {
+            Ok(link) => link.is_ok(),
+            Err(_) => {
+                let message = format!("DNS did not answer for {domain} in time");
+                self.cache_result(domain, Err(Error::message(message)));
+                false
+            }
+        }
+    }
+
+    fn cached(&self, domain: &str) -> Option<Result<Resolution, Error>> {
+        let cache = self.cache.lock();
+        let cache = cache.get(domain)?;
+        let remaining = cache
+            .expires_at
+            .checked_duration_since(Instant::now())
+            .filter(|remaining| !remaining.is_zero())?;
+        Some(cache.link.clone().map(|link| Resolution { max_age: remaining, ..link }))
+    }
+
+    fn cache_result(&self, domain: String, link: Result<Resolution, Error>) {
+        let (now, mut cache) = (Instant::now(), self.cache.lock());
+        if cache.len() >= MAX_CACHED {
+            cache.retain(|_, cache| cache.expires_at > now);
+        }
+        if cache.len() >= MAX_CACHED {
+            cache.clear();
+        }
+        let age = link.as_ref().map_or(NEGATIVE_TTL, |link| link.max_age);
+        cache.insert(domain, CacheEntry { link, expires_at: now + age });
+    }
+}
+
+fn normalize(domain: &str) -> String {
+    domain.trim_end_matches('.').to_ascii_lowercase()
+}
+
+/// Returns whether a host name could be in the public DNS: it has several valid labels and is not an IP address.
+fn may_be_public(domain: &str) -> bool {
+    let is_label = |label: &str| {
+        (1..=MAX_LABEL_BYTES).contains(&label.len())
+            && label.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_'))
+    };
+    domain.len() <= MAX_DOMAIN_BYTES
+        && domain.contains('.')
+        && domain.parse::<IpAddr>().is_err()
+        && domain.split('.').all(is_label)
+}
+
+/// Queries DNS for the DNSLink TXT record of a domain.
+async fn query_dns(domain: &str) -> Result<Resolution, Error> {
+    let fqdn = format!("{domain}.");
+    let failed = |cause: &str| {
+        Error::message(format!("DNSLink lookup for {} failed: {UNRESOLVED}: {cause}", quote(&fqdn)))
+    };
+    let missing = "DNSLink lookup could not find a TXT record (https://docs.ipfs.tech/concepts/dnslink/)";
+    let resolver = TokioResolver::builder_tokio().and_then(hickory_resolver::ResolverBuilder::build);
+    let Ok(resolver) = resolver else { return Err(failed(missing)) };
+    for query_name in [format!("_dnslink.{fqdn}"), fqdn.clone()] {
+        let response = tokio::time::timeout(DNS_TIMEOUT, resolver.txt_lookup(query_name)).await;
+        let Ok(Ok(response)) = response else { continue };
+        let max_age = response.answers().iter().map(|record| record.ttl).min().unwrap_or_default();
+        let max_age = Duration::from_secs(max_age.into());
+        let texts = response.answers().iter().filter_map(|record| match &record.data {
+            RData::TXT(text) => {
+                let joined: Vec<u8> = text.txt_data.iter().flat_map(|part| part.iter().copied()).collect();
+                String::from_utf8(joined).ok()
+            }
+            _ => None,
+        });
+        let mut paths = texts.filter_map(|text| text.strip_prefix("dnslink=").map(str::to_owned));
+        let mut paths = paths.by_ref().filter(|text| parse(text).is_ok());
+        match (paths.next(), paths.next()) {
+            (Some(path), None) => return Ok(Resolution { path, max_age }),
+            (Some(_), Some(_)) => {
+                return Err(failed(
+                    "DNSLink lookup returned more than one IPFS content path; ask domain owner to remove duplicate TXT \
+                     records",
+                ));
+            }
+            _ => {}
+        }
+    }
+    Err(failed(missing))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn configured_domains_resolve_without_dns() {
+        let configured = [("Docs.example.org".to_owned(), "/ipfs/bafkqaaa".to_owned())];
+        let links = DnsLinks::new(&configured.into_iter().collect());
+        assert!(links.has("docs.example.org").await);
+        assert_eq!(links.resolve("docs.EXAMPLE.org.").await.unwrap().path, "/ipfs/bafkqaaa");
+        // These hosts are rejected without a DNS query.
+        for host in ["127.0.0.1", "::1", "", "machine", "a..b", "a b.example", &"a.".repeat(200)] {
+            assert!(!links.has(host).await, "{host}");
+        }
+    }
+
+    #[tokio::test]
+    async fn lookups_are_cached_for_their_ttl() {
+        let links = DnsLinks::new(&BTreeMap::new());
+        let link =
+            |secs| Ok(Resolution { path: "/ipfs/bafkqaaa".into(), max_age: Duration::from_secs(secs) });
+        links.cache_result("kept.example".into(), link(60));
+        links.cache_result("over.example".into(), link(0));
+        links.cache_result("none.example".into(), Err(Error::message("nothing")));
+        let hit = links.resolve("kept.example").await.unwrap();
+        assert!(hit.max_age > Duration::from_secs(50) && hit.max_age <= Duration::from_secs(60));
+        assert!(links.cached("over.example").is_none());
+        links.cache_result("forgotten.example".into(), link(60));
+        links.forget("Forgotten.example");
+        assert!(links.cached("forgotten.example").is_none());
+        assert!(!links.has("none.example").await);
+        for at in 0..2 * MAX_CACHED {
+            links.cache_result(format!("{at}.example"), link(60));
+        }
+        assert!(links.cache.lock().len() <= MAX_CACHED);
+    }
+}

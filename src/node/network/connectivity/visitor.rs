@@ -1,0 +1,216 @@
+//! A throwaway node that looks at another node as a stranger would, for `doctor --cid`.
+//!
+//! It asks each DHT server itself instead of running a provider search. A search would also ask the examined node,
+//! which names itself for every block that it stores, whether or not it has announced the block.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use base::task::Tasks;
+use cluster_compat::types::{Cid, Multiaddr, PeerId};
+use futures::future::join_all;
+use futures::{AsyncReadExt as _, AsyncWriteExt as _};
+use libp2p::identity::Keypair;
+use net::{AddressFilter, Contact, Network, OpenArgs, OpenOptions, Scope};
+use prost::Message as _;
+use tokio::time::{sleep, timeout};
+
+use super::super::peering::{contacts, split_peer};
+use super::addresses::{is_dialable, may_be_public};
+use super::assess::{Observation, WAN_DHT};
+use crate::names::ipns;
+
+/// Timeout for joining the DHT, for one request to a server, and for fetching the block.
+const TIMEOUT: Duration = Duration::from_secs(15);
+
+/// Maximum size of a server's response.
+const MAX_RESPONSE_BYTES: usize = 1 << 20;
+
+/// Maximum number of addresses that are dialled.
+const MAX_ADDRS: usize = 8;
+
+/// Types of DHT messages. Go: go-libp2p-kad-dht `pb/dht.proto`.
+const GET_PROVIDERS: i32 = 3;
+const FIND_NODE: i32 = 4;
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct DhtMessage {
+    #[prost(int32, tag = "1")]
+    kind: i32,
+    #[prost(bytes = "vec", tag = "2")]
+    key: Vec<u8>,
+    #[prost(message, repeated, tag = "8")]
+    closer_peers: Vec<DhtPeer>,
+    #[prost(message, repeated, tag = "9")]
+    providers: Vec<DhtPeer>,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct DhtPeer {
+    #[prost(bytes = "vec", tag = "1")]
+    id: Vec<u8>,
+    #[prost(bytes = "vec", repeated, tag = "2")]
+    addrs: Vec<Vec<u8>>,
+}
+
+/// What the DHT servers say about one node.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct Sighting {
+    /// Number of servers that have responded.
+    pub n_asked: usize,
+    /// Number of servers that have named the node.
+    pub n_naming: usize,
+    /// The public addresses that they have given for it.
+    pub addrs: Vec<Multiaddr>,
+}
+
+/// A node with a new identity, no blocks and no listening port. It stops when it is dropped.
+pub struct Visitor {
+    network: Network,
+    filter: AddressFilter,
+    tasks: Tasks,
+}
+
+struct NoBlocks;
+
+impl net::Blocks for NoBlocks {
+    fn block(&self, _cid: &Cid) -> Option<Vec<u8>> {
+        None
+    }
+}
+
+impl Drop for Visitor {
+    fn drop(&mut self) {
+        self.tasks.stop();
+    }
+}
+
+impl Visitor {
+    async fn start(bootstrap: Vec<Multiaddr>, filter: AddressFilter) -> Result<Self, String> {
+        let tasks = Tasks::new();
+        let args = OpenArgs {
+            keypair: Keypair::generate_ed25519(),
+            secret: None,
+            judge: ipns::is_better,
+            listen: Vec::new(),
+            bootstrap,
+            mdns: false,
+            blocks: Arc::new(NoBlocks),
+            digest: ipld::hash::digest,
+            tasks: tasks.clone(),
+        };
+        let mut options = OpenOptions::default();
+        options.filter = filter.clone();
+        let network = Network::start_open_with(args, options).await.map_err(|cause| cause.to_string())?;
+        Ok(Self { network, filter, tasks })
+    }
+
+    /// Joins the public DHT through `entries`. The node `examined` does not count as a server. Apart from the
+    /// entries, no address in the `filtered` ranges is dialled.
+    pub async fn join(
+        entries: &[Multiaddr],
+        examined: PeerId,
+        filtered: Vec<Multiaddr>,
+    ) -> Result<Self, String> {
+        let (filter, exempt) = (AddressFilter::new(filtered), entries.to_vec());
+        filter.exempt(Box::new(move || exempt.clone()));
+        let visitor = Self::start(entries.to_vec(), filter).await?;
+        let (network, servers) = (&visitor.network, contacts(entries));
+        let dials = async {
+            join_all(servers.iter().take(64).map(|server| network.dial_at(server))).await;
+            std::future::pending::<()>().await;
+        };
+        let joined = async {
+            while Observation::of(&network.connections(), &[examined].into(), entries, false)
+                .servers
+                .is_empty()
+            {
+                sleep(Duration::from_millis(100)).await;
+            }
+        };
+        let outcome = timeout(TIMEOUT, async {
+            tokio::select! { () = dials => {}, () = joined => {} }
+        })
+        .await;
+        outcome.map_err(|_| format!("no DHT server responded in {} s", TIMEOUT.as_secs()))?;
+        Ok(visitor)
+    }
+
+    /// Asks the servers closest to a CID whether `peer` provides it.
+    pub async fn find_record(&self, cid: &Cid, peer: PeerId) -> Result<Sighting, String> {
+        self.survey(GET_PROVIDERS, cid.hash().to_bytes(), peer).await
+    }
+
+    /// Asks the servers closest to a peer ID for that peer's addresses.
+    pub async fn find_peer(&self, peer: PeerId) -> Result<Sighting, String> {
+        self.survey(FIND_NODE, peer.to_bytes(), peer).await
+    }
+
+    async fn survey(&self, kind: i32, key: Vec<u8>, peer: PeerId) -> Result<Sighting, String> {
+        let servers =
+            self.network.closest_servers(Scope::Wan, &key).await.map_err(|cause| cause.to_string())?;
+        let request = DhtMessage { kind, key, ..DhtMessage::default() }.encode_length_delimited_to_vec();
+        let others = servers.iter().filter(|server| server.peer != peer);
+        let responses = join_all(others.map(|server| timeout(TIMEOUT, self.ask(server, &request)))).await;
+        let mut sighting = Sighting::default();
+        for response in responses.into_iter().flatten().flatten() {
+            sighting.n_asked += 1;
+            let named = if kind == GET_PROVIDERS { response.providers } else { response.closer_peers };
+            let Some(found) = named.into_iter().find(|named| named.id == peer.to_bytes()) else { continue };
+            sighting.n_naming += 1;
+            for addr in found.addrs.into_iter().filter_map(|bytes| Multiaddr::try_from(bytes).ok()) {
+                let addr = split_peer(&addr).map_or(addr, |(_, transport)| transport);
+                let is_new = sighting.addrs.len() < MAX_ADDRS && !sighting.addrs.contains(&addr);
+                if is_new && may_be_public(&addr) && is_dialable(&addr) {
+                    sighting.addrs.push(addr);
+                }
+            }
+        }
+        if sighting.n_asked == 0 {
+            Err("no DHT server responded to a query".to_owned())
+        } else {
+            Ok(sighting)
+        }
+    }
+
+    async fn ask(&self, server: &Contact, request: &[u8]) -> io::Result<DhtMessage> {
+        self.network.dial_at(server).await.map_err(io::Error::other)?;
+        let (mut stream, _) = self.network.open(server.peer, &[WAN_DHT]).await.map_err(io::Error::other)?;
+        stream.write_all(request).await?;
+        stream.flush().await?;
+        let mut prefix = Vec::new();
+        while prefix.len() < 4 && prefix.last().is_none_or(|byte| byte & 0x80 != 0) {
+            let mut byte = [0];
+            stream.read_exact(&mut byte).await?;
+            prefix.extend(byte);
+        }
+        let length = prost::decode_length_delimiter(prefix.as_slice()).map_err(io::Error::other)?;
+        if length > MAX_RESPONSE_BYTES {
+            return Err(io::ErrorKind::InvalidData.into());
+        }
+        let mut response = vec![0; length];
+        stream.read_exact(&mut response).await?;
+        DhtMessage::decode(response.as_slice()).map_err(io::Error::other)
+    }
+
+    /// Connects to `peer` at exactly one address, as a new visitor that knows no other.
+    pub async fn dial(&self, peer: PeerId, addr: &Multiaddr) -> Result<Self, String> {
+        let visitor = Self::start(Vec::new(), self.filter.clone()).await?;
+        let dialled = visitor.network.dial_at(&Contact { peer, addrs: vec![addr.clone()] }).await;
+        dialled.map_err(|cause| cause.to_string())?;
+        Ok(visitor)
+    }
+
+    /// Fetches a block from `peer` over Bitswap, verifies it against its CID, and returns its size in bytes.
+    pub async fn fetch(&self, cid: Cid, peer: PeerId) -> Result<usize, String> {
+        let fetched = timeout(TIMEOUT, self.network.fetch_block_from(cid, &[peer], None)).await;
+        let fetched = fetched.map_err(|_| format!("no valid block arrived in {} s", TIMEOUT.as_secs()))?;
+        let fetched = fetched.map_err(|cause| cause.to_string())?;
+        match fetched.from {
+            Some(other) if other != peer => Err(format!("{other} sent the block first")),
+            _ => Ok(fetched.block.len()),
+        }
+    }
+}

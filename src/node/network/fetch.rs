@@ -1,0 +1,282 @@
+//! Fetches missing blocks from other IPFS nodes, over Bitswap or HTTP.
+//!
+//! ```text
+//!   Session::block ─ byte budget ─┬─▶ Bitswap: recent senders, or else the pin's holders, then all peers ─┐
+//!                                 ├─▶ `gateways`: HTTP providers that have recently sent blocks ──────────┼─▶ `writer`
+//!                                 └─▶ `search`, if the session stalls: DHTs and `routers` ─▶ providers ───┘
+//! ```
+//!
+//! Invariants:
+//! - A block is returned only after it has been verified against its CID and stored.
+//! - A session uses the transport that delivered its last block. It adds the other one only if that fails or stalls.
+//! - Requests in flight are bounded by their estimated size, so thousands of small blocks or dozens of large blocks are
+//!   fetched concurrently. A stalled session takes nothing from the other sessions' budget.
+//! - A session that is limited to certain peers uses only Bitswap, asks no other peer, and does not search.
+//! - Dropping a fetch future cancels its requests.
+//! - Fetches have no timeout. The caller must apply one.
+
+mod gateways;
+mod http;
+mod routers;
+mod search;
+mod writer;
+
+use std::collections::VecDeque;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use base::task::Tasks;
+use bytes::Bytes;
+use cluster_compat::types::{Block, Cid, PeerId};
+use parking_lot::Mutex;
+use tokio::sync::{Notify, Semaphore};
+use tokio::time::Instant;
+
+use self::gateways::{Gateway, Miss};
+pub(crate) use self::search::Searcher;
+pub use self::search::router_lists;
+use self::writer::{StoreBlocks, WriteQueue};
+use super::swarm::Swarm;
+use crate::Error;
+
+/// Budget for the estimated size of the requested blocks. It applies to each session, and to all active sessions
+/// together.
+const MAX_IN_FLIGHT_KIB: usize = 64 << 10;
+
+/// The block size that is assumed until the first block of a session arrives. It is the default chunk size of files.
+const INITIAL_ESTIMATE_KIB: u32 = 256;
+
+/// Lower bound of the block size estimate. It accounts for the overhead of a Bitswap request on both peers.
+const MIN_ESTIMATE_KIB: u32 = 8;
+
+/// Upper bound of the block size estimate: the largest block that Bitswap transfers.
+const MAX_ESTIMATE_KIB: u32 = (net::MAX_BLOCK_BYTES >> 10) as u32;
+
+/// Time without a received block after which a session counts as stalled. Go: boxo `ProviderSearchDelay`.
+const STALL_AFTER: Duration = Duration::from_secs(1);
+
+/// Initial and maximum backoff between two searches for the providers of a block.
+const INITIAL_BACKOFF: Duration = Duration::from_secs(10);
+const MAX_BACKOFF: Duration = Duration::from_secs(120);
+
+/// Number of peers that a session remembers as recent senders of blocks.
+const MAX_RECENT_SENDERS: usize = 8;
+
+/// Returns the IPFS nodes that should hold the DAG with a given root. It must not block for long.
+pub type Holders = Box<dyn Fn(&Cid) -> Vec<PeerId> + Send + Sync>;
+
+/// Fetches blocks from other IPFS nodes. All of its sessions share its limits and its writer.
+pub(crate) struct Fetcher {
+    swarm: Swarm,
+    pub(crate) searcher: Searcher,
+    pub(crate) holders: OnceLock<Holders>,
+    byte_budget: Semaphore,
+    writes: WriteQueue,
+}
+
+/// A group of related fetches, usually of one DAG.
+pub(crate) struct Session {
+    fetcher: Arc<Fetcher>,
+    /// The lock is never held across an await.
+    state: Mutex<SessionState>,
+    byte_budget: Semaphore,
+    /// Allows one provider search at a time.
+    search_lock: Semaphore,
+    /// The only peers that may be asked, or `None` if any provider may be.
+    only: Option<Arc<[PeerId]>>,
+}
+
+struct SessionState {
+    /// The root of the DAG that is being fetched. By default it is the first block that was requested.
+    root: Option<Cid>,
+    /// The Bitswap peers that have sent blocks of this DAG, most recent first.
+    recent_senders: VecDeque<PeerId>,
+    /// The HTTP provider that sent the last block, or `None` if that came over Bitswap.
+    gateway: Option<Arc<Gateway>>,
+    /// When the last block arrived, or the session started.
+    active_at: Instant,
+    expected_kib: u32,
+}
+
+/// Where a block came from.
+enum Sender {
+    Peer(PeerId),
+    Gateway(Arc<Gateway>),
+}
+
+impl Fetcher {
+    /// Starts a fetcher that stores fetched blocks through the given callback.
+    pub(crate) fn start(
+        swarm: Swarm,
+        searcher: Searcher,
+        store_blocks: StoreBlocks,
+        tasks: &Tasks,
+    ) -> Arc<Self> {
+        let writes = WriteQueue::start(swarm.clone(), store_blocks, tasks);
+        let byte_budget = Semaphore::new(MAX_IN_FLIGHT_KIB);
+        Arc::new(Self { swarm, searcher, holders: OnceLock::new(), byte_budget, writes })
+    }
+
+    /// Starts a session, in which related blocks are fetched.
+    pub(crate) fn session(self: &Arc<Self>) -> Session {
+        let state = SessionState {
+            root: None,
+            recent_senders: VecDeque::new(),
+            gateway: None,
+            active_at: Instant::now(),
+            expected_kib: INITIAL_ESTIMATE_KIB,
+        };
+        Session {
+            fetcher: Arc::clone(self),
+            state: Mutex::new(state),
+            byte_budget: Semaphore::new(MAX_IN_FLIGHT_KIB),
+            search_lock: Semaphore::new(1),
+            only: None,
+        }
+    }
+}
+
+impl SessionState {
+    fn record_block(&mut self, from: Sender, n_bytes: usize) {
+        self.active_at = Instant::now();
+        let (kib, old) =
+            (u32::try_from(n_bytes.div_ceil(1024)).unwrap_or(MAX_ESTIMATE_KIB), self.expected_kib);
+        // The block size estimate limits the number of concurrent requests. It rises immediately and decays slowly, so
+        // that thousands of large blocks are never requested at once.
+        let new = if kib > old { kib } else { old - (old - kib).div_ceil(8) };
+        self.expected_kib = new.clamp(MIN_ESTIMATE_KIB, MAX_ESTIMATE_KIB);
+        match from {
+            Sender::Gateway(gateway) => self.gateway = Some(gateway),
+            Sender::Peer(peer) => {
+                self.gateway = None;
+                self.recent_senders.retain(|other| *other != peer);
+                self.recent_senders.push_front(peer);
+                self.recent_senders.truncate(MAX_RECENT_SENDERS);
+            }
+        }
+    }
+}
+
+impl Session {
+    /// Says that the following blocks belong to the DAG at `root`, whose providers probably have them too.
+    pub(crate) fn set_root(&self, root: Cid) {
+        self.state.lock().root = Some(root);
+    }
+
+    /// Fetches, verifies and stores a block. There is no timeout.
+    pub(crate) async fn block(&self, cid: Cid) -> Result<Bytes, Error> {
+        if cid.hash().code() == ipld::names::IDENTITY {
+            return Ok(Bytes::copy_from_slice(cid.hash().digest()));
+        }
+        self.fetcher.swarm.check_verifiable(&cid).map_err(|cause| Error::message(cause.to_string()))?;
+        let expected_kib = self.state.lock().expected_kib;
+        let _own_budget = self.byte_budget.acquire_many(expected_kib).await.map_err(|_| Error::Stopped)?;
+        let shared_budget = self.fetcher.byte_budget.acquire_many(expected_kib).await;
+        let mut shared_budget = Some(shared_budget.map_err(|_| Error::Stopped)?);
+
+        let (root, gateway) = {
+            let mut state = self.state.lock();
+            (*state.root.get_or_insert(cid), state.gateway.clone())
+        };
+        // The transport that is tried first notifies this if it does not find the block.
+        let missing = Arc::new(Notify::new());
+        let search = async {
+            self.stall().await;
+            shared_budget = None;
+            if self.only.is_some() {
+                return std::future::pending().await;
+            }
+            missing.notify_one();
+            self.search(cid, root).await
+        };
+        let (data, from) = tokio::select! {
+            biased;
+            fetched = self.over_bitswap(cid, &root, gateway.is_some(), &missing) => fetched?,
+            (data, gateway) = self.over_http(cid, gateway.as_ref(), &missing), if self.only.is_none() => {
+                (data, Sender::Gateway(gateway))
+            }
+            (data, gateway) = search => (data, Sender::Gateway(gateway)),
+        };
+        self.state.lock().record_block(from, data.len());
+        self.fetcher.writes.store(Block { cid, data: data.clone(), is_spare: false }).await?;
+        Ok(data)
+    }
+
+    /// Limits a new session to Bitswap requests to the given peers.
+    pub(crate) fn limited_to(self, peers: Arc<[PeerId]>) -> Self {
+        Self { only: Some(peers), ..self }
+    }
+
+    async fn over_bitswap(
+        &self,
+        cid: Cid,
+        root: &Cid,
+        is_second: bool,
+        missing: &Arc<Notify>,
+    ) -> Result<(Bytes, Sender), Error> {
+        if is_second {
+            missing.notified().await;
+        }
+        let mut likely: Vec<PeerId> = self.state.lock().recent_senders.iter().copied().collect();
+        if let (true, Some(holders)) = (likely.is_empty(), self.fetcher.holders.get()) {
+            likely = holders(root);
+        }
+        let fetched = match &self.only {
+            Some(only) => self.fetcher.swarm.fetch_only_from(cid, &likely, Arc::clone(only)).await,
+            None => self.fetcher.swarm.fetch(cid, &likely, Arc::clone(missing)).await,
+        };
+        let fetched = fetched.map_err(|cause| Error::message(cause.to_string()))?;
+        Ok((fetched.block, Sender::Peer(fetched.from.ok_or(Error::Stopped)?)))
+    }
+
+    /// Asks the session's HTTP provider if it has one, and then all that have recently sent blocks.
+    async fn over_http(
+        &self,
+        cid: Cid,
+        first: Option<&Arc<Gateway>>,
+        missing: &Notify,
+    ) -> (Bytes, Arc<Gateway>) {
+        let gateways = &self.fetcher.searcher.gateways;
+        let mut own = first;
+        match first {
+            None => missing.notified().await,
+            Some(gateway) => {
+                match gateways.ask(gateway, cid).await {
+                    Ok(block) => return (block, Arc::clone(gateway)),
+                    Err(Miss::Absent) => own = None,
+                    Err(Miss::Paused) => {}
+                }
+                missing.notify_one();
+            }
+        }
+        gateways.ask_recent(cid, own).await
+    }
+
+    /// Searches for providers of a block, with backoff, while the session is stalled. Returns only if a search gets the
+    /// block over HTTP.
+    async fn search(&self, cid: Cid, root: Cid) -> (Bytes, Arc<Gateway>) {
+        let mut backoff = INITIAL_BACKOFF;
+        loop {
+            let _only_search = self.search_lock.acquire().await;
+            // The previous search may have found a provider that has this block too.
+            if self.state.lock().active_at.elapsed() < STALL_AFTER {
+                self.stall().await;
+            }
+            if let Some(fetched) = self.fetcher.searcher.search(cid, root).await {
+                return fetched;
+            }
+            // During the backoff, Bitswap asks the newly connected providers for the block.
+            tokio::time::sleep(backoff).await;
+            backoff = MAX_BACKOFF.min(backoff * 2);
+        }
+    }
+
+    /// Waits until no block has arrived for [`STALL_AFTER`], counted from now at the earliest.
+    async fn stall(&self) {
+        let mut deadline = Instant::now() + STALL_AFTER;
+        while deadline > Instant::now() {
+            tokio::time::sleep_until(deadline).await;
+            deadline = self.state.lock().active_at + STALL_AFTER;
+        }
+    }
+}

@@ -1,0 +1,45 @@
+//! Turns the `ipfs_connector.network` section into the options of the swarm.
+
+use std::path::Path;
+
+use base::task::Tasks;
+use cluster_compat::config::{Embedded, NodeNetwork};
+use cluster_compat::types::Multiaddr;
+use libp2p::multiaddr::Protocol;
+use net::{AddressFilter, Certificate, OpenOptions};
+
+use crate::Error;
+
+/// Returns the swarm's options. Fails if the certificate cannot be loaded, or if no listener would use it.
+pub(crate) async fn load(
+    config: &Embedded,
+    network: &NodeNetwork,
+    dir: &Path,
+    tasks: &Tasks,
+) -> Result<OpenOptions, Error> {
+    let mut options = OpenOptions::default();
+    options.announce.clone_from(&config.announce_multiaddress);
+    options.append_announce.clone_from(&network.append_announce_multiaddress);
+    for addr in &mut options.append_announce {
+        // Operators copy addresses from `ipfs id`, which ends them with the peer ID.
+        if matches!(addr.iter().last(), Some(Protocol::P2p(_))) {
+            addr.pop();
+        }
+    }
+    options.filter = AddressFilter::new(network.filtered_ranges().map_err(Error::Start)?);
+    if let Some((chain, key)) = network.tls_paths(dir) {
+        let is_secure =
+            |addr: &Multiaddr| addr.iter().any(|part| matches!(part, Protocol::Tls | Protocol::Wss(_)));
+        if !config.swarm_listen_multiaddress.iter().any(is_secure) {
+            return Err(Error::Start(
+                "network.ssl_cert_file is set, but nothing uses it: add an address such as \
+                 /ip4/0.0.0.0/tcp/4002/tls/ws to embedded.swarm_listen_multiaddress"
+                    .to_owned(),
+            ));
+        }
+        let certificate = Certificate::watch(chain, key, tasks).await;
+        options.certificate =
+            Some(certificate.map_err(|cause| Error::Start(format!("network.ssl_cert_file: {cause}")))?);
+    }
+    Ok(options)
+}

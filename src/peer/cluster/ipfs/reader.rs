@@ -1,0 +1,222 @@
+//! Describes, lists and streams content in the forms of the REST API. It runs the same code as the embedded node's gateway.
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use cluster_compat::api::{self, CONTENT_DENIED, ErrorKind, Items};
+use cluster_compat::byte_text;
+use cluster_compat::go::query::path_escape_raw;
+use cluster_compat::go::time::Time;
+use cluster_compat::types::{Block, Cid, ContentEntry, ContentFormat, ContentPath, FileKind};
+use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
+use ipld::pb::PbLink;
+use ipld::read::car::{self, ExportScope, ExportSpec};
+use ipld::read::directory::Entries;
+use ipld::read::path::{self, Namespace, Path};
+use ipld::read::walk::MAX_VISITED;
+use ipld::read::{BlockSource, Error, Filter, Source, tar, unixfs};
+
+/// Number of entries of a directory, or of listed blocks, that are read at a time.
+const CONCURRENT_READS: usize = 8;
+/// Maximum number of blocks in long identity CIDs that a request remembers. Each has at most 128 bytes.
+const MAX_INLINED: usize = 16_384;
+
+/// What a request reads, and from where. It asks only for the root of the path, for blocks that it reaches from there by
+/// links, and for those that [`ContentFormat::Blocks`] lists.
+pub(super) struct Reader {
+    pub(super) blocks: Arc<dyn BlockSource>,
+    pub(super) path: ContentPath,
+    pub(super) filter: Option<Arc<dyn Filter>>,
+}
+
+impl Reader {
+    /// Resolves the path to its last block.
+    async fn open(self) -> Result<(Source, Cid), Error> {
+        let Self { blocks, path: ContentPath { root, segments }, filter } = self;
+        let source = Source::new(Arc::new(Blocks { blocks, inlined: Default::default() })).filtered(filter);
+        let segments = segments.iter().map(|name| byte_text::from_bytes(name)).collect();
+        let path = Path::Immutable { namespace: Namespace::Ipfs, root, inlined: None, segments };
+        path::check_limits(&path.to_string())?;
+        source.enter(&path)?;
+        let resolved = path::resolve(&source, &path).await?;
+        if !resolved.remainder.is_empty() {
+            return Err(Error::NoPath(format!("the path ends at a value inside the block {}", resolved.cid)));
+        }
+        Ok((source, resolved.cid))
+    }
+
+    /// Describes the content at the path.
+    pub(super) async fn stat(self) -> api::Result<ContentEntry> {
+        let name = self.path.name();
+        let (source, cid) = self.open().await.map_err(api_error)?;
+        describe(&source, cid, &name).await.map_err(api_error)
+    }
+
+    /// Lists the directory at the path.
+    pub(super) async fn list(self) -> api::Result<Items<ContentEntry>> {
+        let name = self.path.name();
+        let (source, cid) = self.open().await.map_err(api_error)?;
+        let entry = describe(&source, cid, &name).await.map_err(api_error)?;
+        let entries = match entry.kind {
+            FileKind::Directory => Entries::open(&source, cid).await.map_err(api_error)?,
+            _ => None,
+        };
+        let entries =
+            entries.ok_or_else(|| api::Error::bad_request(format!("{:?} is not a directory", entry.name)))?;
+        let links = stream::try_unfold(entries, |mut entries| async move {
+            Ok::<_, Error>(entries.next().await?.map(|link| (link, entries)))
+        });
+        Ok(items(
+            links.map_ok(move |link| describe_link(source.clone(), link)).try_buffered(CONCURRENT_READS),
+        ))
+    }
+
+    /// Streams the content at the path.
+    pub(super) async fn read(self, format: ContentFormat) -> api::Result<Items<Bytes>> {
+        let name = self.path.name();
+        let (source, cid) = self.open().await.map_err(api_error)?;
+        match format {
+            ContentFormat::File { offset, length } => {
+                let entry = describe(&source, cid, &name).await.map_err(api_error)?;
+                entry.require_file().map_err(api::Error::bad_request)?;
+                let end = length.map_or(entry.size, |length| offset.saturating_add(length).min(entry.size));
+                Ok(items(exactly(end.saturating_sub(offset), unixfs::bytes(source, cid, offset..end))))
+            }
+            ContentFormat::Tar { name: root_name } => {
+                let entry = describe(&source, cid, &name).await.map_err(api_error)?;
+                if entry.kind == FileKind::Other {
+                    entry.require_file().map_err(api::Error::bad_request)?;
+                }
+                let entry = unixfs::stat(&source, cid).await.map_err(api_error)?;
+                let times = tar::Times { now: Time::now().unix(), has_fractions: false };
+                Ok(items(tar::pack(source, entry, root_name, times)))
+            }
+            ContentFormat::Car => {
+                // The header needs no block, so a missing root would otherwise be noticed only after the response began.
+                source.block(cid).await.map_err(api_error)?;
+                let spec = ExportSpec {
+                    root: cid,
+                    path_blocks: Vec::new(),
+                    rest: Some((cid, ExportScope::All)),
+                    skips_missing: false,
+                    includes_inlined: false,
+                    allows_duplicates: false,
+                    max_blocks: MAX_VISITED,
+                };
+                Ok(items(car::write(source, spec)))
+            }
+            ContentFormat::Blocks(cids) => {
+                let read = move |cid: Cid| {
+                    let source = source.clone();
+                    async move { Ok::<_, Error>(car::section(&cid.to_bytes(), &source.block(cid).await?)) }
+                };
+                let mut sections = items(stream::iter(cids).map(read).buffered(CONCURRENT_READS));
+                let first = sections.try_next().await?;
+                let header = car::section(&ipld::car::header(&[cid]), &[]);
+                Ok(stream::iter([header].into_iter().chain(first).map(Ok)).chain(sections).boxed())
+            }
+            ContentFormat::Raw => Ok(items(stream::iter([source.block(cid).await]))),
+        }
+    }
+}
+
+/// Adds to a [`BlockSource`] the blocks that are inlined in identity CIDs, which daemons do not store.
+struct Blocks {
+    blocks: Arc<dyn BlockSource>,
+    /// The blocks of identity CIDs that are too long for `Cid`. The lock is never held across an await.
+    inlined: parking_lot::Mutex<HashMap<Cid, Bytes>>,
+}
+
+impl Blocks {
+    fn inlined(&self, cid: &Cid) -> Option<Bytes> {
+        ipld::inline_block(cid).or_else(|| self.inlined.lock().get(cid).cloned())
+    }
+}
+
+#[async_trait]
+impl BlockSource for Blocks {
+    async fn block(&self, cid: Cid) -> Result<Bytes, Error> {
+        let data = match self.inlined(&cid) {
+            Some(data) => data,
+            None => self.blocks.block(cid).await?,
+        };
+        let found = ipld::stored_apart(&Block { cid, data: data.clone(), is_spare: false });
+        let mut inlined = self.inlined.lock();
+        if inlined.len() + found.len() > MAX_INLINED {
+            inlined.clear();
+        }
+        inlined.extend(found.into_iter().map(|block| (block.cid, block.data)));
+        Ok(data)
+    }
+
+    fn prefetch(&self, cids: &mut dyn Iterator<Item = Cid>) {
+        self.blocks.prefetch(&mut cids.filter(|cid| self.inlined(cid).is_none()));
+    }
+}
+
+async fn describe(source: &Source, cid: Cid, name: &[u8]) -> Result<ContentEntry, Error> {
+    let Ok(entry) = unixfs::stat(source, cid).await else {
+        // If the block can be read, the error means that it is not UnixFS.
+        let n_bytes = source.block(cid).await?.len() as u64;
+        return Ok(ContentEntry::new(name, cid, FileKind::Other, n_bytes));
+    };
+    let (kind, target) = match &entry.kind {
+        unixfs::EntryKind::File => (FileKind::File, None),
+        unixfs::EntryKind::Directory => (FileKind::Directory, None),
+        unixfs::EntryKind::Symlink(target) => (FileKind::Symlink, Some(path_escape_raw(target))),
+    };
+    let mtime = entry.mtime.map(|(seconds, _)| seconds);
+    Ok(ContentEntry { target, mode: entry.mode, mtime, ..ContentEntry::new(name, cid, kind, entry.total) })
+}
+
+async fn describe_link(source: Source, link: PbLink) -> Result<ContentEntry, Error> {
+    // The link to a raw block has its size, so a listing need not read small files.
+    if link.cid.codec() == ipld::RAW && link.tsize > 0 {
+        return Ok(ContentEntry::new(&link.name, link.cid, FileKind::File, link.tsize));
+    }
+    match describe(&source, link.cid, &link.name).await {
+        Err(Error::NotFound(_) | Error::Denied) => {
+            Ok(ContentEntry::new(&link.name, link.cid, FileKind::Unknown, link.tsize))
+        }
+        described => described,
+    }
+}
+
+/// Fails if a file ends before it has yielded `n_bytes`.
+fn exactly(
+    n_bytes: u64,
+    pieces: impl Stream<Item = Result<Bytes, Error>> + Send + 'static,
+) -> impl Stream<Item = Result<Bytes, Error>> + Send + 'static {
+    stream::try_unfold((pieces.boxed(), n_bytes), |(mut pieces, n_left)| async move {
+        match pieces.try_next().await? {
+            Some(piece) => {
+                let n_left = n_left.saturating_sub(piece.len() as u64);
+                Ok(Some((piece, (pieces, n_left))))
+            }
+            None if n_left > 0 => {
+                Err(Error::message(format!("the file has {n_left} bytes less than it says")))
+            }
+            None => Ok(None),
+        }
+    })
+}
+
+fn items<T>(items: impl Stream<Item = Result<T, Error>> + Send + 'static) -> Items<T> {
+    items.map(|item| item.map_err(api_error)).boxed()
+}
+
+fn api_error(cause: Error) -> api::Error {
+    let not_found = |message| api::Error { kind: ErrorKind::NotFound, message };
+    match cause {
+        Error::NotFound(cid) => not_found(format!("no online peer has the block {cid}")),
+        Error::NoPath(message) => not_found(message),
+        Error::BadPath(_) => api::Error::bad_request(cause.to_string()),
+        Error::Denied => not_found(CONTENT_DENIED.to_owned()),
+        _ => api::Error::internal(cause.to_string()),
+    }
+}
