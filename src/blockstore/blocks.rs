@@ -147,6 +147,7 @@ impl Blocks {
             }
         }
         let packs = self.index.packs();
+        faults.extend(packs.by_id.values().find_map(|pack| pack.open_fault.clone()));
         if let Some(pack) =
             packs.by_id.values().find(|pack| pack.is_partly_indexed || !pack.unreadable.is_empty())
         {
@@ -309,6 +310,16 @@ impl Blocks {
         Ok(data.into())
     }
 
+    /// Makes all blocks of a pack missing until its file can be opened again.
+    fn record_failed_open(&self, id: u64, cause: &io::Error) {
+        let (fault, mut is_new) = (disk::unreadable_pack(&self.pack_path(id), cause), false);
+        self.index.edit_pack(id, |pack| is_new = pack.open_fault.replace(fault.clone()).is_none());
+        if is_new {
+            error!(target: "node", "{fault}");
+            self.health.record_loss(0);
+        }
+    }
+
     /// Makes a block missing after a read has failed or, without a `cause`, has returned wrong bytes. Returns false if
     /// the block has been moved or removed meanwhile.
     fn drop_damaged(&self, key: &[u8], location: Location, cause: Option<io::Error>) -> Result<bool, Error> {
@@ -329,6 +340,10 @@ impl Blocks {
         };
         match &cause {
             Some(cause) if files::is_disk_error(cause) => {
+                if let Some(cause) = File::open(&path).err().filter(files::is_disk_error) {
+                    self.record_failed_open(location.pack, &cause);
+                    return Ok(true);
+                }
                 self.index.edit_pack(location.pack, |pack| pack.unreadable.push(location.offset));
             }
             // The file or its whole disk is missing. Its entries stay, because it may come back.

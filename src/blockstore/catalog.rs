@@ -213,6 +213,12 @@ fn load(dir: &Path) -> io::Result<(Lsm, Journal, bool)> {
     let paths = FILES.map(|name| dir.join(name));
     let mut copies = [Copy::open(&paths[0])?, Copy::open(&paths[1])?];
     let mut heads = [copies[0].next(), copies[1].next()];
+    // An empty catalog must not replace a copy that may become readable again.
+    if heads.iter().all(Option::is_none)
+        && let Some(cause) = copies.iter_mut().find_map(|copy| copy.open_error.take())
+    {
+        return Err(cause);
+    }
     let (mut rows, mut next_number, mut live_bytes) = (Lsm::temporary(dir), 0, 0);
     let (mut has_loss, mut differ) = (false, false);
     while let Some(number) = heads.iter().flatten().map(|(header, _)| header.stamp).min() {
@@ -253,6 +259,8 @@ fn load(dir: &Path) -> io::Result<(Lsm, Journal, bool)> {
 /// Reads the intact records of one copy of the journal.
 struct Copy {
     scanner: Option<Scanner>,
+    /// Why a copy that exists has no scanner.
+    open_error: Option<io::Error>,
     /// The end of the last intact record.
     end: u64,
     is_damaged: bool,
@@ -260,12 +268,17 @@ struct Copy {
 
 impl Copy {
     fn open(path: &Path) -> io::Result<Self> {
-        let scanner = match File::open(path) {
-            Ok(file) => Some(Scanner::new(file, SALT, 0, u64::MAX, 256 << 10)?),
-            Err(cause) if cause.kind() == ErrorKind::NotFound => None,
+        let opened = File::open(path).and_then(|file| Scanner::new(file, SALT, 0, u64::MAX, 256 << 10));
+        let (scanner, open_error) = match opened {
+            Ok(scanner) => (Some(scanner), None),
+            Err(cause) if cause.kind() == ErrorKind::NotFound => (None, None),
+            Err(cause) if files::is_disk_error(&cause) => {
+                error!(target: "node", "{} cannot be read: {cause}", path.display());
+                (None, Some(cause))
+            }
             Err(cause) => return Err(cause),
         };
-        Ok(Self { is_damaged: scanner.is_none(), scanner, end: 0 })
+        Ok(Self { is_damaged: scanner.is_none(), scanner, open_error, end: 0 })
     }
 
     fn next(&mut self) -> Option<(Header, Vec<u8>)> {

@@ -76,17 +76,30 @@ pub(crate) fn is_full(cause: &io::Error) -> bool {
     matches!(cause.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded)
 }
 
-/// Returns whether a read failed because of the disk or the file. Other errors, such as too many open files, say
-/// nothing about the stored data.
+/// Returns whether an error is about this process or the machine, such as too many open files. It says nothing about a
+/// file or its disk.
+pub(crate) fn is_shortage(cause: &io::Error) -> bool {
+    let errors = [Errno::MFILE, Errno::NFILE, Errno::NOMEM, Errno::NOBUFS, Errno::INTR, Errno::AGAIN];
+    is_full(cause) || Errno::from_io_error(cause).is_some_and(|errno| errors.contains(&errno))
+}
+
+/// Returns whether a read failed because the file is missing, has the wrong content or cannot be delivered.
 pub(crate) fn is_damage(cause: &io::Error) -> bool {
     matches!(cause.kind(), ErrorKind::InvalidData | ErrorKind::UnexpectedEof | ErrorKind::NotFound)
         || is_disk_error(cause)
 }
 
-/// Returns whether the disk, or a file system with checksums, could not deliver the data.
+/// Returns whether the system cannot deliver a file that exists. File systems report this with many error numbers, so
+/// every one counts that is not known to mean something else.
 pub(crate) fn is_disk_error(cause: &io::Error) -> bool {
-    let errors = [Errno::IO, Errno::BADMSG, Errno::NXIO, Errno::NODEV, Errno::STALE];
-    Errno::from_io_error(cause).is_some_and(|errno| errors.contains(&errno))
+    cause.raw_os_error().is_some()
+        && !is_shortage(cause)
+        && !matches!(cause.kind(), ErrorKind::NotFound | ErrorKind::ReadOnlyFilesystem)
+}
+
+/// Returns whether the file system of a directory is mounted read-only.
+pub(crate) fn is_read_only(dir: &Path) -> bool {
+    rustix::fs::statvfs(dir).is_ok_and(|stat| stat.f_flag.contains(rustix::fs::StatVfsMountFlags::RDONLY))
 }
 
 /// Returns a range of a file to the file system. The range reads as zeros afterwards.

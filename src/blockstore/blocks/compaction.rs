@@ -125,6 +125,8 @@ pub(super) fn delete_if_empty(store: &Blocks, id: u64) -> Result<(), Error> {
     }
     let path = store.pack_path(id);
     match fs::remove_file(&path) {
+        // The pack is already reported, and must not keep the space of the others from being released.
+        Err(_) if store.index.pack(id).is_some_and(|pack| pack.has_read_errors()) => Ok(()),
         Err(cause) if cause.kind() != ErrorKind::NotFound => {
             Err(Error::Write(format!("deleting {}: {cause}", path.display())))
         }
@@ -148,7 +150,7 @@ pub(crate) fn compact(store: &Blocks, waste_divisor: Option<u64>) -> Result<(), 
             let is_wanted = pack.is_damaged
                 || store.disks[pack.disk].max_bytes == 0
                 || waste_divisor.is_some_and(|divisor| is_wasteful(store, id, pack, divisor));
-            is_wanted && is_indexed(pack) && pack.unreadable.is_empty()
+            is_wanted && is_indexed(pack) && !pack.has_read_errors()
         };
         if store.index.pack(id).is_some_and(|pack| is_due(&pack)) {
             result = result.and(evacuate(store, id));

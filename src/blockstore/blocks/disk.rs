@@ -2,6 +2,7 @@
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
+use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
 use parking_lot::Mutex;
@@ -11,14 +12,26 @@ use crate::files;
 
 /// The subdirectory that holds the pack files.
 const PACKS: &str = "packs";
+/// The file that is written to find out whether a disk accepts writes again.
+const PROBE: &str = "probe";
 /// The start of the name of an empty file that says which node a directory belongs to.
 const OWNER_PREFIX: &str = "owner-";
 
 pub(super) struct Disk {
     pub(super) dir: PathBuf,
     pub(super) max_bytes: u64,
-    /// The reason why the directory cannot be used at present.
-    fault: Mutex<Option<String>>,
+    faults: Mutex<Faults>,
+}
+
+/// What is wrong with a directory, as messages for the operator.
+#[derive(Default)]
+struct Faults {
+    /// The last listing has failed.
+    offline: Option<String>,
+    /// A write has failed, and none has succeeded since.
+    write: Option<String>,
+    /// The last listing has left out a pack. The directory stays in use.
+    pack: Option<String>,
 }
 
 /// Returns the directory of the LMDB file of an earlier release while it is being converted.
@@ -60,7 +73,7 @@ pub(crate) fn claim(dir: &Path, owner: &str) -> Result<(), String> {
 
 impl Disk {
     pub(super) fn new(dir: PathBuf, max_bytes: u64) -> Self {
-        Self { dir, max_bytes, fault: Mutex::default() }
+        Self { dir, max_bytes, faults: Mutex::default() }
     }
 
     pub(super) fn pack_path(&self, id: u64) -> PathBuf {
@@ -72,55 +85,92 @@ impl Disk {
 
     /// Lists the IDs and lengths of the packs. A directory that is missing or cannot be read is offline and has none.
     pub(super) fn list(&self) -> io::Result<Vec<(u64, u64)>> {
-        let list = || {
+        let (dir, packs_dir, mut bad_pack) = (self.dir.display(), self.dir.join(PACKS), None);
+        let mut list = || {
             let mut packs =
                 Vec::from_iter(self.pack_path(LEGACY_PACK).metadata().map(|file| (LEGACY_PACK, file.len())));
-            for file in fs::read_dir(self.dir.join(PACKS))? {
-                let file = file?;
-                let name = file.file_name();
-                let id =
-                    name.to_str().and_then(|name| u64::from_str_radix(name.strip_suffix(".pack")?, 16).ok());
-                match (id.filter(|id| (LEGACY_PACK + 1..1 << 62).contains(id)), fs::metadata(file.path())) {
-                    (Some(id), Ok(file)) => packs.push((id, file.len())),
-                    (Some(_), Err(cause)) if !files::is_damage(&cause) => return Err(cause),
-                    _ => {}
+            for file in fs::read_dir(&packs_dir)? {
+                let path = file?.path();
+                let name = path.file_name().and_then(|name| name.to_str()?.strip_suffix(".pack"));
+                let id = name.and_then(|name| u64::from_str_radix(name, 16).ok());
+                let Some(id) = id.filter(|id| (LEGACY_PACK + 1..1 << 62).contains(id)) else { continue };
+                match fs::metadata(&path) {
+                    Ok(file) if file.is_file() => packs.push((id, file.len())),
+                    Ok(_) => bad_pack = Some(unreadable_pack(&path, &"it is not a regular file")),
+                    Err(cause) if files::is_shortage(&cause) => return Err(cause),
+                    Err(cause) if cause.kind() == ErrorKind::NotFound => {}
+                    Err(cause) => bad_pack = Some(unreadable_pack(&path, &cause)),
                 }
             }
             Ok(packs)
         };
-        let is_offline = |cause: &io::Error| {
-            files::is_damage(cause)
-                || matches!(cause.kind(), ErrorKind::NotADirectory | ErrorKind::PermissionDenied)
-        };
-        match list() {
-            Err(cause) if is_offline(&cause) => {
-                let (dir, packs) = (self.dir.display(), self.dir.join(PACKS));
-                self.set_fault(Some(format!(
+        let (packs, offline) = match list() {
+            Ok(packs) => (packs, None),
+            Err(cause) if files::is_shortage(&cause) => return Err(cause),
+            Err(cause) => {
+                let fault = format!(
                     "The block directory {dir} is offline: {cause}. Mount its disk again, or create {} on a new disk.",
-                    packs.display()
-                )));
-                Ok(Vec::new())
+                    packs_dir.display()
+                );
+                (Vec::new(), Some(fault))
             }
-            listed => listed.inspect(|_| self.set_fault(None)),
+        };
+        if offline.is_none() && files::is_read_only(&packs_dir) {
+            self.record_failed_write(&rustix::io::Errno::ROFS.into());
         }
+        let mut faults = self.faults.lock();
+        set_fault(&mut faults.offline, offline);
+        set_fault(&mut faults.pack, bad_pack);
+        Ok(packs)
     }
 
+    /// Returns the most serious fault.
     pub(super) fn fault(&self) -> Option<String> {
-        self.fault.lock().clone()
+        let Faults { offline, write, pack } = &*self.faults.lock();
+        offline.as_ref().or(write.as_ref()).or(pack.as_ref()).cloned()
     }
 
-    /// Takes the directory out of use until it is listed again, or puts it back.
-    pub(super) fn set_fault(&self, fault: Option<String>) {
-        let before = std::mem::replace(&mut *self.fault.lock(), fault.clone());
-        if let Some(fault) = fault.filter(|fault| before.as_ref() != Some(fault)) {
-            tracing::error!(target: "node", "{fault}");
+    /// Takes the directory out of use until [`Self::probe`] succeeds.
+    pub(super) fn record_failed_write(&self, cause: &io::Error) {
+        let dir = self.dir.display();
+        let fault = format!("Writing to the block directory {dir} failed: {cause}. Check its disk.");
+        set_fault(&mut self.faults.lock().write, Some(fault));
+    }
+
+    /// Puts the directory back into use after a failed write, if a file can be written and synced in it.
+    pub(super) fn probe(&self) {
+        if self.faults.lock().write.is_none() {
+            return;
+        }
+        let path = self.dir.join(PACKS).join(PROBE);
+        let write = |file: File| file.write_all_at(&[0xff; 4096], 0).and_then(|()| files::sync(&file));
+        if files::create(&path).and_then(write).and(fs::remove_file(&path)).is_ok() {
+            self.faults.lock().write = None;
+            tracing::info!(target: "node", "the block directory {} accepts writes again", self.dir.display());
         }
     }
 
     /// Returns the free space of the file system, or zero if the directory is out of use.
     pub(super) fn free_bytes(&self) -> u64 {
-        if self.fault.lock().is_some() { 0 } else { files::free_bytes(&self.dir) }
+        let is_usable = matches!(*self.faults.lock(), Faults { offline: None, write: None, .. });
+        if is_usable { files::free_bytes(&self.dir) } else { 0 }
     }
+}
+
+/// Replaces a fault, and logs it if it is new.
+fn set_fault(current: &mut Option<String>, fault: Option<String>) {
+    if let Some(fault) = fault.as_ref().filter(|fault| current.as_ref() != Some(*fault)) {
+        tracing::error!(target: "node", "{fault}");
+    }
+    *current = fault;
+}
+
+/// Describes a pack of which nothing can be read.
+pub(super) fn unreadable_pack(path: &Path, cause: &dyn std::fmt::Display) -> String {
+    format!(
+        "The pack file {} cannot be read: {cause}. Check its file system, or remove the file.",
+        path.display()
+    )
 }
 
 /// Opens a pack in order to cut it short or to punch holes into it.

@@ -91,6 +91,14 @@ pub(super) struct Pack {
     pub(super) unreadable: Vec<u64>,
     /// Whether indexing met a disk error. The pack is then not compacted, and is indexed again at the next start.
     pub(super) is_partly_indexed: bool,
+    /// The fault, while the file cannot be opened. All of its blocks count as missing, but their entries stay.
+    pub(super) open_fault: Option<String>,
+}
+
+impl Pack {
+    pub(super) fn has_read_errors(&self) -> bool {
+        self.is_partly_indexed || self.open_fault.is_some() || !self.unreadable.is_empty()
+    }
 }
 
 /// The packs that exist, and the total of their live blocks on each disk.
@@ -146,8 +154,12 @@ impl Index {
         used.extend(keeps_manifest.then(|| self.dir.join(MANIFEST)));
         for file in fs::read_dir(&self.dir)? {
             let path = file?.path();
-            if path.is_file() && !used.contains(&path) {
-                fs::remove_file(path)?;
+            // A damaged file may also refuse to be deleted. It is then only in the way of its own name.
+            if path.is_file()
+                && !used.contains(&path)
+                && let Err(cause) = fs::remove_file(&path)
+            {
+                tracing::warn!(target: "node", "{} cannot be deleted: {cause}", path.display());
             }
         }
         Ok(())
@@ -170,8 +182,9 @@ impl Index {
     /// Returns whether a location exists and is readable, as far as is known.
     pub(super) fn exists(&self, location: Location) -> bool {
         self.packs.read().by_id.get(&location.pack).is_some_and(|pack| {
-            let is_readable =
-                pack.unreadable.len() < MAX_UNREADABLE && !pack.unreadable.contains(&location.offset);
+            let is_readable = pack.open_fault.is_none()
+                && pack.unreadable.len() < MAX_UNREADABLE
+                && !pack.unreadable.contains(&location.offset);
             is_readable && location.end() <= pack.indexed_bytes.min(pack.file_bytes)
         })
     }

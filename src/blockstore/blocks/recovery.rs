@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use cluster_compat::go::size;
 use tracing::{error, info, warn};
 
+use super::disk::Disk;
 use super::index::{Entry, LEGACY_PACK, Location, NO_PACK, Pack, Summary};
 use super::writer::Writer;
 use super::{Blocks, Coverage, conversion, is_intact};
@@ -111,6 +112,7 @@ pub(crate) fn maintain(store: &Blocks, probes: bool) -> Result<(), Error> {
     }
     // The write lock is taken only if something has changed, because listing many packs takes long.
     if probes {
+        probe_faults(store);
         let found = list(store).map_err(failed)?;
         let place = |(id, pack): (&u64, &Pack)| (*id, (pack.disk, pack.file_bytes));
         let is_unchanged = store.index.packs().by_id.iter().map(place).eq(found);
@@ -127,12 +129,29 @@ pub(crate) fn maintain(store: &Blocks, probes: bool) -> Result<(), Error> {
     Ok(())
 }
 
+/// Puts the directories and packs back into use whose faults have ended.
+fn probe_faults(store: &Blocks) {
+    store.disks.iter().for_each(Disk::probe);
+    let is_faulty = |(id, pack): (&u64, &Pack)| pack.open_fault.is_some().then_some(*id);
+    let faulty: Vec<u64> = store.index.packs().by_id.iter().filter_map(is_faulty).collect();
+    for id in faulty.into_iter().filter(|id| File::open(store.pack_path(*id)).is_ok()) {
+        store.index.edit_pack(id, |pack| pack.open_fault = None);
+    }
+}
+
 /// Merges runs of the index if that is due. Only the maintenance thread calls this.
 pub(super) fn merge_runs(store: &Blocks) -> Result<(), Error> {
     let coverage = store.health.coverage();
     let is_stopped = || store.health.is_stopping() || store.health.coverage() < coverage;
     let replaced = match store.index.rows.merge(&is_stopped) {
         Err(cause) if cause.kind() == ErrorKind::Interrupted => return Ok(()),
+        // The directory refuses the new run, which says nothing about the old ones.
+        Err(cause) if cause.kind() == ErrorKind::PermissionDenied => {
+            return Err(Error::Write(format!(
+                "merging the block index in {}: {cause}",
+                store.index.dir.display()
+            )));
+        }
         merged => merged.map_err(|cause| store.index_failed(&cause))?,
     };
     if !replaced.is_empty() {
@@ -183,10 +202,23 @@ fn index_packs(store: &Blocks) -> Result<(), Error> {
     Ok(())
 }
 
+/// Makes a pack durable before more of it is indexed. After a crash of the program, its last records may be only in the
+/// page cache, and a new write of their blocks would be acknowledged without a sync.
+fn sync_tail(file: File) -> io::Result<File> {
+    match files::sync(&file) {
+        // A file system that accepts no writes has none to sync.
+        Err(cause) if matches!(cause.kind(), ErrorKind::ReadOnlyFilesystem | ErrorKind::InvalidInput) => {
+            Ok(file)
+        }
+        synced => synced.map(|()| file),
+    }
+}
+
 /// Verifies and indexes the next records of a pack.
 fn index_step(store: &Blocks, id: u64, pack: &Pack) -> Result<(), Error> {
     let (path, start) = (store.pack_path(id), pack.indexed_bytes);
     let opened = File::open(&path)
+        .and_then(sync_tail)
         .and_then(|file| Scanner::new(file, id, start, pack.file_bytes, STEP_BYTES as usize / 4));
     let (mut found, mut end, mut has_read_errors, mut has_gaps) = (Vec::new(), pack.file_bytes, true, true);
     match opened {
@@ -200,7 +232,7 @@ fn index_step(store: &Blocks, id: u64, pack: &Pack) -> Result<(), Error> {
             (has_read_errors, has_gaps) = (scanner.has_read_errors, scanner.has_gaps);
             end = Some(scanner.position()).filter(|end| *end > start).unwrap_or(end);
         }
-        Err(cause) if files::is_damage(&cause) || cause.kind() == ErrorKind::PermissionDenied => {
+        Err(cause) if files::is_damage(&cause) => {
             error!(target: "node", "{} cannot be indexed: {cause}", path.display());
         }
         Err(cause) => return Err(Error::message(format!("opening {}: {cause}", path.display()))),

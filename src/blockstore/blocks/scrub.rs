@@ -34,12 +34,13 @@ pub(crate) fn step(store: &Blocks, cursor: Cursor) -> Result<Option<(Cursor, u64
     let next_pack = Cursor { pack: id + 1, offset: 0 };
     let mut scanner = match File::open(&path).and_then(|file| Scanner::new(file, id, start, end, 1 << 20)) {
         Ok(scanner) => scanner,
-        // The pack has been compacted, or the maintenance thread will find it missing.
-        Err(cause) if files::is_damage(&cause) => return Ok(Some((next_pack, 0))),
-        Err(cause) => {
-            tracing::warn!(target: "node", "the scrub skips {}: {cause}", path.display());
+        Err(cause) if files::is_disk_error(&cause) => {
+            store.record_failed_open(id, &cause);
             return Ok(Some((next_pack, 0)));
         }
+        // The pack has been compacted, or the maintenance thread will find it missing.
+        Err(cause) if files::is_damage(&cause) => return Ok(Some((next_pack, 0))),
+        Err(cause) => return Err(Error::message(format!("opening {}: {cause}", path.display()))),
     };
     files::evict(scanner.file(), start, STEP_BYTES);
     let mut n_verified = 0;

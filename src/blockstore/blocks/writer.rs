@@ -108,10 +108,8 @@ impl Writer {
                 Err(cause) if files::is_full(&cause) => {}
                 Err(cause) => {
                     let (disk, dir) = (&store.disks[disk], store.disks[disk].dir.display());
-                    if files::is_damage(&cause) || cause.kind() == io::ErrorKind::ReadOnlyFilesystem {
-                        disk.set_fault(Some(format!(
-                            "Writing to the block directory {dir} failed: {cause}. Check its disk."
-                        )));
+                    if !files::is_shortage(&cause) {
+                        disk.record_failed_write(&cause);
                     }
                     failure = Some(Error::Write(format!("writing blocks to {dir}: {cause}")));
                 }
@@ -254,7 +252,7 @@ impl OpenPack {
             && store
                 .index
                 .pack(self.id)
-                .is_some_and(|pack| pack.indexed_bytes == self.n_bytes && pack.unreadable.is_empty())
+                .is_some_and(|pack| pack.indexed_bytes == self.n_bytes && !pack.has_read_errors())
     }
 }
 

@@ -100,6 +100,19 @@ impl Disk {
 }
 
 #[test]
+fn tail_that_recovery_indexes_is_synced_first() {
+    let dir = tempfile::tempdir().unwrap();
+    let args = args(dir.path(), 1 << 30);
+    // Without a checkpoint, the block is in the tail of its pack.
+    open_paused(&args).put(&[noise(1, 5000)]).unwrap();
+    let pack = files_in(&dir.path().join("blocks/packs")).remove(0).metadata().unwrap();
+    Disk::follow(dir.path(), 0);
+    DISK.with_borrow_mut(|disk| disk.as_mut().unwrap().synced.remove(&pack.ino()).unwrap());
+    assert_eq!(open_paused(&args).stat().n_objects, 1);
+    assert_eq!(DISK.take().unwrap().synced[&pack.ino()].1, pack.len());
+}
+
+#[test]
 fn acknowledged_blocks_and_pins_survive_power_cuts() {
     histories("POWER_CUT", 6, |seed| {
         let (dir, mut chance) = (tempfile::tempdir().unwrap(), Chance::new(seed));
