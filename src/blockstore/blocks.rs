@@ -1,7 +1,8 @@
 //! The block store: blocks in append-only pack files, and an index of their locations. See `docs/design/blockstore.md`.
 //!
 //! Invariants:
-//! - A block is verified against its multihash whenever it is read. One that fails is dropped and counts as missing.
+//! - A block matches its multihash when it is indexed, and each read verifies the checksum that was taken then. A block
+//!   that fails is dropped and counts as missing.
 //! - A block is indexed only after its pack has been synced, and the index can be recomputed from the packs.
 //! - Data is destroyed only after the index that no longer points to it is durable, or by cutting a pack short, which
 //!   makes the entries beyond its end invalid.
@@ -189,12 +190,28 @@ impl Blocks {
             .or_else(|| (self.health.coverage() < Coverage::Complete).then(|| conversion::find(self, key))?)
     }
 
-    /// Reads and verifies a block.
-    pub fn get(&self, key: &[u8]) -> Result<Option<Bytes>, Error> {
+    /// Reads a block, and verifies it by its checksum, or by its hash if it has none.
+    pub(crate) fn get(&self, key: &[u8]) -> Result<Option<Bytes>, Error> {
+        self.get_checked(key, &|entry, data| match entry.checksum {
+            Some(checksum) => crc32fast::hash(data) == checksum,
+            None => is_intact(key, data),
+        })
+    }
+
+    /// Reads a block, and verifies it by its hash.
+    pub fn get_hashed(&self, key: &[u8]) -> Result<Option<Bytes>, Error> {
+        self.get_checked(key, &|_, data| is_intact(key, data))
+    }
+
+    fn get_checked(
+        &self,
+        key: &[u8],
+        is_right: &dyn Fn(&Entry, &[u8]) -> bool,
+    ) -> Result<Option<Bytes>, Error> {
         // A read also fails if the block was moved or removed after the lookup, so the lookup is repeated.
         while let Lookup::Present(entry) = self.lookup(key)? {
             match self.read(entry.location) {
-                Ok(data) if is_intact(key, &data) => return Ok(Some(data)),
+                Ok(data) if is_right(&entry, &data) => return Ok(Some(data)),
                 read => {
                     if self.drop_damaged(key, entry.location, read.err())? {
                         break;
@@ -234,8 +251,8 @@ impl Blocks {
                     read => drop(self.drop_damaged(&key, location, read.err())?),
                 }
             }
-            let leaf_flags = leaf_flags(cid.codec(), data);
-            job.blocks.push(NewBlock { key, data: data.clone(), leaf_flags, moved_from: None });
+            let (leaf_flags, checksum) = (leaf_flags(cid.codec(), data), crc32fast::hash(data));
+            job.blocks.push(NewBlock { key, data: data.clone(), leaf_flags, checksum, moved_from: None });
         }
         self.jobs.submit(job, &self.writer, |writer, jobs| writer.commit(self, &jobs))
     }
@@ -293,7 +310,7 @@ impl Blocks {
         self.disks[disk].pack_path(id)
     }
 
-    /// Reads unverified data. The file is opened for each read, which costs little beside the hash, needs no cache of
+    /// Reads unverified data. The file is opened for each read, which costs little, needs no cache of
     /// descriptors, and notices a deleted file.
     fn read(&self, location: Location) -> io::Result<Bytes> {
         let file = File::open(self.pack_path(location.pack))?;

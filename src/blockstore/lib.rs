@@ -11,7 +11,7 @@
 //!
 //! Invariants:
 //! - [`Repo::put`] and all changes of pins are durable when they return.
-//! - [`Repo::get`] returns only bytes that match the CID.
+//! - [`Repo::get`] returns only the bytes that were stored, which the writer has verified against their CID.
 //! - A block is stored once, keyed by its multihash. Blocks of identity CIDs are never stored.
 //! - No file is mapped into memory, so damage to a file is an error and never a signal.
 //!

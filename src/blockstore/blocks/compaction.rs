@@ -238,7 +238,8 @@ pub(super) fn move_blocks(store: &Blocks, id: u64, blocks: Vec<Live>) -> Result<
             Ok(data) if is_intact(&key, &data) => {
                 let leaf_flags =
                     if id == LEGACY_PACK { leaf_flags(ipld::DAG_PB, &data) } else { entry.leaf_flags };
-                job.blocks.push(NewBlock { key, data, leaf_flags, moved_from: Some(location) });
+                let checksum = crc32fast::hash(&data);
+                job.blocks.push(NewBlock { key, data, leaf_flags, checksum, moved_from: Some(location) });
             }
             read => {
                 store.drop_damaged(&key, location, read.err())?;

@@ -26,7 +26,7 @@ const CHECKPOINT_BYTES: u64 = 8 * STEP_BYTES;
 fn entry_of(row: &RowExtent) -> Entry {
     let n_bytes = (row.value.end - row.value.start) as u32;
     let location = Location { pack: LEGACY_PACK, offset: row.value.start, n_bytes };
-    Entry { location, created: CREATED, touched: CREATED, leaf_flags: 0 }
+    Entry { location, created: CREATED, touched: CREATED, leaf_flags: 0, checksum: None }
 }
 
 /// Looks up a block in the LMDB file, without the index.

@@ -23,6 +23,9 @@ pub(super) const NO_PACK: u64 = 0;
 /// The pack ID of the LMDB file of an earlier release.
 pub(super) const LEGACY_PACK: u64 = 1;
 
+/// Size of an entry without its checksum.
+const ROW_BYTES: usize = 37;
+
 /// Number of failed reads in one pack after which all of its blocks count as missing.
 const MAX_UNREADABLE: usize = 64;
 
@@ -36,6 +39,8 @@ pub struct Entry {
     pub touched: u64,
     /// The codec under which the block is known to have no links, as in the flags of its record.
     pub(super) leaf_flags: u8,
+    /// The CRC-32 of data that has matched its hash. The entries of earlier releases have none.
+    pub(super) checksum: Option<u32>,
 }
 
 /// The place of a block's data.
@@ -60,17 +65,21 @@ impl Entry {
     fn encode(&self) -> Vec<u8> {
         let Location { pack, offset, n_bytes } = self.location;
         let numbers = [pack, offset, self.created, self.touched].map(u64::to_be_bytes);
-        [numbers.as_flattened(), &n_bytes.to_be_bytes(), &[self.leaf_flags]].concat()
+        let mut row = [numbers.as_flattened(), &n_bytes.to_be_bytes(), &[self.leaf_flags]].concat();
+        row.extend(self.checksum.into_iter().flat_map(u32::to_be_bytes));
+        row
     }
 
     fn decode(row: &[u8]) -> io::Result<Self> {
+        let (row, checksum) = row.split_at(row.len().min(ROW_BYTES));
+        let checksum = checksum.try_into().ok().map(u32::from_be_bytes);
         let ([pack, offset, created, touched], &[a, b, c, d, leaf_flags]) = row.as_chunks() else {
             return Err(ErrorKind::InvalidData.into());
         };
         let [pack, offset, created, touched] =
             [pack, offset, created, touched].map(|n| u64::from_be_bytes(*n));
         let location = Location { pack, offset, n_bytes: u32::from_be_bytes([a, b, c, d]) };
-        Ok(Self { location, created, touched, leaf_flags })
+        Ok(Self { location, created, touched, leaf_flags, checksum })
     }
 }
 
@@ -274,4 +283,17 @@ fn read_manifest(dir: &Path) -> io::Result<(Lsm, Summary, BTreeMap<u64, Pack>)> 
         doubt: Doubt { until, is_open: is_open != 0 },
     };
     Ok((Lsm::open(dir, runs)?, summary, packs.collect()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn entry_of_an_earlier_release_has_no_checksum() {
+        let location = Location { pack: 2, offset: 3, n_bytes: 4 };
+        let entry = Entry { location, created: 5, touched: 6, leaf_flags: 1, checksum: Some(7) };
+        assert_eq!(Entry::decode(&entry.encode()).unwrap(), entry);
+        assert_eq!(Entry::decode(&entry.encode()[..37]).unwrap(), Entry { checksum: None, ..entry });
+    }
 }

@@ -226,8 +226,9 @@ fn index_step(store: &Blocks, id: u64, pack: &Pack) -> Result<(), Error> {
             while scanner.position() < start + STEP_BYTES
                 && let Some((header, offset)) = scanner.next_header()
             {
-                let is_intact = is_intact(&header.key, scanner.read(offset, header.n_bytes as usize));
-                found.push((header, offset, is_intact));
+                let data = scanner.read(offset, header.n_bytes as usize);
+                let checksum = is_intact(&header.key, data).then(|| crc32fast::hash(data));
+                found.push((header, offset, checksum));
             }
             (has_read_errors, has_gaps) = (scanner.has_read_errors, scanner.has_gaps);
             end = Some(scanner.position()).filter(|end| *end > start).unwrap_or(end);
@@ -239,10 +240,11 @@ fn index_step(store: &Blocks, id: u64, pack: &Pack) -> Result<(), Error> {
     }
     let mut writer = store.writer.lock();
     // An incomplete record is usually a write that was never acknowledged, but it may be damage.
-    if has_gaps || found.iter().any(|(_, _, is_intact)| !is_intact) {
+    if has_gaps || found.iter().any(|(_, _, checksum)| checksum.is_none()) {
         store.health.record_unknown_loss();
     }
-    for (header, offset, is_intact) in found {
+    for (header, offset, checksum) in found {
+        let is_intact = checksum.is_some();
         store.leases.observe(header.stamp);
         let old = store.entry(&header.key)?;
         let created = old.map_or(header.stamp, |old| old.created.min(header.stamp));
@@ -250,7 +252,7 @@ fn index_step(store: &Blocks, id: u64, pack: &Pack) -> Result<(), Error> {
         let touched = store.leases.next_stamp();
         let location =
             Location { pack: if is_intact { id } else { NO_PACK }, offset, n_bytes: header.n_bytes };
-        let new = Entry { location, created, touched, leaf_flags: header.flags };
+        let new = Entry { location, created, touched, leaf_flags: header.flags, checksum };
         // An entry from before the pack's disk was offline is not counted among the live blocks.
         let is_leftover = old.is_some_and(|old| old.location.pack == id && old.location.offset >= offset);
         store.index.edit_pack(id, |pack| pack.indexed_bytes = location.end().min(end));

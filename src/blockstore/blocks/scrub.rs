@@ -50,9 +50,9 @@ pub(crate) fn step(store: &Blocks, cursor: Cursor) -> Result<Option<(Cursor, u64
         let location = Location { pack: id, offset, n_bytes: header.n_bytes };
         if store.entry(&header.key)?.is_some_and(|entry| entry.location == location) {
             n_verified += u64::from(header.n_bytes);
-            // The ordinary read tells corruption from a move and from a disk error.
+            // A second read tells corruption from a move and from a disk error.
             if !is_intact(&header.key, scanner.read(offset, header.n_bytes as usize)) {
-                store.get(&header.key)?;
+                store.get_hashed(&header.key)?;
             }
         }
     }

@@ -31,6 +31,7 @@ pub(super) struct NewBlock {
     pub(super) key: Vec<u8>,
     pub(super) data: Bytes,
     pub(super) leaf_flags: u8,
+    pub(super) checksum: u32,
     /// The block's present location if it is being moved. The move is skipped if the block is no longer there.
     pub(super) moved_from: Option<Location>,
 }
@@ -163,7 +164,13 @@ impl Writer {
                 header.encode(pack.id, at + buffer.len() as u64, &mut buffer);
                 let location = Location { pack: pack.id, offset: at + buffer.len() as u64, n_bytes };
                 let touched = old.filter(|_| block.moved_from.is_some()).map_or(stamp, |old| old.touched);
-                entries.push(Entry { location, created, touched, leaf_flags });
+                entries.push(Entry {
+                    location,
+                    created,
+                    touched,
+                    leaf_flags,
+                    checksum: Some(block.checksum),
+                });
                 if block.data.len() <= MAX_COPIED_BYTES {
                     buffer.extend_from_slice(&block.data);
                 } else {

@@ -100,6 +100,17 @@ fn corrupt_block_is_missing_and_counted_until_it_is_put_again() {
 }
 
 #[test]
+fn read_verifies_the_checksum_and_the_scrub_verifies_the_hash() {
+    let (_dir, repo) = repo();
+    // Only the hash can tell that this block was wrong before it was written.
+    let wrong = Block { data: noise(2, 5000).data, ..noise(1, 5000) };
+    repo.put(std::slice::from_ref(&wrong)).unwrap();
+    assert_eq!(repo.get(&wrong.cid).unwrap(), Some(wrong.data));
+    scrub(&repo).unwrap();
+    assert_eq!(repo.get(&wrong.cid).unwrap(), None);
+}
+
+#[test]
 fn damaged_pack_costs_only_the_block_that_was_hit_even_without_the_index() {
     let dir = tempfile::tempdir().unwrap();
     let args = args(dir.path(), 1 << 30);

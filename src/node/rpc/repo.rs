@@ -150,7 +150,7 @@ pub(super) async fn verify(core: Arc<Core>, call: Call) -> Result<Reply, Failure
 
 /// Reads a listed block, and returns what is wrong with it.
 fn check(repo: &Repo, key: &[u8]) -> Option<String> {
-    let read = repo.blocks().get(key).and_then(|block| match block {
+    let read = repo.blocks().get_hashed(key).and_then(|block| match block {
         Some(_) => Ok(false),
         // A block that a collection has removed meanwhile is absent.
         None => Ok(matches!(repo.blocks().lookup(key)?, Lookup::Lost(_))),
