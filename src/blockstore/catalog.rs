@@ -313,6 +313,7 @@ impl Journal {
     }
 
     fn append(&mut self, changes: &[Change]) -> io::Result<()> {
+        assert!(!self.needs_rewrite && self.next_number > 0, "records follow an intact journal");
         self.append_to(0, changes)?;
         self.needs_rewrite |= self.append_to(1, changes).is_err();
         self.next_number += changes.len() as u64;

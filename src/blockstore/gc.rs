@@ -191,6 +191,7 @@ impl<'a> Collection<'a> {
 
     /// Removes the unmarked blocks that were last written or unpinned before a stamp.
     fn sweep(&self, before: u64, removed: &mut dyn FnMut(Cid)) -> Result<(), Error> {
+        assert!(self.repo.leases().is_collecting(), "other operations mark their blocks during a sweep");
         let (blocks, horizon) = (self.repo.blocks(), self.start.horizon.min(before));
         let is_old = |entry: &Entry| {
             entry.touched < horizon && self.gap.as_ref().is_none_or(|(gap, _)| entry.created > *gap)
@@ -204,11 +205,13 @@ impl<'a> Collection<'a> {
             Ok::<_, Error>(())
         };
         let mut marks = paged(Vec::new(), |after| self.marks.page(after)).peekable();
-        let mut garbage = Vec::new();
+        let (mut garbage, mut previous) = (Vec::new(), Vec::new());
         for row in
             paged(Vec::new(), |after| blocks.check_running().and_then(|()| blocks.entries_after(after)))
         {
             let (key, entry) = row?;
+            assert!(previous < key, "the merge join needs the index in order");
+            previous.clone_from(&key);
             let mut is_kept = !is_old(&entry);
             // No multihash is the start of another, so the marks are in the order of the index.
             let is_reached = |mark: &[u8]| mark <= &key[..] || mark.starts_with(&key);

@@ -33,7 +33,9 @@ impl<J, R> GroupCommit<J, R> {
         }
         let (jobs, replies): (Vec<J>, Vec<Reply<R>>) =
             std::mem::take(&mut *self.waiting.lock()).into_iter().unzip();
-        for (reply, result) in replies.into_iter().zip(commit(&mut writer, jobs)) {
+        let results = commit(&mut writer, jobs);
+        assert_eq!(results.len(), replies.len(), "each job has one result");
+        for (reply, result) in replies.into_iter().zip(results) {
             let _ = reply.send(result);
         }
         result.try_recv().unwrap_or(Err(Error::Stopped))

@@ -186,7 +186,8 @@ impl SweepGuard<'_> {
 
 impl Drop for Lease {
     fn drop(&mut self) {
-        self.inner.state.lock().leases.remove(&self.id);
+        let entry = self.inner.state.lock().leases.remove(&self.id);
+        assert!(entry.is_some(), "a lease is registered until it ends");
     }
 }
 

@@ -15,6 +15,9 @@
 //! - A block is stored once, keyed by its multihash. Blocks of identity CIDs are never stored.
 //! - No file is mapped into memory, so damage to a file is an error and never a signal.
 //!
+//! What the code itself guarantees is asserted, also in release builds, because stopping is safer than writing on. The
+//! content of a file is checked instead, and never causes a panic.
+//!
 //! The methods perform blocking I/O, so async code must call them through `spawn_blocking`.
 
 pub mod blocks;

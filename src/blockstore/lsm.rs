@@ -93,6 +93,7 @@ impl Lsm {
     /// Sets or deletes a row of a temporary map. If the disk is full, the rows stay in memory, because the map may be
     /// needed to free space.
     pub fn set_and_spill(&self, key: Vec<u8>, value: Option<Vec<u8>>) {
+        assert!(self.is_temporary, "the runs of the index change only in a checkpoint");
         if self.set(key, value)
             && let Err(cause) = self.flush().and_then(|()| self.merge(&|| false))
         {

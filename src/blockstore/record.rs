@@ -37,6 +37,8 @@ impl Header {
 
     /// Appends the header of a record that starts at `offset`. Keys are CIDs or shorter, so their length fits a byte.
     pub(crate) fn encode(&self, salt: u64, offset: u64, out: &mut Vec<u8>) {
+        assert!(self.key.len() <= usize::from(u8::MAX), "the length of a key fits a byte");
+        assert!(self.n_bytes as usize <= MAX_DATA_BYTES, "a scanner accepts the record");
         let start = out.len();
         out.extend_from_slice(MAGIC);
         out.extend_from_slice(&[0; 4]);
@@ -46,6 +48,7 @@ impl Header {
         out.extend_from_slice(&self.key);
         let sum = checksum(salt, offset, &out[start + 8..]);
         out[start + 4..start + 8].copy_from_slice(&sum);
+        debug_assert_eq!(Self::decode(salt, offset, &out[start..]).as_ref(), Some(self));
     }
 
     fn decode(salt: u64, offset: u64, bytes: &[u8]) -> Option<Self> {

@@ -94,6 +94,7 @@ impl<'a> Remover<'a> {
         let saved = checkpoint(store);
         empty.into_iter().try_for_each(|id| delete_if_empty(store, id))?;
         saved.or_else(|_| checkpoint(store))?;
+        assert!(store.reclaiming.is_locked(), "no scan may revive a block while its hole is punched");
         let mut by_pack = BTreeMap::<u64, Vec<Location>>::new();
         self.holes.drain(..).for_each(|hole| by_pack.entry(hole.pack).or_default().push(hole));
         for (id, holes) in by_pack {
@@ -119,6 +120,7 @@ fn is_indexed(pack: &Pack) -> bool {
 
 /// Deletes a pack that has no live blocks.
 pub(super) fn delete_if_empty(store: &Blocks, id: u64) -> Result<(), Error> {
+    assert!(store.reclaiming.is_locked(), "data is destroyed only under its lock");
     let mut writer = store.writer.lock();
     if store.index.pack(id).is_none_or(|pack| pack.live.n_objects > 0) {
         return Ok(());
@@ -180,6 +182,7 @@ fn evacuate(store: &Blocks, id: u64) -> Result<(), Error> {
     if store.index.pack(id).is_some_and(|pack| pack.live.n_objects != live.len() as u64) {
         live = live_by_index(store, id)?;
     }
+    assert!(live.is_sorted_by_key(|(_, at)| at.offset), "a cut behind the last block spares all others");
     while let Some(&(_, last)) = live.last() {
         store.check_running()?;
         let _reclaiming = store.lock_reclaiming(generation)?;
@@ -255,6 +258,8 @@ pub(super) fn move_blocks(store: &Blocks, id: u64, blocks: Vec<Live>) -> Result<
 
 /// Cuts a pack short behind its last live block.
 fn truncate(store: &Blocks, id: u64, end: u64) -> Result<(), Error> {
+    assert!(store.reclaiming.is_locked(), "data is destroyed only under its lock");
+    assert!(id > LEGACY_PACK, "only packs are cut short");
     let (path, mut writer) = (store.pack_path(id), store.writer.lock());
     if store.index.pack(id).is_none_or(|pack| pack.file_bytes <= end) {
         return Ok(());

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use cluster_compat::go::size;
 
 use super::Blocks;
-use super::index::{Entry, Location, Pack, Summary};
+use super::index::{Entry, LEGACY_PACK, Location, Pack, Summary};
 use crate::record::Header;
 use crate::{Error, files};
 
@@ -154,12 +154,17 @@ impl Writer {
         // Nothing is appended to a file that someone else has deleted or cut.
         let open = self.open_packs.remove(&disk).filter(|pack| pack.is_intact(store, disk));
         let mut pack = open.map_or_else(|| OpenPack::create(store, disk), Ok)?;
+        assert!(pack.id > LEGACY_PACK, "only packs are appended to");
         let (start, mut entries) = (pack.n_bytes, Vec::with_capacity(blocks.len()));
         let mut write = || {
             let (mut buffer, mut at) = (Vec::new(), start);
             for (block, old) in blocks {
                 let created = old.map_or(stamp, |old| old.created);
                 let (n_bytes, leaf_flags) = (block.data.len() as u32, block.leaf_flags);
+                assert!(
+                    block.moved_from.is_none_or(|from| old.is_some_and(|old| old.location == from)),
+                    "only live blocks move"
+                );
                 let header = Header { key: block.key.clone(), stamp: created, flags: leaf_flags, n_bytes };
                 header.encode(pack.id, at + buffer.len() as u64, &mut buffer);
                 let location = Location { pack: pack.id, offset: at + buffer.len() as u64, n_bytes };
@@ -185,6 +190,12 @@ impl Writer {
         };
         // After a failed write or sync, the state of the file is unknown, so the pack is sealed.
         let end = write().inspect_err(|_| drop(pack.file.set_len(start)))?;
+        assert_eq!(entries.len(), blocks.len(), "each block has one entry");
+        assert_eq!(
+            entries.last().map(|last| last.location.end()),
+            Some(end),
+            "the synced part ends with the last block"
+        );
         store.index.edit_pack(pack.id, |pack| (pack.file_bytes, pack.indexed_bytes) = (end, end));
         for ((block, old), entry) in blocks.iter().zip(entries) {
             self.set(store, &block.key, *old, Some(entry));
@@ -204,6 +215,7 @@ impl Writer {
 
     /// Replaces the entry of a block, which must be `old` now.
     pub(super) fn set(&mut self, store: &Blocks, key: &[u8], old: Option<Entry>, new: Option<Entry>) {
+        assert!(store.writer.is_locked(), "the index changes only under the write lock");
         self.is_checkpoint_due |= store.index.set(key, old, new);
         self.has_unsaved_changes = true;
     }

@@ -110,6 +110,7 @@ impl Run {
         let (mut page, mut fences, mut previous, mut at) = (Vec::new(), Vec::new(), Vec::new(), 0_u64);
         for row in rows {
             let (key, value) = row?;
+            assert!(fences.is_empty() || previous < key, "the keys of a run ascend");
             if page.len() >= PAGE_BYTES {
                 at = end_page(&mut page, at)?;
             }
