@@ -1,21 +1,19 @@
 //! Reads and writes CARv1 files, and reads the CARv1 payload of CARv2 files. See
 //! <https://ipld.io/specs/transport/car/>.
 
-use std::collections::HashSet;
-
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use cluster_compat::api::{self, Upload};
 use cluster_compat::types::{Block, Cid};
+use futures::stream::{self, BoxStream};
+use futures::{StreamExt as _, TryStreamExt as _};
 
 use super::hash::verify;
 use super::names::{IDENTITY, MIN_DIGEST_BYTES};
+use super::read::compute;
 use super::{Value, cbor, check_codec, encode_cbor};
 
 /// Maximum size of a CAR header or section. Go: `go-car/util`.
-const MAX_SECTION_BYTES: u64 = 32 * 1024 * 1024;
-
-/// Maximum number of roots in a CAR file. The limit exists because each root becomes a pin.
-const MAX_ROOTS: usize = 16384;
+pub const MAX_SECTION_BYTES: u64 = 32 * 1024 * 1024;
 
 /// The CARv2 pragma without its length prefix. It appears where a CARv1 file has its header.
 const PRAGMA: &[u8] = b"\xa1gversion\x02";
@@ -30,13 +28,19 @@ const MAX_RESERVED_BYTES: usize = 4 * 1024 * 1024;
 pub const MAX_LENGTH_BYTES: usize = 10;
 
 /// An error while reading a CAR file.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// Reading the upload failed.
-    Upload(api::Error),
+    /// Reading the input failed.
+    #[error("{0}")]
+    Input(api::Error),
     /// The file is not a valid CAR. The message is the same as go-car's if go-car detects the same error.
+    #[error("{0}")]
     Invalid(String),
+    /// A section is longer than the reader's limit.
+    #[error("a section has {n_bytes} bytes, more than {max_bytes}")]
+    TooLong { n_bytes: u64, max_bytes: u64 },
     /// The file is valid but uses the named feature, which is not implemented.
+    #[error("{0} is not supported")]
     NotSupported(String),
 }
 
@@ -65,6 +69,14 @@ pub fn put_section_head(out: &mut impl BufMut, head: &[u8], n_body_bytes: usize)
     out.put_slice(head);
 }
 
+/// Splits a CAR section into an unverified block. Returns `None` for an identity CID that is too long for `Cid`, because
+/// the links to such a block contain it.
+pub fn split(section: &Bytes) -> Result<Option<Block>, Error> {
+    let mut rest = &section[..];
+    let cid = super::take_cid(&mut rest).map_err(invalid)?;
+    Ok(cid.map(|cid| Block { cid, data: section.slice_ref(rest), is_spare: false }))
+}
+
 /// Parses a CAR section into a block, and verifies that the block matches its CID and can be decoded.
 pub fn check(section: Bytes) -> Result<Block, Error> {
     let mut rest = &section[..];
@@ -84,50 +96,48 @@ pub fn check(section: Bytes) -> Result<Block, Error> {
     Ok(Block { cid, data, is_spare: false })
 }
 
-/// Reads an upload as a sequence of length-prefixed CAR sections.
-pub(crate) struct Sections<'a> {
-    upload: &'a mut dyn Upload,
+/// Reads a CAR file as a sequence of length-prefixed sections. A section may share its memory with a piece of the input.
+pub struct Sections<'a> {
+    input: BoxStream<'a, api::Result<Bytes>>,
+    max_bytes: u64,
     rest: Bytes,
-    /// Number of CARv2 payload bytes that are still to be read from the upload. It is `None` for CARv1.
+    /// Number of CARv2 payload bytes that are still to be read from the input. It is `None` for CARv1.
     left: Option<u64>,
 }
 
 impl<'a> Sections<'a> {
-    /// Creates a reader for the upload's current entry. [`Sections::roots`] must be called first.
-    pub(crate) fn new(upload: &'a mut dyn Upload) -> Self {
-        Self { upload, rest: Bytes::new(), left: None }
+    /// Creates a reader that refuses sections of more than `max_bytes`. [`Sections::roots`] must be called first.
+    pub fn new(input: BoxStream<'a, api::Result<Bytes>>, max_bytes: u64) -> Self {
+        Self { input, max_bytes, rest: Bytes::new(), left: None }
     }
 
-    /// Reads the CAR header and returns its roots without duplicates.
-    pub(crate) async fn roots(&mut self) -> Result<Vec<Cid>, Error> {
+    /// Like [`Sections::new`], for the current entry of an upload.
+    pub fn of_upload(upload: &'a mut dyn Upload, max_bytes: u64) -> Self {
+        let pieces = stream::try_unfold(upload, |upload| async move {
+            Ok(upload.read().await?.map(|piece| (piece, upload)))
+        });
+        Self::new(pieces.boxed(), max_bytes)
+    }
+
+    /// Reads the CAR header and returns its roots.
+    pub async fn roots(&mut self) -> Result<Vec<Cid>, Error> {
         let mut header = self.header().await?;
         if header == PRAGMA {
             self.enter_v2().await?;
             header = self.header().await?;
         }
-        let header = read_header(&header).map_err(|error| invalid(format!("invalid header: {error}")))?;
+        let header = compute(header.len(), move || Ok(read_header(&header))).await;
+        let header = header.map_err(|cause| Error::Input(api::Error::internal(cause.to_string())))?;
+        let header = header.map_err(|error| invalid(format!("invalid header: {error}")))?;
         if header.version != 1 {
             return Err(invalid(format!("invalid car version: {}", header.version)));
         }
-        if header.roots.is_empty() {
-            return Err(invalid("empty car, no roots"));
-        }
-        let mut roots = Vec::new();
-        let mut seen = HashSet::new();
-        for root in header.roots {
-            if seen.insert(root) {
-                roots.push(root);
-            }
-        }
-        if roots.len() > MAX_ROOTS {
-            return Err(invalid(format!("a CAR file of {} roots, more than {MAX_ROOTS}", roots.len())));
-        }
-        Ok(roots)
+        Ok(header.roots)
     }
 
     async fn header(&mut self) -> Result<Bytes, Error> {
         let Some(len) = self.length().await? else { return Err(invalid("EOF")) };
-        if len > MAX_SECTION_BYTES {
+        if len > self.max_bytes {
             return Err(invalid("unexpected EOF"));
         }
         self.take(len as usize).await
@@ -161,11 +171,11 @@ impl<'a> Sections<'a> {
     }
 
     /// Reads the next section. Returns `None` at the end of the file or at a zero-length section.
-    pub(crate) async fn next(&mut self) -> Result<Option<Bytes>, Error> {
+    pub async fn next(&mut self) -> Result<Option<Bytes>, Error> {
         match self.length().await? {
             None | Some(0) => Ok(None),
-            Some(len) if len > MAX_SECTION_BYTES => {
-                Err(invalid(format!("a section has {len} bytes, more than {MAX_SECTION_BYTES}")))
+            Some(n_bytes) if n_bytes > self.max_bytes => {
+                Err(Error::TooLong { n_bytes, max_bytes: self.max_bytes })
             }
             Some(len) => self.take(len as usize).await.map(Some),
         }
@@ -222,13 +232,13 @@ impl<'a> Sections<'a> {
         Ok(())
     }
 
-    /// Refills the buffer from the upload if it is empty. Returns `false` at the end of the file.
+    /// Refills the buffer from the input if it is empty. Returns `false` at the end of the file.
     async fn fill(&mut self) -> Result<bool, Error> {
         while self.rest.is_empty() {
             if self.left == Some(0) {
                 return Ok(false);
             }
-            match self.upload.read().await.map_err(Error::Upload)? {
+            match self.input.try_next().await.map_err(Error::Input)? {
                 Some(piece) => self.rest = piece,
                 None => return Ok(false),
             }
@@ -265,8 +275,11 @@ fn read_header(bytes: &[u8]) -> Result<Header, String> {
                 _ => return Err("the version is a number".into()),
             },
             b"roots" => {
-                let Value::List(roots) = cbor::decode(value, true)? else {
-                    return Err("roots are a list".into());
+                let roots = match cbor::decode(value, true)? {
+                    Value::List(roots) => roots,
+                    // Go encodes a nil slice in this way.
+                    Value::Null => Vec::new(),
+                    _ => return Err("roots are a list".into()),
                 };
                 for root in roots {
                     let Value::Link(root) = root else { return Err("roots are links".into()) };

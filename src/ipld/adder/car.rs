@@ -3,7 +3,7 @@
 //! The section being read is held in memory and has at most 32 MiB. The sections that are being verified on other
 //! threads add at most 16 MiB.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::{HashMap, HashSet, VecDeque};
 
 use bytes::Bytes;
 use cluster_compat::api::{Entry, EntryKind, Upload};
@@ -20,6 +20,9 @@ use crate::car::{Sections, check};
 /// switch, and larger ones would use too much memory while queued.
 const OFFLOADED_SIZES: std::ops::Range<usize> = 128 * 1024..4 * 1024 * 1024;
 
+/// Maximum number of roots in a CAR file. The limit exists because each root becomes a pin.
+const MAX_ROOTS: usize = 16384;
+
 /// Maximum number of sections that are being verified while the next section is read.
 const MAX_CHECKING: usize = 4;
 
@@ -31,8 +34,14 @@ pub(super) async fn read(
 ) -> Result<Vec<Cid>, Error> {
     let Some(entry) = upload.next_entry().await? else { return Err(Error::NoParts) };
     let name = name(&entry)?;
-    let mut sections = Sections::new(upload);
-    let roots = sections.roots().await?;
+    let mut sections = Sections::of_upload(upload, car::MAX_SECTION_BYTES);
+    let (mut roots, mut seen) = (sections.roots().await?, HashSet::new());
+    roots.retain(|root| seen.insert(*root));
+    match roots.len() {
+        0 => return Err(Error::car("empty car, no roots")),
+        1..=MAX_ROOTS => {}
+        n_roots => return Err(Error::car(format!("a CAR file of {n_roots} roots, more than {MAX_ROOTS}"))),
+    }
     if sink.needs_contiguous_roots() && roots.len() > 1 {
         return Err(Error::NotSupported(format!("sharding a CAR file of {} roots", roots.len())));
     }

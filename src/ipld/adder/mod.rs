@@ -141,8 +141,8 @@ impl Error {
 impl From<crate::car::Error> for Error {
     fn from(error: crate::car::Error) -> Self {
         match error {
-            crate::car::Error::Upload(error) => Self::Api(error),
-            crate::car::Error::Invalid(text) => Self::Car(text),
+            crate::car::Error::Input(error) => Self::Api(error),
+            crate::car::Error::Invalid(_) | crate::car::Error::TooLong { .. } => Self::Car(error.to_string()),
             crate::car::Error::NotSupported(what) => Self::NotSupported(what),
         }
     }

@@ -4,14 +4,14 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use blockstore::{Pin, PinKind};
-use bytes::{Buf as _, Bytes, BytesMut};
+use bytes::Bytes;
 use cluster_compat::api::{EntryKind, Upload as _};
-use cluster_compat::rpc::call::{Call, Files, failed};
+use cluster_compat::rpc::call::{Call, failed};
 use cluster_compat::rpc::reply::{Failure, Reply};
 use cluster_compat::types::kubo::Link;
 use cluster_compat::types::{Block, Cid};
 use futures::StreamExt as _;
-use ipld::Value;
+use ipld::car::Sections;
 use ipld::hash::verify;
 use ipld::names::no_such_hash;
 use ipld::read::car::{self, ExportScope, ExportSpec};
@@ -34,10 +34,8 @@ const BATCH_BYTES: usize = 8 << 20;
 const BLOCK_OVERHEAD_BYTES: usize = 256;
 /// Maximum number of roots across all CAR files of one import.
 const MAX_ROOTS: usize = 100_000;
-/// The magic bytes at the start of a CARv2 file.
-const V2_PRAGMA: [u8; 11] = [0x0a, 0xa1, 0x67, b'v', b'e', b'r', b's', b'i', b'o', b'n', 0x02];
-/// Length of the CARv2 header that follows the magic bytes.
-const V2_HEADER: u64 = 40;
+/// Sections up to this size are copied, because a slice would keep the whole read buffer alive until its block is written.
+const MAX_COPIED_BYTES: usize = 64 << 10;
 
 /// Handles the `dag/export` endpoint.
 pub(super) async fn export(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
@@ -104,15 +102,21 @@ pub(super) async fn import(core: Arc<Core>, call: Call) -> Result<Reply, Failure
         false => core.repo.leases().acquire(None),
     };
     let source = core.source(true);
-    let mut reader = Reader { files: call.files()?, rest: BytesMut::new(), payload_left: None };
+    let mut files = call.files()?;
     let rows = async_rows(move |rows| async move {
         let _lease = lease;
         let (mut roots, mut distinct) = (Vec::new(), HashSet::new());
         let mut stats = Stats::default();
-        while reader.next_file().await? {
-            let found = import_car(&mut reader, &source, allows_big, &mut stats).await?;
+        while let Some(entry) = files.next_entry().await.map_err(failed)? {
+            if entry.kind != EntryKind::File {
+                return Err(Failure::new("expected a file handle"));
+            }
+            let sections = Sections::of_upload(&mut files, MAX_SECTION_BYTES);
+            let found = import_car(sections, &source, allows_big, &mut stats).await?;
             roots.extend(found.into_iter().filter(|root| distinct.insert(*root)));
-            check_roots(roots.len()).map_err(Failure::new)?;
+            if roots.len() > MAX_ROOTS {
+                return Err(Failure::new(format!("the import exceeds the limit of {MAX_ROOTS} roots")));
+            }
         }
         if pins_roots {
             for cid in roots {
@@ -139,17 +143,17 @@ pub(super) async fn import(core: Arc<Core>, call: Call) -> Result<Reply, Failure
 
 /// Imports one CAR file and returns its roots.
 async fn import_car(
-    reader: &mut Reader,
+    mut sections: Sections<'_>,
     source: &Source,
     allows_big: bool,
     stats: &mut Stats,
 ) -> Result<Vec<Cid>, Failure> {
-    let roots = reader.header().await?;
+    let roots = sections.roots().await.map_err(|cause| Failure::new(cause.to_string()))?;
     let mut previous: Option<Cid> = None;
     let mut batch: Vec<Block> = Vec::new();
     let mut n_bytes = 0;
     loop {
-        let next = reader.block().await.map_err(|cause| match previous {
+        let next = next_block(&mut sections).await.map_err(|cause| match previous {
             Some(cid) => Failure::new(format!("import failed after block \"{cid}\": {cause}")),
             None => Failure::new(format!("import failed: {cause}")),
         })?;
@@ -190,145 +194,21 @@ fn check(block: &Block, previous: Option<Cid>, allows_big: bool) -> Result<(), E
         .map_err(|cause| Error::message(format!("import failed at block \"{}\": {cause}", block.cid)))
 }
 
-fn check_roots(n_roots: usize) -> Result<(), String> {
-    if n_roots > MAX_ROOTS {
-        Err(format!("the import exceeds the limit of {MAX_ROOTS} roots"))
-    } else {
-        Ok(())
-    }
-}
-
-/// Parses a CARv1 header and returns its roots.
-fn roots_of(header: &[u8]) -> Result<Vec<Cid>, String> {
-    let value = ipld::decode_cbor(header, true).map_err(|cause| format!("invalid header: {cause}"))?;
-    if value.step("version") != Some(&Value::Int(1)) {
-        return Err("invalid car version".into());
-    }
-    let mut roots = Vec::new();
-    if let Some(list) = value.step("roots") {
-        list.each_link(&mut |link| {
-            roots.push(link.cid);
-            check_roots(roots.len())
-        })?;
-    }
-    Ok(roots)
-}
-
-/// Streaming parser for the CAR files in a multipart body.
-struct Reader {
-    files: Files,
-    rest: BytesMut,
-    /// Remaining bytes of the data payload of a CARv2 file. An index may follow the payload.
-    payload_left: Option<u64>,
-}
-
-impl Reader {
-    async fn next_file(&mut self) -> Result<bool, Failure> {
-        let entry = self.files.next_entry().await.map_err(failed)?;
-        self.rest.clear();
-        self.payload_left = None;
-        match entry {
-            None => Ok(false),
-            Some(entry) if entry.kind == EntryKind::File => Ok(true),
-            Some(_) => Err(Failure::new("expected a file handle")),
+/// Reads the next block of a CAR file. Returns `None` after the last block.
+async fn next_block(sections: &mut Sections<'_>) -> Result<Option<Block>, String> {
+    let message = |cause| match cause {
+        ipld::car::Error::TooLong { .. } => {
+            "invalid section data, length of read beyond allowable maximum".to_owned()
+        }
+        cause => cause.to_string(),
+    };
+    while let Some(mut section) = sections.next().await.map_err(message)? {
+        if section.len() <= MAX_COPIED_BYTES {
+            section = Bytes::copy_from_slice(&section);
+        }
+        if let Some(block) = ipld::car::split(&section).map_err(message)? {
+            return Ok(Some(block));
         }
     }
-
-    /// Reads until `len` bytes are buffered. Returns false if the file ends first.
-    async fn fill(&mut self, len: usize) -> Result<bool, Failure> {
-        while self.rest.len() < len {
-            let Some(piece) = self.files.read().await.map_err(failed)? else { return Ok(false) };
-            self.rest.extend_from_slice(&piece);
-        }
-        Ok(true)
-    }
-
-    /// Reads the length prefix of the next CAR section. Returns `None` at the end of the file.
-    async fn length(&mut self) -> Result<Option<usize>, Failure> {
-        for n in 1..=10 {
-            if !self.fill(n).await? {
-                return if self.rest.is_empty() { Ok(None) } else { Err(Failure::new("unexpected EOF")) };
-            }
-            if self.rest[n - 1] < 0x80 {
-                let (length, _) = unsigned_varint::decode::u64(&self.rest[..n])
-                    .map_err(|cause| Failure::new(cause.to_string()))?;
-                if length > MAX_SECTION_BYTES {
-                    return Err(Failure::new(
-                        "invalid section data, length of read beyond allowable maximum",
-                    ));
-                }
-                self.count(n)?;
-                self.rest.advance(n);
-                return Ok(Some(length as usize));
-            }
-        }
-        Err(Failure::new("varints larger than uint63 not supported"))
-    }
-
-    async fn take(&mut self, len: usize) -> Result<Bytes, Failure> {
-        self.count(len)?;
-        if !self.fill(len).await? {
-            return Err(Failure::new("unexpected EOF"));
-        }
-        // The bytes are copied, because a slice would keep the whole read buffer alive until its block is written.
-        let bytes = Bytes::copy_from_slice(&self.rest[..len]);
-        self.rest.advance(len);
-        Ok(bytes)
-    }
-
-    /// Deducts `len` from the remaining CARv2 payload, and fails if the payload is too short.
-    fn count(&mut self, len: usize) -> Result<(), Failure> {
-        if let Some(payload_left) = &mut self.payload_left {
-            let rest = payload_left.checked_sub(len as u64);
-            *payload_left = rest.ok_or_else(|| Failure::new("unexpected EOF"))?;
-        }
-        Ok(())
-    }
-
-    /// Reads the CAR header and returns its roots. For CARv2, it skips ahead to the embedded CARv1 payload.
-    async fn header(&mut self) -> Result<Vec<Cid>, Failure> {
-        if self.fill(V2_PRAGMA.len()).await? && self.rest.starts_with(&V2_PRAGMA) {
-            self.take(V2_PRAGMA.len()).await?;
-            let header = self.take(V2_HEADER as usize).await?;
-            let number = |at: usize| {
-                let bytes = header.get(at..).and_then(|bytes| bytes.first_chunk::<8>());
-                bytes.map_or(0, |bytes| u64::from_le_bytes(*bytes))
-            };
-            let (offset, n_bytes) = (number(16), number(24));
-            let read = V2_PRAGMA.len() as u64 + V2_HEADER;
-            let mut skipped = offset.saturating_sub(read);
-            while skipped > 0 {
-                if !self.fill(1).await? {
-                    return Err(Failure::new("unexpected EOF"));
-                }
-                let len = skipped.min(self.rest.len() as u64);
-                self.rest.advance(len as usize);
-                skipped -= len;
-            }
-            self.payload_left = Some(n_bytes);
-        }
-        let length = self.length().await?.ok_or_else(|| Failure::new("EOF"))?;
-        let header = self.take(length).await?;
-        Ok(compute(length, move || roots_of(&header).map_err(Error::message)).await?)
-    }
-
-    /// Reads the next block of the CAR file. Returns `None` after the last block.
-    async fn block(&mut self) -> Result<Option<Block>, Failure> {
-        loop {
-            if self.payload_left == Some(0) {
-                return Ok(None);
-            }
-            let Some(length) = self.length().await? else { return Ok(None) };
-            if length == 0 {
-                // A section of length zero is padding at the end of the file.
-                return Ok(None);
-            }
-            let section = self.take(length).await?;
-            let mut rest = &section[..];
-            if let Some(cid) = ipld::take_cid(&mut rest).map_err(Failure::new)? {
-                let data = section.slice(section.len() - rest.len()..);
-                return Ok(Some(Block { cid, data, is_spare: false }));
-            }
-        }
-    }
+    Ok(None)
 }
