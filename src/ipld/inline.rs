@@ -63,6 +63,11 @@ pub fn take(bytes: &mut &[u8]) -> Result<Option<Cid>, String> {
     }
 }
 
+/// Returns the block that is inlined in the bytes of a long CID.
+pub(crate) fn block_of_long(long: &[u8]) -> Option<Block> {
+    Long::try_from(long).ok().map(|long| inlined(&long))
+}
+
 fn substitute_cid(long: &Long) -> Cid {
     Cid::new_v1(long.codec(), Code::Sha2_256.digest(long.hash().digest()))
 }

@@ -1,16 +1,19 @@
 //! Reads paths, UnixFS files and directories, tar archives and CAR files from the blocks of a [`BlockSource`].
 //!
 //! ```text
-//!   path, unixfs, directory, tar, car ─▶ Source ─▶ BlockSource: a repository, or the daemons of a cluster
+//!   path, unixfs, directory, tar, car ─▶ walk ─▶ Source ─▶ BlockSource: a repository, or the daemons of a cluster
 //! ```
 //!
 //! Every block is read through the [`Source`] of a request, so its rules apply to every traversal.
 
 pub mod car;
 pub mod directory;
+mod links;
 pub mod path;
 mod source;
 pub mod tar;
+#[cfg(test)]
+mod tests;
 pub mod unixfs;
 pub mod walk;
 

@@ -1,6 +1,7 @@
 //! Encodes and decodes the UnixFS message in the data field of a dag-pb node. See <https://specs.ipfs.tech/unixfs/>.
 
 use base::protobuf::{Fields, Value as Field, put_bytes, put_bytes_head, put_number};
+use cluster_compat::types::Cid;
 
 /// Multihash code of murmur3-x64-64, the hash function of HAMT directories.
 const HAMT_HASH: u64 = 0x22;
@@ -31,7 +32,12 @@ pub struct UnixFs {
 impl UnixFs {
     /// Decodes a UnixFS message.
     pub fn decode(bytes: &[u8]) -> Result<Self, String> {
-        let mut kind = None;
+        Self::decode_apart(bytes).map(|(message, data)| Self { data: data.to_vec(), ..message })
+    }
+
+    /// Like [`UnixFs::decode`], but returns the data field as a slice, and leaves it empty in the message.
+    pub(crate) fn decode_apart(bytes: &[u8]) -> Result<(Self, &[u8]), String> {
+        let (mut kind, mut content) = (None, &[][..]);
         let mut message = Self {
             kind: Kind::File,
             data: Vec::new(),
@@ -55,7 +61,7 @@ impl UnixFs {
                         other => return Err(format!("unrecognized type of node: {other}")),
                     });
                 }
-                (2, Field::Bytes(data)) => message.data = data.to_vec(),
+                (2, Field::Bytes(data)) => content = data,
                 (3, Field::Varint(size)) => message.file_size = Some(size),
                 (4, Field::Varint(size)) => message.block_sizes.push(size),
                 (4, Field::Bytes(packed)) => {
@@ -84,7 +90,7 @@ impl UnixFs {
             }
         }
         message.kind = kind.ok_or("proto: required field ipfs.boxo.ipld.unixfs.pb.Data.Type not set")?;
-        Ok(message)
+        Ok((message, content))
     }
 
     /// Returns the encoded message `bytes` with its mode and modification time replaced. Other fields are unchanged.
@@ -127,6 +133,21 @@ impl UnixFs {
             Kind::Directory | Kind::Hamt | Kind::Metadata => 0,
         }
     }
+}
+
+/// Returns whether a block is raw, or is a dag-pb node that consists almost entirely of file content. The time to decode
+/// such a block does not depend on its size.
+pub(crate) fn is_plain_leaf(cid: &Cid, block: &[u8]) -> bool {
+    const MAX_OTHER_BYTES: usize = 64;
+    if cid.codec() != crate::DAG_PB {
+        return cid.codec() == crate::RAW;
+    }
+    let Ok(Some((1, Field::Bytes(message)))) = Fields::new(block).next() else { return false };
+    let mut fields = Fields::new(message);
+    matches!(
+        (fields.next(), fields.next()),
+        (Ok(Some((1, _))), Ok(Some((2, Field::Bytes(content))))) if block.len() - content.len() <= MAX_OTHER_BYTES
+    )
 }
 
 /// Encodes a message with only the type field. That is the complete message of a basic directory.

@@ -53,7 +53,7 @@ use http::header::{
 };
 use http::request::Parts;
 use http::{Method, StatusCode};
-use ipld::read::car::{ExportScope, ExportSpec, Walk};
+use ipld::read::car::{Export, ExportScope, ExportSpec};
 use ipld::read::path::{self, Path, Resolved};
 use ipld::read::unixfs::{self, EntryKind};
 use ipld::read::{Filter as _, tar};
@@ -524,7 +524,7 @@ fn is_only_if_cached(headers: &HeaderMap) -> bool {
 
 /// Returns whether the blocks for a response are stored locally. Checks at most [`MAX_CHECKED`] blocks.
 async fn is_local(source: &Source, resolved: &Resolved, request: &ContentRequest<'_>) -> bool {
-    Walk::new(source.unrecorded().reader(), blocks_of(resolved.cid, request)).is_local(MAX_CHECKED).await
+    Export::new(source.unrecorded().reader(), blocks_of(resolved.cid, request)).is_local(MAX_CHECKED).await
 }
 
 /// Returns the blocks that the response for `cid` consists of.

@@ -216,7 +216,7 @@ async fn repeated_blocks_do_not_multiply_the_work() {
     node.rpc.call("files/cp", &[("arg", &format!("/ipfs/{sharded}")), ("arg", "/sharded")]).await;
     assert!(refusal("files/ls", "/sharded").await.contains("occurs twice"));
     assert!(refusal("files/mkdir", "/sharded/new").await.contains("occurs twice"));
-    assert!(refusal("cat", &hollow.to_string()).await.contains("limit of 1024 consecutive blocks"));
+    assert!(refusal("cat", &hollow.to_string()).await.contains("limit of 8192 consecutive blocks"));
     let args = [("arg", &*format!("/ipfs/{doubling}")), ("with-local", "true")];
     assert_eq!(within("files/stat", node.rpc.call("files/stat", &args)).await["SizeLocal"], size);
     node.stop().await;

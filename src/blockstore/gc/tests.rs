@@ -83,6 +83,23 @@ fn mfs_blocks_survive_even_if_linked_during_a_collection() {
     assert_eq!(swept, [lone.cid]);
 }
 
+#[test]
+fn marking_is_complete_for_deep_wide_and_repetitive_dags() {
+    for (n_levels, width, n_repeats) in [(400, 1, 2), (1, 2000, 10), (40, 3, 50)] {
+        let (_dir, repo) = repo();
+        let mut blocks: Vec<Block> = (0..width).map(|seed| noise(seed, 20)).collect();
+        let mut level = Vec::from_iter(blocks.iter().map(|leaf| leaf.cid));
+        for _ in 0..n_levels {
+            blocks.push(node(&level.repeat(n_repeats)));
+            level = vec![blocks[blocks.len() - 1].cid];
+        }
+        let garbage = block(b"garbage");
+        repo.put(&blocks).and_then(|()| repo.put(std::slice::from_ref(&garbage))).unwrap();
+        pin(&repo, &blocks);
+        assert_eq!(removed(&repo), [garbage.cid]);
+    }
+}
+
 /// Stores a DAG of `n` leaves of 20 KB, and returns its blocks with the root last.
 fn file(repo: &Repo, seed: u64, n: u64) -> Vec<Block> {
     let mut blocks: Vec<Block> = (0..n).map(|i| noise(seed * 1000 + i, 20_000)).collect();

@@ -10,11 +10,8 @@ use cluster_compat::types::Cid;
 use futures::{Stream, StreamExt as _, stream};
 use sha2::{Digest as _, Sha256};
 
-use super::walk::{Fingerprint, LinkList, Visited};
-use super::{Error, Source, compute};
-
-/// Number of blocks that are read ahead, if they come from other machines.
-const PREFETCH: usize = 6;
+use super::walk::{Fingerprint, LinkList, Visited, Walk};
+use super::{Error, Source};
 
 /// How much of the DAG below a block is exported.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -47,11 +44,10 @@ pub struct ExportSpec {
 }
 
 /// Depth-first traversal that yields the blocks of a CAR export.
-pub struct Walk {
-    source: Source,
+pub struct Export {
+    walk: Walk<ExportScope>,
     /// Starting points not visited yet: the blocks of the path, then the root of the target DAG.
     starts: std::vec::IntoIter<(Cid, ExportScope)>,
-    pending: LinkList<ExportScope>,
     /// Blocks that the traversal has reached.
     seen: Visited,
     /// The blocks whose links have already been followed. A block has one entry for each byte range that was exported
@@ -60,25 +56,25 @@ pub struct Walk {
     spec: ExportSpec,
 }
 
-impl Walk {
+impl Export {
     pub fn new(source: Source, mut spec: ExportSpec) -> Self {
         let path_blocks =
             std::mem::take(&mut spec.path_blocks).into_iter().map(|cid| (cid, ExportScope::Block));
         let starts = path_blocks.chain(spec.rest.take()).collect::<Vec<_>>().into_iter();
         let [seen, followed] = [(); 2].map(|()| Visited::with_limit(spec.max_blocks));
-        Self { source, starts, pending: LinkList::new(), seen, followed, spec }
+        Self { walk: Walk::new(source), starts, seen, followed, spec }
     }
 
     /// Returns the next block to write, or `None` at the end of the export.
-    pub async fn next(&mut self) -> Result<Option<(Cid, Bytes)>, Error> {
+    async fn next(&mut self) -> Result<Option<(Cid, Bytes)>, Error> {
         while let Some((cid, scope, is_new)) = self.pop().await? {
-            let block = match self.source.block(cid).await {
+            let block = match self.walk.source.block(cid).await {
                 Ok(block) => block,
                 Err(Error::NotFound(_)) if self.spec.skips_missing => continue,
                 Err(cause) => return Err(cause),
             };
             self.follow(cid, block.clone(), scope).await?;
-            self.source.prefetch(self.pending.upcoming().take(PREFETCH));
+            self.walk.prefetch();
             let is_left_out = crate::inline_block(&cid).is_some() && !self.spec.includes_inlined;
             if !is_left_out && is_new {
                 return Ok(Some((cid, block)));
@@ -93,8 +89,8 @@ impl Walk {
             let Ok(next) = self.pop().await else { return false };
             let Some((cid, scope, _)) = next else { return true };
             let is_local = match cid.codec() {
-                crate::RAW => self.source.size(cid).await.is_ok(),
-                _ => match self.source.block(cid).await {
+                crate::RAW => self.walk.source.size(cid).await.is_ok(),
+                _ => match self.walk.source.block(cid).await {
                     Ok(block) => self.follow(cid, block, scope).await.is_ok(),
                     Err(_) => false,
                 },
@@ -113,12 +109,11 @@ impl Walk {
         const MIN_READ_BYTES: usize = 4096;
         for _ in 0..n_cids {
             let Some((cid, scope, _)) = self.pop().await? else { break };
-            self.source.check_block(&cid)?;
-            tokio::task::coop::consume_budget().await;
+            self.walk.source.check_block(&cid)?;
             if n_bytes == 0 || cid.codec() == crate::RAW || scope == ExportScope::Block {
                 continue;
             }
-            let block = self.source.block(cid).await.ok();
+            let block = self.walk.source.block(cid).await.ok();
             n_bytes = n_bytes.saturating_sub(block.as_ref().map_or(0, Bytes::len).max(MIN_READ_BYTES));
             if let Some(block) = block {
                 self.follow(cid, block, scope).await?;
@@ -131,35 +126,33 @@ impl Walk {
     /// written.
     async fn pop(&mut self) -> Result<Option<(Cid, ExportScope, bool)>, Error> {
         loop {
-            let next = self.pending.pop()?.map(|(link, scope)| (link.cid, scope));
+            let next = self.walk.next().await?.map(|(link, scope)| (link.cid, scope));
             let Some((cid, scope)) = next.or_else(|| self.starts.next()) else { return Ok(None) };
-            if self.spec.allows_duplicates {
-                return Ok(Some((cid, scope, true)));
+            let is_new = self.spec.allows_duplicates || self.seen.insert(Fingerprint::of(&cid), ())?;
+            if is_new {
+                // The block is written, or is inlined in one that was, or is one of a limited number of missing ones.
+                self.walk.source.record_progress();
             }
-            let is_new = self.seen.insert(Fingerprint::of(&cid), ())?;
             // A block that was already written while resolving the path may also be the root of the exported DAG. Its
             // links must then still be followed.
-            let must_follow = cid.codec() != crate::RAW
+            let must_follow = !self.spec.allows_duplicates
+                && cid.codec() != crate::RAW
                 && scope != ExportScope::Block
                 && self.followed.insert(fingerprint(&cid, &scope), ())?;
             if is_new || must_follow {
                 return Ok(Some((cid, scope, is_new)));
             }
-            tokio::task::coop::consume_budget().await;
         }
     }
 
     /// Pushes the links of a block that are in scope onto the traversal stack.
     async fn follow(&mut self, cid: Cid, block: Bytes, scope: ExportScope) -> Result<(), Error> {
-        if cid.codec() == crate::RAW {
-            return Ok(());
-        }
-        let next = compute(block.len(), move || match scope {
+        let open = move |block: Bytes| match scope {
             ExportScope::Block => Ok(LinkList::new()),
             ExportScope::All => LinkList::of_block(&cid, &block, ExportScope::All),
             ExportScope::Entity(range) => entity(cid, &block, &range).map_err(Error::message),
-        });
-        self.pending.push_reversed(next.await?)
+        };
+        self.walk.expand(cid, block, |block| Ok(((), open(block)?))).await
     }
 }
 
@@ -181,8 +174,10 @@ fn entity(cid: Cid, block: &[u8], range: &Range<u64>) -> Result<LinkList<ExportS
     if cid.codec() != crate::DAG_PB {
         return Ok(next);
     }
-    let Some(Ok(unixfs)) = pb::read(block, |_| Ok(()))?.map(UnixFs::decode) else { return Ok(next) };
-    let mut start = unixfs.data.len() as u64;
+    let Some(Ok((unixfs, data))) = pb::read(block, |_| Ok(()))?.map(UnixFs::decode_apart) else {
+        return Ok(next);
+    };
+    let mut start = data.len() as u64;
     let mut sizes = unixfs.block_sizes.iter();
     pb::each_link(block, |link| match unixfs.kind {
         // A HAMT link whose name is only the bucket prefix points to another shard of the same directory.
@@ -207,9 +202,9 @@ fn entity(cid: Cid, block: &[u8], range: &Range<u64>) -> Result<LinkList<ExportS
 /// Streams a CAR file, writing each block as soon as it is available.
 pub fn write(source: Source, spec: ExportSpec) -> impl Stream<Item = Result<Bytes, Error>> + Send + 'static {
     let header = stream::iter([Ok(section(&header(&[spec.root]), &[]))]);
-    header.chain(stream::try_unfold(Walk::new(source, spec), |mut walk| async move {
-        let Some((cid, block)) = walk.next().await? else { return Ok(None) };
-        Ok(Some((section(&cid.to_bytes(), &block), walk)))
+    header.chain(stream::try_unfold(Export::new(source, spec), |mut export| async move {
+        let Some((cid, block)) = export.next().await? else { return Ok(None) };
+        Ok(Some((section(&cid.to_bytes(), &block), export)))
     }))
 }
 

@@ -9,7 +9,7 @@ use crate::{RAW, hamt, pb};
 use cluster_compat::byte_text;
 use cluster_compat::types::Cid;
 
-use super::walk::{Fingerprint, LinkList, MAX_LINK_BYTES};
+use super::walk::{Fingerprint, LinkList, MAX_LINK_BYTES, Walk};
 use super::{Error, Source, compute, unixfs};
 
 /// Maximum number of shards remembered to detect repeated shards. A directory may have millions of shards.
@@ -29,6 +29,8 @@ pub async fn child(source: &Source, mut cid: Cid, name: &str) -> Result<Child, E
     let name = byte_text::to_bytes(name);
     let mut lookup = Lookup::new(&name);
     let mut is_shard = false;
+    // The names come from the request, which limits their number.
+    source.record_progress();
     loop {
         let name = name.clone();
         let step = source.decode(cid, move |block| {
@@ -61,8 +63,7 @@ enum Target {
 
 /// Streams the entries of a directory in DAG order, so that the directory may be larger than memory.
 pub struct Entries {
-    source: Source,
-    pending: LinkList<Target>,
+    walk: Walk<Target>,
     /// Shards already read. A valid directory has each shard once; with repeated shards, a few blocks could list
     /// billions of entries.
     shards: HashSet<Fingerprint>,
@@ -80,18 +81,17 @@ impl Entries {
         if cid.codec() == RAW {
             return Ok(None);
         }
-        let pending = LinkList::with_limit(max_bytes);
-        let mut entries = Self { source: source.clone(), pending, shards: HashSet::new() };
+        let mut entries = Self { walk: Walk::with_limit(source.clone(), max_bytes), shards: HashSet::new() };
         let is_directory = entries.read(cid).await?.is_some();
         Ok(is_directory.then_some(entries))
     }
 
     /// Returns the next directory entry, or `None` after the last.
     pub async fn next(&mut self) -> Result<Option<PbLink>, Error> {
-        tokio::task::coop::consume_budget().await;
-        while let Some((mut link, target)) = self.pending.pop()? {
+        while let Some((mut link, target)) = self.walk.next().await? {
             if let Target::Entry(tsize) = target {
                 link.tsize = tsize;
+                self.walk.source.record_progress();
                 return Ok(Some(link));
             }
             let (cid, shard) = (link.cid, Fingerprint::of(&link.cid));
@@ -127,21 +127,21 @@ impl Entries {
 
     /// Returns the names of the upcoming directory entries that are known without reading further shards.
     pub fn known_names(&self) -> impl Iterator<Item = &[u8]> {
-        self.pending.names().filter(|(_, target)| **target != Target::Shard).map(|(name, _)| name)
+        self.walk.pending.names().filter(|(_, target)| **target != Target::Shard).map(|(name, _)| name)
     }
 
     /// Returns the memory budget that remains for subdirectories.
     pub fn unused_bytes(&self) -> usize {
-        self.pending.unused_bytes().saturating_sub(self.shards.capacity() * size_of::<Fingerprint>())
+        self.walk.pending.unused_bytes().saturating_sub(self.shards.capacity() * size_of::<Fingerprint>())
     }
 
     /// Queues the links of a DAG node and returns its UnixFS kind, or `None` if it is neither a directory nor a shard.
     async fn read(&mut self, cid: Cid) -> Result<Option<Kind>, Error> {
         unixfs::check_codec(&cid)?;
-        let decoded = self.source.decode(cid, |block| {
-            let UnixFs { kind, fanout, .. } = unixfs::decode(&block)?;
+        let decoded = self.walk.descend(cid, |block| {
+            let (UnixFs { kind, fanout, .. }, _) = unixfs::decode_apart(&block)?;
             if !matches!(kind, Kind::Directory | Kind::Hamt) {
-                return Ok(None);
+                return Ok((None, LinkList::new()));
             }
             let mut links = LinkList::new();
             let visited = pb::each_link(&block, |link| {
@@ -153,10 +153,8 @@ impl Entries {
                 }
             });
             visited.map_err(Error::message)?;
-            Ok(Some((kind, links)))
+            Ok((Some(kind), links))
         });
-        let Some((kind, links)) = decoded.await? else { return Ok(None) };
-        self.pending.push_reversed(links)?;
-        Ok(Some(kind))
+        decoded.await
     }
 }

@@ -6,7 +6,7 @@ mod text;
 
 use std::time::Duration;
 
-use crate::{LongCid, Value};
+use crate::{LongCid, Value, inline};
 use cluster_compat::byte_text;
 use cluster_compat::go::quote::quote_name;
 use cluster_compat::rpc::encoder::Encoder;
@@ -60,6 +60,7 @@ pub async fn resolve(source: &Source, path: &Path) -> Result<Resolved, Error> {
         return Err(Error::message("could not resolve name"));
     };
     let (namespace, root) = (*namespace, *root);
+    source.record_progress();
     let mut long_cid = None;
     if let Some((block, long)) = inlined.as_deref().cloned() {
         source.add_inlined(block);
@@ -85,6 +86,9 @@ pub async fn resolve(source: &Source, path: &Path) -> Result<Resolved, Error> {
         };
         match found {
             Step::Link(next, long, n_segments) => {
+                if let Some(block) = long.as_deref().and_then(inline::block_of_long) {
+                    source.add_inlined(block);
+                }
                 at += n_segments;
                 (cid, long_cid) = (next, long);
                 roots.push(next);

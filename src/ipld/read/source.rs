@@ -1,6 +1,7 @@
 //! The supplier of blocks, and the handle through which one request reads them.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -13,6 +14,10 @@ use super::path::Path;
 
 /// Size of the largest input that is decoded, hashed or compressed directly on an async runtime thread.
 const MAX_INLINE_BYTES: usize = 32 << 10;
+
+/// Maximum number of blocks that a request reads in a row without progress. A small DAG that links to the same blocks
+/// repeatedly could otherwise cause billions of reads. Real data needs at most the depth of a file times its read-ahead.
+pub(super) const MAX_READS_WITHOUT_PROGRESS: usize = 8192;
 
 /// Supplies verified blocks.
 #[async_trait]
@@ -54,6 +59,9 @@ pub async fn compute<R: Send + 'static>(
 }
 
 /// Reads the blocks of one request.
+///
+/// Each read lets other tasks run, so a traversal ends when its future is dropped. Each read also spends from a budget,
+/// which only [`Source::record_progress`] refills.
 #[derive(Clone)]
 pub struct Source {
     blocks: Arc<dyn BlockSource>,
@@ -70,11 +78,16 @@ struct Request {
     inlined: Mutex<Vec<Block>>,
     /// Allows one large block to be decoded at a time, because decoding can use many times the block's size in memory.
     decoding: Arc<Semaphore>,
+    n_reads_without_progress: AtomicUsize,
 }
 
 impl Source {
     pub fn new(blocks: Arc<dyn BlockSource>) -> Self {
-        let request = Request { inlined: Mutex::default(), decoding: Arc::new(Semaphore::new(1)) };
+        let request = Request {
+            inlined: Mutex::default(),
+            decoding: Arc::new(Semaphore::new(1)),
+            n_reads_without_progress: AtomicUsize::new(0),
+        };
         Self { blocks, filter: None, recorded: None, request: Arc::new(request) }
     }
 
@@ -127,8 +140,25 @@ impl Source {
         self.blocks.prefetch(&mut cids);
     }
 
+    /// Says that the request has produced output, or has taken one of a bounded number of steps.
+    pub fn record_progress(&self) {
+        self.request.n_reads_without_progress.store(0, Ordering::Relaxed);
+    }
+
+    /// Applies the rules for every read: the budget, the filter and the turn of other tasks.
+    pub(super) async fn admit(&self, cid: &Cid) -> Result<(), Error> {
+        if self.request.n_reads_without_progress.fetch_add(1, Ordering::Relaxed) >= MAX_READS_WITHOUT_PROGRESS
+        {
+            return Err(Error::Message(format!(
+                "the DAG exceeds the limit of {MAX_READS_WITHOUT_PROGRESS} consecutive blocks without content at {cid}"
+            )));
+        }
+        tokio::task::coop::consume_budget().await;
+        self.check_block(cid)
+    }
+
     pub async fn block(&self, cid: Cid) -> Result<Bytes, Error> {
-        self.check_block(&cid)?;
+        self.admit(&cid).await?;
         if let Some(recorded) = &self.recorded {
             recorded.lock().push(cid);
         }
@@ -139,7 +169,7 @@ impl Source {
     }
 
     pub async fn size(&self, cid: Cid) -> Result<u64, Error> {
-        self.check_block(&cid)?;
+        self.admit(&cid).await?;
         match self.inlined(&cid) {
             Some(block) => Ok(block.data.len() as u64),
             None => self.blocks.size(cid).await,
@@ -152,7 +182,14 @@ impl Source {
         cid: Cid,
         decode: impl FnOnce(Bytes) -> Result<R, Error> + Send + 'static,
     ) -> Result<R, Error> {
-        let block = self.block(cid).await?;
+        self.decode_loaded(self.block(cid).await?, decode).await
+    }
+
+    pub(super) async fn decode_loaded<R: Send + 'static>(
+        &self,
+        block: Bytes,
+        decode: impl FnOnce(Bytes) -> Result<R, Error> + Send + 'static,
+    ) -> Result<R, Error> {
         if block.len() <= MAX_INLINE_BYTES {
             return decode(block);
         }

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::ops::Range;
 
-use crate::unixfs::{Kind, UnixFs};
+use crate::unixfs::{Kind, UnixFs, is_plain_leaf};
 use crate::{DAG_PB, RAW, pb};
 use bytes::Bytes;
 use cluster_compat::types::Cid;
@@ -11,16 +11,13 @@ use futures::future::BoxFuture;
 use futures::stream::{FuturesOrdered, Stream};
 use futures::{StreamExt as _, stream};
 
-use super::walk::LinkList;
-use super::{Error, Source, compute};
+use super::walk::{LinkList, Walk};
+use super::{Error, Source};
 
 /// Number of blocks of a file that are fetched ahead of the reader.
 const PREFETCH: usize = 8;
 /// Maximum depth of the DAG of a file.
 const MAX_DEPTH: usize = 128;
-/// Maximum number of consecutive blocks without content that are read from one file. A small DAG that links to the same
-/// blocks repeatedly could otherwise cause billions of reads.
-const MAX_EMPTY_BLOCKS: usize = 1024;
 
 /// Metadata of a UnixFS file, directory or symbolic link.
 #[derive(Debug, Clone)]
@@ -90,6 +87,13 @@ pub fn decode(block: &[u8]) -> Result<UnixFs, Error> {
     UnixFs::decode(data.unwrap_or_default()).map_err(Error::message)
 }
 
+/// Like [`decode`], but returns the data field without copying it.
+pub(super) fn decode_apart(block: &Bytes) -> Result<(UnixFs, Bytes), Error> {
+    let message = pb::read(block, |_| Ok(())).map_err(Error::message)?;
+    let (unixfs, data) = UnixFs::decode_apart(message.unwrap_or_default()).map_err(Error::message)?;
+    Ok((unixfs, block.slice_ref(data)))
+}
+
 /// Returns the number of links of a dag-pb block, and the cumulative DAG size that the links declare.
 pub fn measure(block: &[u8]) -> Result<(usize, u64), Error> {
     let (mut n_links, mut tsize) = (0, block.len() as u64);
@@ -110,10 +114,9 @@ pub fn bytes(
     range: Range<u64>,
 ) -> impl Stream<Item = Result<Bytes, Error>> + Send + 'static {
     let mut reader = FileReader {
-        source,
+        walk: Walk::new(source),
         n_bytes_left: range.end.saturating_sub(range.start),
         range,
-        pending: LinkList::new(),
         ahead: VecDeque::new(),
         blocks: FuturesOrdered::new(),
     };
@@ -132,11 +135,10 @@ struct Position {
 }
 
 struct FileReader {
-    source: Source,
+    walk: Walk<Position>,
     range: Range<u64>,
     n_bytes_left: u64,
-    pending: LinkList<Position>,
-    /// DAG nodes being prefetched, in the same order as `blocks`. They precede the nodes in `pending`.
+    /// DAG nodes being prefetched, in the same order as `blocks`. They precede the links of `walk`.
     ahead: VecDeque<(Cid, Position)>,
     blocks: FuturesOrdered<BoxFuture<'static, Result<Bytes, Error>>>,
 }
@@ -146,9 +148,9 @@ impl FileReader {
         if self.n_bytes_left == 0 {
             return Ok(None);
         }
-        for _ in 0..MAX_EMPTY_BLOCKS {
+        loop {
             while self.ahead.len() < PREFETCH
-                && let Some((link, position)) = self.pending.pop()?
+                && let Some((link, position)) = self.walk.next().await?
             {
                 self.request(link.cid, position);
             }
@@ -158,17 +160,15 @@ impl FileReader {
             let mut piece = slice_to_range(&data, position.start, &self.range);
             piece.truncate(usize::try_from(self.n_bytes_left).unwrap_or(usize::MAX));
             if !piece.is_empty() {
+                self.walk.source.record_progress();
                 self.n_bytes_left -= piece.len() as u64;
                 return Ok(Some(piece));
             }
         }
-        Err(Error::message(format!(
-            "the file exceeds the limit of {MAX_EMPTY_BLOCKS} consecutive blocks without content"
-        )))
     }
 
     fn request(&mut self, cid: Cid, position: Position) {
-        let source = self.source.clone();
+        let source = self.walk.source.clone();
         self.ahead.push_back((cid, position));
         self.blocks.push_back(Box::pin(async move { source.block(cid).await }));
     }
@@ -176,15 +176,23 @@ impl FileReader {
     /// Schedules the children of a DAG node to be read next, and returns the file bytes stored in the node itself.
     async fn descend(&mut self, cid: Cid, position: Position, block: Bytes) -> Result<Bytes, Error> {
         let range = self.range.clone();
-        let (data, children) = compute(block.len(), move || open(&cid, position, &block, &range)).await?;
+        let (data, children) = match is_plain_leaf(&cid, &block) {
+            true => open(&cid, position, &block, &range)?,
+            false => {
+                self.walk
+                    .source
+                    .decode_loaded(block, move |block| open(&cid, position, &block, &range))
+                    .await?
+            }
+        };
         if !children.is_empty() {
             // Blocks that were prefetched for later siblings are dropped and read again later, because keeping them
             // would use memory at every level of the DAG.
             self.blocks = FuturesOrdered::new();
             while let Some((cid, position)) = self.ahead.pop_back() {
-                self.pending.push_cid(&cid, position)?;
+                self.walk.push(&cid, position)?;
             }
-            self.pending.push_reversed(children)?;
+            self.walk.pending.push_reversed(children)?;
         }
         Ok(data)
     }
@@ -194,14 +202,14 @@ impl FileReader {
 fn open(
     cid: &Cid,
     position: Position,
-    block: &[u8],
+    block: &Bytes,
     range: &Range<u64>,
 ) -> Result<(Bytes, LinkList<Position>), Error> {
-    let unixfs = decode(block)?;
+    let (unixfs, data) = decode_apart(block)?;
     if !matches!(unixfs.kind, Kind::File | Kind::Raw) {
         return Err(Error::message("this dag node is a directory"));
     }
-    let mut start = position.start.saturating_add(unixfs.data.len() as u64);
+    let mut start = position.start.saturating_add(data.len() as u64);
     let mut sizes = unixfs.block_sizes.iter();
     let mut children = LinkList::new();
     let visited = pb::each_link(block, |link| {
@@ -217,7 +225,7 @@ fn open(
         Ok(())
     });
     visited.map_err(Error::message)?;
-    Ok((Bytes::from(unixfs.data), children))
+    Ok((data, children))
 }
 
 /// Returns the part of `data` that overlaps `range`, given that `data` starts at file offset `start`.

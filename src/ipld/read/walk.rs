@@ -1,243 +1,107 @@
-//! Memory-bounded state for DAG traversals: the pending links and the set of visited blocks.
-//!
-//! A decoded link takes 150 bytes but can come from only 8 bytes of a block, so lists keep links in binary form.
+//! The depth-first traversal on which all readers of a DAG are built. It keeps its links within a memory limit.
 
-use std::collections::HashMap;
-
-use crate::pb::PbLink;
+use bytes::Bytes;
 use cluster_compat::types::Cid;
-use sha2::{Digest as _, Sha256};
 
-use super::Error;
+pub use super::links::{Fingerprint, LinkList, MAX_LINK_BYTES, MAX_PIN_LINK_BYTES, MAX_VISITED, Visited};
+use super::{Error, Source};
+use crate::pb::PbLink;
+use crate::unixfs::is_plain_leaf;
 
-/// Memory limit for the pending links of one request. About a million links fit.
-pub const MAX_LINK_BYTES: usize = 64 << 20;
-/// Maximum number of distinct blocks that one RPC request tracks: 12 TiB in chunks of the default size.
-pub const MAX_VISITED: usize = 50_000_000;
+/// Number of blocks that are read ahead, if they come from other machines.
+const PREFETCH: usize = 6;
 
-/// A compact, memory-limited list or stack of DAG links, each with an associated value.
-pub struct LinkList<T> {
-    /// The concatenated CID and name bytes of all links.
-    bytes: Vec<u8>,
-    items: Vec<Item<T>>,
-    max_bytes: usize,
-    /// Peak memory use of the list. Popping a link does not release memory.
-    peak_bytes: usize,
+/// A stack of links to visit, each with a value of type `T`. The user takes a link with [`Walk::next`], and decides with
+/// [`Walk::descend`] which links of its block are visited before the others.
+pub struct Walk<T> {
+    pub(super) source: Source,
+    pub(super) pending: LinkList<T>,
 }
 
-struct Item<T> {
-    start: u32,
-    name_start: u32,
-    end: u32,
-    value: T,
-}
+impl<T: Send + 'static> Walk<T> {
+    pub fn new(source: Source) -> Self {
+        Self::with_limit(source, MAX_LINK_BYTES)
+    }
 
-impl<T> Default for LinkList<T> {
-    fn default() -> Self {
-        Self::new()
+    /// Creates a traversal whose pending links may use `max_bytes` of memory.
+    pub(super) fn with_limit(source: Source, max_bytes: usize) -> Self {
+        Self { source, pending: LinkList::with_limit(max_bytes) }
+    }
+
+    /// Makes a block the next one to visit.
+    pub fn push(&mut self, cid: &Cid, value: T) -> Result<(), Error> {
+        self.pending.push_cid(cid, value)
+    }
+
+    /// Returns the next link. It lets other tasks run, because a user may skip many links without a read.
+    pub async fn next(&mut self) -> Result<Option<(PbLink, T)>, Error> {
+        tokio::task::coop::consume_budget().await;
+        self.pending.pop()
+    }
+
+    /// Reads a block. `open` decodes it into a result and the links to visit next, and must not copy a leaf.
+    pub async fn descend<R: Send + 'static>(
+        &mut self,
+        cid: Cid,
+        open: impl FnOnce(Bytes) -> Result<(R, LinkList<T>), Error> + Send + 'static,
+    ) -> Result<R, Error> {
+        let block = self.source.block(cid).await?;
+        self.expand(cid, block, open).await
+    }
+
+    /// Like [`Walk::descend`], for a block that has been read.
+    pub(super) async fn expand<R: Send + 'static>(
+        &mut self,
+        cid: Cid,
+        block: Bytes,
+        open: impl FnOnce(Bytes) -> Result<(R, LinkList<T>), Error> + Send + 'static,
+    ) -> Result<R, Error> {
+        let (result, links) = match is_plain_leaf(&cid, &block) {
+            true => open(block)?,
+            false => self.source.decode_loaded(block, open).await?,
+        };
+        self.pending.push_reversed(links)?;
+        Ok(result)
+    }
+
+    /// Lets the source read the next blocks ahead.
+    pub(super) fn prefetch(&self) {
+        self.source.prefetch(self.pending.upcoming().take(PREFETCH));
     }
 }
 
-impl<T> LinkList<T> {
-    /// Creates an empty list that is limited to [`MAX_LINK_BYTES`].
-    pub fn new() -> Self {
-        Self::with_limit(MAX_LINK_BYTES)
+/// Visits each block of some DAGs once. Each new block counts as progress, because their number is limited.
+pub struct Distinct {
+    walk: Walk<()>,
+    seen: Visited,
+}
+
+impl Distinct {
+    /// Creates a traversal whose pending links may use `max_bytes` of memory.
+    pub fn new(source: Source, max_bytes: usize) -> Self {
+        Self { walk: Walk::with_limit(source, max_bytes), seen: Visited::with_limit(MAX_VISITED) }
     }
 
-    /// Creates an empty list with a custom memory limit, which must be below 4 GiB because offsets are 32 bits.
-    pub fn with_limit(max_bytes: usize) -> Self {
-        Self { bytes: Vec::new(), items: Vec::new(), max_bytes, peak_bytes: 0 }
+    /// Counts a block as visited.
+    pub fn skip(&mut self, cid: &Cid) -> Result<(), Error> {
+        self.seen.insert(Fingerprint::of(cid), ()).map(drop)
     }
 
-    /// Decodes the links of a block into a list, omitting their names.
-    pub fn of_block(cid: &Cid, block: &[u8], value: T) -> Result<Self, Error>
-    where
-        T: Clone,
-    {
-        let mut links = Self::new();
-        let mut add = |link: PbLink| links.push(&PbLink::unnamed(link.cid, link.long_cid), value.clone());
-        crate::each_link(cid, block, &mut add).map_err(Error::message)?;
-        Ok(links)
-    }
-
-    pub fn is_empty(&self) -> bool {
-        self.items.is_empty()
-    }
-
-    /// Returns the list's memory limit minus its peak memory use.
-    pub fn unused_bytes(&self) -> usize {
-        self.max_bytes.saturating_sub(self.peak_bytes)
-    }
-
-    /// Appends the CID and name of a link. Fails if the list would exceed its memory limit.
-    pub fn push(&mut self, link: &PbLink, value: T) -> Result<(), String> {
-        match &link.long_cid {
-            Some(long) => self.push_bytes(long, &link.name, value),
-            None => self.push_bytes(&link.cid.to_bytes(), &link.name, value),
+    /// Returns the next link to a block that has not been visited.
+    pub async fn next(&mut self) -> Result<Option<PbLink>, Error> {
+        while let Some((link, ())) = self.walk.next().await? {
+            if self.seen.insert(Fingerprint::of(&link.cid), ())? {
+                return Ok(Some(link));
+            }
         }
+        Ok(None)
     }
 
-    /// Appends a link without a name.
-    pub fn push_cid(&mut self, cid: &Cid, value: T) -> Result<(), Error> {
-        self.push_bytes(&cid.to_bytes(), &[], value).map_err(Error::message)
-    }
-
-    fn push_bytes(&mut self, cid: &[u8], name: &[u8], value: T) -> Result<(), String> {
-        let start = self.bytes.len();
-        let (name_start, end) = (start + cid.len(), start + cid.len() + name.len());
-        let n_bytes = end + (self.items.len() + 1) * size_of::<Item<T>>();
-        if n_bytes > self.max_bytes {
-            // The error names the memory limit of the whole request. This list's own limit may be lower, because a
-            // subdirectory gets only the memory that its parent directories have not used.
-            let limit = self.max_bytes.max(MAX_LINK_BYTES) >> 20;
-            return Err(format!(
-                "the DAG is too wide: its links exceed the limit of {limit} MiB for one request"
-            ));
-        }
-        self.peak_bytes = self.peak_bytes.max(n_bytes);
-        self.bytes.extend_from_slice(cid);
-        self.bytes.extend_from_slice(name);
-        self.items.push(Item { start: start as u32, name_start: name_start as u32, end: end as u32, value });
-        Ok(())
-    }
-
-    /// Pushes the links of a DAG node in reverse order, so that its first link is popped first.
-    pub fn push_reversed(&mut self, links: Self) -> Result<(), Error> {
-        for item in links.items.into_iter().rev() {
-            let (cid, name) = (item.cid(&links.bytes), item.name(&links.bytes));
-            self.push_bytes(cid, name, item.value).map_err(Error::message)?;
-        }
-        Ok(())
-    }
-
-    /// Removes and returns the most recently pushed link.
-    pub fn pop(&mut self) -> Result<Option<(PbLink, T)>, Error> {
-        let Some(item) = self.items.pop() else { return Ok(None) };
-        let link = item.link(&self.bytes)?;
-        self.bytes.truncate(item.start as usize);
-        Ok(Some((link, item.value)))
-    }
-
-    /// Iterates over the CIDs in the order in which they will be popped.
-    pub fn upcoming(&self) -> impl Iterator<Item = Cid> {
-        self.items.iter().rev().filter_map(|item| Some(item.link(&self.bytes).ok()?.cid))
-    }
-
-    /// Iterates over the name and associated value of each link.
-    pub fn names(&self) -> impl Iterator<Item = (&[u8], &T)> {
-        self.items.iter().map(|item| (item.name(&self.bytes), &item.value))
-    }
-
-    /// Consumes the list and yields its links in order.
-    pub fn into_links(self) -> impl Iterator<Item = Result<(PbLink, T), Error>> {
-        let bytes = self.bytes;
-        self.items.into_iter().map(move |item| Ok((item.link(&bytes)?, item.value)))
-    }
-
-    /// Sorts the links by name, stably. After sorting, the list must not be used as a stack.
-    pub fn sort_by_name(&mut self) {
-        self.items.sort_by_key(|item| item.name(&self.bytes));
-    }
-}
-
-impl LinkList<u64> {
-    /// Consumes a list whose values are the cumulative sizes of its links, and yields the links with those sizes.
-    pub fn into_sized_links(self) -> impl Iterator<Item = Result<PbLink, Error>> {
-        self.into_links().map(|item| {
-            let (mut link, tsize) = item?;
-            link.tsize = tsize;
-            Ok(link)
-        })
-    }
-}
-
-impl<T> Item<T> {
-    fn cid<'a>(&self, bytes: &'a [u8]) -> &'a [u8] {
-        &bytes[self.start as usize..self.name_start as usize]
-    }
-
-    fn name<'a>(&self, bytes: &'a [u8]) -> &'a [u8] {
-        &bytes[self.name_start as usize..self.end as usize]
-    }
-
-    fn link(&self, bytes: &[u8]) -> Result<PbLink, Error> {
-        let raw = crate::pb::RawLink { hash: self.cid(bytes), name: Some(self.name(bytes)), tsize: None };
-        PbLink::decode(&raw).map_err(Error::message)
-    }
-}
-
-/// The first 128 bits of a SHA-256 hash, used as a collision-resistant substitute for a CID at a sixth of its size.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub struct Fingerprint([u8; 16]);
-
-impl Fingerprint {
-    pub fn of(cid: &Cid) -> Self {
-        Self::from_hasher(Sha256::new_with_prefix(cid.to_bytes()))
-    }
-
-    /// Creates a fingerprint from the data that was fed into `hasher`.
-    pub fn from_hasher(hasher: Sha256) -> Self {
-        Self(hasher.finalize().first_chunk().copied().unwrap_or_default())
-    }
-}
-
-/// A size-limited map from the blocks that a traversal has visited to an associated value.
-pub struct Visited<T = ()> {
-    blocks: HashMap<Fingerprint, T>,
-    limit: usize,
-}
-
-impl<T: Copy> Visited<T> {
-    pub fn with_limit(limit: usize) -> Self {
-        Self { blocks: HashMap::new(), limit }
-    }
-
-    pub fn n_blocks(&self) -> usize {
-        self.blocks.len()
-    }
-
-    pub fn get(&self, block: Fingerprint) -> Option<T> {
-        self.blocks.get(&block).copied()
-    }
-
-    /// Records a block as visited, and returns whether it is new. Fails if a new block would exceed the limit.
-    pub fn insert(&mut self, block: Fingerprint, value: T) -> Result<bool, Error> {
-        if self.blocks.len() >= self.limit && !self.blocks.contains_key(&block) {
-            let limit = self.limit;
-            return Err(Error::message(format!(
-                "the DAG exceeds the limit of {limit} blocks for one request"
-            )));
-        }
-        Ok(self.blocks.insert(block, value).is_none())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::testing::{block, node};
-
-    #[test]
-    fn links_pop_in_order_and_respect_the_memory_limit() {
-        let cids = [block(b"a").cid, block(b"b").cid];
-        let parent = node(&cids);
-        let links = || LinkList::of_block(&parent.cid, &parent.data, ()).unwrap();
-        let mut stack = LinkList::with_limit(100);
-        stack.push_reversed(links()).unwrap();
-        let refused = stack.push_reversed(links()).unwrap_err().to_string();
-        assert!(refused.contains("limit of 64 MiB"), "{refused}");
-        let popped: Vec<Cid> =
-            std::iter::from_fn(|| stack.pop().unwrap()).map(|(link, ())| link.cid).collect();
-        assert_eq!(popped, cids);
-        assert_eq!(stack.unused_bytes(), 4);
-    }
-
-    #[test]
-    fn only_new_blocks_count_towards_the_limit() {
-        let [first, second] = [b"a", b"b"].map(|data| Fingerprint::of(&block(data).cid));
-        let mut visited = Visited::with_limit(1);
-        assert!(visited.insert(first, ()).unwrap());
-        assert!(!visited.insert(first, ()).unwrap());
-        assert!(visited.insert(second, ()).unwrap_err().to_string().contains("limit of 1 blocks"));
+    /// Reads a root or the block of a link, so that its links are visited next. Returns its size.
+    pub async fn descend(&mut self, cid: Cid) -> Result<u64, Error> {
+        self.walk.source.record_progress();
+        self.walk
+            .descend(cid, move |block| Ok((block.len() as u64, LinkList::of_block(&cid, &block, ())?)))
+            .await
     }
 }

@@ -177,7 +177,10 @@ async fn repair_all(core: &Arc<Core>, damage: &Damage, survey: Survey) {
 
 /// Fetches blocks. After a failure it waits, so that the next round does not start at once.
 async fn fetch_all(source: Source, cids: &[Cid]) {
-    let fetches = stream::iter(cids.to_vec()).map(|cid| source.block(cid)).buffer_unordered(MAX_REPAIRS);
+    let fetches = stream::iter(cids.to_vec())
+        .inspect(|_| source.record_progress())
+        .map(|cid| source.block(cid))
+        .buffer_unordered(MAX_REPAIRS);
     if fetches.fold(false, async |has_failed, fetched| has_failed || fetched.is_err()).await {
         sleep(CHECK_EVERY * MAX_STALLED_CHECKS).await;
     }

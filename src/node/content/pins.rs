@@ -1,18 +1,18 @@
 //! Pinning: traverses a DAG, fetches its missing blocks, and reports progress.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use blockstore::lease::stamp_before;
-use blockstore::{Lookup, Pin, PinKind, gc};
+use blockstore::{Lookup, Pin, PinKind, Repo, gc};
 use cluster_compat::types::Cid;
-use futures::StreamExt as _;
 use futures::future::BoxFuture;
-use futures::stream::FuturesUnordered;
+use futures::stream::{self, BoxStream, FuturesUnordered};
+use futures::{StreamExt as _, TryStreamExt as _};
 use ipld::pb::PbLink;
-use ipld::read::walk::{Fingerprint, LinkList, MAX_VISITED, Visited};
+use ipld::read::walk::{Distinct, Fingerprint, LinkList, MAX_PIN_LINK_BYTES, MAX_VISITED, Visited};
 
 use super::source::{Source, compute};
 use crate::{Error, blocking};
@@ -21,9 +21,6 @@ use crate::{Error, blocking};
 const CHUNK: usize = 64;
 /// Maximum number of bytes read for one batch of local block lookups. The batch's remaining blocks are queued again.
 const MAX_CHUNK_BYTES: usize = 4 << 20;
-/// Memory limit for the links that a pin's DAG traversal has yet to visit. It is higher than for other traversals,
-/// because pinning reads many DAG nodes at once.
-const MAX_PENDING_BYTES: usize = 512 << 20;
 /// Maximum number of concurrent fetches for one pin. The fetcher separately limits the bytes of all fetches.
 const MAX_WANTS: usize = 512;
 /// Time after a write during which a new pin does not read the block again, so that an upload is hashed only once.
@@ -89,7 +86,7 @@ pub(crate) async fn walk(
 ) -> Result<(), Error> {
     source.set_root(root);
     let mut seen = Visited::with_limit(MAX_VISITED);
-    let mut todo = LinkList::with_limit(MAX_PENDING_BYTES);
+    let mut todo = LinkList::with_limit(MAX_PIN_LINK_BYTES);
     seen.insert(Fingerprint::of(&root), ())?;
     todo.push_cid(&root, ())?;
     let mut steps: FuturesUnordered<BoxFuture<'_, Result<Step, Error>>> = FuturesUnordered::new();
@@ -108,7 +105,7 @@ pub(crate) async fn walk(
         }
         let Some(step) = steps.next().await.transpose()? else { return Ok(()) };
         has_lookup &= !step.was_local;
-        let mut children = LinkList::with_limit(MAX_PENDING_BYTES);
+        let mut children = LinkList::with_limit(MAX_PIN_LINK_BYTES);
         for (cid, found) in step.blocks {
             match found {
                 BlockLookup::Missing => steps.push(Box::pin(fetch(source, cid))),
@@ -204,71 +201,76 @@ pub(crate) async fn update(source: &Source, from: Cid, to: Cid, unpins: bool) ->
     blocking(move || Ok(repo.pins().update(from, to, unpins)?)).await
 }
 
-/// Finds indirect pins. Returns each CID of `wanted` that a recursive pin reaches, paired with the root of one such
-/// pin.
-pub(crate) fn find_indirect(
-    repo: &blockstore::Repo,
-    wanted: &HashSet<Cid>,
-) -> Result<Vec<(Cid, Cid)>, Error> {
-    let mut found: Vec<(Cid, Cid)> = Vec::new();
-    let mut remaining: HashSet<Cid> = wanted.clone();
-    let mut seen = HashSet::new();
-    for pin in repo.pins().all() {
-        if remaining.is_empty() {
-            break;
-        }
-        let (root, pin) = pin?;
-        if pin.kind == PinKind::Recursive {
-            visit_descendants(repo, root, &mut seen, &mut |link| {
-                if remaining.remove(&link.cid) {
-                    found.push((link.cid, root));
-                }
-            })?;
-        }
-    }
-    Ok(found)
+/// Streams all pins, reading one page at a time.
+pub(crate) fn all(repo: Repo) -> BoxStream<'static, Result<(Cid, Pin), Error>> {
+    let pages = stream::try_unfold(None, move |after: Option<Cid>| {
+        let repo = repo.clone();
+        blocking(move || {
+            let page = repo.pins().after(after.as_ref())?;
+            let last = page.last().map(|(cid, _)| *cid);
+            Ok(last.map(|last| (stream::iter(page).map(Ok), Some(last))))
+        })
+    });
+    pages.try_flatten().boxed()
 }
 
-/// Visits the descendants of `root` that are not in `seen`, using only local blocks. A missing non-raw block is an
-/// error.
-pub(crate) fn visit_descendants(
-    repo: &blockstore::Repo,
+/// Visits each block below the recursive pins once, using only local blocks. A missing DAG node is an error.
+pub(crate) struct IndirectPins {
+    pins: BoxStream<'static, Result<(Cid, Pin), Error>>,
+    walk: Distinct,
     root: Cid,
-    seen: &mut HashSet<Fingerprint>,
-    visit: &mut dyn FnMut(&PbLink),
-) -> Result<(), Error> {
-    let mut todo = vec![root];
-    while !todo.is_empty() {
-        let chunk = todo.split_off(todo.len().saturating_sub(CHUNK));
-        for cid in chunk {
-            if cid.codec() == ipld::RAW {
-                continue;
+    /// The block whose links come next.
+    unread: Option<Cid>,
+}
+
+impl IndirectPins {
+    pub(crate) fn new(source: &Source) -> Self {
+        let walk = Distinct::new(source.local().reader(), MAX_PIN_LINK_BYTES);
+        Self { pins: all(source.repo().clone()), walk, root: Cid::default(), unread: None }
+    }
+
+    /// Like [`Self::new`], but leaves out the blocks that have a pin of their own.
+    pub(crate) async fn without_own_pins(source: &Source) -> Result<Self, Error> {
+        let (mut indirect, mut pins) = (Self::new(source), all(source.repo().clone()));
+        while let Some((cid, _)) = pins.try_next().await? {
+            indirect.walk.skip(&cid)?;
+        }
+        Ok(indirect)
+    }
+
+    /// Returns the link to the next block, and the root of a pin that reaches it.
+    pub(crate) async fn next(&mut self) -> Result<Option<(PbLink, Cid)>, Error> {
+        loop {
+            if let Some(cid) = self.unread.take().filter(|cid| cid.codec() != ipld::RAW) {
+                self.walk.descend(cid).await?;
             }
-            let block = repo.get(&cid)?.ok_or(Error::NotFound(cid))?;
-            let decoded = ipld::each_link(&cid, &block, &mut |link| {
-                if seen.insert(Fingerprint::of(&link.cid)) {
-                    visit(&link);
-                    todo.push(link.cid);
-                }
-                Ok(())
-            });
-            decoded.map_err(Error::message)?;
+            if let Some(link) = self.walk.next().await? {
+                self.unread = Some(link.cid);
+                return Ok(Some((link, self.root)));
+            }
+            let Some((root, pin)) = self.pins.try_next().await? else { return Ok(None) };
+            (self.root, self.unread) = (root, (pin.kind == PinKind::Recursive).then_some(root));
         }
     }
-    Ok(())
+
+    /// Maps each CID of `wanted` that a recursive pin reaches to the root of one such pin.
+    pub(crate) async fn find(mut self, wanted: &HashSet<Cid>) -> Result<HashMap<Cid, Cid>, Error> {
+        let mut found = HashMap::new();
+        while found.len() < wanted.len()
+            && let Some((link, root)) = self.next().await?
+        {
+            found.extend(wanted.contains(&link.cid).then_some((link.cid, root)));
+        }
+        Ok(found)
+    }
 }
 
 /// Reads every block of a stored DAG. Fails at a block that is missing or corrupt.
-pub(crate) fn verify(repo: &blockstore::Repo, root: Cid) -> Result<(), Error> {
-    let read_raw = |cid: Cid| match cid.codec() {
-        ipld::RAW => repo.get(&cid)?.map(drop).ok_or(Error::NotFound(cid)),
-        _ => Ok(()),
-    };
-    let mut leaves = read_raw(root);
-    visit_descendants(repo, root, &mut HashSet::new(), &mut |link| {
-        if leaves.is_ok() {
-            leaves = read_raw(link.cid);
-        }
-    })?;
-    leaves
+pub(crate) async fn verify(source: &Source, root: Cid) -> Result<(), Error> {
+    let mut walk = Distinct::new(source.local().reader(), MAX_PIN_LINK_BYTES);
+    walk.descend(root).await?;
+    while let Some(link) = walk.next().await? {
+        walk.descend(link.cid).await?;
+    }
+    Ok(())
 }

@@ -1,7 +1,7 @@
 //! Looks for denied content before a response starts, so that the client gets status 410 instead of a 304 or a body that
 //! breaks off. The request's `Source` refuses every denied block anyway.
 
-use ipld::read::car::Walk;
+use ipld::read::car::Export;
 use ipld::read::path::{Namespace, Path, Resolved};
 use ipld::read::unixfs::{self, EntryKind};
 use ipld::read::{self, Filter as _};
@@ -50,7 +50,7 @@ pub(super) async fn check(
         };
         filter.check_below(INDEX.as_bytes())?;
     }
-    let mut walk = Walk::new(source.local().reader(), blocks_of(target, request));
+    let mut walk = Export::new(source.local().reader(), blocks_of(target, request));
     match walk.check_ahead(MAX_CIDS, MAX_READ_BYTES).await {
         Err(cause @ read::Error::Denied) => Err(cause.into()),
         // The response reports any other fault when it gets there.

@@ -221,18 +221,18 @@ pub(super) async fn rm(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
 /// Removes a block, unless it is pinned directly, recursively or indirectly.
 async fn remove(source: Source, cid: Cid, force: bool) -> Result<(), Error> {
     let repo = source.repo().clone();
+    if let Some(pin) = blocking(move || Ok(repo.pins().get(&cid)?)).await? {
+        let kind = match pin.kind {
+            PinKind::Recursive => "recursive",
+            PinKind::Direct => "direct",
+        };
+        return Err(Error::message(format!("pinned: {kind}")));
+    }
+    if let Some(root) = pins::IndirectPins::new(&source).find(&[cid].into()).await?.get(&cid) {
+        return Err(Error::message(format!("pinned via {root}")));
+    }
+    let repo = source.repo().clone();
     blocking(move || {
-        if let Some(pin) = repo.pins().get(&cid)? {
-            let kind = match pin.kind {
-                PinKind::Recursive => "recursive",
-                PinKind::Direct => "direct",
-            };
-            return Err(Error::message(format!("pinned: {kind}")));
-        }
-        let indirect = pins::find_indirect(&repo, &[cid].into())?;
-        if let Some((_, root)) = indirect.first() {
-            return Err(Error::message(format!("pinned via {root}")));
-        }
         if repo.size(&cid)?.is_none() && !force {
             return Err(Error::message(format!("ipld: could not find {cid}")));
         }

@@ -11,7 +11,7 @@ use cluster_compat::types::kubo::Link;
 use cluster_compat::types::{Block, Cid};
 use futures::{StreamExt as _, stream};
 use ipld::names;
-use ipld::read::walk::{Fingerprint, LinkList, MAX_VISITED, Visited};
+use ipld::read::walk::{Distinct, Fingerprint, MAX_LINK_BYTES, MAX_VISITED, Visited};
 use ipld::read::{self, path};
 use serde::Serialize;
 
@@ -178,31 +178,24 @@ pub(super) async fn stat(core: Arc<Core>, mut call: Call) -> Result<Reply, Failu
             }
             let root = resolved.cid;
             summary.dags.push(DagStat { cid: encoder.text(&root), ..DagStat::default() });
-            let mut seen = Visited::with_limit(MAX_VISITED);
-            let mut todo = LinkList::new();
-            todo.push_cid(&root, ())?;
-            while let Some((link, ())) = todo.pop()? {
-                let (cid, fingerprint) = (link.cid, Fingerprint::of(&link.cid));
-                if !seen.insert(fingerprint, ())? {
-                    tokio::task::coop::consume_budget().await;
-                    continue;
-                }
-                let read =
-                    move |block: Bytes| Ok((block.len() as u64, LinkList::of_block(&cid, &block, ())?));
-                let (size, links) = source.decode(cid, read).await?;
+            let mut walk = Distinct::new(source.reader(), MAX_LINK_BYTES);
+            let (mut next, mut n_blocks) = (Some(root), 0);
+            while let Some(cid) = next {
+                let size = walk.descend(cid).await?;
+                n_blocks += 1;
                 if let Some(dag) = summary.dags.last_mut() {
                     dag.size += size;
                     dag.num_blocks += 1;
                 }
                 redundant += size;
-                if all.insert(fingerprint, ())? {
+                if all.insert(Fingerprint::of(&cid), ())? {
                     summary.total_size += size;
                 }
-                todo.push_reversed(links)?;
-                let is_due = seen.n_blocks() as u64 % PROGRESS_BLOCKS == 1;
+                let is_due = n_blocks % PROGRESS_BLOCKS == 1;
                 if shows_progress && is_due && rows.send(Ok(summary.clone())).await.is_err() {
                     return Ok(());
                 }
+                next = walk.next().await?.map(|link| link.cid);
             }
         }
         summary.unique_blocks = all.n_blocks() as u64;

@@ -81,6 +81,7 @@ pub(super) async fn cat(core: Arc<Core>, mut call: Call) -> Result<Reply, Failur
     let pieces = stream::iter(files)
         .flat_map(move |(cid, is_file, range)| {
             let source = source.clone();
+            source.record_progress();
             if is_file {
                 return unixfs::bytes(source.reader(), cid, range).boxed();
             }
@@ -261,7 +262,7 @@ pub(super) fn with_entries(
         let (source, resolves) = (source.clone(), link.as_ref().is_ok_and(|link| is_resolved(&link.cid)));
         async move {
             let link = link?;
-            tokio::task::coop::consume_budget().await;
+            source.record_progress();
             let entry = if resolves { Some(unixfs::stat(&source, link.cid).await?) } else { None };
             Ok((link, entry))
         }

@@ -18,7 +18,7 @@ use ipld::pb::PbLink;
 use ipld::read::directory::Entries;
 use ipld::read::path;
 use ipld::read::unixfs::{self, EntryKind};
-use ipld::read::walk::{Fingerprint, LinkList, MAX_VISITED, Visited};
+use ipld::read::walk::{Fingerprint, LinkList, MAX_VISITED, Visited, Walk};
 use ipld::{DAG_PB, RAW, names};
 use serde::Serialize;
 
@@ -168,30 +168,28 @@ pub(super) async fn stat(core: Arc<Core>, call: Call) -> Result<Reply, Failure> 
 /// Returns whether all blocks of a DAG are stored locally, and the total size of those that are. A block counts once
 /// for each link to it.
 async fn locality(source: &Source, root: Cid) -> Result<(bool, u64), Failure> {
-    let source = Source::new(source.repo().clone(), None, None);
+    let source = source.local();
     // The size of each finished sub-DAG is memoized, so that it is traversed once however often it is linked.
     let mut sizes = Visited::<u64>::with_limit(MAX_VISITED);
     // Each block is popped from the stack twice. The first visit records the running total of bytes and pushes the
     // children. On the second visit, the growth of the total is the size of the block's sub-DAG.
-    let mut pending = LinkList::<Option<u64>>::new();
-    pending.push_cid(&root, None)?;
+    let mut walk = Walk::<Option<u64>>::new(source.reader());
+    walk.push(&root, None)?;
     let (mut is_complete, mut total) = (true, 0u64);
-    while let Some((PbLink { cid, .. }, before)) = pending.pop()? {
+    while let Some((PbLink { cid, .. }, before)) = walk.next().await? {
         let fingerprint = Fingerprint::of(&cid);
         if let Some(before) = before {
             sizes.insert(fingerprint, total - before)?;
         } else if let Some(size) = sizes.get(fingerprint) {
             total = total.saturating_add(size);
-            tokio::task::coop::consume_budget().await;
         } else {
-            pending.push_cid(&cid, Some(total))?;
+            // Each block is read once, and their number is limited.
+            source.record_progress();
+            walk.push(&cid, Some(total))?;
             let read =
-                source.decode(cid, move |block| Ok((block.len(), LinkList::of_block(&cid, &block, None)?)));
+                walk.descend(cid, move |block| Ok((block.len(), LinkList::of_block(&cid, &block, None)?)));
             match read.await {
-                Ok((size, links)) => {
-                    total = total.saturating_add(size as u64);
-                    pending.push_reversed(links)?;
-                }
+                Ok(size) => total = total.saturating_add(size as u64),
                 Err(ipld::read::Error::NotFound(_)) => is_complete = false,
                 Err(cause) => return Err(cause.into()),
             }

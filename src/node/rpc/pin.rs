@@ -1,6 +1,6 @@
 //! The `pin/*` endpoints, which add, remove, update, list and verify pins.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,14 +10,14 @@ use cluster_compat::rpc::call::Call;
 use cluster_compat::rpc::encoder::Encoder;
 use cluster_compat::rpc::reply::{Failure, Reply, enclosed};
 use cluster_compat::types::Cid;
-use futures::{Stream, StreamExt as _, stream};
+use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use ipld::read::path;
-use ipld::read::walk::Fingerprint;
 use serde::Serialize;
 use tokio::sync::mpsc;
 
 use super::options::Announcement;
-use crate::content::pins::{self, Progress};
+use super::refs::async_rows;
+use crate::content::pins::{self, IndirectPins, Progress};
 use crate::content::source::Source;
 use crate::{Core, Error, blocking};
 
@@ -196,7 +196,12 @@ pub(super) async fn ls(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
     let filter = call.text("name").to_owned();
     let shows_names = call.flag("names") || !filter.is_empty();
     let rows = if call.args.is_empty() {
-        list(source.repo().clone(), wanted, shows_names, filter, encoder).boxed()
+        // Indirect pins have no names.
+        let lists_indirect = matches!(wanted, PinFilter::Indirect | PinFilter::All) && filter.is_empty();
+        let indirect = lists_indirect.then(|| list_indirect(source.clone(), encoder));
+        list(source.repo().clone(), wanted, shows_names, filter, encoder)
+            .chain(stream::iter(indirect).flatten())
+            .boxed()
     } else {
         let rows = of_args(&source, &call.args, wanted, shows_names, encoder).await?;
         stream::iter(rows.into_iter().map(Ok)).boxed()
@@ -241,22 +246,21 @@ async fn of_args(
             let pin = repo.pins().get(cid)?.filter(|pin| wanted.includes(pin.kind));
             found.push(pin.map(|pin| (kind_word(pin.kind).to_owned(), pin.name)));
         }
-        if matches!(wanted, PinFilter::Indirect | PinFilter::All) {
-            let missing = requested.iter().zip(&found).filter(|(_, found)| found.is_none());
-            let missing: HashSet<Cid> = missing.map(|(cid, _)| *cid).collect();
-            if !missing.is_empty() {
-                let roots: HashMap<Cid, Cid> = pins::find_indirect(&repo, &missing)?.into_iter().collect();
-                for (cid, found) in requested.iter().zip(&mut found) {
-                    if let Some(root) = roots.get(cid) {
-                        *found = Some((format!("indirect through {}", encoder.text(root)), String::new()));
-                    }
-                }
-            }
-        }
         Ok(found)
     });
+    let mut found = found.await?;
+    if matches!(wanted, PinFilter::Indirect | PinFilter::All) {
+        let missing = cids.iter().zip(&found).filter(|(_, found)| found.is_none());
+        let missing: HashSet<Cid> = missing.map(|(cid, _)| *cid).collect();
+        let roots = IndirectPins::new(source).find(&missing).await?;
+        for (cid, found) in cids.iter().zip(&mut found) {
+            if let Some(root) = roots.get(cid) {
+                *found = Some((format!("indirect through {}", encoder.text(root)), String::new()));
+            }
+        }
+    }
     let mut rows = Vec::with_capacity(cids.len());
-    for ((cid, found), arg) in cids.iter().zip(found.await?).zip(args) {
+    for ((cid, found), arg) in cids.iter().zip(found).zip(args) {
         let (kind, name) = found.ok_or_else(|| Failure::new(format!("path '{arg}' is not pinned")))?;
         let name = if shows_names { name } else { String::new() };
         rows.push(Row { cid: encoder.text(cid), name, kind });
@@ -271,7 +275,7 @@ fn kind_word(kind: PinKind) -> &'static str {
     }
 }
 
-/// Streams all pins of the requested type whose names contain `filter`.
+/// Streams the recursive and direct pins of the requested type whose names contain `filter`.
 fn list(
     repo: Repo,
     wanted: PinFilter,
@@ -281,8 +285,8 @@ fn list(
 ) -> impl Stream<Item = Result<Row, Failure>> + Send + 'static {
     let (rows, received) = mpsc::channel(MAX_QUEUED);
     let work = tokio::task::spawn_blocking(move || {
-        let send = |cid: String, pin: Option<&Pin>, kind: &str| {
-            let name = pin.map(|pin| pin.name.as_str()).unwrap_or_default();
+        let send = |cid: String, pin: &Pin| {
+            let (name, kind) = (pin.name.as_str(), kind_word(pin.kind));
             if !filter.is_empty() && !name.contains(&filter) {
                 return true;
             }
@@ -298,45 +302,38 @@ fn list(
     stream::unfold(received, |mut received| async move { received.recv().await.map(|row| (row, received)) })
 }
 
-/// Passes the recursive, direct and then indirect pins of the requested type to `send`, until it returns false.
+/// Passes the recursive and then the direct pins of the requested type to `send`, until it returns false.
 fn visit(
     repo: &Repo,
     wanted: PinFilter,
     encoder: Encoder,
-    send: &dyn Fn(String, Option<&Pin>, &str) -> bool,
+    send: &dyn Fn(String, &Pin) -> bool,
 ) -> Result<(), Error> {
     // Kubo lists recursive pins first.
     for kind in [PinKind::Recursive, PinKind::Direct].into_iter().filter(|kind| wanted.includes(*kind)) {
         for pin in repo.pins().all() {
             let (cid, pin) = pin?;
-            if pin.kind == kind && !send(encoder.text(&cid), Some(&pin), kind_word(kind)) {
+            if pin.kind == kind && !send(encoder.text(&cid), &pin) {
                 return Ok(());
             }
         }
     }
-    if !matches!(wanted, PinFilter::Indirect | PinFilter::All) {
-        return Ok(());
-    }
-    let mut seen = HashSet::new();
-    let mut roots = Vec::new();
-    for pin in repo.pins().all() {
-        let (cid, pin) = pin?;
-        seen.insert(Fingerprint::of(&cid));
-        if pin.kind == PinKind::Recursive {
-            roots.push(cid);
-        }
-    }
-    let mut is_connected = true;
-    for root in roots {
-        pins::visit_descendants(repo, root, &mut seen, &mut |link| {
-            is_connected =
-                is_connected && send(encoder.link(&link.cid, link.long_cid.as_deref()), None, "indirect");
-        })?;
-        if !is_connected {
-            return Ok(());
-        }
-    }
     Ok(())
+}
+
+fn list_indirect(
+    source: Source,
+    encoder: Encoder,
+) -> impl Stream<Item = Result<Row, Failure>> + Send + 'static {
+    async_rows(move |rows| async move {
+        let mut indirect = IndirectPins::without_own_pins(&source).await?;
+        while let Some((link, _)) = indirect.next().await? {
+            let cid = encoder.link(&link.cid, link.long_cid.as_deref());
+            let row = Row { cid, name: String::new(), kind: "indirect".to_owned() };
+            rows.send(Ok(row)).await.map_err(|_| Error::Stopped)?;
+        }
+        Ok(())
+    })
 }
 
 #[derive(Serialize)]
@@ -366,21 +363,14 @@ pub(super) async fn verify(core: Arc<Core>, call: Call) -> Result<Reply, Failure
         return Err(Failure::new("the --verbose and --quiet options can not be used at the same time"));
     }
     let encoder = call.encoder()?;
-    let repo = core.source(true).repo().clone();
-    let (rows, received) = mpsc::channel(MAX_QUEUED);
-    let work = tokio::task::spawn_blocking(move || {
-        for pin in repo.pins().all() {
-            let (root, pin) = match pin {
-                Ok(pin) => pin,
-                Err(cause) => {
-                    let _ = rows.blocking_send(Err(Failure::new(cause.to_string())));
-                    return;
-                }
-            };
+    let source = core.source(true);
+    let rows = async_rows(move |rows| async move {
+        let mut all = pins::all(source.repo().clone());
+        while let Some((root, pin)) = all.try_next().await? {
             if pin.kind != PinKind::Recursive {
                 continue;
             }
-            let checked = pins::verify(&repo, root);
+            let checked = pins::verify(&source, root).await;
             let bad_nodes: Vec<BadNode> = match &checked {
                 Err(Error::NotFound(cid)) => {
                     vec![BadNode { cid: encoder.text(cid), err: format!("ipld: could not find {cid}") }]
@@ -394,13 +384,9 @@ pub(super) async fn verify(core: Arc<Core>, call: Call) -> Result<Reply, Failure
             }
             let bad_nodes = if is_quiet { Vec::new() } else { bad_nodes };
             let row = Verified { cid: encoder.text(&root), err: String::new(), ok, bad_nodes };
-            if rows.blocking_send(Ok(row)).is_err() {
-                return;
-            }
+            rows.send(Ok(row)).await.map_err(|_| Error::Stopped)?;
         }
+        Ok(())
     });
-    drop(work);
-    Ok(Reply::many(stream::unfold(received, |mut received| async move {
-        received.recv().await.map(|row| (row, received))
-    })))
+    Ok(Reply::many(rows))
 }

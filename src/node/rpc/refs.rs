@@ -10,7 +10,7 @@ use cluster_compat::rpc::reply::{Failure, Reply};
 use cluster_compat::types::Cid;
 use futures::stream;
 use ipld::pb::PbLink;
-use ipld::read::walk::{Fingerprint, LinkList, MAX_VISITED, Visited};
+use ipld::read::walk::{Fingerprint, LinkList, MAX_VISITED, Visited, Walk};
 use serde::Serialize;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
@@ -63,35 +63,38 @@ struct Parent {
 impl Writer {
     /// Sends a row for each link below `root`. Stops early if the client disconnects.
     async fn write(&mut self, root: Cid, rows: &mpsc::Sender<Result<Ref, Failure>>) -> Result<(), Error> {
-        let mut pending = LinkList::new();
-        pending.push_reversed(self.open(&PbLink::unnamed(root, None), 1).await?)?;
-        while let Some((link, parent)) = pending.pop()? {
+        let mut walk = Walk::new(self.source.reader());
+        self.open(&mut walk, &PbLink::unnamed(root, None), 1, true).await?;
+        while let Some((link, parent)) = walk.next().await? {
             let (goes_deeper, writes) = self.visit(&link.cid, parent.depth)?;
-            if !goes_deeper && !writes {
-                tokio::task::coop::consume_budget().await;
-                continue;
+            if goes_deeper || writes {
+                // The target block is loaded first, so that only available blocks are listed.
+                self.open(&mut walk, &link, parent.depth + 1, goes_deeper).await?;
             }
-            // The target block is loaded first, so that only available blocks are listed.
-            let links = self.open(&link, parent.depth + 1).await?;
             if writes {
                 rows.send(Ok(self.edge(&parent, &link)?)).await.map_err(|_| Error::Stopped)?;
-            }
-            if goes_deeper {
-                pending.push_reversed(links)?;
             }
         }
         Ok(())
     }
 
-    /// Loads the links of a DAG node, and fails if the call's deadline passes first.
-    async fn open(&self, node: &PbLink, depth: i64) -> Result<LinkList<Parent>, Error> {
+    /// Loads a DAG node, and visits its links next if `goes_deeper`. Fails if the call's deadline passes first.
+    async fn open(
+        &self,
+        walk: &mut Walk<Parent>,
+        node: &PbLink,
+        depth: i64,
+        goes_deeper: bool,
+    ) -> Result<(), Error> {
+        // A block either gives a row, or has been reached at a smaller depth than before.
+        self.source.record_progress();
         let text = self.format.contains("<src>").then(|| self.text(node).into());
         let (cid, parent) = (node.cid, Parent { text, depth });
-        let links = self.source.decode(cid, move |block| {
+        let links = walk.descend(cid, move |block| {
             let mut links = LinkList::new();
-            ipld::each_link(&cid, &block, &mut |link| links.push(&link, parent.clone()))
-                .map_err(ipld::read::Error::Message)?;
-            Ok(links)
+            let mut add = |link: PbLink| if goes_deeper { links.push(&link, parent.clone()) } else { Ok(()) };
+            ipld::each_link(&cid, &block, &mut add).map_err(ipld::read::Error::Message)?;
+            Ok(((), links))
         });
         let Some(deadline) = self.deadline else { return Ok(links.await?) };
         let late = |_| Error::message(Failure::deadline().to_string());

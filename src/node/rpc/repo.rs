@@ -119,6 +119,7 @@ pub(super) async fn verify(core: Arc<Core>, call: Call) -> Result<Reply, Failure
                         msg.push_str(", removed");
                     }
                     if heals {
+                        source.record_progress();
                         let fetched = async {
                             let fetched = tokio::time::timeout(heal_timeout, source.block(cid)).await;
                             fetched.map_err(|_| Failure::deadline())?.map_err(Failure::from)

@@ -88,6 +88,7 @@ impl Sharded<'_> {
             let n_bytes;
             (next, update, n_bytes) = step.await?;
             budget.spend(n_bytes)?;
+            self.source.record_progress();
         }
         let size = (size + added).saturating_sub(entry_size(update.current()));
         if size <= threshold {
@@ -115,6 +116,7 @@ impl Sharded<'_> {
             if seen.len() == MAX_SCANNED_SHARDS || !seen.insert(Fingerprint::of(&cid)) {
                 return Ok(0);
             }
+            self.source.record_progress();
             let read = self.source.decode(cid, move |block| {
                 let (mut n_bytes, mut shards) = (0, Vec::new());
                 let visited = pb::read(&block, |link| {

@@ -123,6 +123,8 @@ impl<'a> Splice<'a> {
         if cid.codec() != DAG_PB {
             return Ok(Vec::new());
         }
+        // The positions are limited by the range that is written.
+        self.source.record_progress();
         let (encoder, old_size) = (self.encoder, self.old_size);
         let children = self.source.decode(cid, move |block| {
             let message = unixfs::decode(&block)?;

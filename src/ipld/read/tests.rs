@@ -1,0 +1,164 @@
+//! Tests every traversal on DAGs with heavy repetition, great depth and great width.
+
+use std::collections::HashSet;
+
+use cluster_compat::testing::chance::{Chance, histories};
+use cluster_compat::types::Block;
+use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _};
+
+use super::car::{ExportScope, ExportSpec};
+use super::directory::Entries;
+use super::source::MAX_READS_WITHOUT_PROGRESS;
+use super::walk::{Distinct, MAX_LINK_BYTES, MAX_VISITED};
+use super::*;
+use crate::pb::{Node, PbLink, RawLink};
+use crate::testing::{block, block_with_codec, source};
+use crate::unixfs::{Kind, UnixFs, file_of_parts, hamt, with_type};
+
+/// Builds DAGs of UnixFS nodes.
+#[derive(Default)]
+pub(super) struct Dag(pub(super) Vec<Block>);
+
+impl Dag {
+    fn add(&mut self, block: Block) -> Cid {
+        self.0.push(block);
+        self.0[self.0.len() - 1].cid
+    }
+
+    fn node(&mut self, data: Vec<u8>, links: impl Iterator<Item = (String, Cid)>) -> Cid {
+        let link = |(name, cid): (String, Cid)| {
+            PbLink::decode(&RawLink { hash: &cid.to_bytes(), name: Some(name.as_bytes()), tsize: None })
+                .unwrap()
+        };
+        self.add(block_with_codec(
+            crate::DAG_PB,
+            &Node { links: links.map(link).collect(), data: Some(data) }.encode(),
+        ))
+    }
+
+    pub(super) fn leaf(&mut self, content: &[u8]) -> Cid {
+        self.node(UnixFs::file(content), [].into_iter())
+    }
+
+    /// Adds a file whose parts declare the given sizes.
+    pub(super) fn file(&mut self, parts: &[(Cid, u64)]) -> Cid {
+        let links = parts.iter().map(|(cid, _)| (String::new(), *cid));
+        self.node(file_of_parts(parts.iter().map(|(_, size)| *size)), links)
+    }
+
+    /// Adds a directory whose entries are named by their positions.
+    pub(super) fn directory(&mut self, entries: &[Cid]) -> Cid {
+        self.node(
+            with_type(Kind::Directory),
+            entries.iter().enumerate().map(|(n, cid)| (n.to_string(), *cid)),
+        )
+    }
+
+    /// Adds a shard without entries of its own. `salt` makes it distinct.
+    fn shard(&mut self, shards: &[Cid], salt: usize) -> Cid {
+        let links = shards.iter().enumerate().map(|(n, cid)| (format!("{n:02X}"), *cid));
+        self.node(hamt(256, &salt.to_be_bytes()), links)
+    }
+
+    /// Adds a sharded directory without any entry, whose shards are all distinct.
+    pub(super) fn hollow_directory(&mut self) -> Cid {
+        let branch = |first: usize| {
+            let shards: Vec<Cid> = (first..first + 256).map(|salt| self.shard(&[], salt)).collect();
+            self.shard(&shards, 0)
+        };
+        let branches: Vec<Cid> = (0..MAX_READS_WITHOUT_PROGRESS).step_by(256).map(branch).collect();
+        self.shard(&branches, 0)
+    }
+
+    /// Adds a file that declares content, and has 2^60 empty leaves.
+    pub(super) fn hollow_file(&mut self) -> Cid {
+        let empty = self.add(block(b""));
+        let hollow = (0..60).fold(empty, |below, _| self.file(&[(below, 1); 2]));
+        self.file(&[(hollow, 200)])
+    }
+}
+
+fn export(root: Cid, allows_duplicates: bool) -> ExportSpec {
+    let (path_blocks, rest) = (Vec::new(), Some((root, ExportScope::All)));
+    let (skips_missing, includes_inlined, max_blocks) = (false, false, MAX_VISITED);
+    ExportSpec { root, path_blocks, rest, skips_missing, includes_inlined, allows_duplicates, max_blocks }
+}
+
+async fn n_entries(source: &Source, cid: Cid) -> Result<usize, Error> {
+    Ok(Entries::open(source, cid).await?.unwrap().sorted().await?.count())
+}
+
+async fn n_tar_pieces(source: &Source, cid: Cid) -> Result<usize, Error> {
+    let pieces =
+        tar::pack(source.clone(), unixfs::stat(source, cid).await?, b"x".to_vec(), tar::Times::default());
+    Ok(pieces.try_collect::<Vec<_>>().await?.len())
+}
+
+#[track_caller]
+pub(super) fn assert_over_budget<T>(result: Result<T, Error>) {
+    let message = result.err().unwrap().to_string();
+    assert!(message.contains("limit of 8192 consecutive blocks without content"), "{message}");
+}
+
+#[tokio::test]
+async fn blocks_without_content_exhaust_the_budget() {
+    let mut dag = Dag::default();
+    let (directory, file) = (dag.hollow_directory(), dag.hollow_file());
+    assert_over_budget(n_entries(&source(&dag.0), directory).await);
+    assert_over_budget(unixfs::bytes(source(&dag.0), file, 0..200).try_collect::<Vec<_>>().await);
+    for root in [directory, file] {
+        assert_over_budget(n_tar_pieces(&source(&dag.0), root).await);
+    }
+}
+
+#[tokio::test]
+async fn source_yields_although_its_blocks_are_always_ready() {
+    let leaf = block(b"leaf");
+    let source = source(std::slice::from_ref(&leaf));
+    let endless = async {
+        loop {
+            source.record_progress();
+            source.block(leaf.cid).await.unwrap();
+        }
+    };
+    assert_eq!(endless.now_or_never(), None::<()>);
+}
+
+#[tokio::test]
+async fn wide_directory_of_empty_files_is_within_the_budget() {
+    let mut dag = Dag::default();
+    let (empty, n) = (dag.leaf(b""), MAX_READS_WITHOUT_PROGRESS + 100);
+    let root = dag.directory(&vec![empty; n]);
+    let source = source(&dag.0);
+    assert_eq!(n_entries(&source, root).await.unwrap(), n);
+    assert_eq!(n_tar_pieces(&source, root).await.unwrap(), 1 + n + 1);
+    let sections: Vec<_> = car::write(source, export(root, true)).try_collect().await.unwrap();
+    assert_eq!(sections.len(), 2 + n);
+}
+
+#[test]
+fn each_distinct_block_is_visited_once_whatever_the_shape() {
+    histories("WALK", 6, |seed| {
+        let (mut dag, mut chance) = (Dag::default(), Chance::new(seed));
+        // Each level links to every node of the level below, so the number of paths grows exponentially.
+        let (n_levels, width, n_repeats) = [(9000, 1, 2), (2, 9000, 1), (30, 4, 30)][seed as usize % 3];
+        let mut level: Vec<Cid> = (0..width).map(|n| dag.leaf(format!("{n}").as_bytes())).collect();
+        for _ in 0..n_levels {
+            let n_nodes = 1 + chance.below(width.min(3));
+            level = (0..n_nodes).map(|n| dag.directory(&level.repeat(n_repeats + n))).collect();
+        }
+        let root = dag.directory(&level);
+        let all: HashSet<Cid> = dag.0.iter().map(|block| block.cid).collect();
+        tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(async {
+            let (mut walk, mut visited) = (Distinct::new(source(&dag.0), MAX_LINK_BYTES), vec![root]);
+            walk.descend(root).await.unwrap();
+            while let Some(link) = walk.next().await.unwrap() {
+                walk.descend(link.cid).await.unwrap();
+                visited.push(link.cid);
+            }
+            assert_eq!((visited.len(), HashSet::from_iter(visited)), (all.len(), all.clone()));
+            let sections = car::write(source(&dag.0), export(root, false)).map(Result::unwrap);
+            assert_eq!(sections.count().await, 1 + all.len());
+        });
+    });
+}
