@@ -3,6 +3,8 @@
 //! The index says which blocks have no links. Links are looked up in sorted batches, so that the blocks of one index
 //! page share a read. The set of visited DAG nodes spills to disk.
 
+use std::sync::Arc;
+
 use cluster_compat::types::Cid;
 use ipld::inline_block;
 
@@ -22,21 +24,36 @@ pub enum Found {
     Missing { was_stored: bool, may_have_links: bool },
 }
 
-/// A traversal of several DAGs that visits each DAG node once. `R` describes the root from which a block was reached.
-pub struct LocalWalk<'a, R, V> {
-    repo: &'a Repo,
+/// Returns the value for the links of a DAG node, given its CID, its block and its own value. `None` skips the links.
+pub type Follow<R> = fn(&Cid, &[u8], &R) -> Option<R>;
+
+/// A traversal of several DAGs that visits each DAG node once. `R` describes how a block was reached. By default a block
+/// inherits it from its parent.
+pub struct LocalWalk<R, V> {
+    repo: Repo,
     looks_up_raw_blocks: bool,
     /// Called for each block at least once. A DAG node that turns out to be corrupt is reported again as missing.
     visit: V,
-    visited: Lsm,
+    follow: Follow<R>,
+    visited: Arc<Lsm>,
     links: Vec<(Cid, R)>,
     nodes: Vec<(Cid, R)>,
 }
 
-impl<'a, R: Clone, V: FnMut(&Cid, &R, Found)> LocalWalk<'a, R, V> {
-    pub fn new(repo: &'a Repo, looks_up_raw_blocks: bool, visit: V) -> Self {
-        let visited = Lsm::temporary(&repo.scratch_dir());
-        Self { repo, looks_up_raw_blocks, visit, visited, links: Vec::new(), nodes: Vec::new() }
+impl<R: Clone, V: FnMut(&Cid, &R, Found)> LocalWalk<R, V> {
+    pub fn new(repo: &Repo, looks_up_raw_blocks: bool, visit: V) -> Self {
+        let (repo, visited) = (repo.clone(), Arc::new(Lsm::temporary(&repo.scratch_dir())));
+        let follow: Follow<R> = |_, _, root| Some(root.clone());
+        Self { repo, looks_up_raw_blocks, visit, follow, visited, links: Vec::new(), nodes: Vec::new() }
+    }
+
+    pub fn following(self, follow: Follow<R>) -> Self {
+        Self { follow, ..self }
+    }
+
+    /// Shares the table of visited DAG nodes with earlier traversals.
+    pub fn continuing(self, visited: Arc<Lsm>) -> Self {
+        Self { visited, ..self }
     }
 
     /// Adds a DAG. It has been traversed at the latest when [`LocalWalk::finish`] returns.
@@ -47,24 +64,33 @@ impl<'a, R: Clone, V: FnMut(&Cid, &R, Found)> LocalWalk<'a, R, V> {
 
     /// Traverses the DAGs that have been added.
     pub fn finish(&mut self) -> Result<(), Error> {
-        while !self.links.is_empty() || !self.nodes.is_empty() {
-            self.look_up()?;
-            while self.links.len() < BATCH
-                && let Some((cid, root)) = self.nodes.pop()
-            {
-                self.repo.blocks().check_running()?;
-                let Some(block) = self.repo.get(&cid)? else {
-                    (self.visit)(&cid, &root, Found::Missing { was_stored: true, may_have_links: true });
-                    continue;
-                };
-                // The block matches its CID, so if it cannot be decoded, nobody can follow further links of it.
-                let _ = ipld::each_link(&cid, &block, &mut |link| {
-                    self.links.push((link.cid, root.clone()));
-                    Ok(())
-                });
-            }
-        }
+        while self.step()? {}
         Ok(())
+    }
+
+    /// Visits one batch of links. Returns false if there was none.
+    pub fn step(&mut self) -> Result<bool, Error> {
+        if self.links.is_empty() && self.nodes.is_empty() {
+            return Ok(false);
+        }
+        self.look_up()?;
+        while self.links.len() < BATCH
+            && let Some((cid, root)) = self.nodes.pop()
+        {
+            self.repo.blocks().check_running()?;
+            let Some(block) = self.repo.get(&cid)? else {
+                self.visited.set_and_spill(cid.to_bytes(), None);
+                (self.visit)(&cid, &root, Found::Missing { was_stored: true, may_have_links: true });
+                continue;
+            };
+            let Some(root) = (self.follow)(&cid, &block, &root) else { continue };
+            // The block matches its CID, so if it cannot be decoded, nobody can follow further links of it.
+            let _ = ipld::each_link(&cid, &block, &mut |link| {
+                self.links.push((link.cid, root.clone()));
+                Ok(())
+            });
+        }
+        Ok(true)
     }
 
     /// Visits the pending links, and keeps those that must be read.

@@ -11,11 +11,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use blockstore::blocks::Coverage;
-use blockstore::local_walk::scratch_failed;
+use blockstore::local_walk::{LocalWalk, scratch_failed};
 use blockstore::lsm::Lsm;
-use blockstore::{Lookup, PinKind, Repo};
+use blockstore::{PinKind, Repo};
 use cluster_compat::types::Cid;
-use ipld::inline_block;
 use parking_lot::Mutex;
 use tokio::sync::broadcast::error::{RecvError, TryRecvError};
 use tokio::sync::{Notify, broadcast, watch};
@@ -36,15 +35,17 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
 /// Delay before a failed build is retried.
 const RETRY_AFTER: Duration = Duration::from_secs(30);
 
-/// Key prefix of a DAG node whose links are in the table. The node's CID follows.
-const EXPANDED: u8 = b'e';
 /// Key prefix of a block's newest parent. The block's CID follows. The value is the parent's number and CID.
 const NEWEST: u8 = b'n';
 /// Key prefix of a block's other parents. The block's CID and the parent's number follow. The value is as for `NEWEST`.
 const OLDER: u8 = b'o';
 
 /// The rows of the index. All CIDs are stored as CIDv1.
-pub(super) struct Table(Lsm);
+pub(super) struct Table {
+    rows: Lsm,
+    /// The DAG nodes whose links are in `rows`.
+    expanded: Arc<Lsm>,
+}
 
 /// Returns the CIDv1 with the same codec and hash.
 pub(super) fn to_v1(cid: &Cid) -> Cid {
@@ -57,14 +58,15 @@ fn key(prefix: u8, cid: &Cid, suffix: &[u8]) -> Vec<u8> {
 
 impl Table {
     fn new(repo: &Repo) -> Self {
-        Self(Lsm::temporary(&repo.scratch_dir()))
+        let dir = repo.scratch_dir();
+        Self { rows: Lsm::temporary(&dir), expanded: Arc::new(Lsm::temporary(&dir)) }
     }
 
     /// Returns a parent of a block with its number. Parents are numbered from 0, and `None` selects the newest.
     fn parent(&self, cid: &Cid, number: Option<u64>) -> Result<Option<(u64, Cid)>, Error> {
         let key =
             number.map_or_else(|| key(NEWEST, cid, &[]), |number| key(OLDER, cid, &number.to_be_bytes()));
-        let Some(row) = self.0.get(&key).map_err(scratch_failed)? else { return Ok(None) };
+        let Some(row) = self.rows.get(&key).map_err(scratch_failed)? else { return Ok(None) };
         let decoded = row
             .split_first_chunk()
             .and_then(|(number, parent)| Some((u64::from_be_bytes(*number), Cid::try_from(parent).ok()?)));
@@ -77,36 +79,28 @@ impl Table {
         let number = match self.parent(child, None)? {
             Some((_, newest)) if newest == parent => return Ok(()),
             Some((number, newest)) => {
-                self.0.set_and_spill(key(OLDER, child, &number.to_be_bytes()), row(number, &newest));
+                self.rows.set_and_spill(key(OLDER, child, &number.to_be_bytes()), row(number, &newest));
                 number + 1
             }
             None => 0,
         };
-        self.0.set_and_spill(key(NEWEST, child, &[]), row(number, &parent));
+        self.rows.set_and_spill(key(NEWEST, child, &[]), row(number, &parent));
         Ok(())
     }
 
     /// Adds the links of a stored DAG without reading its leaves, and returns their number. Performs blocking I/O.
     fn add_dag(&self, repo: &Repo, root: Cid) -> Result<u64, Error> {
-        let (mut pending, mut n_links) = (vec![root], 0);
-        while let Some(cid) = pending.pop() {
-            repo.blocks().check_running()?;
-            let is_leaf = inline_block(&cid).is_none()
-                && matches!(repo.lookup(&cid)?, Lookup::Present(entry) if entry.is_leaf(cid.codec()));
-            if is_leaf || self.0.get(&key(EXPANDED, &cid, &[])).map_err(scratch_failed)?.is_some() {
-                continue;
+        let mut n_links = Ok(0);
+        let add = |cid: &Cid, parent: &Option<Cid>, _| {
+            if let (Ok(n), Some(parent)) = (&n_links, parent) {
+                n_links = self.add_link(parent, cid).map(|()| n + 1);
             }
-            let Some(block) = repo.get(&cid)? else { continue };
-            for link in links(&cid, &block) {
-                self.add_link(&cid, &link)?;
-                n_links += 1;
-                if link.codec() != ipld::RAW {
-                    pending.push(link);
-                }
-            }
-            self.0.set_and_spill(key(EXPANDED, &cid, &[]), Some(Vec::new()));
-        }
-        Ok(n_links)
+        };
+        let walk = LocalWalk::new(repo, false, add).following(|parent, _, _| Some(Some(*parent)));
+        let mut walk = walk.continuing(Arc::clone(&self.expanded));
+        walk.add(root, None).and_then(|()| walk.finish())?;
+        drop(walk);
+        n_links
     }
 
     /// Returns the first result of `select` for the ancestors of a block. Newer parents are tried first, because they

@@ -1,21 +1,20 @@
 //! Selects the blocks that the node announces to the DHTs. Go: Kubo `config/provide.go`, `Provide.Strategy`.
 
+use std::cell::RefCell;
 use std::collections::HashSet;
+use std::rc::Rc;
 use std::sync::Arc;
 
 use blockstore::lease::key;
+use blockstore::local_walk::{Found, LocalWalk};
 use blockstore::{PinKind, Repo, gc};
 use cluster_compat::config::ProvideStrategy;
 use cluster_compat::types::{Cid, PeerId};
 use ipld::read::unixfs;
-use ipld::read::walk::Fingerprint;
 use ipld::unixfs::Kind;
 use tracing::warn;
 
 use super::providers::{Content, Listing};
-
-/// Number of CIDs that the traversal of DAGs to announce yields at a time.
-const PAGE: usize = 1024;
 
 /// Iterator over pages of CIDs. It performs blocking I/O.
 type Pages = Box<dyn Iterator<Item = Vec<Cid>>>;
@@ -52,25 +51,9 @@ fn blocks(repo: &Repo, strategy: ProvideStrategy) -> Pages {
     if strategy.has_all {
         return Box::new(Blocks { repo: repo.clone(), after: None });
     }
-    let files = files_root(repo, strategy).into_iter().collect();
-    let mut walk = Walk::new(repo.clone(), files, strategy.is_by_entity);
-    if !strategy.has_pinned {
-        return Box::new(walk);
-    }
-    let mut pins = Pins { repo: repo.clone(), after: None };
-    Box::new(std::iter::from_fn(move || {
-        loop {
-            if let Some(page) = walk.next() {
-                return Some(page);
-            }
-            for (root, kind) in pins.next()? {
-                match kind {
-                    PinKind::Recursive => walk.todo.push(root),
-                    PinKind::Direct => walk.direct_pins.push(root),
-                }
-            }
-        }
-    }))
+    let files = files_root(repo, strategy).map(|root| vec![(root, PinKind::Recursive)]);
+    let pins = Pins { repo: repo.clone(), after: None }.take_while(move |_| strategy.has_pinned);
+    stored_below(repo, strategy, files.into_iter().chain(pins))
 }
 
 /// Lists the blocks to announce for newly added DAGs, without their roots.
@@ -79,7 +62,8 @@ fn descendants(repo: &Repo, strategy: ProvideStrategy, roots: Vec<Cid>) -> Pages
         return Box::new(std::iter::empty());
     }
     let announced: HashSet<Cid> = roots.iter().copied().collect();
-    Box::new(Walk::new(repo.clone(), roots, strategy.is_by_entity).map(move |mut page| {
+    let roots = roots.into_iter().map(|root| (root, PinKind::Recursive)).collect();
+    Box::new(stored_below(repo, strategy, [roots].into_iter()).map(move |mut page| {
         page.retain(|cid| !announced.contains(cid));
         page
     }))
@@ -117,72 +101,50 @@ impl Iterator for Blocks {
     }
 }
 
-fn readable<T>(page: Result<Vec<T>, blockstore::Error>) -> Vec<T> {
+fn readable<T: Default>(page: Result<T, blockstore::Error>) -> T {
     page.unwrap_or_else(|cause| {
         warn!(target: "node", "cannot read what is to be announced: {cause}");
-        Vec::new()
+        T::default()
     })
 }
 
-/// Depth-first traversal of locally stored DAGs that yields pages of distinct CIDs.
-struct Walk {
-    repo: Repo,
-    todo: Vec<Cid>,
-    /// Directly pinned CIDs, which are announced without following their links.
-    direct_pins: Vec<Cid>,
-    /// 64-bit multihash suffixes of visited blocks. A collision skips an announcement.
-    seen: HashSet<u64>,
-    /// Whether to announce only files and directories, and not the chunks of files.
-    is_by_entity: bool,
-}
-
-impl Walk {
-    fn new(repo: Repo, todo: Vec<Cid>, is_by_entity: bool) -> Self {
-        Self { repo, todo, direct_pins: Vec::new(), seen: HashSet::new(), is_by_entity }
-    }
-
-    fn is_new(&mut self, cid: &Cid) -> bool {
-        let mark = key(cid).last_chunk::<8>().map_or(0, |bytes| u64::from_le_bytes(*bytes));
-        self.seen.insert(mark)
-    }
-
-    fn links(&self, cid: &Cid) -> Vec<Cid> {
-        if cid.codec() == ipld::RAW {
-            return Vec::new();
+/// Lists the distinct stored blocks of some pins. By entity, it leaves out the chunks of files.
+fn stored_below(
+    repo: &Repo,
+    strategy: ProvideStrategy,
+    mut pins: impl Iterator<Item = Vec<(Cid, PinKind)>> + 'static,
+) -> Pages {
+    let page = Rc::new(RefCell::new(Vec::new()));
+    // These are the 64-bit suffixes of multihashes. A collision skips an announcement.
+    let (found, mut seen) = (Rc::clone(&page), HashSet::new());
+    let visit = move |cid: &Cid, (): &(), state| {
+        // The blocks in the mutable file system may be missing.
+        if state == Found::Present && seen.insert(key(cid).last_chunk::<8>().copied().unwrap_or_default()) {
+            found.borrow_mut().push(*cid);
         }
-        let Ok(Some(block)) = self.repo.get(cid) else { return Vec::new() };
-        if self.is_by_entity && cid.codec() == ipld::DAG_PB && is_file(&block) {
-            return Vec::new();
-        }
-        let (mut links, mut distinct) = (Vec::new(), HashSet::new());
-        let decoded = ipld::each_link(cid, &block, &mut |link| {
-            links.extend(distinct.insert(Fingerprint::of(&link.cid)).then_some(link.cid));
-            Ok(())
-        });
-        decoded.map(|()| links).unwrap_or_default()
+    };
+    let mut walk = LocalWalk::new(repo, true, visit);
+    if strategy.is_by_entity {
+        walk =
+            walk.following(|cid, block, ()| (cid.codec() != ipld::DAG_PB || !is_file(block)).then_some(()));
     }
+    let mut next_page = move || {
+        if !walk.step()? {
+            let Some(roots) = pins.next() else { return Ok(None) };
+            for (root, kind) in roots {
+                match kind {
+                    PinKind::Recursive => walk.add(root, ())?,
+                    PinKind::Direct => page.borrow_mut().push(root),
+                }
+            }
+        }
+        Ok(Some(page.take()))
+    };
+    Box::new(std::iter::from_fn(move || readable(next_page())))
 }
 
 fn is_file(block: &[u8]) -> bool {
     unixfs::decode(block).is_ok_and(|unixfs| matches!(unixfs.kind, Kind::File | Kind::Raw))
-}
-
-impl Iterator for Walk {
-    type Item = Vec<Cid>;
-
-    fn next(&mut self) -> Option<Self::Item> {
-        let mut page = std::mem::take(&mut self.direct_pins);
-        while page.len() < PAGE {
-            let Some(cid) = self.todo.pop() else { break };
-            // The blocks below a direct pin or in the mutable file system may be missing.
-            if self.is_new(&cid) && matches!(self.repo.size(&cid), Ok(Some(_))) {
-                let links = self.links(&cid);
-                self.todo.extend(links.into_iter().rev());
-                page.push(cid);
-            }
-        }
-        (!page.is_empty()).then_some(page)
-    }
 }
 
 #[cfg(test)]
