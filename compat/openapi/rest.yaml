@@ -625,10 +625,11 @@ paths:
   /content/{path}:
     parameters:
       - { name: path, in: path, required: true, description: "A CID, and optionally a path below it", schema: { type: string } }
-      - { name: format, in: query, description: "Without it, the bytes of a file", schema: { type: string, enum: [stat, ls, tar, car, raw] } }
+      - { name: format, in: query, description: "Without it, the bytes of a file", schema: { type: string, enum: [stat, ls, tar, car, tree, raw] } }
       - { name: filename, in: query, description: The name of the download and of the root of a tar archive, schema: { type: string } }
       - { name: limit, in: query, description: "With `format=ls`, the maximum number of entries", schema: { type: integer, minimum: 1 } }
       - { name: blocks, in: query, description: "With `format=car`, up to 100 comma-separated CIDs of the only blocks to send", schema: { type: string } }
+      - { name: from, in: query, description: "With `format=tree`, the link numbers that lead to the first block to send, such as `3.0.17`", schema: { type: string, pattern: "^([0-9]{1,9}(\\.[0-9]{1,9})*)?$" } }
     get:
       operationId: readContent
       tags: [pins]

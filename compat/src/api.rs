@@ -480,10 +480,13 @@ pub trait ClusterApi: Send + Sync + 'static {
     async fn content_read(&self, _path: &ContentPath, _format: ContentFormat) -> Result<Items<Bytes>> {
         Err(Error::internal("content is not offered by this peer"))
     }
+    /// Streams a UnixFS tree as a CAR file with repetitions, from the block that the link numbers `from` lead to.
+    async fn content_tree(&self, _path: &ContentPath, _from: &[u32]) -> Result<Items<Bytes>> {
+        Err(Error::internal("content is not offered by this peer"))
+    }
 
     /// Reports that a client reads content through this peer's daemon, which may have to fetch it from the others.
     fn on_read(&self) {}
-
     /// Reports a client's write to the MFS of this peer's daemon, so that the new root is replicated.
     async fn on_mfs_write(&self, _write: MfsWrite) {}
 

@@ -1,7 +1,7 @@
 //! Reads paths, UnixFS files and directories, tar archives and CAR files from the blocks of a [`BlockSource`].
 //!
 //! ```text
-//!   path, unixfs, directory, tar, car ─▶ walk ─▶ Source ─▶ BlockSource: a repository, or the daemons of a cluster
+//!   path, unixfs, directory, tar, car, tree ─▶ walk ─▶ Source ─▶ BlockSource: a repository, or the daemons of a cluster
 //! ```
 //!
 //! Every block is read through the [`Source`] of a request, so its rules apply to every traversal.
@@ -14,6 +14,7 @@ mod source;
 pub mod tar;
 #[cfg(test)]
 mod tests;
+pub mod tree;
 pub mod unixfs;
 pub mod walk;
 

@@ -16,29 +16,29 @@ use crate::node_cluster::{add, call_node, content, start_with, statuses};
 use crate::proxy_servers::{Proxy, is_installed, succeeded};
 
 /// Runs ctl in `dir` against the first member.
-fn ctl(members: &Members, dir: &Path, args: &[&str]) -> Output {
+pub(crate) fn ctl(members: &Members, dir: &Path, args: &[&str]) -> Output {
     ctl_at(&format!("/unix{}", members.peers[0].path("rest").display()), dir, args)
 }
 
-fn ctl_at(host: &str, dir: &Path, args: &[&str]) -> Output {
+pub(crate) fn ctl_at(host: &str, dir: &Path, args: &[&str]) -> Output {
     let mut command = Command::new(env!("CARGO_BIN_EXE_ipfs-cluster-ctl"));
     command.args(["--host", host]).args(args).env_remove("CLUSTER_CREDENTIALS").env_remove("CLUSTER_TOKEN");
     command.current_dir(dir).stdin(Stdio::null()).output().unwrap()
 }
 
 #[track_caller]
-fn stdout(output: Output) -> String {
+pub(crate) fn stdout(output: Output) -> String {
     assert!(output.status.success(), "{output:?}");
     String::from_utf8(output.stdout).unwrap()
 }
 
 #[track_caller]
-fn assert_refused(output: &Output, reason: &str) {
+pub(crate) fn assert_refused(output: &Output, reason: &str) {
     let text = String::from_utf8_lossy(&output.stderr);
     assert!(!output.status.success() && text.contains(reason), "{output:?}");
 }
 
-fn names_in(dir: &Path) -> Vec<String> {
+pub(crate) fn names_in(dir: &Path) -> Vec<String> {
     let name =
         |entry: std::io::Result<fs::DirEntry>| entry.unwrap().file_name().to_string_lossy().into_owned();
     let mut names: Vec<String> = fs::read_dir(dir).unwrap().map(name).collect();
@@ -52,7 +52,7 @@ async fn fetch(members: &Members, target: &str, headers: &[(&str, &str)]) -> req
 }
 
 /// Stores a block on the second member's node, without pinning it.
-async fn put(members: &Members, codec: &str, block: &[u8]) -> Cid {
+pub(crate) async fn put(members: &Members, codec: &str, block: &[u8]) -> Cid {
     let request = members.peers[1]
         .client("node-socket")
         .post(format!("http://node/api/v0/block/put?cid-codec={codec}"));
@@ -226,27 +226,27 @@ async fn get_writes_only_complete_content_below_its_target() {
     assert_eq!(fs::read_link(out.join("site/up")).unwrap().as_os_str().as_bytes(), b"../..");
     assert_refused(&ctl(&members, dir, &["get", "--force", "site", "out"]), "exists");
 
-    // An interrupted run has left the first bytes, which are not downloaded again. A link at the target is not followed.
+    // Leftovers without a journal are not trusted. A link at the target is not followed.
     let big = stdout(ctl(&members, dir, &["ls", "site/big"])).split(' ').next().unwrap().to_owned();
     fs::create_dir(out.join(format!(".ipfs-get-{big}"))).unwrap();
-    fs::write(out.join(format!(".ipfs-get-{big}/0.part")), "kept?").unwrap();
+    fs::write(out.join(format!(".ipfs-get-{big}/content")), "kept?").unwrap();
     std::os::unix::fs::symlink("../outside", out.join("big")).unwrap();
     assert_refused(&ctl(&members, &out, &["get", "site/big"]), "exists");
     stdout(ctl(&members, &out, &["get", "--force", "site/big"]));
-    assert!(fs::read(out.join("big")).unwrap() == [b"kept", &bytes[4..]].concat());
+    assert!(fs::read(out.join("big")).unwrap() == bytes);
 
     // Links in a staging directory, which another download may have brought, are not followed.
-    for (source, cid, name, to) in [
-        ("site/big", &big, "0.part", "../../outside"),
-        ("site/big", &big, "lock", "../../outside"),
-        ("site", &root, "content", "../.."),
-    ] {
-        let staging = out.join(format!(".ipfs-get-{cid}"));
+    let staging = out.join(format!(".ipfs-get-{root}"));
+    for name in ["journal", "lock"] {
         fs::create_dir(&staging).unwrap();
-        std::os::unix::fs::symlink(to, staging.join(name)).unwrap();
-        assert_refused(&ctl(&members, &out, &["get", source, "again"]), "not part of this download");
-        let _ = fs::remove_dir_all(&staging);
+        std::os::unix::fs::symlink("../../outside", staging.join(name)).unwrap();
+        assert_refused(&ctl(&members, &out, &["get", "site", "again"]), "not part of this download");
+        fs::remove_dir_all(&staging).unwrap();
     }
+    fs::create_dir(&staging).unwrap();
+    std::os::unix::fs::symlink("../..", staging.join("content")).unwrap();
+    stdout(ctl(&members, &out, &["get", "site", "again"]));
+    fs::remove_dir_all(out.join("again")).unwrap();
 
     let (file, link) =
         (put(&members, "raw", b"evil").await, put(&members, "dag-pb", b"\x0a\x06\x08\x04\x12\x02..").await);
@@ -255,7 +255,7 @@ async fn get_writes_only_complete_content_below_its_target() {
         (&[("../outside", file)][..], "not safe"),
         (&[("..", inner)], "not safe"),
         (&[("a", link), ("a", inner)], "occurs twice"),
-        (&[("a", file), ("b", test_support::cid(1))], "no online peer"),
+        (&[("a", link), ("b", test_support::cid(1))], "no online peer"),
     ] {
         let hostile = put_directory(&members, entries).await.to_string();
         assert_refused(&ctl(&members, &out, &["get", &hostile]), reason);

@@ -28,6 +28,7 @@ mod first_sync;
 mod follow;
 mod fresh_member;
 mod gc_races;
+mod get;
 mod go_cluster;
 mod go_metrics;
 mod go_parity;

@@ -53,6 +53,15 @@ impl RestClient {
         };
         self.download(&format!("/content/{path}{query}"), payload).await.map_err(explain_unknown_route)
     }
+
+    /// Downloads the blocks of a UnixFS tree as a CAR file, depth-first and with repetitions (`GET
+    /// /content/{path}?format=tree`). It starts at the block that the link numbers `from` lead to. A peer of an earlier
+    /// release responds with 400.
+    pub async fn content_tree(&self, path: &ContentPath, from: &[u32]) -> Result<Items<Bytes>> {
+        let from: Vec<String> = from.iter().map(u32::to_string).collect();
+        let target = format!("/content/{path}?format=tree&from={}", from.join("."));
+        self.download(&target, Payload::None).await.map_err(explain_unknown_route)
+    }
 }
 
 fn explain_unknown_route(error: Error) -> Error {

@@ -279,6 +279,10 @@ impl ClusterApi for RestClient {
         Ok(items(RestClient::content_read(self, path, format).await?))
     }
 
+    async fn content_tree(&self, path: &ContentPath, from: &[u32]) -> Result<Items<bytes::Bytes>> {
+        Ok(items(RestClient::content_tree(self, path, from).await?))
+    }
+
     fn backup(&self) -> Items<crate::backup::Line> {
         items(RestClient::backup(self))
     }

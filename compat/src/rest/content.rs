@@ -44,7 +44,7 @@ pub(super) async fn content(call: Call) -> Answer {
 async fn answer(call: Call) -> Answer {
     let path = path(&mux::decoded_path(call.request.uri()))?;
     let format = call.query.get("format");
-    for (parameter, needed) in [("blocks", "car"), ("limit", "ls")] {
+    for (parameter, needed) in [("blocks", "car"), ("limit", "ls"), ("from", "tree")] {
         if call.query.contains(parameter) && format != needed {
             return Err(Failure::bad_request(format!("parameter {parameter} needs format={needed}")));
         }
@@ -59,12 +59,17 @@ async fn answer(call: Call) -> Answer {
         "stat" => {
             return Ok(respond::json(StatusCode::OK, &call.api.content_stat(&path).await.map_err(failure)?));
         }
+        "tree" => {
+            let from = position(call.query.get("from"))?;
+            let body = body(call.api.content_tree(&path, &from).await.map_err(failure)?).await?;
+            return Ok(attachment(Response::new(body), CAR, &[&name[..], b".car"].concat()));
+        }
         "tar" => (ContentFormat::Tar { name: name.clone() }, "application/x-tar", ".tar"),
         "car" if call.query.contains("blocks") => (blocks(call.query.get("blocks"))?, CAR, ".car"),
         "car" => (ContentFormat::Car, CAR, ".car"),
         "raw" => (ContentFormat::Raw, BINARY, ".bin"),
         other => {
-            let message = format!("the format must be stat, ls, tar, car or raw, not {}", quote(other));
+            let message = format!("the format must be stat, ls, tar, car, tree or raw, not {}", quote(other));
             return Err(Failure::bad_request(message));
         }
     };
@@ -91,6 +96,12 @@ fn blocks(list: &str) -> Result<ContentFormat, Failure> {
         return Err(Failure::bad_request(message));
     }
     Ok(ContentFormat::Blocks(cids))
+}
+
+fn position(text: &str) -> Result<Vec<u32>, Failure> {
+    text.split_terminator('.').map(str::parse).collect::<Result<_, _>>().map_err(|_| {
+        Failure::bad_request(format!("from must be link numbers with dots between them, not {}", quote(text)))
+    })
 }
 
 async fn file(call: Call, path: ContentPath, name: Vec<u8>) -> Answer {

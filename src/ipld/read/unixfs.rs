@@ -33,6 +33,10 @@ pub struct Entry {
 }
 
 impl Entry {
+    fn of_raw(cid: Cid, size: u64) -> Self {
+        Self { cid, kind: EntryKind::File, size, total: size, mode: None, mtime: None }
+    }
+
     /// Returns the mode as Kubo reports it: as Go's `fs.FileMode`, which has its own bits for the type, setuid, setgid
     /// and the sticky bit.
     pub fn go_mode(&self) -> Option<u32> {
@@ -56,24 +60,28 @@ pub enum EntryKind {
 /// Reads the UnixFS metadata of a CID. Fails with Kubo's error message if the block is not UnixFS.
 pub async fn stat(source: &Source, cid: Cid) -> Result<Entry, Error> {
     if cid.codec() == RAW {
-        let size = source.size(cid).await?;
-        return Ok(Entry { cid, kind: EntryKind::File, size, total: size, mode: None, mtime: None });
+        return Ok(Entry::of_raw(cid, source.size(cid).await?));
     }
     check_codec(&cid)?;
-    let entry = source.decode(cid, move |block| {
-        let unixfs = decode(&block)?;
-        let size = unixfs.size();
-        let (kind, total) = match unixfs.kind {
-            Kind::File | Kind::Raw => (EntryKind::File, size),
-            Kind::Directory | Kind::Hamt => (EntryKind::Directory, measure(&block)?.1),
-            Kind::Symlink => (EntryKind::Symlink(unixfs.data), size),
-            Kind::Metadata => return Err(Error::message("unrecognized object in IPFS")),
-        };
-        let mode = unixfs.mode.map(|mode| mode & 0o7777).filter(|mode| *mode != 0);
-        let mtime = unixfs.mtime.filter(|(_, nanos)| *nanos < 1_000_000_000);
-        Ok(Entry { cid, kind, size, total, mode, mtime })
-    });
-    entry.await
+    source.decode(cid, move |block| describe(cid, &block)).await
+}
+
+/// Returns the metadata of a raw or dag-pb block.
+pub(super) fn describe(cid: Cid, block: &[u8]) -> Result<Entry, Error> {
+    if cid.codec() == RAW {
+        return Ok(Entry::of_raw(cid, block.len() as u64));
+    }
+    let unixfs = decode(block)?;
+    let size = unixfs.size();
+    let (kind, total) = match unixfs.kind {
+        Kind::File | Kind::Raw => (EntryKind::File, size),
+        Kind::Directory | Kind::Hamt => (EntryKind::Directory, measure(block)?.1),
+        Kind::Symlink => (EntryKind::Symlink(unixfs.data), size),
+        Kind::Metadata => return Err(Error::message("unrecognized object in IPFS")),
+    };
+    let mode = unixfs.mode.map(|mode| mode & 0o7777).filter(|mode| *mode != 0);
+    let mtime = unixfs.mtime.filter(|(_, nanos)| *nanos < 1_000_000_000);
+    Ok(Entry { cid, kind, size, total, mode, mtime })
 }
 
 /// Rejects a CID whose codec is not dag-pb.

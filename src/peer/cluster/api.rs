@@ -202,6 +202,10 @@ impl ClusterApi for Cluster {
         self.inner.content.read(self.caller.as_deref(), path, format).await
     }
 
+    async fn content_tree(&self, path: &ContentPath, from: &[u32]) -> Result<Items<bytes::Bytes>> {
+        self.inner.content.tree(self.caller.as_deref(), path, from).await
+    }
+
     fn on_read(&self) {
         self.inner.daemons.prepare_read();
     }

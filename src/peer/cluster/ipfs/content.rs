@@ -77,6 +77,16 @@ impl Content {
         Ok(holding(memory, reader.read(format).await?))
     }
 
+    pub(crate) async fn tree(
+        &self,
+        caller: Option<&Token>,
+        path: &ContentPath,
+        from: &[u32],
+    ) -> Result<Items<Bytes>> {
+        let memory = self.admit(caller).await?;
+        Ok(holding(memory, self.reader(path, self.pins.get_local(&path.root)?, false).tree(from).await?))
+    }
+
     /// Checks that the caller may read content, and waits for the memory of its request.
     async fn admit(&self, caller: Option<&Token>) -> Result<Share> {
         if self.is_follower && caller.is_some() {

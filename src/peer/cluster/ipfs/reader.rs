@@ -19,7 +19,7 @@ use ipld::read::car::{self, ExportScope, ExportSpec};
 use ipld::read::directory::Entries;
 use ipld::read::path::{self, Namespace, Path};
 use ipld::read::walk::MAX_VISITED;
-use ipld::read::{BlockSource, Error, Filter, Source, tar, unixfs};
+use ipld::read::{BlockSource, Error, Filter, Source, tar, tree, unixfs};
 
 /// Number of entries of a directory, or of listed blocks, that are read at a time.
 const CONCURRENT_READS: usize = 8;
@@ -74,6 +74,12 @@ impl Reader {
         Ok(items(
             links.map_ok(move |link| describe_link(source.clone(), link)).try_buffered(CONCURRENT_READS),
         ))
+    }
+
+    /// Streams the blocks of the tree at the path, from a position on.
+    pub(super) async fn tree(self, from: &[u32]) -> api::Result<Items<Bytes>> {
+        let (source, cid) = self.open().await.map_err(api_error)?;
+        Ok(items(tree::write(source, cid, from).await.map_err(api_error)?))
     }
 
     /// Streams the content at the path.

@@ -1,30 +1,27 @@
 //! The `get` command: downloads a file or a directory.
 //!
-//! The whole tree is listed and its names are checked before anything is written. Symbolic links are created last, so no
-//! write passes through one.
+//! The blocks of the tree arrive as one stream, and each is verified against its CID. So is whatever an earlier run has
+//! left. The target appears only when it is complete.
 
-use std::collections::HashSet;
 use std::ffi::OsStr;
-use std::fs;
-use std::io::{self, Write as _};
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
-use std::pin::pin;
-use std::time::{Duration, UNIX_EPOCH};
+use std::{fs, io};
 
-use cluster_compat::client::RestClient;
 use cluster_compat::go::system::error_text;
 use cluster_compat::go::time::Time;
-use cluster_compat::types::{ContentEntry, ContentPath, FileKind};
+use cluster_compat::types::FileKind;
 use cluster_compat::values::format_size;
-use futures::{StreamExt as _, TryStreamExt as _, stream};
 use indicatif::ProgressBar;
+use ipld::read::tree::{Step, Tree};
+use ipld::read::unixfs::EntryKind;
 use serde::Serialize;
 
-use super::staging::{Staging, append};
-use super::transfer::Transfer;
-use super::tree::{self, Node};
-use super::{local_failure, source};
+use super::blocks::{self, BlockStream};
+use super::journal::Journal;
+use super::saver::Saver;
+use super::staging::Staging;
+use super::{local_failure, source, tree};
 use crate::answer::{Cell, Rows};
 use crate::cli::ctl::add::progress_bar;
 use crate::cli::ctl::format::{Lines, Text};
@@ -32,10 +29,10 @@ use crate::cli::ctl::output::{Failure, Output};
 use crate::cli::ctl::request::Request;
 
 const ERROR_CONTEXT: &str = "downloading";
-/// Number of files that are downloaded at a time.
-const CONCURRENT_FILES: usize = 4;
-/// Maximum number of entries in a download. Each takes about 500 bytes of memory.
+/// Maximum number of entries in a download. A small DAG can describe an endless number.
 const MAX_ENTRIES: usize = 2_000_000;
+const OLD_PEER: &str =
+    "This peer runs an earlier release, so repeated and resumed content is downloaded block by block.";
 
 /// The result of a download.
 #[derive(Serialize)]
@@ -56,37 +53,46 @@ pub(in crate::cli::ctl) async fn get(request: &Request<'_>, output: &mut Output<
     };
     let (path, name) = source(request, 2).await?;
     let entry = request.client.content_stat(&path).await?;
-    let (cid, target) = (entry.cid, target(given, &name)?);
+    let target = target(given, &name)?;
     let may_replace = request.flags.bool("force") && entry.kind != FileKind::Directory;
     check_free(&target, may_replace)?;
-    let nodes = list(&request.client, &path, entry).await?;
-    let files = || nodes.iter().filter(|node| node.entry.kind == FileKind::File);
-    let n_bytes = files().fold(0_u64, |sum, node| sum.saturating_add(node.entry.size));
+    let unreadable = |cause| Failure::new(ERROR_CONTEXT, cause);
+    let (cid, source) = blocks::resolve(&request.client, &path).await.map_err(unreadable)?;
+    let tree = Tree::new(source, cid).map_err(unreadable)?;
 
     let staging = Staging::open(&target, cid).map_err(unwritable(&target))?;
-    let bar = if output.wants_progress() { progress_bar(Some(n_bytes)) } else { ProgressBar::hidden() };
+    let journal = staging.journal().map_err(unwritable(&target))?;
+    // The size of a directory includes its DAG nodes, so the bar may end a little early.
+    let bar = if output.wants_progress() { progress_bar(Some(entry.size)) } else { ProgressBar::hidden() };
     output.show_progress(&bar);
-    let download = Download { client: &request.client, path, target: &target, staging: &staging, bar: &bar };
-    let result = download.all(&nodes).await;
+    let (blocks, saver) =
+        (BlockStream::new(&request.client, path), Saver::new(staging.content(), staging.is_resumed));
+    let mut download =
+        Download { tree, blocks, saver, journal, target: &target, bar: &bar, n_entries: 0, n_files: 0 };
+    let result = download.run(output).await;
     bar.finish_and_clear();
     let has_progress = staging.is_resumed || bar.position() > 0;
     match result {
         Ok(()) => {}
-        Err(Failure::Call(error)) if has_progress && error.code != 416 => {
+        Err(Failure::Call(error)) if has_progress && !matches!(error.code, 400 | 410) => {
             let advice =
                 format!("; run the command again to resume, or remove {}", staging.directory.display());
-            return Err(local_failure(ERROR_CONTEXT, &error, &advice));
+            return Err(local_failure(&download.doing(), &error, &advice));
         }
         Err(failure) => {
             // The first error is the one to report.
             let _ = staging.remove();
-            return Err(failure);
+            return Err(match failure {
+                Failure::Call(error) => local_failure(&download.doing(), &error, "; nothing was saved"),
+                other => other,
+            });
         }
     }
+    staging.sync().await.map_err(unwritable(&target))?;
     // The target may have appeared meanwhile.
     check_free(&target, may_replace)?;
     fs::rename(staging.content(), &target).and_then(|()| staging.remove()).map_err(unwritable(&target))?;
-    output.show(&Saved { path: target.display().to_string(), files: files().count(), bytes: bar.position() })
+    output.show(&Saved { path: target.display().to_string(), files: download.n_files, bytes: bar.position() })
 }
 
 /// Chooses the path of the download as `cp` does. `name` is untrusted.
@@ -121,104 +127,87 @@ fn check_free(target: &Path, may_replace: bool) -> Result<(), Failure> {
     }
 }
 
-/// Returns the root and every entry below it. Fails if one of them cannot be saved.
-async fn list(client: &RestClient, path: &ContentPath, root: ContentEntry) -> Result<Vec<Node>, Failure> {
-    let is_directory = root.kind == FileKind::Directory;
-    let below =
-        if is_directory { tree::walk(client.clone(), path.clone()).boxed() } else { stream::empty().boxed() };
-    let mut all = pin!(stream::iter([Ok(Node { names: Vec::new(), entry: root })]).chain(below));
-    let (mut nodes, mut sibling_names) = (Vec::<Node>::new(), HashSet::new());
-    while let Some(node) = all.try_next().await? {
-        let parent = |node: &Node| node.names.split_last().map(|(_, parent)| parent.to_vec());
-        if nodes.last().is_some_and(|previous| parent(previous) != parent(&node)) {
-            sibling_names.clear();
-        }
-        let fault = match (node.names.last(), node.entry.kind) {
-            (Some(name), _) if !tree::is_plain(name) => "has a name that is not safe to create",
-            (Some(name), _) if !sibling_names.insert(name.clone()) => "occurs twice",
-            (_, FileKind::Other) => "is not UnixFS; the REST API sends it with format=car",
-            (_, FileKind::Unknown) => "is on no online peer, or on a denylist",
-            _ if nodes.len() == MAX_ENTRIES => {
-                "exceeds the limit of two million entries; get the subdirectories"
-            }
-            _ => {
-                nodes.push(node);
-                continue;
-            }
-        };
-        let name = if node.names.is_empty() { node.entry.name_bytes() } else { node.names.join(&b'/') };
-        let cause =
-            format!("{:?} ({}) {fault}; nothing was saved", String::from_utf8_lossy(&name), node.entry.cid);
-        return Err(Failure::new(ERROR_CONTEXT, cause));
-    }
-    Ok(nodes)
-}
-
 struct Download<'a> {
-    client: &'a RestClient,
-    path: ContentPath,
+    tree: Tree,
+    blocks: BlockStream,
+    saver: Saver,
+    journal: Journal,
     target: &'a Path,
-    staging: &'a Staging,
     /// Its position is the number of bytes on disk.
     bar: &'a ProgressBar,
+    n_entries: usize,
+    n_files: usize,
 }
 
 impl Download<'_> {
-    async fn all(&self, nodes: &[Node]) -> Result<(), Failure> {
-        let of_kind = |kind| nodes.iter().filter(move |node| node.entry.kind == kind);
-        of_kind(FileKind::Directory).try_for_each(|node| self.create(node, |path| fs::create_dir(path)))?;
-        let files = (0..nodes.len()).filter(|n| nodes[*n].entry.kind == FileKind::File);
-        let downloads = stream::iter(files).map(|n| self.file(n, &nodes[n]));
-        downloads.buffer_unordered(CONCURRENT_FILES).try_collect::<()>().await?;
-        of_kind(FileKind::Symlink).try_for_each(|node| {
-            let target = node.entry.target_bytes().unwrap_or_default();
-            self.create(node, |path| std::os::unix::fs::symlink(OsStr::from_bytes(&target), path))
-        })
+    async fn run(&mut self, output: &mut Output<'_>) -> Result<(), Failure> {
+        while let Some(step) = self.tree.next().await.map_err(|cause| self.refusal(&cause))? {
+            let was_peer_old = self.blocks.is_peer_old;
+            self.save(step).await?;
+            if self.blocks.is_peer_old && !was_peer_old {
+                output.note(OLD_PEER);
+            }
+        }
+        self.saver.close(0).map_err(unwritable(self.target))
     }
 
-    /// Calls `create` with the place of `node` in the staging directory, unless an earlier run has done that.
-    fn create(&self, node: &Node, create: impl FnOnce(&Path) -> io::Result<()>) -> Result<(), Failure> {
-        let path = below(&self.staging.content(), node);
-        let created = self
-            .staging
-            .has(&path, node.entry.kind)
-            .and_then(|exists| if exists { Ok(()) } else { create(&path) });
-        created.map_err(unwritable(&below(self.target, node)))
+    async fn save(&mut self, step: Step) -> Result<(), Failure> {
+        if let Some((depth, name)) = &step.entry {
+            self.n_entries += 1;
+            if *depth > 0 && !tree::is_plain(name) {
+                return Err(self.refusal(&"it has a name that is not safe to create"));
+            } else if self.n_entries > MAX_ENTRIES {
+                return Err(
+                    self.refusal(&"it exceeds the limit of two million entries, so get the subdirectories")
+                );
+            }
+            self.saver.close(*depth).map_err(unwritable(self.target))?;
+            self.saver.select(name);
+        }
+        let mut replayed = None;
+        if self.saver.is_replaying && step.inlined.is_none() {
+            replayed = self.journal.replay(&step.cid, |buffer| self.saver.read_leftover(buffer));
+            if replayed.is_none() {
+                self.journal
+                    .end_replay()
+                    .and_then(|()| self.saver.end_replay())
+                    .map_err(unwritable(self.target))?;
+            }
+        }
+        let is_saved = replayed.is_some();
+        let block = match replayed.or_else(|| step.inlined.clone()) {
+            Some(block) => block,
+            None => self.blocks.next(step.cid, self.tree.position()).await?,
+        };
+        let part = self.tree.accept(&step, block).await.map_err(|cause| self.refusal(&cause))?;
+        let mut write = || {
+            if let Some(entry) = &part.entry {
+                self.saver.create(entry)?;
+                self.n_files += usize::from(entry.kind == EntryKind::File);
+            }
+            self.saver.append(&part.content, is_saved)?;
+            if is_saved || step.inlined.is_some() { Ok(()) } else { self.journal.append(&part) }
+        };
+        write().map_err(|cause| unwritable(&self.shown_path())(cause))?;
+        self.bar.inc(part.content.len() as u64);
+        Ok(())
     }
 
-    async fn file(&self, n: usize, node: &Node) -> Result<(), Failure> {
-        let (shown, part) = (below(self.target, node), self.staging.part(n));
-        let unwritable = unwritable(&shown);
-        if self.staging.has(&below(&self.staging.content(), node), FileKind::File).map_err(&unwritable)? {
-            self.bar.inc(node.entry.size);
-            return Ok(());
+    /// Returns the path that the current entry will have.
+    fn shown_path(&self) -> PathBuf {
+        match self.tree.path() {
+            [] => self.target.to_owned(),
+            below => OsStr::from_bytes(&[self.target.as_os_str().as_bytes(), b"/", below].concat()).into(),
         }
-        // The umask applies, and bits such as setuid are dropped.
-        let mode = node.entry.mode.map_or(0o666, |mode| mode & 0o777 | 0o600);
-        let mut file = append(&part, mode).map_err(&unwritable)?;
-        // The last byte is read again, because a range must not be empty.
-        let offset = file.metadata().map_err(&unwritable)?.len().saturating_sub(1);
-        file.set_len(offset).map_err(&unwritable)?;
-        self.bar.inc(offset);
-        let mut transfer = Transfer::new(self.client, tree::path_of(&self.path, &node.names), offset);
-        while let Some(piece) = transfer.next().await? {
-            file.write_all(&piece).map_err(&unwritable)?;
-            self.bar.inc(piece.len() as u64);
-        }
-        let since_epoch =
-            node.entry.mtime.and_then(|seconds| u64::try_from(seconds).ok()).map(Duration::from_secs);
-        if let Some(mtime) = since_epoch.and_then(|since| UNIX_EPOCH.checked_add(since)) {
-            file.set_modified(mtime).map_err(&unwritable)?;
-        }
-        // Without this, a power cut could leave a short file under the final name.
-        let synced = tokio::task::spawn_blocking(move || file.sync_data()).await;
-        synced.map_err(io::Error::other).flatten().map_err(&unwritable)?;
-        self.create(node, |path| fs::rename(&part, path))
     }
-}
 
-fn below(root: &Path, node: &Node) -> PathBuf {
-    node.names.iter().fold(root.to_owned(), |path, name| path.join(OsStr::from_bytes(name)))
+    fn doing(&self) -> String {
+        format!("{ERROR_CONTEXT} {:?}", self.shown_path())
+    }
+
+    fn refusal(&self, fault: &dyn std::fmt::Display) -> Failure {
+        Failure::new(&self.doing(), format!("{fault}; nothing was saved"))
+    }
 }
 
 fn unwritable(path: &Path) -> impl Fn(io::Error) -> Failure {

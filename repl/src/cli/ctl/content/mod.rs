@@ -1,6 +1,9 @@
 //! The `ls`, `cat` and `get` commands, which read stored content through the REST API.
 
+mod blocks;
 mod get;
+mod journal;
+mod saver;
 mod staging;
 mod transfer;
 mod tree;
@@ -95,7 +98,7 @@ pub(super) async fn ls(request: &Request<'_>, output: &mut Output<'_>) -> Result
 pub(super) async fn cat(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
     let printed = async {
         let (path, _) = source(request, 1).await?;
-        let mut transfer = Transfer::new(&request.client, path, 0);
+        let mut transfer = Transfer::new(&request.client, path);
         // The bytes of a character or a line that the next piece completes.
         let mut rest = Vec::new();
         while let Some(piece) = transfer.next().await? {

@@ -1,8 +1,8 @@
 //! The hidden directory in which a download is assembled, so that its target is either complete or absent.
 //!
 //! ```text
-//! .ipfs-get-CID/content   the file, or the tree with its complete files; renamed to the target at the end
-//!              /7.part    the beginning of the eighth file
+//! .ipfs-get-CID/content   the file or the tree so far; renamed to the target at the end
+//!              /journal   what a later run needs to verify it
 //! ```
 //!
 //! Content never changes under its CID, so a later run can continue with what it finds here. It follows no link,
@@ -13,12 +13,14 @@ use std::io::{self, ErrorKind};
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
-use cluster_compat::types::{Cid, FileKind};
+use cluster_compat::types::Cid;
+
+use super::journal::Journal;
 
 /// Maximum number of characters of the CID in the directory's name. The end of a CID is its hash.
 const MAX_CID_CHARS: usize = 64;
 
-/// A staging directory that this process has locked. All methods perform blocking I/O.
+/// A staging directory that this process has locked. Its methods perform blocking I/O.
 pub(super) struct Staging {
     pub(super) directory: PathBuf,
     /// Whether an earlier run has left the directory.
@@ -54,27 +56,18 @@ impl Staging {
         self.directory.join("content")
     }
 
-    /// Returns the path at which file number `n` grows.
-    pub(super) fn part(&self, n: usize) -> PathBuf {
-        self.directory.join(format!("{n}.part"))
+    pub(super) fn journal(&self) -> io::Result<Journal> {
+        append(&self.directory.join("journal"), 0o600).map(Journal::new)
     }
 
-    /// Returns whether an earlier run has created `path` as a `kind`. In the first run, another entry can only have the same
-    /// path if the file system ignores case, which is an error.
-    pub(super) fn has(&self, path: &Path, kind: FileKind) -> io::Result<bool> {
-        match fs::symlink_metadata(path) {
-            Ok(found) if self.is_resumed => match kind {
-                FileKind::File if found.is_file() => Ok(true),
-                FileKind::Directory if found.is_dir() => Ok(true),
-                FileKind::Symlink if found.is_symlink() => Ok(true),
-                _ => Err(foreign(path)),
-            },
-            Ok(_) => Err(io::Error::other(
-                "this file system does not tell the name apart from that of another entry",
-            )),
-            Err(cause) if cause.kind() == ErrorKind::NotFound => Ok(false),
-            Err(cause) => Err(cause),
-        }
+    /// Makes the content durable. Otherwise a power cut could leave wrong bytes under the final name.
+    pub(super) async fn sync(&self) -> io::Result<()> {
+        let (directory, content) = (self.directory.clone(), self.content());
+        let sync = move || match fs::symlink_metadata(&content)?.is_file() {
+            true => File::open(content)?.sync_data(),
+            false => sync_tree(&File::open(directory)?),
+        };
+        tokio::task::spawn_blocking(sync).await.map_err(io::Error::other).flatten()
     }
 
     pub(super) fn remove(self) -> io::Result<()> {
@@ -83,11 +76,23 @@ impl Staging {
 }
 
 /// Creates or reopens a regular file in a staging directory. Performs blocking I/O.
-pub(super) fn append(path: &Path, mode: u32) -> io::Result<File> {
+fn append(path: &Path, mode: u32) -> io::Result<File> {
     if fs::symlink_metadata(path).is_ok_and(|found| !found.is_file()) {
         return Err(foreign(path));
     }
-    File::options().create(true).append(true).mode(mode).open(path)
+    File::options().create(true).read(true).append(true).mode(mode).open(path)
+}
+
+/// Syncs the whole file system, which is much faster than a sync for each of many files.
+#[cfg(target_os = "linux")]
+fn sync_tree(directory: &File) -> io::Result<()> {
+    Ok(rustix::fs::syncfs(directory)?)
+}
+
+/// Syncs only the directory, because each file has been synced when it was complete.
+#[cfg(not(target_os = "linux"))]
+fn sync_tree(directory: &File) -> io::Result<()> {
+    directory.sync_all()
 }
 
 fn foreign(path: &Path) -> io::Error {

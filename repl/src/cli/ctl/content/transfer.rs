@@ -44,8 +44,8 @@ pub(super) struct Transfer<'a> {
 }
 
 impl<'a> Transfer<'a> {
-    pub(super) fn new(client: &'a RestClient, path: ContentPath, offset: u64) -> Self {
-        Self { client, path, offset, response: None }
+    pub(super) fn new(client: &'a RestClient, path: ContentPath) -> Self {
+        Self { client, path, offset: 0, response: None }
     }
 
     /// Returns the next bytes, or `None` once all have arrived.
@@ -73,11 +73,13 @@ impl<'a> Transfer<'a> {
                 none.insert(self.client.content_read(&self.path, format).await?)
             }
         };
-        let broken =
-            |cause: String| client::Error { code: 0, message: format!("the transfer broke: {cause}") };
-        let piece = timeout(IDLE_TIMEOUT, response.try_next()).await;
-        piece
-            .map_err(|_| broken(format!("no data for {IDLE_TIMEOUT:?}")))?
-            .map_err(|cause| broken(cause.message))
+        next_piece(response).await
     }
+}
+
+/// Returns the next bytes of a response. Every failure, and a long silence, counts as a broken connection.
+pub(super) async fn next_piece(response: &mut Items<Bytes>) -> client::Result<Option<Bytes>> {
+    let broken = |cause: String| client::Error { code: 0, message: format!("the transfer broke: {cause}") };
+    let piece = timeout(IDLE_TIMEOUT, response.try_next()).await;
+    piece.map_err(|_| broken(format!("no data for {IDLE_TIMEOUT:?}")))?.map_err(|cause| broken(cause.message))
 }

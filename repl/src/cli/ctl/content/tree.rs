@@ -23,7 +23,7 @@ pub(super) fn walk(client: RestClient, root: ContentPath) -> impl Stream<Item = 
 }
 
 /// Returns the path of the entry with these `names` below `root`.
-pub(super) fn path_of(root: &ContentPath, names: &[Vec<u8>]) -> ContentPath {
+fn path_of(root: &ContentPath, names: &[Vec<u8>]) -> ContentPath {
     ContentPath { root: root.root, segments: [&root.segments, names].concat() }
 }
 

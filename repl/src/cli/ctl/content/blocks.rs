@@ -1,0 +1,151 @@
+//! Gets the blocks of a download from a peer, and verifies each against its CID.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use cluster_compat::client::{self, Items, RestClient};
+use cluster_compat::types::{Block, Cid, ContentFormat, ContentPath};
+use cluster_compat::{api, byte_text};
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use ipld::car::{self, MAX_SECTION_BYTES, Sections};
+use ipld::read::path::{self, Namespace, Path};
+use ipld::read::{self, BlockSource, Source};
+
+use super::transfer::{Retries, next_piece};
+
+/// The start of the error of a peer whose release lacks `format=tree`.
+const UNKNOWN_FORMAT: &str = "the format must be";
+
+/// Resolves a path with verified blocks, so that the peer cannot choose its result. Returns its CID and the source.
+pub(super) async fn resolve(client: &RestClient, path: &ContentPath) -> Result<(Cid, Source), read::Error> {
+    let source = Source::new(Arc::new(Peer { client: client.clone(), path: path.clone() }));
+    let segments = path.segments.iter().map(|name| byte_text::from_bytes(name)).collect();
+    let path = Path::Immutable { namespace: Namespace::Ipfs, root: path.root, inlined: None, segments };
+    Ok((path::resolve(&source, &path).await?.cid, source))
+}
+
+/// The peer that has the content at `path`.
+struct Peer {
+    client: RestClient,
+    path: ContentPath,
+}
+
+impl Peer {
+    /// Requests one block, and does not verify it.
+    async fn request(&self, cid: Cid) -> client::Result<Bytes> {
+        let response = self.client.content_read(&self.path, ContentFormat::Blocks(vec![cid])).await?;
+        Ok(next_block(&mut open(response).await?).await?.data)
+    }
+}
+
+#[async_trait]
+impl BlockSource for Peer {
+    async fn block(&self, cid: Cid) -> Result<Bytes, read::Error> {
+        let read = async {
+            let mut retries = Retries::default();
+            loop {
+                match self.request(cid).await {
+                    Ok(block) => return verified(&cid, block),
+                    Err(error) => retries.wait(error).await?,
+                }
+            }
+        };
+        match ipld::inline_block(&cid) {
+            Some(block) => Ok(block),
+            None => read.await.map_err(|error| read::Error::Message(error.message)),
+        }
+    }
+}
+
+/// The blocks of a tree, in the order of [`read::tree`]. They come as one response, which is continued if it breaks.
+pub(super) struct BlockStream {
+    peer: Peer,
+    response: Option<Sections<'static>>,
+    /// Whether the peer runs an earlier release. It can send only the whole DAG without repetitions, so repeated blocks,
+    /// and all blocks after a break, are requested one by one.
+    pub(super) is_peer_old: bool,
+    /// A block of such a response that is not needed yet.
+    ahead: Option<Block>,
+}
+
+impl BlockStream {
+    pub(super) fn new(client: &RestClient, path: ContentPath) -> Self {
+        Self { peer: Peer { client: client.clone(), path }, response: None, is_peer_old: false, ahead: None }
+    }
+
+    /// Returns the verified block that is next in the tree, given its CID and position.
+    pub(super) async fn next(&mut self, cid: Cid, position: &[u32]) -> client::Result<Bytes> {
+        let mut retries = Retries::default();
+        loop {
+            match self.read(cid, position).await {
+                Ok(block) => return verified(&cid, block),
+                Err(error) => {
+                    self.response = None;
+                    retries.wait(error).await?;
+                }
+            }
+        }
+    }
+
+    async fn read(&mut self, cid: Cid, position: &[u32]) -> client::Result<Bytes> {
+        let Peer { client, path } = &self.peer;
+        if self.response.is_none() && !self.is_peer_old {
+            let response = match client.content_tree(path, position).await {
+                Err(error) if error.code == 400 && error.message.starts_with(UNKNOWN_FORMAT) => {
+                    self.is_peer_old = true;
+                    match position {
+                        [] => client.content_read(path, ContentFormat::Car).await?,
+                        _ => return self.peer.request(cid).await,
+                    }
+                }
+                response => response?,
+            };
+            self.response = Some(open(response).await?);
+        }
+        match &mut self.response {
+            Some(response) if !self.is_peer_old => return Ok(next_block(response).await?.data),
+            Some(response) if self.ahead.is_none() => match next_block(response).await {
+                Ok(block) => self.ahead = Some(block),
+                // The response has ended or broken. A single request shows whether the block can be read.
+                Err(_) => self.response = None,
+            },
+            _ => {}
+        }
+        match self.ahead.take_if(|block| block.cid == cid) {
+            Some(block) => Ok(block.data),
+            None => self.peer.request(cid).await,
+        }
+    }
+}
+
+/// Reads the header of a response that is a CAR file.
+async fn open(response: Items<Bytes>) -> client::Result<Sections<'static>> {
+    let pieces = stream::try_unfold(response, |mut response| async move {
+        Ok(next_piece(&mut response).await?.map(|piece| (piece, response)))
+    });
+    let pieces = pieces.map_err(|error: client::Error| api::Error::internal(error.message));
+    let mut sections = Sections::new(pieces.boxed(), MAX_SECTION_BYTES);
+    sections.roots().await.map_err(broken)?;
+    Ok(sections)
+}
+
+async fn next_block(sections: &mut Sections<'static>) -> client::Result<Block> {
+    let section =
+        sections.next().await.map_err(broken)?.ok_or_else(|| broken("the response has ended early"))?;
+    car::split(&section).map_err(broken)?.ok_or_else(|| broken("the peer has sent an inlined block"))
+}
+
+fn verified(cid: &Cid, block: Bytes) -> client::Result<Bytes> {
+    match ipld::hash::verify(cid, &block) {
+        Ok(()) => Ok(block),
+        Err(Some(_)) => Err(broken(format!("the peer has sent a block that does not match its CID {cid}"))),
+        Err(None) => {
+            Err(broken(format!("block {cid} has a hash function that cannot be checked; use \"cat\"")))
+        }
+    }
+}
+
+fn broken(cause: impl ToString) -> client::Error {
+    client::Error { code: 0, message: cause.to_string() }
+}

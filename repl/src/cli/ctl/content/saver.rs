@@ -1,0 +1,206 @@
+//! Saves the entries of a tree, which arrive depth-first, in the staging directory.
+//!
+//! Each entry is created exclusively, so no write passes through a symbolic link or replaces another entry. A resumed
+//! download first *replays* the entries that an earlier run has saved. It keeps those that the journal verifies, and removes
+//! everything else.
+
+use std::collections::HashSet;
+use std::ffi::{OsStr, OsString};
+use std::fs::{self, DirBuilder, File};
+use std::io::{self, ErrorKind};
+use std::os::unix::ffi::OsStrExt as _;
+use std::os::unix::fs::{DirBuilderExt as _, FileExt as _, OpenOptionsExt as _};
+use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use ipld::read::unixfs::{Entry, EntryKind};
+
+/// Number of bytes of a file after which the system is asked to start writing them, so that the last sync is short.
+#[cfg(target_os = "linux")]
+const WRITE_BACK_BYTES: u64 = 8 << 20;
+
+/// The entries that are being saved. All methods perform blocking I/O.
+pub(super) struct Saver {
+    /// The path of the current entry.
+    path: PathBuf,
+    /// The directories above the current entry, the innermost last.
+    directories: Vec<Directory>,
+    file: Option<OpenFile>,
+    pub(super) is_replaying: bool,
+}
+
+struct Directory {
+    path: PathBuf,
+    mtime: Option<SystemTime>,
+    /// The entries that have been replayed.
+    names: HashSet<OsString>,
+}
+
+struct OpenFile {
+    file: File,
+    path: PathBuf,
+    n_bytes: u64,
+    declared_bytes: u64,
+    mtime: Option<SystemTime>,
+}
+
+impl Saver {
+    pub(super) fn new(root: PathBuf, is_replaying: bool) -> Self {
+        Self { path: root, directories: Vec::new(), file: None, is_replaying }
+    }
+
+    /// Finishes the current file and all but `depth` directories.
+    pub(super) fn close(&mut self, depth: usize) -> io::Result<()> {
+        if let Some(OpenFile { file, path, n_bytes, declared_bytes, mtime }) = self.file.take() {
+            if n_bytes != declared_bytes {
+                let name = path.file_name().unwrap_or_default();
+                return Err(io::Error::other(format!(
+                    "{name:?} has {n_bytes} bytes, but declares {declared_bytes}"
+                )));
+            }
+            if self.is_replaying {
+                file.set_len(n_bytes)?;
+            }
+            mtime.map_or(Ok(()), |mtime| file.set_modified(mtime))?;
+            // Linux syncs all files at once at the end.
+            #[cfg(not(target_os = "linux"))]
+            file.sync_data()?;
+        }
+        while self.directories.len() > depth
+            && let Some(directory) = self.directories.pop()
+        {
+            if self.is_replaying {
+                directory.remove_others()?;
+            }
+            directory.mtime.map_or(Ok(()), |mtime| File::open(&directory.path)?.set_modified(mtime))?;
+        }
+        Ok(())
+    }
+
+    /// Makes the entry `name` of the innermost directory the current one. The name must be plain.
+    pub(super) fn select(&mut self, name: &[u8]) {
+        if let Some(directory) = self.directories.last() {
+            self.path = directory.path.join(OsStr::from_bytes(name));
+        }
+    }
+
+    /// Reads the next bytes of the current entry from what an earlier run has left.
+    pub(super) fn read_leftover(&self, buffer: &mut [u8]) -> io::Result<()> {
+        match &self.file {
+            Some(open) => open.file.read_exact_at(buffer, open.n_bytes),
+            None if fs::symlink_metadata(&self.path)?.is_file() => {
+                File::open(&self.path)?.read_exact_at(buffer, 0)
+            }
+            None => Err(ErrorKind::NotFound.into()),
+        }
+    }
+
+    /// Removes whatever has not been replayed.
+    pub(super) fn end_replay(&mut self) -> io::Result<()> {
+        self.is_replaying = false;
+        match &self.file {
+            Some(open) => open.file.set_len(open.n_bytes)?,
+            None if self.directories.is_empty() => remove(&self.path)?,
+            None => {}
+        }
+        self.directories.iter().try_for_each(Directory::remove_others)
+    }
+
+    /// Creates the current entry. The umask applies, bits such as setuid are dropped, and the owner keeps full access.
+    pub(super) fn create(&mut self, entry: &Entry) -> io::Result<()> {
+        let is_kept = self.is_replaying && self.keep_leftover(&entry.kind)?;
+        let (path, mtime) = (self.path.clone(), entry.mtime.and_then(time_of));
+        let mode = |default: u32, of_owner: u32| entry.mode.map_or(default, |mode| mode & 0o777 | of_owner);
+        let created = match &entry.kind {
+            EntryKind::File => {
+                let opened = File::options()
+                    .read(true)
+                    .write(true)
+                    .create_new(!is_kept)
+                    .mode(mode(0o666, 0o600))
+                    .open(&path);
+                opened.map(|file| {
+                    self.file = Some(OpenFile { file, path, n_bytes: 0, declared_bytes: entry.size, mtime })
+                })
+            }
+            EntryKind::Directory => {
+                let created =
+                    if is_kept { Ok(()) } else { DirBuilder::new().mode(mode(0o777, 0o700)).create(&path) };
+                created.map(|()| self.directories.push(Directory { path, mtime, names: HashSet::new() }))
+            }
+            EntryKind::Symlink(target) => std::os::unix::fs::symlink(OsStr::from_bytes(target), path),
+        };
+        created.map_err(|cause| if cause.kind() == ErrorKind::AlreadyExists { occurs_twice() } else { cause })
+    }
+
+    /// Returns whether an earlier run has left a file or directory for the current entry. Anything else is removed.
+    fn keep_leftover(&mut self, kind: &EntryKind) -> io::Result<bool> {
+        let name = self.path.file_name().unwrap_or_default().to_owned();
+        if self.directories.last_mut().is_some_and(|directory| !directory.names.insert(name)) {
+            return Err(occurs_twice());
+        }
+        let is_kept = fs::symlink_metadata(&self.path).is_ok_and(|found| match kind {
+            EntryKind::File => found.is_file(),
+            EntryKind::Directory => found.is_dir(),
+            EntryKind::Symlink(_) => false,
+        });
+        if is_kept { Ok(true) } else { remove(&self.path).map(|()| false) }
+    }
+
+    /// Adds bytes to the current file. `is_saved` says that it already has them.
+    pub(super) fn append(&mut self, content: &[u8], is_saved: bool) -> io::Result<()> {
+        let Some(open) = &mut self.file else { return Ok(()) };
+        let start = open.n_bytes;
+        open.n_bytes += content.len() as u64;
+        if open.n_bytes > open.declared_bytes {
+            return Err(io::Error::other(format!(
+                "it has more than the {} bytes that it declares",
+                open.declared_bytes
+            )));
+        }
+        if !is_saved {
+            open.file.write_all_at(content, start)?;
+            #[cfg(target_os = "linux")]
+            if start / WRITE_BACK_BYTES < open.n_bytes / WRITE_BACK_BYTES {
+                let (from, n_bytes) =
+                    (start - start % WRITE_BACK_BYTES, std::num::NonZeroU64::new(WRITE_BACK_BYTES));
+                // This advice starts to write dirty pages, and leaves them in the cache. The sync reports any failure.
+                let _ = rustix::fs::fadvise(&open.file, from, n_bytes, rustix::fs::Advice::DontNeed);
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Directory {
+    /// Removes the entries that have not been replayed.
+    fn remove_others(&self) -> io::Result<()> {
+        for entry in fs::read_dir(&self.path)? {
+            let entry = entry?;
+            if !self.names.contains(&entry.file_name()) {
+                remove(&entry.path())?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Removes whatever is at a path, without following a link.
+fn remove(path: &Path) -> io::Result<()> {
+    match fs::symlink_metadata(path) {
+        Ok(found) if found.is_dir() => fs::remove_dir_all(path),
+        Ok(_) => fs::remove_file(path),
+        Err(cause) if cause.kind() == ErrorKind::NotFound => Ok(()),
+        Err(cause) => Err(cause),
+    }
+}
+
+fn occurs_twice() -> io::Error {
+    io::Error::other("the name occurs twice, or this file system does not tell it apart from another")
+}
+
+fn time_of((seconds, nanos): (i64, u32)) -> Option<SystemTime> {
+    let whole = Duration::from_secs(seconds.unsigned_abs());
+    let time = if seconds < 0 { UNIX_EPOCH.checked_sub(whole) } else { UNIX_EPOCH.checked_add(whole) };
+    time?.checked_add(Duration::from_nanos(nanos.into()))
+}
