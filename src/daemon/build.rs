@@ -220,11 +220,9 @@ pub(super) async fn build(mut args: RunArgs) -> Result<RunningPeer, Error> {
     });
     cluster.set_tokens(tokens.map_err(Error::step("setting up API tokens"))?);
     cluster.set_admission(admission);
-    if let Some(denylist) = node.as_ref().and_then(Node::denylist) {
-        cluster.set_denylist(denylist);
-    }
     cluster.set_gateways(node.as_ref().map_or(&[], Node::gateways));
     if let Some(node) = &node {
+        cluster.set_embedded_content(node.stored_blocks(), node.denylist());
         node.set_holders(Box::new(cluster.holders()));
         node.set_cluster(super::embedded::cluster_view(&cluster));
         let store = node.store();

@@ -1,7 +1,7 @@
 //! The embedded IPFS node: a small IPFS daemon that implements Kubo's RPC API and HTTP gateway.
 //!
 //! The rest of the program treats the node like any Kubo daemon. The cluster peer's connector and proxy call it through
-//! a Unix socket.
+//! a Unix socket. Only the stored blocks are also offered directly, so that a download is not copied and hashed twice.
 //!
 //! ```text
 //!   rpc ─────┬─▶ content, ipld::read ─▶ content::source ─┬─▶ blockstore
@@ -50,7 +50,7 @@ use cluster_compat::config::{Blockstore, Config, Embedded, Env, Identity, NodeNe
 use cluster_compat::http::conn::{self, ConnOptions};
 use cluster_compat::http::listen::Listener;
 use cluster_compat::types::{Block, Cid, Multiaddr};
-use ipld::read::NewFilter;
+use ipld::read::{BlockSource, NewFilter};
 use libp2p::identity::Keypair;
 use libp2p::multiaddr::Protocol;
 use multihash_codetable::{Code, MultihashDigest as _};
@@ -64,7 +64,7 @@ use self::content::denylist::{Denylist, ServedBlocks};
 use self::content::heal;
 use self::content::mfs::Mfs;
 pub use self::content::monitor::{StoreMonitor, StoreStatus, rebuild_index};
-use self::content::source::Source;
+use self::content::source::{Source, StoredBlocks};
 pub use self::error::Error;
 use self::names::dnslink::DnsLinks;
 pub use self::names::keystore;
@@ -317,6 +317,11 @@ impl Node {
     /// Returns a handle for observing the block store.
     pub fn store(&self) -> StoreMonitor {
         self.store.clone()
+    }
+
+    /// Returns a source of the stored blocks. It fetches nothing, and does not keep the store open.
+    pub fn stored_blocks(&self) -> Box<dyn BlockSource> {
+        Box::new(StoredBlocks(self.core.repo.downgrade()))
     }
 
     /// Returns the function that applies the node's denylists to a request, if it has any.

@@ -4,7 +4,7 @@ use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
 
-use blockstore::Repo;
+use blockstore::{Repo, WeakRepo};
 use bytes::Bytes;
 use cluster_compat::byte_text;
 use cluster_compat::types::Cid;
@@ -140,6 +140,17 @@ impl Source {
         let (repo, data) = (self.repo().clone(), block.data.clone());
         blocking(move || Ok(repo.put(&[block])?)).await?;
         Ok(data)
+    }
+}
+
+/// The blocks of a repository, for as long as it is open.
+pub(crate) struct StoredBlocks(pub(crate) WeakRepo);
+
+#[async_trait::async_trait]
+impl BlockSource for StoredBlocks {
+    async fn block(&self, cid: Cid) -> Result<Bytes, read::Error> {
+        let repo = self.0.upgrade().ok_or(read::Error::Stopped)?;
+        blocking(move || Ok(repo.get(&cid)?)).await?.ok_or(read::Error::NotFound(cid))
     }
 }
 

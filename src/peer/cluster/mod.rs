@@ -265,9 +265,13 @@ impl Cluster {
         let _ = self.inner.admission.set(Arc::new(admission));
     }
 
-    /// Applies the denylists of the embedded IPFS node to the content of the REST API. Only the first call has an effect.
-    pub fn set_denylist(&self, denylist: ipld::read::NewFilter) {
-        let _ = self.inner.content.denylist.set(denylist);
+    /// Gives the REST API the stored blocks and the denylists of the embedded IPFS node. Only the first call has an effect.
+    pub fn set_embedded_content(
+        &self,
+        blocks: Box<dyn ipld::read::BlockSource>,
+        denylist: Option<ipld::read::NewFilter>,
+    ) {
+        self.inner.content.set_embedded_node(blocks, denylist);
     }
 
     /// Sets the gateway addresses of the embedded IPFS node. Only the first call has an effect.

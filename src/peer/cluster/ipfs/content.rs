@@ -7,7 +7,7 @@ use base::task::Tasks;
 use bytes::Bytes;
 use cluster_compat::api::{Error, Items, Result};
 use cluster_compat::types::{ContentEntry, ContentFormat, ContentPath, Pin, PinType, Scope, Token};
-use ipld::read::NewFilter;
+use ipld::read::{BlockSource, NewFilter};
 
 use super::daemons::Daemons;
 use super::holders::{Fetchable, Holders};
@@ -22,7 +22,7 @@ const READ_BYTES: u64 = 8 << 20;
 /// The content of the cluster's daemons.
 pub(crate) struct Content {
     /// The denylists of the embedded IPFS node.
-    pub(crate) denylist: OnceLock<NewFilter>,
+    denylist: OnceLock<NewFilter>,
     is_follower: bool,
     pins: Arc<PinReader>,
     daemons: Arc<Daemons>,
@@ -39,6 +39,13 @@ impl Content {
             daemons: Arc::clone(daemons),
             memory: handles.memory.clone(),
             tasks: handles.tasks.clone(),
+        }
+    }
+
+    pub(crate) fn set_embedded_node(&self, blocks: Box<dyn BlockSource>, denylist: Option<NewFilter>) {
+        let _ = self.daemons.embedded_blocks.set(blocks);
+        if let Some(denylist) = denylist {
+            let _ = self.denylist.set(denylist);
         }
     }
 

@@ -1,7 +1,7 @@
 //! Read-only commands on the IPFS daemon of this peer or of another trusted peer.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use crate::placement::Placement;
@@ -16,6 +16,7 @@ use cluster_compat::types::{Cid, PeerId};
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _, future, stream};
 use http::{HeaderMap, HeaderName, HeaderValue};
+use ipld::read::BlockSource;
 use net::monitor::Monitor;
 use net::rpc::{self, Call, Failure, Outcomes};
 use state::consensus::Consensus;
@@ -75,6 +76,8 @@ pub(crate) struct Daemons {
     transfers: Arc<Transfers>,
     /// Whether a task is about to store the empty block.
     is_preparing: AtomicBool,
+    /// The blocks of this peer's daemon, if that is the embedded node.
+    pub(super) embedded_blocks: OnceLock<Box<dyn BlockSource>>,
 }
 
 impl Daemons {
@@ -92,6 +95,7 @@ impl Daemons {
             memory: handles.memory.clone(),
             transfers: Arc::clone(&handles.transfers),
             is_preparing: AtomicBool::new(false),
+            embedded_blocks: OnceLock::new(),
         })
     }
 
@@ -245,6 +249,10 @@ impl Daemons {
 
 #[async_trait::async_trait]
 impl BlockReader for Arc<Daemons> {
+    fn in_process(&self, location: Location) -> Option<&dyn BlockSource> {
+        self.embedded_blocks.get().filter(|_| location == Location::Stored(self.peer)).map(|blocks| &**blocks)
+    }
+
     async fn read_block(&self, location: Location, cid: Cid) -> Result<Bytes> {
         let command = format!("block/get?arg={cid}&offline={}", location != Location::Network);
         let response = match location {

@@ -51,6 +51,11 @@ pub(crate) enum Location {
 pub(crate) trait BlockReader: Send + Sync {
     /// Returns a block without verifying it. There is no timeout.
     async fn read_block(&self, location: Location, cid: Cid) -> api::Result<Bytes>;
+
+    /// Returns the verified blocks of a location if they are in this process.
+    fn in_process(&self, _location: Location) -> Option<&dyn BlockSource> {
+        None
+    }
 }
 
 /// The blocks of a request that are known to be pinned, and that the local daemon may therefore fetch.
@@ -154,12 +159,21 @@ impl Search {
 
     async fn ask(&self, location: Location, cid: Cid) -> Option<Bytes> {
         let limit = if location == Location::Network { FETCH_TIMEOUT } else { READ_TIMEOUT };
-        let block = timeout(limit, self.daemons.read_block(location, cid)).await.ok()?;
+        let in_process = self.daemons.in_process(location);
+        let read = async {
+            match in_process {
+                Some(blocks) => blocks.block(cid).await.map_err(|cause| cause.to_string()),
+                None => self.daemons.read_block(location, cid).await.map_err(|cause| cause.message),
+            }
+        };
+        let block = timeout(limit, read).await.ok()?;
         let block = block
             .inspect_err(|cause| debug!(target: "cluster", "reading {cid} from {location:?}: {cause}"))
             .ok()?;
         // Kubo does not verify what it reads from its disk. A hash function that only Kubo has cannot be checked.
-        if let Err(Some(_)) = ipld::hash::verify(&cid, &block) {
+        if in_process.is_none()
+            && let Err(Some(_)) = ipld::hash::verify(&cid, &block)
+        {
             warn!(target: "cluster", "the block {cid} from {location:?} does not match its hash");
             return None;
         }
