@@ -46,6 +46,9 @@ use crate::lease::{Leases, key};
 /// The codecs for which a record's flags can say that the block has no links. The flags are the position plus one.
 const LEAF_CODECS: [u64; 3] = [ipld::DAG_PB, ipld::DAG_CBOR, ipld::DAG_JSON];
 
+/// Lost DAG nodes may exceed the limit of a directory by one part in this number.
+const RESERVE_DIVISOR: u64 = 16;
+
 pub struct Blocks {
     disks: Vec<Disk>,
     index: Index,
@@ -128,6 +131,13 @@ impl Blocks {
     fn space_on(&self, disk: usize) -> u64 {
         let below_limit = self.disks[disk].max_bytes.saturating_sub(self.used_on(disk));
         below_limit.min(self.disks[disk].free_bytes().saturating_sub(DISK_RESERVE_BYTES))
+    }
+
+    fn space_with_reserve_on(&self, disk: usize) -> u64 {
+        let max_bytes = self.disks[disk].max_bytes;
+        let below_limit =
+            max_bytes.saturating_add(max_bytes / RESERVE_DIVISOR).saturating_sub(self.used_on(disk));
+        below_limit.min(self.disks[disk].free_bytes().saturating_sub(DISK_RESERVE_BYTES / 2))
     }
 
     /// Returns the size of the blocks that are still in the LMDB file of an earlier release.
@@ -224,20 +234,20 @@ impl Blocks {
 
     /// Stores blocks durably, or returns why there is no space for them. A stored copy is compared with the new one, and
     /// is replaced if it differs.
-    pub(crate) fn put(&self, blocks: &[Block]) -> Result<Option<NoSpace>, Error> {
+    pub(crate) fn put(&self, blocks: &[Block], uses_reserve: bool) -> Result<Option<NoSpace>, Error> {
         let generation = self.health.generation();
-        match self.try_put(blocks) {
+        match self.try_put(blocks, uses_reserve) {
             Err(_)
                 if self.health.coverage() == Coverage::Damaged || self.health.generation() != generation =>
             {
-                self.wait_for(Coverage::Partial).and_then(|()| self.try_put(blocks))
+                self.wait_for(Coverage::Partial).and_then(|()| self.try_put(blocks, uses_reserve))
             }
             stored => stored,
         }
     }
 
-    fn try_put(&self, blocks: &[Block]) -> Result<Option<NoSpace>, Error> {
-        let mut job = Job { blocks: Vec::with_capacity(blocks.len()), home: None };
+    fn try_put(&self, blocks: &[Block], uses_reserve: bool) -> Result<Option<NoSpace>, Error> {
+        let mut job = Job { blocks: Vec::with_capacity(blocks.len()), home: None, uses_reserve };
         for Block { cid, data, .. } in blocks {
             if data.len() > MAX_DATA_BYTES {
                 return Err(Error::message(format!(

@@ -233,14 +233,24 @@ impl Repo {
     /// Stores blocks durably. The caller must have verified them against their CIDs. If they do not fit and automatic
     /// collection is on, garbage is collected first.
     pub fn put(&self, blocks: &[Block]) -> Result<(), Error> {
+        self.put_within(blocks, false)
+    }
+
+    /// Like [`Repo::put`], for lost DAG nodes. They may use reserved space, because no older garbage can be collected
+    /// until they are back.
+    pub fn put_from_reserve(&self, blocks: &[Block]) -> Result<(), Error> {
+        self.put_within(blocks, true)
+    }
+
+    fn put_within(&self, blocks: &[Block], uses_reserve: bool) -> Result<(), Error> {
         let mut all = Vec::with_capacity(blocks.len());
         for block in blocks.iter().filter(|block| inline_block(&block.cid).is_none()) {
             all.extend(ipld::stored_apart(block));
             all.push(block.clone());
         }
-        let Some(refusal) = self.blocks().put(&all)? else { return Ok(()) };
+        let Some(refusal) = self.blocks().put(&all, uses_reserve)? else { return Ok(()) };
         gc::make_space(self, refusal.n_bytes);
-        match self.blocks().put(&all)? {
+        match self.blocks().put(&all, uses_reserve)? {
             Some(refusal) if self.collector().has_kept_garbage() => Err(Error::Write(format!(
                 "{}; a pin or the MFS lacks blocks, which keeps older garbage from being collected, so add its content again or \
          remove it (see `ipfs-cluster-ctl health summary`)",

@@ -253,11 +253,9 @@ impl Node {
             tasks: tasks.clone(),
         });
         let swarm = swarm.await.map_err(|cause| Error::Start(cause.to_string()))?;
-        let to_repo = repo.clone();
         let effective = Embedded { bootstrap: peer_lists.get().bootstrap, ..config.clone() };
         let searcher = Searcher::new(swarm.clone(), &effective, secret.is_some()).map_err(Error::Start)?;
-        let fetcher =
-            Fetcher::start(swarm.clone(), searcher, Arc::new(move |blocks| Ok(to_repo.put(blocks)?)), &tasks);
+        let fetcher = Fetcher::start(swarm.clone(), searcher, &repo, &tasks);
         let links = DnsLinks::new(&config.dnslinks).with_published(PublishedHosts::new(&published_hosts));
         let cluster = Cluster::new(swarm.clone(), is_alone);
         let content = Content::new(cluster.clone(), repo.clone());

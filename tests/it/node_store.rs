@@ -7,6 +7,7 @@ use cluster_compat::testing::chance::Chance;
 use serde_json::json;
 use test_support::{Members, eventually};
 
+use crate::local_node::LocalNode;
 use crate::node_cluster::{add, call_node, connect_node, content, start_with, statuses};
 
 /// Starts members that scrub their pack files all the time.
@@ -121,4 +122,28 @@ async fn lowering_the_factor_keeps_the_content_although_the_remaining_replica_is
     eventually("the others release it", async || is_released(1).await && is_released(2).await).await.unwrap();
     assert_eq!(members.peers[0].rest("POST", "/ipfs/gc").await.status, 200);
     assert!(holds(&members, 0, &cid, &bytes).await);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn lone_node_heals_the_pins_with_a_source_among_many_without() {
+    let start =
+        async |dir| LocalNode::start_as(dir, |config| config.delegated_routers.clear()).await.unwrap();
+    let (node, source) =
+        (start(tempfile::tempdir().unwrap()).await, start(tempfile::tempdir().unwrap()).await);
+    let blocks = |n: u32| Vec::from_iter((0..n).map(|n| n.to_be_bytes().to_vec()));
+    node.rpc.try_send("block/put", &[("pin", "true")], blocks(320)).await.unwrap();
+    source.rpc.try_send("block/put", &[], blocks(20)).await.unwrap();
+    let dir = node.stop().await;
+    files_in(&dir.path().join("ipfs/blocks/packs"))
+        .into_iter()
+        .for_each(|pack| fs::remove_file(pack).unwrap());
+    let node = start(dir).await;
+    node.connect(&source).await;
+    let counts = || {
+        let status = node.node.store().status();
+        (status.n_repaired_pins, status.n_damaged_pins)
+    };
+    eventually("the 20 pins heal", async || counts() == (20, 300)).await.unwrap();
+    node.stop().await;
+    source.stop().await;
 }

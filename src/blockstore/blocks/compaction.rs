@@ -234,7 +234,8 @@ pub(super) fn live_by_index(store: &Blocks, id: u64) -> Result<Vec<Live>, Error>
 
 /// Verifies blocks of a pack and appends them to another. A corrupt block is dropped. Fails if one stays behind.
 pub(super) fn move_blocks(store: &Blocks, id: u64, blocks: Vec<Live>) -> Result<(), Error> {
-    let mut job = Job { blocks: Vec::new(), home: store.index.pack(id).map(|pack| pack.disk) };
+    let mut job =
+        Job { blocks: Vec::new(), home: store.index.pack(id).map(|pack| pack.disk), uses_reserve: false };
     for (key, location) in blocks {
         let Some(entry) = store.entry(&key)?.filter(|entry| entry.location == location) else { continue };
         match store.read(location) {

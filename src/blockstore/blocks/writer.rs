@@ -41,6 +41,8 @@ pub(super) struct Job {
     pub(super) blocks: Vec<NewBlock>,
     /// The disk that the blocks are being moved from. Its limit does not apply to them.
     pub(super) home: Option<usize>,
+    /// Whether the blocks may use the space that is reserved for lost DAG nodes.
+    pub(super) uses_reserve: bool,
 }
 
 /// Why a job's blocks were not stored.
@@ -90,6 +92,7 @@ impl Writer {
                 }
                 let space = match job.home == Some(disk) && store.disks[disk].max_bytes > 0 {
                     true => store.disks[disk].free_bytes().saturating_sub(COMPACTION_RESERVE_BYTES),
+                    false if job.uses_reserve => store.space_with_reserve_on(disk),
                     false => space,
                 };
                 match self.select(store, job, stamp, &keys) {

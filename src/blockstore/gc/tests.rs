@@ -137,6 +137,20 @@ fn corrupt_root_keeps_its_leaves_but_not_newer_garbage() {
 }
 
 #[test]
+fn lost_node_returns_from_the_reserve_of_a_store_that_is_full_of_older_garbage() {
+    let dir = tempfile::tempdir().unwrap();
+    let repo = open(&args(dir.path(), 200_000));
+    let (garbage, pinned) = (file(&repo, 1, 4), file(&repo, 2, 4));
+    pin(&repo, &pinned);
+    corrupt(dir.path(), &pinned[4]);
+    assert!(collect(&repo, |_| {}).is_err());
+    repo.put(&[noise(3, repo.blocks().space() as usize)]).unwrap();
+    assert!(repo.put(&pinned[4..]).is_err() && repo.put_from_reserve(&[noise(4, 13_000)]).is_err());
+    repo.put_from_reserve(&pinned[4..]).unwrap();
+    assert_eq!((removed(&repo).len(), n_stored(&repo, &pinned)), (garbage.len() + 1, 5));
+}
+
+#[test]
 fn corrupt_mfs_directory_keeps_its_files() {
     let (dir, repo) = repo();
     let inner = file(&repo, 1, 3);

@@ -2,9 +2,17 @@
 //!
 //! The index does not know which pins use a block, so each loss starts a traversal of all pins. It reads no leaves, and
 //! the losses that are found meanwhile share the next one.
+//!
+//! A repair is the download of a new pin: the same traversal, and the same queue of the fetcher, in which a stalled
+//! session gives way. Two rules are added:
+//!
+//! - A repair asks for few blocks until one arrives, and its attempt ends when it stalls. So thousands of pins without a
+//!   source neither fill the queue nor hold up the others.
+//! - Each round fetches the DAG nodes of all pins before any leaf, into reserved space. While a DAG node is missing, a
+//!   collection must keep all older garbage, and the leaves might not fit.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use blockstore::blocks::Coverage;
@@ -12,7 +20,7 @@ use blockstore::local_walk::{Found, LocalWalk};
 use blockstore::{PinKind, Repo};
 use cluster_compat::types::Cid;
 use futures::{StreamExt as _, stream};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep};
 use tracing::{debug, error, info};
 
 use super::monitor::Damage;
@@ -20,25 +28,41 @@ use super::pins::{self, Leaves, Progress};
 use super::source::Source;
 use crate::{Core, Error, blocking};
 
-/// Maximum number of damaged pins that are listed and repaired in one round. The others are only counted.
+/// Maximum number of damaged pins that are listed and repaired after one traversal. The others are only counted.
 const MAX_LISTED: usize = 100_000;
-/// Maximum number of lost MFS blocks that are fetched in one round.
+/// Maximum number of lost MFS blocks that are fetched after one traversal.
 const MAX_MFS_BLOCKS: usize = 1024;
-/// Number of pins that are repaired at a time.
-const MAX_REPAIRS: usize = 16;
-/// Interval at which a repair is checked for progress, and for whether its pin still exists.
-const CHECK_EVERY: Duration = Duration::from_secs(2);
-/// Number of checks without progress after which a repair makes way for others.
-const MAX_STALLED_CHECKS: u32 = 15;
-/// Minimum pause between two rounds.
+/// Maximum number of attempts at a time, and of the first blocks that they ask for together. That is half of the fetcher's
+/// budget.
+const MAX_ATTEMPTS: usize = 128;
+/// How long an attempt may stall in successive rounds. The first suits a connected source, and the later ones a search.
+const STALL_TIMEOUTS: [Duration; 4] =
+    [Duration::from_millis(500), Duration::from_secs(2), Duration::from_secs(8), Duration::from_secs(30)];
+/// Interval at which an attempt is checked for progress.
+const CHECK_EVERY: Duration = Duration::from_millis(250);
+/// Minimum pause between two traversals.
 const PAUSE: Duration = Duration::from_millis(500);
 
 /// What a traversal has found to be missing.
 #[derive(Default)]
 struct Survey {
-    pins: Vec<Cid>,
+    repairs: Vec<Repair>,
     n_unlisted: u64,
-    mfs_blocks: Vec<Cid>,
+}
+
+#[derive(Clone, Copy)]
+struct Repair {
+    cid: Cid,
+    /// The root of the MFS if the CID is one of its blocks, and `None` if it is a pin.
+    mfs_root: Option<Cid>,
+    lacks: Lack,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Lack {
+    Nodes,
+    Leaves,
+    Nothing,
 }
 
 /// Repairs losses until the future is dropped.
@@ -51,15 +75,15 @@ pub(crate) async fn run(core: Arc<Core>, damage: Arc<Damage>) {
             let _ = losses.changed().await;
             continue;
         }
-        let (repo, started_at) = (core.repo.clone(), tokio::time::Instant::now());
+        let (repo, started_at) = (core.repo.clone(), Instant::now());
         let surveyed = blocking(move || survey(&repo)).await;
         let took = started_at.elapsed();
         match surveyed {
             Ok(survey) => {
-                let is_partial = survey.n_unlisted > 0 || !survey.mfs_blocks.is_empty();
+                let is_partial = survey.n_unlisted > 0 || has_mfs_blocks(&survey.repairs);
                 publish(&damage, &survey);
                 tokio::select! {
-                    () = repair_all(&core, &damage, survey) => if !is_partial {
+                    () = repair_all(&core, &damage, survey.repairs) => if !is_partial {
                         health.record_pin_check(n_losses);
                     },
                     _ = losses.changed() => {}
@@ -72,12 +96,22 @@ pub(crate) async fn run(core: Arc<Core>, damage: Arc<Damage>) {
     }
 }
 
+fn has_mfs_blocks(repairs: &[Repair]) -> bool {
+    repairs.iter().any(|repair| repair.mfs_root.is_some())
+}
+
+fn damaged_pins(repairs: &[Repair]) -> Arc<[Cid]> {
+    let is_damaged = |repair: &&Repair| repair.mfs_root.is_none() && repair.lacks != Lack::Nothing;
+    repairs.iter().filter(is_damaged).map(|repair| repair.cid).collect()
+}
+
 fn publish(damage: &Damage, survey: &Survey) {
-    let before = damage.pins.send_replace(survey.pins.as_slice().into());
+    let pins = damaged_pins(&survey.repairs);
+    let before = damage.pins.send_replace(Arc::clone(&pins));
     damage.n_unlisted_pins.store(survey.n_unlisted, Ordering::Relaxed);
-    damage.is_mfs_damaged.store(!survey.mfs_blocks.is_empty(), Ordering::Relaxed);
-    if let Some(first) = survey.pins.first().filter(|_| *before != *survey.pins) {
-        let n_pins = survey.pins.len() as u64 + survey.n_unlisted;
+    damage.is_mfs_damaged.store(has_mfs_blocks(&survey.repairs), Ordering::Relaxed);
+    if let Some(first) = pins.first().filter(|_| before != pins) {
+        let n_pins = pins.len() as u64 + survey.n_unlisted;
         error!(target: "node", n_pins, "pins such as {first} lack blocks, which are fetched again");
     }
 }
@@ -96,135 +130,171 @@ fn survey(repo: &Repo) -> Result<Survey, Error> {
     let mut survey = Survey::default();
     for pin in repo.pins().all() {
         let (cid, pin) = pin?;
-        let is_complete = match pin.kind {
-            PinKind::Direct => repo.size(&cid)?.is_some(),
-            PinKind::Recursive => missing(repo, cid, 1, |_, _| true)?.is_empty(),
-        };
-        match is_complete {
-            true => {}
-            false if survey.pins.len() < MAX_LISTED => survey.pins.push(cid),
-            false => survey.n_unlisted += 1,
+        let mut lacks = Lack::Nothing;
+        match pin.kind {
+            PinKind::Direct if repo.size(&cid)?.is_some() => {}
+            PinKind::Direct => lacks = Lack::Leaves,
+            PinKind::Recursive => each_missing(repo, cid, &mut |_, _, lack| {
+                if lacks != Lack::Nodes {
+                    lacks = lack;
+                }
+            })?,
+        }
+        match lacks {
+            Lack::Nothing => {}
+            _ if survey.repairs.len() < MAX_LISTED => {
+                survey.repairs.push(Repair { cid, mfs_root: None, lacks })
+            }
+            _ => survey.n_unlisted += 1,
         }
     }
     if let Some(root) = repo.mfs_root()? {
-        survey.mfs_blocks =
-            missing(repo, root, MAX_MFS_BLOCKS, |cid, was_stored| was_stored || *cid == root)?;
+        let limit = survey.repairs.len() + MAX_MFS_BLOCKS;
+        each_missing(repo, root, &mut |cid, was_stored, lacks| {
+            if (was_stored || cid == root) && survey.repairs.len() < limit {
+                survey.repairs.push(Repair { cid, mfs_root: Some(root), lacks });
+            }
+        })?;
     }
     Ok(survey)
 }
 
-/// Returns up to `limit` missing blocks of a DAG for which `counts` is true. It is told whether the block was stored.
-fn missing(
-    repo: &Repo,
-    root: Cid,
-    limit: usize,
-    counts: impl Fn(&Cid, bool) -> bool,
-) -> Result<Vec<Cid>, Error> {
-    let mut missing = Vec::new();
+/// Visits the missing blocks of a DAG. `visit` is also told whether the block was stored.
+fn each_missing(repo: &Repo, root: Cid, visit: &mut dyn FnMut(Cid, bool, Lack)) -> Result<(), Error> {
     let mut walk = LocalWalk::new(repo, true, |cid: &Cid, (): &(), found| {
-        if matches!(found, Found::Missing { was_stored, .. } if missing.len() < limit && counts(cid, was_stored))
-        {
-            missing.push(*cid);
+        if let Found::Missing { was_stored, may_have_links } = found {
+            visit(*cid, was_stored, if may_have_links { Lack::Nodes } else { Lack::Leaves });
         }
     });
-    walk.add(root, ()).and_then(|()| walk.finish())?;
-    drop(walk);
-    Ok(missing)
+    Ok(walk.add(root, ()).and_then(|()| walk.finish())?)
 }
 
-/// Returns once the listed pins are complete or unpinned, and the MFS blocks have arrived or the MFS has changed.
-async fn repair_all(core: &Arc<Core>, damage: &Damage, survey: Survey) {
-    let mut todo = survey.pins;
-    while !todo.is_empty() {
-        let repairs =
-            stream::iter(todo.clone()).map(|cid| async move { (cid, repair(core, damage, cid).await) });
-        let mut ended = repairs.buffer_unordered(MAX_REPAIRS).ready_chunks(usize::from(u16::MAX));
-        let mut done = std::collections::HashSet::new();
+/// Returns once the pins are complete or unpinned. It returns earlier once the MFS blocks have arrived or the MFS has
+/// changed, because only another traversal finds what is missing below them.
+async fn repair_all(core: &Core, damage: &Damage, mut repairs: Vec<Repair>) {
+    let (had_mfs_blocks, mut round) = (has_mfs_blocks(&repairs), 0);
+    while !repairs.is_empty() && has_mfs_blocks(&repairs) == had_mfs_blocks {
+        // The longest timeout is left out if other repairs would have to wait for it.
+        let timeouts = &STALL_TIMEOUTS[..STALL_TIMEOUTS.len() - usize::from(repairs.len() > MAX_ATTEMPTS)];
+        let at = round % timeouts.len();
+        for fetches in [Lack::Nodes, Lack::Leaves] {
+            // A DAG node may be lost for good, so the rest of its pin gets a short attempt in some later rounds.
+            let takes_all = fetches == Lack::Leaves && at == 0 && round > 0;
+            let due = repairs.iter().copied().enumerate();
+            let due: Vec<_> = due.filter(|(_, repair)| repair.lacks == fetches || takes_all).collect();
+            let (timeout, max_wants) = (timeouts[at], (MAX_ATTEMPTS / due.len().max(1)).max(1));
+            let pass = Pass { core, damage, fetches, timeout, max_wants, has_source: AtomicBool::new(false) };
+            pass.run(due, &mut repairs).await;
+            repairs.retain(|repair| repair.lacks != Lack::Nothing);
+        }
+        round += 1;
+    }
+}
+
+/// One half of a round, which gives each of some repairs an attempt.
+struct Pass<'a> {
+    core: &'a Core,
+    damage: &'a Damage,
+    fetches: Lack,
+    timeout: Duration,
+    max_wants: usize,
+    /// Whether an attempt has succeeded. A source is then connected, which the waiting repairs should get to soon.
+    has_source: AtomicBool,
+}
+
+impl Pass<'_> {
+    /// Runs the repairs that are `due`, each given with its index in `repairs`, and publishes those that end.
+    async fn run(&self, due: Vec<(usize, Repair)>, repairs: &mut [Repair]) {
+        let attempts = stream::iter(due).map(|(i, repair)| async move { (i, self.attempt(repair).await) });
+        let (mut ended, mut n_unpublished) =
+            (attempts.buffer_unordered(MAX_ATTEMPTS).ready_chunks(MAX_ATTEMPTS), 0);
         while let Some(results) = ended.next().await {
-            done.extend(results.into_iter().filter(|(_, is_done)| *is_done).map(|(cid, _)| cid));
+            for (i, lacks) in results {
+                repairs[i].lacks = lacks;
+                n_unpublished += usize::from(lacks == Lack::Nothing);
+            }
             // Each publication copies the list, so a long one is published less often.
-            if done.len() > todo.len() / 1000 {
-                todo.retain(|cid| !done.remove(cid));
-                damage.pins.send_replace(todo.as_slice().into());
+            if n_unpublished > repairs.len() / 1000 {
+                self.damage.pins.send_replace(damaged_pins(repairs));
+                n_unpublished = 0;
             }
         }
-        todo.retain(|cid| !done.remove(cid));
-        damage.pins.send_replace(todo.as_slice().into());
-        if !survey.mfs_blocks.is_empty() {
-            let _ =
-                timeout(CHECK_EVERY * MAX_STALLED_CHECKS, fetch_all(core.source(false), &survey.mfs_blocks))
-                    .await;
-        }
-        if !todo.is_empty() {
-            sleep(PAUSE).await;
+        if n_unpublished > 0 {
+            self.damage.pins.send_replace(damaged_pins(repairs));
         }
     }
-    let has_changed = async {
-        let root = async || {
-            let repo = core.repo.clone();
-            blocking(move || Ok(repo.mfs_root()?)).await.ok()
+
+    /// Fetches blocks until the attempt ends, and returns what is still lacking.
+    async fn attempt(&self, repair: Repair) -> Lack {
+        let progress = Progress::default();
+        let fetch = async {
+            match self.fetch(repair, &progress).await {
+                Ok(lacks) => lacks,
+                Err(cause) => {
+                    debug!(target: "node", cid = %repair.cid, "lost blocks cannot be fetched: {cause}");
+                    // The attempt ends like a stalled one, so that the next does not start at once.
+                    std::future::pending().await
+                }
+            }
         };
-        let before = root().await;
-        while root().await == before {
-            sleep(CHECK_EVERY).await;
+        tokio::select! {
+            lacks = fetch => lacks,
+            lacks = self.watch(repair, &progress) => lacks,
         }
-    };
-    tokio::select! {
-        () = fetch_all(core.source(false), &survey.mfs_blocks) => {}
-        () = has_changed => {}
     }
-}
 
-/// Fetches blocks. After a failure it waits, so that the next round does not start at once.
-async fn fetch_all(source: Source, cids: &[Cid]) {
-    let fetches = stream::iter(cids.to_vec())
-        .inspect(|_| source.record_progress())
-        .map(|cid| source.block(cid))
-        .buffer_unordered(MAX_REPAIRS);
-    if fetches.fold(false, async |has_failed, fetched| has_failed || fetched.is_err()).await {
-        sleep(CHECK_EVERY * MAX_STALLED_CHECKS).await;
+    /// It takes no lease, because a repair may never end and the pin already protects the blocks.
+    async fn fetch(&self, repair: Repair, progress: &Progress) -> Result<Lack, Error> {
+        let Some(kind) = self.needed_kind(repair).await? else { return Ok(Lack::Nothing) };
+        let (cid, session) = (repair.cid, self.core.fetcher.session());
+        let (session, leaves) = match self.fetches {
+            Lack::Nodes => (session.using_reserve(), Leaves::Skip),
+            _ => (session, Leaves::Trust),
+        };
+        let source = Source::new(self.core.repo.clone(), Some(session), None);
+        match kind {
+            PinKind::Recursive => pins::walk(&source, cid, leaves, self.max_wants, progress).await?,
+            PinKind::Direct => drop(source.block(cid).await?),
+        }
+        self.has_source.store(true, Ordering::Relaxed);
+        if repair.mfs_root.is_none() {
+            if leaves == Leaves::Skip {
+                return Ok(Lack::Leaves);
+            }
+            self.damage.n_repaired_pins.fetch_add(1, Ordering::Relaxed);
+            info!(target: "node", %cid, "a damaged pin is complete again");
+        }
+        Ok(Lack::Nothing)
     }
-}
 
-/// Fetches the missing blocks of a pin. Returns false if the pin is still damaged.
-///
-/// It takes no lease, because a repair may never end and the pin already protects the blocks.
-async fn repair(core: &Arc<Core>, damage: &Damage, cid: Cid) -> bool {
-    let (source, progress) = (core.source(false), Progress::default());
-    let pin = async || {
-        let repo = core.repo.clone();
-        blocking(move || Ok(repo.pins().get(&cid)?)).await
-    };
-    let fetch = async {
-        match pin().await?.map(|pin| pin.kind) {
-            Some(PinKind::Recursive) => pins::walk(&source, cid, Leaves::Trust, &progress).await?,
-            Some(PinKind::Direct) => drop(source.block(cid).await?),
-            None => return Ok(()),
-        }
-
-        damage.n_repaired_pins.fetch_add(1, Ordering::Relaxed);
-        info!(target: "node", %cid, "a damaged pin is complete again");
-        Ok::<_, Error>(())
-    };
-    let is_unpinned = async {
-        let (mut n_stalled, mut seen) = (0, progress.get());
-        while n_stalled < MAX_STALLED_CHECKS {
+    /// Waits until an attempt has stalled or its pin has been removed, and returns what is still lacking.
+    async fn watch(&self, repair: Repair, progress: &Progress) -> Lack {
+        let (mut seen, mut stalled_for, pins) = (progress.get(), Duration::ZERO, self.core.repo.pins());
+        let mut n_unpins = pins.n_unpins();
+        loop {
             sleep(CHECK_EVERY).await;
-            if matches!(pin().await, Ok(None)) {
-                return true;
+            let has_changed =
+                std::mem::replace(&mut n_unpins, pins.n_unpins()) != n_unpins || repair.mfs_root.is_some();
+            if has_changed && matches!(self.needed_kind(repair).await, Ok(None)) {
+                return Lack::Nothing;
             }
-            n_stalled = if std::mem::replace(&mut seen, progress.get()) == seen { n_stalled + 1 } else { 0 };
-        }
-        false
-    };
-    tokio::select! {
-        fetched = fetch => {
-            if let Err(cause) = &fetched {
-                debug!(target: "node", %cid, "a damaged pin cannot be repaired: {cause}");
-                sleep(CHECK_EVERY).await;
+            let is_stalled = std::mem::replace(&mut seen, progress.get()) == seen;
+            stalled_for = if is_stalled { stalled_for + CHECK_EVERY } else { Duration::ZERO };
+            if stalled_for >= self.timeout
+                || (stalled_for >= STALL_TIMEOUTS[1] && self.has_source.load(Ordering::Relaxed))
+            {
+                return repair.lacks;
             }
-            fetched.is_ok()
         }
-        is_unpinned = is_unpinned => is_unpinned,
+    }
+
+    /// Returns how much of the repair's DAG is needed, or `None` if its pin has been removed or the MFS has changed.
+    async fn needed_kind(&self, repair: Repair) -> Result<Option<PinKind>, Error> {
+        let repo = self.core.repo.clone();
+        blocking(move || match repair.mfs_root {
+            None => Ok(repo.pins().get(&repair.cid)?.map(|pin| pin.kind)),
+            root => Ok((repo.mfs_root()? == root).then_some(PinKind::Direct)),
+        })
+        .await
     }
 }

@@ -1,6 +1,6 @@
 //! Pinning: traverses a DAG, fetches its missing blocks, and reports progress.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -33,6 +33,8 @@ pub(crate) enum Leaves {
     Verify,
     /// It suffices that the index has them.
     Trust,
+    /// They are not fetched either, if their codec or the index shows that they are leaves.
+    Skip,
 }
 
 /// Progress counters of a pin's DAG traversal.
@@ -77,11 +79,13 @@ struct Step {
 }
 
 /// Fetches all missing blocks of the DAG at `root`. The traversal is depth first, which keeps the frontier small.
-/// Fetches run concurrently with local lookups, so a slow block delays only its own descendants.
+/// Fetches run concurrently with local lookups, so a slow block delays only its own descendants. Until the first
+/// fetch has succeeded, at most `max_wants` run at a time.
 pub(crate) async fn walk(
     source: &Source,
     root: Cid,
     leaves: Leaves,
+    mut max_wants: usize,
     progress: &Progress,
 ) -> Result<(), Error> {
     source.set_root(root);
@@ -90,10 +94,15 @@ pub(crate) async fn walk(
     seen.insert(Fingerprint::of(&root), ())?;
     todo.push_cid(&root, ())?;
     let mut steps: FuturesUnordered<BoxFuture<'_, Result<Step, Error>>> = FuturesUnordered::new();
-    let mut has_lookup = false;
+    let (mut has_lookup, mut missing) = (false, VecDeque::new());
     loop {
+        while steps.len() - usize::from(has_lookup) < max_wants
+            && let Some(cid) = missing.pop_front()
+        {
+            steps.push(Box::pin(fetch(source, cid)));
+        }
         // Only one batch of repository lookups runs at a time, so that unvisited links accumulate into larger batches.
-        if !has_lookup && !todo.is_empty() && steps.len() + CHUNK <= MAX_WANTS {
+        if !has_lookup && !todo.is_empty() && steps.len() + missing.len() + CHUNK <= MAX_WANTS {
             let mut chunk = Vec::new();
             while chunk.len() < CHUNK
                 && let Some((link, ())) = todo.pop()?
@@ -104,11 +113,14 @@ pub(crate) async fn walk(
             has_lookup = true;
         }
         let Some(step) = steps.next().await.transpose()? else { return Ok(()) };
-        has_lookup &= !step.was_local;
+        match step.was_local {
+            true => has_lookup = false,
+            false => max_wants = MAX_WANTS,
+        }
         let mut children = LinkList::with_limit(MAX_PIN_LINK_BYTES);
         for (cid, found) in step.blocks {
             match found {
-                BlockLookup::Missing => steps.push(Box::pin(fetch(source, cid))),
+                BlockLookup::Missing => missing.push_back(cid),
                 BlockLookup::Postponed => children.push_cid(&cid, ())?,
                 BlockLookup::Block(size, links) => {
                     progress.add(size);
@@ -142,11 +154,15 @@ async fn lookup_local(source: &Source, cids: Vec<Cid>, leaves: Leaves) -> Result
             if leaves == Leaves::Verify { stamp_before(TRUST_LEAVES_FOR).max(repo.opened_at()) } else { 0 };
         let (mut blocks, mut n_bytes) = (Vec::with_capacity(cids.len()), 0);
         for cid in cids {
-            let leaf = match repo.lookup(&cid)? {
-                Lookup::Present(entry) => Some(entry).filter(|entry| entry.is_leaf(cid.codec())),
+            let entry = match repo.lookup(&cid)? {
+                Lookup::Present(entry) => Some(entry),
+                Lookup::Lost(entry) if leaves == Leaves::Skip => Some(entry),
                 Lookup::Lost(_) | Lookup::Absent => None,
             };
-            let found = if let Some(leaf) = leaf.filter(|leaf| leaf.touched >= trusted_from) {
+            let leaf = entry.filter(|entry| entry.is_leaf(cid.codec()));
+            let found = if leaves == Leaves::Skip && cid.codec() == ipld::RAW {
+                BlockLookup::Block(0, LinkList::new())
+            } else if let Some(leaf) = leaf.filter(|leaf| leaf.touched >= trusted_from) {
                 BlockLookup::Block(leaf.n_bytes(), LinkList::new())
             } else if n_bytes > MAX_CHUNK_BYTES {
                 BlockLookup::Postponed
@@ -168,7 +184,7 @@ pub(crate) async fn pin(source: &Source, cid: Cid, pin: Pin, progress: Arc<Progr
     let _lease = source.repo().leases().acquire(Some(cid));
     let result = async {
         match pin.kind {
-            PinKind::Recursive => walk(source, cid, Leaves::Verify, &progress).await?,
+            PinKind::Recursive => walk(source, cid, Leaves::Verify, MAX_WANTS, &progress).await?,
             PinKind::Direct => {
                 let repo = source.repo().clone();
                 blocking(move || Ok(gc::protect(&repo, cid)?)).await?;
@@ -196,7 +212,7 @@ pub(crate) async fn update(source: &Source, from: Cid, to: Cid, unpins: bool) ->
         return Err(Error::UpdateTo);
     }
     let _lease = source.repo().leases().acquire(Some(to));
-    walk(source, to, Leaves::Trust, &Progress::default()).await?;
+    walk(source, to, Leaves::Trust, MAX_WANTS, &Progress::default()).await?;
     let repo = source.repo().clone();
     blocking(move || Ok(repo.pins().update(from, to, unpins)?)).await
 }

@@ -26,6 +26,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use base::task::Tasks;
+use blockstore::Repo;
 use bytes::Bytes;
 use cluster_compat::types::{Block, Cid, PeerId};
 use parking_lot::Mutex;
@@ -35,7 +36,7 @@ use tokio::time::Instant;
 use self::gateways::{Gateway, Miss};
 pub(crate) use self::search::Searcher;
 pub use self::search::router_lists;
-use self::writer::{StoreBlocks, WriteQueue};
+use self::writer::{Put, WriteQueue};
 use super::swarm::Swarm;
 use crate::Error;
 
@@ -72,6 +73,8 @@ pub(crate) struct Fetcher {
     pub(crate) holders: OnceLock<Holders>,
     byte_budget: Semaphore,
     writes: WriteQueue,
+    /// A separate queue, because a batch is stored or refused as a whole.
+    reserve_writes: WriteQueue,
 }
 
 /// A group of related fetches, usually of one DAG.
@@ -84,6 +87,7 @@ pub(crate) struct Session {
     search_lock: Semaphore,
     /// The only peers that may be asked, or `None` if any provider may be.
     only: Option<Arc<[PeerId]>>,
+    uses_reserve: bool,
 }
 
 struct SessionState {
@@ -105,16 +109,12 @@ enum Sender {
 }
 
 impl Fetcher {
-    /// Starts a fetcher that stores fetched blocks through the given callback.
-    pub(crate) fn start(
-        swarm: Swarm,
-        searcher: Searcher,
-        store_blocks: StoreBlocks,
-        tasks: &Tasks,
-    ) -> Arc<Self> {
-        let writes = WriteQueue::start(swarm.clone(), store_blocks, tasks);
+    /// Starts a fetcher that stores fetched blocks in `repo`.
+    pub(crate) fn start(swarm: Swarm, searcher: Searcher, repo: &Repo, tasks: &Tasks) -> Arc<Self> {
+        let queue = |put: Put| WriteQueue::start(swarm.clone(), repo.clone(), put, tasks);
+        let (writes, reserve_writes) = (queue(Repo::put), queue(Repo::put_from_reserve));
         let byte_budget = Semaphore::new(MAX_IN_FLIGHT_KIB);
-        Arc::new(Self { swarm, searcher, holders: OnceLock::new(), byte_budget, writes })
+        Arc::new(Self { swarm, searcher, holders: OnceLock::new(), byte_budget, writes, reserve_writes })
     }
 
     /// Starts a session, in which related blocks are fetched.
@@ -132,6 +132,7 @@ impl Fetcher {
             byte_budget: Semaphore::new(MAX_IN_FLIGHT_KIB),
             search_lock: Semaphore::new(1),
             only: None,
+            uses_reserve: false,
         }
     }
 }
@@ -198,8 +199,14 @@ impl Session {
             (data, gateway) = search => (data, Sender::Gateway(gateway)),
         };
         self.state.lock().record_block(from, data.len());
-        self.fetcher.writes.store(Block { cid, data: data.clone(), is_spare: false }).await?;
+        let writes = if self.uses_reserve { &self.fetcher.reserve_writes } else { &self.fetcher.writes };
+        writes.store(Block { cid, data: data.clone(), is_spare: false }).await?;
         Ok(data)
+    }
+
+    /// Makes a new session store its blocks with [`Repo::put_from_reserve`].
+    pub(crate) fn using_reserve(self) -> Self {
+        Self { uses_reserve: true, ..self }
     }
 
     /// Limits a new session to Bitswap requests to the given peers.

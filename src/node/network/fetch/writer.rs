@@ -1,8 +1,7 @@
 //! Writes fetched blocks to the repository in batches, so that many blocks share one sync.
 
-use std::sync::Arc;
-
 use base::task::Tasks;
+use blockstore::Repo;
 use cluster_compat::types::{Block, Cid};
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
@@ -10,7 +9,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
 use super::super::swarm::Swarm;
-use crate::Error;
+use crate::{Error, blocking};
 
 /// Capacity of the queue of fetched blocks that wait to be written.
 const MAX_UNWRITTEN: usize = 1024;
@@ -22,8 +21,8 @@ const MAX_BATCH_BYTES: usize = 8 << 20;
 /// Maximum number of concurrent write batches. With two, one batch is submitted while the other is synced.
 const MAX_WRITES: usize = 2;
 
-/// Callback that stores blocks durably before it returns. It runs on a blocking thread.
-pub(crate) type StoreBlocks = Arc<dyn Fn(&[Block]) -> Result<(), Error> + Send + Sync>;
+/// The method that stores blocks. It runs on a blocking thread.
+pub(super) type Put = fn(&Repo, &[Block]) -> Result<(), blockstore::Error>;
 
 /// The queue of the writer task.
 pub(super) struct WriteQueue(mpsc::Sender<Write>);
@@ -34,9 +33,9 @@ struct Write {
 }
 
 impl WriteQueue {
-    pub(super) fn start(swarm: Swarm, store_blocks: StoreBlocks, tasks: &Tasks) -> Self {
+    pub(super) fn start(swarm: Swarm, repo: Repo, put: Put, tasks: &Tasks) -> Self {
         let (writes, inbox) = mpsc::channel(MAX_UNWRITTEN);
-        tasks.spawn("fetched blocks", Writer { swarm, store_blocks, inbox }.run(tasks.token()));
+        tasks.spawn("fetched blocks", Writer { swarm, repo, put, inbox }.run(tasks.token()));
         Self(writes)
     }
 
@@ -51,7 +50,8 @@ impl WriteQueue {
 /// Task that writes fetched blocks to the repository in batches.
 struct Writer {
     swarm: Swarm,
-    store_blocks: StoreBlocks,
+    repo: Repo,
+    put: Put,
     inbox: mpsc::Receiver<Write>,
 }
 
@@ -68,7 +68,7 @@ impl Writer {
                     None => return,
                 },
             };
-            writing.push(write(self.swarm.clone(), Arc::clone(&self.store_blocks), batch));
+            writing.push(write(self.swarm.clone(), self.repo.clone(), self.put, batch));
         }
     }
 
@@ -87,12 +87,11 @@ impl Writer {
     }
 }
 
-async fn write(swarm: Swarm, store_blocks: StoreBlocks, batch: Vec<Write>) {
+async fn write(swarm: Swarm, repo: Repo, put: Put, batch: Vec<Write>) {
     let (blocks, responders): (Vec<Block>, Vec<_>) =
         batch.into_iter().map(|write| (write.block, write.respond_to)).unzip();
     let cids: Vec<Cid> = blocks.iter().map(|block| block.cid).collect();
-    let result =
-        tokio::task::spawn_blocking(move || store_blocks(&blocks)).await.unwrap_or(Err(Error::Stopped));
+    let result = blocking(move || Ok(put(&repo, &blocks)?)).await;
     if result.is_ok() {
         swarm.stored(&cids);
     }
