@@ -1,7 +1,11 @@
 """The rows that compare the embedded IPFS node with Kubo."""
 
+import os
+import time
+from collections.abc import Callable
+
 import link
-from daemons import Figures, Ipfs, Lab, Row, send_all
+from daemons import Figures, Ipfs, Lab, Peer, Process, Row, send_all
 from helia import Helia
 
 
@@ -27,6 +31,43 @@ def node_local(lab: Lab) -> Figures:
     figures |= node.measure("gateway: those files, 64 at a time", lambda: send_all(requests, 64))
     requests = [f"url = {node.gateway}/ipfs/{cids[0]}"] * 4
     return figures | node.measure("gateway: the 256 MiB, 4 times", lambda: send_all(requests, 1))
+
+
+def node_without_sha(lab: Lab) -> Figures:
+    """Masks the SHA extensions of an x86 CPU, for aws-lc and for Go."""
+    node = Ipfs(lab, lab.service, prefix=["env", "OPENSSL_ia32cap=~0:~0x20000000", "GODEBUG=cpu.sha=off"])
+    requests = [f"url = {node.gateway}/ipfs/{node.run('add', '-Q', lab.random_file(256))}"] * 4
+    return node.measure("gateway: 256 MiB, 4 times", lambda: send_all(requests, 1))
+
+
+def measure_with_client(daemon: Process, name: str, work: Callable[[], object]) -> Figures:
+    """Like `Process.measure`, but the CPU time includes that of the commands that `work` runs."""
+    def cpu_seconds() -> float:
+        times = os.times()
+        return daemon.cpu_seconds() + times.children_user + times.children_system
+
+    os.sync()
+    daemon.wait_until_idle()
+    cpu, began = cpu_seconds(), time.monotonic()
+    work()
+    return {f"{name}: time, s": time.monotonic() - began, f"{name}: CPU of client and daemon, s": cpu_seconds() - cpu}
+
+
+def node_get(lab: Lab) -> Figures:
+    """Compares `get` from a peer that has the embedded node with `ipfs get` from Kubo. Only the former syncs the files."""
+    kubo, figures = Ipfs(lab, None), {}
+    daemon: Process = kubo
+    command, add = kubo.run, ["add", "-r", "-Q"]
+    if lab.service:
+        kubo.process.kill()
+        node = {"bootstrap": [], "mdns": False, "delegated_routers": [], "gateway_listen_multiaddress": [],
+                "swarm_listen_multiaddress": ["/ip4/127.0.0.1/tcp/0"]}
+        daemon = peer = Peer(lab, kubo, {"ipfs_connector.embedded": node}).start().ready()
+        command, add = peer.ctl, [*add, "--wait"]
+    for name, path in (("12,000 files of 4 KiB", lab.random_directory(12_000)), ("1 GiB", lab.random_file(1024))):
+        cid, copy = command(*add, path), path.with_suffix(".copy")
+        figures |= measure_with_client(daemon, f"get {name}", lambda: command("get", "--output", copy, cid))
+    return figures
 
 
 def node_helia(lab: Lab) -> Figures:
@@ -73,4 +114,4 @@ def node_memory(lab: Lab) -> Figures:
     return {"memory and page tables from 300,000 to 3 million blocks, bytes per block": (sizes[1] - sizes[0]) / 2.7e6}
 
 
-ROWS: list[Row] = [node_fetch, node_local, node_helia, node_writes, node_collection, node_memory]
+ROWS: list[Row] = [node_fetch, node_local, node_without_sha, node_get, node_helia, node_writes, node_collection, node_memory]
