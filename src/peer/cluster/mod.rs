@@ -269,9 +269,13 @@ impl Cluster {
         let _ = self.inner.admission.set(Arc::new(admission));
     }
 
-    /// Sets the code that reads files and directories for the REST API. Only the first call has an effect.
-    pub fn set_dag_reader(&self, reader: impl ipld::reader::DagReader + 'static) {
-        let _ = self.inner.content.dag_reader.set(Box::new(reader));
+    /// Gives the REST API the stored blocks and the denylists of the embedded IPFS node. Only the first call has an effect.
+    pub fn set_embedded_content(
+        &self,
+        blocks: Box<dyn ipld::read::BlockSource>,
+        denylist: Option<ipld::read::NewFilter>,
+    ) {
+        self.inner.content.set_embedded_node(blocks, denylist);
     }
 
     /// Sets the gateway addresses of the embedded IPFS node. Only the first call has an effect.
