@@ -214,6 +214,45 @@ impl PinsetSync {
         merges.buffer_unordered(MAX_CONCURRENT).try_collect().await
     }
 
+    /// Fails unless a majority of `members` confirms that this peer has all of their changes. A Raft member needs a
+    /// read barrier instead.
+    pub(crate) async fn confirm_with_majority(&self, members: Vec<PeerId>) -> Result<()> {
+        if self.consensus.dag_heads().is_none() {
+            return Ok(());
+        }
+        let (n_members, n_needed) = (members.len(), members.len() / 2 + 1);
+        let answers = stream::iter(members).map(|peer| self.confirms(peer)).buffer_unordered(MAX_CONCURRENT);
+        match answers.filter(|confirms| future::ready(*confirms)).take(n_needed).count().await {
+            n_confirmed if n_confirmed == n_needed => Ok(()),
+            n => Err(Error::internal(format!(
+                "it has compared its pinset with only {n} of {n_members} members, itself included"
+            ))),
+        }
+    }
+
+    async fn confirms(&self, peer: PeerId) -> bool {
+        if peer == self.peer {
+            return true;
+        }
+        match self.position_of(peer).await {
+            Ok(Position { is_synced, heads, .. }) => {
+                is_synced
+                    && timeout(MERGE_TIMEOUT, self.consensus.merge_heads(Some(peer), &heads)).await.is_ok()
+            }
+            Err(rpc::Error::Server(_)) => {
+                // A pin that the peer lists may still be on its way here.
+                for pause in [Duration::ZERO, PAUSE_BOUNDS[0], PAUSE_BOUNDS[0] * 10] {
+                    sleep(pause).await;
+                    if self.compare_pins(peer).await != Answer::Open {
+                        return true;
+                    }
+                }
+                false
+            }
+            Err(_) => false,
+        }
+    }
+
     /// Asks the other peers until this one knows the pinset. Call this once the consensus is ready.
     pub(crate) async fn run(&self) {
         let (began, mut has_warned, mut partial) = (Instant::now(), false, BTreeSet::new());

@@ -20,6 +20,7 @@ use tokio::sync::mpsc;
 use crate::cluster::handles::Handles;
 use crate::cluster::{internal_error, with_memory};
 use crate::pinset_sync::PinsetSync;
+use crate::placement::Placement;
 
 /// Maximum number of concurrent backups. Each uses a thread and may keep a copy of the pinset on disk.
 const MAX_BACKUPS: u64 = 4;
@@ -38,6 +39,7 @@ pub(crate) struct Backups {
     peer: PeerId,
     consensus: Arc<dyn Consensus>,
     sync: Arc<PinsetSync>,
+    placement: Placement,
     list_memory: Memory,
     /// Limits the number of concurrent backups to [`MAX_BACKUPS`].
     slots: Memory,
@@ -51,6 +53,7 @@ impl Backups {
             peer: handles.peer,
             consensus: Arc::clone(&handles.consensus),
             sync: Arc::clone(&handles.sync),
+            placement: handles.placement.clone(),
             list_memory: handles.list_memory.clone(),
             slots: Memory::new(MAX_BACKUPS * BACKUP_BYTES),
             scratch,
@@ -70,7 +73,9 @@ impl Backups {
             return stream::iter([Err(cause)]).boxed();
         }
         let confirm = async {
-            let (caught_up, prepared) = (self.sync.catch_up().await, self.consensus.prepare_backup().await);
+            let majority = self.sync.confirm_with_majority(self.placement.membership().members());
+            let (caught_up, confirmed) = tokio::join!(self.sync.catch_up(), majority);
+            let (caught_up, prepared) = (caught_up.and(confirmed), self.consensus.prepare_backup().await);
             prepared.map_err(|cause| cause.to_string()).and(caught_up.map_err(|cause| cause.message))
         };
         let confirmed = tokio::time::timeout(CONFIRM_TIMEOUT, confirm).await;
