@@ -90,6 +90,11 @@ pub(super) fn decide(request: &Request, facts: Facts<'_>) -> Decision {
             claims.retain(|own| {
                 !own.is_expired_at(facts.now) || missing.iter().all(|other| other.party != own.party)
             });
+            // A version that the archive has as active needs no further replicas to become current.
+            for mut version in pin.version_claims().filter(|version| version.is_active) {
+                version.is_active = false;
+                activate(&mut claims, &version.party(&pin.cid), pin);
+            }
             missing.retain(|claim| claims.iter().all(|other| !other.party.is_equivalent(&claim.party)));
             return Ok(with_claims(restored, [claims, missing].concat(), facts));
         }

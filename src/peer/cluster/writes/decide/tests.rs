@@ -188,3 +188,17 @@ fn sharded_upload_of_a_restricted_party_joins_an_ordinary_pin() {
     record.apply(ci(), Change::Claim(Box::new(meta), Options::Replace)).unwrap();
     assert_eq!((record.parties(), record.0.unwrap().pin_type), (vec![Party::users(), ci()], PinType::Data));
 }
+
+#[test]
+fn restore_activates_a_pending_version_that_the_archive_has_as_active() {
+    let party = |is_active| {
+        let mut version = VersionClaim::default();
+        (version.name, version.is_active) = ("site".into(), is_active);
+        version.party(&Cid::default())
+    };
+    let (mut record, mut archived) = (Record::default(), pin(""));
+    record.claim(party(false), "", Options::Replace);
+    archived.set_claims(vec![Claim::new(party(true), PinOptions::default())]);
+    record.apply(Party::users(), Change::Restore(Box::new(archived))).unwrap();
+    assert_eq!(record.parties(), [party(true)]);
+}
