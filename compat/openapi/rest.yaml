@@ -1088,6 +1088,30 @@ paths:
         "401": { $ref: "#/components/responses/Unauthorized" }
         "403": { $ref: "#/components/responses/Forbidden" }
         "500": { $ref: "#/components/responses/Failed" }
+  /archive:
+    get:
+      operationId: archiveState
+      tags: [pins]
+      summary: What the cluster knows about its archives, and the names of what an archive cannot restore
+      responses:
+        "200": { description: The state, content: { application/json: { schema: { $ref: "#/components/schemas/ArchiveState" } } } }
+        "401": { $ref: "#/components/responses/Unauthorized" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "500": { $ref: "#/components/responses/Failed" }
+  /archive/runs/{run}:
+    put:
+      operationId: recordArchiveRun
+      tags: [pins]
+      summary: Records that the cluster makes a run of an archive, or has restored all of it
+      parameters:
+        - { name: run, in: path, required: true, schema: { type: string, pattern: "^[0-9][0-9A-Za-z.-]{0,63}$" } }
+        - { name: good, in: query, description: The run has just been saved and has left nothing out, schema: { type: boolean } }
+      responses:
+        "204": { $ref: "#/components/responses/Nothing" }
+        "400": { $ref: "#/components/responses/Refused" }
+        "401": { $ref: "#/components/responses/Unauthorized" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "500": { $ref: "#/components/responses/Failed" }
   /backup:
     get:
       operationId: backup
@@ -1821,6 +1845,23 @@ components:
         stamp: { type: integer, format: int64, description: Orders the publications and rollbacks of a name }
         replication_factor_min: { type: integer }
         replication_factor_max: { type: integer }
+    ArchiveState:
+      type: object
+      required: [runs, archived_at, state_created_at, never_stored, settings]
+      properties:
+        runs: { type: array, items: { type: string }, description: The latest runs that the cluster has made or restored }
+        archived_at: { type: string, format: date-time, nullable: true, description: When the last good run was saved }
+        state_created_at: { type: string, format: date-time, nullable: true }
+        never_stored: { type: array, items: { type: string }, description: The pins whose content has never arrived }
+        settings:
+          type: object
+          properties:
+            private: { type: boolean, nullable: true }
+            tokens: { type: array, items: { type: string } }
+            host_names: { type: array, items: { type: string } }
+            access_rules: { type: array, items: { type: string } }
+            ipns_keys: { type: array, items: { type: string } }
+            partial: { type: boolean, description: Whether the lists may lack entries. Without the scope admin they are empty. }
     BackupHeader:
       type: object
       required: [ipfs_cluster_backup, peer, created_at, warning]
@@ -1947,6 +1988,7 @@ components:
         complete: { type: boolean }
         notes: { type: array, items: { type: string } }
         checked_at: { $ref: "#/components/schemas/Time" }
+        archived_at: { $ref: "#/components/schemas/Time" }
         consensus: { type: string }
         members: { type: integer }
         pins: { type: integer }

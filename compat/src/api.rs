@@ -4,10 +4,12 @@
 //! the shell. It is implemented by the in-process peer, by [`RestClient`](crate::client::RestClient) and by the fake
 //! cluster of the tests. Long results are streams ([`Items`]), which yield errors as items.
 
+mod archive;
 mod error;
 mod file_info;
 mod names;
 mod proxied;
+mod session;
 
 use std::sync::Arc;
 
@@ -16,6 +18,7 @@ use bytes::Bytes;
 use futures::future::{self, BoxFuture};
 use futures::stream::{self, BoxStream, StreamExt};
 
+pub use self::archive::ArchiveApi;
 pub use self::error::{
     CONTENT_DENIED, Error, ErrorKind, NO_DESTINATION, NO_LEADER, NOT_APPLIED, PARTLY_APPLIED, PIN_NOT_FOUND,
     PREFERS_REASONS, split_reason, with_reason,
@@ -25,6 +28,7 @@ pub use self::names::{NameApi, Publication};
 pub use self::proxied::{
     DaemonResponse, FetchLimits, FetchProgress, LocalBlocks, MfsWrite, PinRequest, Requester,
 };
+pub use self::session::Session;
 use crate::go::time::Duration;
 use crate::types::{
     About, Activity, AddParams, AddedOutput, Alert, AuditRow, Bandwidths, Cid, ConnectGraph, ContentEntry,
@@ -59,15 +63,6 @@ pub struct EventFeed {
     pub is_gone: bool,
     /// Batches of events, until the peer stops. A reader that falls behind gets an event that reports the gap.
     pub batches: BoxStream<'static, Arc<EventBatch>>,
-}
-
-/// A client that has authenticated with a scoped token.
-#[derive(Clone)]
-pub struct Session {
-    /// The client's token, with the scope that the token has on this peer.
-    pub token: Token,
-    /// The API to use for this client. It makes claims for the token's party, and attributes events to the token.
-    pub api: Arc<dyn ClusterApi>,
 }
 
 fn no_undo<T>() -> Result<T> {
@@ -248,6 +243,10 @@ pub trait ClusterApi: Send + Sync + 'static {
     /// Adds the claims of an archived pin that the pinset lacks, after storing a CAR file of its content.
     async fn restore_archived(&self, _pin: Pin, _car: Option<Box<dyn Upload>>) -> Result<Pin> {
         Err(Error::internal("restoring from an archive is not offered by this peer"))
+    }
+    /// Returns the cluster's record of its archives, if this peer keeps one.
+    fn archive(&self) -> Option<Arc<dyn ArchiveApi>> {
+        None
     }
     /// Makes all members forget a removed pin. Fails if some member could not be told.
     async fn forget_pin(&self, _cid: Cid) -> Result<()> {

@@ -2,7 +2,7 @@
 // The peer's health summary, from which every view takes the cluster's state and problems.
 
 import { Refused, get } from './api.js';
-import { el, label, nameAndCid, number, peerLink } from './dom.js';
+import { el, label, nameAndCid, number, peerLink, time } from './dom.js';
 import { filesOf, labelOf } from './file-info.js';
 import { size } from './values.js';
 
@@ -66,9 +66,10 @@ export async function health(signal) {
 }
 
 /** Renders the overall state with the notes on incomplete counts. @param {Health} health */
-export function banner({ state, notes }) {
+export function banner({ state, notes, archived_at: archivedAt }) {
   const [kind, text] = STATES[state] ?? ['', 'Health unknown'];
-  return el('div', { class: `health ${kind}`, 'data-health': state }, el('strong', {}, text), notes.map((one) => el('p', {}, one)));
+  return el('div', { class: `health ${kind}`, 'data-health': state }, el('strong', {}, text), notes.map((one) => el('p', {}, one)),
+    archivedAt && el('p', {}, 'Last good archive run: ', time(archivedAt)));
 }
 
 /** @param {Problem[]} problems */

@@ -120,6 +120,7 @@
  * @property {number | null} used_bytes
  * @property {number | null} total_bytes
  * @property {string[]} notes
+ * @property {string} [archived_at]
  */
 
 /**

@@ -72,13 +72,14 @@ pub fn replay(kv: &dyn Kv) -> Result<(), Error> {
     Ok(())
 }
 
-/// Deletes the pinset, its history and its index. Also deletes the stored member list, requests to move pins, and
-/// tokens.
+/// Deletes the pinset, its history and its index. Also deletes the stored member list, requests to move pins,
+/// tokens, and the record of archive runs.
 pub fn clean(kv: &(impl Kv + ?Sized)) -> Result<(), Error> {
     Ok(kv::write(kv, |transaction| {
         members::clean(transaction)?;
         move_requests::clean(transaction)?;
         store::tokens::clean(transaction)?;
+        store::archive_runs::clean(transaction)?;
         sync_state::set(transaction, false)?;
         index::clear(transaction)?;
         core::clean(transaction)

@@ -220,6 +220,7 @@ pub(super) async fn build(mut args: RunArgs) -> Result<RunningPeer, Error> {
     });
     cluster.set_tokens(tokens.map_err(Error::step("setting up API tokens"))?);
     cluster.set_admission(admission);
+    cluster.set_settings(super::settings::of(config, node.is_some()));
     cluster.set_dag_reader(node::Reader::new(node.as_ref()));
     cluster.set_gateways(node.as_ref().map_or(&[], Node::gateways));
     if let Some(node) = &node {

@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::observe::prometheus::{Kind, Page};
-use cluster_compat::api::ClusterApi as _;
+use cluster_compat::api::{ArchiveApi as _, ClusterApi as _};
+use cluster_compat::go::time::Time;
 use cluster_compat::http::conn::{self, ConnOptions, Handler};
 use cluster_compat::http::listen::Listener;
 use cluster_compat::http::respond::{self, Body, Response};
@@ -78,8 +79,12 @@ async fn handle_request(method: &Method, path: &str, sources: Sources) -> Respon
         "/metrics" => {
             let raft = sources.consensus.health(false).await;
             // If the summary fails, the other metrics are still served, and the health is reported as unknown.
-            let health = sources.cluster.health_summary().await.unwrap_or_default();
-            match tokio::task::spawn_blocking(move || page(&sources, raft.as_ref(), &health)).await {
+            let (health, archived_at) =
+                tokio::join!(sources.cluster.health_summary(), sources.cluster.archived_at());
+            let health = health.unwrap_or_default();
+            match tokio::task::spawn_blocking(move || page(&sources, raft.as_ref(), &health, archived_at))
+                .await
+            {
                 Ok(Ok(page)) => text(StatusCode::OK, TEXT_FORMAT, page),
                 Ok(Err(cause)) => failed(&cause),
                 Err(cause) => failed(&cause),
@@ -130,6 +135,7 @@ fn page(
     sources: &Sources,
     raft: Option<&RaftHealth>,
     health: &HealthSummary,
+    archived_at: Option<Time>,
 ) -> Result<String, store::Error> {
     let mut page = Page::default();
     let name = "ipfscluster_build_info";
@@ -159,6 +165,10 @@ fn page(
         add_raft_metrics(&mut page, health);
     }
     add_health_metrics(&mut page, health, &sources.cluster.peer());
+    page.family("ipfscluster_archive_age_seconds", Kind::Gauge, "Time since the last good run of an archive");
+    if let Some(at) = archived_at {
+        page.sample(&[], (Time::now().unix() - at.unix()).max(0));
+    }
     if let Some(store) = &sources.store {
         add_store_metrics(&mut page, &store.status());
     }

@@ -25,6 +25,7 @@ pub mod notify;
 pub mod offline;
 mod ports;
 mod process;
+mod settings;
 pub mod signals;
 mod stop;
 pub(crate) mod takeover;

@@ -12,6 +12,7 @@
 //!   paginated.
 //! - Keys can have any length, although LMDB limits them to 511 bytes.
 
+pub mod archive_runs;
 pub mod backups;
 pub mod blocks;
 mod disk;

@@ -45,6 +45,13 @@ pub const DRAIN_END_PREFIX: &[u8] = b"drain end/";
 /// exchange.
 pub const TOKEN_PREFIX: &[u8] = b"token/";
 
+/// [`crate::archive_runs`]: the latest runs of archives that the cluster has made or restored, in the JSON that peers
+/// exchange.
+pub const ARCHIVE_RUNS: &[u8] = b"archive/runs";
+
+/// [`crate::archive_runs`]: when the state was last cleaned, in Unix seconds (`i64`).
+pub const ARCHIVE_CLEANED_AT: &[u8] = b"archive/cleaned";
+
 // The following keys belong to the pin tracker and the Kubo client.
 
 /// Tracker: the pinset key after which the background comparison with the IPFS daemon resumes.

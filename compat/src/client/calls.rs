@@ -8,9 +8,9 @@ use super::{Items, RestClient, Result};
 use crate::go::query::{Query, escape, path_escape};
 use crate::types::{
     About, Activity, Alert, AuditRow, Bandwidths, Cid, ConnectGraph, CreatedToken, Drain, Event, EventFilter,
-    Fetching, GlobalPinInfo, GlobalRepoGc, HealthSummary, Id, ListedToken, Maintenance, Metric, MissingPeer,
-    MoveProgress, Orphan, Page, PeerId, Pin, PinAtRisk, PinEdit, PinMove, PinOptions, PinQuery, RaftHealth,
-    Revocation, Summary, Token, TokenRequest, Version, Why,
+    Fetching, GlobalPinInfo, GlobalRepoGc, HealthReport, HealthSummary, Id, ListedToken, Maintenance, Metric,
+    MissingPeer, MoveProgress, Orphan, Page, PeerId, Pin, PinAtRisk, PinEdit, PinMove, PinOptions, PinQuery,
+    RaftHealth, Revocation, Summary, Token, TokenRequest, Version, Why,
 };
 
 impl RestClient {
@@ -156,11 +156,18 @@ impl RestClient {
     /// Returns the overall state of the cluster and its problems (`GET /health/summary`). Fails with code 404 if the
     /// peer does not compute them.
     pub async fn health_summary(&self) -> Result<HealthSummary> {
+        Ok(self.health_report().await?.health)
+    }
+
+    /// Like [`Self::health_summary`], with the time of the last good archive run.
+    pub async fn health_report(&self) -> Result<HealthReport> {
         let unsupported =
             || super::Error { code: 404, message: crate::api::Error::no_health_summary().message };
-        match self.document::<HealthSummary>(Method::GET, "/health/summary").await {
+        match self.document::<HealthReport>(Method::GET, "/health/summary").await {
             // An older Rust peer has the route, but responds with its key figures only.
-            Ok(health) if health == (HealthSummary { pins: health.pins, ..HealthSummary::default() }) => {
+            Ok(HealthReport { health, .. })
+                if health == (HealthSummary { pins: health.pins, ..HealthSummary::default() }) =>
+            {
                 Err(unsupported())
             }
             Err(error) if matches!(error.code, 404 | 405) => Err(unsupported()),

@@ -1,4 +1,4 @@
-//! The [`RestClient`] method that restores a pin from an archive.
+//! The [`RestClient`] methods for archives.
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -9,9 +9,24 @@ use super::request::Payload;
 use super::{Error, RestClient, Result};
 use crate::api::{self, Entry, EntryKind, Upload};
 use crate::go::json;
-use crate::types::Pin;
+use crate::go::query::path_escape;
+use crate::types::{ArchiveState, Pin};
 
 impl RestClient {
+    /// Returns what the cluster knows about its archives (`GET /archive`), or `None` for a Go peer or an older peer.
+    pub async fn archive_state(&self) -> Result<Option<ArchiveState>> {
+        match self.document(Method::GET, "/archive").await {
+            Err(error) if matches!(error.code, 404 | 405) => Ok(None),
+            state => state.map(Some),
+        }
+    }
+
+    /// See [`ArchiveApi::record_run`](api::ArchiveApi::record_run) (`PUT /archive/runs/{run}`).
+    pub async fn record_archive_run(&self, id: &str, is_good: bool) -> Result<()> {
+        let target = format!("/archive/runs/{}?good={is_good}", path_escape(id));
+        self.optional::<serde::de::IgnoredAny>(Method::PUT, &target, Payload::None).await.map(drop)
+    }
+
     /// Adds the claims of an archived pin that the pinset lacks (`POST /restore`). `car` is a CAR file with its content,
     /// children first, or is empty. Returns the pin of the pinset.
     pub async fn restore_archived(&self, pin: &Pin, car: api::Items<Bytes>) -> Result<Pin> {

@@ -19,6 +19,11 @@ struct Entry {
 }
 
 impl Authorizations {
+    /// Returns the names of the entries.
+    pub fn names(&self) -> impl Iterator<Item = &String> {
+        self.0.keys()
+    }
+
     /// Returns the name, `Authorization` header value and allowed path prefixes of each entry.
     pub(crate) fn entries(&self) -> impl Iterator<Item = (&str, String, &[String])> {
         self.0.iter().filter_map(|(name, entry)| {

@@ -8,7 +8,7 @@ use super::{Answer, Call};
 use crate::api::ErrorKind;
 use crate::go::time::Time;
 use crate::http::respond;
-use crate::types::{HealthSummary, Summary};
+use crate::types::{HealthReport, Summary};
 
 /// Handles `GET /health`, a liveness check that always responds with 204.
 pub(super) async fn alive(_: Call) -> Answer {
@@ -54,8 +54,11 @@ pub(super) async fn raft(call: Call) -> Answer {
 /// Handles `GET /health/summary`: returns the cluster's health and the peer's key figures in one document. An
 /// implementation of the API that offers only one of the two responds with that one.
 pub(super) async fn summary(call: Call) -> Answer {
-    let health = match call.api.health_summary().await {
-        Ok(health) => health,
+    let archive = call.api.archive();
+    let archived_at = async { archive?.archived_at().await };
+    let (health, archived_at) = tokio::join!(call.api.health_summary(), archived_at);
+    let health = match health {
+        Ok(health) => HealthReport { health, archived_at },
         Err(error) if error.kind == ErrorKind::NotFound => {
             return Ok(respond::json(StatusCode::OK, &call.api.summary().await.map_err(|_| error)?));
         }
@@ -70,11 +73,11 @@ pub(super) async fn summary(call: Call) -> Answer {
     Ok(respond::json(StatusCode::OK, &document))
 }
 
-/// The fields of a [`HealthSummary`] and of a [`Summary`], which share the field `pins`.
+/// The fields of a [`HealthReport`] and of a [`Summary`], which share the field `pins`.
 #[derive(Serialize)]
 struct SummaryDocument {
     #[serde(flatten)]
-    health: HealthSummary,
+    health: HealthReport,
     consensus: String,
     members: u64,
     queued: u64,

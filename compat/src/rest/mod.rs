@@ -11,6 +11,7 @@
 
 mod add;
 mod allocations;
+mod archive;
 mod content;
 mod error;
 mod events;
@@ -141,6 +142,8 @@ enum Endpoint {
     Restore,
     RestoreRecent,
     RestoreArchived,
+    Archive,
+    RecordRun,
     Forget,
     Names,
     Name,
@@ -155,7 +158,7 @@ enum Endpoint {
 }
 
 /// All routes. Their order determines whether an unmatched request gets 404 or 405.
-const ROUTES: [(&str, &str, Endpoint); 74] = [
+const ROUTES: [(&str, &str, Endpoint); 76] = [
     ("GET", "/id", Endpoint::Id),
     ("GET", "/version", Endpoint::Version),
     ("GET", "/peers", Endpoint::Peers),
@@ -231,6 +234,8 @@ const ROUTES: [(&str, &str, Endpoint); 74] = [
     ("GET", "/files/{hash}", Endpoint::File),
     ("PUT", "/files/{hash}", Endpoint::RenameFile),
     ("GET", "/health/capacity", Endpoint::Capacity),
+    ("GET", "/archive", Endpoint::Archive),
+    ("PUT", "/archive/runs/{run}", Endpoint::RecordRun),
 ];
 
 impl Endpoint {
@@ -246,6 +251,8 @@ impl Endpoint {
             | Bandwidth | Metrics | MetricNames | OpenApi | Raft | Why | Summary | Fetching
             | MissingPeers | Audit | Activity | Orphans | Drained | Events | About | Moves | Maintenance
             | SafeToStop | Backup | Content | Claims | Removed => Scope::Read,
+            Archive => Scope::Read,
+            RecordRun => Scope::Write,
             Names | Name => Scope::Read,
             Publish | Rollback | RemoveName => Scope::Write,
             Add | Pin | PinPath => Scope::Add,
@@ -292,6 +299,8 @@ impl Endpoint {
             Self::Restore => removed::restore(call).boxed(),
             Self::RestoreRecent => removed::restore_recent(call).boxed(),
             Self::RestoreArchived => restore::restore(call).boxed(),
+            Self::Archive => archive::state(call).boxed(),
+            Self::RecordRun => archive::record_run(call).boxed(),
             Self::Forget => removed::forget(call).boxed(),
             Self::Files => file_info::list(call).boxed(),
             Self::File => file_info::one(call).boxed(),

@@ -265,11 +265,11 @@ fn write_some_peer<S: Serializer>(peer: &Option<PeerId>, serializer: S) -> Resul
     PeerJson(peer.as_ref()).serialize(serializer)
 }
 
-fn write_cids<S: Serializer>(cids: &[Cid], serializer: S) -> Result<S::Ok, S::Error> {
+pub(super) fn write_cids<S: Serializer>(cids: &[Cid], serializer: S) -> Result<S::Ok, S::Error> {
     serializer.collect_seq(cids.iter().map(|cid| CidJson(Some(cid))))
 }
 
-fn read_cids<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<Cid>, D::Error> {
+pub(super) fn read_cids<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<Cid>, D::Error> {
     #[derive(Deserialize)]
     struct Example(#[serde(deserialize_with = "deserialize_cid")] Option<Cid>);
 

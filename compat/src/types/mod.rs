@@ -8,6 +8,7 @@
 mod activity;
 mod add;
 mod addr;
+mod archive;
 mod audit;
 mod base;
 mod capacity;
@@ -56,6 +57,7 @@ pub use self::activity::{Activity, FetchedPin, Waiting};
 pub use self::add::{AddParams, AddedOutput, DEFAULT_SHARD_SIZE, Format, Layout};
 pub(crate) use self::addr::AddrsJson;
 pub use self::addr::{Multiaddr, multiaddr_peer, multiaddr_text, parse_multiaddr};
+pub use self::archive::{ArchiveState, ClusterSettings, HealthReport};
 pub use self::audit::{AuditPeer, AuditRow};
 pub use self::base::Text;
 pub use self::capacity::Capacity;

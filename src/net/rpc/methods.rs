@@ -62,6 +62,7 @@ pub enum Call {
     Heads,
     Forget,
     Files,
+    Archive,
 }
 
 /// The description of one RPC method.
@@ -108,7 +109,7 @@ const STAT: Kind = Kind::Unary { zero: b"\x81\xa1s\x00" };
 use Kind::Streaming;
 use Policy::{Open, Trusted};
 
-static METHODS: [Method; 35] = [
+static METHODS: [Method; 36] = [
     row(Call::Id, "Cluster", "ID", Open, EMPTY),
     row(Call::IdStream, "Cluster", "IDStream", Open, Streaming),
     row(Call::Version, "Cluster", "Version", Open, EMPTY),
@@ -151,6 +152,7 @@ static METHODS: [Method; 35] = [
     row(Call::Heads, "Cluster", "Heads", Open, EMPTY),
     row(Call::Forget, "Cluster", "Forget", Trusted, EMPTY),
     row(Call::Files, "Cluster", "Files", Trusted, NIL),
+    row(Call::Archive, "Cluster", "Archive", Trusted, NIL),
 ];
 
 /// Methods that a Go peer calls only on itself. Remote calls to them get an authorization error.

@@ -175,6 +175,10 @@ impl ClusterApi for Cluster {
         self.inner.uploads.restore(pin, self.client(Options::Keep, LocalBlocks::IfAllocated), car).await
     }
 
+    fn archive(&self) -> Option<Arc<dyn cluster_compat::api::ArchiveApi>> {
+        Some(Arc::new(self.clone()))
+    }
+
     async fn forget_pin(&self, cid: Cid) -> Result<()> {
         self.inner.undo.forget(cid).await
     }

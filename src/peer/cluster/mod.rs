@@ -13,6 +13,7 @@
 //! | `pins` | Reading and allocating pins; shards, expiry, successors, undo, conflicts, backups and pinset events. |
 //! | `names` | Published names: their versions, switches and rollbacks. |
 //! | `files` | The sizes, kinds and file names of pins. |
+//! | `archive` | The record of archive runs, and the settings that an archive cannot restore. |
 //! | `uploads` | Importing content, and sending its blocks to the daemons. |
 //! | `ipfs` | The members' daemons: queries, connections, repositories, orphans, GC locks, temporary pins and MFS. |
 //! | `membership` | Joining, removing and calling members; pings, metrics and alerts. |
@@ -36,6 +37,7 @@
 //! - Error messages that a client can see match those of the Go implementation.
 
 mod api;
+mod archive;
 mod feed;
 mod files;
 mod handles;
@@ -268,6 +270,11 @@ impl Cluster {
     /// Sets the code that reads files and directories for the REST API. Only the first call has an effect.
     pub fn set_dag_reader(&self, reader: impl ipld::reader::DagReader + 'static) {
         let _ = self.inner.content.dag_reader.set(Box::new(reader));
+    }
+
+    /// Sets the settings of this peer's configuration that an archive names. Only the first call has an effect.
+    pub fn set_settings(&self, settings: cluster_compat::types::ClusterSettings) {
+        let _ = self.inner.archives.configured.set(settings);
     }
 
     /// Sets the gateway addresses of the embedded IPFS node. Only the first call has an effect.

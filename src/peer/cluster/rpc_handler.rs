@@ -51,6 +51,7 @@ pub(super) struct RpcHandler {
     pub(super) daemons: Arc<Daemons>,
     pub(super) undo: Arc<Undo>,
     pub(super) file_exchange: Arc<Exchange>,
+    pub(super) archives: Arc<super::archive::Archives>,
     pub(super) fetcher: Arc<PinFetcher>,
     pub(super) statuses: Arc<StatusQueries>,
     pub(super) orphans: Arc<Orphans>,
@@ -197,6 +198,7 @@ impl Handler for RpcHandler {
                 let known = self.file_exchange.merge(wire::files::decode(&argument)?).await;
                 Ok(wire::files::encode(&known.map_err(method)?))
             }
+            Call::Archive => self.archives.serve(&argument).await.map_err(method),
             Call::Holds => {
                 let holds = self.tracker.vouches_for(&cid(&argument)?).await;
                 Ok(Writer::one(|out| out.bool(holds)))

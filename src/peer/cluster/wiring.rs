@@ -11,6 +11,7 @@ use net::rpc::RpcStream;
 use net::{SharedNetwork, rpc};
 use state::consensus::Consensus;
 
+use super::archive::Archives;
 use super::feed::Feed;
 use super::files::{self, Files};
 use super::handles::Handles;
@@ -97,6 +98,7 @@ pub(super) struct Components {
     pub(super) health: Arc<Health>,
     pub(super) alerts: Arc<Alerts>,
     pub(super) backups: Arc<Backups>,
+    pub(super) archives: Arc<Archives>,
     /// The gateway addresses of the embedded IPFS node. Set once during startup.
     pub(super) gateways: OnceLock<Vec<Multiaddr>>,
     /// The admission control of the HTTP APIs. Set once during startup.
@@ -204,6 +206,7 @@ impl Components {
             &temp_pins,
         );
         let readiness = Readiness::new(&handles, Arc::clone(&args.db), &joiner, &lifecycle);
+        let archives = Archives::new(&handles, Arc::clone(&args.db));
         let health = Health::new(&handles, args.db, &members, &readiness, &mfs);
         let alerts = Alerts::new(&handles, &members);
         let dispatcher = EventDispatcher::new(
@@ -238,6 +241,7 @@ impl Components {
             daemons: Arc::clone(&daemons),
             undo: Arc::clone(&undo),
             file_exchange,
+            archives: Arc::clone(&archives),
             fetcher: Arc::clone(&fetcher),
             statuses: Arc::clone(&statuses),
             orphans: Arc::clone(&orphans),
@@ -297,6 +301,7 @@ impl Components {
             health,
             alerts,
             backups,
+            archives,
             gateways: OnceLock::new(),
             admission: OnceLock::new(),
             tokens: OnceLock::new(),

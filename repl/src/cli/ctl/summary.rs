@@ -5,7 +5,8 @@ use std::time::Duration;
 use cluster_compat::client::RestClient;
 use cluster_compat::go::size;
 use cluster_compat::go::time::Time;
-use cluster_compat::types::{HealthState, HealthSummary, ProblemKind};
+use cluster_compat::types::{HealthReport, HealthState, HealthSummary, ProblemKind};
+use cluster_compat::values::format_duration;
 use tokio::time::{sleep, timeout};
 
 use super::format::{Lines, Text, put, put_line};
@@ -22,15 +23,16 @@ const HINT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Runs the `health summary` command. The exit code tells the state.
 pub(super) async fn summary(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
-    let mut health = request.client.health_summary().await?;
+    let mut report = request.client.health_report().await?;
     for _ in 0..MAX_RETRIES {
-        if health.state != HealthState::Unknown {
+        if report.health.state != HealthState::Unknown {
             break;
         }
         sleep(RETRY_PAUSE).await;
-        health = request.client.health_summary().await?;
+        report = request.client.health_report().await?;
     }
-    output.show(&health)?;
+    output.show(&report)?;
+    let health = report.health;
     let code = match health.state {
         HealthState::Healthy => return Ok(()),
         HealthState::DataUnavailable => 4,
@@ -78,6 +80,16 @@ impl Text for HealthSummary {
         }
         for note in &self.notes {
             put_line!(out, "  > incomplete: {note}");
+        }
+    }
+}
+
+impl Text for HealthReport {
+    fn text(&self, now: Time, out: &mut Lines) {
+        self.health.text(now, out);
+        if let Some(at) = self.archived_at {
+            let age = u64::try_from(now.unix().saturating_sub(at.unix())).unwrap_or(0);
+            put_line!(out, "Last good archive run: {} ago", format_duration(age));
         }
     }
 }

@@ -31,6 +31,7 @@ use wire::health::Report;
 
 use self::assess::{Facts, Member, assess};
 use self::counter::PinCounter;
+use self::replicas::{CouldSpread, Replicas};
 use self::reports::{NetworkReporter, Reports, StoreReporter};
 use super::handles::Handles;
 use super::internal_error;
@@ -112,8 +113,18 @@ impl Health {
             tokio::join!(self.counter.refresh(), self.reports.refresh(&asked), self.consensus.health(false));
         let lacks_leader = raft.is_some_and(|raft| raft.leader.is_none());
         let this = Arc::clone(self);
-        let summary = base::task::spawn_blocking(move || this.evaluate(&asked, lacks_leader));
+        let summary = base::task::spawn_blocking(move || this.evaluate(&asked, lacks_leader, assess));
         summary.await.map_err(internal_error)?
+    }
+
+    /// Returns the pins whose content has not arrived on any peer yet. It waits longer for reports than the summary.
+    pub(super) async fn never_stored(self: &Arc<Self>) -> Result<Vec<Cid>> {
+        let (asked, this) = (self.peers_to_ask(), Arc::clone(self));
+        self.reports.wait_for(&asked).await;
+        let list = |facts: &Facts, spread: CouldSpread<'_>| Replicas::of(facts, spread).first_downloads;
+        base::task::spawn_blocking(move || this.evaluate(&asked, false, list))
+            .await
+            .map_err(internal_error)?
     }
 
     /// Returns the online peers whose reports are wanted. A follower asks only itself, because the others refuse it.
@@ -131,7 +142,12 @@ impl Health {
     }
 
     /// Gathers the facts and assesses them. Performs blocking I/O.
-    fn evaluate(&self, asked: &BTreeSet<PeerId>, lacks_leader: bool) -> Result<HealthSummary> {
+    fn evaluate<T>(
+        &self,
+        asked: &BTreeSet<PeerId>,
+        lacks_leader: bool,
+        assess: impl FnOnce(&Facts, CouldSpread<'_>) -> T,
+    ) -> Result<T> {
         let (membership, conditions) = (self.placement.membership(), self.placement.conditions());
         let (drains, (counts, counts_age)) = (self.placement.peers().drains(), self.counter.counts());
         let member = |id: PeerId| {

@@ -58,6 +58,8 @@ pub(super) struct Replicas {
     pub(super) fetching: Affected,
     /// The pins whose first download has failed.
     pub(super) never_stored: Affected,
+    /// The CIDs of `fetching` and `never_stored`.
+    pub(super) first_downloads: Vec<Cid>,
     /// Number of pins without a confirmed replica that are older than their peers' records, and are being fetched.
     pub(super) n_unconfirmed: u64,
     /// Number of pins that name each peer in their allocations.
@@ -147,6 +149,9 @@ impl Replicas {
                 if let Some((_, replica, has_failed)) = listed.iter().find(|(lister, ..)| lister == peer) {
                     (holder.replica, holder.has_failed) = (*replica, *has_failed);
                 }
+            }
+            if matches!(judge(allocation, &holders), Verdict::Fetching | Verdict::NeverStored) {
+                replicas.first_downloads.push(*cid);
             }
             replicas.record(allocation, &holders, 1, &[*cid]);
             *n_listed.entry(allocation).or_default() += 1;

@@ -202,6 +202,14 @@ impl Reports {
         }
     }
 
+    /// Like [`Self::refresh`], but waits until every request has ended.
+    pub(super) async fn wait_for(self: &Arc<Self>, peers: &BTreeSet<PeerId>) {
+        let mut arrived = self.arrived.subscribe();
+        self.start_requests(peers);
+        let is_done = |_: &()| self.slots.lock().values().all(|slot| slot.awaited_until.is_none());
+        let _ = timeout(REPORT_TIMEOUT, async { arrived.wait_for(is_done).await.is_ok() }).await;
+    }
+
     fn start_requests(self: &Arc<Self>, peers: &BTreeSet<PeerId>) {
         let replicated_at = self.written_at.lock().map(|at| at + REPLICATION_DELAY);
         let (mut slots, now) = (self.slots.lock(), Instant::now());

@@ -46,15 +46,15 @@ impl Target {
 /// The response of `key/list`.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct Keys {
-    keys: Vec<Key>,
+pub(crate) struct Keys {
+    pub(crate) keys: Vec<Key>,
 }
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct Key {
-    name: String,
-    id: String,
+pub(crate) struct Key {
+    pub(crate) name: String,
+    pub(crate) id: String,
 }
 
 /// Publishes the IPNS records of the names in `ipfs_connector.names.ipns_keys`, with one task for each.

@@ -1,0 +1,162 @@
+//! The cluster's side of its off-site archives: which runs it has made or restored, and what an archive cannot hold.
+//!
+//! `ipfs-cluster-ctl archive` does the work. The record of runs ends together with the pinset, so a cluster that has
+//! lost its pins is not taken for the one that made a run, even if its peers have the same identities.
+
+mod api;
+mod record;
+
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use base::task::spawn_blocking;
+use cluster_compat::api::Result;
+use cluster_compat::types::{ClusterSettings, PeerId};
+use futures::{StreamExt as _, stream};
+use net::rpc::{self, Call};
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use store::{Storage, archive_runs, kv};
+use tokio::time::{Instant, timeout};
+use tracing::debug;
+use wire::daemon::{decode_bytes, encode_bytes};
+
+use self::record::Record;
+use super::handles::Handles;
+use super::internal_error;
+use super::ipfs::ipns::Keys;
+use crate::placement::Placement;
+
+/// How long the IPFS daemon may take to list its keys.
+const KEYS_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long a member may take to respond. It includes [`KEYS_TIMEOUT`].
+const CALL_TIMEOUT: Duration = Duration::from_secs(5);
+/// Maximum number of members that are asked concurrently.
+const MAX_CONCURRENT: usize = 32;
+/// How often the health summary looks for runs that this peer has missed, and how long it waits for them.
+const REFRESH_EVERY: Duration = Duration::from_secs(60);
+const REFRESH_TIMEOUT: Duration = Duration::from_millis(400);
+
+/// The argument and the reply of `Cluster.Archive`.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+struct Message {
+    record: Record,
+    /// In an argument, its presence asks for the server's settings.
+    settings: Option<ClusterSettings>,
+}
+
+/// Stores the record of runs, and exchanges it with the trusted members.
+pub(super) struct Archives {
+    peer: PeerId,
+    is_follower: bool,
+    db: Arc<dyn Storage>,
+    rpc: rpc::Client,
+    ipfs: kubo::Client,
+    placement: Placement,
+    /// The settings in this peer's configuration. Set once during startup.
+    pub(super) configured: OnceLock<ClusterSettings>,
+    /// The lock is never held across an await.
+    refreshed_at: Mutex<Option<Instant>>,
+}
+
+impl Archives {
+    pub(super) fn new(handles: &Handles, db: Arc<dyn Storage>) -> Arc<Self> {
+        Arc::new(Self {
+            peer: handles.peer,
+            is_follower: handles.config.follower_mode,
+            db,
+            rpc: handles.rpc.clone(),
+            ipfs: handles.ipfs.clone(),
+            placement: handles.placement.clone(),
+            configured: OnceLock::new(),
+            refreshed_at: Mutex::default(),
+        })
+    }
+
+    /// Serves `Cluster.Archive`. A follower does not reveal the settings of its owner.
+    pub(super) async fn serve(&self, argument: &[u8]) -> Result<Vec<u8>> {
+        let Message { record, settings } = decode(argument)?;
+        let settings = match settings {
+            Some(_) if !self.is_follower => Some(self.own_settings().await),
+            _ => None,
+        };
+        encode(&Message { record: self.merge(record).await?, settings })
+    }
+
+    /// Merges a record into the stored one, and returns the result.
+    async fn merge(&self, other: Record) -> Result<Record> {
+        let db = Arc::clone(&self.db);
+        spawn_blocking(move || other.merge_into(&*db)).await.map_err(internal_error)?.map_err(internal_error)
+    }
+
+    /// Exchanges records with the other members. If `settings` are given, theirs are added.
+    async fn exchange(&self, mut settings: Option<&mut ClusterSettings>) -> Result<()> {
+        let record = self.merge(Record::default()).await?;
+        let argument = encode(&Message { record, settings: settings.is_some().then(Default::default) })?;
+        let (membership, argument) = (self.placement.membership(), &argument);
+        let mut others = membership.members();
+        others.retain(|peer| *peer != self.peer && !self.is_follower);
+        let replies = stream::iter(others).map(|peer| async move {
+            if membership.is_missing(&peer) {
+                return None;
+            }
+            let reply = self.rpc.call(peer, Call::Archive, argument.clone(), Some(CALL_TIMEOUT)).await;
+            let reply = reply.map_err(internal_error).and_then(|reply| decode(&reply));
+            reply.inspect_err(|cause| debug!(target: "cluster", "asking {peer} about archives: {cause}")).ok()
+        });
+        let mut replies = replies.buffer_unordered(MAX_CONCURRENT);
+        while let Some(reply) = replies.next().await {
+            let reply = reply.unwrap_or_default();
+            self.merge(reply.record).await?;
+            let Some(all) = settings.as_deref_mut() else { continue };
+            all.partial |= reply.settings.as_ref().is_none_or(|other| other.partial);
+            let mut other = reply.settings.unwrap_or_default();
+            for ((_, list), (_, more)) in all.lists().into_iter().zip(other.lists()) {
+                list.append(more);
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the record, after a short exchange if there has been none for a while.
+    async fn recent(&self) -> Result<Record> {
+        let is_due = {
+            let mut refreshed_at = self.refreshed_at.lock();
+            let is_due = refreshed_at.is_none_or(|at| at.elapsed() >= REFRESH_EVERY);
+            *refreshed_at = if is_due { Some(Instant::now()) } else { *refreshed_at };
+            is_due
+        };
+        if is_due {
+            timeout(REFRESH_TIMEOUT, self.exchange(None)).await.unwrap_or(Ok(()))?;
+        }
+        self.merge(Record::default()).await
+    }
+
+    /// Returns the configured settings with the daemon's keys. Every daemon has a key `self`, so that is left out.
+    async fn own_settings(&self) -> ClusterSettings {
+        let mut settings = self.configured.get().cloned().unwrap_or_default();
+        match timeout(KEYS_TIMEOUT, self.ipfs.call::<Keys>("key/list?l=true")).await {
+            Ok(Ok(Keys { keys })) => {
+                let keys = keys.into_iter().filter(|key| key.name != "self");
+                settings.ipns_keys.extend(keys.map(|key| format!("{} ({})", key.name, key.id)));
+            }
+            Ok(Err(_)) | Err(_) => settings.partial = true,
+        }
+        settings
+    }
+
+    async fn state_created_at(&self) -> Result<Option<cluster_compat::go::time::Time>> {
+        let db = Arc::clone(&self.db);
+        let read = spawn_blocking(move || kv::read(&*db, archive_runs::state_created_at)).await;
+        read.map_err(internal_error)?.map_err(internal_error)
+    }
+}
+
+fn encode(message: &Message) -> Result<Vec<u8>> {
+    Ok(encode_bytes(&serde_json::to_vec(message).map_err(internal_error)?))
+}
+
+fn decode(data: &[u8]) -> Result<Message> {
+    serde_json::from_slice(&decode_bytes(data).map_err(internal_error)?).map_err(internal_error)
+}
